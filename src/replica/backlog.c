@@ -82,6 +82,9 @@ backlog_turn(struct replica *replica)
             replica->backlog.gathered_bytes = 0;
         return;
     }
+    /* The core has taken a snapshot over, members and all: load_begin is next, and drops these. */
+    if (raft_entry_term(replica->raft, taken.entries[0].index) == 0)
+        return;
     if (is_full(replica)) {
         ask_again_soon(replica);
         return;

@@ -39,6 +39,12 @@ waits(struct test_cluster *cluster, uint64_t node)
 }
 
 static bool
+gathers(struct test_cluster *cluster, uint64_t node)
+{
+    return cluster->nodes[node - 1].replica->backlog.gathered_bytes > 0;
+}
+
+static bool
 has_total(struct test_cluster *cluster, uint64_t total)
 {
     for (uint32_t node = 1; node <= cluster->count; node++)
@@ -93,9 +99,10 @@ full_follower(struct test_cluster *cluster)
     test_write_ids(cluster, leader, 0, 20);
     test_wait(cluster, has_total, 20);
     cluster->machine_ops[other - 1].is_full = full;
-    test_write_ids(cluster, leader, 20, 30);
+    test_write_ids(cluster, leader, 20, 25);
     test_wait(cluster, waits, other);
-    skein_assert(replica->backlog.gathered_bytes > 0);
+    test_write_ids(cluster, leader, 25, 30);
+    test_wait(cluster, gathers, other);
     replica->backlog.gathered_bytes = UINT64_C(1) << 30;
     raft_status(replica->raft, &before);
     test_write_ids(cluster, leader, 30, 50);
@@ -131,6 +138,46 @@ slow_leader(struct test_cluster *cluster)
     skein_assert(raft_term(replica->raft) == term);
 }
 
+static struct replica *behind;
+static uint64_t first_waiting;
+
+static bool
+full_until_overtaken(void *machine)
+{
+    return raft_entry_term(behind->raft, first_waiting) != 0;
+}
+
+static bool
+expect_not_overtaken(void *machine, const struct bytes *commands, size_t count)
+{
+    skein_assert(raft_entry_term(behind->raft, behind->applied_index + 1) != 0);
+    return false;
+}
+
+/* The core has the snapshot's members at once: a state from before it must not be saved with them.
+ */
+static void
+overtaken_by_snapshot(struct test_cluster *cluster)
+{
+    cluster->checkpoint_log_bytes = 20000;
+    cluster->keep_log_bytes = 1000;
+    test_start_all(cluster);
+    uint32_t leader = test_leader(cluster), other = leader % 3 + 1;
+    behind = cluster->nodes[other - 1].replica;
+    test_write_ids(cluster, leader, 0, 5);
+    test_wait(cluster, has_total, 5);
+    first_waiting = behind->applied_index + 1;
+    cluster->machine_ops[other - 1].is_full = full_until_overtaken;
+    cluster->machine_ops[other - 1].prepare = expect_not_overtaken;
+    test_write_ids(cluster, leader, 5, 10);
+    test_wait(cluster, waits, other);
+    behind->backlog.gathered_bytes = UINT64_C(1) << 30;
+    test_write_ids(cluster, leader, 10, 400);
+    test_wait(cluster, has_total, 400);
+    skein_assert(test_status(cluster, other).snapshots_installed > 0);
+}
+
+CASE(overtaken_by_snapshot, 3)
 CASE(full_follower, 3)
 CASE(full_leader, 3)
 CASE(slow_leader, 3)
@@ -141,6 +188,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_full_follower),
         cmocka_unit_test(test_full_leader),
+        cmocka_unit_test(test_overtaken_by_snapshot),
         cmocka_unit_test(test_slow_leader),
     };
     test_prepare();
