@@ -510,7 +510,7 @@ has_remotes(const struct host *host)
  * What other nodes have handed to this one while it led: the entries are in the next leader's log,
  * but their writers would wait in vain for an answer and be told "unknown". What comes yet is from
  * nodes that have not heard of the hand-over, and is told "not the leader". A tick without any: the
- * answers have left, and nobody hands on more.
+ * answers have left, and nobody hands on more. Likewise what it relays (relay.h).
  */
 static void
 answer_remotes(struct host *host, uint64_t deadline_ns)
@@ -533,7 +533,7 @@ replica_stop(struct replica *replica, uint64_t deadline_ns)
     int rc = 0;
     while (host->local_count > 0 && host->failure == 0 && rc == 0)
         rc = skein_wait(&host->idle_wake, deadline_ns);
-    if (host->failure == 0 && hand_leadership_over(host, deadline_ns))
+    if (host->failure == 0 && (hand_leadership_over(host, deadline_ns) || has_remotes(host)))
         answer_remotes(host, deadline_ns);
     host_free(host);
     skein_shield(false);

@@ -391,10 +391,10 @@ read_too_much(struct test_cluster *cluster, uint32_t leader, uint32_t node)
     machine->query = test_machine_ops.query;
 }
 
-/* Nothing passes between the leader and one node, and neither is told; the third one reaches both:
- * by way of it that node's clients are served. */
-static void
-cut_off_from_the_leader(struct test_cluster *cluster)
+/* Nothing passes between the leader and one node, and neither is told; the third one reaches both.
+ * Returns that node. */
+static uint32_t
+start_with_one_cut_off(struct test_cluster *cluster)
 {
     static struct replica_link_ops ops;
     test_start_all(cluster);
@@ -411,6 +411,14 @@ cut_off_from_the_leader(struct test_cluster *cluster)
         cut_links[i]->ops = &ops;
     }
     test_wait(cluster, knows_no_leader, alone);
+    return alone;
+}
+
+/* By way of the third one its clients are served. */
+static void
+cut_off_from_the_leader(struct test_cluster *cluster)
+{
+    uint32_t alone = start_with_one_cut_off(cluster), leader = test_leader(cluster);
     test_write_ids(cluster, alone, 10, 30);
     test_expect_once(cluster, alone, 0, 30);
     read_too_much(cluster, leader, alone);
@@ -418,6 +426,46 @@ cut_off_from_the_leader(struct test_cluster *cluster)
     cut_links[0] = cut_links[1] = NULL;
     test_write_ids(cluster, alone, 30, 40);
     test_expect_once(cluster, leader, 0, 40);
+}
+
+static struct host *relay;
+
+static bool
+full_until_relay_stops(void *machine)
+{
+    if (relay && relay->stopping)
+        relay = NULL;
+    return relay != NULL;
+}
+
+static bool
+has_backlog(struct test_cluster *cluster, uint64_t node)
+{
+    return cluster->nodes[node - 1].replica->backlog.count > 0;
+}
+
+static void
+write_from_afar(void *cluster)
+{
+    skein_assert(test_write(cluster, cut_nodes[0], 10) == 0);
+}
+
+/* What the third one has handed on for it is answered before that one ends. */
+static void
+relay_stops(struct test_cluster *cluster)
+{
+    struct skein_scope scope;
+    uint32_t alone = start_with_one_cut_off(cluster), leader = test_leader(cluster);
+    uint32_t third = 6 - alone - leader;
+    relay = cluster->nodes[third - 1].replica->host;
+    cluster->machine_ops[leader - 1].is_full = full_until_relay_stops;
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "writer", write_from_afar, cluster, SKEIN_STACK_SMALL) == 0);
+    test_wait(cluster, has_backlog, leader);
+    test_stop(cluster, third);
+    relay = NULL;
+    skein_scope_join(&scope);
+    cut_links[0] = cut_links[1] = NULL;
 }
 
 #define LONG_READS 40u
@@ -538,6 +586,7 @@ CASE(one_node_checkpoint, 1)
 CASE(three_nodes, 3)
 CASE(leader_goes, 3)
 CASE(leader_stops, 3)
+CASE(relay_stops, 3)
 CASE(cut_off_from_the_leader, 3)
 CASE(behind_what_is_stuck, 3)
 CASE(until_most_are_back, 1)
@@ -557,6 +606,7 @@ main(void)
         cmocka_unit_test(test_three_nodes),
         cmocka_unit_test(test_leader_goes),
         cmocka_unit_test(test_leader_stops),
+        cmocka_unit_test(test_relay_stops),
         cmocka_unit_test(test_cut_off_from_the_leader),
         cmocka_unit_test(test_behind_what_is_stuck),
         cmocka_unit_test(test_until_most_are_back),
