@@ -84,8 +84,8 @@ memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct 
     uint16_t at = cursor->at[cursor->depth]++;
     const struct record *record = leaf->records[at];
     /* Records lie anywhere: a later one comes into the cache while the caller is at this one. */
-    if (at + 2 < leaf->count)
-        __builtin_prefetch(leaf->records[at + 2]);
+    if (at + 4 < leaf->count)
+        record_prefetch(leaf->records[at + 4]);
     struct bytes value = record_value(record);
     *out_key = bytes_borrow(record_key(record), record->key_bytes);
     *out_value = bytes_borrow(value.data, value.count);

@@ -8,23 +8,12 @@
 
 /* So many keys keep the memory busy and stay in the first cache. */
 #define TOGETHER_MAX 16u
-#define LINE_BYTES 64u
-/* Of a record: its head, the key, and a small value or its beginning. */
-#define RECORD_LINES_MAX 5u
-
-static void
-prefetch_lines(const void *at, size_t bytes)
-{
-    const char *line = at;
-    for (size_t i = 0; i < bytes; i += LINE_BYTES)
-        __builtin_prefetch(line + i);
-}
 
 /* What a search of the node reads. */
 static void
 prefetch_node(const struct node *node)
 {
-    prefetch_lines(node, offsetof(struct node, records));
+    node_prefetch_lines(node, offsetof(struct node, records));
 }
 
 static void
@@ -49,7 +38,7 @@ prefetch_some(const struct node *root, const struct bytes *keys, size_t count)
     }
     for (size_t i = 0; i < count; i++)
         if (at[i] < nodes[i]->count)
-            prefetch_lines(record_buf(nodes[i]->records[at[i]]), RECORD_LINES_MAX * LINE_BYTES);
+            record_prefetch(nodes[i]->records[at[i]]);
 }
 
 void

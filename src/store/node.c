@@ -132,7 +132,8 @@ node_search_heads(const struct node *node, uint16_t first, const uint8_t *key, s
     size_t left = (size_t)(node->count - first);
     while (left > 1) {
         size_t half = left / 2;
-        base += base[half - 1] < head ? half : 0;
+        /* A mask: of a condition gcc makes a branch, which is guessed wrong every other time. */
+        base += half & -(size_t)(base[half - 1] < head);
         left -= half;
     }
     uint16_t at = (uint16_t)(base - node->heads + (*base < head));
