@@ -115,11 +115,15 @@ int checkpoint_identify(int handle, struct checkpoint_identity *out_identity) SK
  * part stays when it is newer than every whole file: the transfer may go on. */
 int checkpoint_find(const char *dir, char *out_path, size_t path_bytes,
                     uint64_t *out_index) SKEIN_MUST_CHECK;
+/* checkpoint_verify_newest - read all of the file that a start would load, and change nothing.
+ * **Returns** 0, also when there is none; else as checkpoint_open, with @out_why. Suspends. */
+int checkpoint_verify_newest(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 /* checkpoint_path - the final name for @index. */
 void checkpoint_path(const char *dir, uint64_t index, char *out_path, size_t path_bytes);
 /* checkpoint_prune - remove all but the newest @keep_count files (0: 1), and what was received in
  * part and is not newer than they are. @gently: freed in steps, so that syncs of other files come
- * through; nobody may read them meanwhile. */
+ * through, or, from 4 to 256 MiB, one is kept for checkpoint_create to overwrite; nobody may read
+ * them any more. */
 int checkpoint_prune(const char *dir, uint32_t keep_count, bool gently);
 
 /*

@@ -80,5 +80,7 @@ int checkpoint_part_path(const char *dir, const struct checkpoint_identity *iden
                          char out_path[CHECKPOINT_PATH_BYTES]) SKEIN_MUST_CHECK;
 /* checkpoint_remove_parts - all but @kept_path. */
 int checkpoint_remove_parts(const char *dir, const char *kept_path) SKEIN_MUST_CHECK;
+/* checkpoint_spare_path - where an outdated file waits to be overwritten by the next one. */
+void checkpoint_spare_path(const char *dir, char out_path[CHECKPOINT_PATH_BYTES]);
 
 #endif

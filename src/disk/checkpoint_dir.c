@@ -6,6 +6,7 @@
 
 #include "base/decimal.h"
 #include "disk/checkpoint_block.h"
+#include "disk/explain.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -14,6 +15,7 @@ static const char name_prefix[] = "checkpoint-";
 #define PREFIX_BYTES (sizeof(name_prefix) - 1)
 #define DIGITS 20u
 #define STEP_BYTES (UINT64_C(4) << 20)
+#define SPARE_BYTES_MAX (UINT64_C(256) << 20)
 #define STEP_PAUSE_NS (2 * UINT64_C(1000000))
 
 /* For each checkpoint some paths are made: too many for printf. What does not fit is cut off. */
@@ -48,6 +50,13 @@ checkpoint_part_path(const char *dir, const struct checkpoint_identity *identity
                          dir, name_prefix, identity->index, identity->file_bytes,
                          identity->header_crc, identity->chain);
     return count < (int)CHECKPOINT_PATH_BYTES ? 0 : -ENAMETOOLONG;
+}
+
+/* A temporary file of index 0, which no checkpoint has: every start removes it. */
+void
+checkpoint_spare_path(const char *dir, char out_path[CHECKPOINT_PATH_BYTES])
+{
+    put_path(dir, "checkpoint-00000000000000000000.skc.tmp", out_path, CHECKPOINT_PATH_BYTES);
 }
 
 enum kind { OTHER, WHOLE, TEMPORARY, PART };
@@ -140,9 +149,6 @@ static int
 remove_gently(const char *path)
 {
     uint64_t bytes = 0;
-    struct skein_stat stat;
-    if (skein_file_stat(path, &stat) == 0 && stat.size_bytes <= STEP_BYTES)
-        return skein_file_unlink(path, 0);
     int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
     if (handle < 0)
         return skein_file_unlink(path, 0);
@@ -156,6 +162,21 @@ remove_gently(const char *path)
     }
     (void)skein_close(handle);
     return rc;
+}
+
+/* A file that nobody needs or reads. Blocks that are kept for the next one need be neither freed
+ * nor found again. */
+static int
+retire(const char *dir, const char *path)
+{
+    char spare[CHECKPOINT_PATH_BYTES];
+    struct skein_stat stat;
+    if (skein_file_stat(path, &stat) < 0 || stat.size_bytes > SPARE_BYTES_MAX)
+        return remove_gently(path);
+    if (stat.size_bytes <= STEP_BYTES)
+        return skein_file_unlink(path, 0);
+    checkpoint_spare_path(dir, spare);
+    return skein_file_rename(path, spare);
 }
 
 static int
@@ -172,7 +193,7 @@ sweep(const char *dir, const struct keep *keep, uint64_t *out_newest)
         if (stays(keep, &survey, names.names[i]))
             continue;
         put_path(dir, names.names[i], path, sizeof(path));
-        rc = keep->gently ? remove_gently(path) : skein_file_unlink(path, 0);
+        rc = keep->gently ? retire(dir, path) : skein_file_unlink(path, 0);
         removed = true;
     }
     skein_names_deinit(&names);
@@ -195,6 +216,31 @@ checkpoint_find(const char *dir, char *out_path, size_t path_bytes, uint64_t *ou
     checkpoint_path(dir, newest, out_path, path_bytes);
     *out_index = newest;
     return 0;
+}
+
+int
+checkpoint_verify_newest(const char *dir, char out_why[512])
+{
+    char path[CHECKPOINT_PATH_BYTES];
+    struct checkpoint_reader *reader;
+    struct checkpoint_info info;
+    struct skein_names names;
+    int rc = skein_file_list(dir, &names);
+    if (rc < 0)
+        return disk_explain(rc, "cannot list", dir, out_why);
+    uint64_t newest = look(&names, 1).newest;
+    skein_names_deinit(&names);
+    if (newest == 0)
+        return 0;
+    checkpoint_path(dir, newest, path, sizeof(path));
+    rc = checkpoint_open(&reader, path, NULL, &info, out_why);
+    if (rc < 0)
+        return rc;
+    rc = checkpoint_verify(reader);
+    if (rc < 0)
+        snprintf(out_why, 512, "%s", checkpoint_reader_why(reader));
+    checkpoint_close(reader);
+    return rc;
 }
 
 int

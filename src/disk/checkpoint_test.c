@@ -302,6 +302,57 @@ test_kept(void **state)
     disk_test_run(kept_main, NULL);
 }
 
+#define LARGE_BYTES ((size_t)5 << 20)
+
+/* A large checkpoint 42, outdated by 43. */
+static void
+spare_make(const char *spare)
+{
+    struct checkpoint_writer *writer;
+    struct checkpoint_info later = info;
+    later.snapshot.index++;
+    checkpoint_make(LARGE_BYTES);
+    assert_int_equal(checkpoint_create(&writer, dir, &later), 0);
+    assert_int_equal(checkpoint_commit(writer), 0);
+    assert_int_equal(checkpoint_prune(dir, 1, true), 0);
+    assert_true(disk_test_size(spare) > LARGE_BYTES);
+}
+
+static int
+recycled_main(void *arg)
+{
+    static const size_t sizes[] = {0, 100000, LARGE_BYTES + 100000};
+    char spare[CHECKPOINT_PATH_BYTES], path[512], why[512];
+    struct checkpoint_writer *writer;
+    struct skein_stat stat;
+    uint64_t index;
+    checkpoint_spare_path(dir, spare);
+    checkpoint_path(dir, 42, path, sizeof(path));
+    for (size_t i = 0; i < BASE_COUNT_OF(sizes); i++) {
+        spare_make(spare);
+        checkpoint_make(sizes[i]);
+        assert_int_equal(skein_file_stat(spare, &stat), -ENOENT);
+        assert_int_equal(checkpoint_try(path, sizes[i], why), 0);
+    }
+    /* Nothing is written into it while its old name could come back. */
+    spare_make(spare);
+    *disk_test_fault() =
+        (struct disk_test_fault){.kind = BACKEND_SYNC, .countdown = 1, .code = -EIO};
+    assert_int_equal(checkpoint_create(&writer, dir, &info), -EIO);
+    /* A start removes it. */
+    spare_make(spare);
+    assert_int_equal(checkpoint_find(dir, path, sizeof(path), &index), 0);
+    assert_int_equal(index, 43);
+    assert_int_equal(skein_file_stat(spare, &stat), -ENOENT);
+    return 0;
+}
+
+static void
+test_recycled(void **state)
+{
+    disk_test_run(recycled_main, NULL);
+}
+
 static int
 failing_main(void *arg)
 {
@@ -404,6 +455,7 @@ main(void)
         TEST(test_sizes),
         TEST(test_directory),
         TEST(test_kept),
+        TEST(test_recycled),
         TEST(test_failing_disk),
         TEST(test_smallfile),
         TEST(test_explain),

@@ -20,12 +20,31 @@ struct checkpoint_writer {
     char path[PATH_BYTES];
     int handle;
     int failed;
+    bool recycled;
     struct checkpoint_scan sums;
     uint64_t offset;    /* of the buffer in the file */
     size_t block_at;    /* of the block being filled, in the buffer */
     size_t block_count; /* content bytes in it */
     uint8_t *buffer;
 };
+
+/* The spare one, if there is one: its old name must not come back with new bytes in it. */
+static int
+file_open(struct checkpoint_writer *writer, const char *dir)
+{
+    char spare[CHECKPOINT_PATH_BYTES];
+    uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_DIRECT;
+    checkpoint_spare_path(dir, spare);
+    writer->recycled = skein_file_rename(spare, writer->path) == 0;
+    if (!writer->recycled)
+        return skein_file_open(writer->path, flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0644);
+    int rc = skein_file_sync_directory(dir);
+    if (rc == 0)
+        rc = skein_file_open(writer->path, flags, 0);
+    if (rc < 0)
+        (void)!skein_file_unlink(writer->path, 0);
+    return rc;
+}
 
 int
 checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
@@ -38,9 +57,7 @@ checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
     struct checkpoint_writer *writer = mem_zalloc(sizeof(*writer));
     memcpy(writer->path, final, strlen(final));
     memcpy(writer->path + strlen(final), ".tmp", sizeof(".tmp"));
-    writer->handle = skein_file_open(
-        writer->path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC | SKEIN_FILE_DIRECT,
-        0644);
+    writer->handle = file_open(writer, dir);
     if (writer->handle < 0) {
         int rc = writer->handle;
         mem_free(writer);
@@ -125,6 +142,8 @@ checkpoint_commit(struct checkpoint_writer *writer)
         writer->block_at += CHECKPOINT_UNIT_BYTES;
         rc = buffer_flush(writer);
     }
+    if (rc == 0 && writer->recycled)
+        rc = skein_file_truncate(writer->handle, writer->offset);
     if (rc == 0 && !mutation_on(MUTATION_CHECKPOINT_UNSYNCED))
         rc = skein_file_sync(writer->handle, 0);
     checkpoint_path(writer->dir, writer->index, final, sizeof(final));
