@@ -220,6 +220,9 @@ next_deadline_ns(const struct host *host)
         tick_ns += beat_period_ns(host) - host->options.tick_ns;
     if (host->gather_end_ns && host->gather_end_ns < tick_ns)
         tick_ns = host->gather_end_ns;
+    uint64_t appends_ns = inbox_due_ns(host);
+    if (appends_ns < tick_ns)
+        tick_ns = appends_ns;
     return gossip_ns < tick_ns ? gossip_ns : tick_ns;
 }
 

@@ -149,9 +149,8 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .origin_token = items->token,
         .origin_id = item->id};
     skein_waitq_init(&request->done);
-    list_push_back(&replica->queue, &request->link);
+    request_enqueue(replica, request);
     list_push_back(&replica->remotes, &request->remote_link);
-    host->pending_bytes += item->command.count + REPLICA_REQUEST_BYTES;
     if (item->command.count > host->options.command_bytes_max ||
         host->pending_bytes > host->options.pending_bytes_max)
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);

@@ -69,6 +69,7 @@ struct peer {
     struct wire_writer forwards; /* a FORWARD under construction */
     struct wire_writer replies;  /* a FORWARD_REPLY under construction */
     uint64_t replies_session;
+    uint64_t appended_ns, appends_due_ns; /* thrift.h: the last append; when they have to leave */
     struct session sessions[REPLICA_SESSIONS]; /* as a leader */
 };
 
@@ -204,8 +205,10 @@ void driver_signal(struct host *host);
 void inbox_on_message(void *owner, uint32_t from, struct bytes message);
 void inbox_on_lost(void *owner, uint32_t node);
 void inbox_process(struct host *host);
-/* inbox_flush - what the cores have to say leaves, each node's together. */
+/* inbox_flush - what the cores have to say leaves, each node's together; appends that wait for more
+ * (thrift.h) with the first call at or after inbox_due_ns, which is SKEIN_NEVER when none do. */
 void inbox_flush(struct host *host);
+uint64_t inbox_due_ns(const struct host *host);
 /* inbox_send_writer - what @out holds, to @node; empties @out. 0 or the link's answer.
  * inbox_send_ahead - the same, past whatever is longer (replica/link.h). */
 int inbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out);

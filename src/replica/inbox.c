@@ -9,6 +9,7 @@
 #include "replica/hint.h"
 #include "replica/repair.h"
 #include "replica/state.h"
+#include "replica/thrift.h"
 #include "replica/wish.h"
 #include "skein/error.h"
 
@@ -92,8 +93,21 @@ flush_peer(struct host *host, struct peer *peer)
 void
 inbox_flush(struct host *host)
 {
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        struct peer *peer = &host->peers[i];
+        if (peer->appends.count == 0 || !thrift_holds(peer, skein_now_ns()))
+            flush_peer(host, peer);
+    }
+}
+
+uint64_t
+inbox_due_ns(const struct host *host)
+{
+    uint64_t due_ns = SKEIN_NEVER;
     for (uint32_t i = 0; i < host->peer_count; i++)
-        flush_peer(host, &host->peers[i]);
+        if (host->peers[i].appends.count > 0 && host->peers[i].appends_due_ns < due_ns)
+            due_ns = host->peers[i].appends_due_ns;
+    return due_ns;
 }
 
 /* A heartbeat behind a value that takes longer than an election timeout would depose its leader: so
@@ -108,6 +122,8 @@ inbox_send_raft(struct replica *replica, const struct raft_message *message)
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
     if (out->count > ENVELOPE_RAFT_BYTES_MAX)
         flush_peer(host, peer);
+    if (message->type == RAFT_APPEND)
+        thrift_on_append(replica, peer, message, skein_now_ns());
     if (out->count == 0)
         envelope_begin_raft(out, host->identity.map.cluster);
     envelope_add_raft(out, replica->group, message);
@@ -207,6 +223,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         host->groups[0]->addressed_ns = skein_now_ns();
     if (genuine && message.type == RAFT_HEARTBEAT_RESPONSE)
         read_round_on_answer(replica, from);
+    if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
+        thrift_on_accepted(replica, from, message.index);
     if (genuine && may_step(replica, &message))
         rc = raft_step(replica->raft, &message);
     if (rc == -SKEIN_ECORRUPT)

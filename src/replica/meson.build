@@ -6,13 +6,13 @@ replica_lib = static_library('skein_replica',
   'members_begin.c', 'members_groups.c', 'members_peers.c', 'membership.c', 'metrics.c', 'peers.c', 'persist.c', 'propose.c', 'read_round.c',
   'reads.c',
   'ready.c', 'recover.c', 'relay.c', 'repair.c', 'replica.c', 'request.c', 'rescue.c', 'rescue_switch.c', 'roster.c', 'sessions.c', 'sessions_record.c', 'scrub.c',
-  'sessions_stream.c', 'snapshot_receive.c', 'snapshot_send.c', 'snapshot_tail.c', 'stall.c', 'status.c', 'throttle.c', 'twin.c', 'window.c', 'wish.c',
+  'sessions_stream.c', 'snapshot_receive.c', 'snapshot_send.c', 'snapshot_tail.c', 'stall.c', 'status.c', 'thrift.c', 'throttle.c', 'twin.c', 'window.c', 'wish.c',
   include_directories: inc)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [net, store, disk, core, obs, raft, base])
 
 if get_option('tests')
-  foreach t : ['envelope', 'genesis', 'link_tcp', 'log_clock', 'read_round', 'roster', 'sessions', 'throttle', 'twin']
+  foreach t : ['envelope', 'gather', 'genesis', 'link_tcp', 'log_clock', 'read_round', 'roster', 'sessions', 'thrift', 'throttle', 'twin']
     test('replica/' + t,
       executable('replica_' + t + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -90,7 +90,7 @@ propose_answered(struct replica *replica, const struct proposal *proposal)
 {
     size_t bytes;
     gather_expect(&replica->writers, measure(replica, &bytes), proposal->write_count,
-                  proposal->begun_ns);
+                  proposal->begun_ns, skein_now_ns());
     if (replica->gathers)
         replica_signal(replica);
 }

@@ -9,14 +9,12 @@
  */
 #include "replica/state.h"
 
-#define NO_RANK UINT32_MAX
-
 void
 read_round_on_tick(struct replica *replica)
 {
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         struct peer_view *peer = &replica->views[i];
-        peer->beat_rank = peer->beat_answered ? peer->beat_rank_next : NO_RANK;
+        peer->beat_rank = peer->beat_answered ? peer->beat_rank_next : REPLICA_NO_RANK;
         peer->beat_answered = false;
     }
     replica->beat_answer_count = 0;
@@ -36,7 +34,7 @@ read_round_on_answer(struct replica *replica, uint32_t node)
 void
 read_round_on_lost(struct replica *replica, uint32_t slot)
 {
-    replica->views[slot].beat_rank = NO_RANK;
+    replica->views[slot].beat_rank = REPLICA_NO_RANK;
 }
 
 bool
@@ -44,24 +42,8 @@ read_round_spares(struct replica *replica, const struct raft_message *message)
 {
     if (message->type != RAFT_HEARTBEAT || message->context == 0 || replica->beat_for_all)
         return false;
-    const struct raft_config *config = &replica->config;
-    const struct peer_view *peer = replica_view(replica, replica_raft_node(message->to));
-    uint32_t voters = 0, ranked = 0, sooner = 0;
-    bool self = false;
-    for (uint32_t i = 0; peer && i < config->count; i++) {
-        /* In a joint configuration it is not one quorum: everybody is asked. */
-        if (config->roles[i] & RAFT_OUTGOING)
-            return false;
-        if (!(config->roles[i] & RAFT_VOTER))
-            continue;
-        voters++;
-        self |= config->ids[i] == replica->host->raft_id;
-        const struct peer_view *other = replica_view(replica, replica_raft_node(config->ids[i]));
-        if (!other || other->beat_rank == NO_RANK)
-            continue;
-        ranked++;
-        sooner += other->beat_rank < peer->beat_rank;
-    }
-    uint32_t wanted = voters / 2 + !self;
-    return peer && ranked >= wanted && sooner >= wanted;
+    uint64_t ranks[REPLICA_NODES_MAX];
+    for (uint32_t i = 0; i < replica->host->peer_count; i++)
+        ranks[i] = replica->views[i].beat_rank;
+    return replica_has_quorum_before(replica, replica_raft_node(message->to), ranks);
 }

@@ -80,7 +80,8 @@ void
 reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t count)
 {
     if (batch->begun_ns)
-        gather_expect(&replica->readers, count_waiting(replica), count, batch->begun_ns);
+        gather_expect(&replica->readers, count_waiting(replica), count, batch->begun_ns,
+                      skein_now_ns());
 }
 
 /* One round for all reads that wait; a leader's for those of other nodes, too. */

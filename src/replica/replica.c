@@ -10,6 +10,26 @@
 #include "skein/group.h"
 
 bool
+replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks)
+{
+    struct host *host = replica->host;
+    const struct raft_config *config = &replica->config;
+    const struct peer *peer = host_peer(host, node);
+    uint32_t voters = 0, before = 0;
+    for (uint32_t i = 0; peer && i < config->count; i++) {
+        if (config->roles[i] & RAFT_OUTGOING)
+            return false;
+        if (!(config->roles[i] & RAFT_VOTER))
+            continue;
+        const struct peer *other = host_peer(host, replica_raft_node(config->ids[i]));
+        voters++;
+        before += other ? ranks[other - host->peers] < ranks[peer - host->peers]
+                        : config->ids[i] == host->raft_id;
+    }
+    return before > voters / 2;
+}
+
+bool
 replica_is_leader(const struct replica *replica)
 {
     return replica->raft && raft_role(replica->raft) == RAFT_LEADER;
@@ -34,6 +54,17 @@ replica_view(struct replica *replica, uint32_t node)
     return peer ? &replica->views[peer - replica->host->peers] : NULL;
 }
 
+char *
+replica_group_dir(const char *data_dir, uint32_t group)
+{
+    char *dir = mem_alloc(strlen(data_dir) + 32);
+    if (group == 0)
+        sprintf(dir, "%s", data_dir);
+    else
+        sprintf(dir, "%s/groups/%" PRIu32, data_dir, group);
+    return dir;
+}
+
 struct replica *
 replica_create(struct host *host, uint32_t group)
 {
@@ -42,11 +73,7 @@ replica_create(struct host *host, uint32_t group)
     replica->group = group;
     replica->next_context = skein_random() >> 8;
     replica->edition = REPLICA_EDITION_FIRST;
-    replica->dir = mem_alloc(strlen(host->data_dir) + 32);
-    if (group == 0)
-        sprintf(replica->dir, "%s", host->data_dir);
-    else
-        sprintf(replica->dir, "%s/groups/%" PRIu32, host->data_dir, group);
+    replica->dir = replica_group_dir(host->data_dir, group);
     skein_waitq_init(&replica->progress_wake);
     skein_waitq_init(&replica->receive.wake);
     list_init(&replica->durable);

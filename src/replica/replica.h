@@ -307,4 +307,7 @@ int replica_failure(const struct replica *replica, char out_why[512]);
  */
 void replica_stop(struct replica *replica, uint64_t deadline_ns);
 
+/* replica_group_dir - where @group's checkpoints are in @data_dir. **Ownership**: mem_free. */
+char *replica_group_dir(const char *data_dir, uint32_t group);
+
 #endif

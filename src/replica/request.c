@@ -63,6 +63,15 @@ request_finish(struct replica *replica, struct request *request, int status, con
 }
 
 void
+request_enqueue(struct replica *replica, struct request *request)
+{
+    list_push_back(&replica->queue, &request->link);
+    replica->host->pending_bytes += cost(request);
+    if (request->kind == REPLICA_WRITE)
+        gather_on_request(&replica->writers, skein_now_ns());
+}
+
+void
 request_requeue(struct replica *replica, struct request *request)
 {
     unlink_request(replica, request);
@@ -178,8 +187,7 @@ begin(struct replica *replica, struct request *request)
     request->replica = replica;
     request->state = REQUEST_QUEUED;
     skein_waitq_init(&request->done);
-    list_push_back(&replica->queue, &request->link);
-    host->pending_bytes += cost(request);
+    request_enqueue(replica, request);
     host->local_count++;
     if (request->kind == REPLICA_WRITE)
         replica->counters.proposals++;

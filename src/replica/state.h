@@ -36,6 +36,7 @@
 /* Log writes with entries under way before proposals are gathered instead of proposed. */
 #define REPLICA_WRITES_AHEAD 2u
 #define REPLICA_MARKS 128u
+#define REPLICA_NO_RANK UINT64_MAX
 
 enum request_state {
     REQUEST_QUEUED,
@@ -102,6 +103,11 @@ struct read_batch {
 struct returning {
     uint32_t count;  /* so many requests are then queued ... */
     uint64_t end_ns; /* ... before that, or they are not waited for */
+    /* Of those who were answered last: when, how many are timed, how many are back, the last. */
+    uint64_t answered_ns;
+    uint32_t awaited_count, back_count;
+    uint64_t last_ns;
+    uint64_t round_ns, pace_ns; /* smoothed: a round takes so long; one comes back every so often */
 };
 
 /* A Ready whose log write is under way. */
@@ -160,7 +166,9 @@ struct member_change {
 struct peer_view {
     bool beat_answered;      /* the last tick's beat, so far */
     uint32_t beat_rank_next; /* how many answered that one before it */
-    uint32_t beat_rank;      /* the same of the beat before; UINT32_MAX: did not answer */
+    uint64_t beat_rank;      /* the same of the beat before; REPLICA_NO_RANK: did not answer */
+    uint64_t accepted_index; /* thrift.h: what it acknowledged last, */
+    uint64_t accepted_order; /* and replica.accepted_count then */
     struct snapshot_send *send;
     uint32_t send_refusals; /* transfers in a row that it did not take to their end */
     uint64_t send_after_ns; /* the next one */
@@ -233,6 +241,7 @@ struct replica {
     uint64_t next_edition_ns;
 
     struct peer_view views[REPLICA_NODES_MAX];
+    uint64_t accepted_count; /* acknowledgements by all of them */
     struct member_change change;
     uint64_t led_term, led_boot_ns;  /* members_groups.h: the last term led, and since when */
     struct envelope_wish heard_wish; /* wish.h; id 0: none */
@@ -284,6 +293,9 @@ void replica_destroy(struct replica *replica);
 void replica_signal(struct replica *replica);
 /* replica_view - NULL: @node is no peer. */
 struct peer_view *replica_view(struct replica *replica, uint32_t node);
+/* replica_has_quorum_before - this node and the voters of a lower rank than @node's are a quorum.
+ * @ranks: beside host.peers. Never in a joint configuration, nor when @node is no peer. */
+bool replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks);
 bool replica_is_leader(const struct replica *replica);
 
 /* ---- ready.c ---- */
@@ -382,6 +394,8 @@ request_repeatable(const struct request *request)
 {
     return request->kind == REPLICA_READ || request->in_session;
 }
+/* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
+void request_enqueue(struct replica *replica, struct request *request);
 /* request_requeue - certainly not carried out, or repeatable: back to the queue. */
 void request_requeue(struct replica *replica, struct request *request);
 /* request_repeat - of a repeatable one nobody knows whether it was carried out: once more. */
@@ -401,7 +415,9 @@ bool gather_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns);
 /* gather_expect - @answered requests that went together at @begun_ns have their answers, @queued
  * ones wait. */
 void gather_expect(struct returning *returning, uint32_t queued, uint32_t answered,
-                   uint64_t begun_ns);
+                   uint64_t begun_ns, uint64_t now_ns);
+/* gather_on_request - one has come. Those of whom this is never said are awaited all together. */
+void gather_on_request(struct returning *returning, uint64_t now_ns);
 
 /* ---- propose.c ---- */
 /* propose_queue - hand every queued request to the log, the read index or the leader. */
