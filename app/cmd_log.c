@@ -6,9 +6,12 @@
 
 #include "app/commands.h"
 #include "app/flags.h"
+#include "app/json.h"
 #include "app/world.h"
 #include "base/mem.h"
+#include "disk/checkpoint.h"
 #include "disk/wal_inspect.h"
+#include "replica/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
@@ -31,7 +34,8 @@ static const struct flags_command log_command = {
     .summary = "what a node's log holds, and whether it is whole",
     .details =
         "DIR is a node's data directory, or the wal directory in it. Nothing is changed; look at\n"
-        "a stopped node, what a running one is writing may be shown as torn.\n"
+        "a stopped node, what a running one is writing may be shown as torn. In a data\n"
+        "directory the newest checkpoint of each group is read, too; an LMDB table is not.\n"
         "\n"
         "Exit status: 0 whole, or with a torn end that was never acknowledged; 1 it cannot be\n"
         "read; 2 damaged, and the peers can repair it; 3 damaged beyond that: the node sets it\n"
@@ -59,7 +63,8 @@ static const char *const remedies[] = {
 };
 static const char *const verdict_names[] = {"whole", "torn", "repairable", "damaged"};
 static const int verdict_exits[] = {0, 0, 2, 3};
-static const char *const entry_names[] = {"command", "config", "config-v2"};
+static const char *const entry_names[] = {"command", "config", "config-v2", "witnessed"};
+_Static_assert(BASE_COUNT_OF(entry_names) == RAFT_ENTRY_TYPE_END, "whatever a log may hold");
 
 static uint64_t
 entry_bytes(const struct wal_group_recovery *group)
@@ -129,21 +134,6 @@ print_verdict(const struct wal_inspect *log)
 }
 
 static void
-print_json_text(const char *text)
-{
-    putchar('"');
-    for (const unsigned char *c = (const unsigned char *)text; *c; c++) {
-        if (*c == '"' || *c == '\\')
-            putchar('\\');
-        if (*c >= 32)
-            putchar(*c);
-        else
-            printf("\\u%04x", *c);
-    }
-    putchar('"');
-}
-
-static void
 print_json_group(const struct wal_group_recovery *group, const struct log_options *options)
 {
     const struct raft_hard_state *state = &group->hard_state;
@@ -163,7 +153,7 @@ static void
 print_json(const struct wal_inspect *log, const struct log_options *options)
 {
     printf("{\"verdict\":\"%s\",\"why\":", verdict_names[log->verdict]);
-    print_json_text(log->why);
+    json_print(log->why, strlen(log->why));
     printf(",\"node\":%u,\"raft_id\":\"%" PRIx64 "\",\"torn_bytes\":%" PRIu64 ",\"segments\":[",
            (unsigned)(log->identity.node >> 48), log->identity.node, log->log.torn_bytes);
     for (size_t i = 0; i < log->segment_count; i++) {
@@ -183,6 +173,23 @@ print_json(const struct wal_inspect *log, const struct log_options *options)
     printf("]}\n");
 }
 
+/* A log is worth nothing without the state that it continues. */
+static int
+judge_checkpoints(const char *data_dir, struct wal_inspect *log, char out_why[512])
+{
+    int rc = 0;
+    for (size_t i = 0; i < log->log.group_count && rc == 0; i++) {
+        char *dir = replica_group_dir(data_dir, log->log.groups[i].group);
+        rc = checkpoint_verify_newest(dir, out_why);
+        mem_free(dir);
+    }
+    if (rc != -SKEIN_ECORRUPT)
+        return rc;
+    log->verdict = WAL_INSPECT_DAMAGED;
+    memcpy(log->why, out_why, sizeof log->why);
+    return 0;
+}
+
 static int
 log_main(void *arg)
 {
@@ -191,9 +198,15 @@ log_main(void *arg)
     struct skein_stat stat;
     char dir[4096], why[512] = "";
     snprintf(dir, sizeof dir, "%s/wal", options->dir);
-    if (skein_file_stat(dir, &stat) < 0)
+    bool is_data_dir = skein_file_stat(dir, &stat) == 0;
+    if (!is_data_dir)
         snprintf(dir, sizeof dir, "%s", options->dir);
     int rc = wal_inspect(dir, &log, why);
+    if (rc == 0 && is_data_dir && log.verdict != WAL_INSPECT_DAMAGED) {
+        rc = judge_checkpoints(options->dir, &log, why);
+        if (rc < 0)
+            wal_inspect_deinit(&log);
+    }
     if (rc < 0) {
         fprintf(stderr, "skein log: %s\n", why);
         return 1;

@@ -64,7 +64,10 @@ grep -q 'is set aside; this node joins anew' "$dir/3.log" || fault "says nothing
 kill_node 3
 old=$(id_of 3)
 file=$(find "$dir/3" -name 'checkpoint-*.skc' | sort | tail -n 1)
+"$skein" log verify "$dir/3" >"$dir/out" 2>&1 || fault "a whole directory: $(cat "$dir/out")"
 printf '\xff\xff\xff\xff' | dd of="$file" bs=1 seek=5000 conv=notrunc status=none
+"$skein" log verify "$dir/3" >"$dir/out" 2>&1
+[ $? -eq 3 ] && grep -qF "$file" "$dir/out" || fault "the checkpoint's damage is not named: $(cat "$dir/out")"
 start 3
 timeout 30 tail --pid="${pid[3]}" -f /dev/null || fault "starts with a damaged checkpoint"
 wait "${pid[3]}" && fault "ends in order"
