@@ -42,6 +42,7 @@ soak: configure-tests deps-fuzz deps-soak  ## the long forms: 10,000 seeds of 3 
 
 bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare machine
 	@bench/run
+	@bench/run --name sustained --seconds 60 --repeats 3 --systems "skein etcd" --shapes "50x1 500x1 50x16"
 	@bench/runtime
 	@bench/profiles
 	@bench/store

@@ -108,13 +108,15 @@ alone() {
 }
 
 # Prints a line "sample system operation shape repeat rate cpu_us p50_us". The count is what the last
-# run's rate makes in the wanted seconds, so the first run is a short one that is not counted.
+# run's rate makes in the wanted seconds, so the first runs are short ones that are not counted.
 measure() {
     local system=$1 operation=$2 shape=$3 repeat=$4 known=$1.$2.$3 before after count
     local width=$((${shape%x*} * ${shape#*x}))
     alone "$system"
     if [ -z "${rate_known[$known]:-}" ]; then
         run_once "$system" "$operation" "$shape" $((width * 10 + 500 - 500 % width))
+        # That one is mostly connecting: a second more tells the rate.
+        run_once "$system" "$operation" "$shape" $(((${result%%[. ]*} / width + 1) * width))
         rate_known[$known]=${result%% *}
     fi
     count=$(awk -v rate="${rate_known[$known]}" -v seconds="$seconds" -v width="$width" \
