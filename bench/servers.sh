@@ -142,6 +142,9 @@ stop_all() {
         kill -KILL "$pid" 2>/dev/null || true
     done
     wait 2>/dev/null || true
+    if [ "$status" -ne 0 ] && tail -n 2000 "$work"/*.log >"${work%/*}/failed.log" 2>/dev/null; then
+        echo "bench: what the servers said last is in ${work%/*}/failed.log" >&2
+    fi
     rm -rf "$work"
     exit "$status"
 }
