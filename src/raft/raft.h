@@ -485,6 +485,9 @@ bool raft_snapshot_pending(const struct raft *raft);
 /* raft_repairing - the log is shorter than promised: this node follows, does not stand for election
  * and votes for no log shorter than that. */
 bool raft_repairing(const struct raft *raft);
+/* raft_repaired - what is durable of the log is as long as promised: only now may the promise be
+ * forgotten. */
+bool raft_repaired(const struct raft *raft);
 /* raft_figures - the few numbers of raft_status that add up over groups, without the rest of it. */
 struct raft_figures {
     uint64_t commit, last_index;

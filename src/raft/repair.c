@@ -32,6 +32,14 @@ raft_repairing(const struct raft *raft)
 }
 
 bool
+raft_repaired(const struct raft *raft)
+{
+    return !raft_snapshot_pending(raft) &&
+           !is_shorter(raft_log_term(&raft->log, raft->log.stable), raft->log.stable,
+                       raft->options.promised_term, raft->options.promised_index);
+}
+
+bool
 raft_repair_refuses(const struct raft *raft, uint64_t candidate_term, uint64_t candidate_index)
 {
     return is_shorter(candidate_term, candidate_index, raft->options.promised_term,

@@ -87,6 +87,33 @@ test_repaired_by_the_leader_it_had(void **state)
     testnet_deinit(&net);
 }
 
+/* The write of what came may still fail (seed 1933 of three nodes). */
+static void
+test_repaired_only_when_durable(void **state)
+{
+    struct testnet net;
+    damaged(&net, 2);
+    struct raft *raft = net.nodes[3].raft;
+    struct raft_message rest = {.type = RAFT_APPEND,
+                                .from = 1,
+                                .to = 3,
+                                .term = raft_term(raft),
+                                .index = 2,
+                                .log_term = 1,
+                                .entries = entries_of(3, 3, 1),
+                                .entry_count = 3};
+    for (size_t i = 0; i < rest.entry_count; i++)
+        rest.entries[i].data = bytes_ref(net.nodes[1].entries[2 + i].data);
+    assert_int_equal(step(&net, 3, rest), 0);
+    assert_false(raft_repairing(raft));
+    assert_false(raft_repaired(raft));
+    testnet_collect(&net, 3);
+    assert_false(raft_repaired(raft));
+    testnet_run(&net);
+    assert_true(raft_repaired(raft));
+    testnet_deinit(&net);
+}
+
 static void
 test_repaired_of_everything(void **state)
 {
@@ -185,6 +212,7 @@ main(void)
         cmocka_unit_test(test_does_not_stand),
         cmocka_unit_test(test_no_vote_for_who_lacks_it),
         cmocka_unit_test(test_repaired_by_the_leader_it_had),
+        cmocka_unit_test(test_repaired_only_when_durable),
         cmocka_unit_test(test_repaired_of_everything),
         cmocka_unit_test(test_repaired_by_another_leader),
         cmocka_unit_test(test_what_is_left_was_overwritten),

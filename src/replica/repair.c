@@ -135,8 +135,7 @@ others_repair(const struct replica *replica)
 void
 repair_turn(struct replica *replica)
 {
-    if (!replica->repairing || raft_repairing(replica->raft) || replica->entry_writes_ahead > 0 ||
-        replica->held)
+    if (!replica->repairing || !raft_repaired(replica->raft))
         return;
     char path[4096];
     snprintf(path, sizeof path, "%s/" REPAIR_NAME, replica->dir);
