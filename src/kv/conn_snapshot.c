@@ -75,8 +75,8 @@ send_all(struct kv_conn *conn, const struct backup *backup)
     return rc;
 }
 
-/* This node leads some of the groups at most: of the others it has what was acknowledged before
- * when it can answer a read of its own. */
+/* This node has what was acknowledged before when it can answer a read of its own. To lead is not
+ * enough: it may have been elected, or deposed, a moment ago. */
 static int
 catch_up(const struct kv_face *face)
 {
@@ -104,7 +104,9 @@ catch_up(const struct kv_face *face)
 static int
 take_all(const struct kv_face *face, struct backup *backup)
 {
-    int rc = face->group_count > 1 ? catch_up(face) : 0;
+    struct replica_status status;
+    replica_status(kv_face_group(face, 0), &status);
+    int rc = face->group_count > 1 || status.raft.role == RAFT_LEADER ? catch_up(face) : 0;
     while (rc == 0 && backup->count < face->group_count) {
         rc = replica_backup(kv_face_group(face, backup->count), skein_deadline_in(CHECKPOINT_NS),
                             &backup->files[backup->count]);
