@@ -30,7 +30,7 @@ another() {
     for _ in $(seq 100); do
         now=$(id_of "$1")
         [ -n "$now" ] && [ "$now" != "$2" ] &&
-            "$skein" get key1 --connect "$(client_of "$1")" --read-level follower >/dev/null 2>&1 && return 0
+            "$skein" get "key$(head -n 1 "$dir/acked")" --connect "$(client_of "$1")" --read-level follower >/dev/null 2>&1 && return 0
         sleep 0.1
     done
     return 1
