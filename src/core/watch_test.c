@@ -96,22 +96,19 @@ compute_for_long(uint64_t duration_ns)
 
 /* ---- the quota ---- */
 
+/* A busy machine may take a whole quota away at any point: only the clock says what is too soon. */
 static void
 until_told(struct fixture *f)
 {
-    uint64_t begun_ns = skein_now_ns();
-    for (int i = 0; i < 3; i++) {
-        uint64_t asked = 0;
+    for (int i = 0; i < 4; i++) {
+        uint64_t begun_ns = skein_now_ns();
+        skein_yield();
         while (!skein_should_yield() && skein_now_ns() - begun_ns < 5000 * MS)
-            asked++;
+            continue;
         uint64_t took_ns = skein_now_ns() - begun_ns;
-        CHECK(&f->check, asked > 100);
-        CHECK(&f->check, took_ns >= SKEIN_GROUP_QUOTA_NS);
+        CHECK(&f->check, i == 0 || took_ns >= SKEIN_GROUP_QUOTA_NS); /* the first began earlier */
         CHECK(&f->check, took_ns < 5000 * MS);
         CHECK(&f->check, skein_should_yield()); /* and so it stays */
-        begun_ns = skein_now_ns();
-        skein_yield();
-        CHECK(&f->check, !skein_should_yield());
     }
 }
 

@@ -259,6 +259,13 @@ rules(struct test_cluster *cluster, uint64_t node)
     return test_leader(cluster) == node;
 }
 
+static bool
+votes(struct test_cluster *cluster, uint64_t node)
+{
+    const struct raft_config config = test_status(cluster, (uint32_t)node).raft.config;
+    return raft_config_is(&config, replica_of(cluster, (uint32_t)node)->host->raft_id, RAFT_VOTER);
+}
+
 static void
 replaced_and_emptied(struct test_cluster *cluster)
 {
@@ -285,8 +292,9 @@ replaced_and_emptied(struct test_cluster *cluster)
     test_stop(cluster, 4);
     test_empty(cluster, 4);
     start(cluster, 4);
+    test_wait(cluster, votes, 4);
     test_expect_once(cluster, 4, 0, 40);
-    skein_assert(__builtin_popcount(voters_of(cluster, test_leader(cluster))) == 4);
+    skein_assert(__builtin_popcount(voters_of(cluster, 4)) == 4);
 }
 
 static uint64_t
@@ -481,13 +489,6 @@ static bool
 sends(struct test_cluster *cluster, uint64_t leader)
 {
     return replica_of(cluster, (uint32_t)leader)->host->sends_active > 0;
-}
-
-static bool
-votes(struct test_cluster *cluster, uint64_t node)
-{
-    const struct raft_config config = test_status(cluster, (uint32_t)node).raft.config;
-    return raft_config_is(&config, replica_of(cluster, (uint32_t)node)->host->raft_id, RAFT_VOTER);
 }
 
 /* A new node has a snapshot of before its leader was a member, and needs a second one: it comes in

@@ -3,6 +3,7 @@
 
 #include "obs/log.h"
 
+#include <netinet/in.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 #include <cmocka.h>
 
@@ -121,21 +123,37 @@ remove_tree(const char *path)
     skein_assert(rc == 0);
 }
 
-/* Ports that were free a moment ago; all are held until all are known. */
-static void
-find_ports(struct test_cluster *cluster)
+/* Bound and not listening: connections are refused, a node can listen there, and the kernel gives
+ * the port to nobody else while that node is down. */
+static int
+reserve_port(struct skein_addr *out_addr)
 {
-    int handles[REPLICA_NODES_MAX];
-    struct skein_addr any = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
-    for (uint32_t i = 0; i < cluster->count; i++) {
-        handles[i] = skein_socket_listen(&any, 4);
-        skein_assert(handles[i] >= 0);
-        cluster->peers[i].node = i + 1;
-        int rc = skein_socket_local_addr(handles[i], &cluster->peers[i].addr);
-        skein_assert(rc == 0);
-    }
-    for (uint32_t i = 0; i < cluster->count; i++)
-        skein_close(handles[i]);
+    struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t addr_bytes = sizeof addr;
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    skein_assert(fd >= 0);
+    int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
+    if (rc == 0)
+        rc = bind(fd, (struct sockaddr *)&addr, addr_bytes);
+    if (rc == 0)
+        rc = getsockname(fd, (struct sockaddr *)&addr, &addr_bytes);
+    skein_assert(rc == 0);
+    *out_addr = (struct skein_addr){.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1},
+                                    .port = ntohs(addr.sin_port)};
+    return fd;
+}
+
+/* In memory where there is room: one sync of a busy disk outlasts these nodes' election timeout,
+ * and then others lead than the test has arranged. */
+static const char *
+choose_base(void)
+{
+    struct statvfs memory;
+    if (access("/dev/shm", W_OK) == 0 && statvfs("/dev/shm", &memory) == 0 &&
+        (uint64_t)memory.f_bavail * memory.f_frsize >= (UINT64_C(2) << 30))
+        return "/dev/shm";
+    const char *base = getenv("TMPDIR");
+    return base ? base : "/tmp";
 }
 
 struct run {
@@ -147,7 +165,6 @@ static int
 main_fiber(void *arg)
 {
     struct run *run = arg;
-    find_ports(run->cluster);
     run->fn(run->cluster);
     test_stop_all(run->cluster);
     return 0;
@@ -178,12 +195,17 @@ test_run_on(void (*run_main)(int (*main)(void *arg), void *arg), uint32_t count,
     struct test_cluster cluster = {.count = count};
     skein_waitq_init(&cluster.load_wake);
     struct run run = {&cluster, fn};
-    const char *base = getenv("TMPDIR");
-    snprintf(cluster.root, sizeof cluster.root, "%.80s/skein-replica-XXXXXX", base ? base : "/tmp");
+    int reserved[REPLICA_NODES_MAX];
+    snprintf(cluster.root, sizeof cluster.root, "%.80s/skein-replica-XXXXXX", choose_base());
     skein_assert(mkdtemp(cluster.root) != NULL);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         snprintf(cluster.nodes[i].dir, sizeof cluster.nodes[i].dir, "%s/%u", cluster.root, i + 1);
+        cluster.peers[i].node = i + 1;
+        reserved[i] = reserve_port(&cluster.peers[i].addr);
+    }
     run_main(main_fiber, &run);
+    for (uint32_t i = 0; i < count; i++)
+        close(reserved[i]);
     remove_tree(cluster.root);
 }
 

@@ -591,6 +591,7 @@ struct counter {
     int64_t value;
     struct skein_waitq changed;
     int *fiber_ends;
+    bool slow_begun;
 };
 
 struct counter_config {
@@ -651,7 +652,16 @@ counter_bump(void *local, void *arg)
 static int64_t
 counter_slow(void *local, void *arg)
 {
-    return skein_sleep(skein_deadline_in(3 * MS));
+    struct counter *counter = local;
+    counter->slow_begun = true;
+    return skein_sleep(skein_deadline_in(20 * MS));
+}
+
+static int64_t
+counter_slow_begun(void *local, void *arg)
+{
+    const struct counter *counter = local;
+    return counter->slow_begun;
 }
 
 struct invoker {
@@ -684,7 +694,8 @@ a_service_has_an_instance_everywhere(struct check *check)
     struct skein_scope scope;
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "slow", invoke_slow, &invoker, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(MS)) == 0);
+    while (skein_service_invoke_on(service, 2, counter_slow_begun, NULL, SKEIN_NEVER) == 0)
+        skein_yield();
     skein_service_stop(service);
     skein_scope_join(&scope);
     CHECK(check, invoker.result == 0);
