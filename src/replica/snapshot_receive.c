@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A checkpoint file coming in. Chunks arrive in the driver's round and are written by a fiber of
- * their own, in turn; what comes out of turn is dropped, the sender repeats it. What came stays on
- * the disk when the transfer breaks, and the next transfer of the same file goes on behind it.
+ * their own, in turn; a few that overtook others wait for them, more are dropped and sent again.
+ * What came stays on the disk when the transfer breaks, and the next transfer of the same file goes
+ * on behind it.
  */
 #include "obs/log.h"
 #include "replica/state.h"
@@ -190,14 +191,34 @@ process(struct replica *replica, uint32_t from, struct bytes data)
     ack(replica, from, chunk.transfer, answer.state, answer.offset);
 }
 
-static struct inbox_message
-next_pending(struct snapshot_receive *receive)
+static bool
+is_early(const struct snapshot_receive *receive, struct bytes data)
 {
-    struct inbox_message first = receive->pending[0];
-    receive->pending_count--;
+    struct envelope_chunk chunk;
+    return receive->receiver && envelope_get_chunk(data, &chunk) == 0 &&
+           chunk.transfer == receive->transfer &&
+           chunk.offset > checkpoint_receive_offset(receive->receiver);
+}
+
+/* The place of the chunk to process; pending_count: none. Early ones leave room for the missing. */
+static uint32_t
+find_due(const struct snapshot_receive *receive)
+{
     for (uint32_t i = 0; i < receive->pending_count; i++)
+        if (!is_early(receive, receive->pending[i].data))
+            return i;
+    return receive->pending_count > BASE_COUNT_OF(receive->pending) / 2 ? 0
+                                                                        : receive->pending_count;
+}
+
+static struct inbox_message
+take_pending(struct snapshot_receive *receive, uint32_t place)
+{
+    struct inbox_message taken = receive->pending[place];
+    receive->pending_count--;
+    for (uint32_t i = place; i < receive->pending_count; i++)
         receive->pending[i] = receive->pending[i + 1];
-    return first;
+    return taken;
 }
 
 static void
@@ -214,13 +235,14 @@ run(void *arg)
                 break;
             continue;
         }
-        if (receive->pending_count == 0) {
+        uint32_t due = find_due(receive);
+        if (due == receive->pending_count) {
             if (receive->transfer == 0 ||
                 skein_wait(&receive->wake, SKEIN_NEVER) == -SKEIN_ECANCELED)
                 break;
             continue;
         }
-        struct inbox_message next = next_pending(receive);
+        struct inbox_message next = take_pending(receive, due);
         process(replica, next.from, next.data);
         bytes_unref(&next.data);
     }
@@ -228,7 +250,7 @@ run(void *arg)
     end_transfer(receive, true);
     skein_shield(false);
     while (receive->pending_count > 0) {
-        struct inbox_message next = next_pending(receive);
+        struct inbox_message next = take_pending(receive, 0);
         bytes_unref(&next.data);
     }
     receive->running = false;
