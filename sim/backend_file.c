@@ -132,7 +132,8 @@ perform_on_handle(struct sim_op *sop)
         return sim_disk_read(disk, file->inode, op->iov, op->iov_count, op->offset);
     }
     if (op->kind == BACKEND_WRITE) {
-        if (sim_chance(world, faults->write_error_per_mille)) {
+        if (faults->next_write_fails || sim_chance(world, faults->write_error_per_mille)) {
+            sim_disk_faults(disk)->next_write_fails = false;
             perform_write(sop, file, (uint32_t)sim_draw(world, 0, 1000), false);
             sim_trace_event(&world->trace, sop->host->number, "disk.write-error", op->offset, 0, 0);
             return -EIO;

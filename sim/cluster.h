@@ -28,7 +28,9 @@
 #define SIM_CLIENT_PORT 7000
 #define SIM_PEER_PORT 7100
 #define SIM_GROUPS_MAX 16u /* one port for the clients of each */
-#define SIM_CLIENTS_MAX 8
+#define SIM_CLIENTS_MAX 128
+/* So many share their keys, and a seed draws no more: wider histories cannot be decided. */
+#define SIM_TEAM_CLIENTS 8
 #define SIM_EPOCHS_MAX 1024
 #define SIM_FAULTS_MAX 24
 /* A simulated second that does nothing proves nothing. */
@@ -55,6 +57,8 @@ struct sim_rates {
 struct sim_plan {
     uint64_t seed;
     uint32_t node_count, client_count;
+    bool aimed_errors;      /* sim_faults_aim_at_write */
+    bool recycles;          /* checkpoint files, however small they are */
     uint32_t founder_count; /* of node_count; fewer: the members change (members.c) */
     uint32_t group_count;   /* of each node; 1 to SIM_GROUPS_MAX */
     bool ranks;             /* nodes differ in election rank */
@@ -187,6 +191,9 @@ bool sim_faults_may_lose(const struct sim_node *node);
 bool sim_faults_on_disk(struct sim_node *node, enum sim_fault fault);
 /* sim_faults_disk_calm - its disk and its memory do what they are asked to. */
 void sim_faults_disk_calm(struct sim_node *node);
+/* sim_faults_aim_at_write - a durable write begins: it may fail if it is one of the few that repair
+ * a log or install a snapshot, which errors at a rate hardly ever meet. */
+void sim_faults_aim_at_write(struct sim_node *node);
 /* sim_faults_mend - @per_mille of the damaged nodes that cannot be used get a new disk. */
 void sim_faults_mend(struct sim_cluster *cluster, uint32_t per_mille);
 /* sim_faults_restart_ns - how long a node stays down. */
@@ -237,6 +244,9 @@ struct replica_edition sim_upgrade_edition(const struct sim_node *node);
 
 /* ---- oracle*.c (sim/oracle.h) ---- */
 void sim_oracle_start(struct sim_cluster *cluster);
+/* sim_oracle_look_now - a node has read its disk: what it lacks is to be seen before its leader
+ * sends it again. */
+void sim_oracle_look_now(struct sim_cluster *cluster);
 void sim_oracle_close(struct sim_cluster *cluster);
 /* sim_oracle_on_sent - a RAFT message of node @from is on its way. */
 void sim_oracle_on_sent(struct sim_cluster *cluster, uint32_t from, uint32_t group,

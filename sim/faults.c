@@ -278,6 +278,7 @@ on_step(struct sim_event *event)
     uint32_t steps_max = cluster->plan.fault_steps_max;
     if (steps_max && cluster->fault_steps++ >= steps_max) {
         cluster->plan.aimed_per_mille = cluster->plan.aimed_write_per_mille = 0;
+        cluster->plan.aimed_errors = false;
         return;
     }
     enum sim_fault fault = draw_fault(cluster);
@@ -335,8 +336,10 @@ on_write(struct sim_host *host, uint64_t latency_ns)
 {
     struct sim_cluster *cluster = host->world->owner;
     struct sim_world *world = host->world;
-    if (!cluster->faults_on || host->number > cluster->plan.node_count ||
-        cluster->aimed_event.slot != 0 || !sim_chance(world, cluster->plan.aimed_write_per_mille))
+    if (!cluster->faults_on || host->number > cluster->plan.node_count)
+        return;
+    sim_faults_aim_at_write(&cluster->nodes[host->number - 1]);
+    if (cluster->aimed_event.slot != 0 || !sim_chance(world, cluster->plan.aimed_write_per_mille))
         return;
     cluster->aimed_node = host->number;
     sim_event_at(world, &cluster->aimed_event, world->now_ns + sim_draw(world, 0, latency_ns));

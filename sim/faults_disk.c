@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/state.h"
 #include "sim/cluster.h"
 
 static uint32_t
@@ -36,6 +37,28 @@ sim_faults_disk_calm(struct sim_node *node)
                                  .write_error_per_mille = always->write_error,
                                  .sync_error_per_mille = always->sync_error};
     node->host->memory_error_per_mille = always->memory_error;
+}
+
+/* Most of all the write that would end a repair. */
+static uint32_t
+aimed_error_per_mille(const struct replica *replica)
+{
+    if (!replica || !replica->raft)
+        return 0;
+    if (replica->repairing && !raft_repairing(replica->raft))
+        return 600;
+    return replica->repairing || raft_snapshot_pending(replica->raft) ? 50 : 0;
+}
+
+void
+sim_faults_aim_at_write(struct sim_node *node)
+{
+    const struct sim_plan *plan = &node->cluster->plan;
+    for (uint32_t group = 0; plan->aimed_errors && group < plan->group_count; group++) {
+        uint32_t per_mille = aimed_error_per_mille(sim_node_group(node, group));
+        if (per_mille > 0 && sim_chance(&node->cluster->world, per_mille))
+            sim_disk_faults(node->host->disk)->next_write_fails = true;
+    }
 }
 
 /* A bit rots, or a write turns out to have gone astray, while the machine is off; what its node

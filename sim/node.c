@@ -79,6 +79,7 @@ fill_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.checkpoint_entries = plan->checkpoint_entries;
     options->replica.checkpoint_interval_ns = plan->checkpoint_interval_ns;
     options->replica.checkpoints_kept = plan->checkpoints_kept;
+    options->replica.checkpoint_spare_bytes_min = plan->recycles ? 1 : 0;
     options->replica.snapshot_chunk_bytes = plan->snapshot_chunk_bytes;
     options->replica.append_bytes_max = plan->append_bytes_max;
     options->replica.lease_drift_ppm = SIM_DRIFT_PPM;
@@ -165,20 +166,23 @@ node_main(void *arg)
         return die(node, rc);
     node->kv = kv;
     note_set_aside(node);
+    sim_oracle_look_now(node->cluster);
     struct waiter waiter = {.node = node};
     struct skein_scope scope;
     skein_scope_init(&scope);
     rc = skein_spawn(&scope, "supervisor", wait_for_failure, &waiter, SKEIN_STACK_SMALL);
     while (rc == 0 && !node->stop_asked && waiter.result == 0)
         rc = skein_wait(&node->stopping, SKEIN_NEVER);
-    if (waiter.result < 0 && !node->stop_asked)
-        return die(node, waiter.result);
+    int code = node->stop_asked ? 0 : waiter.result;
+    /* Mostly a node that has failed ends in order, as the program does, and works on until then. */
+    if (code < 0 && skein_random() % 4 == 0)
+        return die(node, code);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     node->kv = NULL;
     sim_groups_stop(groups);
     kv_node_stop(kv);
-    return 0;
+    return code;
 }
 
 static void

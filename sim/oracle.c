@@ -280,6 +280,13 @@ sim_oracle_start(struct sim_cluster *cluster)
 }
 
 void
+sim_oracle_look_now(struct sim_cluster *cluster)
+{
+    if (cluster->oracle)
+        sim_event_at(&cluster->world, &cluster->sample_event, cluster->world.now_ns);
+}
+
+void
 sim_oracle_close(struct sim_cluster *cluster)
 {
     if (!cluster->oracle)

@@ -47,7 +47,7 @@ draw_weights(struct sim_plan *plan, struct prng *random)
         plan->fault_gap_ns_max = prng_range(random, 150, 800) * SIM_MS;
         plan->checkpoint_log_bytes = 256;
         plan->keep_log_bytes = 0;
-        plan->client_count = SIM_CLIENTS_MAX;
+        plan->client_count = SIM_TEAM_CLIENTS;
         plan->think_ns_max = 30 * SIM_MS;
     }
     static const uint64_t aimed[] = {0, 0, 100, 300, 600};
@@ -101,7 +101,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     if (options->node_count)
         plan->node_count = options->node_count;
     plan->founder_count = plan->node_count;
-    plan->client_count = (uint32_t)prng_range(random, 3, SIM_CLIENTS_MAX);
+    plan->client_count = (uint32_t)prng_range(random, 3, SIM_TEAM_CLIENTS);
     plan->link_tcp = prng_chance(random, 1, 5);
     plan->tick_ns = prng_range(random, 20, 50) * SIM_MS;
     plan->election_ticks = (uint32_t)prng_range(random, 5, 10);
@@ -132,6 +132,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->latency_shape = (enum sim_net_shape)pick(random, shapes, BASE_COUNT_OF(shapes));
     plan->piece_bytes_max = pick(random, pieces, BASE_COUNT_OF(pieces));
     draw_weights(plan, random);
+    plan->recycles = prng_chance(random, 1, 3);
     plan->upgrade = draw_upgrade(plan);
     plan->balance_load = draw_balance(plan);
     sim_settings_apply(&options->settings, plan);
@@ -148,6 +149,8 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     }
     if (options->faults_off >> SIM_FAULT_COUNT & 1)
         plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
+    else
+        plan->aimed_errors = plan->weights[SIM_FAULT_DISK_ERRORS] > 0;
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
@@ -181,8 +184,9 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     cluster->world.owner = cluster;
     cluster->world.log = options->log;
     cluster->world.shuffle = options->shuffle;
+    uint64_t team_count = (cluster->plan.client_count + SIM_TEAM_CLIENTS - 1) / SIM_TEAM_CLIENTS;
     cluster->world.event_count_max =
-        EVENTS_PER_SECOND_MAX *
+        EVENTS_PER_SECOND_MAX * team_count *
         ((cluster->plan.safety_ns + cluster->plan.liveness_ns) / SIM_SECOND);
     struct sim_net_options *net = sim_net_options(cluster->world.net);
     net->shape = cluster->plan.latency_shape;

@@ -294,6 +294,19 @@ a_hundred_changes_of_members(void **state)
     assert_true(changes >= 100);
 }
 
+/* So many write a state of hundreds of chunks, which overtake each other on their way to a node
+ * that was away: it has to catch up in time all the same. */
+static void
+a_crowd_of_clients(void **state)
+{
+    const struct sim_run_options options = {
+        .seed = 4, .seconds = 10, .client_count = SIM_CLIENTS_MAX};
+    struct sim_run_result result;
+    sim_run(&options, &result);
+    assert_string_equal(result.reason, "");
+    assert_int_equal(result.verdict, SIM_PASSED);
+}
+
 /* All of the page is in it, and the data is what the run did. */
 static void
 a_run_is_drawn(void **state)
@@ -445,6 +458,7 @@ main(void)
         cmocka_unit_test(a_cluster_is_upgraded),
         cmocka_unit_test(a_log_is_not_cut_at_a_name_that_can_vanish),
         cmocka_unit_test(known_bugs_are_seen),
+        cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_run_is_drawn),
         cmocka_unit_test(every_line_is_drawn),
         cmocka_unit_test(faults_are_named),

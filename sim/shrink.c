@@ -135,7 +135,7 @@ sim_shrink(const struct sim_run_options *options,
         bool some = out_result->options.faults_off != (2u << SIM_FAULT_COUNT) - 1;
         any = (some && by_halves(&shrink, 1, steps ? steps : 256, set_steps)) || any;
         uint32_t clients = out_result->options.client_count;
-        any = by_halves(&shrink, 1, clients ? clients : SIM_CLIENTS_MAX, set_clients) || any;
+        any = by_halves(&shrink, 1, clients ? clients : SIM_TEAM_CLIENTS, set_clients) || any;
     }
     return shrink.error;
 }

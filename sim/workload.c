@@ -385,10 +385,12 @@ static void
 read_group(struct sim_client *client, uint32_t group)
 {
     uint32_t key_count = workload_key_count(client->cluster);
+    uint32_t place = (client->number - 1) % SIM_TEAM_CLIENTS;
+    uint32_t rest = client->cluster->plan.client_count - (client->number - 1 - place);
+    uint32_t team_count = rest < SIM_TEAM_CLIENTS ? rest : SIM_TEAM_CLIENTS;
     leave_node(client);
     client->group = group;
-    for (uint32_t key = client->number - 1; key < key_count;
-         key += client->cluster->plan.client_count) {
+    for (uint32_t key = place; key < key_count; key += team_count) {
         uint64_t before = client->done_count;
         while (client->done_count == before) {
             if (ensure_connected(client) < 0)

@@ -50,6 +50,10 @@ name_key(const struct sim_client *client, struct workload_op *op, uint32_t key)
         *to++ = '.';
         to += decimal_put(to, client->group);
     }
+    if (client->number > SIM_TEAM_CLIENTS) {
+        *to++ = 't';
+        to += decimal_put(to, (client->number - 1) / SIM_TEAM_CLIENTS);
+    }
     *to = '\0';
 }
 

@@ -44,6 +44,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_LOG_CUT_EARLY] = "log-cut-early",
     [MUTATION_LEASE_FROM_ANSWER] = "lease-from-answer",
     [MUTATION_REMOVED_TOO_SOON] = "removed-too-soon",
+    [MUTATION_REPAIR_UNSYNCED] = "repair-unsynced",
 };
 
 const char *

@@ -94,6 +94,7 @@ struct keep {
     const char *part; /* its name; NULL: the newest one, when it is newer than every whole file */
     bool parts_only;  /* whole files stay */
     bool gently;
+    uint64_t spare_bytes_min;
     bool unsynced; /* what is back after a power loss goes the next time */
 };
 
@@ -167,13 +168,13 @@ remove_gently(const char *path)
 /* A file that nobody needs or reads. Blocks that are kept for the next one need be neither freed
  * nor found again. */
 static int
-retire(const char *dir, const char *path)
+retire(const char *dir, const char *path, uint64_t spare_bytes_min)
 {
     char spare[CHECKPOINT_PATH_BYTES];
     struct skein_stat stat;
     if (skein_file_stat(path, &stat) < 0 || stat.size_bytes > SPARE_BYTES_MAX)
         return remove_gently(path);
-    if (stat.size_bytes <= STEP_BYTES)
+    if (stat.size_bytes < spare_bytes_min)
         return skein_file_unlink(path, 0);
     checkpoint_spare_path(dir, spare);
     return skein_file_rename(path, spare);
@@ -193,7 +194,7 @@ sweep(const char *dir, const struct keep *keep, uint64_t *out_newest)
         if (stays(keep, &survey, names.names[i]))
             continue;
         put_path(dir, names.names[i], path, sizeof(path));
-        rc = keep->gently ? retire(dir, path) : skein_file_unlink(path, 0);
+        rc = keep->gently ? retire(dir, path, keep->spare_bytes_min) : skein_file_unlink(path, 0);
         removed = true;
     }
     skein_names_deinit(&names);
@@ -244,12 +245,13 @@ checkpoint_verify_newest(const char *dir, char out_why[512])
 }
 
 int
-checkpoint_prune(const char *dir, uint32_t keep_count, bool gently)
+checkpoint_prune(const char *dir, uint32_t keep_count, bool gently, uint64_t spare_bytes_min)
 {
     uint64_t newest = 0;
     const struct keep keep = {.whole_count = keep_count ? keep_count : 1,
                               .temporary = true,
                               .gently = gently,
+                              .spare_bytes_min = spare_bytes_min ? spare_bytes_min : STEP_BYTES,
                               .unsynced = true};
     return sweep(dir, &keep, &newest);
 }

@@ -112,7 +112,8 @@ cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_
     struct host *host = replica->host;
     bool is_read = host->sends_active > 0 || host->backups_open > 0;
     if (!replica->receive.receiver)
-        (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, !is_read);
+        (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, !is_read,
+                                host->options.checkpoint_spare_bytes_min);
 }
 
 static void

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/mutation.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -132,10 +133,18 @@ others_repair(const struct replica *replica)
     return false;
 }
 
+static bool
+is_whole(const struct replica *replica)
+{
+    if (mutation_on(MUTATION_REPAIR_UNSYNCED))
+        return !raft_repairing(replica->raft) && replica->entry_writes_ahead == 0 && !replica->held;
+    return raft_repaired(replica->raft);
+}
+
 void
 repair_turn(struct replica *replica)
 {
-    if (!replica->repairing || !raft_repaired(replica->raft))
+    if (!replica->repairing || !is_whole(replica))
         return;
     char path[4096];
     snprintf(path, sizeof path, "%s/" REPAIR_NAME, replica->dir);
