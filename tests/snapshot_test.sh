@@ -108,6 +108,13 @@ until_is 3 sh -c "redis-cli -p $((base + 22)) skein members | grep -c voter"
 kill_node 21
 until_is OK redis-cli -p $((base + 22)) set greeting again
 until_is again redis-cli -p $((base + 23)) get greeting
+# Alone, a node cannot know what it has missed: it gives no backup.
+kill_node 22
+kill_node 23
+SKEIN_COMMAND_TIMEOUT_MS=200 serve 1 "$dir/b1" 20
+until_is PONG redis-cli -p $((base + 21)) ping
+redis-cli -p $((base + 21)) skein snapshot >"$dir/out"
+grep -aq "^ERR no majority" "$dir/out" || fault "a backup of a node that has missed a write"
 
 echo "$faults faults"
 [ "$faults" -eq 0 ]

@@ -104,9 +104,7 @@ catch_up(const struct kv_face *face)
 static int
 take_all(const struct kv_face *face, struct backup *backup)
 {
-    struct replica_status status;
-    replica_status(kv_face_group(face, 0), &status);
-    int rc = face->group_count > 1 || status.raft.role == RAFT_LEADER ? catch_up(face) : 0;
+    int rc = 0;
     while (rc == 0 && backup->count < face->group_count) {
         rc = replica_backup(kv_face_group(face, backup->count), skein_deadline_in(CHECKPOINT_NS),
                             &backup->files[backup->count]);
@@ -119,7 +117,15 @@ static int
 send_snapshot(struct kv_conn *conn)
 {
     struct backup backup = {.count = 0};
-    int rc = take_all(conn->face, &backup);
+    int rc = catch_up(conn->face);
+    if (rc < 0) {
+        kv_reply_errorf(conn_buffer_out(conn),
+                        "ERR no majority confirms that this node has every write (%s); save again "
+                        "when there is a leader",
+                        skein_error_name(rc));
+        return 0;
+    }
+    rc = take_all(conn->face, &backup);
     if (rc == -SKEIN_ENOTFOUND)
         kv_reply_error(conn_buffer_out(conn), "ERR this node has applied nothing yet");
     else if (rc < 0)
