@@ -12,6 +12,7 @@ raft_promotable(const struct raft *raft)
 static void
 ask_for_votes(struct raft *raft, enum raft_message_type type, uint64_t term, bool transfer)
 {
+    uint64_t commit = raft->options.etcd_rules ? 0 : raft->log.commit;
     for (uint32_t i = 0; i < raft->config.count; i++) {
         uint64_t to = raft->config.ids[i];
         if (to == raft->id || !(raft->config.roles[i] & (RAFT_VOTER | RAFT_OUTGOING)))
@@ -22,6 +23,8 @@ ask_for_votes(struct raft *raft, enum raft_message_type type, uint64_t term, boo
                             .term = term,
                             .index = raft_log_last(&raft->log),
                             .log_term = raft_log_last_term(&raft->log),
+                            .commit = commit,
+                            .reject_hint = raft_log_term(&raft->log, commit),
                             .context = transfer ? RAFT_CONTEXT_TRANSFER : 0,
                         });
     }

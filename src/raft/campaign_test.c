@@ -368,10 +368,43 @@ test_stranger_does_not_count(void **state)
     testnet_deinit(&net);
 }
 
+/* Only node 1 can be elected, and it has forgotten that node 3 was added: it waits for node 2, who
+ * is gone, and asks node 3 nothing. */
+static void
+test_request_tells_what_is_committed(void **state)
+{
+    struct testnet net;
+    lead(&net, 3);
+    assert_int_equal(testnet_change(&net, 1, true, 3), 0);
+    testnet_run(&net);
+    uint64_t without = testnet_commit(&net, 1);
+    assert_int_equal(testnet_change(&net, 1, false, 3), 0);
+    testnet_tick(&net, 3);
+    assert_int_equal(testnet_commit(&net, 3), without + 1);
+    testnet_crash(&net, 2);
+    testnet_isolate(&net, 1, true);
+    propose(&net, 1, "longer");
+    testnet_crash(&net, 1);
+    net.nodes[1].hard_state.commit = without;
+    testnet_start(&net, 1);
+    testnet_isolate(&net, 1, false);
+    /* Of another entry at that index it says nothing. */
+    struct raft_message other = testnet_message(RAFT_PRE_VOTE, 3, 1, 3);
+    other.commit = other.index = without + 1;
+    other.reject_hint = other.log_term = 2;
+    assert_int_equal(step(&net, 1, other), 0);
+    assert_int_equal(testnet_commit(&net, 1), without);
+    testnet_tick(&net, 100);
+    assert_int_equal(testnet_leader(&net), 1);
+    testnet_check(&net);
+    testnet_deinit(&net);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_request_tells_what_is_committed),
         cmocka_unit_test(test_simple_election),
         cmocka_unit_test(test_elects_itself_by_time),
         cmocka_unit_test(test_single_voter_waits_for_its_disk),

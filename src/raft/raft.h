@@ -127,9 +127,10 @@ struct raft_snapshot {
 enum raft_message_type {
     RAFT_APPEND = 1,      /* leader -> follower: entries after (prev) index, log_term */
     RAFT_APPEND_RESPONSE, /* index: last matched, or with reject: hint in reject_hint, log_term */
-    RAFT_VOTE,            /* candidate: last index, log_term; context: RAFT_CONTEXT_TRANSFER */
-    RAFT_VOTE_RESPONSE,   /* with reject: index, log_term of the last committed entry */
-    RAFT_PRE_VOTE,        /* term is the one the sender would start (thesis section 9.6) */
+    RAFT_VOTE, /* candidate: last index, log_term; commit, and its term in reject_hint; context:
+                  RAFT_CONTEXT_TRANSFER */
+    RAFT_VOTE_RESPONSE, /* with reject: index, log_term of the last committed entry */
+    RAFT_PRE_VOTE,      /* term is the one the sender would start (thesis section 9.6) */
     RAFT_PRE_VOTE_RESPONSE,
     RAFT_SNAPSHOT,           /* leader -> follower: snapshot */
     RAFT_HEARTBEAT,          /* commit; context: a read's */
@@ -232,6 +233,7 @@ struct raft_options {
      * - a voter's refusal tells what is committed, so that members that were not told of a removal
      *   stop asking the removed one (row 26); and a leader that asks for votes itself is no reason
      *   to believe that it leads (row 34);
+     * - a request for votes tells what is committed, too: its sender's addition may be news;
      * - a follower whose log ends before what the leader knows it acknowledged says so, and is
      *   believed: its disk was lost (row 28);
      * - whoever moves on to a later term tells the leader it followed, which so learns at once that

@@ -16,6 +16,14 @@ up_to_date(const struct raft *raft, const struct raft_message *m)
     return m->index >= raft_log_last(&raft->log);
 }
 
+/* Without a leader, elections are the only way to hear that a change of members is in force. */
+static void
+learn_commit(struct raft *raft, uint64_t index, uint64_t term)
+{
+    if (raft->role != RAFT_LEADER && raft_log_matches(&raft->log, index, term))
+        raft_commit_to(raft, index);
+}
+
 int
 raft_on_vote(struct raft *raft, const struct raft_message *m)
 {
@@ -26,6 +34,9 @@ raft_on_vote(struct raft *raft, const struct raft_message *m)
     /* Also of who knows no configuration yet, or another one: whoever asks counts it as a voter,
      * and may need its vote before it can tell it (row 24). */
     bool granted = may_vote && up_to_date(raft, m);
+    /* With the longer log this node has to stand itself, and may not know that the sender votes. */
+    if (!granted)
+        learn_commit(raft, m->commit, m->reject_hint);
     struct raft_message answer = {
         .type = pre ? RAFT_PRE_VOTE_RESPONSE : RAFT_VOTE_RESPONSE,
         .to = m->from,
@@ -54,9 +65,8 @@ raft_on_vote_response(struct raft *raft, const struct raft_message *m)
     /* A removed node with a longer log stands for no election and refuses its vote to those who
      * have not heard that its removal is committed, and so go on asking it: let them hear (row 26).
      */
-    if (m->reject && m->index && raft->role != RAFT_LEADER &&
-        raft_log_matches(&raft->log, m->index, m->log_term))
-        raft_commit_to(raft, m->index);
+    if (m->reject)
+        learn_commit(raft, m->index, m->log_term);
     /* Answers to a pre-vote are never votes, nor the other way round (row 34c). */
     if (raft->role != (pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE))
         return 0;
