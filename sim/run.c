@@ -252,7 +252,9 @@ run_liveness(struct sim_cluster *cluster)
 static void
 run_convergence(struct sim_cluster *cluster)
 {
-    uint64_t until_ns = cluster->world.now_ns + CONVERGE_NS;
+    /* A longer run has written more keys, and each is read once more. */
+    uint64_t longer_ns = cluster->plan.liveness_ns - PHASE_SECONDS * SIM_SECOND;
+    uint64_t until_ns = cluster->world.now_ns + CONVERGE_NS + longer_ns / 4;
     sim_faults_heal_all(cluster);
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
