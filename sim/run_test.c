@@ -243,6 +243,8 @@ run_uneven(const char *balance, struct balance_seen *seen)
         .node_count = 3, .seconds = 60, .client_count = 8, .group_count = 8};
     assert_int_equal(sim_faults_parse("none", &options.faults_off), 0);
     assert_int_equal(sim_settings_take(&options.settings, balance, why), 0);
+    /* Who needs a snapshot for every few entries has delays of its own, whoever leads. */
+    assert_int_equal(sim_settings_take(&options.settings, "keep-bytes=32768", why), 0);
     /* Without priorities, which decide first. */
     for (options.seed = 2; options.seed <= 5; options.seed++) {
         struct sim_run_result result;
