@@ -14,7 +14,7 @@
 /* Election timeouts: of leading before it is yielded, and between two tries. */
 #define SETTLED_TIMEOUTS 2u
 #define YIELD_TIMEOUTS 10u
-/* Entries that may be on their way to an heir that balance has chosen: the group is busy. */
+/* Entries that may be on their way to an heir: in a busy group it never has all (thrift.h). */
 #define BEHIND_MAX 64u
 
 static void
@@ -90,14 +90,13 @@ replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
 }
 
 static bool
-may_lead(const struct replica *replica, const struct raft_status *status, uint32_t place,
-         uint64_t behind_max)
+may_lead(const struct replica *replica, const struct raft_status *status, uint32_t place)
 {
     const struct raft_peer_status *peer = &status->peers[place];
     return raft_config_is(&replica->config, peer->id, RAFT_VOTER) &&
            !raft_config_is(&replica->config, peer->id, RAFT_WITNESS) &&
            members_answers(replica, replica_raft_node(peer->id)) && peer->state == RAFT_REPLICATE &&
-           peer->match + behind_max >= status->hard_state.commit;
+           peer->match + BEHIND_MAX >= status->hard_state.commit;
 }
 
 uint64_t
@@ -107,7 +106,7 @@ card_heir(const struct replica *replica, uint32_t node)
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < status.peer_count; i++)
         if (replica_raft_node(status.peers[i].id) == node && node != replica->host->options.node &&
-            may_lead(replica, &status, i, BEHIND_MAX))
+            may_lead(replica, &status, i))
             return status.peers[i].id;
     return RAFT_NONE;
 }
@@ -122,8 +121,7 @@ find_better(const struct replica *replica)
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < status.peer_count; i++) {
         const struct peer *peer = host_peer(replica->host, replica_raft_node(status.peers[i].id));
-        if (!peer || !peer->has_card || peer->rank >= best_rank ||
-            !may_lead(replica, &status, i, 0))
+        if (!peer || !peer->has_card || peer->rank >= best_rank || !may_lead(replica, &status, i))
             continue;
         best_rank = peer->rank;
         best = status.peers[i].id;

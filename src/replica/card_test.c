@@ -45,8 +45,11 @@ best_rank_leads(struct test_cluster *cluster)
     write_on(cluster, 1, 21, 20);
     skein_assert(test_start(cluster, 3, why) == 0);
     uint32_t id = 41;
-    for (; !leads(cluster, 3); id++)
+    for (; !leads(cluster, 3); id++) {
+        skein_assert(id + 20 < TEST_IDS); /* they last for six seconds at least */
         skein_assert(test_write(cluster, 1, id) == 0);
+        skein_assert(skein_sleep(skein_deadline_in(100000)) == 0);
+    }
     write_on(cluster, 2, id, 20);
     for (uint32_t i = 1; i < id + 20; i++) {
         skein_assert(test_read(cluster, 1, i, &times) == 0);
