@@ -13,7 +13,7 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* A change that has not come on for so long is given up, unless a state is being sent. */
+/* A change that has not come on for so long is given up. While a state is sent it comes on. */
 #define CHANGE_PATIENCE_NS (60 * UINT64_C(1000000000))
 
 const char *
@@ -420,8 +420,11 @@ members_turn(struct replica *replica, uint64_t now_ns)
     if (change->status.state != REPLICA_CHANGE_RUNNING)
         return;
     int rc = step(replica, now_ns);
+    if (replica->host->sends_active > 0)
+        change->sent_ns = now_ns;
+    uint64_t since_ns = change->sent_ns > change->moved_ns ? change->sent_ns : change->moved_ns;
     if (rc == 0 && change->status.state == REPLICA_CHANGE_RUNNING && !change->waits_for_groups &&
-        replica->host->sends_active == 0 && now_ns > change->moved_ns + CHANGE_PATIENCE_NS)
+        now_ns > since_ns + CHANGE_PATIENCE_NS)
         rc = -SKEIN_ETIMEDOUT;
     if (rc < 0)
         end(replica, rc);

@@ -358,13 +358,21 @@ has_applied(struct test_cluster *cluster, uint64_t count)
     return test_machine(cluster, 4)->total >= count;
 }
 
-static void
-let_lead_4(struct test_cluster *cluster)
+/* Asked again and again: who has not applied its promotion yet does not take over. */
+static bool
+takes_over(struct test_cluster *cluster, uint64_t node)
 {
     char why[512];
     uint32_t leader = test_leader(cluster);
-    skein_assert(leader == 4 || replica_transfer(replica_of(cluster, leader), 4, why) == 0);
-    test_wait(cluster, rules, 4);
+    if (leader != node)
+        (void)!replica_transfer(replica_of(cluster, leader), (uint32_t)node, why);
+    return leader == node;
+}
+
+static void
+let_lead_4(struct test_cluster *cluster)
+{
+    test_wait(cluster, takes_over, 4);
 }
 
 /* Four nodes, the last one a learner that has what was written. */

@@ -158,6 +158,7 @@ struct member_change {
     uint64_t round_begun_ns[REPLICA_NODES_MAX];
     uint64_t matched[REPLICA_NODES_MAX];
     uint64_t moved_ns;        /* when it last came on */
+    uint64_t sent_ns;         /* when a state was last being sent: it has yet to be loaded then */
     bool waits_for_groups;    /* on the first one's leader: the others go on by themselves */
     uint64_t settled_boot_ns; /* the first group is as it is since then; 0: to be noted */
 };
