@@ -101,6 +101,8 @@ take(const struct flags_command *command, int argc, char **argv, int *at, bool *
         return set(command, row, source, equals + 1, options);
     if (*at + 1 >= argc)
         return usage(command, source, "needs a value");
+    if (strncmp(argv[*at + 1], "--", 2) == 0)
+        return usage(command, source, "needs a value; one that begins with -- is joined by =");
     return set(command, row, source, argv[++*at], options);
 }
 

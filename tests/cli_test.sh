@@ -101,6 +101,7 @@ refused 64 "the host is an IPv4 address, \[an IPv6 address\] or localhost" serve
     --peers 1=node/1:7101 --data "$dir/x"
 refused 64 "the port is 1 to 65535" serve --node 1 --peers 1=127.0.0.1:0 --data "$dir/x"
 refused 64 "\-\-tick-ms: needs a value" serve "${least[@]}" --data "$dir/x" --tick-ms
+refused 64 "\-\-trace: needs a value" sim --seed 1 --trace --log
 refused 64 "\-\-data: \"\" is not a text" serve "${least[@]}" --data ""
 refused 64 "\-\-listen: .* is not an address" serve --node 1 --peers "$peers" --data "$dir/x" --listen here
 refused 64 "not loopback.*--allow-plaintext" serve --node 1 --peers "$peers" --data "$dir/x" \
