@@ -11,6 +11,7 @@
 #include "core/overflow.h"
 #include "core/uring_internal.h"
 #include "skein/error.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 #define URING_MAGIC 0x736b7572696e6731ull
@@ -194,6 +195,8 @@ on_submit(struct backend *backend, struct backend_op *op)
         return;
     if (op->kind == BACKEND_CLOSE)
         submit_close(uring, op);
+    if (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC))
+        gather_pause(&uring->gather, on_now_ns(backend));
     if (!is_for_helpers(op->kind)) {
         uring_submit_to_ring(uring, op);
         return;

@@ -68,6 +68,18 @@ test_what_was_busy_long_ago_does_not_count(void **state)
 }
 
 static void
+test_a_commit_is_not_held_up(void **state)
+{
+    struct uring_gather gather;
+    uint64_t now_ns = 5 * MS;
+    gather_open(&gather);
+    gather_wanted(&gather, now_ns);
+    gather_pause(&gather, now_ns += MS / 2);
+    assert_int_equal(wanted_after(&gather, &now_ns, 100, MS - 1), 0);
+    assert_int_equal(gather_wanted(&gather, now_ns + 1), 32);
+}
+
+static void
 test_never_is_never(void **state)
 {
     struct uring_gather gather;
@@ -104,6 +116,7 @@ main(void)
         cmocka_unit_test(test_few_busy_streams_are_not_waited_for),
         cmocka_unit_test(test_many_are_in_proportion_and_bounded),
         cmocka_unit_test(test_what_was_busy_long_ago_does_not_count),
+        cmocka_unit_test(test_a_commit_is_not_held_up),
         cmocka_unit_test(test_never_is_never),
         cmocka_unit_test(test_timers_are_not_late),
     };
