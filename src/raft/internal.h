@@ -198,6 +198,7 @@ struct raft {
     bool reads_forwarded; /* to the leader of now, and not known to be answered */
     bool reads_dropped;
     bool flush_wanted;
+    bool apply_deferred; /* by the last Ready */
     struct raft_messages messages;
     struct raft_messages after_append;
     struct raft_read_state *read_states;

@@ -221,6 +221,9 @@ struct raft_options {
                              what cannot be done is skipped when it is applied */
     bool apply_with_write; /* committed entries come out in the Ready that hands them out to be
                               written; the driver writes before it applies. Else: when durable */
+    /* A Ready with entries to write leaves the committed ones to the next, so that the disk can
+     * work while they are applied. Never two Readies in a row. */
+    bool write_before_apply;
     /* Every event makes its messages at once, as in etcd. Else they are collected until the next
      * Ready, so that a turn's proposals travel together and one heartbeat asks for all reads; and
      * a follower learns what is committed with the next entries or heartbeat, at once only when it
@@ -407,6 +410,7 @@ struct raft_ready {
     /* Committed entries to apply, in order, each with a reference. */
     struct raft_entry *apply;
     size_t apply_count;
+    bool apply_deferred; /* write_before_apply: begin the write, then take the next Ready */
 
     struct raft_read_state *read_states;
     size_t read_state_count;

@@ -206,6 +206,7 @@ run_seed(uint64_t seed)
     net.options.election_ticks = wild ? 3 : 10;
     net.options.quiesce_ticks = seed % 7 == 0 ? 4 : 0;
     net.options.lease_ns = !wild && seed % 3 == 0 ? 100 : 0;
+    net.options.write_before_apply = seed % 4 < 2;
     net.options.eager_sends = seed % 5 == 0;
     for (uint64_t id = 1; id <= nodes; id++) {
         testnet_crash(&net, id);

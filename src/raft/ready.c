@@ -136,6 +136,11 @@ take_apply(struct raft *raft, struct raft_ready *out)
     struct raft_log *log = &raft->log;
     uint64_t max = raft->options.apply_bytes_max;
     uint64_t end = apply_end(raft);
+    raft->apply_deferred = raft->options.write_before_apply && !raft->apply_deferred &&
+                           out->entry_count > 0 && log->applying < end;
+    out->apply_deferred = raft->apply_deferred;
+    if (out->apply_deferred)
+        return;
     uint64_t room = max > log->applying_bytes ? max - log->applying_bytes : 0;
     out->apply = raft_log_copy(log, log->applying + 1, end, room, &out->apply_count);
     for (size_t i = 0; i < out->apply_count; i++)

@@ -519,6 +519,39 @@ test_uncommitted_limit(void **state)
     testnet_deinit(&net);
 }
 
+/* How many entries node 1 gets to apply with the append that follows @index. */
+static size_t
+applies_with(struct testnet *net, uint64_t index, uint64_t commit, bool deferred)
+{
+    struct raft *raft = net->nodes[1].raft;
+    struct raft_message m = append(2, 1, 1, index, 1, 1, 1);
+    struct raft_ready ready;
+    m.commit = commit;
+    assert_int_equal(step(net, 1, m), 0);
+    raft_take_ready(raft, &ready);
+    assert_int_equal(ready.entry_count, 1);
+    assert_int_equal(ready.apply_deferred, deferred);
+    assert_int_equal(raft_has_ready(raft), deferred);
+    size_t count = ready.apply_count;
+    raft_ready_deinit(&ready);
+    return count;
+}
+
+static void
+test_writes_go_first_and_starve_nothing(void **state)
+{
+    struct testnet net;
+    const uint64_t terms[] = {1, 1, 1};
+    testnet_init(&net, 3, 3, 1);
+    net.options.write_before_apply = true;
+    testnet_set_log(&net, 1, terms, 3, 1);
+    assert_int_equal(applies_with(&net, 3, 0, false), 0);
+    assert_int_equal(applies_with(&net, 4, 1, true), 0);
+    assert_int_equal(applies_with(&net, 5, 2, false), 2);
+    assert_int_equal(applies_with(&net, 6, 3, true), 0);
+    testnet_deinit(&net);
+}
+
 int
 main(void)
 {
@@ -542,6 +575,7 @@ main(void)
         cmocka_unit_test(test_pipeline_survives_loss),
         cmocka_unit_test(test_inflight_limit),
         cmocka_unit_test(test_uncommitted_limit),
+        cmocka_unit_test(test_writes_go_first_and_starve_nothing),
     };
     return cmocka_run_group_tests_name("raft append", tests, NULL, NULL);
 }

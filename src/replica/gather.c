@@ -60,10 +60,10 @@ gather_expect(struct returning *returning, uint32_t queued, uint32_t answered, u
         smooth(&returning->pace_ns,
                (returning->last_ns - returning->answered_ns) / returning->back_count);
     /* A third is taken off the round: it has the sending of the last one's answers in it. */
-    bool in_halves =
+    returning->in_halves =
         all >= HALVES_COUNT_MIN && returning->pace_ns * all > returning->round_ns * 2 / 3;
     /* A little less than half, so that the smaller one does not wait for the other. */
-    returning->count = in_halves ? all * 9 / 20 : queued + most_of(answered);
+    returning->count = returning->in_halves ? all * 9 / 20 : queued + most_of(answered);
     returning->end_ns = now_ns + (took_ns < GATHER_NS_MAX ? took_ns : GATHER_NS_MAX);
     returning->answered_ns = now_ns;
     returning->awaited_count = most_of(answered);

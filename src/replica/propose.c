@@ -72,7 +72,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
 }
 
 /* Behind an entry that is under way, the next one gathers; and after it, until most of those who
- * wrote it are back. */
+ * wrote it are back. A half that is complete goes as soon as the other is committed. */
 static bool
 is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
@@ -82,6 +82,9 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
         return count < replica->writers.count &&
                gather_until(replica, replica->writers.end_ns, now_ns);
     const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
+    if (replica->writers.in_halves && count >= replica->writers.count &&
+        raft_figures(replica->raft).commit >= last->index)
+        return false;
     return gather_until(replica, last->begun_ns + GATHER_NS_MAX, now_ns);
 }
 
@@ -89,8 +92,11 @@ void
 propose_answered(struct replica *replica, const struct proposal *proposal)
 {
     size_t bytes;
-    gather_expect(&replica->writers, measure(replica, &bytes), proposal->write_count,
-                  proposal->begun_ns, skein_now_ns());
+    uint32_t waiting = measure(replica, &bytes);
+    if (proposal->link.next != &replica->proposals)
+        waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
+    gather_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
+                  skein_now_ns());
     if (replica->gathers)
         replica_signal(replica);
 }

@@ -168,7 +168,8 @@ announce(struct replica *replica)
         replica_signal(replica);
 }
 
-static void
+/* Returns whether the links and the log should run before the next one is taken. */
+static bool
 take_one(struct replica *replica)
 {
     struct raft_ready ready;
@@ -176,6 +177,10 @@ take_one(struct replica *replica)
     for (size_t i = 0; i < ready.message_count; i++)
         if (!read_round_spares(replica, &ready.messages[i]))
             inbox_send(replica, &ready.messages[i]);
+    /* The way over a follower's disk is the longer one: it begins first (thesis, 10.2.1), unless
+     * other groups could share the message. */
+    if (ready.entry_count > 0 && replica->host->group_count == 1)
+        inbox_flush(replica->host);
     if (ready.snapshot.index != 0)
         load_begin(replica, &ready.snapshot);
     note_stamps(replica, &ready);
@@ -190,7 +195,7 @@ take_one(struct replica *replica)
     }
     if (replica->phase == REPLICA_FAILED) {
         raft_ready_deinit(&ready);
-        return;
+        return false;
     }
     if (!load_holds(replica, rest.apply, rest.apply_count))
         apply_entries(replica, rest.apply, rest.apply_count);
@@ -198,6 +203,7 @@ take_one(struct replica *replica)
     raft_ready_deinit(&ready);
     if (leader_changed)
         announce(replica);
+    return rest.apply_deferred;
 }
 
 bool
@@ -221,7 +227,8 @@ ready_take(struct replica *replica)
     for (uint32_t i = 0; i < TURN_READIES; i++) {
         if (replica->phase == REPLICA_FAILED || replica->held || !raft_has_ready(replica->raft))
             return;
-        take_one(replica);
+        if (take_one(replica))
+            break;
     }
     replica_signal(replica);
 }

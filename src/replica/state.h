@@ -103,6 +103,7 @@ struct read_batch {
 struct returning {
     uint32_t count;  /* so many requests are then queued ... */
     uint64_t end_ns; /* ... before that, or they are not waited for */
+    bool in_halves;  /* that is one half of them, which need not wait for the other's answers */
     /* Of those who were answered last: when, how many are timed, how many are back, the last. */
     uint64_t answered_ns;
     uint32_t awaited_count, back_count;
@@ -414,7 +415,7 @@ void request_expire(struct replica *replica, uint64_t now_ns);
 /* gather_until - let what is queued wait for more until @end_ns. false: it is that late already. */
 bool gather_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns);
 /* gather_expect - @answered requests that went together at @begun_ns have their answers, @queued
- * ones wait. */
+ * ones have not. */
 void gather_expect(struct returning *returning, uint32_t queued, uint32_t answered,
                    uint64_t begun_ns, uint64_t now_ns);
 /* gather_on_request - one has come. Those of whom this is never said are awaited all together. */
