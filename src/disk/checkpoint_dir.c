@@ -24,7 +24,8 @@ put_path(const char *dir, const char *name, char *out_path, size_t path_bytes)
 {
     size_t dir_bytes = strlen(dir), name_bytes = strlen(name);
     if (dir_bytes + 1 + name_bytes >= path_bytes) {
-        snprintf(out_path, path_bytes, "%s/%s", dir, name);
+        int wanted = snprintf(out_path, path_bytes, "%s/%s", dir, name);
+        skein_assert(wanted > 0);
         return;
     }
     memcpy(out_path, dir, dir_bytes);
