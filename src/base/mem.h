@@ -85,4 +85,16 @@ mem_grow(void *array, size_t *capacity, size_t count, size_t element_bytes)
         mem_grow_now(array, capacity, element_bytes);
 }
 
+#define MEM_LINE_BYTES 64u
+
+/* mem_prefetch - @bytes from @at on will be read soon. A hint to the processor, nothing is read. */
+static inline __attribute__((always_inline)) void
+mem_prefetch(const void *at, size_t bytes)
+{
+    for (size_t i = 0; i < bytes; i += MEM_LINE_BYTES)
+        __builtin_prefetch((const char *)at + i);
+    if (bytes > 0)
+        __builtin_prefetch((const char *)at + bytes - 1);
+}
+
 #endif

@@ -213,6 +213,7 @@ struct raft {
     uint64_t snapshot_seq; /* the write that holds the restored snapshot */
 
     struct raft_log log;
+    uint64_t dropped;
 
     /* leader */
     uint64_t transferee;
@@ -231,7 +232,6 @@ struct raft {
     enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* beside config.ids */
     struct raft_snapshot snapshot;              /* the newest complete one, to send */
     struct prng prng;
-    uint64_t dropped;
 };
 
 #define RAFT_MAGIC 0x72616674u

@@ -500,6 +500,10 @@ struct raft_figures {
     uint64_t log_bytes, dropped; /* as in struct raft_status */
 };
 struct raft_figures raft_figures(const struct raft *raft);
+/* raft_prefetch, raft_prefetch_rest - hints to the processor that a tick or a beat is near. The
+ * second reads what the first has fetched, and follows it by the time of a cache miss. */
+void raft_prefetch(const struct raft *raft);
+void raft_prefetch_rest(const struct raft *raft);
 uint64_t raft_leader(const struct raft *raft);
 enum raft_role raft_role(const struct raft *raft);
 uint64_t raft_term(const struct raft *raft);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/mem.h"
 #include "raft/internal.h"
 
 const char *
@@ -64,11 +65,11 @@ bool
 raft_wants_checkpoint(const struct raft *raft)
 {
     skein_assert(raft->magic == RAFT_MAGIC);
-    if (raft->role != RAFT_LEADER || raft->snapshot.index)
+    if (raft->role != RAFT_LEADER)
         return false;
     for (uint32_t i = 0; i < raft->config.count; i++)
         if (raft->peers[i].id != raft->id && raft->peers[i].needs_snapshot)
-            return true;
+            return raft->snapshot.index == 0;
     return false;
 }
 
@@ -113,4 +114,23 @@ uint64_t
 raft_entry_term(const struct raft *raft, uint64_t index)
 {
     return raft_log_term(&raft->log, index);
+}
+
+void
+raft_prefetch(const struct raft *raft)
+{
+    mem_prefetch(raft, offsetof(struct raft, options.hard_state));
+    __builtin_prefetch(raft->config.ids);
+    __builtin_prefetch(&raft->config.count);
+    __builtin_prefetch(&raft->restored);
+}
+
+void
+raft_prefetch_rest(const struct raft *raft)
+{
+    bool leads = raft->role == RAFT_LEADER;
+    if (raft->messages.items)
+        mem_prefetch(raft->messages.items, (leads ? 2 : 1) * sizeof(struct raft_message));
+    if (leads)
+        mem_prefetch(raft->peers, raft->config.count * sizeof(raft->peers[0]));
 }

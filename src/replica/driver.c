@@ -6,6 +6,7 @@
 #include "replica/former.h"
 #include "replica/hint.h"
 #include "replica/members_groups.h"
+#include "replica/prefetch.h"
 #include "replica/repair.h"
 #include "replica/wish.h"
 #include "skein/error.h"
@@ -29,8 +30,8 @@ driver_signal(struct host *host)
 static void
 note_wanted_checkpoint(struct replica *replica)
 {
-    if (replica->checkpoint_wanted || replica->checkpoint_busy ||
-        !raft_wants_checkpoint(replica->raft))
+    if (!raft_wants_checkpoint(replica->raft) || replica->checkpoint_wanted ||
+        replica->checkpoint_busy)
         return;
     replica->checkpoint_wanted = true;
     checkpoint_signal(replica);
@@ -79,6 +80,23 @@ tick_replica(struct replica *replica, uint64_t now_ns)
     }
 }
 
+/* A tick takes no group off the list but its own, which the walk ahead has left behind. */
+static void
+tick_awake(struct host *host, uint64_t now_ns)
+{
+    struct prefetch prefetch = {0};
+    struct skein_list *ahead = host->awake.next;
+    for (uint32_t i = 1; i < PREFETCH_LEAD && ahead != &host->awake; i++)
+        ahead = ahead->next;
+    list_for_each_safe (link, &host->awake) {
+        if (ahead != &host->awake)
+            ahead = ahead->next;
+        if (ahead != &host->awake)
+            prefetch_step(&prefetch, LIST_ENTRY(ahead, struct replica, awake_link));
+        tick_replica(LIST_ENTRY(link, struct replica, awake_link), now_ns);
+    }
+}
+
 /* Log time is ahead after a leader's clock was, and for long: 64 times as long. Meanwhile keys that
  * end at a given time end too early, and nobody would know why. */
 static void
@@ -112,8 +130,7 @@ tick(struct host *host, uint64_t now_ns)
     host->next_tick_ns += host->options.tick_ns;
     if (host->next_tick_ns <= now_ns)
         host->next_tick_ns = now_ns + host->options.tick_ns;
-    list_for_each_safe (link, &host->awake)
-        tick_replica(LIST_ENTRY(link, struct replica, awake_link), now_ns);
+    tick_awake(host, now_ns);
     members_tick(host, now_ns);
     beat_tick(host, now_ns);
     former_tick(host, now_ns);

@@ -7,6 +7,7 @@
 #include "replica/card.h"
 #include "replica/former.h"
 #include "replica/hint.h"
+#include "replica/prefetch.h"
 #include "replica/repair.h"
 #include "replica/state.h"
 #include "replica/thrift.h"
@@ -242,15 +243,29 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
 }
 
 static void
+look_ahead(struct host *host, struct envelope_rafts *ahead, struct prefetch *prefetch)
+{
+    struct bytes body;
+    uint32_t group;
+    if (host->group_count > PREFETCH_LEAD && envelope_next_raft(ahead, &group, &body) == 0)
+        prefetch_step(prefetch, host_group(host, group));
+}
+
+static void
 take_raft(struct host *host, uint32_t from, struct bytes data)
 {
-    struct envelope_rafts items;
+    struct envelope_rafts items = {0};
     struct bytes body;
     uint32_t group;
     int rc = envelope_open_raft(&items, data);
     if (rc == 0 && memcmp(items.cluster, host->identity.map.cluster, 16) != 0)
         return;
+    struct envelope_rafts ahead = items;
+    struct prefetch prefetch = {0};
+    for (uint32_t i = 0; rc == 0 && i < PREFETCH_LEAD; i++)
+        look_ahead(host, &ahead, &prefetch);
     while (rc == 0 && (rc = envelope_next_raft(&items, &group, &body)) == 0) {
+        look_ahead(host, &ahead, &prefetch);
         struct replica *replica = host_group(host, group);
         if (replica && replica->raft)
             step_raft(replica, from, data, body);

@@ -205,7 +205,6 @@ struct replica {
     bool repairing;    /* repair.h */
     bool proof_wanted;
     bool gathers; /* what is queued waits for more (gather.c) */
-    struct returning writers, readers;
     uint32_t beat_answer_count;
     uint32_t configured_count;  /* how often its members were looked at anew */
     uint32_t same_count;        /* that and the first group's, when they had the same members */
@@ -215,11 +214,13 @@ struct replica {
     uint64_t log_moved_ns;    /* the first of them was begun, or the one before became durable */
     uint64_t leader_since_ns; /* who leads, as far as is known here, last changed */
     uint64_t leader_heard_ns; /* it spoke as the leader, which its node may do no more */
-    uint64_t next_yield_ns;   /* card.h */
-    uint64_t relay_after_ns;  /* relay.h */
-    uint32_t relay;           /* the last one asked; */
-    bool relaying;            /* it has not refused */
-    bool reads_left;          /* apply_reads had enough for this turn */
+    /* since when, and until when, leaders spoke to a disk that took its place; 0: to this one */
+    uint64_t replaced_ns, replaced_until_ns;
+    uint64_t next_yield_ns;  /* card.h */
+    uint64_t relay_after_ns; /* relay.h */
+    uint32_t relay;          /* the last one asked; */
+    bool relaying;           /* it has not refused */
+    bool reads_left;         /* apply_reads had enough for this turn */
 
     /* requests */
     struct skein_list queue;
@@ -244,6 +245,7 @@ struct replica {
 
     struct peer_view views[REPLICA_NODES_MAX];
     uint64_t accepted_count; /* acknowledgements by all of them */
+    struct returning writers, readers;
     struct member_change change;
     uint64_t led_term, led_boot_ns;  /* members_groups.h: the last term led, and since when */
     struct envelope_wish heard_wish; /* wish.h; id 0: none */
@@ -257,8 +259,6 @@ struct replica {
     bool removed;              /* and is not, nor its node in the roster */
     uint64_t removed_ns;   /* the first group's: it was removed, and stops then; 0: it was not */
     uint64_t addressed_ns; /* when a core last spoke to this disk, since then */
-    /* since when, and until when, leaders spoke to a disk that took its place; 0: to this one */
-    uint64_t replaced_ns, replaced_until_ns;
 
     /* checkpoints */
     char *dir;                      /* the host's; beyond group 0 one below it */

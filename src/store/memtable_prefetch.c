@@ -13,7 +13,7 @@
 static void
 prefetch_node(const struct node *node)
 {
-    node_prefetch_lines(node, offsetof(struct node, records));
+    mem_prefetch(node, offsetof(struct node, records));
 }
 
 static void

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "base/mem.h"
 
 /*
  * The parts of the in-memory table: records and nodes of a copy-on-write B+tree.
@@ -78,20 +79,11 @@ record_buf(const struct record *record)
     return BASE_CONTAINER_OF(record, struct bytes_buf, data);
 }
 
-#define NODE_LINE_BYTES 64u
-
-static inline void
-node_prefetch_lines(const void *at, size_t bytes)
-{
-    for (size_t i = 0; i < bytes; i += NODE_LINE_BYTES)
-        __builtin_prefetch((const char *)at + i);
-}
-
 /* record_prefetch - its head, the key, and a small value or its beginning. */
 static inline void
 record_prefetch(const struct record *record)
 {
-    node_prefetch_lines(record_buf(record), (size_t)6 * NODE_LINE_BYTES);
+    mem_prefetch(record_buf(record), (size_t)5 * MEM_LINE_BYTES);
 }
 
 /* record_new - a record with node_refs 1. The value is copied, or referenced when it is large and
