@@ -189,7 +189,7 @@ report(struct bench *bench)
 int
 main(int argc, char **argv)
 {
-    static struct bench bench = {.seconds = 1};
+    static struct bench bench = {.seconds = 3};
     static const struct option options[] = {{"dir", required_argument, NULL, 'd'},
                                             {"seconds", required_argument, NULL, 's'},
                                             {"json", no_argument, NULL, 'j'},
