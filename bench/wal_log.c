@@ -3,7 +3,10 @@
  * One log beside fio doing the same writes, in turn, several times: appends of one entry at a time,
  * each durable before the next, that make up one block or sixteen; segments of 64 MiB, a checkpoint
  * each 64 MiB; measured from when the first segment is used again. fio: O_DIRECT, O_DSYNC, in
- * sequence over a filled file of 64 MiB.
+ * sequence over a filled file of 64 MiB. Both keep their files from beginning to end.
+ *
+ * A disk's speed drifts within seconds by more than the two differ, so each repeat consists of
+ * short turns, and who goes first alternates.
  *
  *     bench_wal_log [--dir DIR] [--seconds S] [--json]
  *
@@ -26,6 +29,7 @@
 
 #define SEGMENT_BYTES (64u << 20)
 #define KIND_COUNT 2
+#define TURN_COUNT 8
 
 static const uint32_t kind_blocks[KIND_COUNT] = {1, 16};
 static const char *const kind_names[KIND_COUNT] = {"block_4k", "blocks_64k"};
@@ -39,10 +43,9 @@ struct bench {
 };
 
 struct run {
-    struct bench *bench;
-    uint32_t blocks;
-    double rate;
+    struct wal *wal;
     uint64_t index;
+    uint64_t uncompacted_bytes;
     struct skein_waitq q;
     int status; /* 1: under way */
 };
@@ -59,14 +62,15 @@ on_durable(struct wal_write *write, int status)
 
 /* At least until @end_ns, and until so many segments were used again. Returns the appends. */
 static uint64_t
-append_until(struct run *run, struct wal *wal, uint32_t blocks, uint64_t end_ns,
+append_until(struct run *run, uint32_t blocks, uint64_t end_ns,
              uint64_t recycled_count)
 {
+    struct wal *wal = run->wal;
     struct wal_stats stats = {0};
     size_t bytes = (size_t)blocks * WAL_PAYLOAD_BYTES - WAL_FRAME_HEAD_BYTES - WAL_ENTRY_HEAD_BYTES;
     struct bytes_buf *data = bytes_new(bytes);
     memset(data->data, 'w', bytes);
-    uint64_t first = run->index, checkpoint = SEGMENT_BYTES / (blocks * WAL_BLOCK_BYTES);
+    uint64_t first = run->index;
     struct raft_entry entry = {.term = 1, .data = bytes_of(data, bytes)};
     struct wal_write write = {
         .entries = &entry, .entry_count = 1, .sync = true, .on_durable = on_durable, .owner = run};
@@ -79,69 +83,28 @@ append_until(struct run *run, struct wal *wal, uint32_t blocks, uint64_t end_ns,
             rc = skein_wait(&run->q, SKEIN_NEVER);
         if (rc < 0 || run->status < 0)
             die("append", rc < 0 ? rc : run->status);
-        if (entry.index % checkpoint == 0)
+        run->uncompacted_bytes += (uint64_t)blocks * WAL_BLOCK_BYTES;
+        if (run->uncompacted_bytes >= SEGMENT_BYTES) {
             wal_compact(wal, 0, entry.index, 1);
+            run->uncompacted_bytes = 0;
+        }
     }
     bytes_unref(&entry.data);
     return run->index - first;
 }
 
-static int
-run_main(void *arg)
-{
-    struct run *run = arg;
-    char why[512] = "";
-    struct wal *wal;
-    struct skein_scope scope;
-    struct wal_recovery recovery;
-    struct wal_stats warm, stats;
-    struct wal_options options = {.dir = run->bench->dir,
-                                  .identity = {.cluster = "bench", .node = 1},
-                                  .segment_bytes = SEGMENT_BYTES,
-                                  .queue_bytes_max = SEGMENT_BYTES};
-    skein_scope_init(&scope);
-    skein_waitq_init(&run->q);
-    int rc = wal_open(&wal, &options, &scope, &recovery, why);
-    if (rc < 0)
-        die(why, rc);
-    wal_recovery_deinit(&recovery);
-    (void)append_until(run, wal, 16, 0, 1);
-    wal_stats(wal, &warm);
-    uint64_t begin_ns = skein_now_ns();
-    uint64_t count =
-        append_until(run, wal, run->blocks, begin_ns + (uint64_t)(run->bench->seconds * 1e9), 0);
-    run->rate = (double)count * 1e9 / (double)(skein_now_ns() - begin_ns);
-    wal_stats(wal, &stats);
-    run->bench->write_bytes += stats.write_bytes - warm.write_bytes;
-    run->bench->fill_bytes += stats.fill_bytes - warm.fill_bytes;
-    wal_close(wal);
-    skein_scope_join(&scope);
-    wal_free(wal);
-    return 0;
-}
-
-static void
-remove_dir(const struct bench *bench)
-{
-    char command[400];
-    snprintf(command, sizeof command, "rm -rf '%s'", bench->dir);
-    if (system(command) != 0)
-        die(bench->dir, -EIO);
-}
-
 static double
-measure_ours(struct bench *bench, uint32_t blocks)
+measure_ours(struct run *run, uint32_t blocks, double seconds)
 {
-    struct run run = {.bench = bench, .blocks = blocks};
-    run_on_shard(run_main, &run);
-    remove_dir(bench);
-    return run.rate;
+    uint64_t begin_ns = skein_now_ns();
+    uint64_t count = append_until(run, blocks, begin_ns + (uint64_t)(seconds * 1e9), 0);
+    return (double)count * 1e9 / (double)(skein_now_ns() - begin_ns);
 }
 
 /* ---- fio ---- */
 
 static double
-measure_fio(const struct bench *bench, uint32_t blocks)
+measure_fio(const struct bench *bench, uint32_t blocks, double seconds)
 {
     /* The field of fio's terse format (version 3) that holds the rate of the writes, from 1. */
     enum { RATE_FIELD = 49 };
@@ -150,8 +113,68 @@ measure_fio(const struct bench *bench, uint32_t blocks)
              "fio --name=wal --filename='%s.fio' --size=%u --ioengine=io_uring --direct=1 "
              "--sync=dsync --rw=write --bs=%u --iodepth=1 --overwrite=1 --time_based "
              "--runtime=%dms --minimal",
-             bench->dir, SEGMENT_BYTES, blocks * WAL_BLOCK_BYTES, (int)(bench->seconds * 1000));
+             bench->dir, SEGMENT_BYTES, blocks * WAL_BLOCK_BYTES, (int)(seconds * 1000));
     return fio_rate(command, RATE_FIELD);
+}
+
+/* ---- in turn ---- */
+
+/* The shard stands still while fio runs, so the log does none of its work in fio's time. */
+static void
+measure_both(struct bench *bench, struct run *run, int kind)
+{
+    double ours = 0, fio = 0, seconds = bench->seconds / TURN_COUNT;
+    for (int turn = 0; turn < TURN_COUNT; turn++) {
+        if (turn % 2 == 0)
+            fio += measure_fio(bench, kind_blocks[kind], seconds);
+        ours += measure_ours(run, kind_blocks[kind], seconds);
+        if (turn % 2 == 1)
+            fio += measure_fio(bench, kind_blocks[kind], seconds);
+    }
+    series_add(&bench->ours[kind], ours / TURN_COUNT);
+    series_add(&bench->fio[kind], fio / TURN_COUNT);
+}
+
+static int
+run_main(void *arg)
+{
+    struct bench *bench = arg;
+    struct run run = {0};
+    char why[512] = "";
+    struct skein_scope scope;
+    struct wal_recovery recovery;
+    struct wal_stats warm, stats;
+    struct wal_options options = {.dir = bench->dir,
+                                  .identity = {.cluster = "bench", .node = 1},
+                                  .segment_bytes = SEGMENT_BYTES,
+                                  .queue_bytes_max = SEGMENT_BYTES};
+    skein_scope_init(&scope);
+    skein_waitq_init(&run.q);
+    int rc = wal_open(&run.wal, &options, &scope, &recovery, why);
+    if (rc < 0)
+        die(why, rc);
+    wal_recovery_deinit(&recovery);
+    (void)append_until(&run, 16, 0, 1);
+    wal_stats(run.wal, &warm);
+    for (int repeat = 0; repeat < SERIES_REPEATS; repeat++)
+        for (int kind = 0; kind < KIND_COUNT; kind++)
+            measure_both(bench, &run, kind);
+    wal_stats(run.wal, &stats);
+    bench->write_bytes = stats.write_bytes - warm.write_bytes;
+    bench->fill_bytes = stats.fill_bytes - warm.fill_bytes;
+    wal_close(run.wal);
+    skein_scope_join(&scope);
+    wal_free(run.wal);
+    return 0;
+}
+
+static void
+remove_files(const struct bench *bench)
+{
+    char command[700];
+    snprintf(command, sizeof command, "rm -rf '%s' '%s.fio'", bench->dir, bench->dir);
+    if (system(command) != 0)
+        die(bench->dir, -EIO);
 }
 
 /* ---- the report ---- */
@@ -206,19 +229,13 @@ main(int argc, char **argv)
         else
             optind = argc + 1;
     }
-    if (optind != argc || bench.seconds <= 0) {
+    if (optind != argc || bench.seconds < 0.1) {
         fprintf(stderr, "usage: bench_wal_log [--dir DIR] [--seconds S] [--json]\n");
         return 64;
     }
     snprintf(bench.dir, sizeof bench.dir, "%.200s/bench-wal-%d", dir, (int)getpid());
-    for (int repeat = 0; repeat < SERIES_REPEATS; repeat++) {
-        for (int k = 0; k < KIND_COUNT; k++) {
-            series_add(&bench.ours[k], measure_ours(&bench, kind_blocks[k]));
-            series_add(&bench.fio[k], measure_fio(&bench, kind_blocks[k]));
-        }
-    }
-    strcat(bench.dir, ".fio");
-    remove_dir(&bench);
+    run_on_shard(run_main, &bench);
+    remove_files(&bench);
     report(&bench);
     return 0;
 }
