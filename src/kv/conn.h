@@ -87,7 +87,6 @@ struct kv_conn {
     size_t in_begin, in_end, in_capacity;
     /* Replies to be sent: one reply of the replica as it came, or several joined in `out`. */
     struct bytes reply;
-    struct bytes_buf *command; /* kept for the next one */
     struct wire_writer out;
     struct bytes script; /* the text of the last EVALSHA */
     bool resp3;          /* HELLO 3: how replies are sent (kv/resp3.h) */
@@ -204,7 +203,7 @@ size_t conn_buffer_pending(const struct kv_conn *conn);
 /* conn_buffer_speak - from the next reply on RESP3, or RESP2. */
 void conn_buffer_speak(struct kv_conn *conn, bool resp3);
 /* conn_buffer_command - a buffer of at least @bytes for commands on their way to the replica, with
- * one reference: the one that conn_buffer_command_done kept, when it fits. NULL: no memory. */
+ * one reference: the last that conn_buffer_command_done kept, when it fits. NULL: no memory. */
 struct bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) SKEIN_MUST_CHECK;
 /* conn_buffer_command_done - as bytes_unref; a small buffer that nobody else has is kept. */
 void conn_buffer_command_done(struct kv_conn *conn, struct bytes *command);

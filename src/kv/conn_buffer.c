@@ -98,28 +98,28 @@ conn_buffer_deinit(struct kv_conn *conn)
     wire_writer_deinit(&conn->out);
     drop_in(conn);
     bytes_unref(&conn->script);
-    mem_free(conn->command);
 }
 
 struct bytes_buf *
 conn_buffer_command(struct kv_conn *conn, size_t bytes)
 {
-    struct bytes_buf *kept = conn->command;
-    if (!kept || bytes > COMMAND_BYTES)
+    struct kv_face *face = conn->face;
+    if (face->spare_count == 0 || bytes > COMMAND_BYTES)
         return bytes_try_new(bytes > COMMAND_BYTES ? bytes : COMMAND_BYTES);
-    conn->command = NULL;
-    return kept;
+    return face->spares[--face->spare_count];
 }
 
 void
 conn_buffer_command_done(struct kv_conn *conn, struct bytes *command)
 {
     struct bytes_buf *buf = command->buf;
-    if (conn->command || !buf || buf->refs > 1 || buf->capacity_bytes > COMMAND_BYTES) {
+    struct kv_face *face = conn->face;
+    if (face->spare_count == BASE_COUNT_OF(face->spares) || !buf || buf->refs > 1 ||
+        buf->capacity_bytes > COMMAND_BYTES) {
         bytes_unref(command);
         return;
     }
-    conn->command = buf;
+    face->spares[face->spare_count++] = buf;
     *command = (struct bytes){0};
 }
 

@@ -226,6 +226,8 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     end_fibers(face);
     for (uint32_t i = 0; i < face->group_count; i++)
         wire_writer_deinit(&face->batches[i]);
+    while (face->spare_count > 0)
+        mem_free(face->spares[--face->spare_count]);
     kv_scripts_clear(&face->scripts);
     kv_face_metrics_close(face);
     mem_free(face);

@@ -86,6 +86,9 @@ struct kv_face {
      * hold anything. */
     struct wire_writer batches[KV_GROUPS_MAX];
     struct kv_scripts scripts;
+    /* A stack of small buffers for commands: the top is in the cache, whoever had it. */
+    uint32_t spare_count;
+    struct bytes_buf *spares[1024];
 };
 
 /* kv_face_open - listen and begin to serve. @out_why: one line on failure.

@@ -141,7 +141,8 @@ bool
 persist_machine_failed(struct replica *replica)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    char why[512] = "";
+    char why[512];
+    why[0] = '\0'; /* not all of it: this runs after each command */
     int rc = ops->failure ? ops->failure(replica->machine, why) : 0;
     if (rc < 0)
         host_fail(replica->host, rc, "%s", why);

@@ -204,9 +204,20 @@ read_own_state(struct replica *replica)
     apply_reads(replica);
 }
 
+static bool
+any_queued(const struct replica *replica)
+{
+    list_for_each (link, &replica->queue)
+        if (LIST_ENTRY(link, struct request, link)->kind == REPLICA_READ)
+            return true;
+    return false;
+}
+
 void
 reads_take(struct replica *replica, uint64_t now_ns)
 {
+    if (!replica->proof_wanted && !any_queued(replica))
+        return;
     if (mutation_on(MUTATION_READ_OWN_STATE))
         read_own_state(replica);
     read_stale(replica);
