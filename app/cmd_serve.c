@@ -353,6 +353,7 @@ cmd_serve(int argc, char **argv)
         fprintf(stderr, "skein serve: signals: %s\n", skein_error_text(rc));
         return 1;
     }
+    mem_prefer_huge_pages();
     struct obs_sink sink = world_sink(&config.log_levels);
     serve.sink = &sink;
     obs_set_sink(&sink);

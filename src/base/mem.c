@@ -1,12 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "base/arena.h"
 
 #define ZERO_BY_HAND_BYTES_MAX 1024
+#define HUGE_PAGE_BYTES ((size_t)2 << 20)
+#define HEAP_STEP_BYTES (16 << 20)
 
 static __thread struct mem_arena *current_arena;
 
@@ -49,10 +54,37 @@ mem_exhausted(const char *text)
     base_die(__FILE__, __LINE__, text);
 }
 
+/* What has been advised of the C library's main heap; 0 without mem_prefer_huge_pages. */
+static __thread uintptr_t heap_begin, heap_end;
+
+void
+mem_prefer_huge_pages(void)
+{
+    /* A huge page is only given where all of it is mapped when it is first touched. Setting the
+     * step stops malloc from raising the other two by itself. */
+    if (mallopt(M_TOP_PAD, HEAP_STEP_BYTES) && mallopt(M_MMAP_THRESHOLD, HEAP_STEP_BYTES) &&
+        mallopt(M_TRIM_THRESHOLD, 2 * HEAP_STEP_BYTES))
+        heap_begin = ((uintptr_t)sbrk(0) | (HUGE_PAGE_BYTES - 1)) + 1;
+}
+
+/* What the heap grows by does not inherit the advice. */
+static void
+follow_heap(void)
+{
+    uintptr_t end = (uintptr_t)sbrk(0);
+    if (end > heap_end && end > heap_begin)
+        (void)madvise((void *)heap_begin, end - heap_begin, MADV_HUGEPAGE);
+    heap_end = end;
+}
+
 static void *
 take(size_t bytes)
 {
-    return current_arena ? arena_alloc(current_arena, 16, bytes) : malloc(bytes ? bytes : 1);
+    if (current_arena)
+        return arena_alloc(current_arena, 16, bytes);
+    if (heap_begin)
+        follow_heap();
+    return malloc(bytes ? bytes : 1);
 }
 
 bool
@@ -130,6 +162,19 @@ mem_alloc_aligned(size_t align, size_t bytes)
         p = NULL;
     if (!p)
         mem_exhausted("out of memory");
+    return p;
+}
+
+void *
+mem_alloc_contiguous(size_t bytes)
+{
+    skein_assert(bytes <= HUGE_PAGE_BYTES);
+    void *p;
+    if (current_arena || bytes < HUGE_PAGE_BYTES / 2 ||
+        posix_memalign(&p, HUGE_PAGE_BYTES, HUGE_PAGE_BYTES) != 0)
+        return mem_alloc_aligned(4096, bytes);
+    (void)madvise(p, HUGE_PAGE_BYTES, MADV_HUGEPAGE);
+    (void)madvise(p, HUGE_PAGE_BYTES, MADV_DONTNEED); /* small pages of an earlier use */
     return p;
 }
 

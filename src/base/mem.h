@@ -30,7 +30,7 @@
 struct mem_arena;
 
 /* mem_alloc - @bytes uninitialised bytes, aligned to 16. Never NULL. */
-void *mem_alloc(size_t bytes) __attribute__((malloc));
+void *mem_alloc(size_t bytes) __attribute__((malloc, returns_nonnull));
 /* mem_zalloc - the same, zeroed. */
 void *mem_zalloc(size_t bytes) __attribute__((malloc));
 /* mem_realloc - grow or shrink; @p may be NULL. Never NULL. */
@@ -42,10 +42,22 @@ void *mem_try_realloc(void *p, size_t bytes) SKEIN_MUST_CHECK;
 /* mem_alloc_aligned - @align a power of two up to 4096; for O_DIRECT buffers. Free with mem_free.
  */
 void *mem_alloc_aligned(size_t align, size_t bytes) __attribute__((malloc));
+/* mem_alloc_contiguous - a long-lived O_DIRECT buffer of up to 2 MiB, aligned to 4096. From 1 MiB
+ * it is one huge page where the kernel gives one: a device then gets a request in one piece, not in
+ * one for each page. Free with mem_free. */
+void *mem_alloc_contiguous(size_t bytes) __attribute__((malloc));
 /* mem_free - @p may be NULL. */
 void mem_free(void *p);
 /* mem_strdup - a copy of @text. Never NULL. */
 char *mem_strdup(const char *text);
+
+/*
+ * mem_prefer_huge_pages - ask for transparent huge pages for what the heap grows by from now on.
+ * For the main thread of a program, never for the library: it tunes malloc for the whole process,
+ * which then keeps up to 32 MiB free at the top. Advice only: a kernel that has none, or another
+ * malloc, changes nothing.
+ */
+void mem_prefer_huge_pages(void);
 
 /*
  * mem_fail_at - for tests: the @nth call of mem_try_alloc or mem_try_realloc on this thread from

@@ -5,7 +5,10 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -88,6 +91,63 @@ an_array_grows_when_it_is_full(void **state)
     mem_free(array);
 }
 
+/* Whether the kernel was asked for huge pages at @p; it need not have any to give. */
+static bool
+is_advised(const void *p)
+{
+    FILE *maps = fopen("/proc/self/smaps", "r");
+    assert_non_null(maps);
+    char line[512], *rest;
+    bool inside = false, advised = false;
+    while (fgets(line, sizeof line, maps)) {
+        uintptr_t begin = strtoul(line, &rest, 16);
+        if (*rest == '-')
+            inside = begin <= (uintptr_t)p && (uintptr_t)p < strtoul(rest + 1, NULL, 16);
+        else if (inside && strncmp(line, "VmFlags:", 8) == 0)
+            advised = strstr(line, " hg") != NULL;
+    }
+    fclose(maps);
+    return advised;
+}
+
+static void
+need_huge_pages(void)
+{
+    if (access("/sys/kernel/mm/transparent_hugepage", F_OK) < 0)
+        skip();
+}
+
+static void
+a_large_buffer_is_one_huge_page(void **state)
+{
+    need_huge_pages();
+    void *small = mem_alloc_contiguous(8192), *large = mem_alloc_contiguous(1 << 20);
+    assert_true((uintptr_t)small % 4096 == 0 && !is_advised(small));
+    assert_true((uintptr_t)large % (2 << 20) == 0 && is_advised(large));
+    mem_free(small);
+    mem_free(large);
+}
+
+static void
+huge_pages_follow_the_heap_down_and_up(void **state)
+{
+    enum { COUNT = 1000 };
+    void *blocks[COUNT];
+    need_huge_pages();
+    mem_prefer_huge_pages();
+    for (int round = 0; round < 2; round++) {
+        const void *end = sbrk(0);
+        for (int i = 0; i < COUNT; i++)
+            blocks[i] = mem_alloc(64 << 10);
+        bool grown = sbrk(0) != end, advised = is_advised(blocks[COUNT - 2]);
+        for (int i = 0; i < COUNT; i++)
+            mem_free(blocks[i]);
+        if (!grown)
+            skip(); /* a sanitizer's malloc */
+        assert_true(advised);
+    }
+}
+
 static jmp_buf rescue;
 
 static void
@@ -118,6 +178,8 @@ main(void)
         cmocka_unit_test(aligned_as_asked),
         cmocka_unit_test(an_array_grows_when_it_is_full),
         cmocka_unit_test(exhaustion_goes_to_its_handler),
+        cmocka_unit_test(a_large_buffer_is_one_huge_page),
+        cmocka_unit_test(huge_pages_follow_the_heap_down_and_up),
     };
     return cmocka_run_group_tests_name("mem", tests, NULL, NULL);
 }

@@ -135,7 +135,7 @@ wal_new(const struct wal_options *options)
     wal->buffer_blocks = (uint32_t)(options->segment_bytes / WAL_BLOCK_BYTES);
     if (wal->buffer_blocks > WAL_BATCH_BLOCKS_MAX)
         wal->buffer_blocks = WAL_BATCH_BLOCKS_MAX;
-    wal->buffer = mem_alloc_aligned(WAL_BLOCK_BYTES, (size_t)wal->buffer_blocks * WAL_BLOCK_BYTES);
+    wal->buffer = mem_alloc_contiguous((size_t)wal->buffer_blocks * WAL_BLOCK_BYTES);
     list_init(&wal->queue);
     list_init(&wal->encoded);
     list_init(&wal->compacts);
