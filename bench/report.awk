@@ -56,6 +56,12 @@ function target(text, direction, bound, series, divisor)
         target_value[targets] <= bound
 }
 
+function cpu_beside_etcd(shape)
+{
+    target("SET CPU of skein to etcd, " shape, "at most", 0.125, \
+        "skein set " shape " cpu", "etcd set " shape " cpu")
+}
+
 function beside_etcd(operation, shape, bound)
 {
     target(toupper(operation) " rate of skein to etcd, " shape, "at least", bound, \
@@ -70,8 +76,9 @@ function judge()
     beside_etcd("set", "500x1", 4)
     beside_etcd("set", "50x16", 6)
     beside_etcd("set", "50x16", 10)
-    target("SET CPU of skein to etcd, 50x1", "at most", 0.125, \
-        "skein set 50x1 cpu", "etcd set 50x1 cpu")
+    cpu_beside_etcd("50x1")
+    cpu_beside_etcd("500x1")
+    cpu_beside_etcd("50x16")
     target("SET median of skein to the floor, 1x1", "at most", 2, \
         "skein set 1x1 p50", "floor set 1x1 p50")
     target("SET median of skein to the floor, 1x1", "at most", 1.5, \

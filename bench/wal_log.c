@@ -6,7 +6,8 @@
  * sequence over a filled file of 64 MiB. Both keep their files from beginning to end.
  *
  * A disk's speed drifts within seconds by more than the two differ, so each repeat consists of
- * short turns, and who goes first alternates.
+ * short turns, and who goes first alternates. The core that takes the disk's interrupts can be a
+ * quarter faster than another: in a turn both run on the same one, and the cores alternate.
  *
  *     bench_wal_log [--dir DIR] [--seconds S] [--json]
  *
@@ -14,6 +15,8 @@
  */
 #include <errno.h>
 #include <getopt.h>
+#include <sched.h>
+#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,6 +41,8 @@ struct bench {
     char dir[300];
     double seconds;
     bool json;
+    cpu_set_t cores;
+    unsigned core;
     struct series ours[KIND_COUNT], fio[KIND_COUNT];
     uint64_t write_bytes, fill_bytes;
 };
@@ -62,8 +67,7 @@ on_durable(struct wal_write *write, int status)
 
 /* At least until @end_ns, and until so many segments were used again. Returns the appends. */
 static uint64_t
-append_until(struct run *run, uint32_t blocks, uint64_t end_ns,
-             uint64_t recycled_count)
+append_until(struct run *run, uint32_t blocks, uint64_t end_ns, uint64_t recycled_count)
 {
     struct wal *wal = run->wal;
     struct wal_stats stats = {0};
@@ -114,22 +118,43 @@ measure_fio(const struct bench *bench, uint32_t blocks, double seconds)
              "--sync=dsync --rw=write --bs=%u --iodepth=1 --overwrite=1 --time_based "
              "--runtime=%dms --minimal",
              bench->dir, SEGMENT_BYTES, blocks * WAL_BLOCK_BYTES, (int)(seconds * 1000));
-    return fio_rate(command, RATE_FIELD);
+    /* The shard's watch for stalls would keep waking up on fio's core. */
+    sigset_t watch, before;
+    sigemptyset(&watch);
+    sigaddset(&watch, SIGURG);
+    sigprocmask(SIG_BLOCK, &watch, &before);
+    double rate = fio_rate(command, RATE_FIELD);
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    return rate;
 }
 
 /* ---- in turn ---- */
+
+/* fio inherits it. */
+static void
+move_to_next_core(struct bench *bench)
+{
+    do
+        bench->core = (bench->core + 1) % CPU_SETSIZE;
+    while (!CPU_ISSET(bench->core, &bench->cores));
+    cpu_set_t one;
+    CPU_ZERO(&one);
+    CPU_SET(bench->core, &one);
+    if (sched_setaffinity(0, sizeof one, &one) < 0)
+        die("sched_setaffinity", -errno);
+}
 
 /* The shard stands still while fio runs, so the log does none of its work in fio's time. */
 static void
 measure_both(struct bench *bench, struct run *run, int kind)
 {
     double ours = 0, fio = 0, seconds = bench->seconds / TURN_COUNT;
-    for (int turn = 0; turn < TURN_COUNT; turn++) {
-        if (turn % 2 == 0)
-            fio += measure_fio(bench, kind_blocks[kind], seconds);
+    for (int turn = 0; turn < TURN_COUNT; turn += 2) {
+        move_to_next_core(bench);
+        fio += measure_fio(bench, kind_blocks[kind], seconds);
         ours += measure_ours(run, kind_blocks[kind], seconds);
-        if (turn % 2 == 1)
-            fio += measure_fio(bench, kind_blocks[kind], seconds);
+        ours += measure_ours(run, kind_blocks[kind], seconds);
+        fio += measure_fio(bench, kind_blocks[kind], seconds);
     }
     series_add(&bench->ours[kind], ours / TURN_COUNT);
     series_add(&bench->fio[kind], fio / TURN_COUNT);
@@ -234,6 +259,8 @@ main(int argc, char **argv)
         return 64;
     }
     snprintf(bench.dir, sizeof bench.dir, "%.200s/bench-wal-%d", dir, (int)getpid());
+    if (sched_getaffinity(0, sizeof bench.cores, &bench.cores) < 0)
+        die("sched_getaffinity", -errno);
     run_on_shard(run_main, &bench);
     remove_files(&bench);
     report(&bench);
