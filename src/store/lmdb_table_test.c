@@ -711,6 +711,8 @@ main(void)
     int result = 1;
     options.shard_count = 1;
     options.pin = false;
+    /* One that began under test_map_cannot_grow's limit would get no heap. */
+    options.helper_count = 1;
     snprintf(top, sizeof(top), "%s/skein-lmdb-XXXXXX", parent ? parent : "/tmp");
     if (!mkdtemp(top))
         return 1;
