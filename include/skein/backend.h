@@ -38,8 +38,8 @@ struct skein_backend_options {
      * io_uring: while eight connections or more are busy (something came on them within a
      * millisecond), a sleep goes on for up to this long, until a quarter as many completions are
      * there, from 48 on half as many (at most 32): fewer wake-ups, each of which costs about as
-     * much as a request. It delays an answer by at most this, and pauses for a millisecond when a
-     * durable write begins. 0: SKEIN_GATHER_NS_DEFAULT; SKEIN_GATHER_NEVER: off.
+     * much as a request. It delays an answer by at most this, and not at all under skein_hurry
+     * (skein/shard.h). 0: SKEIN_GATHER_NS_DEFAULT; SKEIN_GATHER_NEVER: off.
      */
     uint64_t gather_ns;
     unsigned helper_count; /* helper threads, 1 to 64, started when first needed; 0: 2 */

@@ -102,6 +102,14 @@ void skein_entropy(void *data, size_t count);
 /* skein_random - one random number of the backend. */
 uint64_t skein_random(void);
 
+/*
+ * skein_hurry - with true, the current shard's sleeps end with the first completion instead of
+ * gathering several (gather_ns in skein/backend.h). For as long as many clients wait for a single
+ * event, such as a sync or a peer's answer. Nests: each true wants one false.
+ * Runs on: a shard; does not suspend.
+ */
+void skein_hurry(bool on);
+
 /* skein_shard_metrics - the current shard's registry (skein/metrics.h). */
 struct skein_metrics *skein_shard_metrics(void);
 

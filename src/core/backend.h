@@ -227,6 +227,8 @@ struct backend_ops {
 /* Every implementation begins with this. */
 struct backend {
     const struct backend_ops *ops;
+    /* Calls of skein_hurry that are in force: while there is one, wait holds no completion back. */
+    uint32_t hurry_count;
 };
 
 #endif

@@ -215,6 +215,14 @@ skein_shard_backend(void)
     return shard_current->backend;
 }
 
+void
+skein_hurry(bool on)
+{
+    struct backend *backend = skein_shard_backend();
+    skein_assert(on || backend->hurry_count > 0);
+    backend->hurry_count = on ? backend->hurry_count + 1 : backend->hurry_count - 1;
+}
+
 uint64_t
 skein_now_ns(void)
 {

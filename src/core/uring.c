@@ -195,8 +195,6 @@ on_submit(struct backend *backend, struct backend_op *op)
         return;
     if (op->kind == BACKEND_CLOSE)
         submit_close(uring, op);
-    if (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC))
-        gather_pause(&uring->gather, on_now_ns(backend));
     if (!is_for_helpers(op->kind)) {
         uring_submit_to_ring(uring, op);
         return;
@@ -409,7 +407,8 @@ enter_asleep(struct uring *uring, uint64_t deadline_ns)
 {
     uint64_t now_ns = on_now_ns(&uring->base);
     unsigned wanted = gather_wanted(&uring->gather, now_ns);
-    if (wanted > 1 && deadline_ns > now_ns + uring->gather.gather_ns) {
+    if (wanted > 1 && uring->base.hurry_count == 0 &&
+        deadline_ns > now_ns + uring->gather.gather_ns) {
         sleep_for(uring, wanted, uring->gather.gather_ns);
         if (io_uring_cq_ready(&uring->ring) > 0)
             return;

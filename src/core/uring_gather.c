@@ -47,11 +47,5 @@ gather_wanted(struct uring_gather *gather, uint64_t now_ns)
         gather->busy_count = 0;
         gather->window++;
     }
-    return now_ns < gather->resume_ns ? 0 : gather->wanted;
-}
-
-void
-gather_pause(struct uring_gather *gather, uint64_t now_ns)
-{
-    gather->resume_ns = now_ns + WINDOW_NS;
+    return gather->wanted;
 }

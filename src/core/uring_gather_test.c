@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: sleeps gather completions only while many streams are busy, in proportion to them, within a
- * bound.
+ * bound, and never in a hurry.
  */
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,6 +11,7 @@
 #include "core/uring.h"
 #include "core/uring_internal.h"
 #include "skein/backend.h"
+#include "skein/shard.h"
 
 #define MS UINT64_C(1000000)
 #define STREAM_COUNT 200
@@ -68,18 +69,6 @@ test_what_was_busy_long_ago_does_not_count(void **state)
 }
 
 static void
-test_a_commit_is_not_held_up(void **state)
-{
-    struct uring_gather gather;
-    uint64_t now_ns = 5 * MS;
-    gather_open(&gather);
-    gather_wanted(&gather, now_ns);
-    gather_pause(&gather, now_ns += MS / 2);
-    assert_int_equal(wanted_after(&gather, &now_ns, 100, MS - 1), 0);
-    assert_int_equal(gather_wanted(&gather, now_ns + 1), 32);
-}
-
-static void
 test_never_is_never(void **state)
 {
     struct uring_gather gather;
@@ -109,6 +98,24 @@ test_timers_are_not_late(void **state)
     uring_close(backend);
 }
 
+static void
+test_a_hurry_ends_with_the_first_completion(void **state)
+{
+    struct backend *backend;
+    if (uring_open(&backend, 1) < 0)
+        skip();
+    struct uring_gather *gather = &((struct uring *)(void *)backend)->gather;
+    uint64_t now_ns = backend->ops->now_ns(backend);
+    gather->gather_ns = 10000 * MS;
+    gather->wanted = 32;
+    gather->begun_ns = now_ns;
+    backend->hurry_count = 1;
+    backend->ops->wake(backend);
+    backend->ops->wait(backend, SKEIN_NEVER);
+    assert_true(backend->ops->now_ns(backend) < now_ns + gather->gather_ns);
+    uring_close(backend);
+}
+
 int
 main(void)
 {
@@ -116,9 +123,9 @@ main(void)
         cmocka_unit_test(test_few_busy_streams_are_not_waited_for),
         cmocka_unit_test(test_many_are_in_proportion_and_bounded),
         cmocka_unit_test(test_what_was_busy_long_ago_does_not_count),
-        cmocka_unit_test(test_a_commit_is_not_held_up),
         cmocka_unit_test(test_never_is_never),
         cmocka_unit_test(test_timers_are_not_late),
+        cmocka_unit_test(test_a_hurry_ends_with_the_first_completion),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

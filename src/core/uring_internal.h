@@ -117,7 +117,6 @@ struct uring_gather {
     uint64_t window;
     unsigned busy_count; /* streams on which something came in this window */
     unsigned wanted;     /* completions, by the last window; 0 and 1: do not gather */
-    uint64_t resume_ns;  /* gather_pause */
 };
 
 /* What each completion touches comes first and fills a line of the cache. */
@@ -221,9 +220,6 @@ void gather_open(struct uring_gather *gather);
 void gather_count(struct uring_gather *gather, uint64_t *window);
 /* gather_wanted - before a sleep: completions to wait for, up to gather_ns; below 2: any. */
 unsigned gather_wanted(struct uring_gather *gather, uint64_t now_ns);
-/* gather_pause - a durable write begins: many clients will wait for a single completion, the
- * disk's or a peer's. No sleep gathers for the length of a window. */
-void gather_pause(struct uring_gather *gather, uint64_t now_ns);
 
 /* ---- uring_stream.c ---- */
 /* stream_submit - a receive, an accept, a wait for input. Returns false: not a stream's; it goes to

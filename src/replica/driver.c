@@ -26,6 +26,15 @@ driver_signal(struct host *host)
     skein_wake_all(&host->driver_wake);
 }
 
+void
+driver_note_awaiting(struct replica *replica)
+{
+    replica->host->awaiting_count -= replica->awaits;
+    replica->awaits = !list_is_empty(&replica->proposals) || !list_is_empty(&replica->reads) ||
+                      !list_is_empty(&replica->forwarded);
+    replica->host->awaiting_count += replica->awaits;
+}
+
 /* A peer that cannot be served from the log waits for a snapshot, and there is none yet. */
 static void
 note_wanted_checkpoint(struct replica *replica)
@@ -71,6 +80,8 @@ tick_replica(struct replica *replica, uint64_t now_ns)
             snapshot_receive_signal(replica);
     }
     request_expire(replica, now_ns);
+    if (replica->awaits)
+        driver_note_awaiting(replica);
     bool more = replica->raft && !replica->ready && !ready_send(replica);
     if (more || !list_is_empty(&replica->queue)) {
         replica_signal(replica);
@@ -184,6 +195,7 @@ turn(struct replica *replica)
     ready_take(replica);
     replica->beat_for_all = false;
     repair_turn(replica);
+    driver_note_awaiting(replica);
 }
 
 /* One turn for each group that has work now; what they leave or get meanwhile is for the next
@@ -243,6 +255,18 @@ next_deadline_ns(const struct host *host)
     return gossip_ns < tick_ns ? gossip_ns : tick_ns;
 }
 
+/* An acknowledgement is one completion, and many clients may be waiting behind it. */
+static void
+park(struct host *host)
+{
+    bool hurries = host->awaiting_count > 0;
+    if (hurries)
+        skein_hurry(true);
+    (void)!skein_wait(&host->driver_wake, next_deadline_ns(host));
+    if (hurries)
+        skein_hurry(false);
+}
+
 static void
 park_failed(struct host *host)
 {
@@ -266,7 +290,7 @@ driver_run(void *arg)
         if (!list_is_empty(&host->ready))
             skein_yield();
         else if (!host->signalled)
-            (void)!skein_wait(&host->driver_wake, next_deadline_ns(host));
+            park(host);
         host->signalled = false;
         if (!host->ending)
             round_of_driver(host);

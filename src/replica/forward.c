@@ -199,8 +199,11 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
             continue;
         }
         struct request *request = find(host, reply.id, from);
-        if (request)
-            take_reply(request, &reply);
+        if (!request)
+            continue;
+        struct replica *replica = request->replica;
+        take_reply(request, &reply);
+        driver_note_awaiting(replica);
     }
     if (rc != -SKEIN_ENOTFOUND)
         host->counters.undecodable_dropped++;

@@ -136,6 +136,7 @@ struct host {
     struct skein_list ready; /* groups with work, in turn */
     struct skein_list awake; /* groups that are ticked */
     struct skein_list held;  /* groups with a write that did not fit into the log's queue */
+    uint32_t awaiting_count; /* groups with replica.awaits */
     uint64_t next_tick_ns;
     uint64_t gather_end_ns; /* when a group that gathers writes proposes them; 0: none does */
     struct inbox_message *inbox, *inbox_spare;
@@ -200,6 +201,9 @@ void beat_heard(struct host *host, uint32_t node);
 void driver_run(void *arg);
 /* driver_signal - there is work that is no group's: replica_signal for those. */
 void driver_signal(struct host *host);
+/* driver_note_awaiting - whether requests of @replica wait for a disk or a peer may have changed.
+ * While those of any group do, the driver sleeps under skein_hurry. */
+void driver_note_awaiting(struct replica *replica);
 
 /* ---- inbox.c ---- */
 void inbox_on_message(void *owner, uint32_t from, struct bytes message);

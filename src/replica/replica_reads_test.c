@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/wire.h"
+#include "core/backend.h"
 #include "skein/shard.h"
 #include "replica/replica_test_cluster.h"
 #include "replica/state.h"
@@ -102,15 +103,17 @@ without_majority(struct test_cluster *cluster)
 struct asking {
     struct test_cluster *cluster;
     uint32_t node;
+    bool answered;
 };
 
 static void
 ask(void *arg)
 {
-    const struct asking *asking = arg;
+    struct asking *asking = arg;
     uint64_t times;
     skein_assert(read_at(asking->cluster, asking->node, REPLICA_FOLLOWER, 0, 10 * SECOND_NS, 7,
                          &times) == 0);
+    asking->answered = true;
 }
 
 /* An answer that took long says how things stood when it was asked for. */
@@ -133,10 +136,42 @@ fresh_from_the_question(struct test_cluster *cluster)
     skein_assert(replica->fresh_ns == 1000);
 }
 
+static bool
+hurries(struct test_cluster *cluster, uint64_t wanted)
+{
+    return (skein_shard_backend()->hurry_count > 0) == wanted;
+}
+
+/* Sleeps do not gather while an answer is awaited, and do again afterwards. */
+static void
+hurry_ends_with_the_answer(struct test_cluster *cluster)
+{
+    uint64_t times;
+    test_start_all(cluster);
+    uint32_t leader = test_leader(cluster), follower = leader % 3 + 1;
+    skein_assert(test_write(cluster, follower, 7) == 0);
+    skein_assert(test_read(cluster, follower, 7, &times) == 0);
+    test_wait(cluster, hurries, false);
+
+    struct skein_scope scope;
+    struct asking asking = {cluster, leader};
+    bool hurried = false;
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "ask", ask, &asking, SKEIN_STACK_SMALL) == 0);
+    while (!asking.answered) {
+        hurried |= hurries(cluster, true);
+        skein_yield();
+    }
+    skein_scope_join(&scope);
+    skein_assert(hurried);
+    test_wait(cluster, hurries, false);
+}
+
 CASE(followers, 3)
 CASE(leases, 3)
 CASE(without_majority, 3)
 CASE(fresh_from_the_question, 3)
+CASE(hurry_ends_with_the_answer, 3)
 
 int
 main(void)
@@ -146,6 +181,7 @@ main(void)
         cmocka_unit_test(test_leases),
         cmocka_unit_test(test_without_majority),
         cmocka_unit_test(test_fresh_from_the_question),
+        cmocka_unit_test(test_hurry_ends_with_the_answer),
     };
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);

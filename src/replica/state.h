@@ -205,6 +205,7 @@ struct replica {
     bool repairing;    /* repair.h */
     bool proof_wanted;
     bool gathers; /* what is queued waits for more (gather.c) */
+    bool awaits;  /* requests wait for a disk or a peer */
     uint32_t beat_answer_count;
     uint32_t configured_count;  /* how often its members were looked at anew */
     uint32_t same_count;        /* that and the first group's, when they had the same members */
