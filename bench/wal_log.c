@@ -6,8 +6,9 @@
  * sequence over a filled file of 64 MiB. Both keep their files from beginning to end.
  *
  * A disk's speed drifts within seconds by more than the two differ, so each repeat consists of
- * short turns, and who goes first alternates. The core that takes the disk's interrupts can be a
- * quarter faster than another: in a turn both run on the same one, and the cores alternate.
+ * short turns, fio's and ours, so that neither ever follows itself and begins warm. The core that
+ * takes the disk's interrupts can be a quarter faster than another: in a turn both run on the same
+ * one, and the cores alternate.
  *
  *     bench_wal_log [--dir DIR] [--seconds S] [--json]
  *
@@ -149,12 +150,10 @@ static void
 measure_both(struct bench *bench, struct run *run, int kind)
 {
     double ours = 0, fio = 0, seconds = bench->seconds / TURN_COUNT;
-    for (int turn = 0; turn < TURN_COUNT; turn += 2) {
+    for (int turn = 0; turn < TURN_COUNT; turn++) {
         move_to_next_core(bench);
         fio += measure_fio(bench, kind_blocks[kind], seconds);
         ours += measure_ours(run, kind_blocks[kind], seconds);
-        ours += measure_ours(run, kind_blocks[kind], seconds);
-        fio += measure_fio(bench, kind_blocks[kind], seconds);
     }
     series_add(&bench->ours[kind], ours / TURN_COUNT);
     series_add(&bench->fio[kind], fio / TURN_COUNT);
