@@ -54,8 +54,8 @@ char *mem_strdup(const char *text);
 /*
  * mem_prefer_huge_pages - ask for transparent huge pages for what the heap grows by from now on.
  * For the main thread of a program, never for the library: it tunes malloc for the whole process,
- * which then keeps up to 32 MiB free at the top. Advice only: a kernel that has none, or another
- * malloc, changes nothing.
+ * which then keeps up to 32 MiB free at the top. That holds also where the kernel has no huge
+ * pages to give. Only glibc's main heap is advised.
  */
 void mem_prefer_huge_pages(void);
 
