@@ -181,7 +181,8 @@ prepare_etcd() {
     answer=$(nghttp -v -d "$etcd_body" -H 'content-type: application/grpc' -H 'te: trailers' \
         "http://127.0.0.1:$(leader_port etcd)$etcd_put" 2>&1 | tr -d '\0') || die "nghttp failed"
     grep -q 'grpc-status: 0' <<<"$answer" || { echo "$answer" >&2; die "etcd refused the Put"; }
-    etcd_get | grep -qx "\"Value\" : \"v\{$value_bytes\}\"" || die "etcd has not got the value"
+    answer=$(etcd_get) || die "etcdctl failed"
+    grep -qx "\"Value\" : \"v\{$value_bytes\}\"" <<<"$answer" || die "etcd has not got the value"
     etcd_sent=1
 }
 
