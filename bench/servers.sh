@@ -61,6 +61,7 @@ start_skein() {
     wait_until skein has_leader skein
 }
 
+# It keeps every revision: its default quota of 2 GiB is full after 5.7 million Puts.
 start_etcd() {
     local i cluster= client peer
     find_ports 6
@@ -74,7 +75,8 @@ start_etcd() {
         launch etcd etcd --name "n$i" --data-dir "$work/etcd-$i" \
             --listen-client-urls "$client" --advertise-client-urls "$client" \
             --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer" \
-            --initial-cluster "$cluster" --initial-cluster-state new
+            --initial-cluster "$cluster" --initial-cluster-state new \
+            --quota-backend-bytes $((8 << 30))
     done
     wait_until etcd has_leader etcd
 }
