@@ -36,10 +36,10 @@ threads = dependency('threads')
 liburing = dependency('liburing')
 cmocka = dependency('cmocka', required: get_option('tests'))
 
-# Each layer is one static library and one dependency object named after it; a layer's meson.build
-# also declares its x_test.c programs through this list: [name, source, dependencies].
-unit_tests = []
+fs = import('fs')
 
+# Each layer is one static library and one dependency object named after it.
+subdir('tests/support')
 subdir('src')
 subdir('sim')
 subdir('app')

@@ -4,7 +4,7 @@
 
 #include "app/nodes.h"
 #include "app/tell.h"
-#include "replica/members.h"
+#include "replica/membership/member_change.h"
 
 /* skein cluster: what its files share. */
 

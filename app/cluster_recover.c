@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "app/cluster.h"
-#include "kv/machine.h"
+#include "kv/machine/machine.h"
 #include "replica/replica.h"
-#include "replica/rescue.h"
+#include "replica/recovery/quorum_rescue.h"
 #include "skein/error.h"
 #include "skein/file.h"
 

@@ -8,7 +8,7 @@
 #include "app/nodes.h"
 #include "app/world.h"
 #include "kv/caller.h"
-#include "kv/resp.h"
+#include "resp/resp.h"
 #include "skein/shard.h"
 #include "skein/error.h"
 

@@ -11,7 +11,7 @@
 #include "app/serve_config.h"
 #include "app/world.h"
 #include "net/addr.h"
-#include "replica/link_tcp.h"
+#include "replica/link/link_tcp.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/io.h"

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "disk/explain.h"
 #include "net/addr.h"
-#include "replica/backup.h"
+#include "replica/snapshot/backup.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"

@@ -8,7 +8,7 @@
 
 #include "skein/fiber.h"
 #include "skein/process.h"
-#include "kv/machine.h"
+#include "kv/machine/machine.h"
 #include "replica/link.h"
 
 /*

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "app/flags.h"
-#include "kv/client.h"
+#include "db/redis/client.h"
 
 /*
  * The nodes a command talks to, and what INFO says about one of them.

@@ -5,7 +5,7 @@
 #include "app/flags.h"
 #include "app/serve_names.h"
 #include "kv/node.h"
-#include "replica/peers.h"
+#include "replica/membership/peers.h"
 #include "skein/backend.h"
 
 /*

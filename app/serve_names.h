@@ -2,7 +2,7 @@
 #ifndef APP_SERVE_NAMES_H
 #define APP_SERVE_NAMES_H
 
-#include "replica/peers.h"
+#include "replica/membership/peers.h"
 #include "skein/dns.h"
 
 /*

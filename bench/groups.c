@@ -19,7 +19,7 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "core/uring.h"
+#include "core/backend/uring.h"
 #include "skein/group.h"
 #include "skein/metrics.h"
 

@@ -20,7 +20,7 @@
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
-#include "store/lmdb_table.h"
+#include "store/lmdb/lmdb_table.h"
 
 #define SECOND UINT64_C(1000000000)
 #define KEY_BYTES 23

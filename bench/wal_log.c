@@ -27,7 +27,7 @@
 #include "base/mem.h"
 #include "bench/disk.h"
 #include "bench/series.h"
-#include "disk/wal_frame.h"
+#include "disk/wal/wal_frame.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 

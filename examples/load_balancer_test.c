@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the load balancer spreads connections over two servers, passes bytes and ends both ways,
  * goes on when one server is gone, says so when none is, and ends at SIGTERM. argv[1]: it. */
-#include "net/net_test.h"
+#include "tests/support/net_fixture.h"
 
 #include <signal.h>
 #include <stdio.h>

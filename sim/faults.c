@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replica/envelope.h"
+#include "replica/wire/envelope.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
 #include "skein/error.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/expire.h"
-#include "kv/face.h"
+#include "kv/server/face.h"
 #include "sim/cluster.h"
 
 #define SEND_TIMEOUT_NS (60 * SIM_SECOND)

@@ -5,7 +5,7 @@
 
 #include "base/crc32c.h"
 #include "skein/fiber.h"
-#include "replica/envelope.h"
+#include "replica/wire/envelope.h"
 #include "sim/net.h"
 #include "skein/error.h"
 

@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/client.h"
+#include "db/redis/client.h"
 #include "net/addr.h"
-#include "replica/members.h"
+#include "replica/membership/member_change.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
 #include "skein/error.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
 
-#include "core/socket_call.h"
+#include "core/backend/socket_call.h"
 #include "sim/net_internal.h"
 
 static int

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replica/link_tcp.h"
+#include "replica/link/link_tcp.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
 #include "skein/error.h"
@@ -131,7 +131,7 @@ die(struct sim_node *node, int code)
     return skein_sleep(SKEIN_NEVER);
 }
 
-/* Its damaged disk was given up (replica/aside.h): another one waits to be let in. */
+/* Its damaged disk was given up (replica/recovery/aside.h): another one waits to be let in. */
 static void
 note_set_aside(struct sim_node *node)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/oracle.h"
 
-#include "replica/balance.h"
+#include "replica/peer/balance.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 #include "sim/oracle.h"
 
 #include "raft/codec.h"
-#include "replica/envelope.h"
+#include "replica/wire/envelope.h"
 
 /*
  * An entry of the leader's own term is the only one of that term at its index: when that one was

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "raft/codec.h"
-#include "replica/envelope.h"
+#include "replica/wire/envelope.h"
 
 #define FORGED_ENOUGH 6
 

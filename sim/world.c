@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "core/runtime.h"
+#include "core/smp/runtime.h"
 #include "skein/fiber.h"
 #include "sim/backend.h"
 #include "sim/disk.h"

@@ -78,7 +78,7 @@ enum backend_op_kind {
                        * than there is room for; -EBUSY: a receive waits
                        */
     BACKEND_SPLICE,   /* source, bytes, passage -> how many came to handle; see backend_passage */
-    /* Sockets, by a call that never waits (real backends: core/socket_call.h). */
+    /* Sockets, by a call that never waits (real backends: core/backend/socket_call.h). */
     BACKEND_SET_OPTIONS,   /* handle, options */
     BACKEND_GET_OPTION,    /* handle, options[0].name -> options[0].value */
     BACKEND_PEER,          /* handle -> addr */

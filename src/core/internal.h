@@ -3,12 +3,12 @@
 #define CORE_INTERNAL_H
 
 #include "core/backend.h"
-#include "core/context.h"
-#include "core/group.h"
+#include "core/fiber/context.h"
+#include "core/sched/group.h"
 #include "skein/fiber.h"
-#include "core/stack.h"
-#include "core/timer.h"
-#include "core/watch.h"
+#include "core/fiber/stack.h"
+#include "core/sched/timer.h"
+#include "core/sched/watch.h"
 
 /*
  * What the files of core share: the records of a shard and of a fiber, and parking.
@@ -105,7 +105,7 @@ struct shard_stats {
     uint64_t opened_ns, sleep_ns;
 };
 
-/* Groups and what is ready in them (core/run_queue.h). */
+/* Groups and what is ready in them (core/sched/run_queue.h). */
 struct shard_sched {
     struct skein_group *single; /* the only group; NULL: there are several */
     struct skein_group *normal;
@@ -135,15 +135,15 @@ struct skein_shard {
     void *main_arg;
     int main_result;
     bool started;
-    struct chaos_state *chaos;     /* NULL: none (core/chaos.h) */
-    struct skein_list future_work; /* futures to deliver or to free: core/future.h */
+    struct chaos_state *chaos;     /* NULL: none (core/sched/chaos.h) */
+    struct skein_list future_work; /* futures to deliver or to free: core/sync/future.h */
     bool future_working;
     uint64_t stall_ns;
     struct shard_stats stats;
     struct skein_metrics *metrics;
     struct io_limiter *io;   /* NULL: disks are given what is asked of them */
-    struct shard_port *port; /* NULL: no other shards (core/mailbox_port.h) */
-    struct pool *pool;       /* NULL: nothing was allocated yet (core/pool.h) */
+    struct shard_port *port; /* NULL: no other shards (core/smp/mailbox_port.h) */
+    struct pool *pool;       /* NULL: nothing was allocated yet (core/mem/heap.h) */
 };
 
 /* shard_count_result - in the figures of the shard that has submitted @op. */
@@ -222,7 +222,7 @@ fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)
 }
 
 /* fiber_suspend - the running fiber hands over to its scheduler; returns, when it runs again, what
- * fiber_ready was given. To be the last thing a function does (see core/context.h). */
+ * fiber_ready was given. To be the last thing a function does (see core/fiber/context.h). */
 static inline __attribute__((always_inline)) int
 fiber_suspend(struct skein_fiber *fiber, bool ends)
 {

@@ -1,43 +1,41 @@
 # SPDX-License-Identifier: Apache-2.0
 # Several shards: skein/call.h and skein/runtime.h.
-core_shards = files('call.c', 'call_post.c', 'call_serve.c', 'mailbox.c', 'mailbox_group.c',
-  'mailbox_idle.c', 'mailbox_inbox.c', 'mailbox_port.c', 'placement.c', 'pool.c',
-  'pool_budget.c', 'pool_chunk.c', 'pool_huge.c', 'runtime.c',
-  'runtime_main.c', 'runtime_thread.c', 'service.c',
-  'slice.c', 'slice_chain.c', 'slice_travel.c')
+core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/mailbox.c', 'smp/mailbox_group.c',
+  'smp/mailbox_idle.c', 'smp/mailbox_inbox.c', 'smp/mailbox_port.c', 'smp/placement.c', 'mem/heap.c',
+  'mem/heap_budget.c', 'mem/heap_chunk.c', 'mem/heap_huge.c', 'smp/runtime.c',
+  'smp/runtime_main.c', 'smp/runtime_thread.c', 'smp/service.c',
+  'mem/slice.c', 'mem/slice_chain.c', 'mem/slice_travel.c')
 
-# Backends and files; their headers.
-install_headers('../../include/skein/backend.h', '../../include/skein/file_map.h',
-  '../../include/skein/file_stream.h', '../../include/skein/file_watch.h', subdir: 'skein')
-backend_sources = files('epoll.c', 'io_backend.c', 'io_helper.c', 'io_plain.c', 'io_plain_file.c', 'io_plain_more.c',
-  'io_file_map.c', 'io_file_reader.c', 'io_file_send.c', 'io_file_stream.c', 'io_file_watch.c',
-  'io_file_whole.c', 'io_file_writer.c',
-  'io_ready.c', 'io_ready_try.c', 'poll.c', 'quiet.c', 'io_socket_splice.c', 'splice.c', 'socket_call.c', 'socket_message.c', 'socket_option.c',
-  'uring.c', 'uring_buffers.c', 'uring_gather.c',
-  'uring_prepare.c', 'uring_stream.c')
+# Backends and files.
+backend_sources = files('backend/epoll.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
+  'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c', 'io/io_file_watch.c',
+  'io/io_file_whole.c', 'io/io_file_writer.c',
+  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c',
+  'backend/uring.c', 'backend/uring_buffers.c', 'backend/uring_gather.c',
+  'backend/uring_prepare.c', 'backend/uring_stream.c')
 # valgrind is told where stacks are, when its header is there.
 core_args = cc.has_header('valgrind/valgrind.h') ? ['-DSKEIN_VALGRIND=1'] : []
 # Waiting: skein/sync.h and skein/channel.h.
-core_sync = files('abort.c', 'barrier.c', 'channel.c', 'cond.c', 'gate.c', 'mutex.c', 'once.c',
-  'rwlock.c', 'select.c', 'semaphore.c', 'waitgroup.c')
-core_tests_fibers = ['channel', 'chaos', 'each', 'fiber', 'future', 'future_shards', 'overflow', 'stack',
-  'sync', 'sync_property', 'task', 'timer', 'timer_public', 'wait_metrics']
-core_future = files('future.c', 'future_derive.c', 'future_shards.c', 'promise.c')
+core_sync = files('sync/abort.c', 'sync/barrier.c', 'sync/channel.c', 'sync/cond.c', 'sync/gate.c', 'sync/mutex.c', 'sync/once.c',
+  'sync/rwlock.c', 'sync/select.c', 'sync/semaphore.c', 'sync/waitgroup.c')
+core_tests_fibers = ['sync/channel', 'sched/chaos', 'fiber/each', 'fiber/fiber', 'sync/future', 'sync/future_shards', 'fiber/overflow', 'fiber/stack',
+  'sync/sync', 'sync/sync_property', 'fiber/task', 'sched/timer', 'sched/timer_public', 'fiber/wait_metrics']
+core_future = files('sync/future.c', 'sync/future_derive.c', 'sync/future_shards.c', 'sync/promise.c')
 # Scheduling groups, the watch on a shard's thread. Backtraces have lines with libdw, functions or
 # offsets without.
-core_sched = files('group.c', 'io_class.c', 'io_properties.c', 'metrics_gather.c', 'process_backtrace.c',
-  'process_child.c', 'process_shutdown.c',
-  'process_signals.c', 'run_queue.c', 'stall.c', 'symbol.c', 'watch.c')
+core_sched = files('sched/group.c', 'io/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
+  'process/process_child.c', 'process/process_shutdown.c',
+  'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'process/symbol.c', 'sched/watch.c')
 libdw = dependency('libdw', required: false)
 if libdw.found()
   core_args += ['-DSKEIN_LIBDW=1']
 endif
 core_lib = static_library('skein_core', core_sync, core_future, core_shards, core_sched,
-  'await.c', 'chaos.c', 'context.c', 'each.c', 'fiber.c', 'io_file.c', 'io_socket.c', 'local.c',
-  'log_stderr.c', 'overflow.c', 'scope.c', 'shard.c', 'shard_metrics.c', 'stack.c',
-  'stack_metrics.c', 'stack_slab.c', 'task.c', 'timer.c', 'timer_public.c', 'wait.c',
+  'io/await.c', 'sched/chaos.c', 'fiber/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
+  'process/log_stderr.c', 'fiber/overflow.c', 'fiber/scope.c', 'sched/shard.c', 'sched/shard_metrics.c', 'fiber/stack.c',
+  'fiber/stack_metrics.c', 'fiber/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
   backend_sources,
-  'switch_aarch64.S', 'switch_x86_64.S',
+  'fiber/switch_aarch64.S', 'fiber/switch_x86_64.S',
   # Files are named by their folder; a bare <sched.h> is the C library's.
   implicit_include_directories: false,
   c_args: core_args, include_directories: inc, dependencies: [obs, threads, liburing, libdw])
@@ -45,13 +43,13 @@ core = declare_dependency(link_with: core_lib, include_directories: inc,
   dependencies: [base, obs, threads, liburing, libdw])
 
 if get_option('tests')
-  core_tests_shards = ['call', 'runtime', 'mailbox', 'placement', 'pool', 'slice']
-  core_tests_sched = ['uring_gather', 'splice', 'io_helper', 'io_file_stream', 'group', 'group_shards', 'io_class', 'metrics_gather', 'process', 'shutdown', 'watch']
+  core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']
+  core_tests_sched = ['backend/uring_gather', 'backend/splice', 'backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/watch']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers
-    test('core/' + t,
-      executable('core_' + t + '_test', t + '_test.c', dependencies: [core, cmocka],
+    test('core/' + fs.name(t),
+      executable('core_' + fs.name(t) + '_test', t + '_test.c', dependencies: [core, cmocka],
         implicit_include_directories: false), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('core/context', executable('core_context_test', 'context_test.c', dependencies: core,
+  test('core/context', executable('core_context_test', 'fiber/context_test.c', dependencies: core,
       implicit_include_directories: false), suite: 'unit', protocol: 'exitcode')
 endif

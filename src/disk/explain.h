@@ -9,7 +9,7 @@
  * @code: -errno or a negated skein_error. @what: "cannot create the log segment". Returns @code.
  *
  * Damaged bytes (-SKEIN_ECORRUPT) have no remedy here, nor in any other line of this layer: it
- * depends on whose bytes they are. A node's: replica/aside.h. A backup's: skein snapshot.
+ * depends on whose bytes they are. A node's: replica/recovery/aside.h. A backup's: skein snapshot.
  */
 int disk_explain(int code, const char *what, const char *path, char out_why[512]);
 

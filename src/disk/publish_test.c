@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "disk/checkpoint.h"
+#include "disk/checkpoint/checkpoint.h"
 #include "disk/smallfile.h"
-#include "disk/wal_disk_model.h"
+#include "tests/support/wal_disk_model.h"
 #include "skein/error.h"
 #include "skein/file.h"
 

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "disk/disk_test.h"
+#include "tests/support/disk_fixture.h"
 #include "skein/error.h"
 
 #define VERSION 3

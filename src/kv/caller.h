@@ -2,7 +2,7 @@
 #ifndef KV_CALLER_H
 #define KV_CALLER_H
 
-#include "kv/client.h"
+#include "db/redis/client.h"
 #include "replica/replica.h"
 
 /*

@@ -13,9 +13,9 @@
 #include <cmocka.h>
 
 #include "kv/caller.h"
-#include "kv/command.h"
-#include "kv/face_fake.h"
-#include "kv/resp.h"
+#include "kv/command/command.h"
+#include "tests/support/face_fake.h"
+#include "resp/resp.h"
 #include "skein/error.h"
 
 #define MS_NS UINT64_C(1000000)

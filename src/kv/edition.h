@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "kv/batch.h"
+#include "kv/command/batch.h"
 
 /*
  * Editions of the store's commands (docs/design/0026-editions.md): what a build can carry out

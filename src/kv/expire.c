@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/expire.h"
 
-#include "kv/batch.h"
-#include "kv/machine.h"
+#include "kv/command/batch.h"
+#include "kv/machine/machine.h"
 #include "kv/route.h"
 #include "obs/log.h"
 #include "skein/error.h"

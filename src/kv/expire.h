@@ -3,7 +3,7 @@
 #define KV_EXPIRE_H
 
 #include "skein/fiber.h"
-#include "kv/batch.h"
+#include "kv/command/batch.h"
 #include "replica/replica.h"
 
 /*

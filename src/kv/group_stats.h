@@ -2,7 +2,7 @@
 #ifndef KV_GROUP_STATS_H
 #define KV_GROUP_STATS_H
 
-#include "kv/machine.h"
+#include "kv/machine/machine.h"
 #include "replica/replica.h"
 
 /* kv_group_stats - the figures of the machines of the groups 0 to @group_count - 1 of @replica's

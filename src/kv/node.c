@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "kv/expire.h"
-#include "kv/face.h"
+#include "kv/server/face.h"
 #include "kv/node_metrics.h"
 #include "kv/route.h"
-#include "kv/scrape.h"
+#include "kv/server/scrape.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/error.h"

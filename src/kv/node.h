@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "skein/fiber.h"
-#include "kv/machine.h"
+#include "kv/machine/machine.h"
 #include "obs/log.h"
 #include "replica/replica.h"
 
@@ -33,7 +33,7 @@ struct kv_node_options {
     uint64_t query_bytes_max;     /* 32 MiB: of one client's unparsed command */
     uint64_t shutdown_timeout_ns; /* 5 s */
     bool allow_plaintext;         /* peers that are not on loopback may be added */
-    bool metrics;                 /* serve them over HTTP (kv/scrape.h) on ... */
+    bool metrics;                 /* serve them over HTTP (kv/server/scrape.h) on ... */
     struct skein_addr metrics_listen;
 };
 /* kv_node_options_init - the defaults. */

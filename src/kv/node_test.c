@@ -14,16 +14,16 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "core/check.h"
+#include "tests/support/check.h"
 #include "skein/fiber.h"
 #include "skein/socket.h"
-#include "core/uring.h"
-#include "kv/client.h"
+#include "core/backend/uring.h"
+#include "db/redis/client.h"
 #include "kv/node.h"
 #include "kv/route.h"
-#include "replica/backup.h"
-#include "replica/link_tcp.h"
-#include "obs/metric_check.h"
+#include "replica/snapshot/backup.h"
+#include "replica/link/link_tcp.h"
+#include "tests/support/metric_check.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/metrics.h"

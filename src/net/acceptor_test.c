@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: accepting keeps to its limit and survives a shortage of descriptors; thousands of connects
  * to hosts that are dead or refuse end with their documented errors and leave nothing behind. */
-#include "net/net_test.h"
+#include "tests/support/net_fixture.h"
 
 #include <errno.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "net/dns_internal.h"
+#include "net/dns/dns_internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 

@@ -2,11 +2,11 @@
 /* Goal: skein_dial races addresses as RFC 8305 says, ends at its deadline, and leaves nothing
  * behind; nor do 10,000 connects to a host that answers nothing. The same cases in virtual time:
  * tests/net. */
-#include "net/net_test.h"
+#include "tests/support/net_fixture.h"
 
 #include <sys/resource.h>
 
-#include "net/dial_cases.h"
+#include "tests/support/dial_cases.h"
 
 #define CROWD_COUNT 10000u
 

@@ -10,11 +10,11 @@
 
 #include <errno.h>
 
-#include "core/check.h"
+#include "tests/support/check.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
-#include "core/uring.h"
+#include "core/backend/uring.h"
 #include "net/listen.h"
 #include "skein/error.h"
 

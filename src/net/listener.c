@@ -5,7 +5,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
-#include "core/mailbox_board.h"
+#include "core/smp/mailbox_board.h"
 #include "skein/file.h"
 #include "skein/listener.h"
 #include "skein/metrics.h"

@@ -6,9 +6,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "net/balancer.h"
-#include "net/dns_internal.h"
-#include "net/pool_internal.h"
+#include "net/pool/balancer.h"
+#include "net/dns/dns_internal.h"
+#include "net/pool/pool_internal.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what pools, breakers, balancers, resolvers and sockets count stands in the metrics under
  * their names while they are open, and not a moment longer. */
-#include "net/net_test.h"
+#include "tests/support/net_fixture.h"
 
 #include <errno.h>
 #include <stdio.h>

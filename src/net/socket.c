@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "core/await.h"
+#include "core/io/await.h"
 #include "skein/net.h"
 
 #define PAUSE_NS_MIN UINT64_C(1000000)

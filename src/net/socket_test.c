@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what the kernel does with sockets' options, batches of datagrams and Unix paths is what
  * skein/net.h says. What all backends do alike is in the conformance suite. */
-#include "net/net_test.h"
+#include "tests/support/net_fixture.h"
 
 #include <errno.h>
 #include <stdio.h>

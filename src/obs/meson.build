@@ -5,8 +5,6 @@ obs_lib = static_library('skein_obs', 'log.c', 'log_levels.c', 'log_limit.c', 'm
 obs = declare_dependency(link_with: obs_lib, dependencies: base, include_directories: inc)
 
 if get_option('tests')
-  # Strict readers of the metrics' formats, for other layers' tests too.
-  metric_check = files('metric_check.c', 'metric_check_data.c')
   foreach t : ['log', 'metric_histogram', 'metric_registry']
     test('obs/' + t, executable('obs_' + t + '_test', t + '_test.c', dependencies: [obs, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -15,7 +15,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "obs/metric_check.h"
+#include "tests/support/metric_check.h"
 #include "skein/metrics.h"
 
 #define ROUNDS 300

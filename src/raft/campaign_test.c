@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: one leader a term, elections that end, pre-votes that disturb nobody and votes that are
  * durable before they count (sections 5.2 and 5.4.1; rows 11, 13, 14, 18, 34-34d, 36, 40, 46). */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 test_simple_election(void **state)

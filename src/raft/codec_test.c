@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "raft/codec.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static struct raft_message
 sample(enum raft_message_type type)

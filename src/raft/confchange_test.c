@@ -3,7 +3,7 @@
  * ones that can decide apart from each other (rows 2, 6; Raft section 6). */
 #include "raft/confchange.h"
 #include "raft/quorum.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 #include "base/prng.h"
 

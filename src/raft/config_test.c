@@ -2,7 +2,7 @@
 /* Goal: members come and go one at a time, and whoever is removed neither leads nor disturbs
  * (thesis section 4; rows 2, 15, 18, 26, 37). */
 #include "raft/confchange.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 change(struct testnet *net, uint64_t leader, bool remove, uint64_t node)

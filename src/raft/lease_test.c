@@ -2,7 +2,7 @@
 /* Goal: a leader reads by its lease only while nobody else can lead: counted from the sending of
  * heartbeats, less the drift, void when it has handed on (row 27), and kept by voters that restart
  * or come into another term. */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 #define TICK_NS 100u
 #define LEASE_NS 800u /* election_ticks - 2 */

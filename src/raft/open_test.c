@@ -2,7 +2,7 @@
 /* Goal: a disk whose parts contradict each other is refused; everything else opens as it was left
  * (rows 5, 12, 16, 37). */
 #include "raft/codec.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static struct raft_options
 disk(struct raft_entry *entries, size_t count)

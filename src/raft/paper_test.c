@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the sentences of the Raft paper (Ongaro and Ousterhout 2014, extended version), one test
  * each, in the paper's order: sections 5.1 to 5.4 and 7. Figures 7 and 8: recv_append_test.c. */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static struct raft_message *
 answer_of(struct testnet *net, uint64_t id, enum raft_message_type type, uint64_t to)

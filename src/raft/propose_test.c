@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: proposals of followers reach the leader only where that is wanted, and whatever comes as
  * one is looked at before it is believed. */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 restart_with(struct testnet *net, struct raft_options options)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a group with nothing to do sends nothing and counts no time; anything that happens to it
  * wakes it, and a leader that dies asleep is replaced as soon as the driver says so. */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 begin(struct testnet *net, uint32_t count)

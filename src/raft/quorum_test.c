@@ -2,7 +2,7 @@
 /* Goal: what a configuration decides is what counting by hand says, for every ballot and many
  * indexes, joint or not, and members that do not vote change nothing. */
 #include "raft/quorum.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 #include "base/prng.h"
 

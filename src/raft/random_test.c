@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "raft/confchange.h"
-#include "raft/testnet.h"
+#include "tests/support/raft_testnet.h"
 
 #define STEPS 30000
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a read is answered only by a leader that was one after the read began (rows 3, 4, 5, 19).
  */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 test_single_voter(void **state)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: logs become equal, whatever they were (Figure 7), nothing commits that should not (Figure
  * 8), and hostile or late messages change nothing (rows 1, 10, 17, 20, 21, 28, 33, 44, 45). */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static struct raft_message
 append(uint64_t from, uint64_t to, uint64_t term, uint64_t index, uint64_t log_term, size_t count,

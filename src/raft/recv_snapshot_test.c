@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a follower behind the compacted log comes back by a snapshot, also when it is lost; the
  * boundary between snapshot and log is exact (section 7; rows 12, 15, 16, 39). */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 fall_behind(struct testnet *net, uint64_t keep_count)

@@ -4,7 +4,7 @@
  * stand, it votes for nobody who lacks them, and it is whole again as soon as a leader has sent
  * what is missing, also a leader that believes it has everything (rows 28, 42).
  */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 /* Five entries everywhere; node 3 is down, and holds only the first @keep. */
 static void

@@ -8,10 +8,10 @@
  *   recv_snapshot_test.c 12, 15, 16, 39   open_test.c 5, 12, 16, 37   transfer_test.c 34d, 38
  *   lease_test.c 27                       repair_test.c 28, 42
  *
- * Of disks and transfers: replica/snapshot_test.c 23; disk/checkpoint_test.c 35; disk/wal_test.c
- * 41, 43; disk/wal_crash_test.c 42; the mutation gate 30, 32. */
+ * Of disks and transfers: replica/snapshot/snapshot_test.c 23; disk/checkpoint/checkpoint_test.c
+ * 35; disk/wal/wal_test.c 41, 43; disk/wal/wal_crash_test.c 42; the mutation gate 30, 32. */
 #include "raft/confchange.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static int
 change_set(struct testnet *net, uint64_t leader, enum raft_transition transition,

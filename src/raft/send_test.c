@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what is committed is told with the next entries or heartbeat; in a message of its own only
  * to whoever has to know at once, and with eager_sends to everybody. */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 test_commit_goes_with_entries(void **state)

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static char *
 path_of(const char *name)

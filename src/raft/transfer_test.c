@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: leadership moves at once, or the old leader goes on after one election timeout (thesis
  * section 3.10; rows 34d, 38). */
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static void
 test_refused(void **state)

@@ -2,7 +2,7 @@
 /* Goal: a witness votes and lets entries commit, with nothing of what they hold, and nobody ever
  * gets data from it or is led by it. */
 #include "raft/confchange.h"
-#include "raft/test_util.h"
+#include "tests/support/raft_test_util.h"
 
 static int
 change_one(struct testnet *net, enum raft_change_type type, uint64_t node)

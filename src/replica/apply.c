@@ -6,7 +6,7 @@
 #include "obs/log.h"
 #include "raft/codec.h"
 #include "raft/confchange.h"
-#include "replica/entry.h"
+#include "replica/wire/entry.h"
 #include "replica/state.h"
 #include "skein/error.h"
 

@@ -9,7 +9,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "replica/replica_test_cluster.h"
+#include "tests/support/replica_cluster.h"
 #include "replica/state.h"
 #include "skein/shard.h"
 

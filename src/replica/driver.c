@@ -2,13 +2,13 @@
 /* The one fiber that owns the raft cores and the machines. */
 #include "skein/shard.h"
 #include "obs/log.h"
-#include "replica/card.h"
-#include "replica/former.h"
-#include "replica/hint.h"
-#include "replica/members_groups.h"
+#include "replica/peer/card.h"
+#include "replica/peer/former.h"
+#include "replica/peer/hint.h"
+#include "replica/membership/member_change_groups.h"
 #include "replica/prefetch.h"
-#include "replica/repair.h"
-#include "replica/wish.h"
+#include "replica/recovery/log_repair.h"
+#include "replica/membership/wish.h"
 #include "skein/error.h"
 
 #include <inttypes.h>

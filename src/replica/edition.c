@@ -6,7 +6,7 @@
 
 #include "base/mutation.h"
 #include "obs/log.h"
-#include "replica/entry.h"
+#include "replica/wire/entry.h"
 #include "replica/state.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -12,8 +12,8 @@
 #include <cmocka.h>
 
 #include "replica/edition.h"
-#include "replica/entry.h"
-#include "replica/replica_test_cluster.h"
+#include "replica/wire/entry.h"
+#include "tests/support/replica_cluster.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -15,7 +15,7 @@
 #include "base/wire.h"
 #include "obs/log.h"
 #include "raft/internal.h"
-#include "replica/replica_test_cluster.h"
+#include "tests/support/replica_cluster.h"
 #include "replica/state.h"
 #include "skein/error.h"
 #include "skein/shard.h"

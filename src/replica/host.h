@@ -3,14 +3,14 @@
 #define REPLICA_HOST_H
 
 #include "base/wire.h"
-#include "disk/wal.h"
-#include "replica/envelope.h"
-#include "replica/genesis.h"
-#include "replica/identity.h"
+#include "disk/wal/wal.h"
+#include "replica/wire/envelope.h"
+#include "replica/membership/genesis.h"
+#include "replica/membership/identity.h"
 #include "replica/replica.h"
-#include "replica/roster.h"
-#include "replica/throttle.h"
-#include "replica/window.h"
+#include "replica/membership/roster.h"
+#include "replica/snapshot/throttle.h"
+#include "replica/request/window.h"
 #include "skein/fiber.h"
 
 /*

@@ -1,30 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
 replica_lib = static_library('skein_replica',
-  'api.c', 'api_members.c', 'apply.c', 'aside.c', 'backlog.c', 'backup.c', 'backup_save.c', 'balance.c', 'beat.c', 'card.c', 'checkpoint.c', 'checkpoint_policy.c', 'driver.c', 'edition.c', 'entry.c', 'envelope.c', 'former.c', 'forward.c', 'forward_serve.c',
-  'gather.c', 'genesis.c', 'genesis_codec.c', 'hint.c', 'host.c', 'identity.c', 'inbox.c', 'link_frame.c', 'link_tcp.c',
-  'link_tcp_conn.c', 'link_tcp_in.c', 'link_tcp_out.c', 'link_tcp_write.c', 'load.c', 'log_clock.c', 'lost_quorum.c', 'members.c',
-  'members_begin.c', 'members_groups.c', 'members_peers.c', 'membership.c', 'metrics.c', 'peers.c', 'persist.c', 'propose.c', 'read_round.c',
-  'reads.c',
-  'ready.c', 'recover.c', 'relay.c', 'repair.c', 'replica.c', 'request.c', 'rescue.c', 'rescue_switch.c', 'roster.c', 'sessions.c', 'sessions_record.c', 'scrub.c',
-  'sessions_stream.c', 'snapshot_receive.c', 'snapshot_send.c', 'snapshot_tail.c', 'stall.c', 'status.c', 'thrift.c', 'throttle.c', 'twin.c', 'window.c', 'wish.c',
+  'api/api.c', 'api/api_members.c', 'apply.c', 'recovery/aside.c', 'backlog.c', 'snapshot/backup.c', 'snapshot/backup_save.c', 'peer/balance.c', 'peer/beat.c', 'peer/card.c', 'snapshot/checkpoint.c', 'snapshot/checkpoint_policy.c', 'driver.c', 'edition.c', 'wire/entry.c', 'wire/envelope.c', 'peer/former.c', 'request/forward.c', 'request/forward_serve.c',
+  'request/gather.c', 'membership/genesis.c', 'membership/genesis_codec.c', 'peer/hint.c', 'host.c', 'membership/identity.c', 'peer/inbox.c', 'link/link_frame.c', 'link/link_tcp.c',
+  'link/link_tcp_conn.c', 'link/link_tcp_in.c', 'link/link_tcp_out.c', 'link/link_tcp_write.c', 'snapshot/load.c', 'log_clock.c', 'recovery/lost_quorum.c', 'membership/member_change.c',
+  'membership/member_change_begin.c', 'membership/member_change_groups.c', 'membership/member_change_peers.c', 'membership/genesis_driver.c', 'metrics.c', 'membership/peers.c', 'snapshot/persist.c', 'request/propose.c', 'request/read_round.c',
+  'request/reads.c',
+  'ready.c', 'recovery/startup.c', 'request/relay.c', 'recovery/log_repair.c', 'replica.c', 'request/request.c', 'recovery/quorum_rescue.c', 'recovery/quorum_rescue_switch.c', 'membership/roster.c', 'session/sessions.c', 'session/sessions_record.c', 'recovery/scrub.c',
+  'session/sessions_stream.c', 'snapshot/snapshot_receive.c', 'snapshot/snapshot_send.c', 'snapshot/snapshot_tail.c', 'stall.c', 'status.c', 'peer/thrift.c', 'snapshot/throttle.c', 'peer/twin.c', 'request/window.c', 'membership/wish.c',
   include_directories: inc)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [net, store, disk, core, obs, raft, base])
 
 if get_option('tests')
-  foreach t : ['envelope', 'gather', 'genesis', 'link_tcp', 'log_clock', 'read_round', 'roster', 'sessions', 'thrift', 'throttle', 'twin']
-    test('replica/' + t,
-      executable('replica_' + t + '_test', t + '_test.c', dependencies: [replica, cmocka]),
+  foreach t : ['wire/envelope', 'request/gather', 'membership/genesis', 'link/link_tcp', 'log_clock', 'request/read_round', 'membership/roster', 'session/sessions', 'peer/thrift', 'snapshot/throttle', 'peer/twin']
+    test('replica/' + fs.name(t),
+      executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['api', 'api_members', 'backlog', 'card', 'checkpoint', 'edition', 'groups', 'members', 'members_groups', 'repair', 'replica', 'replica_reads', 'replica_session', 'rescue', 'scrub', 'snapshot']
-    test('replica/' + t, executable('replica_' + t + '_test', t + '_test.c',
-        'replica_test_cluster.c', dependencies: [replica, cmocka]),
+  foreach t : ['api/api', 'api/api_members', 'backlog', 'peer/card', 'snapshot/checkpoint', 'edition', 'groups', 'membership/member_change', 'membership/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
+    test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
+        replica_cluster, dependencies: [replica, cmocka]),
       suite: ['unit', 'long'], protocol: 'exitcode', timeout: 180)
   endforeach
-  foreach t : ['stall', 'startup']
-    test('replica/' + t, executable('replica_' + t + '_test', t + '_test.c',
-        'replica_test_cluster.c', '../disk/disk_test.c', dependencies: [replica, cmocka]),
+  foreach t : ['stall', 'recovery/startup']
+    test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
+        replica_cluster, disk_fixture, dependencies: [replica, cmocka]),
       suite: ['unit', 'long'], protocol: 'exitcode', timeout: 180)
   endforeach
 endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/balance.h"
+#include "replica/peer/balance.h"
 #include "replica/state.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"

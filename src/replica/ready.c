@@ -4,8 +4,8 @@
 #include "base/mem.h"
 #include "disk/explain.h"
 #include "obs/log.h"
-#include "replica/balance.h"
-#include "replica/entry.h"
+#include "replica/peer/balance.h"
+#include "replica/wire/entry.h"
 #include "replica/state.h"
 #include "skein/error.h"
 

@@ -21,8 +21,8 @@
  * Data directory
  *   identity            cluster id, node, this disk's incarnation, first members
  *   LOCK                held while a process uses the directory
- *   wal/                the log (disk/wal.h)
- *   checkpoint-*.skc    the newest complete checkpoint (disk/checkpoint.h)
+ *   wal/                the log (disk/wal/wal.h)
+ *   checkpoint-*.skc    the newest complete checkpoint (disk/checkpoint/checkpoint.h)
  *
  * Who is a member (docs/design/0005-membership-of-disks.md). A raft id names a *disk*, not a
  * machine: node number in the top 16 bits, below it the 48-bit incarnation drawn when the directory
@@ -96,7 +96,7 @@ struct replica_options {
      * is its use. */
     uint32_t election_rank;
     /* The leaders of many groups go where there is least to do, one after the other, when that
-     * spares the busiest node so many requests a second (replica/balance.h); 0: they stay. */
+     * spares the busiest node so many requests a second (replica/peer/balance.h); 0: they stay. */
     uint64_t balance_load;
     /* 0.0: all that this build and the machine read. Less makes a node of a former build, which
      * says that it reads no more, and stops when it meets more. */
@@ -184,8 +184,8 @@ int replica_read(struct replica *replica, enum replica_level level, uint64_t sta
                  struct bytes *out_reply) SKEIN_MUST_CHECK;
 
 /*
- * Sessions (replica/sessions.h; docs/design/0018-sessions-and-reads.md): a write that is carried
- * out once, however often it is submitted.
+ * Sessions (replica/session/sessions.h; docs/design/0018-sessions-and-reads.md): a write that is
+ * carried out once, however often it is submitted.
  *
  * replica_session_open - @ttl_ms: SESSIONS_TTL_MS_MIN to _MAX; of log time without use, after which
  * it is gone. **Returns** 0, and its number, which is hard to guess; -SKEIN_EBUSY: too many of

@@ -17,7 +17,7 @@
 #include "base/mem.h"
 #include "skein/shard.h"
 #include "obs/log.h"
-#include "replica/replica_test_cluster.h"
+#include "tests/support/replica_cluster.h"
 #include "replica/state.h"
 #include "skein/error.h"
 

@@ -3,11 +3,11 @@
  * Goal: a disk that neither fails nor answers holds up its own node, and not the others: when it is
  * the leader's, another one comes to lead, and writes go on.
  */
-#include "disk/disk_test.h"
+#include "tests/support/disk_fixture.h"
 
 #include <stdio.h>
 
-#include "replica/replica_test_cluster.h"
+#include "tests/support/replica_cluster.h"
 #include "skein/shard.h"
 
 static bool

@@ -3,12 +3,12 @@
 #define REPLICA_STATE_H
 
 #include "base/list.h"
-#include "disk/checkpoint.h"
+#include "disk/checkpoint/checkpoint.h"
 #include "replica/edition.h"
 #include "replica/host.h"
 #include "replica/log_clock.h"
-#include "replica/members.h"
-#include "replica/sessions.h"
+#include "replica/membership/member_change.h"
+#include "replica/session/sessions.h"
 
 /*
  * The inside of a replica, shared by the files of this folder.

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
-#include "replica/balance.h"
-#include "replica/card.h"
-#include "replica/lost_quorum.h"
+#include "replica/peer/balance.h"
+#include "replica/peer/card.h"
+#include "replica/recovery/lost_quorum.h"
 #include "replica/state.h"
 
 #include <stdio.h>

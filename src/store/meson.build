@@ -7,19 +7,19 @@ store = declare_dependency(link_with: store_lib, include_directories: inc, depen
 # The table on disk by itself: who uses libskein does not need LMDB.
 lmdb = dependency('lmdb')
 store_lmdb_lib = static_library('skein_store_lmdb',
-  'lmdb_base.c', 'lmdb_cursor.c', 'lmdb_flush.c', 'lmdb_length.c', 'lmdb_level.c', 'lmdb_space.c', 'lmdb_table.c',
-  'lmdb_walk.c', 'lmdb_warm.c',
+  'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_length.c', 'lmdb/lmdb_level.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
+  'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c',
   include_directories: inc, dependencies: lmdb)
 store_lmdb = declare_dependency(link_with: store_lmdb_lib, include_directories: inc,
   dependencies: [store, disk, lmdb])
 
 if get_option('tests')
   foreach t : ['memtable', 'table_stream']
-    test('store/' + t, executable('store_' + t + '_test', t + '_test.c', dependencies: [store, cmocka]),
+    test('store/' + fs.name(t), executable('store_' + fs.name(t) + '_test', t + '_test.c', dependencies: [store, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('store/lmdb_table', executable('store_lmdb_table_test', 'lmdb_table_test.c',
+  test('store/lmdb_table', executable('store_lmdb_table_test', 'lmdb/lmdb_table_test.c',
     dependencies: [store_lmdb, cmocka]), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 60)
-  test('store/lmdb_crash', executable('store_lmdb_crash_test', 'lmdb_crash_test.c',
+  test('store/lmdb_crash', executable('store_lmdb_crash_test', 'lmdb/lmdb_crash_test.c',
     dependencies: store_lmdb), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 120)
 endif

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-#include "core/check.h"
+#include "tests/support/check.h"
 
 /*
  * What every implementation of core/backend.h has to do, seen through skein/io.h. A case runs as

@@ -9,7 +9,7 @@
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
-#include "store/lmdb_table.h"
+#include "store/lmdb/lmdb_table.h"
 
 /* One program, one thread: its own. */
 static struct {

@@ -12,8 +12,8 @@
 
 #include <cmocka.h>
 
-#include "kv/scrape.h"
-#include "obs/metric_check.h"
+#include "kv/server/scrape.h"
+#include "tests/support/metric_check.h"
 #include "sim/disk.h"
 #include "sim/world.h"
 #include "skein/fiber.h"

@@ -2,7 +2,7 @@
 #ifndef TESTS_CONFORMANCE_SHARDS_SUITE_H
 #define TESTS_CONFORMANCE_SHARDS_SUITE_H
 
-#include "core/check.h"
+#include "tests/support/check.h"
 
 /*
  * What shards do for each other (skein/call.h, skein/service.h), whether they are threads or share

@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "skein/shard.h"
-#include "kv/client.h"
+#include "db/redis/client.h"
 #include "skein/error.h"
 
 #define SECOND UINT64_C(1000000000)

@@ -15,9 +15,9 @@
 #include <string.h>
 
 #include "base/wire.h"
-#include "kv/batch.h"
-#include "kv/command.h"
-#include "kv/machine.h"
+#include "kv/command/batch.h"
+#include "kv/command/command.h"
+#include "kv/machine/machine.h"
 #include "skein/error.h"
 #include "store/table_stream.h"
 

@@ -10,7 +10,7 @@
 
 #include "base/crc32c.h"
 #include "base/wire.h"
-#include "disk/checkpoint_block.h"
+#include "disk/checkpoint/checkpoint_block.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

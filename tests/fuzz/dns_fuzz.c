@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "net/dns_config.h"
-#include "net/dns_wire.h"
+#include "net/dns/dns_config.h"
+#include "net/dns/dns_wire.h"
 #include "skein/net.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/crc32c.h"
-#include "kv/resp.h"
-#include "kv/resp_reply.h"
+#include "resp/resp.h"
+#include "resp/resp_reply.h"
 #include "skein/error.h"
 
 #define LIMIT_BYTES ((size_t)64 << 10)

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/scrape.h"
+#include "kv/server/scrape.h"
 #include "skein/io.h"
 #include "skein/log.h"
 

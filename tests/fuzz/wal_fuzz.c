@@ -14,7 +14,7 @@
 
 #include "base/crc32c.h"
 #include "base/wire.h"
-#include "disk/wal_scan.h"
+#include "disk/wal/wal_scan.h"
 #include "skein/error.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

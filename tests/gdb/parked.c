@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Some fibers, parked in different places, for gdb to look at: see gdb_test.sh. */
-#include "core/clock_world.h"
+#include "tests/support/clock_world.h"
 
 void look_here(void);
 int alpha_waits_deep_down(struct skein_waitq *q);

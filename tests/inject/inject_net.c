@@ -9,7 +9,7 @@
 
 #include "base/assert.h"
 #include "inject/inject.h"
-#include "net/dns_fake.h"
+#include "tests/support/dns_fake.h"
 #include "skein/core.h"
 
 #define CLIENTS 3

@@ -12,7 +12,7 @@
 #include "inject/inject.h"
 #include "kv/node.h"
 #include "net/addr.h"
-#include "replica/link_tcp.h"
+#include "replica/link/link_tcp.h"
 #include "sim/net.h"
 
 #define SECOND 1000000000ull

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "base/wire.h"
-#include "replica/link_tcp.h"
+#include "replica/link/link_tcp.h"
 #include "sim/net.h"
 #include "sim/world.h"
 #include "skein/fiber.h"

@@ -7,11 +7,11 @@
 #include <stdio.h>
 #include <cmocka.h>
 
-#include "core/check.h"
-#include "net/dial_cases.h"
-#include "net/dns_fake.h"
-#include "net/pool_cases.h"
-#include "net/stream_cases.h"
+#include "tests/support/check.h"
+#include "tests/support/dial_cases.h"
+#include "tests/support/dns_fake.h"
+#include "tests/support/pool_cases.h"
+#include "tests/support/socket_stream_cases.h"
 #include "sim/net.h"
 #include "sim/world.h"
 

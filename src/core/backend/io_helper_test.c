@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: as much work runs at once as there may be threads, however it comes in; what was submitted
+ * is finished before the pool goes.
+ */
+#include "core/backend/io_helper.h"
+
+#include <poll.h>
+#include <sched.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/eventfd.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#define WORKERS 4
+/* Only who would wait for ever waits for so long. */
+#define PATIENCE_S 20
+
+struct meeting {
+    pthread_mutex_t lock;
+    pthread_cond_t changed;
+    int count, wanted;
+};
+
+static int64_t
+meet(void *arg)
+{
+    struct meeting *meeting = arg;
+    struct timespec until;
+    int rc = 0;
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += PATIENCE_S;
+    pthread_mutex_lock(&meeting->lock);
+    meeting->count++;
+    pthread_cond_broadcast(&meeting->changed);
+    while (meeting->count < meeting->wanted && rc == 0)
+        rc = pthread_cond_timedwait(&meeting->changed, &meeting->lock, &until);
+    pthread_mutex_unlock(&meeting->lock);
+    return rc == 0 ? 7 : -1;
+}
+
+static void
+submit(struct helper_pool *pool, struct backend_op *op, struct meeting *meeting)
+{
+    *op = (struct backend_op){.kind = BACKEND_WORK, .work = meet, .work_arg = meeting};
+    assert_int_equal(helper_submit(pool, op), 0);
+}
+
+/* Until @count ops have ended, each with its own result. */
+static void
+collect(struct helper_pool *pool, int count)
+{
+    struct pollfd event = {.fd = pool->event_fd, .events = POLLIN};
+    struct skein_list done, *link;
+    list_init(&done);
+    while (count > 0) {
+        uint64_t value;
+        assert_int_equal(poll(&event, 1, -1), 1);
+        assert_int_equal(read(pool->event_fd, &value, sizeof(value)), sizeof(value));
+        helper_collect(pool, &done);
+        for (; (link = list_pop_front(&done)); count--)
+            assert_int_equal(LIST_ENTRY(link, struct backend_op, link)->result, 7);
+    }
+}
+
+/* On one processor a thread that is woken does not run before this one waits. */
+static void
+stay_on_one_processor(void)
+{
+    cpu_set_t one;
+    int cpu = sched_getcpu();
+    assert_true(cpu >= 0);
+    CPU_ZERO(&one);
+    CPU_SET(cpu, &one);
+    assert_int_equal(sched_setaffinity(0, sizeof(one), &one), 0);
+}
+
+static void
+work_side_by_side(void)
+{
+    struct helper_pool pool;
+    struct backend_op ops[WORKERS];
+    struct meeting alone = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, 0, 1};
+    struct meeting together = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, 0, WORKERS};
+    int event_fd = eventfd(0, EFD_CLOEXEC);
+    helper_init(&pool, WORKERS, event_fd);
+    submit(&pool, &ops[0], &alone);
+    collect(&pool, 1);
+    /* One thread is idle; none of these ends before all have begun. */
+    assert_int_equal(pool.started_count, 1);
+    for (int i = 0; i < WORKERS; i++)
+        submit(&pool, &ops[i], &together);
+    collect(&pool, WORKERS);
+    assert_int_equal(pool.started_count, WORKERS);
+    /* With all idle no more are started, and what waits at the end is done. */
+    together.count = 0;
+    for (int i = 0; i < WORKERS; i++)
+        submit(&pool, &ops[i], &together);
+    helper_deinit(&pool);
+    assert_int_equal(pool.started_count, WORKERS);
+    assert_int_equal(together.count, WORKERS);
+    close(event_fd);
+}
+
+static void
+work_does_not_queue_behind_work(void **state)
+{
+    stay_on_one_processor();
+    for (int round = 0; round < 20; round++)
+        work_side_by_side();
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(work_does_not_queue_behind_work)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

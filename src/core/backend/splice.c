@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/backend/splice.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include "core/backend/io_plain.h"
+#include "core/backend/quiet.h"
+
+/* Of one op: others want to run, too. The kernel refuses counts above 2 GiB. */
+#define TAKEN_BYTES_MAX ((uint64_t)1 << 20)
+/* Half the CPU a byte of the 64 KiB that a pipe has by itself; 1 MiB gains little more, and a user
+ * who has many such pipes gets no others. */
+#define PIPE_BYTES (256 << 10)
+
+static int
+take_pipe(struct splice_pipes *pipes, int out_ends[2])
+{
+    if (pipes->idle_count > 0) {
+        const int *ends = pipes->idle[--pipes->idle_count];
+        out_ends[0] = ends[0];
+        out_ends[1] = ends[1];
+        return 0;
+    }
+    if (pipe2(out_ends, O_CLOEXEC | O_NONBLOCK) < 0)
+        return -errno;
+    (void)fcntl(out_ends[1], F_SETPIPE_SZ, PIPE_BYTES);
+    if (fcntl(out_ends[1], F_GETPIPE_SZ) >= SPLICE_COPY_BYTES)
+        return 0;
+    close(out_ends[0]);
+    close(out_ends[1]);
+    return -EMFILE; /* this user has so many that new ones are tiny */
+}
+
+static void
+give_pipe_back(struct splice_pipes *pipes, const int ends[2])
+{
+    if (pipes->idle_count == SPLICE_IDLE_MAX) {
+        close(ends[0]);
+        close(ends[1]);
+        return;
+    }
+    pipes->idle[pipes->idle_count][0] = ends[0];
+    pipes->idle[pipes->idle_count++][1] = ends[1];
+}
+
+static ssize_t
+move(int from, int to, size_t bytes)
+{
+    ssize_t n;
+    do {
+        n = splice(from, NULL, to, NULL, bytes, SPLICE_F_MOVE | SPLICE_F_NONBLOCK);
+    } while (n < 0 && errno == EINTR);
+    return n < 0 ? -errno : n;
+}
+
+/* Little is copied: that takes two calls where a splice takes ten. What @op->handle does not take
+ * is held by the pipe, as if it had been spliced. */
+static int64_t
+copy(struct splice_pipes *pipes, const struct backend_op *op)
+{
+    struct backend_passage *passage = op->passage;
+    struct iovec iov = {pipes->data, sizeof(pipes->data)};
+    struct backend_op part = {.handle = op->source, .iov = &iov, .iov_count = 1};
+    if (op->bytes < iov.iov_len)
+        iov.iov_len = (size_t)op->bytes;
+    int64_t taken = plain_recv_now(&part);
+    if (taken <= 0)
+        return taken;
+    iov.iov_len = (size_t)taken;
+    part.handle = op->handle;
+    int64_t given = plain_send_now(&part);
+    passage->held_bytes = (size_t)(given > 0 ? taken - given : taken);
+    if (passage->held_bytes > 0) {
+        ssize_t n =
+            write(passage->ends[1], pipes->data + taken - passage->held_bytes, passage->held_bytes);
+        skein_assert(n == (ssize_t)passage->held_bytes); /* it was empty */
+    }
+    return given;
+}
+
+/* Whether so much is there that a splice pays. It would wait on a socket in blocking mode that has
+ * nothing. */
+static bool
+has_much(const struct backend_op *op)
+{
+    int available = 0;
+    return op->bytes >= SPLICE_COPY_BYTES && ioctl(op->source, FIONREAD, &available) == 0 &&
+           available >= SPLICE_COPY_BYTES;
+}
+
+/* The socket's own mode decides whether the call waits for room, so it is changed for the call. */
+static int64_t
+drain(int handle, const struct backend_passage *passage)
+{
+    struct quiet quiet;
+    int mode = fcntl(handle, F_GETFL);
+    if (mode < 0 || (!(mode & O_NONBLOCK) && fcntl(handle, F_SETFL, mode | O_NONBLOCK) < 0))
+        return -errno;
+    quiet_begin(&quiet);
+    ssize_t n = move(passage->ends[0], handle, passage->held_bytes);
+    quiet_end(&quiet, n == -EPIPE);
+    if (!(mode & O_NONBLOCK))
+        (void)fcntl(handle, F_SETFL, mode);
+    return n;
+}
+
+static int64_t
+carry_on(struct splice_pipes *pipes, const struct backend_op *op)
+{
+    struct backend_passage *passage = op->passage;
+    if (passage->held_bytes == 0 && !has_much(op))
+        return copy(pipes, op);
+    if (passage->held_bytes == 0) {
+        uint64_t wanted = op->bytes < TAKEN_BYTES_MAX ? op->bytes : TAKEN_BYTES_MAX;
+        ssize_t n = move(op->source, passage->ends[1], (size_t)wanted);
+        if (n <= 0) /* the socket cannot */
+            return n == 0 || n == -EINVAL ? copy(pipes, op) : n;
+        passage->held_bytes = (size_t)n;
+    }
+    int64_t n = drain(op->handle, passage);
+    if (n > 0)
+        passage->held_bytes -= (size_t)n;
+    return n;
+}
+
+int64_t
+splice_now(struct splice_pipes *pipes, const struct backend_op *op)
+{
+    struct backend_passage *passage = op->passage;
+    if (passage->held_bytes == 0 && take_pipe(pipes, passage->ends) < 0)
+        return -EOPNOTSUPP; /* a copy by the caller needs no descriptors */
+    int64_t n = carry_on(pipes, op);
+    if (passage->held_bytes == 0)
+        give_pipe_back(pipes, passage->ends);
+    return n;
+}
+
+void
+splice_deinit(struct splice_pipes *pipes)
+{
+    for (; pipes->idle_count > 0; pipes->idle_count--) {
+        close(pipes->idle[pipes->idle_count - 1][0]);
+        close(pipes->idle[pipes->idle_count - 1][1]);
+    }
+}

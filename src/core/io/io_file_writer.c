@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/internal.h"
+#include "core/io/io_file_stream.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+struct skein_file_writer {
+    struct stream_blocks blocks;
+    uint64_t offset; /* of the block being filled */
+    uint32_t current, fill;
+    int failure;
+    uint64_t padded_from;  /* the file's true size, when its last block was padded; 0: it was not */
+    uint64_t completed_to; /* the end, in the file, of the piece that complete_piece did last */
+};
+
+struct skein_file_writer *
+skein_file_writer_open(int handle, const struct skein_file_stream_options *options)
+{
+    struct skein_file_writer *writer = mem_zalloc(sizeof(*writer));
+    stream_blocks_open(&writer->blocks, handle, options);
+    writer->offset = options ? options->offset : 0;
+    skein_assert(!(writer->blocks.flags & SKEIN_FILE_DIRECT) ||
+                 writer->offset % STREAM_ALIGN_BYTES == 0);
+    return writer;
+}
+
+/* The first failure of a write that has ended; it stands. */
+static int
+failure_of(struct skein_file_writer *writer)
+{
+    for (uint32_t i = 0; i < writer->blocks.block_count && writer->failure == 0; i++)
+        if (!writer->blocks.blocks[i].busy)
+            writer->failure = writer->blocks.blocks[i].result;
+    return writer->failure;
+}
+
+static void
+begin_current(struct skein_file_writer *writer, uint32_t bytes)
+{
+    struct stream_block *block = &writer->blocks.blocks[writer->current];
+    block->offset = writer->offset;
+    stream_block_begin(block, BACKEND_WRITE, bytes);
+}
+
+/* What was begun lies behind; the next block is filled. */
+static void
+advance(struct skein_file_writer *writer)
+{
+    writer->offset += writer->fill;
+    writer->fill = 0;
+    writer->current = (writer->current + 1) % writer->blocks.block_count;
+}
+
+int
+skein_file_writer_write(struct skein_file_writer *writer, const void *data, size_t count,
+                        size_t *out_taken, uint64_t deadline_ns)
+{
+    size_t taken = 0;
+    int rc = failure_of(writer);
+    while (rc == 0 && taken < count) {
+        struct stream_block *block = &writer->blocks.blocks[writer->current];
+        if (block->busy) {
+            rc = wait_counted(&writer->blocks.changed, WAIT_WRITE_BEHIND, deadline_ns);
+            rc = rc == 0 ? failure_of(writer) : rc;
+            continue;
+        }
+        size_t room = writer->blocks.block_bytes - writer->fill;
+        size_t n = count - taken < room ? count - taken : room;
+        memcpy(block->data + writer->fill, (const char *)data + taken, n);
+        writer->fill += (uint32_t)n;
+        taken += n;
+        if (writer->fill == writer->blocks.block_bytes) {
+            writer->padded_from = 0;
+            begin_current(writer, writer->blocks.block_bytes);
+            advance(writer);
+        }
+    }
+    if (out_taken)
+        *out_taken = taken;
+    return rc;
+}
+
+/* Not to be broken off: the fiber could not know how much was done. */
+static void
+wait_all(struct skein_file_writer *writer)
+{
+    skein_shield(true);
+    while (writer->blocks.busy_count > 0) {
+        int rc = wait_counted(&writer->blocks.changed, WAIT_WRITE_BEHIND, SKEIN_NEVER);
+        skein_assert(rc == 0);
+    }
+    skein_shield(false);
+}
+
+/* A direct write takes whole pieces of 4096 bytes. Behind what was written into the last one comes
+ * what the file has there already, and zeros behind its end. */
+static int
+complete_piece(struct skein_file_writer *writer, uint32_t piece)
+{
+    struct stream_blocks *blocks = &writer->blocks;
+    struct stream_block *there = &blocks->blocks[(writer->current + 1) % blocks->block_count];
+    char *at = blocks->blocks[writer->current].data + piece;
+    uint32_t filled = writer->fill - piece;
+    there->offset = writer->offset + piece;
+    stream_block_begin(there, BACKEND_READ, STREAM_ALIGN_BYTES);
+    wait_all(writer);
+    if (there->result < 0)
+        return failure_of(writer);
+    uint32_t end = there->done > filled ? there->done : filled;
+    memcpy(at + filled, there->data + filled, end - filled);
+    memset(at + end, 0, STREAM_ALIGN_BYTES - end);
+    writer->padded_from = end < STREAM_ALIGN_BYTES ? there->offset + end : 0;
+    writer->completed_to = there->offset + STREAM_ALIGN_BYTES;
+    return 0;
+}
+
+int
+skein_file_writer_flush(struct skein_file_writer *writer)
+{
+    wait_all(writer);
+    int rc = failure_of(writer);
+    if (rc < 0 || writer->fill == 0)
+        return rc;
+    uint32_t odd = writer->fill % STREAM_ALIGN_BYTES;
+    bool whole = odd == 0 || !(writer->blocks.flags & SKEIN_FILE_DIRECT);
+    uint32_t bytes = whole ? writer->fill : writer->fill - odd + STREAM_ALIGN_BYTES;
+    uint64_t end = writer->offset + writer->fill;
+    if (whole)
+        writer->padded_from = 0;
+    else if (writer->completed_to != writer->offset + bytes)
+        rc = complete_piece(writer, writer->fill - odd);
+    else if (writer->padded_from > 0 && writer->padded_from < end)
+        writer->padded_from = end;
+    if (rc < 0)
+        return rc;
+    begin_current(writer, bytes);
+    wait_all(writer);
+    /* Else it stays the current one: it is written once more when it is full. */
+    if (whole)
+        advance(writer);
+    return failure_of(writer);
+}
+
+int
+skein_file_writer_close(struct skein_file_writer *writer)
+{
+    if (!writer)
+        return 0;
+    int rc = skein_file_writer_flush(writer);
+    if (rc == 0 && writer->padded_from > 0) {
+        skein_shield(true);
+        rc = skein_file_truncate(writer->blocks.handle, writer->padded_from);
+        skein_shield(false);
+    }
+    stream_blocks_close(&writer->blocks);
+    mem_free(writer);
+    return rc;
+}

@@ -1,0 +1,243 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "skein/service.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "core/smp/call.h"
+#include "skein/group.h"
+
+/* What an instance's keeper is to do; each includes those before it. */
+enum step { STEP_SERVE, STEP_CLOSE, STEP_STOP, STEP_FORGET };
+
+struct instance {
+    struct skein_service *service;
+    void *local; /* allocated on its shard */
+    struct skein_scope scope;
+    uint64_t invoked_count; /* invocations that run */
+    struct skein_waitq changed;
+    enum step asked;
+};
+
+struct skein_service {
+    const struct skein_service_ops *ops;
+    void *start_arg;
+    unsigned count;
+    unsigned home;               /* the shard that started it */
+    unsigned unanswered_count;   /* the rest is home's */
+    struct skein_waitq answers;  /* of keepers */
+    struct instance **instances; /* each written and used by its shard; NULL: not started */
+};
+
+static struct instance *
+here(const struct skein_service *service)
+{
+    return service->instances[skein_shard_index()];
+}
+
+/* ---- the keeper of an instance: a fiber that is there when no other can be had ---- */
+
+static void
+note_answer(void *arg)
+{
+    struct skein_service *service = arg;
+    skein_assert(service->unanswered_count > 0);
+    service->unanswered_count--;
+    skein_wake_all(&service->answers);
+}
+
+/* **Returns** false: the shard ends, and nobody has stopped the service. */
+static bool
+wait_for_step(struct instance *instance, enum step step)
+{
+    while (instance->asked < step)
+        if (skein_wait(&instance->changed, SKEIN_NEVER) < 0)
+            return false;
+    return true;
+}
+
+static void
+free_instance(struct instance *instance)
+{
+    mem_free(instance->local);
+    mem_free(instance);
+}
+
+static void
+keep(void *arg)
+{
+    struct instance *instance = arg;
+    struct skein_service *service = instance->service;
+    if (!wait_for_step(instance, STEP_CLOSE))
+        return;
+    if (instance->asked == STEP_FORGET) {
+        free_instance(instance);
+        return;
+    }
+    skein_shield(true);
+    while (instance->invoked_count > 0) {
+        int rc = skein_wait(&instance->changed, SKEIN_NEVER);
+        skein_assert(rc == 0);
+    }
+    if (service->ops->close)
+        service->ops->close(instance->local);
+    call_post_surely(service->home, note_answer, service);
+    (void)wait_for_step(instance, STEP_STOP);
+    skein_scope_cancel(&instance->scope);
+    skein_scope_join(&instance->scope);
+    if (service->ops->stop)
+        service->ops->stop(instance->local);
+    service->instances[skein_shard_index()] = NULL;
+    free_instance(instance);
+    call_post_surely(service->home, note_answer, service);
+    skein_shield(false);
+}
+
+static void
+ask(struct instance *instance, enum step step)
+{
+    instance->asked = step;
+    skein_wake_all(&instance->changed);
+}
+
+static void
+ask_to_close(void *arg)
+{
+    ask(here(arg), STEP_CLOSE);
+}
+
+static void
+ask_to_stop(void *arg)
+{
+    ask(here(arg), STEP_STOP);
+}
+
+/* ---- all of them ---- */
+
+static int64_t
+start_here(void *arg)
+{
+    struct skein_service *service = arg;
+    struct instance *instance = mem_zalloc(sizeof(*instance));
+    instance->service = service;
+    skein_scope_init(&instance->scope);
+    skein_waitq_init(&instance->changed);
+    int rc = skein_spawn_at(SKEIN_PRIORITY_NORMAL, skein_shard_scope(), "service", keep, instance,
+                            SKEIN_STACK_SMALL);
+    if (rc < 0) {
+        free_instance(instance);
+        return rc;
+    }
+    instance->local = mem_zalloc(service->ops->bytes);
+    service->instances[skein_shard_index()] = instance;
+    rc = service->ops->start(instance->local, &instance->scope, service->start_arg);
+    skein_assert(rc <= 0);
+    if (rc == 0)
+        return 0;
+    skein_scope_cancel(&instance->scope);
+    skein_scope_join(&instance->scope);
+    service->instances[skein_shard_index()] = NULL;
+    ask(instance, STEP_FORGET);
+    return rc;
+}
+
+static void
+wait_for_answers(struct skein_service *service)
+{
+    while (service->unanswered_count > 0) {
+        int rc = skein_wait(&service->answers, SKEIN_NEVER);
+        skein_assert(rc == 0);
+    }
+}
+
+/* The first @count instances, which have started. */
+static void
+stop_first(struct skein_service *service, unsigned count)
+{
+    skein_shield(true);
+    service->unanswered_count = count;
+    for (unsigned i = 0; i < count; i++)
+        call_post_surely(i, ask_to_close, service);
+    wait_for_answers(service);
+    for (unsigned i = count; i-- > 0;) {
+        service->unanswered_count = 1;
+        call_post_surely(i, ask_to_stop, service);
+        wait_for_answers(service);
+    }
+    skein_shield(false);
+    mem_free(service->instances);
+    mem_free(service);
+}
+
+int
+skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
+                    void *arg)
+{
+    skein_assert(ops->start != NULL);
+    struct skein_service *service = mem_zalloc(sizeof(*service));
+    service->ops = ops;
+    service->start_arg = arg;
+    service->count = skein_shard_count();
+    service->home = skein_shard_index();
+    skein_waitq_init(&service->answers);
+    service->instances = mem_zalloc(service->count * sizeof(service->instances[0]));
+    for (unsigned i = 0; i < service->count; i++) {
+        int64_t rc = skein_call(i, start_here, service, SKEIN_NEVER);
+        if (rc < 0) {
+            stop_first(service, i);
+            return (int)rc;
+        }
+    }
+    *out_service = service;
+    return 0;
+}
+
+void *
+skein_service_local(const struct skein_service *service)
+{
+    return here(service)->local;
+}
+
+struct invocation {
+    struct skein_service *service;
+    int64_t (*fn)(void *local, void *arg);
+    void *arg;
+};
+
+static int64_t
+invoke_here(void *arg)
+{
+    const struct invocation *invocation = arg;
+    struct instance *instance = here(invocation->service);
+    if (!instance || instance->asked != STEP_SERVE)
+        return -SKEIN_ECLOSED;
+    instance->invoked_count++;
+    int64_t result = invocation->fn(instance->local, invocation->arg);
+    if (--instance->invoked_count == 0)
+        skein_wake_all(&instance->changed);
+    return result;
+}
+
+int64_t
+skein_service_invoke_on(struct skein_service *service, unsigned shard,
+                        int64_t (*fn)(void *local, void *arg), void *arg, uint64_t deadline_ns)
+{
+    struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
+    return skein_call(shard, invoke_here, &invocation, deadline_ns);
+}
+
+int
+skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *local, void *arg),
+                         void *arg, int64_t *out_results, uint64_t deadline_ns)
+{
+    struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
+    return skein_call_all(invoke_here, &invocation, out_results, deadline_ns);
+}
+
+void
+skein_service_stop(struct skein_service *service)
+{
+    if (!service)
+        return;
+    skein_assert(skein_shard_index() == service->home);
+    stop_first(service, service->count);
+}

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What WATCH stands on: digests of keys, and a command that ends a batch when one has changed
+ * (docs/design/0006-kv-commands.md, "Transactions"). Clients cannot name it. */
+#include <string.h>
+
+#include "kv/machine/exec.h"
+
+#define LANES 2
+_Static_assert(KV_DIGEST_BYTES == 8 * LANES, "a lane has 64 bits");
+
+const struct kv_command kv_guard_command = {
+    .name = "watch", .arity = -2, .kind = KV_READ, .flags = "", .exec = kv_exec_cmd_guard};
+
+/* Multiply and fold: all bits of both count in all of the result. */
+static uint64_t
+fold(uint64_t sum, uint64_t word)
+{
+    uint64_t x = (sum ^ word) * UINT64_C(0x9e3779b97f4a7c15);
+    x ^= x >> 32;
+    x *= UINT64_C(0xd6e8feb86659fd93);
+    return x ^ (x >> 29);
+}
+
+/* Not for secrets: who wants two values of one digest can find them. */
+static void
+digest(struct keyspace *keys, struct kv_arg key, uint8_t out[KV_DIGEST_BYTES])
+{
+    struct keyspace_entry entry = {0};
+    bool found = kv_keyspace_get(keys, key, &entry);
+    for (uint64_t lane = 0; lane < LANES; lane++) {
+        uint64_t sum = fold(lane + 1, found ? entry.expiry_ms + 1 : 0);
+        size_t at = 0;
+        for (; entry.value_bytes - at >= 8; at += 8)
+            sum = fold(sum, wire_load(entry.value + at, 8));
+        uint8_t rest[8] = {0};
+        if (entry.value_bytes > at)
+            memcpy(rest, entry.value + at, entry.value_bytes - at);
+        sum = fold(fold(sum, wire_load(rest, 8)), entry.value_bytes);
+        wire_store(out + 8 * lane, sum, 8);
+    }
+    kv_keyspace_entry_deinit(&entry);
+}
+
+/* <mode> then keys, or keys each with its digest. */
+void
+kv_exec_cmd_guard(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    uint8_t now[KV_DIGEST_BYTES], mode = argv[1].count ? argv[1].data[0] : 0;
+    bool same = true;
+    if (mode == KV_GUARD_DIGEST) {
+        kv_exec_array(exec, argc - 2);
+        for (uint32_t i = 2; i < argc; i++) {
+            digest(exec->keys, argv[i], now);
+            kv_exec_bulk(exec, now, sizeof(now));
+        }
+        return;
+    }
+    for (uint32_t i = 2; i + 1 < argc && same; i += 2) {
+        digest(exec->keys, argv[i], now);
+        same = argv[i + 1].count == sizeof(now) && memcmp(argv[i + 1].data, now, sizeof(now)) == 0;
+    }
+    kv_exec_integer(exec, same);
+    exec->stopped = !same && mode == KV_GUARD_STOP;
+}

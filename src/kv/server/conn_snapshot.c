@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "kv/command/batch.h"
+#include "kv/server/conn.h"
+#include "kv/server/local.h"
+#include "resp/resp.h"
+#include "replica/snapshot/backup.h"
+#include "skein/error.h"
+#include "skein/file.h"
+#include "skein/socket.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+/* So many are sent at a time: each holds a piece, and a file that may be gone otherwise. */
+#define SNAPSHOTS_MAX 4u
+/* A checkpoint of a large state takes its time. */
+#define CHECKPOINT_NS (600 * UINT64_C(1000000000))
+
+bool
+kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc)
+{
+    return argc == 2 && kv_local_is(&argv[0], "skein") && kv_local_is(&argv[1], "snapshot");
+}
+
+/* What one SKEIN SNAPSHOT sends: a checkpoint file of each group. */
+struct backup {
+    struct replica_backup_file files[KV_GROUPS_MAX];
+    uint32_t count;
+};
+
+static int
+send_file(struct kv_conn *conn, const struct replica_backup_file *file, uint8_t *piece)
+{
+    uint64_t timeout_ns = conn->face->options.send_timeout_ns;
+    int rc = 0;
+    for (uint64_t at = 0; at < file->bytes && rc == 0;) {
+        uint64_t left = file->bytes - at;
+        size_t wanted = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
+        ssize_t got = skein_file_pread(file->handle, piece, wanted, at);
+        /* The length is said: a file that cannot be read any more ends the connection. */
+        rc = got > 0 ? 0 : got < 0 ? (int)got : -SKEIN_EEOF;
+        if (rc == 0)
+            rc = replica_backup_pause(conn->face->options.replica, (uint64_t)got);
+        if (rc == 0)
+            rc = skein_socket_send(conn->handle, piece, (size_t)got, skein_deadline_in(timeout_ns));
+        at += got > 0 ? (uint64_t)got : 0;
+    }
+    return rc;
+}
+
+static int
+send_all(struct kv_conn *conn, const struct backup *backup)
+{
+    char length[32];
+    uint64_t timeout_ns = conn->face->options.send_timeout_ns, sizes[KV_GROUPS_MAX];
+    uint64_t bytes = backup->count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
+    uint8_t *piece = mem_alloc(PIECE_BYTES);
+    for (uint32_t i = 0; i < backup->count; i++)
+        bytes += sizes[i] = backup->files[i].bytes;
+    int count = snprintf(length, sizeof length, "$%" PRIu64 "\r\n", bytes);
+    int rc = skein_socket_send(conn->handle, length, (size_t)count, skein_deadline_in(timeout_ns));
+    if (rc == 0 && backup->count > 1) {
+        checkpoint_set_head(piece, sizes, backup->count);
+        rc = skein_socket_send(conn->handle, piece, CHECKPOINT_SET_HEAD_BYTES,
+                               skein_deadline_in(timeout_ns));
+    }
+    for (uint32_t i = 0; i < backup->count && rc == 0; i++)
+        rc = send_file(conn, &backup->files[i], piece);
+    if (rc == 0)
+        rc = skein_socket_send(conn->handle, "\r\n", 2, skein_deadline_in(timeout_ns));
+    mem_free(piece);
+    return rc;
+}
+
+/* This node has what was acknowledged before when it can answer a read of its own. To lead is not
+ * enough: it may have been elected, or deposed, a moment ago. */
+static int
+catch_up(const struct kv_face *face)
+{
+    struct replica_call calls[KV_GROUPS_MAX] = {{NULL}};
+    struct wire_writer out = {0};
+    int rc = 0;
+    kv_batch_begin(&out, &face->options.limits);
+    struct bytes command = bytes_copy(out.data, out.count);
+    wire_writer_deinit(&out);
+    for (uint32_t i = 0; i < face->group_count; i++)
+        calls[i] = (struct replica_call){.replica = kv_face_group(face, i),
+                                         .kind = REPLICA_READ,
+                                         .level = REPLICA_FOLLOWER,
+                                         .command = command};
+    replica_submit_all(calls, face->group_count,
+                       skein_deadline_in(face->options.command_timeout_ns));
+    for (uint32_t i = 0; i < face->group_count; i++) {
+        bytes_unref(&calls[i].reply);
+        rc = rc < 0 ? rc : calls[i].status;
+    }
+    bytes_unref(&command);
+    return rc;
+}
+
+static int
+take_all(const struct kv_face *face, struct backup *backup)
+{
+    int rc = 0;
+    while (rc == 0 && backup->count < face->group_count) {
+        rc = replica_backup(kv_face_group(face, backup->count), skein_deadline_in(CHECKPOINT_NS),
+                            &backup->files[backup->count]);
+        backup->count += rc == 0;
+    }
+    return rc;
+}
+
+static int
+send_snapshot(struct kv_conn *conn)
+{
+    struct backup backup = {.count = 0};
+    int rc = catch_up(conn->face);
+    if (rc < 0) {
+        kv_reply_errorf(conn_buffer_out(conn),
+                        "ERR no majority confirms that this node has every write (%s); save again "
+                        "when there is a leader",
+                        skein_error_name(rc));
+        return 0;
+    }
+    rc = take_all(conn->face, &backup);
+    if (rc == -SKEIN_ENOTFOUND)
+        kv_reply_error(conn_buffer_out(conn), "ERR this node has applied nothing yet");
+    else if (rc < 0)
+        kv_reply_errorf(conn_buffer_out(conn), "ERR no checkpoint could be made (%s)",
+                        skein_error_name(rc));
+    bool made = rc == 0;
+    rc = made ? conn_buffer_send(conn, skein_deadline_in(conn->face->options.send_timeout_ns)) : 0;
+    if (made && rc == 0)
+        rc = send_all(conn, &backup);
+    for (uint32_t i = 0; i < backup.count; i++)
+        replica_backup_close(conn->face->options.replica, &backup.files[i]);
+    return rc;
+}
+
+int
+kv_conn_send_snapshot(struct kv_conn *conn)
+{
+    struct kv_face *face = conn->face;
+    if (face->snapshot_count >= SNAPSHOTS_MAX) {
+        kv_reply_errorf(conn_buffer_out(conn), "BUSY %u snapshots are being sent already",
+                        SNAPSHOTS_MAX);
+        return 0;
+    }
+    face->snapshot_count++;
+    int rc = send_snapshot(conn);
+    face->snapshot_count--;
+    return rc;
+}

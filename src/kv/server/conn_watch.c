@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* WATCH and UNWATCH (kv/server/conn.h). */
+#include <string.h>
+
+#include "base/mem.h"
+#include "kv/server/conn.h"
+#include "kv/machine/exec.h"
+#include "kv/server/local.h"
+#include "skein/error.h"
+
+#define KEYS_MAX 64u
+/* "$16\r\n", the digest, "\r\n". */
+#define DIGEST_REPLY_BYTES (KV_DIGEST_BYTES + 7u)
+/* ":1\r\n" */
+#define ANSWER_BYTES 4u
+
+struct kv_conn_watch {
+    uint32_t group;
+    uint32_t count;
+    bool changed; /* seen by one of the connection's own commands */
+    struct {
+        struct bytes key;
+        uint8_t digest[KV_DIGEST_BYTES];
+    } keys[KEYS_MAX];
+};
+
+static const struct kv_arg guard_name = {(const uint8_t *)"\0", 1};
+
+void
+kv_conn_unwatch(struct kv_conn *conn)
+{
+    struct kv_conn_watch *watch = conn->watch;
+    for (uint32_t i = 0; watch && i < watch->count; i++) {
+        conn->face->query_bytes -= watch->keys[i].key.count;
+        bytes_unref(&watch->keys[i].key);
+    }
+    mem_free(watch);
+    conn->watch = NULL;
+}
+
+bool
+kv_conn_watches(const struct kv_conn *conn, uint32_t group)
+{
+    return conn->watch && conn->watch->group == group;
+}
+
+void
+kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, uint8_t mode)
+{
+    const struct kv_conn_watch *watch = conn->watch;
+    struct kv_arg argv[2 + 2 * KEYS_MAX] = {guard_name, {&mode, 1}};
+    for (uint32_t i = 0; i < watch->count; i++) {
+        argv[2 + 2 * i] = (struct kv_arg){watch->keys[i].key.data, watch->keys[i].key.count};
+        argv[3 + 2 * i] = (struct kv_arg){watch->keys[i].digest, KV_DIGEST_BYTES};
+    }
+    kv_batch_add(batch, argv, 2 + 2 * watch->count);
+}
+
+static bool
+is_same(const uint8_t *answer)
+{
+    return memcmp(answer, ":1\r\n", ANSWER_BYTES) == 0;
+}
+
+void
+kv_conn_unguard(struct kv_conn *conn, struct bytes *reply)
+{
+    if (reply->count < 2 * ANSWER_BYTES)
+        return;
+    conn->watch->changed |=
+        !is_same(reply->data) || !is_same(reply->data + reply->count - ANSWER_BYTES);
+    reply->data += ANSWER_BYTES;
+    reply->count -= 2 * ANSWER_BYTES;
+}
+
+bool
+kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
+{
+    if (reply && reply->count >= ANSWER_BYTES) {
+        conn->watch->changed |= !is_same(reply->data);
+        reply->data += ANSWER_BYTES;
+        reply->count -= ANSWER_BYTES;
+    }
+    if (!conn->watch->changed)
+        return false;
+    wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
+    return true;
+}
+
+static bool
+is_watched(const struct kv_conn_watch *watch, const struct kv_arg *key)
+{
+    for (uint32_t i = 0; i < watch->count; i++)
+        if (watch->keys[i].key.count == key->count &&
+            (key->count == 0 || memcmp(watch->keys[i].key.data, key->data, key->count) == 0))
+            return true;
+    return false;
+}
+
+/* Their digests as they are now, in one query. */
+static int
+ask(struct kv_conn *conn, uint32_t group, const struct kv_arg *keys, uint32_t count,
+    struct bytes *out_reply)
+{
+    static const uint8_t mode = KV_GUARD_DIGEST;
+    struct kv_arg argv[2 + KEYS_MAX] = {guard_name, {&mode, 1}};
+    struct wire_writer out = {0};
+    memcpy(argv + 2, keys, count * sizeof(*keys));
+    kv_batch_begin(&out, &conn->face->options.limits);
+    kv_batch_add(&out, argv, 2 + count);
+    struct bytes batch = bytes_copy(out.data, out.count);
+    wire_writer_deinit(&out);
+    int rc = kv_conn_submit(conn, group, false, batch, out_reply);
+    bytes_unref(&batch);
+    if (rc == 0 && out_reply->count < count * DIGEST_REPLY_BYTES) {
+        bytes_unref(out_reply);
+        rc = -SKEIN_ENOLEADER; /* another node's mistake */
+    }
+    return rc;
+}
+
+/* The one group of all keys, those before included; -1: there are several. */
+static int
+group_of(const struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
+{
+    kv_groups groups = conn->watch ? UINT32_C(1) << conn->watch->group : 0;
+    for (uint32_t i = 0; i < count; i++)
+        groups |= UINT32_C(1) << kv_slot_group(kv_slot(keys[i]), conn->face->group_count);
+    return kv_route_one(groups);
+}
+
+/* Is there room for their copies? What is longer than any key is none. */
+static bool
+has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
+{
+    const struct kv_face_options *options = &conn->face->options;
+    uint64_t bytes = conn->face->query_bytes;
+    for (uint32_t i = 0; i < count; i++) {
+        bytes += keys[i].count;
+        if (keys[i].count <= KV_KEY_BYTES_MAX)
+            continue;
+        kv_reply_errorf(conn_buffer_out(conn), "ERR a key has at most %u bytes", KV_KEY_BYTES_MAX);
+        return false;
+    }
+    if (bytes <= options->query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
+        return true;
+    kv_reply_error(conn_buffer_out(conn),
+                   "ERR the memory of this node for unfinished commands is used up");
+    return false;
+}
+
+void
+kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
+{
+    struct bytes reply = {0};
+    uint32_t count = argc - 1, before = conn->watch ? conn->watch->count : 0;
+    int group = group_of(conn, argv + 1, count);
+    if (conn->multi.open || group < 0 || count > KEYS_MAX - before) {
+        kv_reply_error(conn_buffer_out(conn), conn->multi.open
+                                                  ? "ERR WATCH inside MULTI is not allowed"
+                                              : group < 0 ? KV_REPLY_CROSSSLOT
+                                                          : "ERR at most 64 keys can be watched");
+        return;
+    }
+    const struct kv_arg guard = {(const uint8_t *)"", 1};
+    if (!has_room(conn, argv + 1, count) || kv_conn_too_new(conn, &guard, 1))
+        return;
+    int rc = ask(conn, (uint32_t)group, argv + 1, count, &reply);
+    if (rc < 0) {
+        kv_conn_error(conn_buffer_out(conn), rc, true, conn->face->options.command_timeout_ns);
+        return;
+    }
+    if (!conn->watch)
+        conn->watch = mem_zalloc(sizeof(*conn->watch));
+    struct kv_conn_watch *watch = conn->watch;
+    watch->group = (uint32_t)group;
+    const uint8_t *digests = reply.data + reply.count - count * DIGEST_REPLY_BYTES;
+    for (uint32_t i = 0; i < count; i++) {
+        if (is_watched(watch, &argv[1 + i]))
+            continue;
+        watch->keys[watch->count].key = bytes_copy(argv[1 + i].data, argv[1 + i].count);
+        conn->face->query_bytes += argv[1 + i].count;
+        memcpy(watch->keys[watch->count++].digest, digests + i * DIGEST_REPLY_BYTES + 5,
+               KV_DIGEST_BYTES);
+    }
+    bytes_unref(&reply);
+    kv_reply_simple(conn_buffer_out(conn), "OK");
+}
+
+void
+kv_local_unwatch(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_conn_unwatch(local->conn);
+    kv_reply_simple(local->out, "OK");
+}
+
+/* Its row in the table; it is carried out by kv_conn_watch. */
+void
+kv_local_watch(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_conn_watch(local->conn, argv, argc);
+}

@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "net/dns/dns_internal.h"
+#include "skein/file.h"
+
+#define FILE_BYTES_MAX ((uint64_t)1 << 20)
+#define SECOND_NS UINT64_C(1000000000)
+/* Between two looks whether the files have changed. */
+#define FOLLOW_NS (5 * SECOND_NS)
+
+static int
+read_file(const char *path, char **out_text, size_t *out_count)
+{
+    struct skein_stat stat;
+    int rc = skein_file_stat(path, &stat);
+    if (rc < 0)
+        return rc;
+    if (stat.size_bytes > FILE_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    if (handle < 0)
+        return handle;
+    size_t room = (size_t)stat.size_bytes;
+    char *text = mem_try_alloc(room + 1);
+    ssize_t got = text ? skein_file_pread(handle, text, room + 1, 0) : -SKEIN_ENOMEM;
+    skein_close(handle);
+    if (got < 0) {
+        mem_free(text);
+        return (int)got;
+    }
+    *out_text = text;
+    *out_count = (size_t)got;
+    return 0;
+}
+
+/* @stamp: zeroed: it was never there, and counts as empty. */
+static int
+read_one(const char *path, const struct dns_stamp *stamp, char **out_text, size_t *out_count)
+{
+    *out_text = NULL;
+    int rc = path ? read_file(path, out_text, out_count) : 0;
+    return rc == -ENOENT && stamp->modified_ns == 0 ? 0 : rc;
+}
+
+/* What the options say beats what the files say. */
+static void
+apply_options(const struct skein_dns *dns, struct dns_config *config)
+{
+    const struct skein_dns_options *options = &dns->options;
+    if (options->server_count > 0) {
+        config->server_count = options->server_count;
+        memcpy(config->servers, dns->servers, sizeof(config->servers));
+    }
+    if (options->timeout_ns > 0)
+        config->timeout_ns = options->timeout_ns;
+    if (options->attempt_count > 0)
+        config->attempt_count = options->attempt_count;
+}
+
+static void
+read_stamps(const struct skein_dns *dns, struct dns_stamp out_stamps[2])
+{
+    const char *const paths[] = {dns->options.hosts_path, dns->options.resolv_conf_path};
+    for (int i = 0; i < 2; i++) {
+        struct skein_stat stat;
+        if (paths[i] && skein_file_stat(paths[i], &stat) == 0)
+            out_stamps[i] = (struct dns_stamp){stat.size_bytes, stat.modified_ns};
+    }
+}
+
+static int
+read_files(const struct skein_dns *dns, const struct dns_stamp stamps[2], struct dns_config *config)
+{
+    char *text;
+    size_t count = 0;
+    int rc = read_one(dns->options.hosts_path, &stamps[0], &text, &count);
+    if (text)
+        dns_config_hosts(config, text, count);
+    mem_free(text);
+    if (rc < 0)
+        return rc;
+    rc = read_one(dns->options.resolv_conf_path, &stamps[1], &text, &count);
+    if (text)
+        dns_config_resolv(config, text, count, dns->options.port);
+    mem_free(text);
+    return rc;
+}
+
+int
+dns_files_read(struct skein_dns *dns)
+{
+    struct dns_config config = {
+        .dot_count_min = 1, .timeout_ns = 5 * SECOND_NS, .attempt_count = 2};
+    struct dns_stamp stamps[2];
+    dns->followed_ns = skein_now_ns();
+    memcpy(stamps, dns->stamps, sizeof(stamps));
+    /* Before the files: a change after this is seen the next time. */
+    read_stamps(dns, stamps);
+    for (size_t i = 0; i < dns->entry_count; i++)
+        dns_config_add_host(&config, dns->config.hosts[i].name, &dns->config.hosts[i].addr);
+    int rc = read_files(dns, stamps, &config);
+    if (rc < 0) {
+        dns_config_deinit(&config);
+        return rc;
+    }
+    apply_options(dns, &config);
+    dns_config_deinit(&dns->config);
+    dns->config = config;
+    memcpy(dns->stamps, stamps, sizeof(stamps));
+    return 0;
+}
+
+void
+dns_files_follow(struct skein_dns *dns)
+{
+    uint64_t now_ns = skein_now_ns();
+    struct dns_stamp stamps[2];
+    if (now_ns - dns->followed_ns < FOLLOW_NS)
+        return;
+    dns->followed_ns = now_ns;
+    memcpy(stamps, dns->stamps, sizeof(stamps)); /* of a file that is gone nothing is forgotten */
+    read_stamps(dns, stamps);
+    if (memcmp(stamps, dns->stamps, sizeof(stamps)) == 0 || dns_files_read(dns) < 0)
+        return;
+    dns_cache_forget(dns);
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_DNS_INTERNAL_H
+#define NET_DNS_INTERNAL_H
+
+#include "base/list.h"
+#include "net/dns/dns_config.h"
+#include "net/dns/dns_wire.h"
+#include "skein/fiber.h"
+
+/*
+ * dns.c: names and answers as users see them. dns_cache.c: one question, answered once for all who
+ * ask. dns_query.c: one question put to the servers. dns_files.c: resolv.conf and hosts.
+ */
+
+/* By which a file is seen to have changed. */
+struct dns_stamp {
+    uint64_t size_bytes, modified_ns;
+};
+
+struct skein_dns {
+    struct skein_dns_options options;
+    struct skein_addr servers[DNS_SERVERS_MAX]; /* the options' */
+    /* Another one after any call that suspends. */
+    struct dns_config config;
+    size_t entry_count; /* hosts of the options: the first ones */
+    struct dns_stamp stamps[2];
+    uint64_t followed_ns;     /* when the files were looked at last */
+    struct skein_list cached; /* struct dns_cached, the one used last at the end */
+    uint32_t cached_count, pending_count;
+    struct skein_dns_stats stats;
+};
+
+/* dns_lookup_side - skein_dns_lookup of one family, where another fiber looks up the other one:
+ * both find the addresses of the same name of those that the search list makes. **Returns** as it.
+ */
+int dns_lookup_side(struct skein_dns *dns, const char *name, enum skein_dns_family family,
+                    struct skein_dns_addresses *out_addresses,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* dns_files_read - make @dns->config, from the options and the files. Unchanged on failure.
+ * **Returns** as skein_dns_open. */
+int dns_files_read(struct skein_dns *dns) SKEIN_MUST_CHECK;
+/* dns_files_follow - now and then: has one of them changed? Then they are read anew, and what the
+ * servers have said is forgotten. What fails is tried again later. */
+void dns_files_follow(struct skein_dns *dns);
+
+/* dns_ask - put the question to the servers. **Returns** 0 (also with a negative answer), else as
+ * skein/dns.h says of all. */
+int dns_ask(struct skein_dns *dns, const char *name, enum dns_type type,
+            struct dns_answer *out_answer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* dns_resolve - the same through the cache, with aliases followed; a negative answer is
+ * -SKEIN_ENOTFOUND. @out_answer->ttl_s: what is left of it. */
+int dns_resolve(struct skein_dns *dns, const char *name, enum dns_type type,
+                struct dns_answer *out_answer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+void dns_cache_deinit(struct skein_dns *dns);
+/* dns_cache_forget - all but what somebody waits for. */
+void dns_cache_forget(struct skein_dns *dns);
+
+#endif

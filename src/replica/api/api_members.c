@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* include/skein/members.h over replica/membership/member_change.h. */
+#include "skein/members.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "net/addr.h"
+#include "replica/api/api.h"
+#include "replica/membership/member_change.h"
+#include "replica/membership/peers.h"
+
+_Static_assert(SKEIN_REPLICA_NODES_MAX == REPLICA_NODES_MAX, "nodes");
+_Static_assert((int)SKEIN_MEMBERS_ADD == (int)REPLICA_ADD &&
+                   (int)SKEIN_MEMBERS_PROMOTE == (int)REPLICA_PROMOTE &&
+                   (int)SKEIN_MEMBERS_SET == (int)REPLICA_SET,
+               "the kinds have the same numbers");
+_Static_assert((int)SKEIN_MEMBERS_FAILED == (int)REPLICA_CHANGE_FAILED, "so have the states");
+_Static_assert(NET_ADDR_TEXT_BYTES <= sizeof((struct skein_member *)0)->addr, "addresses");
+
+int
+skein_members_change(struct skein_replica *replica, enum skein_members_kind kind, const char *nodes,
+                     bool force, uint64_t *out_id, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct replica_change change = {.kind = (enum replica_change_kind)kind, .force = force};
+    struct replica_peers peers = {.count = 0};
+    char reason[256] = "";
+    if ((unsigned)kind > SKEIN_MEMBERS_SET) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "no kind of change: %d", (int)kind);
+        return -SKEIN_EINVALID;
+    }
+    int rc = replica_peers_parse_some(nodes ? nodes : "", &peers, reason);
+    if (rc < 0) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the nodes are not %s", reason);
+        return rc;
+    }
+    memcpy(change.peers, peers.list, sizeof change.peers);
+    change.peer_count = peers.count;
+    return replica_change_begin(replica_group(api_replica(replica), 0), &change, out_id, out_why);
+}
+
+void
+skein_members_status(struct skein_replica *replica, struct skein_members_status *out_status)
+{
+    struct replica_change_status inner;
+    replica_change_status(replica_group(api_replica(replica), 0), &inner);
+    *out_status = (struct skein_members_status){
+        .id = inner.id, .state = (enum skein_members_state)inner.state, .failure = inner.failure};
+    snprintf(out_status->note, sizeof out_status->note, "%s", inner.note);
+}
+
+uint32_t
+skein_members_list(struct skein_replica *replica,
+                   struct skein_member out_members[SKEIN_REPLICA_NODES_MAX])
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(api_replica(replica), members);
+    skein_assert(count <= SKEIN_REPLICA_NODES_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct replica_member *from = &members[i];
+        out_members[i] = (struct skein_member){.node = from->node,
+                                               .votes = from->roles & (RAFT_VOTER | RAFT_OUTGOING),
+                                               .answers = from->answers,
+                                               .match_index = from->match};
+        net_addr_format(&from->addr, out_members[i].addr);
+    }
+    return count;
+}
+
+int
+skein_members_transfer(struct skein_replica *replica, uint32_t node,
+                       char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    return replica_transfer(api_replica(replica), node, out_why);
+}

@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: whoever has nothing but include/skein can change the members of a cluster that serves, and
+ * is told what is wrong. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "tests/support/replica_cluster.h"
+#include "skein/members.h"
+#include "skein/shard.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+
+static int
+count_open(void **out_machine, void *config)
+{
+    (void)config;
+    *out_machine = calloc(1, sizeof(uint64_t));
+    return *out_machine ? 0 : -SKEIN_ENOMEM;
+}
+
+static void
+count_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    (void)command;
+    skein_reply_put(reply, machine, sizeof(uint64_t));
+}
+
+static void
+count_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    ++*(uint64_t *)machine;
+    count_query(machine, command, reply);
+}
+
+static int
+count_save(void *machine, struct skein_sink *sink)
+{
+    return skein_sink_put(sink, machine, sizeof(uint64_t));
+}
+
+static int
+count_load(void *machine, struct skein_source *source)
+{
+    return skein_source_get(source, machine, sizeof(uint64_t));
+}
+
+static const struct skein_machine_ops count_ops = {.name = "count",
+                                                   .open = count_open,
+                                                   .apply = count_apply,
+                                                   .query = count_query,
+                                                   .snapshot_save = count_save,
+                                                   .snapshot_load = count_load,
+                                                   .close = free};
+
+static struct skein_replica *nodes[5]; /* by number */
+static uint64_t written;
+
+static uint16_t
+port_of(const struct test_cluster *cluster, uint32_t node)
+{
+    return cluster->peers[node - 1].addr.port;
+}
+
+static void
+open_node(struct test_cluster *cluster, uint32_t node, bool join)
+{
+    char peers[128], why[SKEIN_REPLICA_WHY_BYTES];
+    int length = snprintf(peers, sizeof peers, "1=127.0.0.1:%u,2=127.0.0.1:%u,3=127.0.0.1:%u",
+                          port_of(cluster, 1), port_of(cluster, 2), port_of(cluster, 3));
+    if (join)
+        snprintf(peers + length, sizeof peers - (size_t)length, ",%u=127.0.0.1:%u", node,
+                 port_of(cluster, node));
+    struct skein_replica_options options = {.cluster_name = "members",
+                                            .node = node,
+                                            .peers = peers,
+                                            .data_dir = cluster->nodes[node - 1].dir,
+                                            .machine = &count_ops,
+                                            .tick_ns = SECOND_NS / 100,
+                                            .group_count = 2,
+                                            .join = join};
+    int rc = skein_replica_open(&nodes[node], &options, why);
+    skein_assert(rc == 0);
+}
+
+static struct skein_replica *
+leader(void)
+{
+    struct skein_replica_status status;
+    for (uint64_t until = skein_deadline_in(20 * SECOND_NS); skein_now_ns() < until;) {
+        for (uint32_t node = 1; node <= 4; node++) {
+            if (nodes[node])
+                skein_replica_status(nodes[node], &status);
+            if (nodes[node] && status.leads)
+                return nodes[node];
+        }
+        (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
+    }
+    skein_assert(!"there is a leader");
+    return NULL;
+}
+
+static void
+write_one(void)
+{
+    uint64_t sum;
+    ssize_t rc =
+        skein_replica_write(leader(), "1", 1, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
+    skein_assert(rc == sizeof sum);
+    skein_assert(sum == ++written);
+}
+
+/* As the header says: given to one leader after the other until it is done. */
+static void
+change(enum skein_members_kind kind, const char *who)
+{
+    struct skein_members_status status;
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    uint64_t id, until = skein_deadline_in(30 * SECOND_NS);
+    do {
+        struct skein_replica *at = leader();
+        int rc = skein_members_change(at, kind, who, false, &id, why);
+        skein_assert(rc == 0 || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_EBUSY ||
+                     rc == -SKEIN_EREFUSED);
+        status.state = SKEIN_MEMBERS_FAILED;
+        if (rc == 0)
+            skein_members_status(at, &status);
+        while (rc == 0 && status.id == id && status.state == SKEIN_MEMBERS_RUNNING) {
+            (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
+            skein_members_status(at, &status);
+        }
+        (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
+        skein_assert(skein_now_ns() < until);
+    } while (status.state != SKEIN_MEMBERS_DONE);
+    write_one();
+}
+
+/* Whether @node is a member with (@votes) or without a vote; -1: it is no member. */
+static void
+expect(uint32_t node, int votes)
+{
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    uint32_t count = skein_members_list(leader(), members);
+    int found = -1;
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node == node)
+            found = members[i].votes;
+    skein_assert(found == votes);
+}
+
+static void
+expect_refusals(void)
+{
+    static const struct {
+        enum skein_members_kind kind;
+        const char *nodes;
+        int code;
+        const char *word;
+    } rows[] = {
+        {SKEIN_MEMBERS_ADD, NULL, -SKEIN_EINVALID, "a list"},
+        {SKEIN_MEMBERS_ADD, "4", -SKEIN_EINVALID, "address"},
+        {SKEIN_MEMBERS_ADD, "4=127.0.0.1", -SKEIN_EINVALID, "port"},
+        {SKEIN_MEMBERS_REMOVE, "9", -SKEIN_ENOTFOUND, "no member"},
+        {SKEIN_MEMBERS_REMOVE, "1,2,3", -SKEIN_EINVALID, "no voter"},
+        {SKEIN_MEMBERS_REMOVE, "2x", -SKEIN_EINVALID, "2x"},
+        {SKEIN_MEMBERS_PROMOTE, "2,2", -SKEIN_EINVALID, "once"},
+        {(enum skein_members_kind)99, "2", -SKEIN_EINVALID, "99"},
+    };
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    uint64_t id;
+    struct skein_replica *at = leader();
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        int rc = skein_members_change(at, rows[i].kind, rows[i].nodes, false, &id, why);
+        if (rc != rows[i].code || !strstr(why, rows[i].word))
+            fprintf(stderr, "row %zu: %s, \"%s\"\n", i, skein_error_name(rc), why);
+        skein_assert(rc == rows[i].code);
+        skein_assert(strstr(why, rows[i].word) != NULL);
+    }
+    for (uint32_t node = 1; node <= 3; node++)
+        if (nodes[node] != at)
+            skein_assert(skein_members_transfer(nodes[node], 1, why) == -SKEIN_ENOTLEADER);
+    skein_assert(skein_members_transfer(at, 9, why) == -SKEIN_EINVALID);
+}
+
+static bool
+fourth_leads(struct test_cluster *cluster, uint64_t arg)
+{
+    struct skein_replica_status status;
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    skein_replica_status(nodes[4], &status);
+    if (!status.leads)
+        (void)!skein_members_transfer(leader(), 4, why);
+    return status.leads;
+}
+
+static bool
+fourth_is_removed(struct test_cluster *cluster, uint64_t arg)
+{
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    return skein_replica_failure(nodes[4], why) == -SKEIN_EREMOVED;
+}
+
+static void
+members_by_the_api(struct test_cluster *cluster)
+{
+    char fourth[64];
+    snprintf(fourth, sizeof fourth, "4=127.0.0.1:%u", port_of(cluster, 4));
+    for (uint32_t node = 1; node <= 3; node++)
+        open_node(cluster, node, false);
+    write_one();
+    expect_refusals();
+    for (uint32_t life = 0; life < 2; life++) {
+        open_node(cluster, 4, true);
+        change(SKEIN_MEMBERS_ADD_LEARNER, fourth);
+        expect(4, 0);
+        change(SKEIN_MEMBERS_PROMOTE, "4");
+        expect(4, 1);
+        test_wait(cluster, fourth_leads, 0);
+        change(SKEIN_MEMBERS_DEMOTE, "4");
+        expect(4, 0);
+        change(SKEIN_MEMBERS_REMOVE, "4");
+        expect(4, -1);
+        test_wait(cluster, fourth_is_removed, 0);
+        skein_replica_stop(nodes[4], skein_deadline_in(SECOND_NS));
+        nodes[4] = NULL;
+        test_empty(cluster, 4);
+    }
+    for (uint32_t node = 1; node <= 3; node++) {
+        skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
+        nodes[node] = NULL;
+    }
+}
+CASE(members_by_the_api, 4)
+
+/* Two of three are gone: the third one's state goes on, and new ones join it. */
+static void
+lost_majority(struct test_cluster *cluster)
+{
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    written = 0;
+    for (uint32_t node = 1; node <= 3; node++)
+        open_node(cluster, node, false);
+    for (uint32_t i = 0; i < 50; i++)
+        write_one();
+    struct skein_machine_ops partial = count_ops;
+    partial.snapshot_load = NULL;
+    int rc = skein_replica_recover(cluster->nodes[0].dir, &partial, NULL, why);
+    skein_assert(rc == -SKEIN_EINVALID && strstr(why, "callbacks"));
+    rc = skein_replica_recover(cluster->nodes[0].dir, NULL, NULL, why);
+    skein_assert(rc == -SKEIN_EINVALID);
+    rc = skein_replica_recover(cluster->nodes[0].dir, &count_ops, NULL, why);
+    skein_assert(rc == -SKEIN_EBUSY);
+    for (uint32_t node = 1; node <= 3; node++) {
+        skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
+        nodes[node] = NULL;
+    }
+    test_empty(cluster, 2);
+    test_empty(cluster, 3);
+    rc = skein_replica_recover(cluster->nodes[1].dir, &count_ops, NULL, why);
+    skein_assert(rc < 0);
+    rc = skein_replica_recover(cluster->nodes[0].dir, &count_ops, NULL, why);
+    skein_assert(rc == 0 && !why[0]);
+    open_node(cluster, 1, false);
+    write_one();
+    skein_replica_stop(nodes[1], skein_deadline_in(SECOND_NS));
+    nodes[1] = NULL;
+}
+CASE(lost_majority, 3)
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_members_by_the_api),
+                                       cmocka_unit_test(test_lost_majority)};
+    test_prepare();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

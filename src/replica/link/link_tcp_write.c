@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The sending half: what is queued for a peer goes by whichever connection carries. */
+#include "base/mem.h"
+#include "replica/link/link_tcp_internal.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+#include "skein/socket.h"
+
+/* In one vectored send: messages, of two pieces each, and bytes. The peer has LINK_TCP_SEND_NS for
+ * each send: a long message on a slow way is no stuck connection. */
+#define BATCH_MAX 128
+#define SEND_BYTES ((size_t)1 << 20)
+
+struct sending {
+    struct iovec iov[2 * BATCH_MAX];
+    int iov_count;
+    size_t bytes;
+};
+
+static void
+add(struct sending *sending, const void *data, size_t count)
+{
+    sending->iov[sending->iov_count++] = (struct iovec){(void *)(uintptr_t)data, count};
+    sending->bytes += count;
+}
+
+/* What fits of @message behind its first *@sent payload bytes. Returns whether that was all. */
+static bool
+add_message(struct sending *sending, const struct link_tcp_message *message, size_t *sent)
+{
+    if (*sent == 0)
+        add(sending, message->header, LINK_FRAME_HEADER_BYTES);
+    size_t left = message->payload.count - *sent;
+    size_t count = left < SEND_BYTES ? left : SEND_BYTES;
+    add(sending, message->payload.data + *sent, count);
+    *sent = count < left ? *sent + count : 0;
+    return count == left;
+}
+
+static int
+send_batch(struct link_tcp *tcp, int handle, struct link_tcp_message *batch, size_t count)
+{
+    size_t sent = 0; /* of the payload of the message at @at */
+    for (size_t at = 0; at < count;) {
+        struct sending sending = {.iov_count = 0};
+        size_t first = at;
+        while (at < count && sending.iov_count < 2 * BATCH_MAX - 1 && sending.bytes < SEND_BYTES)
+            at += add_message(&sending, &batch[at], &sent);
+        int rc = skein_socket_sendv(handle, sending.iov, sending.iov_count,
+                                    skein_deadline_in(LINK_TCP_SEND_NS));
+        if (rc < 0)
+            return rc;
+        tcp->stats.sent += at - first;
+        tcp->stats.sent_bytes += sending.bytes;
+    }
+    return 0;
+}
+
+/* The one that stood by may have come to carry while a short message is under way on it. */
+static int
+wait_for_carrier(struct link_tcp_outbound *out)
+{
+    int rc = 0;
+    while (rc == 0 && out->ahead.writing && out->ahead.writing == link_tcp_carrier(out))
+        rc = skein_wait(&out->idle, SKEIN_NEVER);
+    return rc;
+}
+
+/* A failed or stuck connection is given up: its reader ends, and closes it. */
+static int
+send_by(struct link_tcp_lane *lane, struct link_tcp_message *batch, size_t count)
+{
+    struct link_tcp_outbound *out = lane->out;
+    bool is_main = lane == &out->main;
+    int rc = is_main ? wait_for_carrier(out) : 0;
+    if (rc < 0)
+        return rc;
+    struct link_tcp_conn *conn = is_main ? link_tcp_carrier(out) : link_tcp_standby(out);
+    if (!conn) {
+        out->tcp->stats.dropped_unconnected += count;
+        return 0;
+    }
+    lane->writing = conn;
+    rc = send_batch(out->tcp, conn->handle, batch, count);
+    lane->writing = NULL;
+    if (rc < 0 && (out->dialled == conn || out->accepted == conn))
+        skein_scope_cancel(conn->scope);
+    skein_wake_all(&out->idle);
+    return rc == -SKEIN_ECANCELED ? rc : 0;
+}
+
+/* Everything queued is taken over and sent; meanwhile the queue fills anew. */
+void
+link_tcp_write(void *arg)
+{
+    struct link_tcp_lane *lane = arg;
+    struct link_tcp_message *batch = NULL;
+    size_t batch_capacity = 0;
+    int rc = 0;
+    for (;;) {
+        while (lane->count == 0 && rc == 0)
+            rc = skein_wait(&lane->wake, SKEIN_NEVER);
+        if (rc < 0)
+            break;
+        struct link_tcp_message *taken = lane->queue;
+        size_t taken_capacity = lane->capacity, taken_count = lane->count;
+        uint64_t taken_bytes = lane->bytes;
+        lane->queue = batch;
+        lane->capacity = batch_capacity;
+        lane->count = 0;
+        batch = taken;
+        batch_capacity = taken_capacity;
+        rc = send_by(lane, batch, taken_count);
+        lane->bytes -= taken_bytes;
+        for (size_t i = 0; i < taken_count; i++)
+            bytes_unref(&batch[i].payload);
+    }
+    mem_free(batch);
+    lane->out->live_count--;
+}

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/balance.h"
+
+#include <inttypes.h>
+
+#include "obs/log.h"
+#include "replica/peer/card.h"
+#include "replica/state.h"
+#include "skein/error.h"
+
+#define MS_NS UINT64_C(1000000)
+#define REQUEST_BYTES 1024u
+/* Of what was seen before, an eighth is forgotten each second. */
+#define FADE 8u
+/* Three measures, faded: a group that is led for less has no load yet, and its node neither gives
+ * nor takes. */
+#define KNOWN_MS 2500u
+/* A card that is older says nothing of the load. */
+#define FRESH_NS (3000 * MS_NS)
+
+struct move {
+    struct replica *replica;
+    uint64_t heir;
+    uint64_t load, gain;
+};
+
+static bool
+is_on(const struct host *host)
+{
+    return host->group_count > 1 && host->options.balance_load > 0;
+}
+
+void
+balance_note(struct replica *replica, const struct request *request, size_t reply_bytes)
+{
+    bool led = request->state == REQUEST_PROPOSED || request->state == REQUEST_READING;
+    if (led && !reads_is_local(request) && replica_is_leader(replica))
+        replica->load_now.bytes += REQUEST_BYTES + request->command.count + reply_bytes;
+}
+
+void
+balance_led(struct replica *replica, uint64_t now_ns)
+{
+    struct host *host = replica->host;
+    replica->load_now = (struct group_load){.from_ns = now_ns};
+    /* Before others give it more: its load is not known for a while. */
+    if (is_on(host) && replica_is_leader(replica)) {
+        host->load = BALANCE_UNKNOWN;
+        host->next_card_ns = 0;
+    }
+}
+
+uint64_t
+balance_of(const struct replica *replica)
+{
+    const struct group_load *load = &replica->load_now;
+    if (!replica_is_leader(replica) || load->span_ms == 0)
+        return 0;
+    return load->faded_bytes / REQUEST_BYTES * 1000 / load->span_ms;
+}
+
+void
+balance_measure(struct host *host, uint64_t now_ns)
+{
+    uint64_t total = 0;
+    bool known = true;
+    /* A group that sleeps has nothing to do. */
+    list_for_each (link, &host->awake) {
+        struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
+        struct group_load *load = &replica->load_now;
+        if (!replica_is_leader(replica))
+            continue;
+        load->faded_bytes += load->bytes - load->faded_bytes / FADE;
+        load->span_ms += (now_ns - load->from_ns) / MS_NS - load->span_ms / FADE;
+        load->from_ns = now_ns;
+        load->bytes = 0;
+        known = known && load->span_ms >= KNOWN_MS;
+        total += balance_of(replica);
+    }
+    host->load = known ? total : BALANCE_UNKNOWN;
+}
+
+uint64_t
+balance_told(const struct host *host)
+{
+    return is_on(host) ? host->load : BALANCE_UNKNOWN;
+}
+
+static bool
+has_load(const struct peer *peer, uint64_t now_ns)
+{
+    return !peer->gone && peer->has_card && peer->load != BALANCE_UNKNOWN &&
+           now_ns - peer->card_ns < FRESH_NS;
+}
+
+/* One node gives at a time: that with most, of several the one with the lowest number. */
+static bool
+has_most(const struct host *host, uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = &host->peers[i];
+        if (has_load(peer, now_ns) &&
+            (peer->load > host->load ||
+             (peer->load == host->load && peer->node < host->options.node)))
+            return false;
+    }
+    return true;
+}
+
+/*
+ * What the busier of the two has less of afterwards. A group that is most of the difference would
+ * only make the other one the busier, so it stays: what was moved never comes back for the same
+ * load.
+ */
+static uint64_t
+gain_of(uint64_t load, uint64_t difference)
+{
+    uint64_t left = difference > load ? difference - load : 0;
+    return load < left ? load : left;
+}
+
+/* The best one for @peer, if it is better than @best. */
+static void
+look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct move *best)
+{
+    uint64_t difference = host->load - peer->load;
+    list_for_each (link, &host->awake) {
+        struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
+        uint64_t load = balance_of(replica), gain = gain_of(load, difference);
+        if (gain < host->options.balance_load || gain <= best->gain ||
+            now_ns < replica->next_yield_ns || !card_may_yield(replica))
+            continue;
+        uint64_t heir = card_heir(replica, peer->node);
+        if (heir != RAFT_NONE)
+            *best = (struct move){replica, heir, load, gain};
+    }
+}
+
+void
+balance_turn(struct host *host, uint64_t now_ns)
+{
+    struct move best = {0};
+    if (!is_on(host) || host->stopping || host->load == BALANCE_UNKNOWN ||
+        now_ns < host->next_balance_ns || !has_most(host, now_ns))
+        return;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = &host->peers[i];
+        /* Three quarters of this node's load are near enough. */
+        if (has_load(peer, now_ns) && peer->rank == host->options.election_rank &&
+            peer->load < host->load - host->load / 4)
+            look_for(host, peer, now_ns, &best);
+    }
+    if (!best.replica)
+        return;
+    int rc = raft_transfer(best.replica->raft, best.heir);
+    card_has_yielded(best.replica, now_ns);
+    host->next_balance_ns = now_ns + KNOWN_MS * MS_NS;
+    host->leaders_moved += rc == 0;
+    replica_signal(best.replica);
+    obs_log(OBS_INFO, "replica", "hands over to a node that has less to do",
+            "node=%u group=%u to=%u load=%" PRIu64 " of=%" PRIu64 " result=%s", host->options.node,
+            best.replica->group, replica_raft_node(best.heir), best.load, host->load,
+            rc < 0 ? skein_error_name(rc) : "begun");
+}

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/card.h"
+
+#include <string.h>
+
+#include "obs/log.h"
+#include "replica/peer/balance.h"
+#include "replica/state.h"
+#include "replica/peer/twin.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define CARD_NS UINT64_C(1000000000)
+/* Election timeouts: of leading before it is yielded, and between two tries. */
+#define SETTLED_TIMEOUTS 2u
+#define YIELD_TIMEOUTS 10u
+/* Entries that may be on their way to an heir: in a busy group it never has all (thrift.h). */
+#define BEHIND_MAX 64u
+
+static void
+tell(struct host *host, const struct peer *peer)
+{
+    struct wire_writer out = {0};
+    struct envelope_card card = {.rank = (uint8_t)host->options.election_rank,
+                                 .client = host->client_addr,
+                                 .load = balance_told(host),
+                                 .edition = edition_known(host)};
+    twin_tell(host, peer, &card);
+    envelope_put_card(&out, &card);
+    (void)!inbox_send_writer(host, peer->node, &out);
+    wire_writer_deinit(&out);
+}
+
+void
+card_tick(struct host *host, uint64_t now_ns)
+{
+    if (now_ns < host->next_card_ns || host->genesis.state == GENESIS_UNBORN)
+        return;
+    host->next_card_ns = now_ns + CARD_NS;
+    balance_measure(host, now_ns);
+    balance_turn(host, now_ns);
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        uint32_t node = host->peers[i].node;
+        if (!host->peers[i].gone && roster_find(&host->known, node) &&
+            host->link->ops->connected(host->link, node))
+            tell(host, &host->peers[i]);
+    }
+}
+
+void
+card_on_message(struct host *host, uint32_t from, struct bytes message)
+{
+    struct envelope_card card;
+    struct peer *peer = host_peer(host, from);
+    if (envelope_get_card(message, &card) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (!peer)
+        return;
+    /* It may be new here, and not know ours. */
+    bool is_asked = twin_heard(host, peer, &card) || !peer->has_card;
+    if (is_asked && host->genesis.state != GENESIS_UNBORN)
+        tell(host, peer);
+    peer->has_card = true;
+    peer->rank = card.rank;
+    bool news = !edition_covers(peer->edition, card.edition);
+    peer->edition = card.edition;
+    if (news)
+        edition_heard(host);
+    peer->client_addr = card.client;
+    peer->load = card.load;
+    peer->card_ns = skein_now_ns();
+}
+
+struct skein_addr
+card_client(struct host *host, uint32_t node)
+{
+    const struct peer *peer = host_peer(host, node);
+    if (node == host->options.node)
+        return host->client_addr;
+    return peer ? peer->client_addr : (struct skein_addr){0};
+}
+
+void
+replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
+{
+    replica->host->client_addr = *client_addr;
+    replica->host->next_card_ns = 0;
+}
+
+static bool
+may_lead(const struct replica *replica, const struct raft_status *status, uint32_t place)
+{
+    const struct raft_peer_status *peer = &status->peers[place];
+    return raft_config_is(&replica->config, peer->id, RAFT_VOTER) &&
+           !raft_config_is(&replica->config, peer->id, RAFT_WITNESS) &&
+           members_answers(replica, replica_raft_node(peer->id)) && peer->state == RAFT_REPLICATE &&
+           peer->match + BEHIND_MAX >= status->hard_state.commit;
+}
+
+uint64_t
+card_heir(const struct replica *replica, uint32_t node)
+{
+    struct raft_status status;
+    raft_status(replica->raft, &status);
+    for (uint32_t i = 0; i < status.peer_count; i++)
+        if (replica_raft_node(status.peers[i].id) == node && node != replica->host->options.node &&
+            may_lead(replica, &status, i))
+            return status.peers[i].id;
+    return RAFT_NONE;
+}
+
+/* Of the voters that may lead, the one of the lowest rank below this node's. */
+static uint64_t
+find_better(const struct replica *replica)
+{
+    struct raft_status status;
+    uint32_t best_rank = replica->host->options.election_rank;
+    uint64_t best = RAFT_NONE;
+    raft_status(replica->raft, &status);
+    for (uint32_t i = 0; i < status.peer_count; i++) {
+        const struct peer *peer = host_peer(replica->host, replica_raft_node(status.peers[i].id));
+        if (!peer || !peer->has_card || peer->rank >= best_rank || !may_lead(replica, &status, i))
+            continue;
+        best_rank = peer->rank;
+        best = status.peers[i].id;
+    }
+    return best;
+}
+
+static uint64_t
+timeout_ns(const struct replica *replica)
+{
+    return replica->host->options.election_ticks * replica->host->options.tick_ns;
+}
+
+bool
+card_may_yield(const struct replica *replica)
+{
+    return replica_is_leader(replica) && replica->applied_term == raft_term(replica->raft) &&
+           replica->change.status.state != REPLICA_CHANGE_RUNNING &&
+           !raft_config_joint(&replica->config);
+}
+
+void
+card_has_yielded(struct replica *replica, uint64_t now_ns)
+{
+    replica->next_yield_ns = now_ns + YIELD_TIMEOUTS * timeout_ns(replica);
+}
+
+void
+card_yield(struct replica *replica, uint64_t now_ns)
+{
+    const struct replica_options *options = &replica->host->options;
+    if (options->election_rank == 0 || now_ns < replica->next_yield_ns ||
+        !replica_is_leader(replica) ||
+        now_ns - replica->leader_since_ns < SETTLED_TIMEOUTS * timeout_ns(replica) ||
+        !card_may_yield(replica))
+        return;
+    uint64_t heir = find_better(replica);
+    replica->next_yield_ns = now_ns + timeout_ns(replica);
+    if (heir == RAFT_NONE)
+        return;
+    card_has_yielded(replica, now_ns);
+    int rc = raft_transfer(replica->raft, heir);
+    replica_signal(replica);
+    obs_log(OBS_INFO, "replica", "hands over to a node of higher priority",
+            "node=%u group=%u to=%u result=%s", options->node, replica->group,
+            replica_raft_node(heir), rc < 0 ? skein_error_name(rc) : "begun");
+}

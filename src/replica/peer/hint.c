@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/hint.h"
+
+#include <string.h>
+
+#include "replica/membership/member_change.h"
+#include "replica/state.h"
+#include "skein/shard.h"
+
+/* It comes again for as long as it is needed. Whoever is in it counts as known here, and a node
+ * that was removed meanwhile, and does not know, is not refused before that is over. */
+#define HINT_NS (10000 * UINT64_C(1000000))
+
+static uint32_t
+leader_of(const struct replica *replica)
+{
+    return replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
+}
+
+void
+hint_answer(struct host *host, uint32_t to)
+{
+    struct wire_writer out = {0};
+    envelope_put_roster(&out, host->identity.map.cluster, members_roster(host->groups[0]));
+    (void)!inbox_send_writer(host, to, &out);
+    wire_writer_deinit(&out);
+}
+
+void
+hint_on_message(struct host *host, uint32_t from, struct bytes message)
+{
+    uint8_t cluster[16];
+    struct roster roster;
+    uint64_t now_ns = skein_now_ns();
+    if (envelope_get_roster(message, cluster, &roster) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0 ||
+        !members_lonely(host->groups[0], now_ns))
+        return;
+    roster_put_missing(&roster, &host->hinted);
+    host->hinted = roster;
+    host->hinted_until_ns = now_ns + HINT_NS;
+    members_sync_peers(host);
+}
+
+void
+hint_tick(struct host *host, uint64_t now_ns)
+{
+    if (host->hinted.count == 0 || now_ns < host->hinted_until_ns)
+        return;
+    uint32_t leader = leader_of(host->groups[0]);
+    if (roster_find(&host->hinted, leader) && !roster_find(members_roster(host->groups[0]), leader))
+        return;
+    host->hinted.count = 0;
+    members_sync_peers(host);
+}

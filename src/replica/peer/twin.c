@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/twin.h"
+
+#include "obs/log.h"
+#include "replica/state.h"
+#include "skein/error.h"
+
+/* Which disk it has is in the upper half. */
+static uint64_t
+process_of(const struct host *host)
+{
+    return host->raft_id << 32 | (uint32_t)host->session;
+}
+
+static bool
+same_disk(uint64_t a, uint64_t b)
+{
+    return a >> 32 == b >> 32;
+}
+
+static bool
+is_member(const struct host *host, uint32_t node, uint64_t process)
+{
+    const struct raft_config *config = &host->groups[0]->config;
+    for (uint32_t i = 0; i < config->count; i++)
+        if (replica_raft_node(config->ids[i]) == node && same_disk(config->ids[i] << 32, process))
+            return true;
+    return false;
+}
+
+void
+twin_tell(const struct host *host, const struct peer *peer, struct envelope_card *card)
+{
+    uint64_t first = peer->process_before;
+    card->process = process_of(host);
+    card->named = peer->named;
+    card->addressee = peer->process;
+    if (peer->has_twin && (same_disk(first, peer->process) || (replica_is_leader(host->groups[0]) &&
+                                                               is_member(host, peer->node, first))))
+        card->first = first;
+}
+
+static void
+end_as_second(struct host *host, uint32_t by)
+{
+    host_fail(
+        host, -SKEIN_EIDENTITY,
+        "another process runs as node %u, says node %u, and was there before this one: one of "
+        "their data directories is a copy of the other's, or --node is wrong. Keep one of the "
+        "two; to have another node, give it a number and an empty directory of its own",
+        host->options.node, by);
+}
+
+bool
+twin_heard(struct host *host, struct peer *peer, const struct envelope_card *card)
+{
+    if (card->process == 0)
+        return false;
+    uint64_t self = process_of(host);
+    if (card->first && card->addressee == self &&
+        (same_disk(card->first, self) || !is_member(host, host->options.node, self)))
+        end_as_second(host, peer->node);
+    bool other_named =
+        card->addressee != 0 && card->addressee != self && card->addressee != peer->named;
+    peer->named = card->addressee;
+    bool is_before = card->process == peer->process_before;
+    if (card->process != peer->process && !is_before) {
+        if (!peer->before_spoke)
+            peer->process_before = peer->process;
+        peer->process = card->process;
+        peer->before_spoke = false;
+        peer->has_twin = false;
+        return true;
+    }
+    if (!is_before && !peer->before_spoke)
+        peer->has_twin = false; /* it has spoken twice, and nobody else between */
+    peer->before_spoke = is_before;
+    if (is_before) {
+        bool was_known = peer->has_twin;
+        peer->has_twin |= card->named == peer->process;
+        return !was_known; /* late, or it is to name the second, or the second is to be told */
+    }
+    if (peer->has_twin)
+        obs_log(
+            OBS_ERROR, "replica", "two processes run as one node",
+            "node=%u twice=%u remedy=\"the one that came last is told to end: keep one of them\"",
+            host->options.node, peer->node);
+    return other_named || peer->has_twin;
+}

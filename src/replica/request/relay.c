@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/request/relay.h"
+
+#include "replica/state.h"
+#include "skein/shard.h"
+
+static uint64_t
+timeout_ns(const struct replica *replica)
+{
+    return replica->host->options.election_ticks * replica->host->options.tick_ns;
+}
+
+static bool
+has_way(const struct replica *replica, uint32_t node)
+{
+    struct replica_link *link = replica->host->link;
+    return node != 0 && link->ops->connected(link, node);
+}
+
+static bool
+is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
+{
+    return !peer->gone && now_ns - peer->heard_ns < timeout_ns(replica) &&
+           has_way(replica, peer->node);
+}
+
+/* The first one behind the last that is there. */
+static uint32_t
+choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
+{
+    const struct host *host = replica->host;
+    uint32_t chosen = 0, first = 0;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = &host->peers[i];
+        if (peer->node == leader || !is_there(replica, peer, now_ns))
+            continue;
+        if (first == 0 || peer->node < first)
+            first = peer->node;
+        if (peer->node > replica->relay && (chosen == 0 || peer->node < chosen))
+            chosen = peer->node;
+    }
+    return chosen ? chosen : first;
+}
+
+uint32_t
+relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
+{
+    bool elects = leader == 0 && now_ns - replica->leader_since_ns < timeout_ns(replica);
+    if (elects || has_way(replica, leader)) {
+        replica->relaying = false;
+        return leader;
+    }
+    if (now_ns < replica->relay_after_ns)
+        return 0;
+    const struct peer *peer = replica->relaying ? host_peer(replica->host, replica->relay) : NULL;
+    if (!peer || !is_there(replica, peer, now_ns)) {
+        replica->relay = choose(replica, leader, now_ns);
+        replica->relaying = replica->relay != 0;
+    }
+    return replica->relay;
+}
+
+bool
+relay_asks(const struct replica *replica, uint32_t node)
+{
+    return replica->relaying && node == replica->relay;
+}
+
+void
+relay_refused(struct replica *replica, uint32_t node)
+{
+    if (!relay_asks(replica, node))
+        return;
+    replica->relaying = false;
+    replica->relay_after_ns = skein_deadline_in(timeout_ns(replica));
+}

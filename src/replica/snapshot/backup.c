@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/snapshot/backup.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "disk/explain.h"
+#include "replica/state.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+#include "skein/file.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+
+/* Counted before it is opened: a file that is open is removed by its name alone. */
+static int
+open_newest(struct replica *replica, struct replica_backup_file *out_file)
+{
+    char path[4096];
+    struct replica_backup_file file = {.index = replica->file_index};
+    checkpoint_path(replica->dir, file.index, path, sizeof path);
+    replica->host->backups_open++;
+    file.handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    int rc = file.handle < 0 ? file.handle : skein_file_size(file.handle, &file.bytes);
+    if (rc == 0) {
+        *out_file = file;
+        return 0;
+    }
+    if (file.handle >= 0)
+        skein_close(file.handle);
+    replica->host->backups_open--;
+    return rc;
+}
+
+int
+replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_backup_file *out_file)
+{
+    uint64_t wanted = replica->applied_index;
+    if (wanted == 0)
+        return -SKEIN_ENOTFOUND;
+    while (!replica->host->ending && replica->phase != REPLICA_FAILED) {
+        uint64_t index = replica->file_index;
+        int rc;
+        if (index >= wanted) {
+            rc = open_newest(replica, out_file);
+            if (rc != -ENOENT || index == replica->file_index)
+                return rc;
+            continue; /* a newer one took its place while it was being opened */
+        }
+        replica->checkpoint_wanted = true;
+        checkpoint_signal(replica);
+        rc = skein_wait(&replica->progress_wake, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+    return -SKEIN_ECLOSED;
+}
+
+void
+replica_backup_close(struct replica *replica, struct replica_backup_file *file)
+{
+    skein_close(file->handle);
+    replica->host->backups_open--;
+}
+
+int
+replica_backup_pause(struct replica *replica, uint64_t count)
+{
+    return snapshot_throttle(replica->host, count);
+}
+
+/* One pass over all that is in a backup. */
+struct walk {
+    const char *path, *what;
+    const struct backup_progress *progress;
+    uint64_t done_bytes, all_bytes;
+};
+
+/* Reads and checks all of a checkpoint's content, and gives it to @writer, if any. */
+static int
+walk_content(struct walk *walk, struct checkpoint_reader *reader, struct checkpoint_writer *writer)
+{
+    uint8_t *piece = mem_alloc(PIECE_BYTES);
+    size_t count;
+    int rc = 0;
+    while (rc == 0) {
+        rc = checkpoint_read_some(reader, piece, PIECE_BYTES, &count);
+        if (rc == 0 && writer)
+            rc = checkpoint_write(writer, piece, count);
+        if (rc == 0)
+            walk->done_bytes += count;
+        if (rc == 0 && walk->progress)
+            walk->progress->report(walk->progress->owner, walk->what, walk->done_bytes,
+                                   walk->all_bytes);
+    }
+    mem_free(piece);
+    return rc == -SKEIN_EEOF ? checkpoint_finish(reader) : rc;
+}
+
+static int
+walk_begin(struct walk *walk, struct checkpoint_set *out_set, char out_why[512])
+{
+    struct skein_stat stat = {0};
+    int rc = checkpoint_set_open(walk->path, out_set, out_why);
+    if (rc == 0)
+        rc = skein_file_stat(walk->path, &stat);
+    walk->all_bytes = stat.size_bytes;
+    return rc;
+}
+
+int
+backup_verify(const char *path, const struct backup_progress *progress,
+              struct checkpoint_info *out_info, uint32_t *out_group_count, char out_why[512])
+{
+    struct walk walk = {.path = path, .what = "verified", .progress = progress};
+    struct checkpoint_set *set = mem_alloc(sizeof *set);
+    int rc = walk_begin(&walk, set, out_why);
+    for (uint32_t i = 0; rc == 0 && i < set->count; i++) {
+        struct checkpoint_reader *reader;
+        struct checkpoint_info info;
+        rc = checkpoint_open_part(&reader, path, set->parts[i], i ? out_info->cluster : NULL, &info,
+                                  out_why);
+        if (rc < 0)
+            break;
+        if (i == 0)
+            *out_info = info;
+        rc = walk_content(&walk, reader, NULL);
+        if (rc < 0)
+            snprintf(out_why, 512, "%s", checkpoint_reader_why(reader));
+        checkpoint_close(reader);
+    }
+    *out_group_count = rc == 0 ? set->count : 0;
+    mem_free(set);
+    return rc;
+}
+
+/* An empty directory, or one that is made now. */
+static int
+target_make(const char *dir, char out_why[512])
+{
+    struct skein_names names = {0};
+    int rc = skein_file_mkdir(dir, 0755);
+    if (rc < 0 && rc != -EEXIST)
+        return disk_explain(rc, "cannot create the data directory", dir, out_why);
+    rc = skein_file_list(dir, &names);
+    if (rc < 0)
+        return disk_explain(rc, "cannot list the data directory", dir, out_why);
+    size_t count = names.count;
+    skein_names_deinit(&names);
+    if (count == 0)
+        return 0;
+    snprintf(out_why, 512, "%.400s is not empty: give the new cluster a directory of its own", dir);
+    return -SKEIN_EEXIST;
+}
+
+static int
+write_group(struct walk *walk, struct checkpoint_reader *reader, struct checkpoint_info info,
+            const char *dir, const struct identity *identity)
+{
+    uint64_t id = genesis_raft_id(identity->node, identity->incarnation);
+    struct checkpoint_writer *writer;
+    info.snapshot.config = raft_config_of(&id, 1);
+    info.note_bytes = 0; /* the roster was the old cluster's */
+    memcpy(info.cluster, identity->map.cluster, 16);
+    int rc = checkpoint_create(&writer, dir, &info);
+    if (rc < 0)
+        return rc;
+    rc = walk_content(walk, reader, writer);
+    if (rc < 0) {
+        checkpoint_abort(writer);
+        return rc;
+    }
+    return checkpoint_commit(writer);
+}
+
+/* Where recover.c looks for it. */
+static int
+make_group_dir(const char *data_dir, uint32_t group, char out_dir[4096])
+{
+    int count = group == 0 ? snprintf(out_dir, 4096, "%s", data_dir)
+                           : snprintf(out_dir, 4096, "%s/groups/%" PRIu32, data_dir, group);
+    if (count >= 4096)
+        return -ENAMETOOLONG;
+    return group == 0 ? 0 : skein_file_mkdir(out_dir, 0755);
+}
+
+static int
+write_all(const struct backup_restore *restore, const struct identity *identity,
+          const struct checkpoint_set *set, struct walk *walk, char out_why[512])
+{
+    char dir[4096], groups[4096];
+    int rc = 0;
+    snprintf(groups, sizeof groups, "%.4000s/groups", restore->data_dir);
+    if (set->count > 1)
+        rc = skein_file_mkdir(groups, 0755);
+    for (uint32_t i = 0; rc == 0 && i < set->count; i++) {
+        struct checkpoint_reader *reader;
+        struct checkpoint_info info;
+        rc = make_group_dir(restore->data_dir, i, dir);
+        if (rc < 0)
+            break;
+        rc = checkpoint_open_part(&reader, restore->path, set->parts[i], NULL, &info, out_why);
+        if (rc < 0)
+            break;
+        rc = write_group(walk, reader, info, dir, identity);
+        if (rc == -SKEIN_ECORRUPT)
+            snprintf(out_why, 512, "%s", checkpoint_reader_why(reader));
+        checkpoint_close(reader);
+    }
+    if (rc == 0 && set->count > 1)
+        rc = skein_file_sync_directory(groups);
+    if (rc == 0)
+        rc = skein_file_sync_directory(restore->data_dir);
+    if (rc < 0 && rc != -SKEIN_ECORRUPT)
+        disk_explain(rc, "cannot write the restored state to", restore->data_dir, out_why);
+    return rc;
+}
+
+static void
+draw_identity(const struct backup_restore *restore, uint32_t group_count,
+              struct identity *out_identity)
+{
+    identity_draw(out_identity, restore->cluster_name, restore->node);
+    out_identity->state = GENESIS_MEMBER;
+    out_identity->group_count = group_count;
+    skein_entropy(out_identity->map.cluster, sizeof out_identity->map.cluster);
+    out_identity->map.ids[0] = genesis_raft_id(out_identity->node, out_identity->incarnation);
+    out_identity->map.count = 1;
+}
+
+int
+backup_restore(const struct backup_restore *restore, struct checkpoint_info *out_info,
+               uint32_t *out_group_count, char out_why[512])
+{
+    struct walk walk = {.path = restore->path, .what = "restored", .progress = restore->progress};
+    struct identity identity;
+    int rc = backup_verify(restore->path, restore->progress, out_info, out_group_count, out_why);
+    if (rc == 0)
+        rc = target_make(restore->data_dir, out_why);
+    if (rc < 0)
+        return rc;
+    struct checkpoint_set *set = mem_alloc(sizeof *set);
+    draw_identity(restore, *out_group_count, &identity);
+    rc = walk_begin(&walk, set, out_why);
+    if (rc == 0)
+        rc = write_all(restore, &identity, set, &walk, out_why);
+    mem_free(set);
+    if (rc < 0)
+        return rc;
+    /* The identity last: without it the directory is nobody's. */
+    rc = identity_write(restore->data_dir, &identity);
+    return rc < 0 ? disk_explain(rc, "cannot write the identity in", restore->data_dir, out_why)
+                  : 0;
+}

@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A node's own state in a file of its own machine: what SKEIN SNAPSHOT sends to a client. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "disk/explain.h"
+#include "replica/snapshot/backup.h"
+#include "replica/state.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+#define PATH_BYTES 4096
+
+struct save {
+    struct host *host;
+    uint64_t deadline_ns;
+    int handle;
+    uint64_t at;
+    uint64_t sizes[CHECKPOINT_SET_MAX];
+    uint8_t piece[PIECE_BYTES];
+};
+
+/* This node leads some of the groups at most: of the others it has what was answered before when it
+ * can answer a read of its own. */
+static int
+catch_up(struct replica *replica, uint64_t deadline_ns)
+{
+    struct bytes reply = {0};
+    int rc = replica_read(replica, REPLICA_FOLLOWER, 0, (struct bytes){0}, deadline_ns, &reply);
+    if (rc == 0)
+        bytes_unref(&reply);
+    return rc;
+}
+
+static int
+copy_file(struct save *save, const struct replica_backup_file *file)
+{
+    int rc = 0;
+    for (uint64_t from = 0; from < file->bytes && rc == 0;) {
+        uint64_t left = file->bytes - from;
+        size_t wanted = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
+        ssize_t got = skein_file_pread(file->handle, save->piece, wanted, from);
+        if (save->host->ending)
+            return -SKEIN_ECLOSED;
+        if (skein_now_ns() >= save->deadline_ns)
+            return -SKEIN_ETIMEDOUT;
+        if (got <= 0)
+            return got < 0 ? (int)got : -SKEIN_EEOF;
+        rc = skein_file_pwrite(save->handle, save->piece, (size_t)got, save->at, 0);
+        from += (uint64_t)got;
+        save->at += (uint64_t)got;
+    }
+    return rc;
+}
+
+static int
+save_group(struct save *save, uint32_t group)
+{
+    struct replica *replica = save->host->groups[group];
+    struct replica_backup_file file = {0};
+    int rc = catch_up(replica, save->deadline_ns);
+    if (rc == 0)
+        rc = replica_backup(replica, save->deadline_ns, &file);
+    if (rc < 0)
+        return rc;
+    save->sizes[group] = file.bytes;
+    rc = copy_file(save, &file);
+    replica_backup_close(replica, &file);
+    return rc;
+}
+
+static int
+save_all(struct save *save)
+{
+    uint32_t count = save->host->group_count;
+    int rc = 0;
+    save->at = count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
+    for (uint32_t group = 0; group < count && rc == 0; group++)
+        rc = save_group(save, group);
+    if (rc == 0 && count > 1) {
+        checkpoint_set_head(save->piece, save->sizes, count);
+        rc = skein_file_pwrite(save->handle, save->piece, CHECKPOINT_SET_HEAD_BYTES, 0, 0);
+    }
+    return rc == 0 ? skein_file_sync(save->handle, 0) : rc;
+}
+
+static int
+save_to(struct save *save, const char *path, char out_why[512])
+{
+    char part[PATH_BYTES];
+    int count = snprintf(part, sizeof part, "%s.part", path);
+    if (count >= PATH_BYTES)
+        return disk_explain(-ENAMETOOLONG, "cannot write the backup", path, out_why);
+    save->handle =
+        skein_file_open(part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (save->handle < 0)
+        return disk_explain(save->handle, "cannot create the backup", part, out_why);
+    int rc = save_all(save);
+    skein_close(save->handle);
+    if (rc == 0)
+        rc = skein_file_rename_durable(part, path);
+    if (rc == 0)
+        return 0;
+    skein_shield(true); /* a cancelled fiber removes no file */
+    (void)!skein_file_unlink(part, 0);
+    skein_shield(false);
+    return disk_explain(rc, "cannot write the backup", path, out_why);
+}
+
+int
+replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns, char out_why[512])
+{
+    struct host *host = any->host;
+    if (host->group_count > CHECKPOINT_SET_MAX) {
+        snprintf(out_why, 512, "a backup holds %u groups at most, and there are %u",
+                 CHECKPOINT_SET_MAX, host->group_count);
+        return -SKEIN_ETOOBIG;
+    }
+    if (host->stopping) {
+        snprintf(out_why, 512, "this node is stopping");
+        return -SKEIN_ECLOSED;
+    }
+    struct save *save = mem_zalloc(sizeof *save);
+    save->host = host;
+    save->deadline_ns = deadline_ns;
+    host->local_count++; /* replica_stop waits */
+    int rc = save_to(save, path, out_why);
+    mem_free(save);
+    if (--host->local_count == 0)
+        skein_wake_all(&host->idle_wake);
+    return rc;
+}

@@ -1,0 +1,253 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a checkpoint that somebody waits for is taken in the end, whatever stands in its way at
+ * first; one that cannot be written costs nothing but itself; and what the log keeps behind one is
+ * what was asked for.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <cmocka.h>
+
+#include "disk/checkpoint/checkpoint.h"
+#include "replica/snapshot/backup.h"
+#include "tests/support/replica_cluster.h"
+#include "replica/state.h"
+#include "skein/error.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+
+static struct replica *
+start_with(struct test_cluster *cluster, uint32_t count)
+{
+    test_start_all(cluster);
+    skein_assert(test_leader(cluster) == 1);
+    test_write_ids(cluster, 1, 0, count);
+    return cluster->nodes[0].replica;
+}
+
+static bool
+has_begun(struct test_cluster *cluster, uint64_t arg)
+{
+    (void)arg;
+    return cluster->nodes[0].replica->checkpoint_busy;
+}
+
+static bool
+has_file(struct test_cluster *cluster, uint64_t index)
+{
+    return cluster->nodes[0].replica->file_index >= index;
+}
+
+/* A directory stands where the next file is to be written. */
+static void
+obstacle_of(const struct replica *replica, char out_path[4100])
+{
+    char path[4000];
+    checkpoint_path(replica->dir, replica->applied_index, path, sizeof path);
+    snprintf(out_path, 4100, "%s.tmp", path);
+}
+
+static void
+wanted_and_failed(struct test_cluster *cluster)
+{
+    char path[4100];
+    struct replica *replica = start_with(cluster, 10);
+    obstacle_of(replica, path);
+    skein_assert(mkdir(path, 0755) == 0);
+    scrub_on_rot(replica->host, 0);
+    test_wait(cluster, has_begun, 0);
+    skein_assert(replica->file_index == 0);
+    skein_assert(test_write(cluster, 1, 10) == 0); /* it goes on, and the next file is another */
+    test_wait(cluster, has_file, 1);
+    skein_assert(rmdir(path) == 0);
+    test_cut(cluster, 1);
+    (void)start_with(cluster, 0);
+    skein_assert(test_machine(cluster, 1)->total == 11);
+}
+
+struct seen {
+    uint64_t done_bytes, all_bytes;
+    uint32_t count;
+};
+
+static void
+see(void *owner, const char *what, uint64_t done_bytes, uint64_t all_bytes)
+{
+    struct seen *seen = owner;
+    skein_assert(strcmp(what, "verified") == 0);
+    skein_assert(done_bytes > seen->done_bytes && done_bytes < all_bytes);
+    *seen = (struct seen){done_bytes, all_bytes, seen->count + 1};
+}
+
+/* Whoever waits for a backup gets it, or is told at its deadline. */
+static void
+backup_waits(struct test_cluster *cluster)
+{
+    char path[4100], why[512];
+    struct replica_backup_file file;
+    struct checkpoint_info info;
+    struct replica *replica = start_with(cluster, 10);
+    obstacle_of(replica, path);
+    skein_assert(mkdir(path, 0755) == 0);
+    int rc = replica_backup(replica, skein_deadline_in(SECOND_NS / 10), &file);
+    skein_assert(rc == -SKEIN_ETIMEDOUT);
+    skein_assert(rmdir(path) == 0);
+    skein_assert(replica_backup(replica, skein_deadline_in(20 * SECOND_NS), &file) == 0);
+    skein_assert(file.index == replica->applied_index);
+    /* The next one takes its place, and this one can be read all the same. */
+    skein_assert(test_write(cluster, 1, 10) == 0);
+    struct replica_backup_file next;
+    skein_assert(replica_backup(replica, skein_deadline_in(20 * SECOND_NS), &next) == 0);
+    skein_assert(next.index > file.index);
+    uint64_t bytes = 0;
+    skein_assert(skein_file_size(file.handle, &bytes) == 0 && bytes == file.bytes);
+    checkpoint_path(replica->dir, file.index, path, sizeof path);
+    skein_assert(access(path, F_OK) != 0);
+    checkpoint_path(replica->dir, next.index, path, sizeof path);
+    struct seen seen = {0};
+    struct backup_progress progress = {see, &seen};
+    uint32_t group_count = 0;
+    rc = backup_verify(path, &progress, &info, &group_count, why);
+    skein_assert(rc == 0 && group_count == 1 && info.snapshot.index == next.index);
+    skein_assert(seen.count > 1 && seen.all_bytes == next.bytes);
+    skein_assert(seen.done_bytes > sizeof(struct test_machine));
+    replica_backup_close(replica, &file);
+    replica_backup_close(replica, &next);
+    skein_assert(replica->host->backups_open == 0);
+}
+
+static void
+log_is_kept(struct test_cluster *cluster)
+{
+    cluster->keep_log_bytes = 3000;
+    struct replica *replica = start_with(cluster, 100);
+    uint64_t end = replica->applied_index, bytes = replica->log_bytes;
+    uint64_t from = checkpoint_keep_from(replica, end, bytes);
+    skein_assert(from < end && from > end - 30); /* an entry has some 350 bytes */
+    skein_assert(checkpoint_keep_from(replica, end, bytes + 3000) == end + 1);
+    checkpoint_forget_marks(replica, end + 1);
+    skein_assert(replica->mark_count == 0);
+    skein_assert(checkpoint_keep_from(replica, end, bytes) == end + 1);
+    skein_assert(!checkpoint_is_time(replica));
+    skein_assert(checkpoint_interval_end_ns(replica) == SKEIN_NEVER);
+}
+
+static bool
+is_sending(struct test_cluster *cluster, uint64_t leader)
+{
+    return cluster->nodes[leader - 1].replica->host->sends_active == 1;
+}
+
+static bool
+has_cut(struct test_cluster *cluster, uint64_t index)
+{
+    return cluster->nodes[test_leader(cluster) - 1].replica->checkpoint_index >= index;
+}
+
+/* While a snapshot is being sent the log is not cut, up to what may stay for its receiver; what is
+ * persisted meanwhile is so all the same, and not again before more has come. */
+static void
+persisted_while_sending(struct test_cluster *cluster)
+{
+    char why[512];
+    cluster->persists = true;
+    cluster->checkpoint_entries = 10;
+    cluster->catchup_log_bytes = 30000; /* some 90 entries */
+    cluster->snapshot_bytes_per_second = 50000;
+    test_start_all(cluster);
+    uint32_t leader = test_leader(cluster), away = leader == 3 ? 2 : 3;
+    test_write_ids(cluster, leader, 0, 20);
+    test_cut(cluster, away);
+    test_empty(cluster, away);
+    skein_assert(test_start(cluster, away, why) == 0);
+    test_wait(cluster, is_sending, leader);
+    test_write_ids(cluster, leader, 20, 50);
+    const struct replica *replica = cluster->nodes[leader - 1].replica;
+    uint64_t cut_index = replica->checkpoint_index, persisted = cluster->persist_count;
+    skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 5)) == 0);
+    skein_assert(is_sending(cluster, leader) && cluster->persist_count <= persisted + 4);
+    skein_assert(replica->checkpoint_index == cut_index);
+    test_write_ids(cluster, leader, 50, 200);
+    test_wait(cluster, has_cut, replica->applied_index - 20);
+    skein_assert(is_sending(cluster, leader));
+}
+
+/* A gigabyte is not written again for each little bit of log. */
+static void
+large_state(struct test_cluster *cluster)
+{
+    cluster->checkpoint_log_bytes = 1 << 20;
+    struct replica *replica = start_with(cluster, 10);
+    const uint64_t log_bytes = replica->log_bytes, gigabyte = UINT64_C(1) << 30;
+    replica->log_bytes += gigabyte / 8;
+    skein_assert(checkpoint_is_time(replica));
+    replica->checkpoint_file_bytes = gigabyte;
+    skein_assert(!checkpoint_is_time(replica));
+    replica->log_bytes += gigabyte / 8;
+    skein_assert(checkpoint_is_time(replica));
+    replica->log_bytes = log_bytes;
+}
+
+/* One program, one thread: its own. */
+static uint32_t saved_count;
+
+static int
+save_slowly(void *machine, struct replica_sink *sink)
+{
+    saved_count++;
+    skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 5)) == 0); /* nobody writes meanwhile */
+    return test_machine_ops.snapshot_save(machine, sink);
+}
+
+static bool
+has_installed(struct test_cluster *cluster, uint64_t node)
+{
+    return test_status(cluster, (uint32_t)node).snapshots_installed > 0;
+}
+
+/* A follower asks again and again while the file that it needs is being written: one is enough, and
+ * stays as long as it is needed. */
+static void
+written_once(struct test_cluster *cluster)
+{
+    cluster->persists = true;
+    cluster->checkpoint_entries = 10;
+    test_start_all(cluster);
+    uint32_t leader = test_leader(cluster), away = leader % 3 + 1;
+    test_write_ids(cluster, leader, 0, 50);
+    test_cut(cluster, away);
+    test_empty(cluster, away);
+    cluster->machine_ops[leader - 1].snapshot_save = save_slowly;
+    char why[512];
+    skein_assert(test_start(cluster, away, why) == 0);
+    test_wait(cluster, has_installed, away);
+    skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 2)) == 0);
+    skein_assert(saved_count == 1);
+}
+
+CASE(backup_waits, 1)
+CASE(large_state, 1)
+CASE(written_once, 3)
+CASE(log_is_kept, 1)
+CASE(persisted_while_sending, 3)
+CASE(wanted_and_failed, 1)
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_backup_waits),      cmocka_unit_test(test_large_state),
+        cmocka_unit_test(test_log_is_kept),       cmocka_unit_test(test_persisted_while_sending),
+        cmocka_unit_test(test_wanted_and_failed), cmocka_unit_test(test_written_once),
+    };
+    test_prepare();
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,15 @@
+# SPDX-License-Identifier: Apache-2.0
+# Fakes and fixtures that tests share. They are sources, not a library: a fake replaces the real
+# functions of the same names.
+disk_fixture = files('disk_fixture.c')
+face_fake = files('face_fake.c')
+kv_machine_fixture = files('kv_machine_fixture.c')
+raft_testnet = files('raft_testnet.c')
+replica_cluster = files('replica_cluster.c')
+wal_disk_model = files('wal_disk_model.c')
+wal_fixture = files('wal_fixture.c')
+# Strict readers of the metrics formats.
+metric_check = files('metric_check.c', 'metric_check_data.c')
+# Cases that run on the kernel (src/net) and in the simulator (tests/net).
+net_case_sources = files('dial_cases.c', 'dns_cases.c', 'dns_fake.c', 'pool_cases.c',
+  'socket_stream_cases.c')
