@@ -39,6 +39,8 @@ cmocka = dependency('cmocka', required: get_option('tests'))
 fs = import('fs')
 
 # Each layer is one static library and one dependency object named after it.
+# A layer that users link adds its library to libskein_parts.
+libskein_parts = []
 subdir('tests/support')
 subdir('src')
 subdir('sim')
@@ -48,7 +50,7 @@ skein_exe = executable('skein', app_sources, app_version, c_args: app_args,
 
 # What `make install` puts in place.
 libskein = static_library('skein', link_whole: [base_lib, raft_lib, obs_lib, core_lib, net_lib,
-    disk_lib, store_lib, replica_lib], install: true)
+    disk_lib, store_lib, replica_lib] + libskein_parts, install: true)
 import('pkgconfig').generate(libskein, name: 'skein', filebase: 'skein',
   description: 'Shard-per-core runtime, Raft consensus and a replicated store')
 install_subdir('include/skein', install_dir: get_option('includedir'))

@@ -7,6 +7,7 @@
 
 #include "skein/net.h"
 #include "skein/runtime.h"
+#include "skein/stream.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -44,6 +45,9 @@ struct skein_listener_options {
     void *arg;
     enum skein_stack_class stack;
     const char *name; /* in the metrics: listener="NAME"; borrowed; NULL: its address */
+    /* Set this instead of `serve` to get each connection as a stream. The function owns the stream,
+     * so it may wrap it (in TLS, say), and must close it. */
+    void (*serve_stream)(void *arg, struct skein_stream *stream, const struct skein_addr *peer);
 };
 
 /*

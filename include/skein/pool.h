@@ -9,6 +9,7 @@
 #include "skein/breaker.h"
 #include "skein/error.h"
 #include "skein/net.h"
+#include "skein/stream.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -63,20 +64,26 @@ struct skein_pool_options {
     int (*check)(void *arg, int handle, uint64_t deadline_ns);
     void *arg;
     const char *name; /* in the metrics: pool="NAME", breaker="NAME/TARGET"; borrowed */
+    /* Prepares the stream of a new connection, after `greet`. It may replace *@stream with a stream
+     * that wraps it (TLS, say). **Returns** 0; after an error the pool closes *@stream, unless that
+     * was set to NULL. May be NULL. */
+    int (*prepare)(void *arg, struct skein_stream **stream, struct skein_target_id target,
+                   uint64_t deadline_ns);
 };
 
-#define SKEIN_POOL_OPTIONS_INIT                                                           \
-    {                                                                                     \
-        0, 64, 1024, 64, 60000000000ull, 3600000000000ull, 5000000000ull, 10000000000ull, \
-            100000000ull, SKEIN_BALANCER_LEAST_CONNECTIONS, SKEIN_BREAKER_OPTIONS_INIT,   \
-            SKEIN_RETRY_OPTIONS_INIT, SKEIN_NET_OPTIONS_INIT, NULL, NULL, NULL, "pool",   \
+#define SKEIN_POOL_OPTIONS_INIT                                                               \
+    {                                                                                         \
+        0, 64, 1024, 64, 60000000000ull, 3600000000000ull, 5000000000ull, 10000000000ull,     \
+            100000000ull, SKEIN_BALANCER_LEAST_CONNECTIONS, SKEIN_BREAKER_OPTIONS_INIT,       \
+            SKEIN_RETRY_OPTIONS_INIT, SKEIN_NET_OPTIONS_INIT, NULL, NULL, NULL, "pool", NULL, \
     }
 
 /* An acquired connection: given back with skein_pool_release, exactly once. */
 struct skein_pool_conn {
     int handle;
     struct skein_target_id target;
-    void *owned; /* the pool's */
+    void *owned;                 /* the pool's */
+    struct skein_stream *stream; /* the connection as a stream; borrowed, so do not close it */
 };
 
 /*

@@ -96,8 +96,13 @@ serve(void *arg)
     struct connection *connection = arg;
     struct front *front = connection->front;
     const struct skein_listener_options *options = &front->listener->options;
-    options->serve(options->arg, connection->handle, &connection->peer);
-    (void)skein_close(connection->handle);
+    if (options->serve_stream) {
+        options->serve_stream(options->arg, skein_stream_from_socket(connection->handle),
+                              &connection->peer);
+    } else {
+        options->serve(options->arg, connection->handle, &connection->peer);
+        (void)skein_close(connection->handle);
+    }
     mem_free(connection);
     front->stats.live_count--;
     publish(front);
@@ -363,7 +368,7 @@ int
 skein_listener_start(struct skein_listener **out_listener,
                      const struct skein_listener_options *options)
 {
-    skein_assert(options->serve != NULL);
+    skein_assert((options->serve != NULL) != (options->serve_stream != NULL));
     skein_assert(options->option_count >= 0);
     if (options->endpoint.is_unix || options->option_count > OPTION_COUNT_MAX)
         return -SKEIN_EINVALID;

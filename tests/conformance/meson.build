@@ -62,3 +62,10 @@ test('conformance/shards_sim', executable('conformance_shards_sim_test', 'shards
 test('conformance/scrape_sim', executable('conformance_scrape_sim_test', 'scrape_sim_test.c',
     metric_check, dependencies: [sim_world, kv, cmocka]),
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
+
+stream_test = executable('conformance_stream_test', 'stream_test.c', 'stream_builtin.c', stream_suite,
+  dependencies: [net, cmocka])
+foreach kind : ['io_uring', 'epoll']
+  test('conformance/stream_' + kind, stream_test, env: {'SKEIN_TEST_BACKEND': kind},
+    suite: 'conformance', timeout: 120)
+endforeach

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # What net's own tests try on the kernel's sockets, in virtual time.
 test('net/sim', executable('net_sim_test', 'net_sim_test.c', net_case_sources,
+    stream_suite, '../conformance/stream_builtin.c',
     include_directories: inc, dependencies: [sim_world, net, cmocka]),
   suite: 'unit', protocol: 'exitcode', timeout: 120)
 test('net/link_sim', executable('net_link_sim_test', 'link_sim_test.c',

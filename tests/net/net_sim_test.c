@@ -12,6 +12,7 @@
 #include "tests/support/dns_fake.h"
 #include "tests/support/pool_cases.h"
 #include "tests/support/socket_stream_cases.h"
+#include "tests/conformance/stream_suite.h"
 #include "sim/net.h"
 #include "sim/world.h"
 
@@ -85,6 +86,12 @@ dialling(void **state)
 }
 
 static void
+stream_contract(void **state)
+{
+    run(stream_suite_builtin);
+}
+
+static void
 pools(void **state)
 {
     run(pool_cases);
@@ -106,8 +113,10 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(names), cmocka_unit_test(names_slowly), cmocka_unit_test(dialling),
-        cmocka_unit_test(pools), cmocka_unit_test(pools_slowly), cmocka_unit_test(buffered),
+        cmocka_unit_test(names),           cmocka_unit_test(names_slowly),
+        cmocka_unit_test(dialling),        cmocka_unit_test(pools),
+        cmocka_unit_test(stream_contract), cmocka_unit_test(pools_slowly),
+        cmocka_unit_test(buffered),
     };
     return cmocka_run_group_tests_name("net in the simulator", tests, NULL, NULL);
 }

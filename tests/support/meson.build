@@ -13,3 +13,5 @@ metric_check = files('metric_check.c', 'metric_check_data.c')
 # Cases that run on the kernel (src/net) and in the simulator (tests/net).
 net_case_sources = files('dial_cases.c', 'dns_cases.c', 'dns_fake.c', 'pool_cases.c',
   'socket_stream_cases.c')
+# The cases that every implementation of skein/stream.h passes.
+stream_suite = files('../conformance/stream_suite.c')

@@ -7,7 +7,6 @@
 #include "base/wire.h"
 #include "skein/dial.h"
 #include "skein/error.h"
-#include "skein/file.h"
 #include "resp/resp_reply.h"
 
 #define RECV_BYTES_MIN ((size_t)4 << 10)
@@ -15,13 +14,21 @@
 #define REPLY_BYTES_MAX ((size_t)512 << 20)
 
 struct kv_client {
-    int handle;
+    struct skein_stream *stream;
     bool failed;
     struct wire_writer out;
     uint8_t *in;
     size_t in_begin, in_end, in_capacity;
     struct kv_reply_scan scan;
 };
+
+struct kv_client *
+kv_client_open(struct skein_stream *stream)
+{
+    struct kv_client *client = mem_zalloc(sizeof(*client));
+    client->stream = stream;
+    return client;
+}
 
 int
 kv_client_connect(struct kv_client **out_client, const struct skein_addr *addr,
@@ -38,9 +45,7 @@ kv_client_connect_any(struct kv_client **out_client, const struct skein_addr *ad
                             : skein_dial_any(addrs, count, NULL, NULL, deadline_ns);
     if (handle < 0)
         return handle;
-    struct kv_client *client = mem_zalloc(sizeof(*client));
-    client->handle = handle;
-    *out_client = client;
+    *out_client = kv_client_open(skein_stream_from_socket(handle));
     return 0;
 }
 
@@ -72,7 +77,7 @@ kv_client_flush(struct kv_client *client, uint64_t deadline_ns)
         return -SKEIN_ECLOSED;
     if (!client->out.count)
         return 0;
-    int rc = skein_socket_send(client->handle, client->out.data, client->out.count, deadline_ns);
+    int rc = skein_stream_write(client->stream, client->out.data, client->out.count, deadline_ns);
     client->out.count = 0;
     if (client->out.capacity > RECV_BYTES_MIN * 16)
         wire_writer_deinit(&client->out);
@@ -106,7 +111,7 @@ receive_some(struct kv_client *client, uint64_t deadline_ns)
     int rc = make_room(client);
     if (rc < 0)
         return rc;
-    ssize_t n = skein_socket_recv(client->handle, client->in + client->in_end,
+    ssize_t n = skein_stream_read(client->stream, client->in + client->in_end,
                                   client->in_capacity - client->in_end, deadline_ns);
     if (n == 0)
         return -SKEIN_EEOF;
@@ -168,7 +173,7 @@ kv_client_close(struct kv_client *client)
 {
     if (!client)
         return;
-    skein_close(client->handle);
+    skein_stream_close(client->stream);
     wire_writer_deinit(&client->out);
     mem_free(client->in);
     mem_free(client);

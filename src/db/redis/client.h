@@ -5,7 +5,7 @@
 #include <stdint.h>
 
 #include "skein/fiber.h"
-#include "skein/socket.h"
+#include "skein/stream.h"
 #include "resp/arg.h"
 #include "resp/resp_reply.h"
 
@@ -14,6 +14,8 @@
  */
 
 struct kv_client;
+/* kv_client_open - a client that owns @stream. */
+struct kv_client *kv_client_open(struct skein_stream *stream);
 /* kv_client_connect - **Returns** 0, -errno, -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED. */
 int kv_client_connect(struct kv_client **out_client, const struct skein_addr *addr,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -277,7 +277,7 @@ receive(struct kv_conn *conn)
     bool big = conn_buffer_is_big(conn);
     conn->receiving = true;
     ssize_t n =
-        skein_socket_recv(conn->handle, conn->in + conn->in_end, conn->in_capacity - conn->in_end,
+        skein_stream_read(conn->stream, conn->in + conn->in_end, conn->in_capacity - conn->in_end,
                           big ? skein_deadline_in(SECOND_NS) : SKEIN_NEVER);
     if (n == -SKEIN_ETIMEDOUT) {
         conn->receiving = false;
@@ -286,7 +286,7 @@ receive(struct kv_conn *conn)
         if (rc < 0)
             return rc;
         conn->receiving = true;
-        n = skein_socket_recv(conn->handle, conn->in + conn->in_end,
+        n = skein_stream_read(conn->stream, conn->in + conn->in_end,
                               conn->in_capacity - conn->in_end, SKEIN_NEVER);
     }
     conn->receiving = false;
@@ -305,12 +305,12 @@ linger(struct kv_conn *conn)
 {
     uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
     size_t left = LINGER_BYTES_MAX;
-    if (skein_socket_shutdown(conn->handle) < 0)
+    if (skein_stream_shutdown(conn->stream, deadline_ns) < 0)
         return;
     conn->in_begin = conn->in_end = 0;
     conn->receiving = true;
     while (left && conn->in_capacity) {
-        ssize_t n = skein_socket_recv(conn->handle, conn->in, conn->in_capacity, deadline_ns);
+        ssize_t n = skein_stream_read(conn->stream, conn->in, conn->in_capacity, deadline_ns);
         if (n <= 0)
             break;
         left -= (size_t)n < left ? (size_t)n : left;
@@ -329,7 +329,7 @@ conn_main(void *arg)
         rc = handle_received(conn);
     if (rc == 0 && n > 0)
         linger(conn);
-    skein_close(conn->handle);
+    skein_stream_close(conn->stream);
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     conn_buffer_deinit(conn);
@@ -342,11 +342,11 @@ conn_main(void *arg)
 }
 
 int
-kv_conn_open(struct kv_face *face, int handle, const struct skein_addr *peer)
+kv_conn_open(struct kv_face *face, struct skein_stream *stream, const struct skein_addr *peer)
 {
     struct kv_conn *conn = mem_zalloc(sizeof(*conn));
     conn->face = face;
-    conn->handle = handle;
+    conn->stream = stream;
     conn->peer = *peer;
     conn->opened_ns = conn->active_ns = skein_coarse_now_ns();
     kv_resp_init(&conn->parser, face->options.query_bytes_max);

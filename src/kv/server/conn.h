@@ -6,6 +6,7 @@
 #include "kv/command/command.h"
 #include "kv/server/face.h"
 #include "resp/resp.h"
+#include "skein/stream.h"
 
 /*
  * One client connection, one fiber.
@@ -71,7 +72,7 @@ struct kv_conn {
     uint64_t commands;
     const struct kv_command *last; /* the newest one that is known; NULL: none */
     struct skein_addr peer;
-    int handle;
+    struct skein_stream *stream;
     bool receiving;           /* waits for a command: may be cancelled without harm */
     bool closing;             /* close when the replies are sent */
     enum replica_level level; /* of its reads: SKEIN READ */
@@ -101,9 +102,10 @@ bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t a
 int kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes command,
                    struct bytes *out_reply) SKEIN_MUST_CHECK;
 
-/* kv_conn_open - a connection on @handle, with its fiber. **Ownership**: takes @handle on success.
+/* kv_conn_open - a connection on @stream, with its fiber. **Ownership**: takes @stream on success.
  * **Returns** as skein_spawn. */
-int kv_conn_open(struct kv_face *face, int handle, const struct skein_addr *peer) SKEIN_MUST_CHECK;
+int kv_conn_open(struct kv_face *face, struct skein_stream *stream,
+                 const struct skein_addr *peer) SKEIN_MUST_CHECK;
 
 /* What is known of the batches under construction in face->batches. */
 struct kv_turn {

@@ -192,7 +192,7 @@ conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
         return 0;
     const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
     count_replies(face, bytes, 0);
-    int rc = skein_socket_send(conn->handle, data, bytes, deadline_ns);
+    int rc = skein_stream_write(conn->stream, data, bytes, deadline_ns);
     count_replies(face, 0, bytes);
     drop_pending(conn);
     if (rc == 0)

@@ -45,7 +45,8 @@ send_file(struct kv_conn *conn, const struct replica_backup_file *file, uint8_t 
         if (rc == 0)
             rc = replica_backup_pause(conn->face->options.replica, (uint64_t)got);
         if (rc == 0)
-            rc = skein_socket_send(conn->handle, piece, (size_t)got, skein_deadline_in(timeout_ns));
+            rc =
+                skein_stream_write(conn->stream, piece, (size_t)got, skein_deadline_in(timeout_ns));
         at += got > 0 ? (uint64_t)got : 0;
     }
     return rc;
@@ -61,16 +62,16 @@ send_all(struct kv_conn *conn, const struct backup *backup)
     for (uint32_t i = 0; i < backup->count; i++)
         bytes += sizes[i] = backup->files[i].bytes;
     int count = snprintf(length, sizeof length, "$%" PRIu64 "\r\n", bytes);
-    int rc = skein_socket_send(conn->handle, length, (size_t)count, skein_deadline_in(timeout_ns));
+    int rc = skein_stream_write(conn->stream, length, (size_t)count, skein_deadline_in(timeout_ns));
     if (rc == 0 && backup->count > 1) {
         checkpoint_set_head(piece, sizes, backup->count);
-        rc = skein_socket_send(conn->handle, piece, CHECKPOINT_SET_HEAD_BYTES,
-                               skein_deadline_in(timeout_ns));
+        rc = skein_stream_write(conn->stream, piece, CHECKPOINT_SET_HEAD_BYTES,
+                                skein_deadline_in(timeout_ns));
     }
     for (uint32_t i = 0; i < backup->count && rc == 0; i++)
         rc = send_file(conn, &backup->files[i], piece);
     if (rc == 0)
-        rc = skein_socket_send(conn->handle, "\r\n", 2, skein_deadline_in(timeout_ns));
+        rc = skein_stream_write(conn->stream, "\r\n", 2, skein_deadline_in(timeout_ns));
     mem_free(piece);
     return rc;
 }

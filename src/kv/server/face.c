@@ -20,27 +20,27 @@
 #define REFUSE_NS (100 * MS_NS)
 
 static void
-refuse(struct kv_face *face, int handle, const char *text)
+refuse(struct kv_face *face, struct skein_stream *stream, const char *text)
 {
     face->stats.rejected++;
-    int rc = skein_socket_send(handle, text, strlen(text), skein_deadline_in(REFUSE_NS));
+    int rc = skein_stream_write(stream, text, strlen(text), skein_deadline_in(REFUSE_NS));
     if (rc < 0)
         obs_log(OBS_DEBUG, "kv", "client refused unheard", "error=%s", skein_error_name(rc));
-    skein_close(handle);
+    skein_stream_close(stream);
     skein_acceptor_release(&face->acceptor);
 }
 
 static void
-welcome(struct kv_face *face, int handle, const struct skein_addr *peer)
+welcome(struct kv_face *face, struct skein_stream *stream, const struct skein_addr *peer)
 {
     if (face->conn_count >= face->options.client_count_max) {
-        refuse(face, handle, "-ERR max number of clients reached\r\n");
+        refuse(face, stream, "-ERR max number of clients reached\r\n");
         return;
     }
-    int rc = kv_conn_open(face, handle, peer);
+    int rc = kv_conn_open(face, stream, peer);
     if (rc < 0) {
         obs_log(OBS_WARN, "kv", "client refused", "error=%s", skein_error_name(rc));
-        refuse(face, handle, "-ERR this node cannot serve more clients\r\n");
+        refuse(face, stream, "-ERR this node cannot serve more clients\r\n");
         return;
     }
     face->stats.connections++;
@@ -54,7 +54,7 @@ listener_main(void *arg)
     int handle;
     while ((handle = skein_acceptor_accept(&face->acceptor, &peer, SKEIN_NEVER)) >= 0) {
         if (!face->stopping) {
-            welcome(face, handle, &peer);
+            welcome(face, skein_stream_from_socket(handle), &peer);
             continue;
         }
         /* It came before the cancellation did. */

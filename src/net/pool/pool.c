@@ -281,8 +281,8 @@ skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
         return rc;
     }
     pool->stats.acquired_count++;
-    *out_conn =
-        (struct skein_pool_conn){.handle = conn->handle, .target = conn->target->id, .owned = conn};
+    *out_conn = (struct skein_pool_conn){
+        .handle = conn->handle, .target = conn->target->id, .owned = conn, .stream = conn->stream};
     return 0;
 }
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "net/pool/pool_internal.h"
-#include "skein/file.h"
 
 static uint64_t
 attempt_deadline(const struct skein_pool *pool, uint64_t deadline_ns)
@@ -39,18 +38,21 @@ pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_
     deadline_ns = attempt_deadline(pool, deadline_ns);
     int rc = skein_net_connect(&target->endpoint, &pool->options.net, deadline_ns);
     int handle = rc;
+    struct skein_stream *stream = handle >= 0 ? skein_stream_from_socket(handle) : NULL;
     if (rc >= 0)
         rc = pool->options.greet ? pool->options.greet(pool->options.arg, handle, deadline_ns) : 0;
+    if (rc >= 0 && pool->options.prepare)
+        rc = pool->options.prepare(pool->options.arg, &stream, target->id, deadline_ns);
     if (rc < 0) {
         pool->stats.connect_failed_count++;
-        if (handle >= 0)
-            skein_close(handle);
+        skein_stream_close(stream);
         forget(pool, target);
         return rc;
     }
     struct pool_conn *conn = mem_zalloc(sizeof(*conn));
     conn->target = target;
     conn->handle = handle;
+    conn->stream = stream;
     conn->opened_ns = conn->checked_ns = skein_now_ns();
     *out_conn = conn;
     return 0;
@@ -60,17 +62,28 @@ void
 pool_conn_close(struct skein_pool *pool, struct pool_conn *conn)
 {
     skein_assert(!list_is_linked(&conn->link));
-    int handle = conn->handle;
+    struct skein_stream *stream = conn->stream;
     forget(pool, conn->target);
     mem_free(conn);
-    skein_close(handle);
+    skein_stream_close(stream);
+}
+
+/* An idle connection that is readable has ended, or has bytes that nobody asked for. A stream that
+ * wraps the socket may consume those itself, as TLS does with session tickets. */
+static bool
+is_silent(const struct skein_pool *pool, struct pool_conn *conn)
+{
+    if (skein_net_wait(conn->handle, SKEIN_READABLE, skein_now_ns()) == -SKEIN_ETIMEDOUT)
+        return true;
+    char byte;
+    return pool->options.prepare &&
+           skein_stream_read(conn->stream, &byte, 1, skein_now_ns()) == -SKEIN_ETIMEDOUT;
 }
 
 bool
 pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check)
 {
-    /* Readable without having been asked: the end, or words nobody wants. */
-    if (skein_net_wait(conn->handle, SKEIN_READABLE, skein_now_ns()) != -SKEIN_ETIMEDOUT)
+    if (!is_silent(pool, conn))
         return false;
     if (!check || !pool->options.check)
         return true;

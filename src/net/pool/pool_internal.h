@@ -33,7 +33,8 @@ struct pool_target {
 struct pool_conn {
     struct skein_list link; /* in idle, while it is */
     struct pool_target *target;
-    int handle;
+    int handle; /* owned by the stream */
+    struct skein_stream *stream;
     uint64_t opened_ns, idle_since_ns, checked_ns;
     struct skein_pick pick; /* while in use */
     struct skein_breaker_pass pass;

@@ -5,14 +5,12 @@
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
-#include "skein/file.h"
-#include "skein/socket.h"
 
 void
 link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct skein_scope *scope,
-                   int handle)
+                   struct skein_stream *stream)
 {
-    *conn = (struct link_tcp_conn){.tcp = tcp, .scope = scope, .handle = handle};
+    *conn = (struct link_tcp_conn){.tcp = tcp, .scope = scope, .stream = stream};
     conn->parser.limit_bytes = LINK_HELLO_BYTES_MAX;
     conn->buffer = mem_alloc(LINK_TCP_RECEIVE_BYTES);
 }
@@ -50,7 +48,7 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
     else
         out->accepted = conn;
     skein_wake_all(&out->main.wake);
-    watch(conn->handle); /* may suspend: @out may be gone afterwards */
+    watch(skein_stream_socket(conn->stream)); /* may suspend: @out may be gone afterwards */
 }
 
 struct link_tcp_conn *
@@ -138,10 +136,10 @@ link_tcp_conn_close(struct link_tcp_conn *conn)
     skein_shield(true);
     forget(conn);
     if (writer_on(conn))
-        (void)!skein_socket_shutdown(conn->handle);
+        (void)!skein_stream_shutdown(conn->stream, skein_deadline_in(LINK_TCP_SEND_NS));
     while ((out = writer_on(conn)))
         (void)!skein_wait(&out->idle, SKEIN_NEVER);
-    skein_close(conn->handle);
+    skein_stream_close(conn->stream);
     skein_shield(false);
     if (carried && !skein_cancelled())
         conn->tcp->handler->on_lost(conn->tcp->handler->owner, conn->node);

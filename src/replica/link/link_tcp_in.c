@@ -67,8 +67,8 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     uint8_t frame[LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX];
     size_t count = link_answer_encode(frame + LINK_FRAME_HEADER_BYTES, &answer);
     link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, count);
-    int rc = skein_socket_send(conn->handle, frame, LINK_FRAME_HEADER_BYTES + count,
-                               skein_deadline_in(LINK_TCP_HELLO_NS));
+    int rc = skein_stream_write(conn->stream, frame, LINK_FRAME_HEADER_BYTES + count,
+                                skein_deadline_in(LINK_TCP_HELLO_NS));
     if (rc < 0)
         return rc;
     if (answer.verdict != LINK_WELCOME) {
@@ -96,7 +96,7 @@ read_inbound(void *arg)
     for (;;) {
         uint64_t deadline_ns = conn->node ? SKEIN_NEVER : hello_deadline_ns;
         ssize_t n =
-            skein_socket_recv(conn->handle, conn->buffer, LINK_TCP_RECEIVE_BYTES, deadline_ns);
+            skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, deadline_ns);
         if (n == -SKEIN_ETIMEDOUT)
             link_tcp_refuse(conn, "no hello in time");
         if (n <= 0 || link_tcp_conn_take(conn, conn->buffer, (size_t)n, answer_hello) < 0)
@@ -132,12 +132,12 @@ begin_inbound(struct link_tcp *tcp, int handle)
 {
     struct link_tcp_inbound *in = mem_zalloc(sizeof *in);
     skein_scope_init(&in->scope);
-    link_tcp_conn_init(&in->conn, tcp, &in->scope, handle);
+    link_tcp_conn_init(&in->conn, tcp, &in->scope, skein_stream_from_socket(handle));
     list_push_back(&tcp->inbounds, &in->link);
     tcp->inbound_count++;
     int rc = skein_spawn(&in->scope, "link-read", read_inbound, in, SKEIN_STACK_SMALL);
     if (rc < 0) {
-        skein_close(handle);
+        skein_stream_close(in->conn.stream);
         skein_acceptor_release(&tcp->acceptor);
         in->done = true;
     }

@@ -4,7 +4,7 @@
 
 #include "base/list.h"
 #include "skein/fiber.h"
-#include "skein/net.h"
+#include "skein/stream.h"
 #include "replica/link/link_frame.h"
 #include "replica/link/link_tcp.h"
 
@@ -30,7 +30,7 @@ struct link_tcp_message {
 struct link_tcp_conn {
     struct link_tcp *tcp;
     struct skein_scope *scope; /* the reader's: to cancel it alone */
-    int handle;
+    struct skein_stream *stream;
     uint32_t node; /* 0 before the hello */
     struct link_frame_parser parser;
     uint8_t *buffer;
@@ -91,7 +91,7 @@ struct link_tcp {
 
 /* ---- link_tcp_conn.c ---- */
 void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct skein_scope *scope,
-                        int handle);
+                        struct skein_stream *stream);
 void link_tcp_conn_deinit(struct link_tcp_conn *conn);
 /* link_tcp_conn_up - messages may go both ways from now on. */
 void link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled);

@@ -7,8 +7,6 @@
 #include "base/mem.h"
 #include "base/wire.h"
 #include "skein/fiber.h"
-#include "skein/file.h"
-#include "skein/socket.h"
 #include "obs/log.h"
 #include "skein/error.h"
 
@@ -22,29 +20,17 @@ report(struct link_tcp_outbound *out, int rc, const char *what)
             skein_error_name(rc));
 }
 
-static int
-receive_all(int handle, uint8_t *to, size_t count, uint64_t deadline_ns)
-{
-    for (size_t have = 0; have < count;) {
-        ssize_t n = skein_socket_recv(handle, to + have, count - have, deadline_ns);
-        if (n <= 0)
-            return n < 0 ? (int)n : -SKEIN_EEOF;
-        have += (size_t)n;
-    }
-    return 0;
-}
-
 /* Messages may follow at once: so not a byte more than the answer. */
 static int
-receive_answer(int handle, struct link_answer *out_answer, uint64_t deadline_ns)
+receive_answer(struct skein_stream *stream, struct link_answer *out_answer, uint64_t deadline_ns)
 {
     uint8_t frame[LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX] = {0};
-    int rc = receive_all(handle, frame, LINK_FRAME_HEADER_BYTES, deadline_ns);
+    int rc = skein_stream_read_all(stream, frame, LINK_FRAME_HEADER_BYTES, deadline_ns);
     size_t count = (size_t)wire_load(frame, 4);
     if (rc == 0 && (count == 0 || count > LINK_ANSWER_BYTES_MAX))
         return -SKEIN_EPROTO;
     if (rc == 0)
-        rc = receive_all(handle, frame + LINK_FRAME_HEADER_BYTES, count, deadline_ns);
+        rc = skein_stream_read_all(stream, frame + LINK_FRAME_HEADER_BYTES, count, deadline_ns);
     if (rc < 0)
         return rc;
     const uint8_t *data = frame;
@@ -74,11 +60,11 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
 
 /* -SKEIN_EFORMAT: it is of a build that knows no ranges: to be asked again in its own way. */
 static int
-read_verdict(struct link_tcp_outbound *out, int handle, const struct link_versions *said,
-             uint64_t deadline_ns)
+read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
+             const struct link_versions *said, uint64_t deadline_ns)
 {
     struct link_answer answer;
-    int rc = receive_answer(handle, &answer, deadline_ns);
+    int rc = receive_answer(stream, &answer, deadline_ns);
     if (rc < 0)
         return rc;
     if (answer.verdict == LINK_WELCOME)
@@ -94,7 +80,7 @@ read_verdict(struct link_tcp_outbound *out, int handle, const struct link_versio
 }
 
 static int
-say_hello(struct link_tcp_outbound *out, int handle, uint64_t deadline_ns)
+say_hello(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
 {
     struct link_hello hello = {
         .from = out->tcp->node, .to = out->node, .versions = out->tcp->versions};
@@ -106,10 +92,10 @@ say_hello(struct link_tcp_outbound *out, int handle, uint64_t deadline_ns)
     link_hello_encode(&frame, &hello);
     link_frame_header(frame.data, frame.data + LINK_FRAME_HEADER_BYTES,
                       frame.count - LINK_FRAME_HEADER_BYTES);
-    int rc = skein_socket_send(handle, frame.data, frame.count, deadline_ns);
+    int rc = skein_stream_write(stream, frame.data, frame.count, deadline_ns);
     wire_writer_deinit(&frame);
     if (rc == 0)
-        rc = read_verdict(out, handle, &hello.versions, deadline_ns);
+        rc = read_verdict(out, stream, &hello.versions, deadline_ns);
     /* The next connection asks anew: it may be of another build by then. */
     out->knows_no_ranges = rc == -SKEIN_EFORMAT;
     return rc;
@@ -137,7 +123,7 @@ read_dialled(void *arg)
     struct link_tcp_conn *conn = &dialled->conn;
     ssize_t n;
     do {
-        n = skein_socket_recv(conn->handle, conn->buffer, LINK_TCP_RECEIVE_BYTES, SKEIN_NEVER);
+        n = skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, SKEIN_NEVER);
         dialled->rc = n < 0 ? (int)n : -SKEIN_EEOF;
     } while (n > 0 && link_tcp_conn_take(conn, conn->buffer, (size_t)n, no_hello) == 0);
     dialled->done = true;
@@ -145,13 +131,13 @@ read_dialled(void *arg)
 }
 
 static int
-serve(struct link_tcp_outbound *out, int handle)
+serve(struct link_tcp_outbound *out, struct skein_stream *stream)
 {
     struct skein_scope scope;
     struct dialled dialled = {0};
     skein_scope_init(&scope);
     skein_waitq_init(&dialled.over);
-    link_tcp_conn_init(&dialled.conn, out->tcp, &scope, handle);
+    link_tcp_conn_init(&dialled.conn, out->tcp, &scope, stream);
     link_tcp_conn_up(&dialled.conn, out, true);
     int rc = skein_spawn(&scope, "link-read", read_dialled, &dialled, SKEIN_STACK_SMALL);
     if (rc == 0) {
@@ -173,19 +159,18 @@ dial_again_and_again(struct link_tcp_outbound *out)
     uint64_t backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
     while (!skein_cancelled()) {
         uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
-        int handle = skein_socket_connect(&out->addr, deadline_ns);
-        int rc = handle;
-        if (handle >= 0) {
-            rc = say_hello(out, handle, deadline_ns);
+        struct skein_stream *stream;
+        int rc = skein_stream_connect(&stream, &(struct skein_endpoint){.addr = out->addr}, NULL,
+                                      deadline_ns);
+        if (rc == 0) {
+            rc = say_hello(out, stream, deadline_ns);
             if (rc == 0) {
                 backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
-                rc = serve(out, handle);
+                rc = serve(out, stream);
                 if (rc != -SKEIN_ECANCELED || !skein_cancelled())
                     report(out, rc, "connection lost");
             } else {
-                skein_shield(true);
-                skein_close(handle);
-                skein_shield(false);
+                skein_stream_close(stream);
             }
         }
         if (skein_cancelled())

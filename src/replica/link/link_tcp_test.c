@@ -318,7 +318,8 @@ notices_silence(struct fixture *f)
     struct link_tcp *tcp = BASE_CONTAINER_OF(f->ends[0].link, struct link_tcp, base);
     const struct link_tcp_outbound *out = link_tcp_find(tcp, 2);
     WAIT(out->dialled && out->accepted);
-    const int handles[] = {out->dialled->handle, out->accepted->handle};
+    const int handles[] = {skein_stream_socket(out->dialled->stream),
+                           skein_stream_socket(out->accepted->stream)};
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
         int64_t timeout_ms = 0, probes = 0;
         skein_assert(skein_net_get(handles[i], SKEIN_SOCKET_USER_TIMEOUT_MS, &timeout_ms) == 0);

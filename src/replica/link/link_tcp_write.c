@@ -5,7 +5,6 @@
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
-#include "skein/socket.h"
 
 /* In one vectored send: messages, of two pieces each, and bytes. The peer has LINK_TCP_SEND_NS for
  * each send: a long message on a slow way is no stuck connection. */
@@ -39,7 +38,8 @@ add_message(struct sending *sending, const struct link_tcp_message *message, siz
 }
 
 static int
-send_batch(struct link_tcp *tcp, int handle, struct link_tcp_message *batch, size_t count)
+send_batch(struct link_tcp *tcp, struct skein_stream *stream, struct link_tcp_message *batch,
+           size_t count)
 {
     size_t sent = 0; /* of the payload of the message at @at */
     for (size_t at = 0; at < count;) {
@@ -47,8 +47,8 @@ send_batch(struct link_tcp *tcp, int handle, struct link_tcp_message *batch, siz
         size_t first = at;
         while (at < count && sending.iov_count < 2 * BATCH_MAX - 1 && sending.bytes < SEND_BYTES)
             at += add_message(&sending, &batch[at], &sent);
-        int rc = skein_socket_sendv(handle, sending.iov, sending.iov_count,
-                                    skein_deadline_in(LINK_TCP_SEND_NS));
+        int rc = skein_stream_writev(stream, sending.iov, sending.iov_count,
+                                     skein_deadline_in(LINK_TCP_SEND_NS));
         if (rc < 0)
             return rc;
         tcp->stats.sent += at - first;
@@ -82,7 +82,7 @@ send_by(struct link_tcp_lane *lane, struct link_tcp_message *batch, size_t count
         return 0;
     }
     lane->writing = conn;
-    rc = send_batch(out->tcp, conn->handle, batch, count);
+    rc = send_batch(out->tcp, conn->stream, batch, count);
     lane->writing = NULL;
     if (rc < 0 && (out->dialled == conn || out->accepted == conn))
         skein_scope_cancel(conn->scope);

@@ -3,25 +3,25 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "skein/socket.h"
-#include "skein/socket_stream.h"
+#include "skein/stream.h"
 
 void
-skein_socket_reader_init(struct skein_socket_reader *reader, int handle, void *buffer, size_t bytes)
+skein_stream_reader_init(struct skein_stream_reader *reader, struct skein_stream *stream,
+                         void *buffer, size_t bytes)
 {
     skein_assert(bytes > 0);
-    *reader = (struct skein_socket_reader){.handle = handle, .data = buffer, .bytes_max = bytes};
+    *reader = (struct skein_stream_reader){.stream = stream, .data = buffer, .bytes_max = bytes};
 }
 
 bool
-skein_socket_reader_has(const struct skein_socket_reader *reader)
+skein_stream_reader_has(const struct skein_stream_reader *reader)
 {
     return reader->end > reader->begin;
 }
 
 /* One receive behind what is there, which is moved where @count bytes would not fit. */
 static int
-receive(struct skein_socket_reader *reader, size_t count, uint64_t deadline_ns)
+receive(struct skein_stream_reader *reader, size_t count, uint64_t deadline_ns)
 {
     size_t there = reader->end - reader->begin;
     skein_assert(there < count);
@@ -31,7 +31,7 @@ receive(struct skein_socket_reader *reader, size_t count, uint64_t deadline_ns)
         reader->begin = 0;
         reader->end = there;
     }
-    ssize_t n = skein_socket_recv(reader->handle, reader->data + reader->end,
+    ssize_t n = skein_stream_read(reader->stream, reader->data + reader->end,
                                   reader->bytes_max - reader->end, deadline_ns);
     if (n < 0)
         return (int)n;
@@ -41,7 +41,7 @@ receive(struct skein_socket_reader *reader, size_t count, uint64_t deadline_ns)
 }
 
 ssize_t
-skein_socket_reader_peek(struct skein_socket_reader *reader, size_t count, const void **out_data,
+skein_stream_reader_peek(struct skein_stream_reader *reader, size_t count, const void **out_data,
                          uint64_t deadline_ns)
 {
     skein_assert(count > 0);
@@ -55,14 +55,14 @@ skein_socket_reader_peek(struct skein_socket_reader *reader, size_t count, const
 }
 
 void
-skein_socket_reader_skip(struct skein_socket_reader *reader, size_t count)
+skein_stream_reader_skip(struct skein_stream_reader *reader, size_t count)
 {
     skein_assert(count <= reader->end - reader->begin);
     reader->begin += count;
 }
 
 ssize_t
-skein_socket_reader_until(struct skein_socket_reader *reader, char last, const char **out_text,
+skein_stream_reader_until(struct skein_stream_reader *reader, char last, const char **out_text,
                           uint64_t deadline_ns)
 {
     size_t seen = 0;
@@ -88,17 +88,17 @@ skein_socket_reader_until(struct skein_socket_reader *reader, char last, const c
 }
 
 ssize_t
-skein_socket_reader_read(struct skein_socket_reader *reader, void *data, size_t count,
+skein_stream_reader_read(struct skein_stream_reader *reader, void *data, size_t count,
                          uint64_t deadline_ns)
 {
     skein_assert(count > 0);
-    if (!skein_socket_reader_has(reader) && !reader->ended && count >= reader->bytes_max) {
-        ssize_t n = skein_socket_recv(reader->handle, data, count, deadline_ns);
+    if (!skein_stream_reader_has(reader) && !reader->ended && count >= reader->bytes_max) {
+        ssize_t n = skein_stream_read(reader->stream, data, count, deadline_ns);
         reader->ended = n == 0;
         return n;
     }
     const void *from;
-    ssize_t n = skein_socket_reader_peek(reader, 1, &from, deadline_ns);
+    ssize_t n = skein_stream_reader_peek(reader, 1, &from, deadline_ns);
     if (n <= 0)
         return n;
     size_t taken = (size_t)n < count ? (size_t)n : count;
@@ -108,13 +108,13 @@ skein_socket_reader_read(struct skein_socket_reader *reader, void *data, size_t 
 }
 
 int
-skein_socket_reader_read_all(struct skein_socket_reader *reader, void *data, size_t count,
+skein_stream_reader_read_all(struct skein_stream_reader *reader, void *data, size_t count,
                              size_t *out_taken, uint64_t deadline_ns)
 {
     size_t taken = 0;
     ssize_t n = 1;
     while (taken < count && n > 0) {
-        n = skein_socket_reader_read(reader, (char *)data + taken, count - taken, deadline_ns);
+        n = skein_stream_reader_read(reader, (char *)data + taken, count - taken, deadline_ns);
         taken += n > 0 ? (size_t)n : 0;
     }
     if (out_taken)

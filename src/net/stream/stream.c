@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The calls of skein/stream.h that are the same for every implementation. */
+#include "skein/stream.h"
+
+#include <errno.h>
+
+#include "base/assert.h"
+#include "core/owner.h"
+
+void
+skein_stream_init(struct skein_stream *stream, const struct skein_stream_ops *ops)
+{
+    skein_assert(ops->read && ops->writev && ops->shutdown && ops->close);
+    *stream = (struct skein_stream){.ops = ops, .shard = skein_shard_current()};
+}
+
+ssize_t
+skein_stream_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(stream->shard);
+    skein_assert(count > 0);
+    return stream->ops->read(stream, data, count, deadline_ns);
+}
+
+int
+skein_stream_read_all(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    for (size_t have = 0; have < count;) {
+        ssize_t n = skein_stream_read(stream, (char *)data + have, count - have, deadline_ns);
+        if (n <= 0)
+            return n < 0 ? (int)n : -SKEIN_EEOF;
+        have += (size_t)n;
+    }
+    return 0;
+}
+
+int
+skein_stream_write(struct skein_stream *stream, const void *data, size_t count,
+                   uint64_t deadline_ns)
+{
+    OWNER_CHECK(stream->shard);
+    struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = count};
+    return stream->ops->writev(stream, &iov, 1, deadline_ns);
+}
+
+int
+skein_stream_writev(struct skein_stream *stream, struct iovec *iov, int iov_count,
+                    uint64_t deadline_ns)
+{
+    OWNER_CHECK(stream->shard);
+    skein_assert(iov_count >= 0);
+    return stream->ops->writev(stream, iov, iov_count, deadline_ns);
+}
+
+int
+skein_stream_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
+{
+    OWNER_CHECK(stream->shard);
+    return stream->ops->shutdown(stream, deadline_ns);
+}
+
+void
+skein_stream_close(struct skein_stream *stream)
+{
+    if (!stream)
+        return;
+    OWNER_CHECK(stream->shard);
+    skein_shield(true);
+    stream->ops->close(stream);
+    skein_shield(false);
+}
+
+int
+skein_stream_peer(struct skein_stream *stream, struct skein_endpoint *out_endpoint)
+{
+    OWNER_CHECK(stream->shard);
+    return stream->ops->peer ? stream->ops->peer(stream, out_endpoint) : -EOPNOTSUPP;
+}
+
+void
+skein_stream_identity(struct skein_stream *stream, struct skein_identity *out_identity)
+{
+    OWNER_CHECK(stream->shard);
+    *out_identity = (struct skein_identity){.kind = SKEIN_IDENTITY_NONE};
+    if (stream->ops->identity)
+        stream->ops->identity(stream, out_identity);
+}
+
+const char *
+skein_stream_protocol(struct skein_stream *stream)
+{
+    return stream->ops->protocol ? stream->ops->protocol(stream) : NULL;
+}
+
+int
+skein_stream_socket(struct skein_stream *stream)
+{
+    return stream->ops->socket ? stream->ops->socket(stream) : -EOPNOTSUPP;
+}
