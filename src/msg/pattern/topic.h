@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_PATTERN_TOPIC_H
+#define MSG_PATTERN_TOPIC_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "skein/error.h"
+
+/*
+ * One index of the subscriptions of all peers of a publisher. A subscriber socket can use it too,
+ * with itself as the only subscriber, to filter locally and to list what it must resubscribe to.
+ *
+ * Matching walks the topic once and then visits only the subscriptions that match. No function
+ * suspends. Zeroed memory is a valid empty index and a valid subscriber, without limits.
+ */
+
+enum topic_kind {
+    TOPIC_DOTTED, /* tokens separated by '.'; "*" is one token, a final ">" is one or more */
+    TOPIC_PREFIX, /* leading bytes; the empty prefix matches everything */
+};
+
+#define TOPIC_PATTERN_BYTES_MAX 65535
+#define TOPIC_WILDCARD_COUNT_MAX 32
+#define TOPIC_CACHED_BYTES_MAX 128
+
+struct topic_node;
+struct topic_subscriber;
+
+struct topic_subscription {
+    struct topic_subscriber *subscriber;
+    struct topic_node *node;
+    uint32_t node_slot, subscriber_slot;
+    uint64_t ref_count;
+    enum topic_kind kind;
+    uint32_t pattern_bytes;
+    char pattern[];
+};
+
+struct topic_list {
+    struct topic_subscription **items;
+    uint32_t count, capacity;
+};
+
+/* Embedded in a peer. The owner may read `subscriptions`, which has no particular order. */
+struct topic_subscriber {
+    size_t bytes_max; /* set by the owner; 0 means no limit */
+    size_t bytes;     /* an upper bound of the memory that its subscriptions use */
+    struct topic_list subscriptions;
+    uint64_t match_id; /* the last match that listed this subscriber */
+};
+
+struct topic_index {
+    size_t bytes_max; /* set by the owner; 0 means no limit */
+    size_t bytes;
+    struct topic_node *roots[2]; /* by kind */
+    size_t subscriber_count;     /* with at least one subscription */
+
+    /* The result of the last match, and the topic for which it can be reused. */
+    struct topic_subscriber **matches;
+    size_t match_count, match_capacity;
+    uint64_t match_id;
+    bool cached;
+    size_t cached_bytes;
+    char cached_topic[TOPIC_CACHED_BYTES_MAX];
+};
+
+/* topic_index_deinit - free the index. Every subscriber must have been removed. */
+void topic_index_deinit(struct topic_index *index);
+
+/*
+ * topic_subscribe - add a reference to a subscription.
+ * **Returns** 1 if it is new, 0 if the subscriber had it already; -SKEIN_EINVALID if the pattern
+ * fails topic_pattern_valid; -SKEIN_ETOOBIG if the subscriber's or the index's bytes_max would be
+ * exceeded.
+ */
+int topic_subscribe(struct topic_index *index, struct topic_subscriber *subscriber,
+                    enum topic_kind kind, const void *pattern, size_t count) SKEIN_MUST_CHECK;
+
+/* topic_unsubscribe - drop a reference. **Returns** 1 if it was the last, 0 if others remain;
+ * -SKEIN_ENOTFOUND if the subscriber has no such subscription. */
+int topic_unsubscribe(struct topic_index *index, struct topic_subscriber *subscriber,
+                      enum topic_kind kind, const void *pattern, size_t count);
+
+/* topic_remove_subscriber - drop all its subscriptions and free their memory. Idempotent. */
+void topic_remove_subscriber(struct topic_index *index, struct topic_subscriber *subscriber);
+
+/* topic_match_uncached - the slow path of topic_match. */
+size_t topic_match_uncached(struct topic_index *index, const void *topic, size_t count);
+
+/*
+ * topic_match - find the subscribers that want @topic, each once.
+ * **Returns** their number. They are in index->matches until the next call on the index, so a
+ * caller that suspends must copy them first.
+ */
+static inline size_t
+topic_match(struct topic_index *index, const void *topic, size_t count)
+{
+    if (index->cached && index->cached_bytes == count &&
+        (count == 0 || memcmp(index->cached_topic, topic, count) == 0))
+        return index->match_count;
+    return topic_match_uncached(index, topic, count);
+}
+
+/* topic_pattern_valid - whether the pattern is within the limits above, and ">" is only last. */
+bool topic_pattern_valid(enum topic_kind kind, const void *pattern, size_t count);
+
+/* topic_pattern_matches - test one valid pattern against one topic, without an index. */
+bool topic_pattern_matches(enum topic_kind kind, const void *pattern, size_t pattern_bytes,
+                           const void *topic, size_t topic_bytes);
+
+/* topic_pattern_prefix - the number of leading bytes of a dotted pattern that every matching topic
+ * starts with: what to subscribe to at a publisher that knows only prefixes. */
+size_t topic_pattern_prefix(const void *pattern, size_t count);
+
+#endif
