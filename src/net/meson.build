@@ -8,6 +8,7 @@ net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'pool/balancer.c',
   include_directories: inc,
   dependencies: cares)
 net = declare_dependency(link_with: net_lib, include_directories: inc, dependencies: [core, cares])
+subdir('tls')
 
 if get_option('tests')
   foreach t : ['addr', 'pool/balancer', 'pool/breaker', 'listen']
