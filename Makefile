@@ -21,16 +21,16 @@ run: build  ## start a three-node cluster; installs what is missing and builds f
 build: deps-build $(BUILD)/build.ninja  ## build the program: build/skein (PROFILE=dev, bench or maxperf: build-PROFILE/skein)
 	@$(if $(filter maxperf,$(PROFILE)),tools/pgo $(BUILD),ninja -C $(BUILD) $(NINJA_QUIET) skein)
 
-test: configure-tests  ## build everything and run all tests
+test: configure-tests  ## build everything and run the quick tests (TEST=NAME: that test, of any tier)
 	@ninja -C $(BUILD) $(NINJA_QUIET)
-	@meson test -C $(BUILD) --no-rebuild --print-errorlogs
+	@$(MESON_TEST) $(or $(TEST),$(QUICK))
 
 check: deps-check configure-tests  ## the quick gate: format, layers, lint, all but the long tests, 100 simulator seeds
 	@tools/check-format
 	@tools/check-layers
 	@ninja -C $(BUILD) $(NINJA_QUIET)
 	@tools/lint $(BUILD)
-	@meson test -C $(BUILD) --no-rebuild --print-errorlogs --no-suite long
+	@$(MESON_TEST) $(QUICK)
 	@$(BUILD)/skein sim --seeds $(SEEDS)
 
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
@@ -83,5 +83,9 @@ $(BUILD)/build.ninja: | deps-build
 MESON_dev     := --buildtype=debug
 MESON_bench   := --buildtype=release
 MESON_maxperf := --buildtype=release -Db_lto=true
+
+# A test's tier is its meson suite: none for "make test", long for .ci/run, soak for "make soak".
+QUICK      := --no-suite long --no-suite soak
+MESON_TEST  = meson test -C $(BUILD) --no-rebuild --print-errorlogs
 
 NINJA_QUIET := $(if $(V),-v,--quiet)

@@ -31,38 +31,73 @@ if get_option('fuzz')
   add_project_link_arguments('-fsanitize=fuzzer-no-link', language: 'c')
 endif
 
+# Link-time optimisation is for the program; the installed libraries need machine code.
+if get_option('b_lto')
+  add_project_arguments(cc.get_supported_arguments('-ffat-lto-objects'), language: 'c')
+endif
+
+# A project that wraps Skein gets the libraries alone.
+build_tests = get_option('tests') and not meson.is_subproject()
+
 inc = include_directories('include', 'src', '.')
 threads = dependency('threads')
 liburing = dependency('liburing')
-cmocka = dependency('cmocka', required: get_option('tests'))
+cmocka = dependency('cmocka', required: build_tests)
 
 fs = import('fs')
 
-# Each layer is one static library and one dependency object named after it.
-# A layer that users link adds its library to libskein_parts.
+# Each layer is one static library and one dependency object named after it. A layer that users
+# link adds its library to libskein_parts (or libskein_sim_parts), and the outside libraries that it
+# calls to libskein_deps.
 libskein_parts = []
+libskein_sim_parts = []
+libskein_deps = []
 subdir('tests/support')
 subdir('src')
 subdir('sim')
+libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, store_lib, replica_lib]
+libskein_deps += [threads, liburing, libdw, cares, cc.find_library('m')]
+
+# The installed libraries export only skein_*; tools/pack-libraries explains how.
+# Raise soversion in a release that changes the layout of a public struct.
+soversion = '0'
+archives = custom_target('archives', input: libskein_parts + libskein_sim_parts,
+  output: ['libskein.a', 'libskein-sim.a', 'libskein.map'],
+  command: [find_program('tools/pack-libraries'), meson.project_version(), '@OUTPUT@',
+    libskein_parts, '--', libskein_sim_parts],
+  env: {'AR': find_program('ar').full_path(), 'NM': find_program('nm').full_path(),
+    'OBJCOPY': find_program('objcopy').full_path()},
+  install: not meson.is_subproject(), install_dir: [get_option('libdir'), get_option('libdir'), false])
+# Symbols are bound at load time, because the lazy resolver needs kilobytes of a fiber's stack.
+shared_args = ['-Wl,-z,now', '-Wl,-Bsymbolic-functions']
+libskein = shared_library('skein', link_whole: archives[0], dependencies: libskein_deps,
+  link_args: shared_args + ['-Wl,--version-script=' + archives[2].full_path()],
+  version: meson.project_version(), soversion: soversion, install: true)
+libskein_sim = shared_library('skein-sim', link_whole: archives[1], link_with: libskein,
+  dependencies: [threads, cc.find_library('m')], link_depends: 'packaging/libskein-sim.map',
+  link_args: shared_args + [
+    '-Wl,--version-script=' + meson.current_source_dir() / 'packaging/libskein-sim.map'],
+  install_rpath: get_option('prefix') == '/usr' ? '' : '$ORIGIN',
+  version: meson.project_version(), soversion: soversion, install: true)
+
+# Code that runs in a fiber needs this flag, or a large frame can jump over the stack's guard page.
+consumer_args = ['-fstack-clash-protection']
+link_static = get_option('default_library') == 'static'
+skein_dep = declare_dependency(include_directories: 'include', compile_args: consumer_args,
+  link_with: link_static ? archives[0] : libskein, dependencies: link_static ? libskein_deps : threads)
+skein_sim_dep = declare_dependency(link_with: link_static ? archives[1] : libskein_sim,
+  dependencies: skein_dep)
+meson.override_dependency('skein', skein_dep)
+meson.override_dependency('skein-sim', skein_sim_dep)
+if meson.is_subproject()
+  subdir_done()
+endif
+
 subdir('app')
 skein_exe = executable('skein', app_sources, app_version, c_args: app_args,
   include_directories: inc, dependencies: app_dependencies, install: true)
 
-# What `make install` puts in place.
-libskein = static_library('skein', link_whole: [base_lib, raft_lib, obs_lib, core_lib, net_lib,
-    disk_lib, store_lib, replica_lib] + libskein_parts, install: true)
-import('pkgconfig').generate(libskein, name: 'skein', filebase: 'skein',
-  description: 'Shard-per-core runtime, Raft consensus and a replicated store')
-install_subdir('include/skein', install_dir: get_option('includedir'))
-install_man(run_command('sh', '-c', 'cd "$1" && ls docs/man/*.?', '-', meson.project_source_root(),
-  check: true).stdout().strip().split('\n'))
-systemd_dir = get_option('prefix') / 'lib/systemd/system'
-foreach unit : ['skein@.service', 'skein-snapshot.service']
-  configure_file(input: 'tools' / unit + '.in', output: unit,
-    configuration: {'BINDIR': get_option('prefix') / get_option('bindir')}, install_dir: systemd_dir)
-endforeach
-install_data('tools/skein-snapshot.timer', install_dir: systemd_dir)
-
+subdir('packaging')
 subdir('examples')
 subdir('tests')
 subdir('bench')

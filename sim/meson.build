@@ -14,10 +14,7 @@ sim_world = declare_dependency(link_with: sim_world_lib, include_directories: in
 sim_user_lib = static_library('skein_sim_user', 'user.c', 'user_faults.c', 'user_settings.c',
   include_directories: inc)
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])
-libskein_sim = static_library('skein-sim', link_whole: [sim_world_lib, sim_user_lib, linear_lib],
-  install: true)
-import('pkgconfig').generate(libskein_sim, name: 'skein-sim', filebase: 'skein-sim',
-  requires: ['skein'], description: 'Programs of Skein in a simulator, and its checker of histories')
+libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 
 # Whole clusters of the store.
 draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_page.c',
@@ -31,7 +28,7 @@ sim_lib = static_library('skein_sim', draw_page,
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_world, linear, kv, replica, base])
 
-if get_option('tests')
+if build_tests
   foreach t : ['disk', 'net']
     test('sim/' + t, executable('sim_' + t + '_test', t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-if get_option('tests')
+if build_tests
   # Suite `unsanitized`: the sanitizer builds leave it out, as it looks at the sources, or as the same script runs
   # there with other arguments.
   # Every option has a reader; and the check would see one that has none.
@@ -39,7 +39,7 @@ if get_option('tests')
   test('install', find_program('bash'), suite: ['program', 'long', 'unsanitized'], timeout: 180, is_parallel: false,
     args: [files('install_test.sh'), find_program('meson').full_path(), meson.project_build_root()])
   test('units', find_program('bash'), suite: 'program', timeout: 60, is_parallel: false,
-    args: [files('units_test.sh'), skein_exe, meson.project_build_root()])
+    args: [files('units_test.sh'), skein_exe, meson.project_build_root() / 'packaging'])
   foreach t : ['aside', 'cli', 'copies', 'damage', 'dev', 'members', 'recover', 'snapshot']
     test(t, find_program('bash'), args: [files(t + '_test.sh'), skein_exe],
       suite: ['program'] + (t == 'dev' ? [] : ['long']) +

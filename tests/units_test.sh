@@ -7,7 +7,7 @@
 set -uo pipefail
 skein=$(realpath "$1")
 units=$2
-tools=$(cd "$(dirname "$0")/../tools" && pwd)
+packaging=$(cd "$(dirname "$0")/../packaging" && pwd)
 dir=$(mktemp -d)
 pid=
 
@@ -32,7 +32,7 @@ for unit in 'skein@.service' skein-snapshot.service; do
 done
 grep -qx 'StartLimitIntervalSec=0' "$dir/units/skein@.service" || fail "a node on a full disk is given up after five starts"
 cp "$dir/units/skein@.service" "$dir/units/skein@1.service"
-cp "$tools/skein-snapshot.timer" "$dir/units"
+cp "$packaging/skein-snapshot.timer" "$dir/units"
 if command -v systemd-analyze >/dev/null; then
     # Manual pages that are not installed here are no fault of the unit's.
     found=$(cd "$dir/units" && systemd-analyze verify --man=no ./skein@1.service \

@@ -5,7 +5,7 @@ linear_lib = static_library('skein_linear', 'check.c', 'history.c', 'id_map.c', 
   include_directories: inc)
 linear = declare_dependency(link_with: linear_lib, dependencies: [base])
 
-if get_option('tests')
+if build_tests
   test('sim/linear', executable('sim_linear_test', 'linear_test.c', dependencies: [linear, cmocka]),
     suite: 'unit', timeout: 120)
   test('sim/linear_verdict', executable('sim_linear_verdict_test', 'verdict_test.c',

@@ -18,8 +18,9 @@ msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
 msg = declare_dependency(link_with: msg_lib, include_directories: inc,
   dependencies: [net, msg_libraries])
 libskein_parts += msg_lib
+libskein_deps += msg_libraries
 
-if get_option('tests')
+if build_tests
   foreach t : [
     ]
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',

@@ -4,7 +4,7 @@ obs_lib = static_library('skein_obs', 'log.c', 'log_levels.c', 'log_limit.c', 'm
   'metric_text.c', include_directories: inc)
 obs = declare_dependency(link_with: obs_lib, dependencies: base, include_directories: inc)
 
-if get_option('tests')
+if build_tests
   foreach t : ['log', 'metric_histogram', 'metric_registry']
     test('obs/' + t, executable('obs_' + t + '_test', t + '_test.c', dependencies: [obs, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -10,7 +10,7 @@ raft_lib = static_library('skein_raft',
   include_directories: inc)
 raft = declare_dependency(link_with: raft_lib, dependencies: [base], include_directories: inc)
 
-if get_option('tests')
+if build_tests
   foreach t : ['campaign', 'codec', 'confchange', 'config', 'hostile', 'lease', 'log', 'open', 'progress', 'quiesce',
     'quorum',
     'random',

@@ -3,7 +3,7 @@ resp_lib = static_library('skein_resp', 'resp.c', 'resp3.c', 'resp_inline.c', 'r
   include_directories: inc)
 resp = declare_dependency(link_with: resp_lib, dependencies: base)
 
-if get_option('tests')
+if build_tests
   foreach t : ['resp', 'resp3', 'resp_reply']
     test('resp/' + t, executable('resp_' + t + '_test', t + '_test.c', dependencies: [resp, cmocka]),
       suite: 'unit', protocol: 'exitcode')

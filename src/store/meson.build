@@ -13,7 +13,7 @@ store_lmdb_lib = static_library('skein_store_lmdb',
 store_lmdb = declare_dependency(link_with: store_lmdb_lib, include_directories: inc,
   dependencies: [store, disk, lmdb])
 
-if get_option('tests')
+if build_tests
   foreach t : ['memtable', 'table_stream']
     test('store/' + fs.name(t), executable('store_' + fs.name(t) + '_test', t + '_test.c', dependencies: [store, cmocka]),
       suite: 'unit', protocol: 'exitcode')

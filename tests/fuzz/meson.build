@@ -1,29 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-# libFuzzer targets (-Dfuzz=true with clang; tools/fuzz does it all): X_fuzz.c becomes fuzz_X, its
-# corpus lies in corpus/X. One row a target: name, dependencies.
-fuzz_targets = []
-foreach target : [
-    ['resp', ['kv']],
-    ['batch', ['kv']],
-    ['raft_message', ['raft']],
-    ['wal', ['disk']],
-    ['checkpoint', ['disk']],
-    ['peer_frame', ['replica']],
-    ['text', ['kv']],
-    ['history', ['linear']],
-    ['dns', ['net']],
-  ]
-  if import('fs').exists(target[0] + '_fuzz.c')
-    fuzz_targets += [target]
-  endif
-endforeach
-
+# libFuzzer targets (-Dfuzz=true with clang; tools/fuzz does it all). Every X_fuzz.c in this folder
+# becomes fuzz_X, with its corpus in corpus/X, and can call any layer.
 fuzz_flags = ['-fsanitize=fuzzer,address,undefined', '-fno-sanitize-recover=undefined']
-foreach target : fuzz_targets
-  dependencies = [base]
-  foreach name : target[1]
-    dependencies += get_variable(name)
-  endforeach
-  executable('fuzz_' + target[0], target[0] + '_fuzz.c', dependencies: dependencies,
+foreach source : run_command('sh', '-c', 'cd "$1" && ls *_fuzz.c', '-', meson.current_source_dir(),
+    check: true).stdout().split()
+  executable('fuzz_' + source.replace('_fuzz.c', ''), source, include_directories: inc,
+    link_with: libskein_parts + libskein_sim_parts, dependencies: app_dependencies + libskein_deps,
     c_args: fuzz_flags, link_args: fuzz_flags)
 endforeach
