@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_HTTP_CLIENT_H
+#define SKEIN_HTTP_CLIENT_H
+
+#include "skein/http.h"
+#include "skein/pool.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * An HTTP/1.1 and HTTP/2 client. Any number of fibers of one shard can share it.
+ *
+ *     struct skein_http_request request = {.url = "https://example.org/"};
+ *     struct skein_http_exchange *x;
+ *     rc = skein_http_client_open(&client, NULL);
+ *     rc = skein_http_fetch(client, &request, &x, deadline_ns);
+ *     rc = skein_http_body(x, &text, &bytes, deadline_ns);
+ *     skein_http_close(x);
+ *
+ * The functions of skein/http.h read the response and write a streamed request; that header also
+ * lists the errors common to all calls. Each origin (scheme, host and port) gets a skein_pool with
+ * a balancer and circuit breakers over its addresses. HTTP/2 connections are shared, and a request
+ * goes to the connection with the fewest open streams.
+ */
+
+struct skein_dns;
+struct skein_http_client;
+
+enum skein_http_protocol {
+    SKEIN_HTTP_AUTO, /* HTTP/2 if ALPN agrees on it, else HTTP/1.1 */
+    SKEIN_HTTP_1,
+    SKEIN_HTTP_2 /* by prior knowledge where there is no ALPN */
+};
+
+struct skein_http_client_options {
+    enum skein_http_protocol protocol;
+    struct skein_tls *tls; /* for https; borrowed; NULL: trust the system's authorities */
+    struct skein_dns *dns; /* borrowed; NULL: the client opens a resolver when it needs one */
+    /* If set, all requests are balanced over these instead of going to the URL's host. Each is
+     * "HOST:PORT" or "unix:PATH". Copied. */
+    const char *const *backends;
+    uint32_t backend_count;
+    /* If set, this opens every connection instead: a pipe or a QUIC stream, for example. The client
+     * owns the stream and adds no TLS. **Returns** 0 or an error, which fails the request. */
+    int (*connect)(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns);
+    void *arg;
+    uint32_t redirect_count_max; /* of one fetch; 0: return redirects to the caller */
+    bool decompress;             /* ask for gzip and decode it */
+    uint32_t origin_count_max;   /* then the origin that was unused longest is closed */
+    uint32_t head_bytes_max;     /* of a response head, and of trailers; 256 to 1 MiB */
+    uint64_t body_bytes_max;     /* of a response body, after decompression */
+    /* Of each origin. `retry` also governs repeated requests; `prepare` and `arg` are not used. */
+    struct skein_pool_options pool;
+};
+
+#define SKEIN_HTTP_CLIENT_OPTIONS_INIT                                                    \
+    {                                                                                     \
+        SKEIN_HTTP_AUTO, NULL, NULL, NULL, 0, NULL, NULL, 10, false, 64, 65536, 67108864, \
+            SKEIN_POOL_OPTIONS_INIT,                                                      \
+    }
+
+/*
+ * skein_http_client_open - @options may be NULL. No connection is made yet. **Runs on** a fiber.
+ * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend is malformed;
+ * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it.
+ */
+int skein_http_client_open(struct skein_http_client **out_client,
+                           const struct skein_http_client_options *options) SKEIN_MUST_CHECK;
+/* skein_http_client_close - close all connections, after all exchanges were closed. @client may be
+ * NULL. Suspends, also in a cancelled fiber. */
+void skein_http_client_close(struct skein_http_client *client);
+
+/* A request; everything is borrowed for the call. */
+struct skein_http_request {
+    const char *method; /* NULL: "GET" */
+    const char *url;    /* "http://host:port/path?query" or "https://..." */
+    /* Host replaces the URL's authority. Upgrade makes the request use HTTP/1.1. */
+    const struct skein_http_field *headers;
+    size_t header_count;
+    const void *body; /* only for skein_http_fetch */
+    size_t body_bytes;
+    bool idempotent; /* may be repeated although its method is POST or PATCH */
+};
+
+/*
+ * skein_http_fetch - send a request and wait for the head of the response, following redirects. If
+ * the connection fails first, an idempotent or unprocessed request is repeated within the retry
+ * budget. Any status counts as success.
+ * **Ownership**: close *@out_exchange with skein_http_close.
+ * **Returns** 0; -SKEIN_EINVALID for a malformed URL, method or header; -SKEIN_ENOTFOUND if the
+ * host does not exist; -ELOOP after too many redirects; -SKEIN_EREFUSED for a redirect from https
+ * to http; -SKEIN_ETOOBIG for an oversized head; an error of skein_pool_acquire (-ECONNREFUSED, or
+ * -SKEIN_EBUSY if all circuit breakers are open) or of the TLS handshake.
+ */
+int skein_http_fetch(struct skein_http_client *client, const struct skein_http_request *request,
+                     struct skein_http_exchange **out_exchange,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_http_begin - get a connection for a request whose body is streamed. Nothing is sent until
+ * skein_http_write or skein_http_end, so more headers can be added. There are no redirects and no
+ * retries. **Ownership**, **Returns**: as skein_http_fetch.
+ */
+int skein_http_begin(struct skein_http_client *client, const struct skein_http_request *request,
+                     struct skein_http_exchange **out_exchange,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_http_await - wait for the head of the response; this counts as reading. It can be repeated
+ * after a timeout. **Returns** the status; -SKEIN_ETOOBIG for an oversized head. */
+int skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_http_close - end a client's exchange; an unfinished one is cancelled. No other call on it
+ * may be in progress. @x may be NULL. May suspend, also in a cancelled fiber. */
+void skein_http_close(struct skein_http_exchange *x);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
