@@ -11,7 +11,11 @@ if not have_msg
 endif
 
 msg_sources = files(
+  'pattern/topic.c',
   'wire/compress.c',
+  'wire/curve.c',
+  'wire/curve_handshake.c',
+  'wire/zmtp_handshake.c',
 )
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
@@ -22,6 +26,9 @@ libskein_deps += msg_libraries
 
 if build_tests
   foreach t : [
+      'pattern/topic',
+      'wire/compress',
+      'wire/zmtp_handshake',
     ]
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
