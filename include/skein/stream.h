@@ -113,6 +113,7 @@ enum skein_identity_kind {
     SKEIN_IDENTITY_USER,        /* a local process; the name is "uid:N" */
     SKEIN_IDENTITY_KEY,         /* an Ed25519 key; the name is the key as text */
     SKEIN_IDENTITY_CERTIFICATE, /* a verified X.509 certificate; the name is its subject */
+    SKEIN_IDENTITY_NAME,        /* a token, a password or another handshake; it chose the name */
 };
 
 #define SKEIN_IDENTITY_KEY_BYTES 32

@@ -1,0 +1,560 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_MSG_H
+#define SKEIN_MSG_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "skein/bytes.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+#include "skein/stream.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * Messaging sockets without a broker. They talk to each other and to msg-rs, nng and ZeroMQ.
+ *
+ *     struct skein_msg_socket *socket;
+ *     struct skein_msg request = skein_msg_of("hello", 5), reply;
+ *     char why[SKEIN_MSG_WHY_BYTES];
+ *
+ *     rc = skein_msg_open(&socket, SKEIN_MSG_REQ, NULL, why);
+ *     rc = skein_msg_connect(socket, "tcp://127.0.0.1:7000", NULL, why);
+ *     rc = skein_msg_request(socket, &request, &reply, deadline_ns);
+ *     fwrite(reply.body.data, 1, reply.body.count, stdout);
+ *     skein_msg_release(&reply, 1);
+ *     skein_msg_close(socket, deadline_ns, NULL);
+ *
+ * A socket has one pattern and any number of endpoints, each of which listens or connects. Every
+ * connection is a peer. A socket belongs to the shard that opened it, and any number of that
+ * shard's fibers may use it at once.
+ *
+ * A function that takes a deadline runs in a fiber and may suspend. Besides the errors that it
+ * names, it returns -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED, -SKEIN_ECLOSED if another fiber closes the
+ * socket, and -EOPNOTSUPP if the pattern does not have the operation. Sending, replying and
+ * receiving also accept the deadline SKEIN_MSG_NOW: they then never suspend, may be called outside
+ * a fiber, and return -SKEIN_EAGAIN instead of waiting.
+ *
+ * Sending queues a message. The queue is written as soon as the sending fiber suspends, so a lone
+ * message is not delayed and a burst shares one system call.
+ */
+
+struct skein_dns;
+struct skein_msg_socket;
+struct skein_msg_transport;
+
+#define SKEIN_MSG_NOW UINT64_C(0)
+#define SKEIN_MSG_WHY_BYTES 256
+#define SKEIN_MSG_URL_BYTES 256
+#define SKEIN_MSG_TOPIC_BYTES_MAX 65000
+#define SKEIN_MSG_PART_COUNT_MAX 1024
+/* A counted body (skein_bytes_alloc, skein_bytes_wrap, or a received one) of at least this size is
+ * queued by reference and never copied. It must not be modified afterwards. */
+#define SKEIN_MSG_NO_COPY_BYTES 2048
+
+enum skein_msg_pattern {
+    SKEIN_MSG_REQ,        /* sends requests to its peers in turn; talks to REP and ROUTER */
+    SKEIN_MSG_REP,        /* receives requests and replies in any order */
+    SKEIN_MSG_PUB,        /* sends each message to the subscribers of its topic */
+    SKEIN_MSG_SUB,        /* receives the topics that it subscribed to */
+    SKEIN_MSG_PUSH,       /* sends each message to one peer, in turn */
+    SKEIN_MSG_PULL,       /* receives from all peers */
+    SKEIN_MSG_SURVEYOR,   /* asks all peers and collects responses for a limited time */
+    SKEIN_MSG_RESPONDENT, /* receives surveys and may reply */
+    SKEIN_MSG_PAIR,       /* a two-way channel with one peer */
+    SKEIN_MSG_BUS,        /* sends to all directly connected peers and receives from all */
+    SKEIN_MSG_DEALER,     /* sends in turn and receives from all; talks to ROUTER, REP, DEALER */
+    SKEIN_MSG_ROUTER,     /* receives from all and sends to the peer that a message names */
+    SKEIN_MSG_PATTERN_COUNT
+};
+
+enum skein_msg_dialect {
+    SKEIN_MSG_DIALECT_MSG,  /* msg-rs, with negotiated extensions between Skein peers */
+    SKEIN_MSG_DIALECT_SP,   /* nng, nanomsg and mangos */
+    SKEIN_MSG_DIALECT_ZMTP, /* ZeroMQ, which has no survey and no bus */
+    SKEIN_MSG_DIALECT_COUNT
+};
+
+/* ---- messages ---- */
+
+/* In skein_msg.flags: the first publication after a reconnect. Any number may have been missed. */
+#define SKEIN_MSG_RECONNECTED 1u
+
+/*
+ * A message to send starts zeroed, and the socket copies or references what it needs. A received
+ * message holds references until skein_msg_release. It may be copied by value, passed to a send
+ * function as it is, and outlive its socket. It keeps a receive buffer of up to 256 KiB alive, so
+ * copy a small body that you want to keep for long.
+ */
+struct skein_msg {
+    struct skein_bytes body;
+    /* PUB and SUB. ZMTP carries the topic as the first part, and SP puts it before the body. A
+     * message that arrives in one piece in those dialects stays whole in `body`, and `topic` is its
+     * longest subscribed prefix. */
+    struct skein_bytes topic;
+    /* The parts that follow `body`. They are appended to it for SP and msg-rs peers. */
+    const struct skein_bytes *parts;
+    uint32_t part_count;
+    /*
+     * Received by REQ: 0 for a reply; -EREMOTEIO for an error reply, whose text is the body;
+     * -SKEIN_ETIMEDOUT; -ECONNRESET if the connection ended first; -SKEIN_ECORRUPT or
+     * -SKEIN_ETOOBIG if the reply could not be decompressed. Received by SURVEYOR: 0 for a
+     * response; -SKEIN_EEOF once, when the survey is over. In a reply: negative for an error reply.
+     */
+    int32_t status;
+    uint64_t peer; /* the sender; for a ROUTER also the addressee. Never reused by a socket. */
+    uint64_t tag;  /* REQ and SURVEYOR: any value; it comes back with the outcome */
+    /* REQ and SURVEYOR, when sending: when to give up; 0 means after the socket's timeout_ns. */
+    uint64_t deadline_ns;
+    /* Who sent it, as proved by the transport, the hook or ZMTP. NULL only without a peer. */
+    const struct skein_identity *identity;
+    uint32_t gap_count; /* SUB: how many messages a Skein publisher dropped just before this one */
+    uint32_t flags;
+    struct {
+        const uint8_t *route;
+        uint32_t route_bytes_or_id;
+        uint32_t queued_bytes;
+    } internal;
+};
+
+/* skein_msg_of - make a message to send, with a body that is borrowed for the call. */
+static inline struct skein_msg
+skein_msg_of(const void *data, size_t count)
+{
+    struct skein_msg message;
+    __builtin_memset(&message, 0, sizeof(message));
+    message.body.data = (const uint8_t *)data;
+    message.body.count = count;
+    return message;
+}
+
+/* skein_msg_release - drop the references of @count received messages, on the shard that received
+ * them. Releasing the same struct again, or a zeroed one, does nothing. Does not suspend. */
+void skein_msg_release(struct skein_msg *messages, size_t count);
+
+/* ---- options of a socket ---- */
+
+/* What PUB, BUS and SURVEYOR do when the queue of one peer is full. Other patterns wait. */
+enum skein_msg_overflow {
+    SKEIN_MSG_OVERFLOW_DROP_OLDEST,
+    SKEIN_MSG_OVERFLOW_DROP_NEWEST,
+    SKEIN_MSG_OVERFLOW_BLOCK,      /* wait until every addressee has room */
+    SKEIN_MSG_OVERFLOW_CONFLATE,   /* keep the latest message of each topic, then drop the oldest */
+    SKEIN_MSG_OVERFLOW_DISCONNECT, /* close the slow peer's connection */
+};
+
+/* How much a busy sender queues before it lets the socket write. */
+enum skein_msg_profile {
+    SKEIN_MSG_BALANCED,
+    SKEIN_MSG_LATENCY, /* small batches, and skein_hurry while the socket is open */
+    SKEIN_MSG_THROUGHPUT,
+};
+
+enum skein_msg_compression {
+    SKEIN_MSG_COMPRESS_NONE,
+    SKEIN_MSG_COMPRESS_GZIP,
+    SKEIN_MSG_COMPRESS_ZSTD,
+    SKEIN_MSG_COMPRESS_SNAPPY,
+    SKEIN_MSG_COMPRESS_LZ4,
+};
+
+/* What a peer wants to do with a topic. */
+enum skein_msg_access {
+    SKEIN_MSG_ACCESS_SUBSCRIBE, /* at a PUB: the filter as given; empty for an SP subscriber */
+    SKEIN_MSG_ACCESS_RECEIVE,   /* at a PUB: each message that matches the peer's filters */
+    SKEIN_MSG_ACCESS_PUBLISH,   /* at a SUB: each message from the peer */
+};
+
+enum skein_msg_event_kind {
+    SKEIN_MSG_CONNECTED,
+    SKEIN_MSG_DISCONNECTED,
+    SKEIN_MSG_FAILED, /* an attempt to connect, or a handshake in either direction */
+};
+
+/* Valid during the call of on_event. */
+struct skein_msg_event {
+    enum skein_msg_event_kind kind;
+    int endpoint;
+    uint64_t peer;                         /* 0 for FAILED */
+    const struct skein_identity *identity; /* NULL for FAILED */
+    int error;                             /* 0 for CONNECTED; -SKEIN_EEOF for an orderly end */
+    const char *text;                      /* the address and the cause, for a person */
+};
+
+/* Zero selects the default of every field. */
+struct skein_msg_options {
+    const char *name; /* the label socket="NAME" in the metrics; copied; default: PATTERN-N */
+    enum skein_msg_profile profile;
+    enum skein_msg_overflow overflow;
+
+    /*
+     * Budgets. A larger incoming message ends its connection. A full receive queue stops reading,
+     * which slows the sender down. An empty queue always takes one message, so a budget can be
+     * exceeded by one message for each peer. Replies are limited by the socket's budgets only, and
+     * a peer whose replies exceed its own send budget is not read from.
+     */
+    size_t message_bytes_max;   /* also after decompression; 16 MiB; at most 1 GiB */
+    size_t peer_send_bytes_max; /* 4 MiB */
+    size_t peer_recv_bytes_max; /* 1 MiB */
+    size_t send_bytes_max;      /* of all peers; half is shared, half divided evenly; 256 MiB */
+    size_t recv_bytes_max;      /* of all peers; 256 MiB */
+    /* 16,384. At the limit a new connection replaces the oldest unfinished handshake, if any. */
+    uint32_t peer_count_max;
+    uint32_t request_count_max; /* outstanding requests or surveys; 65,536 */
+
+    uint64_t timeout_ns;           /* of a request, 5 s; of a survey, 1 s; or SKEIN_NEVER */
+    uint64_t handshake_ns;         /* to connect, run the hook and agree on a dialect; 10 s */
+    uint64_t reconnect_ns_min;     /* 50 ms, doubling after each failure, with jitter */
+    uint64_t reconnect_ns_max;     /* 5 s */
+    uint64_t heartbeat_ns;         /* 5 s; SKEIN_NEVER: no heartbeats and no timeout */
+    uint64_t heartbeat_timeout_ns; /* of a silent peer; 3 heartbeats */
+    uint64_t linger_ns;            /* the longest that skein_msg_close waits; 5 s */
+
+    /* In the msg dialect. Every algorithm is always accepted from peers. */
+    enum skein_msg_compression compression;
+    int compression_level;     /* gzip and zstd */
+    size_t compress_bytes_min; /* bodies above this size are compressed if they shrink; 8 KiB */
+
+    /* REQ: when a connection ends, send its unanswered requests again instead of failing them. */
+    bool resend;
+    /* REP: remember this many bytes of replies to Skein peers that resend, and answer a repeated
+     * request from there instead of delivering it again; 4 MiB. */
+    size_t dedup_bytes_max;
+
+    /* SUB: filters are prefixes instead of dotted patterns. msg-rs publishers have no prefixes. */
+    bool prefix_topics;
+    /* PUB: keep the latest message of each topic, up to this many bytes in all, and send it to each
+     * new subscription that matches; default: no cache. */
+    size_t last_value_bytes_max;
+
+    uint32_t peer_metrics_count_max; /* peers that get their own series in the metrics; 32 */
+    struct skein_dns *dns; /* borrowed; default: a resolver with the system's configuration */
+
+    /* Callbacks may be NULL. They must not suspend or call the socket. */
+    bool (*authorize)(void *arg, const struct skein_identity *identity,
+                      enum skein_msg_access access, const char *topic, size_t topic_bytes);
+    void (*on_event)(void *arg, const struct skein_msg_event *event);
+    void *arg;
+};
+
+#define SKEIN_MSG_OPTIONS_INIT \
+    {                          \
+        NULL                   \
+    }
+
+/* ---- options of an endpoint ---- */
+
+/* A connection before its first frame. */
+struct skein_msg_handshake {
+    struct skein_stream *stream;    /* a hook may replace it with a stream that wraps it */
+    bool accepted;                  /* this side listened */
+    struct skein_identity identity; /* the transport's; a hook may replace it */
+    const char *failure;            /* a hook that fails may name the cause, as a static text */
+};
+
+/*
+ * Any handshake that precedes the messages. `run` is called in the connection's own fiber, after
+ * every connect or accept, and must not read beyond its own protocol. It returns 0 to go on, or an
+ * error (-EACCES for a refusal) to close the connection. `arg` outlives the endpoint.
+ */
+struct skein_msg_hook {
+    int (*run)(void *arg, struct skein_msg_handshake *handshake, uint64_t deadline_ns);
+    void *arg;
+};
+
+enum skein_msg_mechanism { SKEIN_MSG_ZMTP_NULL, SKEIN_MSG_ZMTP_PLAIN, SKEIN_MSG_ZMTP_CURVE };
+
+/* ZeroMQ's security. Texts are copied, and keys are 40 characters of Z85. An endpoint with PLAIN or
+ * CURVE speaks only ZMTP, because the other dialects would bypass the check. */
+struct skein_msg_zmtp_options {
+    enum skein_msg_mechanism mechanism;
+    bool reverse_roles; /* normally the side that listens is the server */
+    /* PLAIN. A server without `admit` accepts exactly this pair. */
+    const char *username;
+    const char *password;
+    const char *secret_key; /* CURVE; a client without one gets a random key */
+    const char *server_key; /* CURVE client: the server's public key */
+    /* Server: whether to admit a user name with @password, or a public key (@password is NULL). The
+     * name or the key becomes the peer's identity. May suspend. Without it CURVE admits any key. */
+    bool (*admit)(void *arg, const char *name, const char *password);
+    void *arg;
+    const char *routing_id; /* the name by which a ZeroMQ ROUTER knows this socket */
+};
+
+/* Zero selects the default of every field. */
+struct skein_msg_endpoint_options {
+    enum skein_msg_dialect dialect; /* connect: the dialect to speak */
+    unsigned dialect_mask;          /* listen: 1 << dialect for each one to serve; default: all */
+    bool no_extensions;             /* in the msg dialect, behave exactly as msg-rs does */
+    struct skein_msg_hook hook;
+    struct skein_msg_zmtp_options zmtp;
+    /* A transport of your own (skein/msg_transport.h); default: the built-in one for the URL. */
+    const struct skein_msg_transport *transport;
+    /* Borrowed until the endpoint is closed; the transport names the type. For tcp:// and ipc:// it
+     * is a struct skein_net_options, or NULL. */
+    const void *transport_options;
+};
+
+#define SKEIN_MSG_ENDPOINT_OPTIONS_INIT \
+    {                                   \
+        SKEIN_MSG_DIALECT_MSG           \
+    }
+
+/* ---- opening and closing ---- */
+
+/*
+ * skein_msg_open - open a socket without endpoints. @options and @out_why may be NULL. Does not
+ * suspend. **Returns** 0; -SKEIN_EINVALID if an option is out of range, which @out_why explains.
+ */
+int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
+                   const struct skein_msg_options *options,
+                   char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msg_listen - accept peers at @url: tcp://HOST:PORT (port 0 picks a free one, and host *
+ * means every address), ipc://PATH, ipc://@ABSTRACT, or inproc://NAME for sockets on any shard of
+ * this runtime. Each peer's dialect is recognized by its first byte. @options and @out_why may be
+ * NULL. Runs in a fiber and suspends.
+ * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option; -EADDRINUSE or
+ * another error of the transport. @out_why explains every error.
+ */
+int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
+                     const struct skein_msg_endpoint_options *options,
+                     char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msg_connect - keep a connection to @url. It connects in the background, also to a listener
+ * that starts later, and reconnects until the endpoint is closed. Does not suspend.
+ * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option, which @out_why
+ * explains; an error of skein_spawn.
+ */
+int skein_msg_connect(struct skein_msg_socket *socket, const char *url,
+                      const struct skein_msg_endpoint_options *options,
+                      char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* skein_msg_endpoint_url - the URL of an endpoint, with the port that was picked, or NULL if there
+ * is no such endpoint. The text lives as long as the endpoint. Does not suspend. */
+const char *skein_msg_endpoint_url(struct skein_msg_socket *socket, int endpoint);
+
+/* skein_msg_endpoint_close - stop listening or connecting, and disconnect the endpoint's peers.
+ * Runs in a fiber and suspends. **Returns** 0; -SKEIN_ENOTFOUND if there is no such endpoint. */
+int skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint);
+
+/* skein_msg_disconnect - end one connection and count its queue as dropped. Does not suspend.
+ * **Returns** 0; -SKEIN_ENOTFOUND if the peer is gone. */
+int skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer);
+
+/* skein_msg_wait_peers - wait until at least @count peers are connected. **Returns** 0. */
+int skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count,
+                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_msg_last_error - why a connection last failed or ended, with its address; empty if none
+ * has. It explains a timeout. Valid until the caller suspends. Does not suspend. */
+const char *skein_msg_last_error(struct skein_msg_socket *socket);
+
+/* skein_msg_flush - wait until every queued message has been given to its transport or was counted
+ * as dropped. **Returns** 0. */
+int skein_msg_flush(struct skein_msg_socket *socket, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+struct skein_msg_close_report;
+
+/*
+ * skein_msg_close - send what is queued, wait for Skein peers to confirm it, and free the socket.
+ * It gives up at @deadline_ns, after linger_ns or on cancellation, and frees the socket in every
+ * case. @socket and @out_report may be NULL. Runs in a fiber, also with SKEIN_MSG_NOW.
+ * **Returns** 0; -SKEIN_ETIMEDOUT if closing left messages unsent or unconfirmed.
+ */
+int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
+                    struct skein_msg_close_report *out_report);
+
+/* ---- sending ---- */
+
+/*
+ * skein_msg_send_batch - queue @count messages in order, waiting for room as needed.
+ *
+ * PUSH, PAIR and DEALER wait for a peer, so no first message is lost. PUB, BUS and SURVEYOR send to
+ * the peers of that moment, under the overflow policy. ROUTER sends to message.peer. REQ queues
+ * requests even without a peer, and each has exactly one outcome that skein_msg_recv delivers with
+ * its tag. A survey's responses and its end arrive in the same way.
+ *
+ * **Returns** how many were queued, which is less than @count only if the next one failed. If the
+ * first one fails: -SKEIN_ETOOBIG if it exceeds message_bytes_max or a limit above;
+ * -SKEIN_ENOTFOUND if a ROUTER's peer is gone; -SKEIN_ENOMEM.
+ */
+int skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *messages,
+                         size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_msg_send - skein_msg_send_batch for one message with this body. **Returns** 0. */
+int skein_msg_send(struct skein_msg_socket *socket, const void *data, size_t count,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_msg_publish - skein_msg_send with a topic, for PUB. **Returns** 0. */
+int skein_msg_publish(struct skein_msg_socket *socket, const char *topic, const void *data,
+                      size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msg_request - send a request on a REQ socket and wait for its reply, until @deadline_ns or
+ * the request's own deadline (by default timeout_ns), whichever is first. Release @out_reply
+ * afterwards; after an error other than -EREMOTEIO it is empty.
+ * **Returns** 0; a negative skein_msg.status; an error of skein_msg_send_batch.
+ */
+int skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *request,
+                      struct skein_msg *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msg_reply - answer a message that REP, RESPONDENT or ROUTER received and has not released.
+ * To echo, pass it as @reply too. A ROUTER must answer REQ peers this way, because the socket keeps
+ * their envelope. A negative reply->status makes it an error reply with the body as its text; peers
+ * other than Skein have no error replies and get "ERROR: " and the text as an ordinary reply.
+ * **Returns** 0, also if the peer is gone, which is counted as a drop; -SKEIN_EINVALID if @request
+ * was not received on this socket; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
+ */
+int skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *request,
+                    const struct skein_msg *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- receiving ---- */
+
+/* skein_msg_recv_batch - wait for a message, and take up to @count (at least 1) that are there.
+ * Release them afterwards. **Returns** how many were stored. */
+int skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_messages,
+                         size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_msg_recv - skein_msg_recv_batch for one message. **Returns** 0. */
+int skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- subscriptions ---- */
+
+/*
+ * skein_msg_subscribe - receive the topics that match @filter, from present and future peers.
+ * Topics are tokens separated by dots. In a filter, "*" matches one token and a final ">" matches
+ * one or more; the empty filter matches everything. With prefix_topics, and for SP and ZMTP peers
+ * if it has no wildcard, a filter matches the topics that start with it. Subscriptions are counted,
+ * so each needs its own skein_msg_unsubscribe. Does not suspend.
+ * **Returns** 0; -SKEIN_EINVALID if ">" is not last or the filter is too long.
+ */
+int skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter,
+                        size_t filter_bytes) SKEIN_MUST_CHECK;
+
+/* skein_msg_unsubscribe - undo skein_msg_subscribe. Messages that are on their way still arrive.
+ * Does not suspend. **Returns** 0; -SKEIN_ENOTFOUND if there is no such subscription. */
+int skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes);
+
+/*
+ * skein_msg_wait_subscribed - wait until a SUB has a peer and its subscriptions are in effect at
+ * every connected Skein publisher, so that nothing published afterwards is missed. Other publishers
+ * do not acknowledge; for them it waits until the subscriptions were sent.
+ * **Returns** 0; -EACCES if a publisher has refused a subscription since the last call.
+ */
+int skein_msg_wait_subscribed(struct skein_msg_socket *socket,
+                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_msg_wait_subscribers - wait until @count peers of a PUB would receive a message with this
+ * topic. **Returns** 0. */
+int skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topic,
+                               size_t topic_bytes, size_t count,
+                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- statistics ---- */
+
+enum skein_msg_drop {
+    /* Counted by the sender. */
+    SKEIN_MSG_DROP_OLDEST,
+    SKEIN_MSG_DROP_NEWEST,
+    SKEIN_MSG_DROP_REPLACED,     /* by a later message of the same topic */
+    SKEIN_MSG_DROP_DISCONNECTED, /* still queued when the connection ended */
+    SKEIN_MSG_DROP_LOST,         /* written, but the peer reported later that it never arrived */
+    SKEIN_MSG_DROP_CLOSED,       /* still queued when skein_msg_close gave up */
+    /* Counted by the side that refuses. */
+    SKEIN_MSG_DROP_DENIED, /* by the function authorize */
+    /* Counted by the receiver. */
+    SKEIN_MSG_DROP_MALFORMED, /* bad compression, or a bad envelope */
+    SKEIN_MSG_DROP_TOO_BIG,   /* above message_bytes_max */
+    SKEIN_MSG_DROP_LATE,      /* a reply to no outstanding request or survey */
+    SKEIN_MSG_DROP_DUPLICATE, /* a resent request that had arrived before */
+    SKEIN_MSG_DROP_FILTERED,  /* from an SP or ZMTP publisher, and not subscribed to */
+    SKEIN_MSG_DROP_COUNT
+};
+
+/*
+ * Counters of one peer or of a whole socket. A message counts as sent once for each addressee, even
+ * if it is dropped at once. When the queues are empty, the sent messages equal those received, plus
+ * the drops of both sides, plus at most the socket's unconfirmed_count.
+ */
+struct skein_msg_traffic {
+    uint64_t sent_count, sent_bytes; /* bytes as written, with framing */
+    uint64_t received_count, received_bytes;
+    uint64_t send_queue_bytes, recv_queue_bytes;
+    uint64_t drop_counts[SKEIN_MSG_DROP_COUNT];
+    uint64_t gap_count; /* SUB: messages that publishers reported as dropped */
+};
+
+/* REQ and SURVEYOR: from sending to the reply. SUB, in the msg dialect: from publishing to arrival,
+ * which needs synchronized clocks. */
+struct skein_msg_latency {
+    uint64_t count, p50_ns, p99_ns, p999_ns, max_ns;
+};
+
+struct skein_msg_stats {
+    struct skein_msg_traffic traffic;
+    struct skein_msg_latency latency;
+    /* Written to a connection that then broke, so they may or may not have arrived. When the same
+     * two Skein sockets reconnect they settle this: the count falls, and DROP_LOST rises. */
+    uint64_t unconfirmed_count;
+    uint64_t unmatched_count; /* PUB, BUS and SURVEYOR: messages that had no addressee */
+    uint64_t request_count;   /* outstanding now */
+    uint64_t timeout_count, resend_count;
+    uint64_t peer_count, handshake_count; /* now */
+    uint64_t connect_count;               /* connections that became peers */
+    uint64_t reconnect_count;             /* those that were not a dialer's first */
+    uint64_t dial_failure_count;
+    uint64_t handshake_failure_count; /* timed out, refused, or of an unsuitable pattern */
+    uint64_t refused_count;           /* connections closed because of peer_count_max, or by PAIR */
+    uint64_t protocol_error_count;    /* connections ended by a malformed or oversized frame */
+    uint64_t heartbeat_failure_count;
+    uint64_t denied_count; /* PUB: subscriptions refused by authorize or for their size */
+};
+
+struct skein_msg_peer_info {
+    uint64_t peer;
+    int endpoint;
+    enum skein_msg_dialect dialect;
+    bool extended; /* a Skein peer that agreed to the extensions */
+    const char *address;
+    const struct skein_identity *identity;
+    struct skein_msg_traffic traffic;
+    struct skein_msg_latency latency;
+    uint64_t tcp_rtt_ns, tcp_retransmit_count; /* sampled once a second while there is traffic */
+};
+
+struct skein_msg_close_report {
+    uint64_t unsent_count;        /* queued messages, and requests that never had a peer */
+    uint64_t unconfirmed_count;   /* written, but not confirmed in time */
+    uint64_t unread_count;        /* received, but never taken by the application */
+    struct skein_msg_stats stats; /* the final values */
+};
+
+/* skein_msg_stats_read - read a socket's statistics. The shard's metrics registry has the same
+ * values as skein_msg_*. Does not suspend. */
+void skein_msg_stats_read(struct skein_msg_socket *socket, struct skein_msg_stats *out_stats);
+
+/* skein_msg_peers_visit - call @visit for each connected peer. It must not suspend or call the
+ * socket, and @info is valid only during the call. */
+void skein_msg_peers_visit(struct skein_msg_socket *socket,
+                           void (*visit)(void *arg, const struct skein_msg_peer_info *info),
+                           void *arg);
+
+/* skein_msg_pattern_name - static lower-case names: "req", "sp", "oldest" and so on. */
+const char *skein_msg_pattern_name(enum skein_msg_pattern pattern);
+const char *skein_msg_dialect_name(enum skein_msg_dialect dialect);
+const char *skein_msg_drop_name(enum skein_msg_drop reason);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
