@@ -12,6 +12,8 @@
 extern "C" {
 #endif
 
+struct skein_shard;
+
 /*
  * Timers of a shard: a function is called at an instant, once or again and again. In fibers
  * skein_sleep and the deadlines of calls are simpler; these are for what has no fiber, by the
@@ -44,6 +46,7 @@ struct skein_timer {
     void *arg;
     uint64_t period_ns; /* 0: once */
     uint64_t missed_count;
+    struct skein_shard *shard; /* where it was last armed */
 };
 
 /* skein_timer_init - @fn(@arg) will be called. */

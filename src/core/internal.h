@@ -4,6 +4,8 @@
 
 #include "core/backend.h"
 #include "core/fiber/context.h"
+#include "core/fiber/exceptions.h"
+#include "core/owner.h"
 #include "core/sched/group.h"
 #include "skein/fiber.h"
 #include "core/fiber/stack.h"
@@ -129,6 +131,9 @@ struct skein_shard {
     struct skein_fiber *running;
     struct context scheduler;
     int *errno_at;                 /* the thread's errno */
+    struct exceptions *exceptions; /* the thread's; empty whenever the scheduler runs */
+    const char *suspend_forbidden; /* see owner_forbid_suspending */
+    struct skein_list holds;       /* struct owner_hold */
     struct skein_scope main_scope; /* main alone */
     struct skein_scope root_scope; /* skein_shard_scope */
     int (*main_fn)(void *arg);
@@ -221,6 +226,9 @@ fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)
     }
 }
 
+/* fiber_suspend_slowly - fiber_suspend where that is forbidden or a C++ exception is in flight. */
+__attribute__((cold)) int fiber_suspend_slowly(struct skein_fiber *fiber, bool ends);
+
 /* fiber_suspend - the running fiber hands over to its scheduler; returns, when it runs again, what
  * fiber_ready was given. To be the last thing a function does (see core/fiber/context.h). */
 static inline __attribute__((always_inline)) int
@@ -228,14 +236,27 @@ fiber_suspend(struct skein_fiber *fiber, bool ends)
 {
     struct skein_shard *shard = shard_current; /* sooner there than by way of the fiber */
     fiber->saved_errno = *shard->errno_at;
+    if (__builtin_expect((uintptr_t)shard->suspend_forbidden |
+                             (uintptr_t)shard->exceptions->caught |
+                             shard->exceptions->uncaught_count,
+                         0))
+        return fiber_suspend_slowly(fiber, ends);
     return context_suspend(&fiber->context, &shard->scheduler, ends);
+}
+
+static inline struct skein_shard *
+shard_self(void)
+{
+    if (!shard_current)
+        owner_needs_fiber();
+    return shard_current;
 }
 
 static inline struct skein_fiber *
 fiber_self(void)
 {
-    skein_assert(shard_current != NULL);
-    skein_assert(shard_current->running != NULL);
+    if (!shard_self()->running)
+        owner_needs_fiber();
     return shard_current->running;
 }
 

@@ -2,18 +2,43 @@
 #ifndef CORE_OWNER_H
 #define CORE_OWNER_H
 
+#include "skein/list.h"
 #include "skein/shard.h"
 
 /*
- * Objects that belong to one shard. Such an object stores skein_shard_current() when it is opened,
- * and each of its public functions begins with OWNER_CHECK(object->shard). A call from another
- * shard or thread then ends the process with a message that names the fix, instead of corrupting
- * memory.
+ * Checks for misuse of the runtime. Each ends the process with a message that names the fix, where
+ * the program would otherwise hang or corrupt memory.
  */
 
+/* owner_violated - @function was called on another shard's object, or outside any shard. */
 __attribute__((cold)) _Noreturn void owner_violated(const char *function);
+/* owner_needs_fiber - a call that needs a fiber was made outside one. */
+__attribute__((cold)) _Noreturn void owner_needs_fiber(void);
+/* owner_needs_runtime - a call between shards was made on a shard that has no runtime. */
+__attribute__((cold)) _Noreturn void owner_needs_runtime(void);
 
+/* An object that belongs to one shard stores skein_shard_current() when it is opened, and each of
+ * its public functions begins with OWNER_CHECK(object->shard). */
 #define OWNER_CHECK(shard) \
     (__builtin_expect((shard) == skein_shard_current(), 1) ? (void)0 : owner_violated(__func__))
+
+/*
+ * An object with fibers of its own keeps its shard from ever finishing. It embeds a hold, so that a
+ * main function which returns without closing it gets a message.
+ */
+struct owner_hold {
+    struct skein_list link;
+    const char *close_function; /* a literal */
+};
+
+void owner_hold_acquire(struct owner_hold *hold, const char *close_function);
+/* owner_hold_release - also valid for a zeroed hold. */
+void owner_hold_release(struct owner_hold *hold);
+/* owner_check_holds - the shard's main function has returned; no hold may keep fibers alive. */
+void owner_check_holds(const struct skein_shard *shard);
+
+/* owner_forbid_suspending - until it is called with NULL, a fiber that suspends ends the process
+ * with @message, a literal. It brackets callbacks that must run to completion. */
+void owner_forbid_suspending(const char *message);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -157,6 +158,27 @@ suits(const struct backend_op *op)
            option_of(op->handle, SO_ACCEPTCONN) == 0;
 }
 
+/* Which ring reads ahead on each socket. Another shard that received from the socket or closed it
+ * would lose bytes silently. Higher descriptors go unchecked. */
+static _Atomic(const struct uring *) readers[65536];
+
+static void
+set_reader(int fd, const struct uring *uring)
+{
+    if ((size_t)fd < BASE_COUNT_OF(readers))
+        atomic_store_explicit(&readers[fd], uring, memory_order_relaxed);
+}
+
+static void
+check_no_reader(int fd)
+{
+    if ((size_t)fd < BASE_COUNT_OF(readers) &&
+        atomic_load_explicit(&readers[fd], memory_order_relaxed))
+        base_die(__FILE__, __LINE__,
+                 "a socket was used on one shard after another shard had received from it; call "
+                 "skein_socket_release on the first shard before moving the socket");
+}
+
 static struct uring_stream *
 find(const struct uring *uring, int fd)
 {
@@ -197,6 +219,10 @@ find_or_open(struct uring *uring, const struct backend_op *op)
     list_init(&stream->waiters);
     make_room(uring, fd);
     uring->streams[fd] = stream;
+    if (!stream->listens) {
+        check_no_reader(fd);
+        set_reader(fd, uring);
+    }
     return stream;
 }
 
@@ -337,6 +363,7 @@ leave(struct uring *uring, struct uring_stream *stream, const struct backend_op 
         result = stream->end_result;
     buffers_drop(&uring->buffers, &stream->queue);
     uring->streams[stream->fd] = NULL;
+    set_reader(stream->fd, NULL);
     mem_free(stream);
     return result;
 }
@@ -452,9 +479,12 @@ void
 stream_submit_close(struct uring *uring, struct backend_op *op)
 {
     struct uring_stream *stream = find(uring, op->handle);
-    if (!stream)
+    if (!stream) {
+        check_no_reader(op->handle);
         return;
+    }
     uring->streams[op->handle] = NULL; /* the number may come back before this is over */
+    set_reader(op->handle, NULL);
     stream->close = op;
     uring_op_of(op)->stream = stream;
     buffers_drop(&uring->buffers, &stream->queue);
@@ -497,8 +527,10 @@ stream_free_all(struct uring *uring)
 {
     skein_assert(uring->armed_count == 0);
     for (size_t fd = 0; fd < uring->stream_capacity; fd++) {
-        if (uring->streams[fd])
+        if (uring->streams[fd]) {
             drop_accepted(uring->streams[fd]);
+            set_reader((int)fd, NULL);
+        }
         mem_free(uring->streams[fd]);
     }
     mem_free(uring->streams);

@@ -89,6 +89,18 @@ fiber_end(struct skein_fiber *fiber)
     fiber_drop(fiber);
 }
 
+int
+fiber_suspend_slowly(struct skein_fiber *fiber, bool ends)
+{
+    struct skein_shard *shard = fiber->shard;
+    if (shard->suspend_forbidden)
+        base_die(__FILE__, __LINE__, shard->suspend_forbidden);
+    struct exceptions mine = exceptions_take(shard->exceptions);
+    int rc = context_suspend(&fiber->context, &shard->scheduler, ends);
+    *shard->exceptions = mine;
+    return rc;
+}
+
 static void
 timer_fired(struct skein_timer_node *timer)
 {
@@ -125,6 +137,10 @@ void
 fiber_ready(struct skein_fiber *fiber, int result)
 {
     skein_assert(fiber->magic == FIBER_MAGIC);
+    /* This covers wait queues, locks, channels and scopes, which do not record their shard. The
+     * simulator completes operations while no shard is current. */
+    if (fiber->shard != shard_current && shard_current)
+        owner_violated("a function that wakes a fiber (of a channel, lock, scope or wait queue)");
     skein_assert(fiber->state == FIBER_PARKED);
     list_remove(&fiber->link);
     timer_disarm(&fiber->shard->timers, &fiber->timer);
@@ -176,8 +192,7 @@ skein_fibers_visit(void (*visit)(void *arg, const struct skein_fiber_info *info)
                                          [FIBER_RUNNING] = "running",
                                          [FIBER_PARKED] = "parked",
                                          [FIBER_DONE] = "done"};
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     list_for_each (link, &shard->fibers) {
         const struct skein_fiber *fiber = LIST_ENTRY(link, struct skein_fiber, shard_link);
         struct skein_fiber_info info = {

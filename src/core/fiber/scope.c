@@ -9,12 +9,21 @@ skein_scope_init(struct skein_scope *scope)
     list_init(&scope->fibers);
 }
 
+/* An empty scope belongs to no shard yet. */
+static void
+check_shard(const struct skein_scope *scope, const char *function)
+{
+    if (scope->live_count > 0 && shard_current &&
+        LIST_ENTRY(scope->fibers.next, struct skein_fiber, scope_link)->shard != shard_current)
+        owner_violated(function);
+}
+
 int
 skein_spawn(struct skein_scope *scope, const char *name, void (*fn)(void *arg), void *arg,
             enum skein_stack_class stack_class)
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
+    check_shard(scope, __func__);
     return fiber_spawn(shard, scope, name, fn, arg, stack_class);
 }
 
@@ -27,6 +36,7 @@ skein_scope_set_deadline(struct skein_scope *scope, uint64_t deadline_ns)
 void
 skein_scope_cancel(struct skein_scope *scope)
 {
+    check_shard(scope, __func__);
     scope->cancelled = true;
     list_for_each (link, &scope->fibers)
         fiber_cancel(LIST_ENTRY(link, struct skein_fiber, scope_link));
@@ -62,6 +72,7 @@ void
 skein_scope_join(struct skein_scope *scope)
 {
     struct skein_fiber *self = fiber_self();
+    check_shard(scope, __func__);
     skein_assert(self->scope != scope);
     skein_assert(scope->joiner == NULL);
     scope->joiner = self;

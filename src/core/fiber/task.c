@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/sched/chaos.h"
+#include "core/internal.h"
 
 static void
 task_main(void *arg)
@@ -15,8 +16,7 @@ int
 skein_task_spawn(struct skein_task *task, struct skein_scope *scope, const char *name,
                  int (*fn)(void *arg), void *arg, enum skein_stack_class stack_class)
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     *task = (struct skein_task){.fn = fn, .arg = arg};
     skein_waitq_init(&task->joiners);
     int rc = fiber_spawn(shard, scope, name, task_main, task, stack_class);

@@ -3,9 +3,11 @@
 
 #include "base/mem.h"
 #include "core/internal.h"
+#include "core/owner.h"
 #include "core/io/io_file_stream.h"
 
 struct skein_file_reader {
+    struct skein_shard *shard;
     struct stream_blocks blocks;
     uint64_t block_number;      /* being read from; it lies in blocks[block_number % block_count] */
     uint64_t block_number_next; /* the next to be begun */
@@ -37,6 +39,7 @@ struct skein_file_reader *
 skein_file_reader_open(int handle, const struct skein_file_stream_options *options)
 {
     struct skein_file_reader *reader = mem_zalloc(sizeof(*reader));
+    reader->shard = skein_shard_current();
     uint64_t offset = options ? options->offset : 0;
     stream_blocks_open(&reader->blocks, handle, options);
     reader->at = (uint32_t)(offset % STREAM_ALIGN_BYTES);
@@ -50,6 +53,7 @@ skein_file_reader_close(struct skein_file_reader *reader)
 {
     if (!reader)
         return;
+    OWNER_CHECK(reader->shard);
     stream_blocks_close(&reader->blocks);
     mem_free(reader);
 }
@@ -58,6 +62,7 @@ ssize_t
 skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
                        uint64_t deadline_ns)
 {
+    OWNER_CHECK(reader->shard);
     for (;;) {
         struct stream_block *block = block_of(reader, reader->block_number);
         while (block->busy) {
@@ -84,6 +89,7 @@ skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
 void
 skein_file_reader_skip(struct skein_file_reader *reader, size_t count)
 {
+    OWNER_CHECK(reader->shard);
     const struct stream_block *block = block_of(reader, reader->block_number);
     skein_assert(!block->busy);
     skein_assert(reader->at + count <= block->done);

@@ -5,9 +5,11 @@
 #include "core/internal.h"
 #include "core/io/io_file_stream.h"
 #include "skein/file.h"
+#include "core/owner.h"
 #include "skein/shard.h"
 
 struct skein_file_writer {
+    struct skein_shard *shard;
     struct stream_blocks blocks;
     uint64_t offset; /* of the block being filled */
     uint32_t current, fill;
@@ -20,6 +22,7 @@ struct skein_file_writer *
 skein_file_writer_open(int handle, const struct skein_file_stream_options *options)
 {
     struct skein_file_writer *writer = mem_zalloc(sizeof(*writer));
+    writer->shard = skein_shard_current();
     stream_blocks_open(&writer->blocks, handle, options);
     writer->offset = options ? options->offset : 0;
     skein_assert(!(writer->blocks.flags & SKEIN_FILE_DIRECT) ||
@@ -58,6 +61,7 @@ int
 skein_file_writer_write(struct skein_file_writer *writer, const void *data, size_t count,
                         size_t *out_taken, uint64_t deadline_ns)
 {
+    OWNER_CHECK(writer->shard);
     size_t taken = 0;
     int rc = failure_of(writer);
     while (rc == 0 && taken < count) {
@@ -120,6 +124,7 @@ complete_piece(struct skein_file_writer *writer, uint32_t piece)
 int
 skein_file_writer_flush(struct skein_file_writer *writer)
 {
+    OWNER_CHECK(writer->shard);
     wait_all(writer);
     int rc = failure_of(writer);
     if (rc < 0 || writer->fill == 0)
@@ -149,6 +154,7 @@ skein_file_writer_close(struct skein_file_writer *writer)
 {
     if (!writer)
         return 0;
+    OWNER_CHECK(writer->shard);
     int rc = skein_file_writer_flush(writer);
     if (rc == 0 && writer->padded_from > 0) {
         skein_shield(true);

@@ -95,8 +95,7 @@ pool_close(struct pool *pool)
 static struct pool *
 current_pool(void)
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     if (!shard->pool)
         shard->pool = pool_open(skein_shard_index(), -1, 0);
     return shard->pool;

@@ -10,8 +10,7 @@ skein_huge_open(struct skein_huge *out_huge, size_t bytes)
 {
     if (bytes == 0 || bytes > SIZE_MAX / 2)
         return -SKEIN_ENOMEM;
-    const struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    const struct skein_shard *shard = shard_self();
     int node = shard->pool ? shard->pool->node : -1;
     struct skein_huge huge = {.bytes = (bytes + POOL_CHUNK_BYTES - 1) & ~(POOL_CHUNK_BYTES - 1)};
     huge.data = pool_map(huge.bytes, node, true);

@@ -37,7 +37,8 @@ struct skein_parcel *
 skein_bytes_pack(struct skein_bytes *bytes)
 {
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     struct skein_parcel *parcel = skein_alloc(sizeof(*parcel));
     if (!parcel)
         return NULL;

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "core/sched/run_queue.h"
+#include "core/internal.h"
 #include "skein/metrics.h"
 
 static const struct {
@@ -182,8 +183,7 @@ find(const struct skein_shard *shard, const char *name)
 static struct skein_shard *
 current(void)
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     return shard;
 }
 
@@ -208,6 +208,7 @@ skein_group_open(struct skein_group **out_group, const struct skein_group_option
 void
 skein_group_close(struct skein_group *group)
 {
+    OWNER_CHECK(group->shard);
     skein_assert(group->magic == GROUP_MAGIC);
     skein_assert(group->stats.fibers == 0);
     skein_assert(group->child_count == 0);
@@ -278,6 +279,7 @@ skein_group_name(const struct skein_group *group)
 void
 skein_group_set_shares(struct skein_group *group, uint32_t shares)
 {
+    OWNER_CHECK(group->shard);
     skein_assert(group->magic == GROUP_MAGIC);
     skein_assert(shares > 0 && shares <= SKEIN_GROUP_SHARES_MAX);
     group->stats.shares = shares;
@@ -289,7 +291,7 @@ skein_group_switch(struct skein_group *group)
     struct skein_fiber *fiber = fiber_self();
     struct skein_group *before = fiber->group;
     skein_assert(group->magic == GROUP_MAGIC);
-    skein_assert(group->shard == fiber->shard);
+    OWNER_CHECK(group->shard);
     skein_assert(group->child_count == 0);
     before->stats.fibers--;
     group->stats.fibers++;

@@ -45,6 +45,7 @@ skein_shard_open(struct skein_shard **out_shard, const struct skein_shard_option
         options->fiber_count_max ? options->fiber_count_max : FIBER_COUNT_MAX_DEFAULT;
     list_init(&shard->fibers);
     list_init(&shard->future_work);
+    list_init(&shard->holds);
     timer_wheel_init(&shard->timers, shard->backend->ops->now_ns(shard->backend));
     chaos_open(shard, options->chaos);
     skein_scope_init(&shard->main_scope);
@@ -65,6 +66,7 @@ main_fiber(void *arg)
     shard->main_result = shard->main_fn(shard->main_arg);
     skein_scope_cancel(&shard->root_scope);
     skein_scope_join(&shard->root_scope);
+    owner_check_holds(shard);
 }
 
 void
@@ -80,12 +82,15 @@ skein_shard_start(struct skein_shard *shard, int (*main_fn)(void *arg), void *ar
         base_die(__FILE__, __LINE__, "no memory for the first fiber of a shard");
 }
 
-/* The calling thread is the one that runs the shard. */
-static void
+/* The calling thread is the one that runs the shard. Returns the C++ exceptions that it is
+ * handling, which it gets back when it leaves. */
+static struct exceptions
 enter_thread(struct skein_shard *shard)
 {
     context_init_self(&shard->scheduler);
     shard->errno_at = &errno;
+    shard->exceptions = exceptions_of_thread();
+    return exceptions_take(shard->exceptions);
 }
 
 uint64_t
@@ -94,7 +99,7 @@ skein_shard_turn(struct skein_shard *shard)
     skein_assert(shard->magic == SHARD_MAGIC);
     skein_assert(shard->running == NULL);
     struct skein_shard *previous = shard_set_current(shard);
-    enter_thread(shard);
+    struct exceptions outer = enter_thread(shard);
     if (shard->port)
         port_awake(shard->port);
     uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);
@@ -110,6 +115,7 @@ skein_shard_turn(struct skein_shard *shard)
             break;
     }
     uint64_t next_ns = sched_is_idle(shard) ? timer_next_ns(&shard->timers) : now_ns;
+    *shard->exceptions = outer;
     shard_set_current(previous);
     return next_ns;
 }
@@ -138,7 +144,7 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
     skein_shard_start(shard, main_fn, arg);
     struct skein_shard *previous = shard_set_current(shard);
     const struct backend_ops *ops = shard->backend->ops;
-    enter_thread(shard);
+    struct exceptions outer = enter_thread(shard);
     shard->watch.watch = watch_open(shard, shard->stall_ns == SKEIN_NEVER ? 0 : shard->stall_ns);
     int result = 0;
     for (;;) {
@@ -161,6 +167,7 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
     }
     watch_close(shard->watch.watch);
     shard->watch.watch = NULL;
+    *shard->exceptions = outer;
     shard_set_current(previous);
     return result;
 }
@@ -204,15 +211,13 @@ skein_shard_abandon(struct skein_shard *shard)
 struct skein_scope *
 skein_shard_scope(void)
 {
-    skein_assert(shard_current != NULL);
-    return &shard_current->root_scope;
+    return &shard_self()->root_scope;
 }
 
 struct backend *
 skein_shard_backend(void)
 {
-    skein_assert(shard_current != NULL);
-    return shard_current->backend;
+    return shard_self()->backend;
 }
 
 void

@@ -217,7 +217,6 @@ shard_metrics_open(struct skein_shard *shard)
 struct skein_metrics *
 skein_shard_metrics(void)
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     return shard->metrics;
 }

@@ -29,9 +29,9 @@ skein_timer_init(struct skein_timer *timer, void (*fn)(void *arg), void *arg)
 static void
 arm(struct skein_timer *timer, uint64_t deadline_ns, uint64_t period_ns)
 {
-    skein_assert(shard_current != NULL);
     skein_assert(timer->fn != NULL);
-    timer_disarm(&shard_current->timers, &timer->node);
+    skein_timer_cancel(timer);
+    timer->shard = shard_current;
     timer->period_ns = period_ns;
     if (deadline_ns != SKEIN_NEVER)
         timer_arm(&shard_current->timers, &timer->node, deadline_ns, fire);
@@ -54,8 +54,9 @@ skein_timer_arm_periodic(struct skein_timer *timer, uint64_t first_ns, uint64_t 
 void
 skein_timer_cancel(struct skein_timer *timer)
 {
-    skein_assert(shard_current != NULL);
-    timer_disarm(&shard_current->timers, &timer->node);
+    if (skein_timer_is_armed(timer) && timer->shard != shard_current)
+        owner_violated("a timer function");
+    timer_disarm(&shard_self()->timers, &timer->node);
 }
 
 bool
@@ -73,8 +74,7 @@ skein_timer_deadline_ns(const struct skein_timer *timer)
 uint64_t
 skein_coarse_now_ns(void)
 {
-    struct skein_shard *shard = shard_current;
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     if (shard->coarse_now_ns == 0)
         shard->coarse_now_ns = shard->backend->ops->now_ns(shard->backend);
     return shard->coarse_now_ns;

@@ -135,7 +135,8 @@ int64_t
 skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns)
 {
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     struct call call = {.fn = fn, .arg = arg, .shard = shard};
@@ -147,7 +148,8 @@ int
 skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
 {
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     unsigned count = port->group->count;
     if (skein_cancelled())
         return -SKEIN_ECANCELED;

@@ -25,7 +25,8 @@ static int
 push(unsigned shard, enum mailbox_kind kind, uint64_t word, void *arg)
 {
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     skein_assert(shard < port->group->count);
     struct port_peer *peer = &port->peers[shard];
     if (!mailbox_has_room(&peer->out)) {
@@ -63,7 +64,8 @@ int
 skein_wait_room(unsigned shard, uint64_t deadline_ns)
 {
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     skein_assert(shard < port->group->count);
     return skein_wait(&port->peers[shard].room, deadline_ns);
 }
@@ -89,7 +91,8 @@ skein_foreign_open(void *object, void (*drop)(void *object))
 {
     skein_assert(drop != NULL);
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     struct skein_foreign *foreign = mem_alloc(sizeof(*foreign));
     *foreign = (struct skein_foreign){.home = port, .object = object, .drop = drop};
     return foreign;

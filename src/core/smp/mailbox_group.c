@@ -137,7 +137,6 @@ port_close(struct shard_port *port)
 struct shard_port *
 port_current(void)
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     return shard->port;
 }

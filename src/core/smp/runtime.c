@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "core/fiber/overflow.h"
+#include "core/internal.h"
 #include "core/mem/heap.h"
 
 #define HELPER_COUNT_DEFAULT 2
@@ -255,6 +256,7 @@ struct skein_runtime *
 skein_runtime_self(void)
 {
     struct shard_port *port = port_current();
-    skein_assert(port != NULL);
+    if (!port)
+        owner_needs_runtime();
     return port->group;
 }

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "core/smp/call.h"
+#include "core/owner.h"
 #include "skein/group.h"
 
 /* What an instance's keeper is to do; each includes those before it. */
@@ -16,6 +17,7 @@ struct instance {
     uint64_t invoked_count; /* invocations that run */
     struct skein_waitq changed;
     enum step asked;
+    struct owner_hold hold; /* taken if the shard ends before the service was stopped */
 };
 
 struct skein_service {
@@ -67,8 +69,10 @@ keep(void *arg)
 {
     struct instance *instance = arg;
     struct skein_service *service = instance->service;
-    if (!wait_for_step(instance, STEP_CLOSE))
+    if (!wait_for_step(instance, STEP_CLOSE)) {
+        owner_hold_acquire(&instance->hold, "skein_service_stop or skein_listener_stop");
         return;
+    }
     if (instance->asked == STEP_FORGET) {
         free_instance(instance);
         return;
@@ -238,6 +242,7 @@ skein_service_stop(struct skein_service *service)
 {
     if (!service)
         return;
-    skein_assert(skein_shard_index() == service->home);
+    if (skein_shard_index() != service->home)
+        owner_violated("skein_service_stop or skein_listener_stop");
     stop_first(service, service->count);
 }

@@ -2,6 +2,7 @@
 #include "core/sched/chaos.h"
 #include "core/sync/future.h"
 
+#include "core/internal.h"
 #include "base/mem.h"
 
 #define FUTURE_MAGIC 0x736b667574757265ull
@@ -9,8 +10,7 @@
 struct skein_future *
 future_new(size_t hook_count, void (*drop)(void *value))
 {
-    struct skein_shard *shard = skein_shard_current();
-    skein_assert(shard != NULL);
+    struct skein_shard *shard = shard_self();
     struct skein_future *future =
         mem_zalloc(sizeof(*future) + hook_count * sizeof(future->sources[0]));
     future->magic = FUTURE_MAGIC;
@@ -89,6 +89,7 @@ void
 future_settle(struct skein_future *future, int rc, void *value)
 {
     skein_assert(future->magic == FUTURE_MAGIC);
+    OWNER_CHECK(future->shard);
     skein_assert(rc <= 0);
     skein_assert(rc == 0 || value == NULL);
     if (future->complete) {
@@ -117,7 +118,7 @@ struct skein_future *
 skein_future_ref(struct skein_future *future)
 {
     skein_assert(future->magic == FUTURE_MAGIC);
-    skein_assert(future->shard == skein_shard_current());
+    OWNER_CHECK(future->shard);
     future->ref_count++;
     return future;
 }
@@ -128,6 +129,7 @@ skein_future_unref(struct skein_future *future)
     if (!future)
         return;
     skein_assert(future->magic == FUTURE_MAGIC);
+    OWNER_CHECK(future->shard);
     skein_assert(future->ref_count > 0);
     if (--future->ref_count == 0)
         queue_work(future);
@@ -153,6 +155,7 @@ skein_future_wait(struct skein_future *future, uint64_t deadline_ns, void **out_
 {
     chaos_point();
     skein_assert(future->magic == FUTURE_MAGIC);
+    OWNER_CHECK(future->shard);
     if (!future->complete) {
         int rc = wait_counted(&future->waiters, WAIT_FUTURE, deadline_ns);
         if (rc < 0)
@@ -165,6 +168,7 @@ void
 skein_future_cancel(struct skein_future *future)
 {
     skein_assert(future->magic == FUTURE_MAGIC);
+    OWNER_CHECK(future->shard);
     if (future->complete || future->cancelling)
         return;
     struct skein_future *last = skein_future_ref(future);

@@ -18,6 +18,7 @@ skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *optio
         options->query_count_max == 0 || options->attempt_count > 100)
         return -SKEIN_EINVALID;
     struct skein_dns *dns = mem_zalloc(sizeof(*dns));
+    dns->shard = skein_shard_current();
     list_init(&dns->cached);
     dns->options = *options;
     dns->options.hosts_path = options->hosts_path ? mem_strdup(options->hosts_path) : NULL;
@@ -45,6 +46,7 @@ skein_dns_close(struct skein_dns *dns)
 {
     if (!dns)
         return;
+    OWNER_CHECK(dns->shard);
     skein_assert(dns->pending_count == 0);
     dns_metrics_close(dns);
     dns_cache_deinit(dns);
@@ -57,6 +59,7 @@ skein_dns_close(struct skein_dns *dns)
 void
 skein_dns_stats_read(const struct skein_dns *dns, struct skein_dns_stats *out_stats)
 {
+    OWNER_CHECK(dns->shard);
     *out_stats = dns->stats;
     out_stats->cached_count = dns->cached_count;
 }
@@ -277,6 +280,7 @@ int
 skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family,
                  struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
 {
+    OWNER_CHECK(dns->shard);
     return lookup(dns, name, family, false, out_addresses, deadline_ns);
 }
 
@@ -338,6 +342,7 @@ int
 skein_dns_service(struct skein_dns *dns, const char *name, struct skein_dns_services *out_services,
                   uint64_t deadline_ns)
 {
+    OWNER_CHECK(dns->shard);
     char checked[SKEIN_DNS_NAME_BYTES];
     int rc = dns_name_check(name, checked);
     if (rc < 0)
@@ -389,6 +394,7 @@ int
 skein_dns_reverse(struct skein_dns *dns, const struct skein_addr *addr,
                   char out_name[SKEIN_DNS_NAME_BYTES], uint64_t deadline_ns)
 {
+    OWNER_CHECK(dns->shard);
     char name[SKEIN_DNS_NAME_BYTES];
     dns_files_follow(dns);
     for (size_t i = 0; i < dns->config.host_count; i++) {

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "net/dns/dns_config.h"
 #include "net/dns/dns_wire.h"
+#include "core/owner.h"
 #include "skein/fiber.h"
 
 /*
@@ -18,6 +19,7 @@ struct dns_stamp {
 };
 
 struct skein_dns {
+    struct skein_shard *shard;
     struct skein_dns_options options;
     struct skein_addr servers[DNS_SERVERS_MAX]; /* the options' */
     /* Another one after any call that suspends. */

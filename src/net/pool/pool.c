@@ -31,6 +31,7 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
     if (rc < 0)
         return rc;
     struct skein_pool *pool = mem_zalloc(sizeof(*pool));
+    pool->shard = skein_shard_current();
     pool->options = *options;
     pool->balancer = balancer;
     pool->retry = retry;
@@ -45,6 +46,7 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
         return rc;
     }
     pool_metrics_open(pool);
+    owner_hold_acquire(&pool->hold, "skein_pool_close");
     *out_pool = pool;
     return 0;
 }
@@ -66,6 +68,7 @@ int
 skein_pool_add(struct skein_pool *pool, struct skein_target_id id,
                const struct skein_endpoint *endpoint, uint32_t weight)
 {
+    OWNER_CHECK(pool->shard);
     int rc = skein_balancer_add(pool->balancer, id, weight);
     if (rc < 0)
         return rc;
@@ -95,6 +98,7 @@ drop_target(struct skein_pool *pool, struct pool_target *target)
 int
 skein_pool_remove(struct skein_pool *pool, struct skein_target_id id)
 {
+    OWNER_CHECK(pool->shard);
     struct pool_target *target = find(pool, id);
     if (!target)
         return -SKEIN_ENOTFOUND;
@@ -261,6 +265,7 @@ int
 skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
                    struct skein_pool_conn *out_conn, uint64_t deadline_ns)
 {
+    OWNER_CHECK(pool->shard);
     struct pool_conn *conn = NULL;
     if (ask && ask->avoid_count > TRIED_MAX)
         return -SKEIN_EINVALID;
@@ -290,6 +295,7 @@ void
 skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *handed,
                    enum skein_outcome outcome)
 {
+    OWNER_CHECK(pool->shard);
     struct pool_conn *conn = handed->owned;
     skein_assert(conn != NULL);
     uint64_t now_ns = skein_now_ns();
@@ -310,6 +316,7 @@ skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *handed,
 int
 skein_pool_drain(struct skein_pool *pool, uint64_t deadline_ns)
 {
+    OWNER_CHECK(pool->shard);
     pool->closed = true;
     skein_semaphore_close(&pool->places);
     return skein_gate_close(&pool->gate, deadline_ns);
@@ -320,6 +327,7 @@ skein_pool_close(struct skein_pool *pool)
 {
     if (!pool)
         return;
+    OWNER_CHECK(pool->shard);
     skein_shield(true);
     int rc = skein_pool_drain(pool, SKEIN_NEVER);
     skein_assert(rc == 0);
@@ -329,6 +337,7 @@ skein_pool_close(struct skein_pool *pool)
         drop_target(pool, LIST_ENTRY(pool->targets.next, struct pool_target, link));
     skein_assert(pool->open_count == 0);
     pool_metrics_close(pool);
+    owner_hold_release(&pool->hold);
     skein_balancer_close(pool->balancer);
     mem_free(pool);
     skein_shield(false);
@@ -337,6 +346,7 @@ skein_pool_close(struct skein_pool *pool)
 void
 skein_pool_stats_read(const struct skein_pool *pool, struct skein_pool_stats *out_stats)
 {
+    OWNER_CHECK(pool->shard);
     *out_stats = pool->stats;
     out_stats->open_count = pool->open_count;
     out_stats->idle_count = pool_idle_count(pool);

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "skein/fiber.h"
 #include "skein/pool.h"
+#include "core/owner.h"
 #include "skein/sync.h"
 
 /*
@@ -41,6 +42,8 @@ struct pool_conn {
 };
 
 struct skein_pool {
+    struct skein_shard *shard;
+    struct owner_hold hold;
     struct skein_pool_options options;
     struct skein_balancer *balancer;
     struct skein_list targets;
