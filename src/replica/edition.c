@@ -12,6 +12,8 @@
 #include "skein/shard.h"
 
 #define LOOK_NS UINT64_C(1000000000)
+/* Long enough for two status messages of every member that is up. */
+#define AWAIT_NS UINT64_C(2500000000)
 
 uint32_t
 edition_pack(struct replica_edition edition)
@@ -129,6 +131,35 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     if (raft_propose(replica->raft, data, &index, &term) == 0)
         replica_signal(replica);
     bytes_unref(&data);
+}
+
+static bool
+has_older_member(const struct replica *replica)
+{
+    const struct roster *roster = members_roster(replica);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_COMPARES)
+            return true;
+    }
+    return edition_known(replica->host).log < REPLICA_EDITION_COMPARES;
+}
+
+bool
+edition_holds_sessions(struct replica *replica, uint64_t now_ns)
+{
+    uint64_t *until_ns = &replica->edition_awaited_until_ns;
+    if (replica->edition.log >= REPLICA_EDITION_COMPARES || (*until_ns && now_ns >= *until_ns) ||
+        has_older_member(replica))
+        return false;
+    list_for_each (link, &replica->queue) {
+        if (!LIST_ENTRY(link, struct request, link)->in_session)
+            continue;
+        if (*until_ns == 0)
+            *until_ns = now_ns + AWAIT_NS;
+        return true;
+    }
+    return false;
 }
 
 void

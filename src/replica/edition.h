@@ -52,6 +52,10 @@ bool edition_admits(const struct replica *replica, uint32_t node);
 void edition_heard(struct host *host);
 /* edition_tick - a leader raises the edition when all members read the next one. */
 void edition_tick(struct replica *replica, uint64_t now_ns);
+/* edition_holds_sessions - whether the leader must keep its queue back because a session write is
+ * in it and the edition in which sessions compare commands is about to be set. A new cluster starts
+ * at edition 1. The wait is bounded, because a member that is down keeps the edition low. */
+bool edition_holds_sessions(struct replica *replica, uint64_t now_ns);
 /* edition_apply - an entry that sets it. */
 void edition_apply(struct replica *replica, const struct raft_entry *entry);
 

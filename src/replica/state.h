@@ -243,6 +243,7 @@ struct replica {
     struct log_clock clock;
     struct replica_edition edition; /* as of the last applied entry */
     uint64_t next_edition_ns;
+    uint64_t edition_awaited_until_ns; /* see edition_holds_sessions; 0: not begun */
 
     struct peer_view views[REPLICA_NODES_MAX];
     uint64_t accepted_count; /* acknowledgements by all of them */

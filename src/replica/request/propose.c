@@ -160,7 +160,7 @@ propose_queue(struct replica *replica)
         hand_on(replica, leader == replica->host->raft_id ? 0 : replica_raft_node(leader), now_ns);
         return;
     }
-    if (backlog_is_long(replica))
+    if (backlog_is_long(replica) || edition_holds_sessions(replica, now_ns))
         return;
     /* Group commit: while the log is busy with two writes, the next one gathers. */
     int rc = 1;
