@@ -304,6 +304,33 @@ connect_again(struct sim_op *sop, uint64_t delay_ns)
         sim_event_at(world, &sop->event, world->now_ns + delay_ns);
 }
 
+static bool
+is_loopback(const struct skein_addr *addr)
+{
+    static const uint8_t loopback6[16] = {[15] = 1};
+    return memcmp(addr->ip, loopback6, 16) == 0 ||
+           (memcmp(addr->ip, mapped_prefix, sizeof(mapped_prefix)) == 0 && addr->ip[12] == 127);
+}
+
+static void
+note_refusal(struct sim_net *net, const struct backend_op *op)
+{
+    if (op->unix_addr || !is_loopback(&op->addr))
+        return;
+    list_for_each (link, &net->listeners) {
+        const struct sim_listener *listener = LIST_ENTRY(link, struct sim_listener, link);
+        if (!listener->is_unix && listener->addr.port == op->addr.port &&
+            is_loopback(&listener->addr))
+            net->mistaken_port = op->addr.port;
+    }
+}
+
+uint16_t
+sim_net_mistaken_port(const struct sim_net *net)
+{
+    return net->mistaken_port;
+}
+
 /* The first packet of a connection arrives (or does not). */
 static void
 try_connect(struct sim_net *net, struct sim_op *sop)
@@ -323,6 +350,7 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     uint64_t back_ns = sim_net_latency_ns(net, server->number, client->number);
     struct sim_listener *listener = listener_draw(net, server, op);
     if (!listener) {
+        note_refusal(net, op);
         sim_op_finish(sop, op->unix_addr ? -ENOENT : -ECONNREFUSED, back_ns);
         return;
     }

@@ -66,4 +66,8 @@ void sim_net_connect(struct sim_net *net, struct sim_op *sop);
 /* sim_net_host_down - the host's sockets are gone. @silent: nobody is told. */
 void sim_net_host_down(struct sim_net *net, struct sim_host *host, bool silent);
 
+/* sim_net_mistaken_port - a port that one host dialled on its own loopback address, in vain, while
+ * another host listened on its loopback address; 0 if that never happened. */
+uint16_t sim_net_mistaken_port(const struct sim_net *net);
+
 #endif

@@ -210,6 +210,22 @@ is_refused(const struct skein_sim_options *options, char out_why[SKEIN_SIM_WHY_B
     return false;
 }
 
+/* A list of peers that works on one real machine never forms a cluster here, and all that the user
+ * would see is a workload that fails or does not end. */
+static void
+explain_loopback(struct skein_sim *sim)
+{
+    char first[SKEIN_SIM_WHY_BYTES];
+    uint16_t port = sim_net_mistaken_port(sim->world.net);
+    if (port == 0 || sim->result.verdict == SKEIN_SIM_PASSED)
+        return;
+    memcpy(first, sim->result.why, sizeof(first));
+    snprintf(sim->result.why, sizeof(sim->result.why),
+             "%.80s; port %u was dialled on loopback, but each simulated machine has its own: use "
+             "skein_sim_addr(node, port), which is 10.0.0.NODE, instead of 127.0.0.1",
+             first, port);
+}
+
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
@@ -237,6 +253,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
                         : "something goes round in circles after %llu simulated seconds",
                  (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SIM_SECOND);
     }
+    explain_loopback(&sim);
     close_world(&sim);
     *out_result = sim.result;
     return 0;

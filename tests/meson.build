@@ -13,6 +13,7 @@ if build_tests
   subdir('drill')
   subdir('gdb')
   subdir('inject')
+  subdir('misuse')
   # Beside a redis-server; skips when there is none.
   test('redis_compare', find_program('bash'), args: [files('redis_compare.sh'), skein_exe],
     suite: 'integration', timeout: 180, is_parallel: false)

@@ -16,6 +16,7 @@
 #include "disk/wal/wal_group.h"
 #include "obs/log.h"
 #include "replica/recovery/aside.h"
+#include "replica/recovery/machine_name.h"
 #include "replica/peer/former.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/state.h"
@@ -289,7 +290,11 @@ load_identity(struct host *host, const char *name, uint32_t node, char out_why[5
 static int
 open_directory(struct host *host, const char *name, const uint32_t *nodes, char out_why[512])
 {
+    const char *machine = host->options.machine_ops->name;
+    bool unnamed = false;
     int rc = host_lock(host, out_why);
+    if (rc == 0)
+        rc = machine_name_check(host->data_dir, machine, &unnamed, out_why);
     if (rc == 0)
         rc = rescue_check(host->data_dir, out_why);
     if (rc == 0)
@@ -308,11 +313,14 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
     genesis_init(&host->genesis, name, host->options.node, host->identity.incarnation, nodes,
                  host->options.peer_count);
     host->genesis.join_only = host->options.join || host->identity.rejoined;
-    if (host->identity.state == GENESIS_UNBORN)
-        return 0;
-    genesis_born(&host->genesis, host->identity.state, &host->identity.map);
-    former_leave_behind(host);
-    return recover_start(host, out_why);
+    if (host->identity.state != GENESIS_UNBORN) {
+        genesis_born(&host->genesis, host->identity.state, &host->identity.map);
+        former_leave_behind(host);
+        rc = recover_start(host, out_why);
+    }
+    if (rc == 0 && unnamed)
+        machine_name_write(host->data_dir, machine);
+    return rc;
 }
 
 static int

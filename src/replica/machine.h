@@ -49,7 +49,7 @@ struct replica_source {
 };
 
 struct replica_machine_ops {
-    const char *name;
+    const char *name; /* recorded in the data directory (replica/recovery/machine_name.h) */
     /* The newest edition of commands that apply reads; 0: 1. A command of edition N is submitted
      * only when replica_edition says N: every member reads it then, and goes on doing so. */
     uint16_t edition;

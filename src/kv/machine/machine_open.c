@@ -136,7 +136,7 @@ const struct replica_machine_ops kv_machine_ops = {
 };
 
 const struct replica_machine_ops kv_machine_disk_ops = {
-    .name = "kv on disk",
+    .name = "kv",
     .head_bytes = KV_BATCH_LIMITS_BYTES,
     .edition = KV_EDITION,
     .open = machine_open,

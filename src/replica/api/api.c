@@ -13,6 +13,7 @@
 #include "replica/membership/peers.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/state.h"
+#include "skein/call.h"
 #include "skein/fiber.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -20,14 +21,6 @@
 #define TICK_NS_MIN UINT64_C(1000000)
 #define TICK_NS_MAX UINT64_C(60000000000)
 #define ELECTION_TICKS_MAX 1000u
-
-struct skein_replica {
-    struct replica *replica;
-    const struct skein_machine_ops *ops;
-    struct replica_machine_ops inner_ops;
-    void *config;
-    struct skein_replica *groups; /* handles of the groups behind the first; its own */
-};
 
 /* The inner machine: whose it is, and the user's. */
 struct adapter {
@@ -113,7 +106,11 @@ adapter_apply(void *machine, const struct replica_command *command, struct wire_
     struct adapter *adapter = machine;
     struct skein_command one = outer(command);
     struct skein_reply reply = {out};
+    owner_forbid_suspending(
+        "a state machine's apply callback suspended, which would stall the "
+        "replica; do not sleep, wait or do I/O in apply: leave that work to another fiber");
     adapter->ops->apply(adapter->machine, &one, out ? &reply : NULL);
+    owner_forbid_suspending(NULL);
 }
 
 static void
@@ -122,7 +119,11 @@ adapter_query(void *machine, const struct replica_command *command, struct wire_
     struct adapter *adapter = machine;
     struct skein_command one = outer(command);
     struct skein_reply reply = {out};
+    owner_forbid_suspending(
+        "a state machine's query callback suspended, which would stall the "
+        "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber");
     adapter->ops->query(adapter->machine, &one, &reply);
+    owner_forbid_suspending(NULL);
 }
 
 static int
@@ -153,8 +154,7 @@ adapter_close(void *machine)
     mem_free(adapter);
 }
 
-static const struct replica_machine_ops adapter_ops = {.name = "adapter",
-                                                       .open = adapter_open,
+static const struct replica_machine_ops adapter_ops = {.open = adapter_open,
                                                        .apply = adapter_apply,
                                                        .query = adapter_query,
                                                        .snapshot_save = adapter_save,
@@ -258,7 +258,13 @@ with_groups(struct skein_replica *replica)
     uint32_t count = replica_group_count(replica->replica);
     replica->groups = count > 1 ? mem_zalloc((count - 1) * sizeof *replica) : NULL;
     for (uint32_t i = 1; i < count; i++)
-        replica->groups[i - 1].replica = replica_group(replica->replica, i);
+        replica->groups[i - 1] =
+            (struct skein_replica){.replica = replica_group(replica->replica, i), .node = replica};
+    replica->node = replica;
+    replica->group_count = count;
+    replica->shard = skein_shard_current();
+    replica->shard_index = skein_shard_index();
+    owner_hold_acquire(&replica->hold, "skein_replica_stop");
     return replica;
 }
 
@@ -279,6 +285,7 @@ skein_replica_open(struct skein_replica **out_replica, const struct skein_replic
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
     replica->ops = options->machine;
     replica->inner_ops = adapter_ops;
+    replica->inner_ops.name = options->machine->name;
     replica->inner_ops.edition = options->machine->edition;
     replica->config = options->machine_config;
     rc = open_inner(replica, options, &peers, out_why);
@@ -292,15 +299,17 @@ skein_replica_open(struct skein_replica **out_replica, const struct skein_replic
 struct replica *
 api_replica(const struct skein_replica *replica)
 {
+    OWNER_CHECK(replica->node->shard);
     return replica->replica;
 }
 
 struct skein_replica *
 skein_replica_group(struct skein_replica *replica, uint32_t group)
 {
-    if (group >= replica_group_count(replica->replica))
+    struct skein_replica *node = replica->node;
+    if (group >= node->group_count)
         return NULL;
-    return group == 0 ? replica : &replica->groups[group - 1];
+    return group == 0 ? replica : &node->groups[group - 1];
 }
 
 static ssize_t
@@ -334,6 +343,16 @@ skein_replica_read_at(struct skein_replica *replica, enum skein_read_level level
                       const void *command, size_t count, void *reply, size_t capacity,
                       uint64_t deadline_ns)
 {
+    if (api_is_remote(replica))
+        return api_remote(&(struct api_call){.function = API_READ_AT,
+                                             .replica = replica,
+                                             .kind = level,
+                                             .number = stale_ns,
+                                             .data = command,
+                                             .count = count,
+                                             .out = reply,
+                                             .capacity = capacity,
+                                             .deadline_ns = deadline_ns});
     struct bytes data = bytes_copy(command, count), answer = {0};
     int rc = -SKEIN_EINVALID;
     if (replica_level_name((enum replica_level)level))
@@ -347,12 +366,23 @@ int
 skein_session_open(struct skein_replica *replica, uint64_t ttl_ms, uint64_t *out_session,
                    uint64_t deadline_ns)
 {
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_SESSION_OPEN,
+                                                  .replica = replica,
+                                                  .number = ttl_ms,
+                                                  .out = out_session,
+                                                  .deadline_ns = deadline_ns});
     return replica_session_open(replica->replica, ttl_ms, deadline_ns, out_session);
 }
 
 int
 skein_session_close(struct skein_replica *replica, uint64_t session, uint64_t deadline_ns)
 {
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_SESSION_CLOSE,
+                                                  .replica = replica,
+                                                  .number = session,
+                                                  .deadline_ns = deadline_ns});
     return replica_session_close(replica->replica, session, deadline_ns);
 }
 
@@ -361,6 +391,16 @@ skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t se
                     const void *command, size_t count, void *reply, size_t capacity,
                     uint64_t deadline_ns)
 {
+    if (api_is_remote(replica))
+        return api_remote(&(struct api_call){.function = API_SESSION_WRITE,
+                                             .replica = replica,
+                                             .number = session,
+                                             .sequence = sequence,
+                                             .data = command,
+                                             .count = count,
+                                             .out = reply,
+                                             .capacity = capacity,
+                                             .deadline_ns = deadline_ns});
     struct bytes answer = {0};
     int rc = replica_submit_once(replica->replica, session, sequence, bytes_borrow(command, count),
                                  deadline_ns, &answer);
@@ -371,6 +411,14 @@ ssize_t
 skein_replica_write(struct skein_replica *replica, const void *command, size_t count, void *reply,
                     size_t capacity, uint64_t deadline_ns)
 {
+    if (api_is_remote(replica))
+        return api_remote(&(struct api_call){.function = API_WRITE,
+                                             .replica = replica,
+                                             .data = command,
+                                             .count = count,
+                                             .out = reply,
+                                             .capacity = capacity,
+                                             .deadline_ns = deadline_ns});
     return submit(replica, REPLICA_WRITE, command, count, reply, capacity, deadline_ns);
 }
 
@@ -378,12 +426,26 @@ ssize_t
 skein_replica_read(struct skein_replica *replica, const void *command, size_t count, void *reply,
                    size_t capacity, uint64_t deadline_ns)
 {
+    if (api_is_remote(replica))
+        return api_remote(&(struct api_call){.function = API_READ,
+                                             .replica = replica,
+                                             .data = command,
+                                             .count = count,
+                                             .out = reply,
+                                             .capacity = capacity,
+                                             .deadline_ns = deadline_ns});
     return submit(replica, REPLICA_READ, command, count, reply, capacity, deadline_ns);
 }
 
 void
 skein_replica_status(struct skein_replica *replica, struct skein_replica_status *out_status)
 {
+    if (api_is_remote(replica)) {
+        *out_status = (struct skein_replica_status){.phase = "failed"}; /* if it has stopped */
+        (void)api_remote(
+            &(struct api_call){.function = API_STATUS, .replica = replica, .out = out_status});
+        return;
+    }
     struct replica_status *inner = mem_zalloc(sizeof *inner);
     replica_status(replica->replica, inner);
     *out_status = (struct skein_replica_status){.phase = replica_phase_name(inner->phase),
@@ -402,12 +464,19 @@ skein_replica_status(struct skein_replica *replica, struct skein_replica_status 
 uint32_t
 skein_replica_edition(struct skein_replica *replica)
 {
+    if (api_is_remote(replica)) {
+        int64_t rc = api_remote(&(struct api_call){.function = API_EDITION, .replica = replica});
+        return rc < 0 ? 1 : (uint32_t)rc;
+    }
     return replica_edition(replica->replica).machine;
 }
 
 int
 skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    if (api_is_remote(replica))
+        return (int)api_remote(
+            &(struct api_call){.function = API_FAILURE, .replica = replica, .out_why = out_why});
     return replica_failure(replica->replica, out_why);
 }
 
@@ -415,6 +484,12 @@ int
 skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t deadline_ns,
                      char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_BACKUP,
+                                                  .replica = replica,
+                                                  .data = path,
+                                                  .out_why = out_why,
+                                                  .deadline_ns = deadline_ns});
     return replica_backup_save(replica->replica, path, deadline_ns, out_why);
 }
 
@@ -428,6 +503,7 @@ skein_replica_recover(const char *data_dir, const struct skein_machine_ops *mach
     }
     struct skein_replica stand_in = {
         .ops = machine, .inner_ops = adapter_ops, .config = machine_config};
+    stand_in.inner_ops.name = machine->name;
     stand_in.inner_ops.edition = machine->edition;
     const struct rescue_options options = {.data_dir = data_dir,
                                            .machine_ops = &stand_in.inner_ops,
@@ -444,7 +520,18 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
 {
     if (!replica)
         return;
+    if (api_is_remote(replica)) {
+        (void)api_remote(&(struct api_call){
+            .function = API_STOP, .replica = replica, .deadline_ns = deadline_ns});
+        return;
+    }
+    replica->stopping = true;
     replica_stop(replica->replica, deadline_ns);
+    skein_shield(true);
+    while (atomic_load(&replica->remote_count) > 0)
+        skein_sleep(skein_deadline_in(TICK_NS_MIN));
+    skein_shield(false);
+    owner_hold_release(&replica->hold);
     mem_free(replica->groups);
     mem_free(replica);
 }

@@ -2,11 +2,78 @@
 #ifndef REPLICA_API_H
 #define REPLICA_API_H
 
+#include <stdatomic.h>
+
+#include "core/owner.h"
 #include "replica/replica.h"
+#include "skein/members.h"
 
-struct skein_replica;
+/* The handle of one Raft group. The handle of group 0 also stands for the node. */
+struct skein_replica {
+    struct replica *replica;
+    struct skein_replica *node; /* the handle of group 0 */
+    /* The rest is set in the node's handle only. */
+    const struct skein_machine_ops *ops;
+    struct replica_machine_ops inner_ops;
+    void *config;
+    struct skein_replica *groups; /* the handles of groups 1 and up */
+    uint32_t group_count;
+    struct skein_shard *shard;
+    unsigned shard_index;
+    struct owner_hold hold;
+    bool stopping;
+    _Atomic uint64_t remote_count; /* calls from other shards that are in flight */
+};
 
-/* api_replica - what is behind a handle of skein/replica.h. */
+/* api_replica - what is behind a handle of skein/replica.h. **Runs on** the replica's shard. */
 struct replica *api_replica(const struct skein_replica *replica);
+
+/* api_is_remote - whether the caller is not on the replica's shard. */
+static inline bool
+api_is_remote(const struct skein_replica *replica)
+{
+    return replica->node->shard != skein_shard_current();
+}
+
+/* The public functions that another shard may call. */
+enum api_function {
+    API_WRITE,
+    API_READ,
+    API_READ_AT,
+    API_SESSION_OPEN,
+    API_SESSION_CLOSE,
+    API_SESSION_WRITE,
+    API_BACKUP,
+    API_MEMBERS_CHANGE,
+    API_MEMBERS_TRANSFER,
+    /* From here on they cannot report that the call failed. */
+    API_STATUS,
+    API_EDITION,
+    API_FAILURE,
+    API_MEMBERS_STATUS,
+    API_MEMBERS_LIST,
+    API_STOP,
+};
+
+/* The arguments of one such call; each function uses the fields that it has. */
+struct api_call {
+    enum api_function function;
+    struct skein_replica *replica;
+    const void *data; /* a command, a path or a list of nodes */
+    size_t count;
+    void *out;
+    size_t capacity;
+    char *out_why;
+    uint64_t number; /* a session, a time to live, a staleness or a node */
+    uint64_t sequence;
+    int kind; /* of a read or of a membership change */
+    bool force;
+    uint64_t deadline_ns;
+    bool started; /* on the replica's shard */
+};
+
+/* api_remote - make @call on the replica's shard and return its result. **Runs on** a fiber of
+ * another shard, suspends. */
+int64_t api_remote(struct api_call *call);
 
 #endif

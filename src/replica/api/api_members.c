@@ -22,6 +22,14 @@ int
 skein_members_change(struct skein_replica *replica, enum skein_members_kind kind, const char *nodes,
                      bool force, uint64_t *out_id, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_MEMBERS_CHANGE,
+                                                  .replica = replica,
+                                                  .kind = kind,
+                                                  .data = nodes,
+                                                  .force = force,
+                                                  .out = out_id,
+                                                  .out_why = out_why});
     struct replica_change change = {.kind = (enum replica_change_kind)kind, .force = force};
     struct replica_peers peers = {.count = 0};
     char reason[256] = "";
@@ -42,6 +50,12 @@ skein_members_change(struct skein_replica *replica, enum skein_members_kind kind
 void
 skein_members_status(struct skein_replica *replica, struct skein_members_status *out_status)
 {
+    if (api_is_remote(replica)) {
+        *out_status = (struct skein_members_status){.id = 0}; /* if it has stopped */
+        (void)api_remote(&(struct api_call){
+            .function = API_MEMBERS_STATUS, .replica = replica, .out = out_status});
+        return;
+    }
     struct replica_change_status inner;
     replica_change_status(replica_group(api_replica(replica), 0), &inner);
     *out_status = (struct skein_members_status){
@@ -53,6 +67,11 @@ uint32_t
 skein_members_list(struct skein_replica *replica,
                    struct skein_member out_members[SKEIN_REPLICA_NODES_MAX])
 {
+    if (api_is_remote(replica)) {
+        int64_t rc = api_remote(&(struct api_call){
+            .function = API_MEMBERS_LIST, .replica = replica, .out = out_members});
+        return rc < 0 ? 0 : (uint32_t)rc;
+    }
     struct replica_member members[RAFT_MEMBERS_MAX];
     uint32_t count = replica_members(api_replica(replica), members);
     skein_assert(count <= SKEIN_REPLICA_NODES_MAX);
@@ -71,5 +90,10 @@ int
 skein_members_transfer(struct skein_replica *replica, uint32_t node,
                        char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_MEMBERS_TRANSFER,
+                                                  .replica = replica,
+                                                  .number = node,
+                                                  .out_why = out_why});
     return replica_transfer(api_replica(replica), node, out_why);
 }

@@ -16,6 +16,7 @@
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "replica/recovery/machine_name.h"
 #include "skein/shard.h"
 
 void
@@ -290,6 +291,8 @@ rescue_run(const struct rescue_options *options, struct rescue_report *out_repor
                                             .machine_config = options->machine_config};
     rescue.host = host_create(&replica);
     rc = host_lock(rescue.host, out_why);
+    if (rc == 0)
+        rc = machine_name_check(options->data_dir, options->machine_ops->name, NULL, out_why);
     if (rc == 0)
         rc = go_on(&rescue);
     skein_shield(true);

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/recovery/machine_name.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "disk/smallfile.h"
+#include "obs/log.h"
+
+#define FILE_NAME "machine"
+#define FILE_VERSION 1
+#define FILE_BYTES_MAX 4096
+/* Longer names are compared by this many bytes. */
+#define NAME_BYTES_MAX 64
+
+static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'C', 'H'};
+
+int
+machine_name_check(const char *dir, const char *name, bool *out_missing, char out_why[512])
+{
+    struct bytes stored = {0};
+    char why[512];
+    name = name ? name : "";
+    size_t count = strnlen(name, NAME_BYTES_MAX);
+    bool missing =
+        smallfile_read(dir, FILE_NAME, magic, FILE_VERSION, FILE_BYTES_MAX, &stored, why) < 0;
+    bool same = missing || (stored.count == count && (!count || !memcmp(stored.data, name, count)));
+    if (out_missing)
+        *out_missing = missing;
+    if (!same) {
+        char theirs[NAME_BYTES_MAX + 16], ours[NAME_BYTES_MAX + 16];
+        snprintf(out_why, 512,
+                 "%.160s: was written by the state machine %s, and this program's is %s; use "
+                 "another data directory, or remove the file \"" FILE_NAME
+                 "\" in it if the state machine was only renamed",
+                 dir, obs_quote(theirs, sizeof theirs, (const char *)stored.data, stored.count),
+                 obs_quote(ours, sizeof ours, name, count));
+    }
+    bytes_unref(&stored);
+    return same ? 0 : -SKEIN_EIDENTITY;
+}
+
+void
+machine_name_write(const char *dir, const char *name)
+{
+    name = name ? name : "";
+    int rc =
+        smallfile_write(dir, FILE_NAME, magic, FILE_VERSION, name, strnlen(name, NAME_BYTES_MAX));
+    if (rc < 0)
+        obs_log(OBS_WARN, "replica", "cannot record the name of the state machine", "error=%s",
+                skein_error_name(rc));
+}

@@ -1,0 +1,10 @@
+# SPDX-License-Identifier: Apache-2.0
+# What a new user gets wrong, and what a user may rely on instead.
+test('misuse/messages', executable('misuse_test', 'misuse_test.c',
+    dependencies: [sim_user, replica]), suite: 'unit', timeout: 180)
+test('misuse/replica', executable('misuse_replica_test', 'replica_test.c',
+    dependencies: [sim_user, replica, cmocka]), suite: 'unit', timeout: 180)
+if add_languages('cpp', native: false, required: false)
+  test('misuse/exceptions', executable('misuse_exceptions_test', 'exceptions_test.cc',
+      dependencies: core, override_options: ['cpp_std=c++17']), suite: 'unit', timeout: 120)
+endif
