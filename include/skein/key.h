@@ -80,6 +80,7 @@ void skein_key_wipe(struct skein_key *key);
 bool skein_public_key_verify(const struct skein_public_key *key, const void *data, size_t count,
                              const uint8_t signature[SKEIN_SIGNATURE_BYTES]) SKEIN_MUST_CHECK;
 
+/* skein_public_key_equal - whether two public keys are the same. */
 bool skein_public_key_equal(const struct skein_public_key *a, const struct skein_public_key *b);
 
 /* skein_public_key_format - write the key in lower-case hexadecimal. **Returns** @out_text. */

@@ -48,7 +48,7 @@ enum skein_tls_failure {
     SKEIN_TLS_CONFIG,    /* the options or the files they name are unusable */
     SKEIN_TLS_TRANSPORT, /* the stream underneath failed or ended, or the fiber was cancelled */
     SKEIN_TLS_TIMEOUT,   /* the handshake took too long */
-    SKEIN_TLS_OVERLOAD,  /* dropped as the oldest of too many unfinished handshakes */
+    SKEIN_TLS_OVERLOAD,  /* dropped as the slowest of too many unfinished handshakes */
     SKEIN_TLS_TOO_BIG,   /* the handshake exceeds SKEIN_TLS_HANDSHAKE_BYTES_MAX */
     SKEIN_TLS_PROTOCOL,  /* the peer does not speak TLS, or broke its rules */
     SKEIN_TLS_VERSION,   /* no common TLS version, cipher or kind of credential */
@@ -126,7 +126,7 @@ struct skein_tls_options {
     bool no_resumption; /* neither issue nor use session tickets; raw keys never use them */
 
     uint64_t handshake_timeout_ns; /* 0 means 10 s; a caller's earlier deadline also applies */
-    /* Unfinished server handshakes on each shard; 0 means 512. One more drops the oldest, so
+    /* Unfinished server handshakes on each shard; 0 means 1,024. One more drops the slowest, so
      * stalled clients cannot lock others out. */
     uint32_t handshake_count_max;
 };
@@ -156,7 +156,7 @@ int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *o
 int skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
 
 /* skein_tls_set_key - use another raw key for new handshakes. Does not suspend.
- * **Returns** 0; -SKEIN_EINVALID if the context was opened without `key`. */
+ * **Returns** 0; -SKEIN_EINVALID if the context was opened without `key`; -SKEIN_ENOMEM. */
 int skein_tls_set_key(struct skein_tls *tls, const struct skein_key *key) SKEIN_MUST_CHECK;
 
 /* skein_tls_retain - take another reference, to be dropped with skein_tls_close. Returns @tls. */

@@ -15,3 +15,6 @@ net_case_sources = files('dial_cases.c', 'dns_cases.c', 'dns_fake.c', 'pool_case
   'socket_stream_cases.c')
 # The cases that every implementation of skein/stream.h passes.
 stream_suite = files('../conformance/stream_suite.c')
+# A certificate authority and certificates; needs the dependency `tls` and have_tls.
+tls_fixture = files('tls_fixture.c')
+tls_pair = files('tls_pair.c')

@@ -87,7 +87,7 @@ skein_key_from_seed(struct skein_key *out_key, const uint8_t seed[SKEIN_KEY_SEED
 {
     uint8_t der[KEY_PKCS8_BYTES];
     gnutls_x509_privkey_t parsed;
-    gnutls_datum_t input = datum(der, sizeof(der));
+    gnutls_datum_t input = {der, sizeof(der)};
     if (gnutls_x509_privkey_init(&parsed) < 0)
         return -SKEIN_ENOMEM;
     key_to_pkcs8(seed, der);
@@ -130,7 +130,7 @@ static size_t
 format_pem(const struct skein_key *key, char *out_text, size_t bytes_max)
 {
     uint8_t der[KEY_PKCS8_BYTES];
-    gnutls_datum_t input = datum(der, sizeof(der));
+    gnutls_datum_t input = {der, sizeof(der)};
     key_to_pkcs8(key->seed, der);
     must(gnutls_pem_base64_encode("PRIVATE KEY", &input, out_text, &bytes_max));
     explicit_bzero(der, sizeof(der));

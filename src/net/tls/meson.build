@@ -2,12 +2,22 @@
 # Keys and TLS. Without the feature the functions still link, and fail with -EOPNOTSUPP.
 gnutls = dependency('gnutls', version: '>=3.7.3', required: get_option('tls'))
 have_tls = gnutls.found()
-tls_sources = files('../identity/public_key.c')
+tls_sources = files('../identity/public_key.c', 'failure.c')
 if have_tls
-  tls_sources += files('../identity/key.c')
+  tls_sources += files('../identity/key.c', 'context.c', 'credentials.c', 'explain.c',
+    'handshake.c', 'self_signed.c', 'session.c', 'stream.c', 'ticket.c', 'verify.c')
+  libskein_deps += gnutls
 else
   tls_sources += files('disabled.c')
 endif
 tls_lib = static_library('skein_tls', tls_sources, include_directories: inc, dependencies: gnutls)
 tls = declare_dependency(link_with: tls_lib, dependencies: [net, gnutls])
 libskein_parts += tls_lib
+
+if build_tests and have_tls
+  make_certificates = executable('make_certificates',
+    meson.project_source_root() / 'tests/support/make_certificates.c', tls_fixture,
+    dependencies: tls)
+  test('tls/verify', executable('tls_verify_test', 'verify_test.c', tls_fixture, tls_pair,
+      dependencies: [tls, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+endif

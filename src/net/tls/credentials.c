@@ -1,0 +1,281 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reading certificates, keys and authorities into one generation of credentials. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "net/identity/key_der.h"
+#include "net/tls/context.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+
+#define FILE_BYTES_MAX ((size_t)16 << 20)
+#define NS_PER_S UINT64_C(1000000000)
+
+/* The contents of a source. */
+struct input {
+    const char *name; /* for messages */
+    gnutls_datum_t data;
+    bool from_file;
+};
+
+static bool
+contains(const struct input *input, const char *text)
+{
+    return memmem(input->data.data, input->data.size, text, strlen(text)) != NULL;
+}
+
+static gnutls_x509_crt_fmt_t
+format_of(const struct input *input)
+{
+    return contains(input, "-----BEGIN ") ? GNUTLS_X509_FMT_PEM : GNUTLS_X509_FMT_DER;
+}
+
+static int
+unusable(const struct input *input, const char *wanted, int gnutls_code,
+         struct skein_tls_error *error)
+{
+    const char *cause = gnutls_code < 0 ? gnutls_strerror(gnutls_code) : "it contains none";
+    if (input->data.size == 0)
+        cause = "it is empty";
+    else if (input->data.data[0] >= 0xfe)
+        cause = "it is UTF-16; save it as UTF-8";
+    else if (strstr(wanted, "key") && contains(input, "ENCRYPTED"))
+        cause = "it is encrypted; decrypt it with `openssl pkey`";
+    else if (format_of(input) == GNUTLS_X509_FMT_DER)
+        cause = "it is neither PEM nor DER";
+    else if (gnutls_code == GNUTLS_E_REQUESTED_DATA_NOT_AVAILABLE ||
+             gnutls_code == GNUTLS_E_BASE64_UNEXPECTED_HEADER_ERROR ||
+             gnutls_code == GNUTLS_E_BASE64_DECODING_ERROR)
+        cause = "it has no intact PEM block of that kind";
+    return TLS_CONFIG_ERROR(error, "cannot read %s from %s: %s", wanted, input->name, cause);
+}
+
+static bool
+key_matches(const struct tls_chain *chain)
+{
+    uint8_t ids[2][DIGEST_BYTES] = {0};
+    size_t sizes[2] = {DIGEST_BYTES, DIGEST_BYTES};
+    gnutls_pubkey_t derived;
+    if (gnutls_pubkey_init(&derived) < 0)
+        return false;
+    bool known = gnutls_pubkey_import_privkey(derived, chain->key, 0, 0) >= 0 &&
+                 gnutls_pubkey_get_key_id(derived, GNUTLS_KEYID_USE_SHA256, ids[0], sizes) >= 0 &&
+                 gnutls_pubkey_get_key_id(chain->certificates[0].pubkey, GNUTLS_KEYID_USE_SHA256,
+                                          ids[1], sizes + 1) >= 0;
+    gnutls_pubkey_deinit(derived);
+    return known && memcmp(ids[0], ids[1], DIGEST_BYTES) == 0;
+}
+
+static int
+parse_chain(struct tls_chain *chain, const struct input *certificates, const struct input *key,
+            struct skein_tls_error *error)
+{
+    gnutls_x509_crt_t *list;
+    unsigned count;
+    int rc = gnutls_x509_crt_list_import2(&list, &count, &certificates->data,
+                                          format_of(certificates), 0);
+    if (rc < 0)
+        return unusable(certificates, "a certificate", rc, error);
+    rc = count > 0 && count <= TLS_CHAIN_COUNT_MAX ? 0 : GNUTLS_E_CONSTRAINT_ERROR;
+    for (unsigned i = 0; i < count; i++) {
+        if (rc == 0)
+            rc = gnutls_pcert_import_x509(&chain->certificates[i], list[i], 0);
+        chain->count += rc == 0;
+        if (i == 0)
+            chain->leaf = list[0];
+        else
+            gnutls_x509_crt_deinit(list[i]);
+    }
+    gnutls_free(list);
+    if (count > TLS_CHAIN_COUNT_MAX)
+        return TLS_CONFIG_ERROR(error, "%s holds %u certificates; a chain may have %d",
+                                certificates->name, count, TLS_CHAIN_COUNT_MAX);
+    if (rc < 0)
+        return unusable(certificates, "a certificate", rc, error);
+    rc = gnutls_privkey_init(&chain->key);
+    if (rc == 0)
+        rc = gnutls_privkey_import_x509_raw(chain->key, &key->data, format_of(key), NULL, 0);
+    if (rc < 0)
+        return unusable(key, "a private key", rc, error);
+    if (!key_matches(chain))
+        return TLS_CONFIG_ERROR(error,
+                                "the private key in %s does not match the first "
+                                "certificate in %s",
+                                key->name, certificates->name);
+    return 0;
+}
+
+static int
+add_chain(struct tls_credentials *c, const struct input *certificates, const struct input *key,
+          struct skein_tls_error *error)
+{
+    struct tls_chain *chain = &c->chains[c->chain_count++];
+    int rc = parse_chain(chain, certificates, key, error);
+    if (rc < 0)
+        return rc;
+    uint64_t expiry_s = (uint64_t)gnutls_x509_crt_get_expiration_time(chain->leaf);
+    uint64_t expiry_ns = expiry_s < UINT64_MAX / NS_PER_S ? expiry_s * NS_PER_S : UINT64_MAX;
+    if (c->chain_count == 1 || expiry_ns < c->expiry_wall_ns)
+        c->expiry_wall_ns = expiry_ns;
+    return 0;
+}
+
+static int
+add_self_signed(struct tls_credentials *c, const char *name, struct skein_tls_error *error)
+{
+    struct input certificate = {.name = "the self-signed certificate"}, key = certificate;
+    int rc = tls_self_sign(name, &certificate.data, &key.data);
+    rc = rc < 0 ? TLS_CONFIG_ERROR(error, "cannot make a certificate for \"%s\": %s", name,
+                                   gnutls_strerror(rc))
+                : add_chain(c, &certificate, &key, error);
+    if (key.data.data)
+        explicit_bzero(key.data.data, key.data.size);
+    gnutls_free(key.data.data);
+    gnutls_free(certificate.data.data);
+    return rc;
+}
+
+static int
+add_authorities(struct tls_credentials *c, const struct input *ca, const struct input *crl,
+                struct skein_tls_error *error)
+{
+    int rc = gnutls_x509_trust_list_init(&c->authorities, 0);
+    if (rc == 0)
+        rc = gnutls_x509_trust_list_add_trust_mem(c->authorities, &ca->data, NULL, format_of(ca), 0,
+                                                  0);
+    if (rc <= 0)
+        return unusable(ca, "an authority's certificate", rc, error);
+    if (!crl->name)
+        return 0;
+    rc = gnutls_x509_trust_list_add_trust_mem(c->authorities, NULL, &crl->data, format_of(crl),
+                                              GNUTLS_TL_VERIFY_CRL | GNUTLS_TL_FAIL_ON_INVALID_CRL,
+                                              0);
+    if (rc == GNUTLS_E_CRL_VERIFICATION_ERROR)
+        return TLS_CONFIG_ERROR(error,
+                                "a revocation list in %s is out of date or not signed by "
+                                "an authority in %s",
+                                crl->name, ca->name);
+    return rc <= 0 ? unusable(crl, "a revocation list", rc, error) : 0;
+}
+
+static struct tls_credentials *
+credentials_open(void)
+{
+    struct tls_credentials *c = mem_zalloc(sizeof(*c));
+    c->reference_count = 1;
+    if (gnutls_certificate_allocate_credentials(&c->gnutls) < 0 ||
+        gnutls_session_ticket_key_generate(&c->ticket_key) < 0)
+        mem_exhausted("TLS credentials");
+    return c;
+}
+
+static int
+parse_inputs(struct tls_credentials *c, const struct skein_tls *tls, const struct input *inputs,
+             struct skein_tls_error *error)
+{
+    c->chains = mem_zalloc((tls->source_count / 2) * sizeof(*c->chains));
+    int rc = tls->self_signed_name ? add_self_signed(c, tls->self_signed_name, error) : 0;
+    for (size_t i = TLS_SOURCE_CHAINS; i < tls->source_count && rc == 0; i += 2)
+        rc = add_chain(c, &inputs[i], &inputs[i + 1], error);
+    if (rc == 0 && inputs[TLS_SOURCE_CA].name)
+        rc = add_authorities(c, &inputs[TLS_SOURCE_CA], &inputs[TLS_SOURCE_CRL], error);
+    if (c->chain_count > 0)
+        gnutls_certificate_set_retrieve_function2(c->gnutls, tls_select_chain);
+    return rc;
+}
+
+static int
+read_source(const struct tls_source *source, struct input *out_input, struct skein_tls_error *error)
+{
+    void *data = source->text;
+    size_t count = source->text ? strlen(source->text) : 0;
+    int rc = source->path ? skein_file_load(source->path, FILE_BYTES_MAX, &data, &count) : 0;
+    if (rc < 0)
+        tls_error_set(error, SKEIN_TLS_CONFIG, "cannot read %s: %s", source->path,
+                      skein_error_text(rc));
+    else if (data)
+        *out_input = (struct input){.name = source->path ? source->path : "the PEM text",
+                                    .data = {data, (unsigned)count},
+                                    .from_file = source->path != NULL};
+    return rc;
+}
+
+int
+tls_credentials_load(const struct skein_tls *tls, const struct tls_credentials *current,
+                     struct tls_credentials **out, struct skein_tls_error *error)
+{
+    /* Read everything first: no GnuTLS object is then held across a suspension. */
+    struct input *inputs = mem_zalloc(tls->source_count * sizeof(*inputs));
+    uint8_t digest[DIGEST_BYTES] = {0}, before[DIGEST_BYTES];
+    int rc = 0;
+    for (size_t i = 0; i < tls->source_count && rc == 0; i++) {
+        rc = read_source(&tls->sources[i], &inputs[i], error);
+        memcpy(before, digest, sizeof(before));
+        digest_hmac_sha256(before, sizeof(before), inputs[i].data.data, inputs[i].data.size,
+                           digest);
+    }
+    *out = NULL;
+    if (rc == 0 && (!current || memcmp(current->files_digest, digest, sizeof(digest)) != 0)) {
+        struct tls_credentials *c = credentials_open();
+        memcpy(c->files_digest, digest, sizeof(digest));
+        rc = parse_inputs(c, tls, inputs, error);
+        if (rc < 0)
+            tls_credentials_release(c);
+        else
+            *out = c;
+    }
+    for (size_t i = 0; i < tls->source_count; i++) {
+        if (inputs[i].from_file) {
+            explicit_bzero(inputs[i].data.data, inputs[i].data.size);
+            skein_free(inputs[i].data.data);
+        }
+    }
+    mem_free(inputs);
+    return rc;
+}
+
+struct tls_credentials *
+tls_credentials_from_key(const struct skein_key *key)
+{
+    uint8_t spki[KEY_SPKI_BYTES], pkcs8[KEY_PKCS8_BYTES];
+    key_to_spki(&key->public_key, spki);
+    key_to_pkcs8(key->seed, pkcs8);
+    struct tls_credentials *c = credentials_open();
+    int rc = gnutls_certificate_set_rawpk_key_mem(c->gnutls, &(gnutls_datum_t){spki, sizeof(spki)},
+                                                  &(gnutls_datum_t){pkcs8, sizeof(pkcs8)},
+                                                  GNUTLS_X509_FMT_DER, NULL, 0, NULL, 0, 0);
+    explicit_bzero(pkcs8, sizeof(pkcs8));
+    if (rc >= 0)
+        return c;
+    tls_credentials_release(c);
+    return NULL;
+}
+
+static void
+forget(gnutls_datum_t *secret)
+{
+    if (secret->data)
+        explicit_bzero(secret->data, secret->size);
+    gnutls_free(secret->data);
+}
+
+void
+tls_credentials_release(struct tls_credentials *c)
+{
+    if (!c || --c->reference_count > 0)
+        return;
+    for (size_t i = 0; i < c->chain_count; i++) {
+        for (unsigned j = 0; j < c->chains[i].count; j++)
+            gnutls_pcert_deinit(&c->chains[i].certificates[j]);
+        gnutls_x509_crt_deinit(c->chains[i].leaf);
+        gnutls_privkey_deinit(c->chains[i].key);
+    }
+    for (size_t i = 0; i < TLS_TICKET_COUNT; i++)
+        forget(&c->tickets[i].data);
+    forget(&c->ticket_key);
+    if (c->authorities)
+        gnutls_x509_trust_list_deinit(c->authorities, 1);
+    gnutls_certificate_free_credentials(c->gnutls);
+    mem_free(c->chains);
+    mem_free(c);
+}

@@ -1,0 +1,385 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: every check on a peer refuses what it should and says that it was the one. */
+#include <errno.h>
+#include <gnutls/x509.h>
+#include <string.h>
+
+#include "tests/support/net_fixture.h"
+#include "tests/support/tls_fixture.h"
+#include "tests/support/tls_pair.h"
+
+enum { CLIENT, SERVER };
+
+static struct tls_fixture fixture;
+static char directory[] = "/tmp/skein-tls-XXXXXX";
+
+static const char *
+path_of(char out_path[64], const char *name)
+{
+    snprintf(out_path, 64, "%s/%s", directory, name);
+    return out_path;
+}
+
+static struct skein_tls_certificate
+certificate_of(const struct tls_fixture_cert *cert)
+{
+    return (struct skein_tls_certificate){.chain_pem = cert->pem, .key_pem = cert->key_pem};
+}
+
+/* Whether @side ends the handshake with @failure, and with @words in its message. */
+static bool
+fails(struct tls_pair *pair, size_t side, enum skein_tls_failure failure, const char *words)
+{
+    tls_pair_connect(pair);
+    bool as_expected = pair->errors[side].failure == failure &&
+                       (pair->results[side] == 0) == (failure == SKEIN_TLS_OK) &&
+                       strstr(pair->errors[side].text, words);
+    if (!as_expected)
+        fprintf(stderr, "client: %s\nserver: %s\n", pair->errors[0].text, pair->errors[1].text);
+    return as_expected;
+}
+
+static bool
+outcome(const struct skein_tls_options *client, const struct skein_tls_options *server, size_t side,
+        enum skein_tls_failure failure, const char *words)
+{
+    struct tls_pair pair;
+    tls_pair_open(&pair, client, server);
+    bool as_expected = fails(&pair, side, failure, words);
+    tls_pair_close(&pair);
+    return as_expected;
+}
+
+static bool
+resumes(struct tls_pair *pair)
+{
+    struct skein_tls_info info;
+    skein_assert(tls_pair_connect(pair) && tls_pair_talks(pair));
+    return skein_tls_info(pair->ends[SERVER], &info) == 0 && info.resumed;
+}
+
+static int
+bad_certificates(void *check)
+{
+    const struct tls_fixture_cert *ca = &fixture.ca;
+    const struct {
+        struct tls_fixture_spec spec;
+        enum skein_tls_failure failure;
+        const char *words;
+    } rows[] = {
+        {{"localhost", ca}, SKEIN_TLS_OK, ""},
+        {{"localhost", ca, .padding_bytes = 25000}, SKEIN_TLS_OK, ""},
+        {{"localhost", NULL}, SKEIN_TLS_UNTRUSTED, "not signed by a trusted authority"},
+        {{"localhost", &fixture.client}, SKEIN_TLS_UNTRUSTED, "CN=localhost"},
+        {{"localhost", ca, .shift_days = -40}, SKEIN_TLS_EXPIRED, "has expired"},
+        {{"localhost", ca, .shift_days = 5}, SKEIN_TLS_EXPIRED, "not valid yet"},
+        {{"localhost", ca, .purpose = GNUTLS_KP_CODE_SIGNING}, SKEIN_TLS_UNTRUSTED, "key usage"},
+        {{"localhost", ca, .rsa_bits = 1024}, SKEIN_TLS_UNTRUSTED, "weak"},
+        {{"localhost", ca, .padding_bytes = 40000}, SKEIN_TLS_TOO_BIG, "32768"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct tls_fixture_cert cert;
+        tls_fixture_issue(&cert, &rows[i].spec);
+        for (size_t checker = CLIENT; checker <= SERVER; checker++) {
+            struct skein_tls_options options[2] = {tls_fixture_client_options(&fixture, true),
+                                                   tls_fixture_server_options(&fixture, true)};
+            options[1 - checker].certificate = certificate_of(&cert);
+            CHECK(check, outcome(options, options + 1, checker, rows[i].failure, rows[i].words));
+        }
+        tls_fixture_cert_deinit(&cert);
+    }
+    return 0;
+}
+
+static int
+names(void *check)
+{
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+    struct skein_tls_options server = tls_fixture_server_options(&fixture, false);
+    struct tls_fixture_cert wildcard;
+    struct skein_tls_info info;
+    struct tls_pair pair;
+    tls_fixture_issue(&wildcard, &(struct tls_fixture_spec){"*.example.org", &fixture.ca});
+    struct skein_tls_certificate second = certificate_of(&wildcard);
+    server.sni_certificates = &second;
+    server.sni_certificate_count = 1;
+    tls_pair_open(&pair, &client, &server);
+    static const char *const good[][2] = {{"localhost", "localhost"},
+                                          {"127.0.0.1", ""},
+                                          {"[::1]", ""},
+                                          {"db.example.org.", "db.example.org"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(good); i++) {
+        pair.peer.name = good[i][0];
+        CHECK(check, fails(&pair, CLIENT, SKEIN_TLS_OK, "") &&
+                         skein_tls_info(pair.ends[SERVER], &info) == 0 &&
+                         !strcmp(info.server_name, good[i][1]) && !strcmp(info.version, "TLS1.3"));
+    }
+    static const char *const bad[] = {"example.org", "a.b.example.org", "127.0.0.2"};
+    for (size_t i = 0; i < BASE_COUNT_OF(bad); i++) {
+        pair.peer.name = bad[i];
+        CHECK(check, fails(&pair, CLIENT, SKEIN_TLS_NAME, bad[i]));
+        CHECK(check, pair.results[CLIENT] == -SKEIN_EIDENTITY);
+    }
+    pair.peer.name = NULL;
+    CHECK(check, fails(&pair, CLIENT, SKEIN_TLS_CONFIG, "without its name"));
+    tls_pair_close(&pair);
+    tls_fixture_cert_deinit(&wildcard);
+    return 0;
+}
+
+static int
+chains_and_pins(void *check)
+{
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false), server = {0};
+    struct tls_fixture_cert middle, leaf;
+    char chain[4096];
+    tls_fixture_issue(&middle, &(struct tls_fixture_spec){"middle", &fixture.ca, true});
+    tls_fixture_issue(&leaf, &(struct tls_fixture_spec){"localhost", &middle});
+    server.certificate = certificate_of(&leaf);
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_UNTRUSTED, "intermediate"));
+    snprintf(chain, sizeof(chain), "%s%s", leaf.pem, middle.pem);
+    server.certificate.chain_pem = chain;
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_OK, ""));
+
+    /* Only the leaf proves that it holds its key, so a pin on another certificate is no match. */
+    client.pins = &middle.pin;
+    client.pin_count = 1;
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_PIN, "not pinned"));
+    client = (struct skein_tls_options){.pins = &leaf.pin, .pin_count = 1};
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_OK, ""));
+
+    server = (struct skein_tls_options){.self_signed_name = "localhost"};
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_PIN, "not pinned"));
+    client = (struct skein_tls_options)SKEIN_TLS_OPTIONS_INIT;
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_UNTRUSTED, "trusted authority"));
+    client.insecure_skip_verify = true;
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_OK, ""));
+    tls_fixture_cert_deinit(&middle);
+    tls_fixture_cert_deinit(&leaf);
+    return 0;
+}
+
+static bool
+admit_named(void *name, const struct skein_identity *peer)
+{
+    return strcmp(peer->name, name) == 0;
+}
+
+static int
+mutual(void *check)
+{
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+    struct skein_tls_options server = tls_fixture_server_options(&fixture, true);
+    struct skein_identity identity;
+    struct skein_tls_info info;
+    struct tls_pair pair;
+    char byte, admitted[] = "CN=client";
+    tls_pair_open(&pair, &client, &server);
+    CHECK(check, fails(&pair, SERVER, SKEIN_TLS_NO_CERTIFICATE, "no certificate"));
+    CHECK(check, skein_stream_read(pair.ends[CLIENT], &byte, 1, SKEIN_NEVER) == -SKEIN_EIDENTITY);
+    CHECK(check, skein_tls_info(pair.ends[CLIENT], &info) == 0 &&
+                     strstr(info.error->text, "requires a client certificate"));
+    tls_pair_close(&pair);
+
+    server.client_certificate_optional = true;
+    tls_pair_open(&pair, &client, &server);
+    for (int i = 0; i < 2; i++) {
+        CHECK(check, resumes(&pair) == (i > 0));
+        skein_stream_identity(pair.ends[SERVER], &identity);
+        CHECK(check, identity.kind == SKEIN_IDENTITY_NONE);
+    }
+    tls_pair_close(&pair);
+
+    /* A ticket keeps both identities, and does not bypass admission. */
+    client = tls_fixture_client_options(&fixture, true);
+    server.admit = admit_named;
+    server.admit_arg = admitted;
+    tls_pair_open(&pair, &client, &server);
+    for (int i = 0; i < 3; i++) {
+        CHECK(check, resumes(&pair) == (i > 0));
+        skein_stream_identity(pair.ends[SERVER], &identity);
+        CHECK(check, identity.kind == SKEIN_IDENTITY_CERTIFICATE &&
+                         !memcmp(identity.key, fixture.client.pin.bytes, sizeof(identity.key)));
+        skein_stream_identity(pair.ends[CLIENT], &identity);
+        CHECK(check, !strcmp(identity.name, "CN=localhost"));
+    }
+    admitted[0] = 'X';
+    CHECK(check, fails(&pair, SERVER, SKEIN_TLS_NOT_ADMITTED, "CN=client"));
+    tls_pair_close(&pair);
+
+    server = tls_fixture_server_options(&fixture, false);
+    server.no_resumption = true;
+    tls_pair_open(&pair, &client, &server);
+    for (int i = 0; i < 2; i++)
+        CHECK(check, !resumes(&pair));
+    tls_pair_close(&pair);
+    return 0;
+}
+
+static int
+protocols(void *check)
+{
+    static const char *const list[] = {"h2", "http/1.1", "h2", "other"};
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+    struct skein_tls_options server = tls_fixture_server_options(&fixture, false);
+    struct tls_pair pair;
+    server.protocols = list;
+    server.protocol_count = 2;
+    tls_pair_open(&pair, &client, &server);
+    CHECK(check, tls_pair_connect(&pair) && !skein_stream_protocol(pair.ends[SERVER]));
+    tls_pair_close(&pair);
+    client.protocols = list + 1;
+    client.protocol_count = 2;
+    tls_pair_open(&pair, &client, &server);
+    CHECK(check, tls_pair_connect(&pair));
+    for (size_t i = 0; i < 2; i++)
+        CHECK(check, !strcmp(skein_stream_protocol(pair.ends[i]), "h2"));
+    tls_pair_close(&pair);
+    client.protocols = list + 3;
+    client.protocol_count = 1;
+    for (size_t side = CLIENT; side <= SERVER; side++)
+        CHECK(check, outcome(&client, &server, side, SKEIN_TLS_ALPN, "ALPN"));
+    return 0;
+}
+
+static int
+raw_keys(void *check)
+{
+    struct skein_key keys[3];
+    struct skein_identity identity;
+    struct skein_tls_pin pin;
+    struct tls_pair pair;
+    for (size_t i = 0; i < 3; i++)
+        CHECK(check, skein_key_generate(&keys[i]) == 0);
+    memcpy(pin.bytes, keys[CLIENT].public_key.bytes, sizeof(pin.bytes));
+    struct skein_tls_options client = {.key = &keys[CLIENT]};
+    struct skein_tls_options server = {.key = &keys[SERVER], .pins = &pin, .pin_count = 1};
+    tls_pair_open(&pair, &client, &server);
+    CHECK(check, fails(&pair, CLIENT, SKEIN_TLS_CONFIG, "without its key"));
+    pair.peer.key = &keys[SERVER].public_key;
+    CHECK(check, tls_pair_connect(&pair) && tls_pair_talks(&pair));
+    skein_stream_identity(pair.ends[SERVER], &identity);
+    CHECK(check, identity.kind == SKEIN_IDENTITY_KEY && !memcmp(identity.key, pin.bytes, 32));
+    CHECK(check, skein_tls_set_key(pair.contexts[SERVER], &keys[2]) == 0 && tls_pair_talks(&pair));
+    CHECK(check, fails(&pair, CLIENT, SKEIN_TLS_PIN, ", not "));
+    pair.peer.key = &keys[2].public_key;
+    CHECK(check, fails(&pair, SERVER, SKEIN_TLS_OK, ""));
+    CHECK(check, skein_tls_set_key(pair.contexts[CLIENT], &keys[2]) == 0);
+    CHECK(check, fails(&pair, SERVER, SKEIN_TLS_PIN, "not pinned"));
+
+    /* Claiming a pinned public key is not enough without its seed. */
+    struct skein_key impostor = keys[2];
+    impostor.public_key = keys[CLIENT].public_key;
+    if (skein_tls_set_key(pair.contexts[CLIENT], &impostor) == 0)
+        CHECK(check, fails(&pair, SERVER, SKEIN_TLS_UNTRUSTED, "does not hold the private key"));
+    tls_pair_close(&pair);
+
+    client = tls_fixture_client_options(&fixture, true);
+    CHECK(check, outcome(&client, &server, SERVER, SKEIN_TLS_VERSION, ""));
+    return 0;
+}
+
+static int
+reload(void *check)
+{
+    char paths[4][64];
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, true);
+    struct skein_tls_options server = {
+        .certificate = {path_of(paths[0], "server.pem"), path_of(paths[1], "server.key")},
+        .ca_file = path_of(paths[2], "ca.pem"),
+        .crl_file = path_of(paths[3], "crl.pem"),
+    };
+    struct tls_fixture_cert next;
+    struct skein_identity identity;
+    struct skein_tls_error error;
+    struct tls_pair pair;
+    char *crls[2] = {tls_fixture_revoke(&fixture.ca, &fixture.server),
+                     tls_fixture_revoke(&fixture.ca, &fixture.client)};
+    tls_fixture_issue(&next, &(struct tls_fixture_spec){"localhost", &fixture.ca});
+    tls_fixture_write(&fixture, directory);
+    tls_fixture_write_file(directory, "crl.pem", crls[0]);
+    tls_pair_open(&pair, &client, &server);
+    struct skein_tls *tls = pair.contexts[SERVER];
+    CHECK(check, !resumes(&pair) && skein_tls_reload(tls, &error) == 0);
+
+    tls_fixture_write_file(directory, "server.pem", next.pem);
+    CHECK(check, skein_tls_reload(tls, &error) == -SKEIN_EINVALID);
+    CHECK(check, strstr(error.text, "server.key does not match") && resumes(&pair));
+    tls_fixture_write_file(directory, "server.key", next.key_pem);
+    CHECK(check, skein_tls_reload(tls, &error) == 1 && tls_pair_talks(&pair) && !resumes(&pair));
+    skein_stream_identity(pair.ends[CLIENT], &identity);
+    CHECK(check, !memcmp(identity.key, next.pin.bytes, sizeof(identity.key)));
+
+    tls_fixture_write_file(directory, "crl.pem", crls[1]);
+    CHECK(check, skein_tls_reload(tls, &error) == 1);
+    CHECK(check, fails(&pair, SERVER, SKEIN_TLS_UNTRUSTED, "revoked"));
+    tls_pair_close(&pair);
+    tls_fixture_cert_deinit(&next);
+    free(crls[0]);
+    free(crls[1]);
+    CHECK(check, skein_file_remove_tree(directory) == 0);
+    CHECK(check, skein_tls_open(&tls, &server, &error) == -ENOENT && strstr(error.text, "ca.pem"));
+    return 0;
+}
+
+static int
+configuration(void *check)
+{
+    static const char *const empty[] = {""};
+    const char *pem = fixture.server.pem, *key = fixture.server.key_pem;
+    const struct {
+        struct skein_tls_options options;
+        const char *words;
+    } rows[] = {
+        {{.certificate.chain_pem = pem}, "one private key"},
+        {{.certificate = {.chain_pem = key, .key_pem = pem}}, "cannot read a certificate"},
+        {{.certificate = {.chain_pem = pem, .key_pem = pem}}, "cannot read a private key"},
+        {{.certificate = {.chain_pem = pem, .key_pem = "-----BEGIN ENCRYPTED"}}, "decrypt it"},
+        {{.ca_pem = ""}, "empty"},
+        {{.ca_pem = "hello"}, "neither PEM nor DER"},
+        {{.ca_pem = "\xff\xfe-"}, "UTF-16"},
+        {{.ca_pem = key}, "authority's certificate"},
+        {{.ca_pem = pem, .insecure_skip_verify = true}, "contradicts"},
+        {{.crl_file = "crl.pem"}, "authorities"},
+        {{.protocols = empty, .protocol_count = 1}, "1 to 31"},
+    };
+    struct skein_tls_error error;
+    struct skein_tls *tls = NULL;
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
+        if (!CHECK(check, skein_tls_open(&tls, &rows[i].options, &error) == -SKEIN_EINVALID &&
+                              strstr(error.text, rows[i].words)))
+            fprintf(stderr, "row %zu: %s\n", i, error.text);
+
+    /* One file for both, as an editor on Windows saves it. */
+    char both[4096] = "\xef\xbb\xbf", *at = both + 3;
+    for (size_t i = 0; i < 2; i++)
+        for (const char *c = i ? pem : key; *c; *at++ = *c++)
+            if (*c == '\n')
+                *at++ = '\r';
+    struct skein_tls_options server = {.certificate = {.chain_pem = both, .key_pem = both}};
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+    CHECK(check, outcome(&client, &server, CLIENT, SKEIN_TLS_OK, ""));
+    CHECK(check, outcome(&client, &client, SERVER, SKEIN_TLS_CONFIG, "needs a certificate"));
+    return 0;
+}
+
+static int (*cases[])(void *) = {bad_certificates, names,    chains_and_pins, mutual,
+                                 protocols,        raw_keys, reload,          configuration};
+
+static void
+every_case(void **state)
+{
+    assert_non_null(mkdtemp(directory));
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++)
+        net_test_run(cases[i]);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_case)};
+    tls_fixture_init(&fixture);
+    int failed_count = cmocka_run_group_tests_name("TLS verification", tests, NULL, NULL);
+    tls_fixture_deinit(&fixture);
+    return failed_count;
+}

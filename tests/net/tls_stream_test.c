@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: TLS keeps the contract of a stream, notices tampering and truncation, and bounds what
+ * unfinished handshakes cost. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "tests/conformance/stream_suite.h"
+#include "tests/support/net_fixture.h"
+#include "tests/support/tls_fixture.h"
+#include "tests/support/tls_pair.h"
+
+static struct tls_fixture fixture;
+
+static void
+open_pair(struct tls_pair *pair, bool mutual)
+{
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, mutual);
+    struct skein_tls_options server = tls_fixture_server_options(&fixture, mutual);
+    tls_pair_open(pair, &client, &server);
+}
+
+static int
+contract(void *check)
+{
+    struct tls_pair pair;
+    struct skein_key key;
+    open_pair(&pair, true);
+    pair.over_tcp = true;
+    stream_suite_run(check, &(struct stream_subject){"X.509 over TCP", tls_pair_subject, &pair,
+                                                     true, SKEIN_IDENTITY_CERTIFICATE});
+    tls_pair_close(&pair);
+
+    CHECK(check, skein_key_generate(&key) == 0);
+    tls_pair_open(&pair, &(struct skein_tls_options){.key = &key},
+                  &(struct skein_tls_options){.key = &key});
+    pair.peer = (struct skein_tls_peer){.key = &key.public_key};
+    stream_suite_run(check, &(struct stream_subject){"raw keys over a pipe", tls_pair_subject,
+                                                     &pair, false, SKEIN_IDENTITY_KEY});
+    tls_pair_close(&pair);
+    return 0;
+}
+
+/* Every split of a vector must arrive intact, across record and batch boundaries. */
+static int
+vectors(void *check)
+{
+    static const size_t sizes[] = {1, 16383, 0, 2, 16384, 16385, 5, 131072, 3, 40000, 7};
+    struct iovec iov[BASE_COUNT_OF(sizes)];
+    size_t total = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(sizes); i++)
+        total += sizes[i];
+    uint8_t *sent = mem_alloc(total), *got = mem_alloc(total);
+    skein_entropy(sent, total);
+    for (size_t i = 0, at = 0; i < BASE_COUNT_OF(sizes); at += sizes[i++])
+        iov[i] = (struct iovec){sent + at, sizes[i]};
+    struct tls_pair pair;
+    open_pair(&pair, false);
+    pair.pipe_bytes = 2 * total;
+    if (CHECK(check, tls_pair_connect(&pair))) {
+        CHECK(check, skein_stream_writev(pair.ends[0], iov, BASE_COUNT_OF(iov), SKEIN_NEVER) == 0);
+        CHECK(check, skein_stream_read_all(pair.ends[1], got, total, net_test_soon()) == 0);
+        CHECK(check, memcmp(sent, got, total) == 0);
+    }
+    tls_pair_close(&pair);
+    mem_free(sent);
+    mem_free(got);
+    return 0;
+}
+
+static int
+tampering(void *check)
+{
+    static const char forged[5 + 32] = {23, 3, 3, 0, 32};
+    struct tls_pair pair;
+    struct skein_tls_info info;
+    char text[8];
+    open_pair(&pair, false);
+    CHECK(check, tls_pair_connect(&pair));
+    CHECK(check, skein_tls_info(pair.transports[0], &info) == -SKEIN_EINVALID);
+    CHECK(check, skein_stream_write(pair.ends[0], "ok", 2, SKEIN_NEVER) == 0);
+    CHECK(check, skein_stream_write(pair.transports[0], forged, sizeof(forged), SKEIN_NEVER) == 0);
+    CHECK(check, skein_stream_read(pair.ends[1], text, 8, net_test_soon()) == 2);
+    for (int i = 0; i < 2; i++)
+        CHECK(check, skein_stream_read(pair.ends[1], text, 8, net_test_soon()) == -SKEIN_EPROTO);
+    CHECK(check, skein_tls_info(pair.ends[1], &info) == 0);
+    CHECK(check, info.error->failure == SKEIN_TLS_PROTOCOL);
+
+    /* An end without close_notify is no clean end; a close is. */
+    CHECK(check, tls_pair_connect(&pair));
+    CHECK(check, skein_stream_shutdown(pair.transports[0], SKEIN_NEVER) == 0);
+    CHECK(check, skein_stream_read(pair.ends[1], text, 8, net_test_soon()) == -SKEIN_EEOF);
+    skein_stream_close(pair.ends[1]);
+    pair.ends[1] = NULL;
+    CHECK(check, skein_stream_read(pair.ends[0], text, 8, net_test_soon()) == 0);
+    tls_pair_close(&pair);
+    return 0;
+}
+
+struct lone_server {
+    struct skein_tls *tls;
+    struct skein_stream *ends[2];
+    struct skein_tls_error error;
+    struct skein_task task;
+};
+
+static int
+accept_one(void *arg)
+{
+    struct lone_server *s = arg;
+    return skein_tls_accept(s->tls, &s->ends[1], &s->error, SKEIN_NEVER);
+}
+
+static void
+lone_start(struct lone_server *s, struct skein_scope *scope, struct skein_tls *tls)
+{
+    s->tls = tls;
+    skein_assert(skein_stream_pipe(s->ends, 0) == 0);
+    skein_assert(skein_task_spawn(&s->task, scope, "accept", accept_one, s, SKEIN_STACK_TINY) == 0);
+}
+
+static int
+lone_result(struct lone_server *s)
+{
+    int result = 0;
+    skein_assert(skein_task_join(&s->task, SKEIN_NEVER, &result) == 0);
+    skein_stream_close(s->ends[0]);
+    skein_stream_close(s->ends[1]);
+    return result;
+}
+
+static int
+bad_clients(void *check)
+{
+    struct skein_tls_options options = tls_fixture_server_options(&fixture, false);
+    struct skein_tls *tls;
+    struct skein_scope scope;
+    struct lone_server s;
+    skein_scope_init(&scope);
+    CHECK(check, skein_tls_open(&tls, &options, NULL) == 0);
+
+    lone_start(&s, &scope, tls);
+    CHECK(check, skein_stream_write(s.ends[0], "PING\r\n", 6, SKEIN_NEVER) == 0);
+    CHECK(check, lone_result(&s) == -SKEIN_EPROTO && strstr(s.error.text, "does not speak TLS"));
+
+    lone_start(&s, &scope, tls);
+    CHECK(check, skein_stream_shutdown(s.ends[0], SKEIN_NEVER) == 0);
+    CHECK(check, lone_result(&s) == -SKEIN_EEOF && s.error.failure == SKEIN_TLS_TRANSPORT);
+
+    lone_start(&s, &scope, tls);
+    skein_yield();
+    skein_task_cancel(&s.task);
+    CHECK(check, lone_result(&s) == -SKEIN_ECANCELED);
+
+    /* A ClientHello that claims 16 MiB. */
+    static char record[5 + 16384] = {22, 3, 1, 64, 0, 1, -1, -1, -1};
+    lone_start(&s, &scope, tls);
+    for (int i = 0; i < 3; i++)
+        CHECK(check, skein_stream_write(s.ends[0], record, sizeof(record), SKEIN_NEVER) == 0);
+    CHECK(check, lone_result(&s) == -SKEIN_ETOOBIG && s.error.failure == SKEIN_TLS_TOO_BIG);
+    skein_tls_close(tls);
+
+    options.handshake_timeout_ns = NET_TEST_MS;
+    CHECK(check, skein_tls_open(&tls, &options, NULL) == 0);
+    lone_start(&s, &scope, tls);
+    CHECK(check, lone_result(&s) == -SKEIN_ETIMEDOUT && s.error.failure == SKEIN_TLS_TIMEOUT);
+    skein_tls_close(tls);
+    skein_scope_join(&scope);
+    return 0;
+}
+
+static int
+stalled_clients(void *check)
+{
+    enum { LIMIT = 4, COUNT = 10 };
+    struct skein_tls_options client = tls_fixture_client_options(&fixture, false);
+    struct skein_tls_options server = tls_fixture_server_options(&fixture, false);
+    struct lone_server stalled[COUNT];
+    struct skein_tls_stats stats;
+    struct skein_scope scope;
+    struct tls_pair pair;
+    server.handshake_count_max = LIMIT;
+    tls_pair_open(&pair, &client, &server);
+    skein_scope_init(&scope);
+    for (size_t i = 0; i < COUNT; i++)
+        lone_start(&stalled[i], &scope, pair.contexts[1]);
+    for (size_t i = 0; i < COUNT - LIMIT; i++)
+        CHECK(check, lone_result(&stalled[i]) == -SKEIN_EBUSY &&
+                         stalled[i].error.failure == SKEIN_TLS_OVERLOAD);
+    CHECK(check, tls_pair_connect(&pair) && tls_pair_talks(&pair));
+    CHECK(check, lone_result(&stalled[COUNT - LIMIT]) == -SKEIN_EBUSY);
+    skein_tls_stats_read(pair.contexts[1], &stats);
+    CHECK(check, stats.pending_count == LIMIT - 1 && stats.handshake_count == 1);
+    CHECK(check, stats.failure_counts[SKEIN_TLS_OVERLOAD] == COUNT - LIMIT + 1);
+    skein_scope_cancel(&scope);
+    for (size_t i = COUNT - LIMIT + 1; i < COUNT; i++)
+        CHECK(check, lone_result(&stalled[i]) == -SKEIN_ECANCELED);
+    skein_scope_join(&scope);
+    tls_pair_close(&pair);
+    return 0;
+}
+
+static int
+connect_one(void *arg)
+{
+    return tls_pair_connect(arg) ? 0 : -SKEIN_EPROTO;
+}
+
+/* However many handshakes are ready, other fibers run between any two of them. */
+static int
+handshakes_take_turns(void *check)
+{
+    enum { COUNT = 16 };
+    struct tls_pair pairs[COUNT];
+    struct skein_task tasks[COUNT];
+    struct skein_tls_stats stats = {0};
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    open_pair(&pairs[0], false);
+    for (size_t i = 0; i < COUNT; i++) {
+        pairs[i] = pairs[0];
+        CHECK(check, skein_task_spawn(&tasks[i], &scope, "pair", connect_one, &pairs[i],
+                                      SKEIN_STACK_SMALL) == 0);
+    }
+    for (int round = 0; stats.handshake_count < COUNT && CHECK(check, round < 10000); round++) {
+        uint64_t before = stats.handshake_count;
+        skein_yield();
+        skein_tls_stats_read(pairs[0].contexts[1], &stats);
+        CHECK(check, stats.handshake_count <= before + 1);
+    }
+    skein_scope_join(&scope);
+    for (size_t i = 1; i < COUNT; i++) {
+        skein_stream_close(pairs[i].ends[0]);
+        skein_stream_close(pairs[i].ends[1]);
+    }
+    tls_pair_close(&pairs[0]);
+    return 0;
+}
+
+static int (*cases[])(void *) = {contract,    vectors,         tampering,
+                                 bad_clients, stalled_clients, handshakes_take_turns};
+
+static void
+every_case(void **state)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++)
+        net_test_run(cases[i]);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_case)};
+    tls_fixture_init(&fixture);
+    int failed_count = cmocka_run_group_tests_name("TLS streams", tests, NULL, NULL);
+    tls_fixture_deinit(&fixture);
+    return failed_count;
+}
