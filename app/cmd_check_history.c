@@ -27,13 +27,13 @@ struct check_flags {
 static const struct flags_row rows[] = {
     {.name = "model",
      .value = "NAME",
-     .help = "register, kv or store; without it, what the file looks like",
+     .help = "register, kv or store. By default it is detected from the file.",
      .parse = flags_parse_text,
      FLAGS_FIELD(struct check_flags, model)},
     {.name = "timeout",
      .value = "SECONDS",
      .fallback = "60",
-     .help = "give up after this long",
+     .help = "Give up after this long.",
      .parse = flags_parse_number,
      FLAGS_FIELD(struct check_flags, timeout_ns),
      .min = 1,
@@ -42,13 +42,13 @@ static const struct flags_row rows[] = {
     {.name = "memory",
      .value = "BYTES",
      .fallback = "2G",
-     .help = "for the history and the search together",
+     .help = "The memory limit for the history and the search together.",
      .parse = flags_parse_bytes,
      FLAGS_FIELD(struct check_flags, memory_bytes),
      .min = 1 << 20,
      .max = (uint64_t)1 << 50},
     {.name = "json",
-     .help = "the verdict as one line of JSON",
+     .help = "Print the verdict as one line of JSON.",
      .parse = flags_parse_switch,
      FLAGS_FIELD(struct check_flags, json)},
 };
@@ -56,15 +56,15 @@ static const struct flags_row rows[] = {
 static const struct flags_command check_command = {
     .name = "check-history",
     .usage = "FILE [OPTION...]",
-    .summary = "whether a recorded history of clients is linearizable",
+    .summary = "check a history of clients for linearizability",
     .details =
-        "FILE (\"-\": standard input) is a log of Jepsen's register tests, a file of EDN maps "
-        "with\n"
-        "get, put and append or with read, write and cas, or what skein's own drill and simulator\n"
-        "write. Of a history that is not linearizable the smallest part that cannot be ordered is\n"
-        "shown.\n\n"
-        "Exit status: 0 linearizable; 1 not linearizable; 2 the file cannot be read; 3 undecided\n"
-        "within --timeout and --memory; 64 the command line is wrong.\n",
+        "FILE (\"-\" for standard input) is a log of Jepsen's register tests, a file of EDN\n"
+        "maps with get, put and append or with read, write and cas, or a history from\n"
+        "skein sim or the kill drill. If the history is not linearizable, the smallest\n"
+        "part that was found to be impossible is shown.\n"
+        "\n"
+        "Exit status: 0 linearizable; 1 not linearizable; 2 the file cannot be read; 3\n"
+        "undecided within --timeout and --memory; 64 usage error.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 1,

@@ -37,21 +37,21 @@ struct client_call {
 
 static const struct flags_row rows[] = {
     {"connect", "LIST", NODES_DEFAULT,
-     "Nodes to try, in this order, separated by commas; any of them serves.", nodes_parse,
+     "Client addresses of the nodes to try in order, separated by commas.", nodes_parse,
      FLAGS_FIELD(struct client_options, nodes)},
-    {"timeout-ms", "MS", "10000", "How long to try.", flags_parse_number,
+    {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
 };
 
 #define READ_LEVELS "linearizable, lease, follower or stale:MS"
 static const struct flags_row get_rows[] = {
     {"connect", "LIST", NODES_DEFAULT,
-     "Nodes to try, in this order, separated by commas; any of them serves.", nodes_parse,
+     "Client addresses of the nodes to try in order, separated by commas.", nodes_parse,
      FLAGS_FIELD(struct client_options, nodes)},
-    {"timeout-ms", "MS", "10000", "How long to try.", flags_parse_number,
+    {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
     {"read-level", "LEVEL", "linearizable",
-     "How fresh: " READ_LEVELS " (at most so many milliseconds old).", flags_parse_text,
+     "The read consistency: " READ_LEVELS " (at most MS milliseconds old).", flags_parse_text,
      FLAGS_FIELD(struct client_options, read_level)},
 };
 
@@ -59,8 +59,8 @@ static const struct flags_command get_command = {
     .name = "get",
     .usage = "[OPTION...] KEY",
     .summary = "print the value of a key",
-    .details = "Prints the value and a newline. Exit status: 0; 2 when there is no such key (with\n"
-               "\"(nil)\" on standard error); 1 on a failure.",
+    .details = "Prints the value and a newline. Exit status: 0 found; 1 failure; 2 no such key,\n"
+               "with \"(nil)\" on standard error.",
     .rows = get_rows,
     .row_count = BASE_COUNT_OF(get_rows),
     .argument_min = 1,
@@ -70,9 +70,9 @@ static const struct flags_command set_command = {
     .name = "set",
     .usage = "[OPTION...] KEY VALUE",
     .summary = "set a key to a value",
-    .details = "Prints OK when a majority of the nodes has it on disk. Exit status: 0; 1 on a\n"
-               "failure, which says whether the write may have been carried out; it is never\n"
-               "carried out twice.",
+    .details = "Prints OK once a majority of the nodes has the value on disk. Retries never\n"
+               "apply the write twice. Exit status: 0 done; 1 failure, with a message that says\n"
+               "whether the write may have been applied.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 2,
@@ -82,9 +82,9 @@ static const struct flags_command del_command = {
     .name = "del",
     .usage = "[OPTION...] KEY...",
     .summary = "delete keys",
-    .details =
-        "Prints how many there were. Exit status: 0; 1 on a failure, which says whether the\n"
-        "deletion may have been carried out; it is never carried out twice.",
+    .details = "Prints how many of the keys existed. Retries never apply the deletion twice.\n"
+               "Exit status: 0 done; 1 failure, with a message that says whether the deletion\n"
+               "may have been applied.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 1,

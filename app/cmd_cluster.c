@@ -17,53 +17,49 @@
 #define HAND_OVER_NS (1000 * UINT64_C(1000000))
 
 static const struct flags_row rows[] = {
-    {"wait", NULL, NULL, "Wait until the change is carried out, and say how it comes on.",
+    {"wait", NULL, NULL,
+     "Wait until the change is complete, report progress, and resubmit it after a failover.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, wait)},
     {"force", NULL, NULL,
-     "Also when a majority of the voters would not answer afterwards. No acknowledged write is "
-     "lost by it, but nothing is served until a majority answers.",
+     "Make the change even if a majority of the new voters is unreachable. No acknowledged write "
+     "is lost, but the cluster is unavailable until a majority is up.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
     {"connect", "LIST", NODES_DEFAULT,
-     "Nodes to ask for the leader, separated by commas: where their clients connect.", nodes_parse,
+     "Client addresses of the nodes to ask for the leader, separated by commas.", nodes_parse,
      FLAGS_FIELD(struct cluster_options, nodes)},
-    {"data", "DIR", NULL, "recover: the data directory of a node that is stopped.",
-     flags_parse_text, FLAGS_FIELD(struct cluster_options, data_dir)},
+    {"data", "DIR", NULL, "recover: the data directory of a stopped node.", flags_parse_text,
+     FLAGS_FIELD(struct cluster_options, data_dir)},
     {"accept-loss", NULL, NULL,
-     "recover: do it, although writes that were acknowledged may be lost. Without it nothing is "
+     "recover: proceed although acknowledged writes may be lost. Without this flag, nothing is "
      "changed.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, accept_loss)},
-    {"timeout-ms", "MS", "60000", "How long to try, and to wait.", flags_parse_number,
+    {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
 };
 
 static const struct flags_command cluster_command = {
     .name = "cluster",
     .usage = "ACTION [NODE...] [OPTION...]",
-    .summary = "the members of a cluster, and changes of them",
-    .details =
-        "members                        who they are and how they do\n"
-        "add NODE=ADDR:PORT...          take new nodes in as voters (learners until they caught "
-        "up)\n"
-        "learner NODE=ADDR:PORT...      take new nodes in as learners, which do not vote\n"
-        "remove NODE...                 take members out; they stop themselves\n"
-        "promote NODE..., demote NODE...  make learners voters, and voters learners\n"
-        "replace NODE NODE=ADDR:PORT    let a new node take a member's place\n"
-        "set NODE[=ADDR:PORT]...        make these the voters at once, and remove all others\n"
-        "transfer NODE                  let this node lead, all groups if there are several\n"
-        "stepdown [NODE]                let others lead what this node leads; default: the "
-        "leader\n"
-        "recover --data DIR             a majority of the voters is lost for ever: begin a new "
-        "cluster with\n"
-        "                               what one node that is left holds (shows it; --accept-loss "
-        "does it)\n\n"
-        "ADDR:PORT is where the node's peers reach it. A node is started before or after it is "
-        "added, with\n"
-        "--join and with itself and the members in --peers. Nodes with several groups change in "
-        "all of\n"
-        "them. Exit status: 0 done, or begun without --wait; 1 refused or failed, with the "
-        "reason.",
+    .summary = "list or change the members and the leader",
+    .details = "members                      list the members and their state\n"
+               "add NODE=ADDR:PORT...        add voters (learners until they have caught up)\n"
+               "learner NODE=ADDR:PORT...    add learners, which do not vote\n"
+               "remove NODE...               remove members; they then exit\n"
+               "promote NODE...              turn learners into voters\n"
+               "demote NODE...               turn voters into learners\n"
+               "replace NODE NODE=ADDR:PORT  replace a member with a new node\n"
+               "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n"
+               "transfer NODE                make this node the leader of every Raft group\n"
+               "stepdown [NODE]              move leadership off this node (default: the leader)\n"
+               "recover --data DIR           after permanently losing a majority, create a new\n"
+               "                             cluster from one node's data (needs --accept-loss)\n"
+               "\n"
+               "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
+               "it, with --join and with itself and the members in --peers. A change applies to\n"
+               "all Raft groups. Exit status: 0 done, or started without --wait; 1 refused or\n"
+               "failed.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 1,

@@ -20,34 +20,34 @@
 #include "skein/error.h"
 
 static const struct flags_row rows[] = {
-    {"nodes", "N", "3", "How many nodes.", flags_parse_number,
+    {"nodes", "N", "3", "The number of nodes.", flags_parse_number,
      FLAGS_FIELD(struct dev_options, nodes), 1, DEV_NODES_MAX},
     {"data", "DIR", "skein-data",
-     "Where the nodes keep their data, one folder and one log file each: DIR/node-1, "
-     "DIR/node-1.log. Made when absent. The default is in the current folder.",
+     "The directory for each node's data and log file (DIR/node-1, DIR/node-1.log). It is created "
+     "if needed.",
      flags_parse_text, FLAGS_FIELD(struct dev_options, data_dir), .max = 4000},
     {"base-port", "PORT", "7001",
-     "Clients connect to this port and the following ones of 127.0.0.1, a port a node; the nodes "
-     "talk to each other on ports 100 higher and serve their metrics on ports 200 higher.",
+     "The first node's client port on 127.0.0.1; the other nodes use the following ports. Peer "
+     "ports are 100 higher, and metrics ports 200 higher.",
      flags_parse_number, FLAGS_FIELD(struct dev_options, base_port), 1, 65000},
     {"store", "NAME", "memory",
      "memory or lmdb: where the nodes keep their keys (see skein serve --help).", serve_parse_store,
      FLAGS_FIELD(struct dev_options, store)},
-    {"groups", "N", "1", "Groups that the keys are shared out over (see skein serve --help).",
-     flags_parse_number, FLAGS_FIELD(struct dev_options, groups), 1, KV_GROUPS_MAX},
-    {"no-restart", NULL, NULL, "Leave a node that ended as it is.", flags_parse_switch,
+    {"groups", "N", "1", "The number of Raft groups (see skein serve --help).", flags_parse_number,
+     FLAGS_FIELD(struct dev_options, groups), 1, KV_GROUPS_MAX},
+    {"no-restart", NULL, NULL, "Do not restart a node that exits.", flags_parse_switch,
      FLAGS_FIELD(struct dev_options, no_restart)},
 };
 
 static const struct flags_command dev_command = {
     .name = "dev",
     .usage = "[--nodes N] [--data DIR] [--no-restart] [OPTION...]",
-    .summary = "a local cluster under one foreground process",
-    .details =
-        "Each node is a process of its own (skein serve); one that dies is started again. On a\n"
-        "terminal a table shows how they are, elsewhere one line is printed for each event.\n"
-        "Ctrl-C or SIGTERM ends them in good order and exits 0; the data stays. Variables like\n"
-        "SKEIN_LOG_LEVEL or SKEIN_VALUE_BYTES_MAX reach the nodes (see skein serve --help).",
+    .summary = "run a local cluster in the foreground",
+    .details = "Each node is a separate skein serve process, and is restarted if it dies. On a\n"
+               "terminal a table shows the nodes' state; otherwise each event is printed as a\n"
+               "line. Ctrl-C or SIGTERM shuts the nodes down gracefully, keeps their data and\n"
+               "exits with 0. The nodes inherit variables such as SKEIN_LOG_LEVEL (see skein\n"
+               "serve --help).",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };

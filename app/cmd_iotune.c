@@ -48,13 +48,13 @@ struct iotune {
 };
 
 static const struct flags_row rows[] = {
-    {"dir", "DIR", NULL, "A folder on the disk: a file is made there and removed again.",
+    {"dir", "DIR", NULL, "A directory on the disk to measure. A temporary file is created there.",
      flags_parse_text, FLAGS_FIELD(struct iotune_options, dir), .max = 4096, .required = true},
     {"out", "FILE", "skein-io.properties",
-     "Where the result goes, for skein serve --io-properties. An old one is replaced.",
+     "The result file, for skein serve --io-properties. An existing file is replaced.",
      flags_parse_text, FLAGS_FIELD(struct iotune_options, out), .max = 4000},
     {"file-bytes", "BYTES", "256M",
-     "Size of the file: larger than the cache of the disk for a true figure.", flags_parse_bytes,
+     "The size of the temporary file. Make it larger than the disk's cache.", flags_parse_bytes,
      FLAGS_FIELD(struct iotune_options, file_bytes), 16 << 20, UINT64_C(1) << 40},
     {"seconds", "N", "20", "How long to measure, after the file is written.", flags_parse_number,
      FLAGS_FIELD(struct iotune_options, duration_ns), 1, 3600, SECOND_NS},
@@ -64,8 +64,7 @@ static const struct flags_command iotune_command = {
     .name = "iotune",
     .usage = "--dir DIR [OPTION...]",
     .summary = "measure a disk, for skein serve --io-properties",
-    .details = "Measure while nothing else uses the disk. Exit status: 0; 1 on a failure, which is "
-               "named.",
+    .details = "Measure while nothing else uses the disk. Exit status: 0 done; 1 failure.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };

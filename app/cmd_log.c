@@ -22,24 +22,24 @@ struct log_options {
 };
 
 static const struct flags_row rows[] = {
-    {"entries", NULL, NULL, "inspect: list every entry, too.", flags_parse_switch,
+    {"entries", NULL, NULL, "inspect: also list every entry.", flags_parse_switch,
      FLAGS_FIELD(struct log_options, entries)},
-    {"json", NULL, NULL, "One JSON object instead of a table.", flags_parse_switch,
+    {"json", NULL, NULL, "Print one JSON object instead of a table.", flags_parse_switch,
      FLAGS_FIELD(struct log_options, json)},
 };
 
 static const struct flags_command log_command = {
     .name = "log",
     .usage = "inspect|verify DIR [--entries] [--json]",
-    .summary = "what a node's log holds, and whether it is whole",
-    .details =
-        "DIR is a node's data directory, or the wal directory in it. Nothing is changed; look at\n"
-        "a stopped node, what a running one is writing may be shown as torn. In a data\n"
-        "directory the newest checkpoint of each group is read, too; an LMDB table is not.\n"
-        "\n"
-        "Exit status: 0 whole, or with a torn end that was never acknowledged; 1 it cannot be\n"
-        "read; 2 damaged, and the peers can repair it; 3 damaged beyond that: the node sets it\n"
-        "aside and joins anew, or refuses it.",
+    .summary = "inspect or verify a node's write-ahead log",
+    .details = "DIR is a node's data directory, or the wal directory in it. Nothing is changed.\n"
+               "Stop the node first, because a write in progress can look torn. In a data\n"
+               "directory, the newest checkpoint of each Raft group is verified too, but an LMDB\n"
+               "table is not.\n"
+               "\n"
+               "Exit status: 0 intact, or with a torn final write that was never acknowledged; 1\n"
+               "unreadable; 2 corrupt, and peers can repair it; 3 corrupt beyond repair, so the\n"
+               "node will quarantine it and rejoin, or refuse to start.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 2,

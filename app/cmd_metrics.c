@@ -37,8 +37,7 @@ parse_format(const struct flags_row *row, const char *text, void *field, char ou
 
 static const struct flags_row rows[] = {
     {"connect", "ADDR:PORT", "127.0.0.1:7201",
-     "Where the node serves its metrics: its --metrics. The default is the first node of skein "
-     "dev.",
+     "The node's --metrics address. The default is the first node of skein dev.",
      flags_parse_address, FLAGS_FIELD(struct metrics_options, addr),
      /* Elsewhere SKEIN_CONNECT is where clients connect, and a list. */
      .env = "metrics"},
@@ -51,8 +50,8 @@ static const struct flags_row rows[] = {
 static const struct flags_command metrics_command = {
     .name = "metrics",
     .usage = "[--connect ADDR:PORT] [--format NAME]",
-    .summary = "the metrics of a node",
-    .details = "Exit status: 0; 1 when the node does not answer.",
+    .summary = "print the metrics of a node",
+    .details = "Exit status: 0 done; 1 the node does not answer.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };

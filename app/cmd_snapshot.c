@@ -43,15 +43,15 @@ struct snapshot_options {
 
 static const struct flags_row rows[] = {
     {"connect", "LIST", NODES_DEFAULT,
-     "save: nodes to ask, separated by commas; the one that leads is saved.", nodes_parse,
-     FLAGS_FIELD(struct snapshot_options, nodes)},
-    {"timeout-ms", "MS", "60000", "save: give up when nothing comes for so long.",
+     "save: client addresses of the nodes, separated by commas. The leader's state is saved.",
+     nodes_parse, FLAGS_FIELD(struct snapshot_options, nodes)},
+    {"timeout-ms", "MS", "60000", "save: give up after receiving nothing for this long.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
-    {"data", "DIR", NULL, "restore: the new node's data directory; absent, or empty.",
+    {"data", "DIR", NULL, "restore: the new node's data directory, which must be absent or empty.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, data_dir)},
     {"node", "N", "1", "restore: the new node's number.", flags_parse_number,
      FLAGS_FIELD(struct snapshot_options, node), 1, 65535},
-    {"cluster", "NAME", "skein", "restore: the new cluster's name, as serve's --cluster.",
+    {"cluster", "NAME", "skein", "restore: the new cluster's name, as in skein serve --cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, json)},
@@ -60,15 +60,13 @@ static const struct flags_row rows[] = {
 static const struct flags_command snapshot_command = {
     .name = "snapshot",
     .usage = "save|verify|restore FILE [OPTION...]",
-    .summary = "back a cluster up, check a backup, begin a new cluster with one",
-    .details =
-        "save writes the leader's state to FILE, whole or not at all. verify reads all of FILE and "
-        "checks\n"
-        "it. restore makes a data directory of a new cluster: start its node with skein serve, "
-        "and the\n"
-        "other nodes of the new cluster with empty directories; they join by themselves.\n"
-        "\n"
-        "Exit status: 0 done; 1 failed, with the reason; 2 the file is damaged.",
+    .summary = "save, verify or restore a backup",
+    .details = "save writes the leader's state to FILE atomically. verify reads and checks all\n"
+               "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
+               "that node with skein serve, then start the other nodes on empty directories;\n"
+               "they join by themselves.\n"
+               "\n"
+               "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 2,

@@ -25,19 +25,19 @@ struct status {
 };
 
 static const struct flags_row rows[] = {
-    {"connect", "LIST", NODES_DEFAULT, "The nodes to ask, separated by commas.", nodes_parse,
-     FLAGS_FIELD(struct status_options, nodes)},
-    {"timeout-ms", "MS", "2000", "How long to wait for each.", flags_parse_number,
+    {"connect", "LIST", NODES_DEFAULT, "Client addresses of the nodes, separated by commas.",
+     nodes_parse, FLAGS_FIELD(struct status_options, nodes)},
+    {"timeout-ms", "MS", "2000", "How long to wait for each node.", flags_parse_number,
      FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
-    {"json", NULL, NULL, "Print JSON: every figure of INFO's skein section.", flags_parse_switch,
+    {"json", NULL, NULL, "Print every field of INFO skein as JSON.", flags_parse_switch,
      FLAGS_FIELD(struct status_options, json)},
 };
 
 static const struct flags_command status_command = {
     .name = "status",
     .usage = "[--json] [OPTION...]",
-    .summary = "the nodes of a cluster, as a table or JSON",
-    .details = "Exit status: 0 when one of the nodes leads; 1 when none does or none answers.",
+    .summary = "show the state of each node",
+    .details = "Exit status: 0 a node leads; 1 no node leads or none answers.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };

@@ -11,7 +11,7 @@
 static const struct flags_command version_command = {
     .name = "version",
     .usage = "",
-    .summary = "version, kernel and features",
+    .summary = "print the version, kernel and available backends",
 };
 
 static void

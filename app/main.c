@@ -13,20 +13,20 @@ struct command {
 };
 
 static const struct command commands[] = {
-    {"dev", cmd_dev, "a local cluster under one foreground process"},
-    {"serve", cmd_serve, "one node of a cluster"},
+    {"dev", cmd_dev, "run a local cluster in the foreground"},
+    {"serve", cmd_serve, "run one node of a cluster"},
     {"get", cmd_get, "print the value of a key"},
     {"set", cmd_set, "set a key to a value"},
     {"del", cmd_del, "delete keys"},
-    {"cluster", cmd_cluster, "the members of a cluster, and changes of them"},
-    {"status", cmd_status, "the nodes of a cluster, as a table or JSON"},
-    {"iotune", cmd_iotune, "measure a disk"},
-    {"metrics", cmd_metrics, "the metrics of a node"},
-    {"snapshot", cmd_snapshot, "back a cluster up, check a backup, begin a new cluster with one"},
-    {"log", cmd_log, "what a node's log holds, and whether it is whole"},
-    {"sim", cmd_sim, "simulate whole clusters from seeds"},
-    {"check-history", cmd_check_history, "whether a history of clients is linearizable"},
-    {"version", cmd_version, "version, kernel and features"},
+    {"cluster", cmd_cluster, "list or change the members and the leader"},
+    {"status", cmd_status, "show the state of each node"},
+    {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
+    {"metrics", cmd_metrics, "print the metrics of a node"},
+    {"snapshot", cmd_snapshot, "save, verify or restore a backup"},
+    {"log", cmd_log, "inspect or verify a node's write-ahead log"},
+    {"sim", cmd_sim, "simulate clusters deterministically from seeds"},
+    {"check-history", cmd_check_history, "check a history of clients for linearizability"},
+    {"version", cmd_version, "print the version, kernel and available backends"},
 };
 
 static void
@@ -36,7 +36,7 @@ print_help(FILE *to)
                 "usage: skein COMMAND [ARGUMENT...]\n\n");
     for (size_t i = 0; i < BASE_COUNT_OF(commands); i++)
         fprintf(to, "  %-13s  %s\n", commands[i].name, commands[i].summary);
-    fprintf(to, "\nskein COMMAND --help says more. To begin: skein dev\n");
+    fprintf(to, "\nRun skein COMMAND --help for details, or skein dev to get started.\n");
 }
 
 /* Output that could not be written is a failure too, and no verdict of the command's. */

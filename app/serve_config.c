@@ -17,163 +17,162 @@
 #define FIELD(member) FLAGS_FIELD(struct serve_config, member)
 
 static const struct flags_row rows[] = {
-    {"node", "N", NULL, "This node's number; it stands in --peers.", flags_parse_number,
+    {"node", "N", NULL, "This node's number, as listed in --peers.", flags_parse_number,
      FIELD(node.replica.node), 1, 65535, .required = true},
     {"peers", "LIST", NULL,
-     "Every node of the cluster, this one included: number=address:port, separated by commas, the "
-     "same on every node. This node listens for the others on its own. A host name in place of an "
-     "address is looked up at the start, until it resolves. A node that is added later "
-     "(skein cluster add) names itself and the members; once members were changed, the list that "
-     "the cluster keeps counts.",
+     "All nodes of the cluster, including this one, as number=address:port separated by commas. "
+     "Use the same list on every node. This node listens for peers at its own entry. Host names "
+     "are resolved at startup, with retries. A node that is added later (skein cluster add) lists "
+     "itself and the current members; after a membership change, the cluster's own list overrides "
+     "this one.",
      serve_parse_peers, FIELD(peers), .required = true},
     {"join", NULL, NULL,
-     "A new directory waits until it is let in (skein cluster add) and never founds a cluster, "
-     "whoever else is new. Give it to nodes that are added later.",
+     "With an empty data directory, wait to be admitted (skein cluster add) and never bootstrap a "
+     "new cluster. Use it for nodes that are added later.",
      flags_parse_switch, FIELD(node.replica.join)},
     {"data", "DIR", NULL,
-     "The data directory: made when absent (its parent has to be there), used by one process.",
+     "The data directory, used by one process at a time. It is created if its parent exists.",
      flags_parse_text, FIELD(node.replica.data_dir), .required = true},
     {"refuse-damaged", NULL, NULL,
-     "Do not start on a data directory whose damage the other nodes cannot repair in its place. "
-     "Without it, with other voters, the damaged state is set aside (as *.damaged; "
-     "remove them later) and the node is let in again with a new one.",
+     "Refuse to start if the data directory has corruption that peers cannot repair in place. By "
+     "default, if there are other voters, the node quarantines its state as *.damaged (delete "
+     "those files later) and rejoins as a new replica.",
      flags_parse_switch, FIELD(node.replica.refuse_damaged)},
     {"store", "NAME", "memory",
-     "memory or lmdb. Where the keys are: in memory, with checkpoints on disk; or in LMDB in the "
-     "data "
-     "directory, for more than fits into memory. A directory keeps what it was begun with; the "
-     "nodes "
-     "of a cluster may differ.",
+     "Where the keys are kept: memory (with checkpoints on disk), or lmdb for data larger than "
+     "memory. It is fixed when the data directory is created, and may differ between nodes.",
      serve_parse_store, FIELD(node.store)},
     {"groups", "N", "1",
-     "The keys are shared out over so many groups by their slots, as in Redis Cluster; each has a "
-     "leader and a log order of its own. The same on every node, and of the data directory, for "
-     "good.",
+     "The number of Raft groups, over which keys are partitioned by Redis Cluster slot. Each group "
+     "has its own leader and order of writes. It must be the same on every node, and is fixed when "
+     "the data directory is created.",
      flags_parse_number, FIELD(node.replica.group_count), 1, KV_GROUPS_MAX},
-    {"listen", "ADDR:PORT", "127.0.0.1:7001", "Where clients connect. Port 0: any free one.",
+    {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",
      flags_parse_address, FIELD(node.listen)},
     {"advertise", "ADDR:PORT", NULL,
-     "Where clients are told to connect when this node leads, if it is another address than "
-     "--listen (SKEIN LEADER, and leader_addr in INFO).",
+     "The address reported to clients when this node leads (SKEIN LEADER, and leader_addr in "
+     "INFO), if it differs from --listen.",
      serve_parse_advertise, FIELD(node.advertise)},
     {"priority", "N", "4",
-     "0 to 4. Of the voters that are up, the one of the highest priority comes to lead: the others "
-     "stand for election later, and hand leadership to it when it has caught up.",
+     "Leadership priority, 0 to 4. The available voter with the highest priority becomes leader: "
+     "the others start elections later, and transfer leadership to it once it has caught up.",
      serve_parse_priority, FIELD(node.replica.election_rank), 0, REPLICA_RANK_MAX},
     {"balance-load", "N", "100",
-     "With several groups: a group's leadership goes to a node that has less to do when that "
-     "spares "
-     "the busiest one so many requests a second; 0: leaders stay.",
+     "With several Raft groups, move a group's leadership to a less busy node if that saves the "
+     "busiest node at least N requests per second. 0 disables balancing.",
      flags_parse_number, FIELD(node.replica.balance_load), 0, 1000000000},
     {"cluster", "NAME", "skein",
-     "The cluster's name. A directory or a peer of another name is refused.", flags_parse_text,
+     "The cluster's name. A data directory or peer with another name is refused.", flags_parse_text,
      FIELD(node.replica.cluster_name), .max = 64},
     {"allow-plaintext", NULL, NULL,
-     "Permit addresses that are not loopback although nothing is encrypted or authenticated: only "
-     "on a network that you trust.",
+     "Allow addresses other than loopback although traffic is neither encrypted nor authenticated. "
+     "Use it only on a trusted network.",
      flags_parse_switch, FIELD(allow_plaintext)},
-    {"key-bytes-max", "BYTES", "64K", "Longer keys in this node's clients' commands are refused.",
+    {"key-bytes-max", "BYTES", "64K", "The longest key that this node's clients may use.",
      flags_parse_bytes, FIELD(node.limits.key_bytes_max), 1, 64 * KIB},
-    {"value-bytes-max", "BYTES", "1M",
-     "Longer values in this node's clients' commands are refused.", flags_parse_bytes,
-     FIELD(node.limits.value_bytes_max), 1, 64 * MIB},
+    {"value-bytes-max", "BYTES", "1M", "The longest value that this node's clients may write.",
+     flags_parse_bytes, FIELD(node.limits.value_bytes_max), 1, 64 * MIB},
     {"reply-bytes-max", "BYTES", "64M",
-     "A command of this node's clients whose reply would be longer gets an error.",
-     flags_parse_bytes, FIELD(node.limits.reply_bytes_max), KIB, GIB},
+     "The longest reply to this node's clients; a longer one becomes an error.", flags_parse_bytes,
+     FIELD(node.limits.reply_bytes_max), KIB, GIB},
     {"command-timeout-ms", "MS", "5000",
      "How long a command waits for a leader and for its outcome.", flags_parse_number,
      FIELD(node.command_timeout_ns), 1, 3600000, MS},
     {"shutdown-timeout-ms", "MS", "5000",
-     "How long SIGTERM waits for commands under way and for a new leader.", flags_parse_number,
-     FIELD(node.shutdown_timeout_ns), 1, 3600000, MS},
-    {"clients-max", "N", "10000", "More connections are refused with an error.", flags_parse_number,
-     FIELD(node.client_count_max), 1, 1000000},
-    {"query-bytes-max", "BYTES", "32M", "One client's unparsed input; beyond it is hung up on.",
+     "How long a graceful shutdown waits for commands in flight and for a new leader.",
+     flags_parse_number, FIELD(node.shutdown_timeout_ns), 1, 3600000, MS},
+    {"clients-max", "N", "10000", "The most client connections; further ones get an error.",
+     flags_parse_number, FIELD(node.client_count_max), 1, 1000000},
+    {"query-bytes-max", "BYTES", "32M",
+     "The most unparsed input of one client; a client that exceeds it is disconnected.",
      flags_parse_bytes, FIELD(node.query_bytes_max), KIB, GIB},
-    {"tick-ms", "MS", "50", "The heartbeat.", flags_parse_number, FIELD(node.replica.tick_ns), 1,
-     10000, MS},
+    {"tick-ms", "MS", "50", "The heartbeat interval.", flags_parse_number,
+     FIELD(node.replica.tick_ns), 1, 10000, MS},
     {"election-ticks", "N", "10",
-     "Heartbeats missed before an election: this many to twice this many.", flags_parse_number,
-     FIELD(node.replica.election_ticks), 3, 1000},
+     "The election timeout: a follower starts an election after missing N to 2N heartbeats.",
+     flags_parse_number, FIELD(node.replica.election_ticks), 3, 1000},
     {"lease-drift-ppm", "PPM", "0",
-     "Let clients read by lease (SKEIN READ LEASE): by how much, in millionths, the clocks of two "
-     "nodes may differ in speed. 0: no leases. The same on every node, as --tick-ms and "
-     "--election-ticks then are; not on machines that are halted and moved while they run.",
+     "Enable lease reads (SKEIN READ LEASE), given that two nodes' clock rates differ by at most "
+     "this many parts per million. 0 disables them. This flag, --tick-ms and --election-ticks must "
+     "then be the same on every node. Do not use leases on virtual machines that may be paused or "
+     "migrated.",
      flags_parse_number, FIELD(node.replica.lease_drift_ppm), 0, REPLICA_DRIFT_PPM_MAX},
-    {"segment-bytes", "BYTES", "64M", "The size of one file of the log.", flags_parse_bytes,
-     FIELD(node.replica.segment_bytes), MIB, GIB},
+    {"segment-bytes", "BYTES", "64M", "The size of one file of the write-ahead log.",
+     flags_parse_bytes, FIELD(node.replica.segment_bytes), MIB, GIB},
     {"checkpoint-log-bytes", "BYTES", "64M",
-     "Write a checkpoint when the log has grown by this since the last; with --store lmdb, what is "
-     "written to the table at a time, and so what is held in memory.",
+     "Write a checkpoint when the log has grown by this much. With --store lmdb, it also sets how "
+     "much is buffered in memory between flushes.",
      flags_parse_bytes, FIELD(node.replica.checkpoint_log_bytes), 64 * KIB, 64 * GIB},
     {"checkpoint-entries", "N", "0",
-     "Write one, too, when so many entries were applied since the last; 0: however many.",
+     "Also write a checkpoint after N applied entries. 0 disables this trigger.",
      flags_parse_number, FIELD(node.replica.checkpoint_entries), 0, UINT64_C(1) << 40},
     {"checkpoint-interval-ms", "MS", "0",
-     "Write one, too, when the last is so old and anything was applied since; 0: however old.",
+     "Also write a checkpoint when the last one is this old and the state has changed. 0 disables "
+     "this trigger.",
      flags_parse_number, FIELD(node.replica.checkpoint_interval_ns), 0, 86400000, MS},
     {"checkpoints-kept", "N", "1",
-     "Checkpoint files that stay in the data directory, the newest among them; each is a backup.",
+     "How many of the newest checkpoint files to keep. Each one is a valid backup.",
      flags_parse_number, FIELD(node.replica.checkpoints_kept), 1, 1000},
     {"catchup-log-bytes", "BYTES", "256M",
-     "Entries kept in memory for a follower that is being sent a snapshot, so that it can go on "
-     "behind it. On the disk so many are kept, or as many bytes as the snapshot has if that is "
-     "more.",
+     "How much log to keep in memory for a follower that is receiving a snapshot, so that it can "
+     "catch up afterwards. The disk keeps this much or the size of the snapshot, whichever is "
+     "larger.",
      flags_parse_bytes, FIELD(node.replica.catchup_log_bytes), 0, 16 * GIB},
     {"keep-log-bytes", "BYTES", "16M",
-     "Entries kept behind a checkpoint for followers that lag; one that lags more gets a snapshot.",
+     "How much log to keep from before a checkpoint for lagging followers. A follower that lags "
+     "further gets a snapshot.",
      flags_parse_bytes, FIELD(node.replica.keep_log_bytes), 0, 16 * GIB},
     {"scrub-hours", "HOURS", "24",
-     "The log and the checkpoint are read again, evenly, once in so long, and damage is mended by "
-     "a "
-     "new checkpoint; 0: never.",
+     "Re-read and verify the log and the checkpoint once in this period, and repair corruption by "
+     "writing a new checkpoint. 0 disables scrubbing.",
      flags_parse_number, FIELD(node.replica.scrub_period_ns), 0, 8760, 3600 * 1000 * MS},
     {"snapshot-bytes-per-second", "BYTES", "0",
-     "This node sends no more of snapshots and backups, all together; 0: no limit.",
+     "The total rate at which this node sends snapshots and backups. 0 means no limit.",
      flags_parse_bytes, FIELD(node.replica.snapshot_bytes_per_second), 0, 64 * GIB},
     {"snapshot-sends-max", "N", "2",
-     "Snapshots that this node sends at a time; other nodes that need one wait.",
-     flags_parse_number, FIELD(node.replica.snapshot_sends_max), 1, 64},
+     "How many snapshots this node sends at a time; other followers wait.", flags_parse_number,
+     FIELD(node.replica.snapshot_sends_max), 1, 64},
     {"pending-bytes-max", "BYTES", "64M",
-     "Requests waiting here; beyond it they are answered -BUSY.", flags_parse_bytes,
-     FIELD(node.replica.pending_bytes_max), MIB, 16 * GIB},
-    {"command-bytes-max", "BYTES", "16M", "A larger command (MSET of many) is refused.",
-     flags_parse_bytes, FIELD(node.replica.command_bytes_max), KIB, 63 * MIB},
+     "The most bytes of requests that may wait on this node; further requests fail with BUSY "
+     "(backpressure).",
+     flags_parse_bytes, FIELD(node.replica.pending_bytes_max), MIB, 16 * GIB},
+    {"command-bytes-max", "BYTES", "16M",
+     "The size of the largest command, such as an MSET of many keys.", flags_parse_bytes,
+     FIELD(node.replica.command_bytes_max), KIB, 63 * MIB},
     {"metrics", "ADDR:PORT", NULL,
-     "Serve metrics over HTTP: GET /metrics, in Prometheus' format or ?format=openmetrics, json, "
-     "csv or influx. Port 0: any free one. Without it they are not served.",
+     "Serve metrics over HTTP at /metrics, in the Prometheus format or with ?format=openmetrics, "
+     "json, csv or influx. Port 0 picks a free port. By default metrics are not served.",
      serve_parse_metrics, FIELD(metrics)},
     {"io-properties", "FILE", NULL,
-     "What the disk can do, as skein iotune measured it: it is given no more, and shared by the "
-     "shares of scheduling groups. Without it nothing is held back.",
+     "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "
+     "scheduling groups by their shares. By default disk I/O is not limited.",
      flags_parse_text, FIELD(io_properties), .max = 4096},
     {"log-level", "LEVELS", "info",
-     "debug, info, warn, error or off; and module=level for some, separated by commas: "
-     "info,raft=debug,kv=warn. CONFIG SET loglevel changes it. Logs go to standard error, at most "
-     "100 lines a second of one event.",
+     "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
+     "info,raft=debug,kv=warn. CONFIG SET loglevel changes it at run time. Logs go to standard "
+     "error, at most 100 lines per second for each event.",
      serve_parse_levels, FIELD(log_levels)},
     {"backend", "NAME", "auto",
-     "auto, io_uring, epoll or poll. auto: io_uring, or epoll with a note in the log when the "
-     "kernel refuses that.",
+     "auto, io_uring, epoll or poll. auto uses io_uring, and falls back to epoll with a log "
+     "message if the kernel refuses it.",
      serve_parse_backend, FIELD(backend.kind)},
     {"gather-us", "US", "40",
-     "With io_uring, while many clients are busy, a sleep may go on this long for more of their "
-     "commands to arrive: fewer wake-ups, and answers at most this much later. 0: no.",
+     "With io_uring and many busy clients, wait up to this long to batch their commands. This "
+     "saves wake-ups and adds at most this much latency. 0 disables it.",
      serve_parse_gather, FIELD(backend.gather_ns), 0, 1000, 1000},
 };
 
 const struct flags_command serve_command = {
     .name = "serve",
     .usage = "--node N --peers LIST --data DIR [OPTION...]",
-    .summary = "one node of a cluster",
-    .details = "SIGTERM and SIGINT: finish the commands under way, hand leadership over, exit 0; a "
-               "second\n"
-               "one ends the process at once. So does a node that was removed from its cluster. A "
-               "node that stops on a failure exits 1, after one "
-               "line that\n"
-               "says why and what to do.\n\n"
-               "One node:    skein serve --node 1 --peers 1=127.0.0.1:7101 --data /var/lib/skein\n"
-               "Three nodes: skein dev",
+    .summary = "run one node of a cluster",
+    .details = "On SIGTERM or SIGINT the node finishes the commands in flight, transfers\n"
+               "leadership and exits with 0; a second signal ends it at once. A node that is\n"
+               "removed from its cluster also exits with 0. After a failure it prints the cause\n"
+               "and the fix, and exits with 1.\n"
+               "\n"
+               "One node:     skein serve --node 1 --peers 1=127.0.0.1:7101 --data DIR\n"
+               "Three nodes:  skein dev",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
