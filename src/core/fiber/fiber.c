@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "core/fiber/expire.h"
 #include "core/internal.h"
 #include "core/sched/run_queue.h"
 #include "skein/error.h"
@@ -131,6 +132,17 @@ fiber_park(uint64_t deadline_ns, void (*interrupt)(struct skein_fiber *fiber, in
            void *interrupt_arg)
 {
     return fiber_park_alone(skein_deadline_nearest(deadline_ns), interrupt, interrupt_arg);
+}
+
+void
+fiber_expire(struct skein_fiber *fiber)
+{
+    skein_assert(fiber->deadlines != NULL);
+    fiber->deadline_ns = 0;
+    if (timer_deadline_ns(&fiber->timer) == SKEIN_NEVER)
+        return; /* it is not waiting, or its deadline has just passed */
+    timer_disarm(&fiber->shard->timers, &fiber->timer);
+    timer_arm(&fiber->shard->timers, &fiber->timer, 0, timer_fired);
 }
 
 void

@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: base64 and UTF-8 validation agree with their RFCs, and refuse malformed text. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "base/assert.h"
+#include "base/base64.h"
+#include "base/utf8.h"
+
+static void
+base64(void **state)
+{
+    static const char *const texts[] = {"", "Zg==", "Zm8=", "Zm9v", "Zm9vYg==", "Zm9vYmE="};
+    static const char *const malformed[] = {"Z", "Zg=", "Z===", "Zm 9", "====", "Zm9vYmFyYg=="};
+    char text[16], bytes[6];
+    for (size_t i = 0; i < BASE_COUNT_OF(texts); i++) {
+        assert_int_equal(base64_encode("foobar", i, text), strlen(texts[i]));
+        assert_string_equal(text, texts[i]);
+        assert_int_equal(base64_decode(text, strlen(text), bytes, sizeof(bytes)), i);
+        assert_int_equal(base64_decode(text, strcspn(text, "="), bytes, sizeof(bytes)), i);
+        assert_int_equal(strncmp(bytes, "foobar", i), 0);
+        assert_int_equal(base64_decode(malformed[i], strlen(malformed[i]), bytes, 6), -1);
+    }
+}
+
+static void
+utf8(void **state)
+{
+    static const char *const invalid[] = {"\x80",         "\xc0\xaf",         "\xe0\x9f\xbf",
+                                          "\xed\xa0\x80", "\xf0\x8f\xbf\xbf", "\xf4\x90\x80\x80",
+                                          "\xf5",         "12345678\xc3",     "\xc3 12345678"};
+    const char *valid = "plain text, \xc3\xa9 \xed\x9f\xbf \xf4\x8f\xbf\xbf and more text";
+    for (size_t i = 0; i < BASE_COUNT_OF(invalid); i++)
+        assert_false(utf8_valid(invalid[i], strlen(invalid[i])));
+    for (size_t cut = 0; cut <= strlen(valid); cut++) {
+        struct utf8_state pieces = {0};
+        assert_true(utf8_feed(&pieces, valid, cut));
+        assert_true(utf8_feed(&pieces, valid + cut, strlen(valid) - cut));
+        assert_int_equal(pieces.missing_count, 0);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(utf8)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
