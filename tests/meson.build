@@ -10,6 +10,9 @@ if build_tests
     suite: 'program')
   subdir('conformance')
   subdir('net')
+  if have_quic
+    subdir('quic')
+  endif
   subdir('drill')
   subdir('gdb')
   subdir('inject')

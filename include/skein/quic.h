@@ -81,7 +81,7 @@ struct skein_quic_options {
     size_t stream_window_bytes;
     size_t connection_window_bytes;
     /* The buffers of all connections together; 512 MiB. Once half is promised, new connections get
-     * windows of 64 KiB, and once all is promised they are refused. */
+     * smaller windows, down to 64 KiB, and once all is promised they are refused. */
     size_t budget_bytes;
     uint32_t stream_count_max;     /* streams that a peer may have open on a connection; 1024 */
     uint32_t connection_count_max; /* accepted connections; 4096 */
@@ -89,8 +89,8 @@ struct skein_quic_options {
      * address (Retry). At the limit, a new handshake replaces an old one. */
     uint32_t handshake_count_max;
     bool always_retry; /* every client must prove its address, which costs a round trip */
-    /* The UDP payload size, 1200 to 32768, for a network whose MTU is known. By default it is
-     * discovered, up to 1452, and it is 32768 between loopback addresses. */
+    /* The UDP payload size, 1200 to 32000, for a network whose MTU is known. By default it is
+     * discovered, up to 1452, and it is 32000 between loopback addresses. */
     uint32_t packet_bytes;
 };
 
@@ -252,8 +252,7 @@ void skein_quic_stream_set_priority(struct skein_stream *stream, enum skein_quic
  * Unlike a close, the peer cannot take this for the end of the data. It must still be closed. */
 void skein_quic_stream_reset(struct skein_stream *stream);
 
-/* ---- datagrams (RFC 9221): encrypted, congestion controlled, and possibly lost or reordered ----
- */
+/* ---- datagrams (RFC 9221), which may be lost or reordered ---- */
 
 /*
  * skein_quic_datagram_send - queue a datagram of 1 to datagram_bytes_max bytes, which is at least
@@ -273,7 +272,7 @@ ssize_t skein_quic_datagram_recv(struct skein_quic_conn *conn, void *data, size_
 /* Zero selects the default. */
 struct skein_quic_pool_options {
     uint64_t idle_ns; /* a connection without streams is closed after this long; 60 s */
-    /* A silent connection is pinged this often, and dropped after three intervals; 1 s. */
+    /* A silent connection is pinged this often, and dropped after three intervals; 5 s. */
     uint64_t health_interval_ns;
     uint32_t connection_count_max; /* 1024 */
 };
@@ -319,8 +318,7 @@ struct skein_quic_relay_options {
 struct skein_quic_relay_stats {
     uint64_t client_count; /* registered now */
     uint64_t forwarded_count, forwarded_bytes;
-    /* Dropped: over the rate, for a key that is not registered, malformed, or the queue was full.
-     */
+    /* Dropped: over the rate, for an unregistered key, malformed, or at a full queue. */
     uint64_t limited_count, unknown_count, malformed_count, overflow_count;
 };
 
@@ -330,7 +328,8 @@ int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic
                           const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK;
 void skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                                  struct skein_quic_relay_stats *out_stats);
-/* skein_quic_relay_close - disconnect its clients. @relay may be NULL. */
+/* skein_quic_relay_close - disconnect its clients. @relay may be NULL.
+ * **Runs on** a fiber, suspends. */
 void skein_quic_relay_close(struct skein_quic_relay *relay);
 
 #ifdef __cplusplus

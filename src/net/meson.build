@@ -9,6 +9,7 @@ net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'pool/balancer.c',
   dependencies: cares)
 net = declare_dependency(link_with: net_lib, include_directories: inc, dependencies: [core, cares])
 subdir('tls')
+subdir('quic')
 
 if get_option('tests')
   foreach t : ['addr', 'pool/balancer', 'pool/breaker', 'listen']

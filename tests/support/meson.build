@@ -18,3 +18,5 @@ stream_suite = files('../conformance/stream_suite.c')
 # A certificate authority and certificates; needs the dependency `tls` and have_tls.
 tls_fixture = files('tls_fixture.c')
 tls_pair = files('tls_pair.c')
+# QUIC endpoints and a lossy UDP proxy; needs the dependency `quic` and have_quic.
+quic_fixture = files('quic_fixture.c')

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_QUIC_COMPAT_H
+#define NET_QUIC_COMPAT_H
+
+#include <ngtcp2/ngtcp2.h>
+#include <ngtcp2/ngtcp2_crypto.h>
+#include <ngtcp2/ngtcp2_crypto_gnutls.h>
+
+/* The layer is written for ngtcp2 1.x. This is everything that differs in Debian 12's 0.12.1. */
+
+#if NGTCP2_VERSION_NUM >= 0x010000
+
+#define COMPAT_TOKEN(header) ((header)->token)
+#define COMPAT_TOKEN_BYTES(header) ((header)->tokenlen)
+#define COMPAT_MARK_PRESENT(params, field) ((params)->field##_present = 1)
+
+static inline void
+compat_set_retry_token(ngtcp2_settings *settings, const ngtcp2_pkt_hd *header)
+{
+    settings->token = header->token;
+    settings->tokenlen = header->tokenlen;
+    settings->token_type = NGTCP2_TOKEN_TYPE_RETRY;
+}
+
+static inline void
+compat_peer_close_error(ngtcp2_conn *conn, ngtcp2_ccerr *out_error)
+{
+    *out_error = *ngtcp2_conn_get_ccerr(conn);
+}
+
+#else
+
+#define COMPAT_TOKEN(header) ((header)->token.base)
+#define COMPAT_TOKEN_BYTES(header) ((header)->token.len)
+#define COMPAT_MARK_PRESENT(params, field) ((void)0)
+
+#define NGTCP2_CCERR_TYPE_APPLICATION NGTCP2_CONNECTION_CLOSE_ERROR_CODE_TYPE_APPLICATION
+#define ngtcp2_ccerr ngtcp2_connection_close_error
+#define ngtcp2_ccerr_default ngtcp2_connection_close_error_default
+#define ngtcp2_ccerr_set_application_error ngtcp2_connection_close_error_set_application_error
+#define ngtcp2_ccerr_set_liberr ngtcp2_connection_close_error_set_transport_error_liberr
+#define ngtcp2_ccerr_set_tls_alert ngtcp2_connection_close_error_set_transport_error_tls_alert
+#define ngtcp2_ccerr_set_transport_error ngtcp2_connection_close_error_set_transport_error
+#define ngtcp2_conn_info ngtcp2_conn_stat
+#define ngtcp2_conn_get_conn_info ngtcp2_conn_get_conn_stat
+#define ngtcp2_connection_id_status_type int
+#define ngtcp2_encryption_level ngtcp2_crypto_level
+#define ngtcp2_conn_shutdown_stream(conn, flags, id, code) \
+    ngtcp2_conn_shutdown_stream(conn, id, code)
+#define ngtcp2_conn_shutdown_stream_read(conn, flags, id, code) \
+    ngtcp2_conn_shutdown_stream_read(conn, id, code)
+#define compat_peer_close_error ngtcp2_conn_get_connection_close_error
+
+static inline void
+compat_set_retry_token(ngtcp2_settings *settings, const ngtcp2_pkt_hd *header)
+{
+    settings->token = header->token;
+}
+
+#endif
+
+#endif

@@ -1,0 +1,338 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The life of a connection, and the many ways in which it ends. */
+#include "net/addr.h"
+#include "net/quic/internal.h"
+#include "skein/log.h"
+
+#define LINGER_NS (10 * QUIC_SECOND)
+#define FAREWELL_NS_MAX (2 * QUIC_SECOND)
+#define FAREWELL_COUNT_MAX 256
+
+static void
+on_timer(void *arg)
+{
+    struct skein_quic_conn *conn = arg;
+    if (conn->ng)
+        quic_conn_schedule(conn);
+    else
+        quic_conn_end_farewell(conn);
+}
+
+struct skein_quic_conn *
+quic_conn_new(struct skein_quic *quic, const struct quic_route *route)
+{
+    struct skein_quic_conn *conn = mem_zalloc(sizeof(*conn));
+    conn->quic = quic;
+    conn->ref_count = 1;
+    conn->route = *route;
+    conn->deadline_ns = skein_deadline_in(quic->options.handshake_timeout_ns);
+    conn->idle_timeout_ns = quic->options.idle_timeout_ns;
+    conn->keep_alive_ns = quic->options.keep_alive_ns;
+    list_init(&conn->ids);
+    list_init(&conn->streams);
+    for (size_t i = 0; i < SKEIN_QUIC_PRIORITY_COUNT; i++)
+        list_init(&conn->sendable[i]);
+    list_init(&conn->starved);
+    list_init(&conn->incoming);
+    quic_queue_init(&conn->datagrams_in);
+    quic_queue_init(&conn->datagrams_out);
+    skein_waitq_init(&conn->changed);
+    skein_waitq_init(&conn->roomier);
+    skein_waitq_init(&conn->datagram_arrived);
+    skein_timer_init(&conn->timer, on_timer, conn);
+    quic_budget_init_allocator(conn);
+    list_push_back(&quic->conns, &conn->link);
+    quic->ref_count++;
+    quic->stats.connection_count++;
+    quic->stats.memory_bytes += sizeof(*conn);
+    return conn;
+}
+
+void
+quic_conn_unref(struct skein_quic_conn *conn)
+{
+    struct skein_quic *quic = conn->quic;
+    if (--conn->ref_count > 0)
+        return;
+    skein_assert(conn->error < 0 && list_is_empty(&conn->streams) && conn->library_bytes == 0);
+    quic_queue_clear(&conn->datagrams_in);
+    /* Unread data outlives the connection, so the promise is kept until now. */
+    quic_budget_release(conn);
+    quic->accepted_count -= conn->established && !conn->dialed;
+    quic->stats.memory_bytes -= sizeof(*conn);
+    mem_free(conn->punch);
+    mem_free(conn);
+    quic_unref(quic);
+}
+
+void
+quic_conn_end_farewell(struct skein_quic_conn *conn)
+{
+    skein_timer_cancel(&conn->timer);
+    quic_ids_remove_all(conn);
+    list_remove(&conn->link);
+    conn->quic->farewell_count--;
+    mem_free(conn->farewell);
+    conn->farewell = NULL;
+    quic_conn_unref(conn);
+}
+
+/* CONNECTION_CLOSE may be lost, so for a while it is the answer to whatever the peer sends. */
+static void
+say_farewell(struct skein_quic_conn *conn, const ngtcp2_ccerr *reason)
+{
+    struct skein_quic *quic = conn->quic;
+    uint8_t packet[QUIC_PACKET_BYTES_MIN];
+    quic->now_ns = skein_now_ns();
+    ngtcp2_ssize bytes = ngtcp2_conn_write_connection_close(conn->ng, NULL, NULL, packet,
+                                                            sizeof(packet), reason, quic->now_ns);
+    if (bytes <= 0)
+        return;
+    quic_send_loose(quic, &conn->route, packet, (size_t)bytes);
+    conn->farewell = quic_packet_new(&conn->route, packet, (size_t)bytes);
+    if (!conn->farewell)
+        return;
+    if (quic->farewell_count == FAREWELL_COUNT_MAX)
+        quic_conn_end_farewell(LIST_ENTRY(quic->farewells.next, struct skein_quic_conn, link));
+    conn->ref_count++;
+    quic->farewell_count++;
+    list_push_back(&quic->farewells, &conn->link);
+    skein_timer_arm(&conn->timer,
+                    quic->now_ns + MIN(3 * ngtcp2_conn_get_pto(conn->ng), FAREWELL_NS_MAX));
+}
+
+static void
+report_failed_handshake(struct skein_quic_conn *conn)
+{
+    struct skein_quic *quic = conn->quic;
+    const struct skein_tls_error *error = &conn->tls.error;
+    quic_conn_explain(conn, SKEIN_TLS_TRANSPORT, skein_error_text(conn->error));
+    if (conn->dialed) {
+        *conn->out_error = *error;
+        skein_wake_all(conn->dialer);
+        return;
+    }
+    char addr[NET_ADDR_TEXT_BYTES], text[sizeof(error->text)];
+    skein_log(SKEIN_LOG_DEBUG, "quic", "handshake failed", "peer=%s reason=%s",
+              net_addr_format(&conn->route.remote, addr),
+              skein_log_quote(text, sizeof(text), error->text, strlen(error->text)));
+    list_remove(&conn->wait_link);
+    quic->stats.handshake_count--;
+    quic->stats.handshake_failure_counts[error->failure]++;
+}
+
+void
+quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reason)
+{
+    struct skein_quic *quic = conn->quic;
+    skein_assert(error < 0);
+    if (conn->error)
+        return;
+    conn->error = error;
+    list_remove(&conn->link);
+    list_remove(&conn->due_link);
+    skein_timer_cancel(&conn->timer);
+    quic->stats.connection_count--;
+    if (reason && conn->ng)
+        say_farewell(conn, reason);
+    if (!conn->farewell)
+        quic_ids_remove_all(conn);
+    if (!conn->established)
+        report_failed_handshake(conn);
+    ngtcp2_conn_del(conn->ng);
+    conn->ng = NULL;
+    tls_session_deinit(&conn->tls);
+    quic_queue_clear(&conn->datagrams_out);
+    list_for_each_safe (link, &conn->streams)
+        quic_stream_forget(LIST_ENTRY(link, struct quic_stream, link), error, error);
+    skein_wake_all(&conn->changed);
+    skein_wake_all(&conn->datagram_arrived);
+    skein_wake_all(&quic->conn_ended);
+    quic_conn_unref(conn);
+}
+
+static int
+explain_peer_close(struct skein_quic_conn *conn)
+{
+    ngtcp2_ccerr reason;
+    compat_peer_close_error(conn->ng, &reason);
+    uint64_t code = reason.error_code;
+    if (reason.type == NGTCP2_CCERR_TYPE_APPLICATION) {
+        conn->close_code = code;
+        return -ECONNRESET;
+    }
+    if (code == NGTCP2_NO_ERROR || code == NGTCP2_APPLICATION_ERROR)
+        return -ECONNRESET;
+    if (conn->established)
+        return -SKEIN_EPROTO;
+    if (code == NGTCP2_CONNECTION_REFUSED) {
+        quic_conn_explain(conn, SKEIN_TLS_OVERLOAD, "the peer takes no more connections");
+        return -ECONNREFUSED;
+    }
+    if ((code & ~UINT64_C(0xff)) == NGTCP2_CRYPTO_ERROR)
+        return tls_session_explain_alert(&conn->tls, (int)(code & 0xff));
+    quic_conn_explain(conn, SKEIN_TLS_PROTOCOL, "the peer reported a QUIC protocol error");
+    return -SKEIN_EPROTO;
+}
+
+/* ngtcp2 passes on only the alert that GnuTLS chose, so the error is inferred from that. */
+static int
+explain_own_alert(struct skein_quic_conn *conn, uint8_t alert)
+{
+    int code = GNUTLS_E_UNEXPECTED_HANDSHAKE_PACKET;
+    if (alert == GNUTLS_A_NO_APPLICATION_PROTOCOL)
+        code = GNUTLS_E_NO_APPLICATION_PROTOCOL;
+    else if (alert == GNUTLS_A_CERTIFICATE_REQUIRED)
+        code = GNUTLS_E_CERTIFICATE_REQUIRED;
+    else if (alert == GNUTLS_A_UNSUPPORTED_CERTIFICATE)
+        code = GNUTLS_E_UNSUPPORTED_CERTIFICATE_TYPE;
+    else if (alert == GNUTLS_A_HANDSHAKE_FAILURE)
+        code = GNUTLS_E_NO_CIPHER_SUITES;
+    return tls_session_explain(&conn->tls, code);
+}
+
+static void
+fail_and_tell_peer(struct skein_quic_conn *conn, int library_error)
+{
+    ngtcp2_ccerr reason;
+    ngtcp2_ccerr_default(&reason);
+    int error = conn->handshake_error;
+    uint8_t alert = ngtcp2_conn_get_tls_alert(conn->ng);
+    if (error == -SKEIN_ENOMEM) {
+        ngtcp2_ccerr_set_transport_error(&reason, NGTCP2_CONNECTION_REFUSED, NULL, 0);
+    } else if (error < 0 || library_error == NGTCP2_ERR_CRYPTO) {
+        ngtcp2_ccerr_set_tls_alert(&reason, alert, NULL, 0);
+        error = error < 0 ? error : explain_own_alert(conn, alert);
+    } else {
+        ngtcp2_ccerr_set_liberr(&reason, library_error, NULL, 0);
+        quic_conn_explain(conn, SKEIN_TLS_PROTOCOL, ngtcp2_strerror(library_error));
+        /* Our stream callbacks fail only for lack of memory. */
+        bool no_memory = library_error == NGTCP2_ERR_NOMEM ||
+                         (library_error == NGTCP2_ERR_CALLBACK_FAILURE && conn->established);
+        error = no_memory ? -SKEIN_ENOMEM : -SKEIN_EPROTO;
+    }
+    /* A packet may be half written after an allocation failed, and then no other can be. */
+    quic_conn_end(conn, error, library_error == NGTCP2_ERR_NOMEM ? NULL : &reason);
+}
+
+void
+quic_conn_fail(struct skein_quic_conn *conn, int library_error)
+{
+    switch (library_error) {
+    case NGTCP2_ERR_DRAINING:
+        quic_conn_end(conn, explain_peer_close(conn), NULL);
+        break;
+    case NGTCP2_ERR_IDLE_CLOSE:
+    case NGTCP2_ERR_HANDSHAKE_TIMEOUT:
+        quic_conn_explain(conn, SKEIN_TLS_TIMEOUT,
+                          "the peer did not answer in time; check its address and that UDP passes");
+        quic_conn_end(conn, -ETIMEDOUT, NULL);
+        break;
+    case NGTCP2_ERR_RECV_VERSION_NEGOTIATION:
+        quic_conn_explain(conn, SKEIN_TLS_VERSION, "the peer does not speak QUIC version 1");
+        quic_conn_end(conn, -SKEIN_EPROTO, NULL);
+        break;
+    case NGTCP2_ERR_RETRY:
+    case NGTCP2_ERR_DROP_CONN:
+        quic_conn_explain(conn, SKEIN_TLS_PROTOCOL, "the first packet starts no handshake");
+        quic_conn_end(conn, -SKEIN_EPROTO, NULL);
+        break;
+    default:
+        fail_and_tell_peer(conn, library_error);
+    }
+}
+
+bool
+quic_conn_is_drained(const struct skein_quic_conn *conn)
+{
+    if (conn->datagrams_out.count > 0)
+        return false;
+    list_for_each (link, &conn->streams) {
+        const struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, link);
+        if (!stream->out_error &&
+            (stream->out.bytes > 0 || stream->fin_wanted != stream->fin_acked))
+            return false;
+    }
+    return true;
+}
+
+void
+quic_conn_finish(struct skein_quic_conn *conn, uint64_t deadline_ns)
+{
+    conn->finishing = true;
+    conn->deadline_ns = MIN(conn->deadline_ns, deadline_ns);
+    quic_conn_schedule(conn);
+}
+
+void
+quic_conn_check_released(struct skein_quic_conn *conn)
+{
+    if (conn->released && conn->held_stream_count == 0)
+        quic_conn_finish(conn, skein_deadline_in(LINGER_NS));
+}
+
+bool
+quic_conn_has_peer_key(const struct skein_quic_conn *conn, const struct skein_public_key *key)
+{
+    return conn->identity.kind == SKEIN_IDENTITY_KEY &&
+           memcmp(conn->identity.key, key->bytes, sizeof(key->bytes)) == 0;
+}
+
+void
+skein_quic_conn_close(struct skein_quic_conn *conn)
+{
+    if (!conn)
+        return;
+    OWNER_CHECK(conn->quic->shard);
+    skein_assert(!conn->released);
+    conn->released = true;
+    for (struct skein_list *link; (link = list_pop_front(&conn->incoming));) {
+        struct skein_stream *stream = &LIST_ENTRY(link, struct quic_stream, incoming_link)->base;
+        skein_quic_stream_reset(stream);
+        stream->ops->close(stream);
+    }
+    quic_conn_check_released(conn);
+    quic_conn_unref(conn);
+}
+
+void
+skein_quic_conn_abort(struct skein_quic_conn *conn, uint64_t code)
+{
+    OWNER_CHECK(conn->quic->shard);
+    skein_assert(code <= NGTCP2_MAX_VARINT);
+    ngtcp2_ccerr reason;
+    ngtcp2_ccerr_default(&reason);
+    ngtcp2_ccerr_set_application_error(&reason, code, NULL, 0);
+    quic_conn_end(conn, -SKEIN_ECLOSED, &reason);
+}
+
+int
+skein_quic_conn_wait(struct skein_quic_conn *conn, uint64_t deadline_ns)
+{
+    OWNER_CHECK(conn->quic->shard);
+    int rc = 0;
+    while (!conn->error && rc == 0)
+        rc = skein_wait(&conn->changed, deadline_ns);
+    return conn->error ? conn->error : rc;
+}
+
+void
+skein_quic_conn_info(struct skein_quic_conn *conn, struct skein_quic_conn_info *out_info)
+{
+    OWNER_CHECK(conn->quic->shard);
+    *out_info = (struct skein_quic_conn_info){
+        .identity = &conn->identity,
+        .protocol = conn->protocol,
+        .cipher = conn->cipher,
+        .peer = conn->route.remote,
+        .relayed = conn->route.relayed,
+        .error = conn->error,
+        .close_code = conn->close_code,
+    };
+    if (!conn->ng)
+        return;
+    ngtcp2_conn_info info;
+    ngtcp2_conn_get_conn_info(conn->ng, &info);
+    out_info->rtt_ns = info.smoothed_rtt;
+    out_info->datagram_bytes_max = quic_datagram_bytes_max(conn);
+}

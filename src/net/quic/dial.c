@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Dialing: a handshake with each address in turn, and the first to succeed wins (RFC 8305). */
+#include <stdio.h>
+
+#include "net/quic/internal.h"
+
+#define STAGGER_NS (250 * QUIC_MS)
+#define ROUTE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 1)
+
+struct race {
+    struct skein_quic *quic;
+    const struct quic_dial *dial;
+    struct skein_quic_conn *conns[ROUTE_COUNT_MAX];
+    size_t started_count, route_count;
+    struct skein_waitq changed;
+};
+
+static int
+explain(struct skein_tls_error *error, enum skein_tls_failure failure, int rc, const char *text)
+{
+    error->failure = failure;
+    snprintf(error->text, sizeof(error->text), "%s", text ? text : skein_error_text(rc));
+    return rc;
+}
+
+static bool
+may_relay(const struct skein_quic *quic, const struct quic_dial *dial)
+{
+    /* Only the connection to the relay itself asks for a packet size. */
+    return quic->relay && dial->peer->key && !dial->packet_bytes_min;
+}
+
+static void
+start_next(struct race *race, struct skein_tls_error *out_error)
+{
+    struct skein_quic *quic = race->quic;
+    const struct skein_quic_peer *peer = race->dial->peer;
+    size_t index = race->started_count++;
+    struct quic_route route = {.relayed = index == peer->addr_count};
+    if (peer->key)
+        route.key = *peer->key;
+    if (!route.relayed) {
+        route.local = quic->local;
+        route.remote = peer->addrs[index];
+    }
+    quic->now_ns = skein_now_ns();
+    struct skein_quic_conn *conn = race->conns[index] = quic_conn_new(quic, &route);
+    conn->ref_count++;
+    conn->dialed = true;
+    conn->dialer = &race->changed;
+    conn->out_error = out_error;
+    if (may_relay(quic, race->dial)) {
+        conn->punch = mem_zalloc(sizeof(*conn->punch));
+        for (; conn->punch->hint_count < peer->addr_count; conn->punch->hint_count++)
+            conn->punch->hints[conn->punch->hint_count] = peer->addrs[conn->punch->hint_count];
+    }
+    int rc = quic_conn_start_client(conn, race->dial);
+    if (rc < 0)
+        quic_conn_end(conn, rc, NULL);
+    else
+        quic_conn_schedule(conn);
+}
+
+/* **Returns** the index of the winner, or an error once every attempt has failed. */
+static int
+run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
+{
+    uint64_t next_ns = 0;
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    for (;;) {
+        size_t live_count = 0;
+        for (size_t i = 0; i < race->started_count; i++) {
+            if (race->conns[i]->established)
+                return (int)i;
+            live_count += !race->conns[i]->error;
+        }
+        bool has_more = race->started_count < race->route_count;
+        if (race->quic->closing)
+            return -SKEIN_ECLOSED;
+        if (live_count == 0 && !has_more)
+            return -SKEIN_ENOTFOUND;
+        uint64_t now_ns = skein_now_ns();
+        if (now_ns >= deadline_ns)
+            return -SKEIN_ETIMEDOUT;
+        if (has_more && (live_count == 0 || now_ns >= next_ns)) {
+            start_next(race, &errors[race->started_count]);
+            next_ns = now_ns + STAGGER_NS;
+        } else if (skein_wait(&race->changed, has_more ? MIN(next_ns, deadline_ns) : deadline_ns) ==
+                   -SKEIN_ECANCELED) {
+            return -SKEIN_ECANCELED;
+        }
+    }
+}
+
+/* An answer says more than silence, so a refusal is reported in preference to a timeout. */
+static int
+explain_race(const struct race *race, const struct skein_tls_error *errors, int rc,
+             struct skein_tls_error *out_error)
+{
+    if (rc != -SKEIN_ENOTFOUND && rc != -SKEIN_ETIMEDOUT)
+        return explain(out_error, SKEIN_TLS_TRANSPORT, rc, NULL);
+    for (size_t i = 0; i < race->started_count; i++) {
+        int error = race->conns[i]->error;
+        if (error < 0 && error != -ETIMEDOUT) {
+            *out_error = errors[i];
+            return error;
+        }
+    }
+    return explain(out_error, SKEIN_TLS_TIMEOUT, rc == -SKEIN_ENOTFOUND ? -ETIMEDOUT : rc,
+                   "the peer did not answer in time; check its address and that UDP passes");
+}
+
+static int
+check(struct skein_quic *quic, const struct quic_dial *dial, struct skein_tls_error *error)
+{
+    if (!quic_protocol_is_valid(dial->protocol))
+        return explain(error, SKEIN_TLS_CONFIG, -SKEIN_EINVALID,
+                       "the protocol's name must have 1 to 31 bytes");
+    if (dial->peer->addr_count > SKEIN_QUIC_ADDR_COUNT_MAX)
+        return explain(error, SKEIN_TLS_CONFIG, -SKEIN_EINVALID, "a peer has at most 8 addresses");
+    if (dial->peer->addr_count == 0 && !may_relay(quic, dial))
+        return explain(error, SKEIN_TLS_CONFIG, -SKEIN_EINVALID,
+                       "the peer needs an address, or a key and an endpoint that uses a relay");
+    if (!quic_budget_has_room(quic))
+        return explain(error, SKEIN_TLS_OVERLOAD, -SKEIN_ENOMEM,
+                       "the endpoint's budget_bytes are promised to other connections");
+    return 0;
+}
+
+int
+quic_dial(struct skein_quic *quic, const struct quic_dial *dial, struct skein_quic_conn **out_conn,
+          struct skein_tls_error *out_error, uint64_t deadline_ns)
+{
+    struct skein_tls_error errors[ROUTE_COUNT_MAX], ignored;
+    out_error = out_error ? out_error : &ignored;
+    *out_error = (struct skein_tls_error){0};
+    int rc = check(quic, dial, out_error);
+    if (rc < 0)
+        return rc;
+    struct race race = {
+        .quic = quic, .dial = dial, .route_count = dial->peer->addr_count + may_relay(quic, dial)};
+    skein_waitq_init(&race.changed);
+    quic->ref_count++;
+    int winner = run(&race, errors, deadline_ns);
+    if (winner < 0)
+        rc = explain_race(&race, errors, winner, out_error);
+    else
+        *out_conn = race.conns[winner];
+    for (size_t i = 0; i < race.started_count; i++) {
+        struct skein_quic_conn *conn = race.conns[i];
+        if ((int)i != winner)
+            skein_quic_conn_abort(conn, 0);
+        conn->dialer = NULL;
+        conn->out_error = NULL;
+        if ((int)i != winner)
+            quic_conn_unref(conn);
+    }
+    quic_unref(quic);
+    return rc;
+}
+
+int
+skein_quic_connect(struct skein_quic *quic, const struct skein_quic_peer *peer,
+                   const char *protocol, struct skein_quic_conn **out_conn,
+                   struct skein_tls_error *out_error, uint64_t deadline_ns)
+{
+    OWNER_CHECK(quic->shard);
+    struct quic_dial dial = {.peer = peer, .protocol = protocol};
+    return quic_dial(quic, &dial, out_conn, out_error, deadline_ns);
+}

@@ -1,0 +1,176 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A build without the `quic` feature. No endpoint can be opened, so nothing else is reachable. */
+#include <errno.h>
+
+#include "base/assert.h"
+#include "skein/quic.h"
+
+int
+skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
+                const struct skein_quic_options *options)
+{
+    return -EOPNOTSUPP;
+}
+
+void
+skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
+{
+}
+
+void
+skein_quic_local(struct skein_quic *quic, struct skein_addr *out_addr)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_rebind(struct skein_quic *quic, const struct skein_addr *local)
+{
+    skein_unreachable();
+}
+
+struct skein_quic_shards *
+skein_quic_shards_open(void)
+{
+    return NULL;
+}
+
+void
+skein_quic_shards_close(struct skein_quic_shards *shards)
+{
+}
+
+void
+skein_quic_stats_read(struct skein_quic *quic, struct skein_quic_stats *out_stats)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_connect(struct skein_quic *quic, const struct skein_quic_peer *peer,
+                   const char *protocol, struct skein_quic_conn **out_conn,
+                   struct skein_tls_error *out_error, uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_listen(struct skein_quic *quic, const char *protocol)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_accept(struct skein_quic *quic, const char *protocol, struct skein_quic_conn **out_conn,
+                  uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_conn_close(struct skein_quic_conn *conn)
+{
+}
+
+void
+skein_quic_conn_abort(struct skein_quic_conn *conn, uint64_t code)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_conn_wait(struct skein_quic_conn *conn, uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_conn_info(struct skein_quic_conn *conn, struct skein_quic_conn_info *out_info)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_stream_open(struct skein_quic_conn *conn, struct skein_stream **out_stream,
+                       uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream **out_stream,
+                         uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_stream_set_priority(struct skein_stream *stream, enum skein_quic_priority priority)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_stream_reset(struct skein_stream *stream)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_datagram_send(struct skein_quic_conn *conn, const void *data, size_t count)
+{
+    skein_unreachable();
+}
+
+ssize_t
+skein_quic_datagram_recv(struct skein_quic_conn *conn, void *data, size_t count,
+                         uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+struct skein_quic_pool *
+skein_quic_pool_open(struct skein_quic *quic, const struct skein_quic_pool_options *options)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_pool_stream(struct skein_quic_pool *pool, const struct skein_quic_peer *peer,
+                       const char *protocol, struct skein_stream **out_stream,
+                       struct skein_tls_error *out_error, uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_pool_close(struct skein_quic_pool *pool)
+{
+}
+
+int
+skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key *key,
+                     const struct skein_addr *addr, struct skein_tls_error *out_error,
+                     uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+int
+skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                      const struct skein_quic_relay_options *options)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_relay_stats_read(struct skein_quic_relay *relay,
+                            struct skein_quic_relay_stats *out_stats)
+{
+    skein_unreachable();
+}
+
+void
+skein_quic_relay_close(struct skein_quic_relay *relay)
+{
+}

@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opening, moving and closing an endpoint, and routing its connections by protocol. */
+#include "net/addr.h"
+#include "net/quic/internal.h"
+#include "skein/file.h"
+
+#define SOCKET_BUFFER_BYTES (4 << 20)
+#define WINDOW_BYTES_MAX ((size_t)1 << 30)
+#define TIMEOUT_NS_MAX (UINT64_C(365) * 86400 * QUIC_SECOND)
+
+#define DEFAULT(option, value) ((option) = (option) ? (option) : (value))
+
+static bool
+complete_options(struct skein_quic_options *options)
+{
+    DEFAULT(options->handshake_timeout_ns, 10 * QUIC_SECOND);
+    DEFAULT(options->idle_timeout_ns, 30 * QUIC_SECOND);
+    DEFAULT(options->stream_window_bytes, (size_t)2 << 20);
+    DEFAULT(options->connection_window_bytes, (size_t)8 << 20);
+    DEFAULT(options->budget_bytes, (size_t)512 << 20);
+    DEFAULT(options->stream_count_max, 1024);
+    DEFAULT(options->connection_count_max, 4096);
+    DEFAULT(options->handshake_count_max, 256);
+    /* The peer is told whole milliseconds, and ngtcp2 adds these times to its clock. */
+    options->idle_timeout_ns = MAX(MIN(options->idle_timeout_ns, TIMEOUT_NS_MAX), QUIC_MS);
+    if (options->keep_alive_ns > TIMEOUT_NS_MAX)
+        options->keep_alive_ns = SKEIN_NEVER;
+    return options->tls && options->stream_window_bytes >= 1024 &&
+           options->stream_window_bytes <= WINDOW_BYTES_MAX &&
+           options->connection_window_bytes >= QUIC_WINDOW_BYTES_MIN &&
+           options->connection_window_bytes <= WINDOW_BYTES_MAX &&
+           options->budget_bytes >= 4 * QUIC_WINDOW_BYTES_MIN &&
+           (options->packet_bytes == 0 || (options->packet_bytes >= QUIC_PACKET_BYTES_MIN &&
+                                           options->packet_bytes <= QUIC_PACKET_BYTES_MAX));
+}
+
+static int
+open_socket(const struct skein_addr *local, bool shared, struct skein_addr *out_bound)
+{
+    struct skein_socket_option required[3];
+    struct skein_net_options options = SKEIN_NET_OPTIONS_INIT;
+    options.options = required;
+    if (shared)
+        required[options.option_count++] = (struct skein_socket_option){SKEIN_SOCKET_REUSEPORT, 1};
+    if (net_addr_is_unspecified(local)) {
+        required[options.option_count++] =
+            (struct skein_socket_option){SKEIN_SOCKET_PACKET_INFO, 1};
+        if (local->ip[10] == 0)
+            required[options.option_count++] = (struct skein_socket_option){SKEIN_SOCKET_V6ONLY, 0};
+    }
+    struct skein_endpoint endpoint = {.addr = *local};
+    int socket = skein_datagram_open(&endpoint, NULL, &options);
+    if (socket < 0)
+        return socket;
+    /* These only make it faster, and older kernels refuse the first. */
+    (void)!skein_net_set(socket, SKEIN_SOCKET_GRO, 1);
+    (void)!skein_net_set(socket, SKEIN_SOCKET_RECV_BUFFER_BYTES, SOCKET_BUFFER_BYTES);
+    (void)!skein_net_set(socket, SKEIN_SOCKET_SEND_BUFFER_BYTES, SOCKET_BUFFER_BYTES);
+    int rc = skein_net_local(socket, &endpoint);
+    if (rc < 0) {
+        (void)!skein_close(socket);
+        return rc;
+    }
+    *out_bound = endpoint.addr;
+    return socket;
+}
+
+static int
+start_io(struct skein_quic *quic)
+{
+    quic->stopping = false;
+    quic->wildcard = net_addr_is_unspecified(&quic->local);
+    int rc = skein_task_spawn(&quic->receiver, &quic->scope, "quic-receiver", quic_receiver_main,
+                              quic, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_task_spawn(&quic->sender, &quic->scope, "quic-sender", quic_sender_main, quic,
+                              SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_task_spawn(&quic->greeter, &quic->scope, "quic-greeter", quic_greeter_main, quic,
+                              SKEIN_STACK_LARGE);
+    return rc;
+}
+
+/* The sender is not cancelled, because it still has to send the farewells. */
+static void
+stop_io(struct skein_quic *quic)
+{
+    quic->stopping = true;
+    skein_wake_one(&quic->sender_idle);
+    skein_task_cancel(&quic->receiver);
+    skein_task_cancel(&quic->greeter);
+    skein_scope_join(&quic->scope);
+    (void)!skein_close(quic->socket);
+    quic_queue_clear(&quic->first_packets);
+}
+
+/* Endpoints that share a key must not reset each other's connections, so the address counts too. */
+static void
+derive_secret(struct skein_quic *quic, const struct skein_key *key)
+{
+    char text[32 + NET_ADDR_TEXT_BYTES] = "skein quic stateless reset ";
+    net_addr_format(&quic->local, text + strlen(text));
+    digest_hmac_sha256(key->seed, sizeof(key->seed), text, strlen(text), quic->secret);
+}
+
+static struct skein_quic *
+endpoint_new(const struct skein_quic_options *options)
+{
+    struct skein_quic *quic = mem_zalloc(sizeof(*quic));
+    quic->shard = skein_shard_current();
+    quic->ref_count = 1;
+    quic->options = *options;
+    quic->options.reset_key = NULL;
+    skein_tls_retain(options->tls);
+    skein_entropy(quic->secret, sizeof(quic->secret));
+    skein_entropy(quic->retry_secret, sizeof(quic->retry_secret));
+    skein_scope_init(&quic->scope);
+    owner_hold_acquire(&quic->hold, "skein_quic_close");
+    quic_ids_init(&quic->ids);
+    list_init(&quic->conns);
+    list_init(&quic->handshakes);
+    list_init(&quic->farewells);
+    list_init(&quic->due);
+    quic_queue_init(&quic->first_packets);
+    quic_queue_init(&quic->loose);
+    skein_waitq_init(&quic->conn_ended);
+    skein_waitq_init(&quic->first_packet_arrived);
+    skein_waitq_init(&quic->sender_idle);
+    return quic;
+}
+
+int
+skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
+                const struct skein_quic_options *given)
+{
+    struct skein_quic_options options = *given;
+    struct skein_addr bound;
+    if (!complete_options(&options))
+        return -SKEIN_EINVALID;
+    int socket = open_socket(local, options.shards != NULL, &bound);
+    if (socket < 0)
+        return socket;
+    struct skein_quic *quic = endpoint_new(&options);
+    quic->socket = socket;
+    quic->local = bound;
+    int rc = options.shards ? quic_shards_join(quic) : 0;
+    if (options.reset_key)
+        derive_secret(quic, options.reset_key);
+    if (rc == 0)
+        rc = start_io(quic);
+    if (rc < 0) {
+        skein_quic_close(quic, 0);
+        return rc;
+    }
+    *out_quic = quic;
+    return 0;
+}
+
+void
+quic_unref(struct skein_quic *quic)
+{
+    if (--quic->ref_count > 0)
+        return;
+    skein_assert(quic->stats.promised_bytes == 0 && quic->stats.memory_bytes == 0);
+    quic_queue_clear(&quic->loose);
+    quic_ids_deinit(&quic->ids);
+    quic_chunks_deinit(&quic->chunks);
+    skein_tls_close(quic->options.tls);
+    explicit_bzero(quic, sizeof(*quic));
+    mem_free(quic);
+}
+
+/* The connection to the relay goes last, because it carries the others. */
+static struct skein_quic_conn *
+first_own_conn(struct skein_quic *quic)
+{
+    list_for_each (link, &quic->conns) {
+        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
+        if (!quic_relay_owns(quic, conn))
+            return conn;
+    }
+    return NULL;
+}
+
+static void
+drain(struct skein_quic *quic, uint64_t deadline_ns)
+{
+    list_for_each_safe (link, &quic->conns) {
+        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
+        if (!conn->established)
+            skein_quic_conn_abort(conn, 0);
+        else if (!quic_relay_owns(quic, conn))
+            quic_conn_finish(conn, deadline_ns);
+    }
+    for (int rc = 0; rc == 0 && first_own_conn(quic);)
+        rc = skein_wait(&quic->conn_ended, deadline_ns);
+    for (struct skein_quic_conn *conn; (conn = first_own_conn(quic));)
+        skein_quic_conn_abort(conn, 0);
+}
+
+void
+skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
+{
+    if (!quic)
+        return;
+    OWNER_CHECK(quic->shard);
+    skein_assert(!quic->closing && !quic->rebinding);
+    quic->closing = true;
+    for (size_t i = 0; i < BASE_COUNT_OF(quic->listeners); i++)
+        quic_unlisten(quic, quic->listeners[i].protocol);
+    drain(quic, deadline_ns);
+    skein_shield(true);
+    quic_relay_stop(quic);
+    if (quic->options.shards)
+        quic_shards_leave(quic);
+    stop_io(quic);
+    skein_shield(false);
+    owner_hold_release(&quic->hold);
+    list_for_each_safe (link, &quic->farewells)
+        quic_conn_end_farewell(LIST_ENTRY(link, struct skein_quic_conn, link));
+    quic_unref(quic);
+}
+
+static void
+migrate(struct skein_quic_conn *conn)
+{
+    struct quic_route route = conn->route;
+    ngtcp2_path_storage path;
+    route.local = conn->quic->local;
+    quic_route_to_path(&route, &path);
+    if (conn->established &&
+        ngtcp2_conn_initiate_immediate_migration(conn->ng, &path.path, conn->quic->now_ns) == 0)
+        quic_conn_schedule(conn);
+    else
+        skein_quic_conn_abort(conn, 0); /* the peer forbids migration, or gave no spare ID */
+}
+
+int
+skein_quic_rebind(struct skein_quic *quic, const struct skein_addr *local)
+{
+    OWNER_CHECK(quic->shard);
+    if (quic->options.shards || quic->rebinding)
+        return quic->rebinding ? -SKEIN_EBUSY : -SKEIN_EINVALID;
+    struct skein_addr bound;
+    quic->rebinding = true;
+    skein_shield(true);
+    int rc = open_socket(local, false, &bound);
+    if (rc >= 0) {
+        stop_io(quic);
+        quic->socket = rc;
+        quic->local = bound;
+        quic->now_ns = skein_now_ns();
+        list_for_each_safe (link, &quic->conns) {
+            struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
+            if (conn->dialed && !conn->route.relayed)
+                migrate(conn);
+        }
+        rc = start_io(quic);
+    }
+    skein_shield(false);
+    quic->rebinding = false;
+    return rc;
+}
+
+void
+skein_quic_local(struct skein_quic *quic, struct skein_addr *out_addr)
+{
+    OWNER_CHECK(quic->shard);
+    *out_addr = quic->local;
+}
+
+void
+skein_quic_stats_read(struct skein_quic *quic, struct skein_quic_stats *out_stats)
+{
+    OWNER_CHECK(quic->shard);
+    *out_stats = quic->stats;
+    out_stats->memory_bytes += quic->chunks.used_bytes;
+}
+
+bool
+quic_protocol_is_valid(const char *protocol)
+{
+    return protocol[0] != '\0' && strlen(protocol) <= SKEIN_TLS_PROTOCOL_BYTES_MAX;
+}
+
+struct quic_listener *
+quic_find_listener(struct skein_quic *quic, const char *protocol)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(quic->listeners) && protocol[0]; i++)
+        if (strcmp(quic->listeners[i].protocol, protocol) == 0)
+            return &quic->listeners[i];
+    return NULL;
+}
+
+int
+skein_quic_listen(struct skein_quic *quic, const char *protocol)
+{
+    OWNER_CHECK(quic->shard);
+    if (!quic_protocol_is_valid(protocol))
+        return -SKEIN_EINVALID;
+    if (quic_find_listener(quic, protocol))
+        return -SKEIN_EEXIST;
+    if (quic->listener_count == SKEIN_TLS_PROTOCOL_COUNT_MAX)
+        return -SKEIN_ETOOBIG;
+    struct quic_listener *listener = quic->listeners;
+    while (listener->protocol[0])
+        listener++;
+    quic->listener_count++;
+    memcpy(listener->protocol, protocol, strlen(protocol) + 1);
+    list_init(&listener->conns);
+    skein_waitq_init(&listener->arrived);
+    return 0;
+}
+
+void
+quic_unlisten(struct skein_quic *quic, const char *protocol)
+{
+    struct quic_listener *listener = quic_find_listener(quic, protocol);
+    if (!listener)
+        return;
+    listener->protocol[0] = '\0';
+    quic->listener_count--;
+    for (struct skein_list *link; (link = list_pop_front(&listener->conns));)
+        skein_quic_conn_close(LIST_ENTRY(link, struct skein_quic_conn, wait_link));
+    skein_wake_all(&listener->arrived);
+}
+
+int
+skein_quic_accept(struct skein_quic *quic, const char *protocol, struct skein_quic_conn **out_conn,
+                  uint64_t deadline_ns)
+{
+    OWNER_CHECK(quic->shard);
+    struct quic_listener *listener = quic_find_listener(quic, protocol);
+    if (!listener)
+        return quic->closing ? -SKEIN_ECLOSED : -SKEIN_ENOTFOUND;
+    int rc = 0;
+    quic->ref_count++;
+    while (rc == 0 && list_is_empty(&listener->conns))
+        rc = quic->closing ? -SKEIN_ECLOSED : skein_wait(&listener->arrived, deadline_ns);
+    if (rc == 0)
+        *out_conn = LIST_ENTRY(list_pop_front(&listener->conns), struct skein_quic_conn, wait_link);
+    quic_unref(quic);
+    return rc;
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What goes into the next packet: urgent streams, then datagrams, then the other streams. */
+#include "net/addr.h"
+#include "net/quic/internal.h"
+
+#define PIECE_COUNT_MAX 16
+
+size_t
+quic_conn_packet_bytes(struct skein_quic_conn *conn)
+{
+    if (!conn->established || conn->route.relayed)
+        return QUIC_PACKET_BYTES_MIN;
+    if (!conn->fixed_packet_bytes)
+        return ngtcp2_conn_get_path_max_tx_udp_payload_size(conn->ng);
+    size_t bytes = MIN(conn->fixed_packet_bytes,
+                       ngtcp2_conn_get_remote_transport_params(conn->ng)->max_udp_payload_size);
+    bool left_loopback =
+        !conn->quic->options.packet_bytes && !net_addr_is_loopback(&conn->route.remote);
+    return left_loopback ? MIN(bytes, QUIC_PACKET_BYTES_RELAY) : bytes;
+}
+
+bool
+quic_conn_has_sendable(const struct skein_quic_conn *conn)
+{
+    for (size_t i = 0; i < SKEIN_QUIC_PRIORITY_COUNT; i++)
+        if (!list_is_empty(&conn->sendable[i]))
+            return true;
+    return conn->datagrams_out.count > 0 || !list_is_empty(&conn->starved);
+}
+
+/* The last of the connection's credit is kept for urgent streams, so that data which the peer does
+ * not read cannot block them. It is a small part, or the peer might never send more credit. */
+static size_t
+credit_for(const struct skein_quic_conn *conn, enum skein_quic_priority priority)
+{
+    uint64_t credit = ngtcp2_conn_get_max_data_left(conn->ng), kept = 0;
+    if (priority != SKEIN_QUIC_URGENT && conn->urgent_stream_count > 0)
+        kept = MIN(QUIC_CREDIT_BYTES_FIRST, conn->largest_credit_bytes / 4);
+    return credit > kept ? (size_t)MIN(credit - kept, QUIC_PACKET_BYTES_MAX) : 0;
+}
+
+void
+quic_conn_check_credit(struct skein_quic_conn *conn)
+{
+    uint64_t credit = ngtcp2_conn_get_max_data_left(conn->ng);
+    conn->largest_credit_bytes = MAX(conn->largest_credit_bytes, credit);
+    if (credit == 0)
+        return;
+    list_for_each_safe (link, &conn->starved) {
+        struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, send_link);
+        if (credit_for(conn, stream->priority) > 0) {
+            list_remove(link);
+            list_push_back(&conn->sendable[stream->priority], link);
+        }
+    }
+}
+
+static struct quic_stream *
+next_stream(struct skein_quic_conn *conn, enum skein_quic_priority priority)
+{
+    list_for_each_safe (link, &conn->sendable[priority]) {
+        struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, send_link);
+        if (stream->out.unsent_bytes == 0 || credit_for(conn, priority) > 0)
+            return stream;
+        list_remove(link);
+        list_push_back(&conn->starved, link);
+    }
+    return NULL;
+}
+
+static void
+note_sent(struct quic_stream *stream, size_t count, bool with_fin)
+{
+    quic_buffer_mark_sent(&stream->out, count);
+    stream->unannounced = false;
+    if (with_fin && stream->out.unsent_bytes == 0) {
+        stream->fin_sent = true;
+        stream->fin_acked = count > 0; /* then it is acknowledged together with the data */
+    }
+    list_remove(&stream->send_link);
+    if (stream->out.unsent_bytes > 0 || stream->fin_sent != stream->fin_wanted)
+        list_push_back(&stream->conn->sendable[stream->priority], &stream->send_link);
+}
+
+static ngtcp2_ssize
+add_stream(struct quic_stream *stream, ngtcp2_path *path, uint8_t *out, size_t bytes_max)
+{
+    struct skein_quic_conn *conn = stream->conn;
+    struct iovec pieces[PIECE_COUNT_MAX];
+    ngtcp2_vec vec[PIECE_COUNT_MAX];
+    size_t offered = 0;
+    size_t count = quic_buffer_unsent(
+        &stream->out, MIN(bytes_max, credit_for(conn, stream->priority)), pieces, PIECE_COUNT_MAX);
+    for (size_t i = 0; i < count; i++) {
+        vec[i] = (ngtcp2_vec){pieces[i].iov_base, pieces[i].iov_len};
+        offered += pieces[i].iov_len;
+    }
+    bool fin = stream->fin_wanted && offered == stream->out.unsent_bytes;
+    uint32_t flags = NGTCP2_WRITE_STREAM_FLAG_MORE | (fin ? NGTCP2_WRITE_STREAM_FLAG_FIN : 0);
+    ngtcp2_ssize taken = -1;
+    ngtcp2_ssize rc = ngtcp2_conn_writev_stream(conn->ng, path, NULL, out, bytes_max, &taken, flags,
+                                                stream->id, vec, count, conn->quic->now_ns);
+    if (taken >= 0)
+        note_sent(stream, (size_t)taken, fin);
+    if (rc == NGTCP2_ERR_STREAM_DATA_BLOCKED)
+        list_remove(&stream->send_link); /* until the peer extends the stream's credit */
+    else if (rc == NGTCP2_ERR_STREAM_SHUT_WR || rc == NGTCP2_ERR_STREAM_NOT_FOUND)
+        quic_stream_fail_output(stream, -EPIPE);
+    else
+        return rc;
+    return NGTCP2_ERR_WRITE_MORE;
+}
+
+static ngtcp2_ssize
+add_datagram(struct skein_quic_conn *conn, ngtcp2_path *path, uint8_t *out, size_t bytes_max)
+{
+    struct quic_packet *datagram = quic_queue_first(&conn->datagrams_out);
+    ngtcp2_vec vec = {datagram->data, datagram->bytes};
+    ngtcp2_ssize rc = NGTCP2_ERR_WRITE_MORE;
+    int done = datagram->bytes > quic_datagram_bytes_max(conn); /* since the path changed */
+    if (done)
+        conn->quic->stats.dropped_datagram_count++;
+    else
+        rc = ngtcp2_conn_writev_datagram(conn->ng, path, NULL, out, bytes_max, &done,
+                                         NGTCP2_WRITE_DATAGRAM_FLAG_MORE, 0, &vec, 1,
+                                         conn->quic->now_ns);
+    if (done)
+        mem_free(quic_queue_pop(&conn->datagrams_out));
+    return rc;
+}
+
+ngtcp2_ssize
+quic_conn_fill(struct skein_quic_conn *conn, ngtcp2_path *path, uint8_t *out, size_t bytes_max)
+{
+    ngtcp2_ssize rc;
+    do {
+        struct quic_stream *stream = next_stream(conn, SKEIN_QUIC_URGENT);
+        if (!stream && conn->datagrams_out.count > 0) {
+            rc = add_datagram(conn, path, out, bytes_max);
+            continue;
+        }
+        stream = stream ? stream : next_stream(conn, SKEIN_QUIC_NORMAL);
+        stream = stream ? stream : next_stream(conn, SKEIN_QUIC_BULK);
+        rc = stream
+                 ? add_stream(stream, path, out, bytes_max)
+                 : ngtcp2_conn_write_pkt(conn->ng, path, NULL, out, bytes_max, conn->quic->now_ns);
+    } while (rc == NGTCP2_ERR_WRITE_MORE);
+    return rc;
+}

@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The table that finds a packet's connection, and the IDs that an endpoint issues:
+ *
+ *     shard (1 byte) | random (7) | check (4)
+ *
+ * The check tells an ID of ours from the random one in a client's first packet. It only steers
+ * packets between shards, so it need not resist forgery.
+ */
+#include "base/crc32c.h"
+#include "base/wire.h"
+#include "net/quic/internal.h"
+#include "skein/call.h"
+
+#define CHECKED_BYTES 8
+
+struct quic_id {
+    struct quic_id *next;
+    struct skein_list conn_link;
+    struct skein_quic_conn *conn;
+    /* The ID, padded with zeros, and then its length and kind. */
+    uint32_t words[6];
+};
+
+static void
+to_words(uint32_t out[6], enum quic_id_kind kind, const uint8_t *data, size_t count)
+{
+    skein_assert(count <= NGTCP2_MAX_CIDLEN);
+    memset(out, 0, 6 * sizeof(out[0]));
+    memcpy(out, data, count);
+    out[5] = (uint32_t)count << 1 | (uint32_t)kind;
+}
+
+/* Multiply-shift with secret factors, because peers choose some of the keys. */
+static struct quic_id **
+bucket_of(const struct quic_ids *ids, const uint32_t words[6])
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < 6; i++)
+        sum += ids->seed[i] * words[i];
+    return &ids->buckets[((sum >> 32) * ids->bucket_count) >> 32];
+}
+
+static void
+link_id(struct quic_ids *ids, struct quic_id *id)
+{
+    struct quic_id **bucket = bucket_of(ids, id->words);
+    id->next = *bucket;
+    *bucket = id;
+}
+
+static void
+resize(struct quic_ids *ids, size_t bucket_count)
+{
+    struct quic_id **old = ids->buckets;
+    size_t old_count = ids->bucket_count;
+    ids->buckets = mem_zalloc(bucket_count * sizeof(struct quic_id *));
+    ids->bucket_count = bucket_count;
+    for (size_t i = 0; i < old_count; i++)
+        for (struct quic_id *id = old[i], *next; id; id = next) {
+            next = id->next;
+            link_id(ids, id);
+        }
+    mem_free(old);
+}
+
+void
+quic_ids_init(struct quic_ids *ids)
+{
+    *ids = (struct quic_ids){0};
+    skein_entropy(ids->seed, sizeof(ids->seed));
+    resize(ids, 64);
+}
+
+void
+quic_ids_deinit(struct quic_ids *ids)
+{
+    skein_assert(ids->count == 0);
+    mem_free(ids->buckets);
+}
+
+void
+quic_ids_add(struct skein_quic_conn *conn, enum quic_id_kind kind, const uint8_t *data,
+             size_t count)
+{
+    struct quic_ids *ids = &conn->quic->ids;
+    /* A peer that repeats a token can neither grow a chain nor capture another's packets. */
+    if (quic_ids_find(ids, kind, data, count))
+        return;
+    if (++ids->count > ids->bucket_count)
+        resize(ids, 2 * ids->bucket_count);
+    struct quic_id *id = mem_zalloc(sizeof(*id));
+    id->conn = conn;
+    to_words(id->words, kind, data, count);
+    list_push_back(&conn->ids, &id->conn_link);
+    link_id(ids, id);
+}
+
+static void
+remove_id(struct quic_ids *ids, struct quic_id *id)
+{
+    struct quic_id **at = bucket_of(ids, id->words);
+    while (*at != id)
+        at = &(*at)->next;
+    *at = id->next;
+    ids->count--;
+    list_remove(&id->conn_link);
+    mem_free(id);
+}
+
+static struct quic_id *
+find(const struct quic_ids *ids, enum quic_id_kind kind, const uint8_t *data, size_t count)
+{
+    uint32_t words[6];
+    to_words(words, kind, data, count);
+    for (struct quic_id *id = *bucket_of(ids, words); id; id = id->next) {
+        /* Reset tokens are secrets, so the comparison does not stop at the first difference. */
+        uint32_t difference = 0;
+        for (size_t i = 0; i < 6; i++)
+            difference |= id->words[i] ^ words[i];
+        if (difference == 0)
+            return id;
+    }
+    return NULL;
+}
+
+void
+quic_ids_remove(struct skein_quic_conn *conn, enum quic_id_kind kind, const uint8_t *data,
+                size_t count)
+{
+    struct quic_id *id = find(&conn->quic->ids, kind, data, count);
+    if (id && id->conn == conn)
+        remove_id(&conn->quic->ids, id);
+}
+
+void
+quic_ids_remove_all(struct skein_quic_conn *conn)
+{
+    list_for_each_safe (link, &conn->ids)
+        remove_id(&conn->quic->ids, LIST_ENTRY(link, struct quic_id, conn_link));
+}
+
+struct skein_quic_conn *
+quic_ids_find(const struct quic_ids *ids, enum quic_id_kind kind, const uint8_t *data, size_t count)
+{
+    struct quic_id *id = find(ids, kind, data, count);
+    return id ? id->conn : NULL;
+}
+
+static uint32_t
+check_of(const uint8_t *id)
+{
+    return crc32c(0, id, CHECKED_BYTES);
+}
+
+void
+quic_id_generate(const struct skein_quic *quic, ngtcp2_cid *out_id)
+{
+    out_id->datalen = QUIC_ID_BYTES;
+    skein_entropy(out_id->data, QUIC_ID_BYTES);
+    if (!quic->options.shards)
+        return;
+    out_id->data[0] = (uint8_t)skein_shard_index();
+    wire_store(out_id->data + CHECKED_BYTES, check_of(out_id->data), 4);
+}
+
+int
+quic_id_shard(const struct skein_quic *quic, const uint8_t *data, size_t count)
+{
+    bool ours = quic->options.shards && count == QUIC_ID_BYTES && data[0] < skein_shard_count() &&
+                wire_load(data + CHECKED_BYTES, 4) == check_of(data);
+    return ours ? data[0] : -1;
+}
+
+void
+quic_reset_token(const struct skein_quic *quic, const uint8_t *id, size_t count, uint8_t *out_token)
+{
+    uint8_t digest[DIGEST_BYTES];
+    digest_hmac_sha256(quic->secret, sizeof(quic->secret), id, count, digest);
+    memcpy(out_token, digest, NGTCP2_STATELESS_RESET_TOKENLEN);
+}

@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_QUIC_INTERNAL_H
+#define NET_QUIC_INTERNAL_H
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <string.h>
+#include <sys/param.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "core/owner.h"
+#include "net/identity/digest.h"
+#include "net/quic/buffer.h"
+#include "net/quic/compat.h"
+#include "net/tls/session.h"
+#include "skein/quic.h"
+#include "skein/timer.h"
+
+/*
+ * An endpoint has three fibers, however many connections it has:
+ *
+ *   socket -> receiver -> ngtcp2 -> stream buffers -> the program's fibers
+ *                |                                             |
+ *                +-> first packets -> greeter                  v
+ *   socket <- sender <- ngtcp2 <- connections that are due <- stream buffers, timers
+ *
+ * Nothing suspends while it is inside ngtcp2. See docs/design/0033-quic.md.
+ */
+
+#define QUIC_MS UINT64_C(1000000)
+#define QUIC_SECOND (1000 * QUIC_MS)
+
+#define QUIC_ID_BYTES 12
+#define QUIC_PACKET_BYTES_MIN 1200
+#define QUIC_PACKET_BYTES_DISCOVERED 1452
+#define QUIC_PACKET_BYTES_MAX 32000
+/* Between a relay and its clients: room for a whole packet of the minimum size and its envelope. */
+#define QUIC_PACKET_BYTES_RELAY 1280
+#define QUIC_WINDOW_BYTES_MIN ((size_t)64 << 10)
+/* The credit announced in the handshake. ngtcp2 sends an update only for half of this or more. */
+#define QUIC_CREDIT_BYTES_FIRST ((size_t)16 << 10)
+#define QUIC_PROTOCOL_BYTES (SKEIN_TLS_PROTOCOL_BYTES_MAX + 1)
+
+/* Where a packet came from or goes. */
+struct quic_route {
+    struct skein_addr local, remote; /* zero if relayed */
+    bool relayed;
+    struct skein_public_key key; /* the other end, if relayed */
+};
+
+/* A packet or an application datagram in a queue. */
+struct quic_packet {
+    struct skein_list link;
+    struct quic_route route;
+    size_t bytes;
+    uint8_t data[];
+};
+
+struct quic_queue {
+    struct skein_list packets;
+    size_t count;
+    size_t bytes; /* including the records */
+};
+
+struct quic_listener {
+    char protocol[QUIC_PROTOCOL_BYTES]; /* empty if the slot is free */
+    struct skein_list conns;            /* established and not accepted yet */
+    struct skein_waitq arrived;
+};
+
+/* Connection IDs and stateless reset tokens, by their bytes. */
+struct quic_ids {
+    struct quic_id **buckets;
+    size_t bucket_count, count;
+    uint64_t seed[6];
+};
+
+struct skein_quic {
+    struct skein_shard *shard;
+    unsigned ref_count; /* the handle, connections, pools, relays and calls that wait */
+    struct skein_quic_options options;
+    struct skein_quic_stats stats;
+    uint8_t secret[DIGEST_BYTES];       /* for reset tokens; may outlive a restart */
+    uint8_t retry_secret[DIGEST_BYTES]; /* never does, because the tokens hold monotonic time */
+    /* ngtcp2 needs time that never goes back, so whoever is about to call it refreshes this. */
+    uint64_t now_ns;
+    bool closing;
+    struct skein_waitq conn_ended;
+
+    int socket;
+    struct skein_addr local;
+    bool wildcard, rebinding, stopping, without_gso;
+    struct skein_scope scope;
+    struct owner_hold hold;
+    struct skein_task receiver, sender, greeter;
+
+    struct quic_ids ids;
+    struct quic_chunks chunks;
+    struct skein_list conns;      /* that have not ended */
+    struct skein_list handshakes; /* incoming and unfinished, oldest first */
+    struct skein_list farewells;  /* ended, and ready to repeat CONNECTION_CLOSE */
+    size_t farewell_count, accepted_count;
+
+    struct quic_listener listeners[SKEIN_TLS_PROTOCOL_COUNT_MAX];
+    size_t listener_count;
+    struct quic_queue first_packets;
+    struct skein_waitq first_packet_arrived;
+    uint64_t stateless_at_ns; /* the rate limit of answers to strangers */
+
+    struct skein_list due;   /* connections that the sender must visit */
+    struct quic_queue loose; /* finished packets that wait for the sender */
+    struct skein_waitq sender_idle;
+
+    struct quic_relay_client *relay;
+    bool serves_relay;
+};
+
+/* What a dialing connection needs to leave the relay and to return to it. */
+struct quic_punch {
+    struct skein_addr hints[SKEIN_QUIC_ADDR_COUNT_MAX];
+    size_t hint_count;
+    unsigned attempt_count;
+    uint64_t next_ns;
+    /* Sends since the peer was last heard. */
+    unsigned unanswered_count;
+    uint64_t first_unanswered_ns, last_unanswered_ns;
+};
+
+struct skein_quic_conn {
+    struct skein_quic *quic;
+    unsigned ref_count; /* being alive, the farewell, the handle, and each stream */
+    ngtcp2_conn *ng;    /* NULL once the connection has ended */
+    int error;          /* why it ended */
+    bool dialed, established, address_proved;
+    bool released;  /* the program has closed its handle */
+    bool finishing; /* ends as soon as everything is acknowledged */
+    struct quic_route route;
+    uint32_t fixed_packet_bytes; /* 0 if ngtcp2 discovers the size */
+    struct skein_list link;      /* in conns, and then in farewells */
+    struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
+    struct skein_list ids;
+
+    struct skein_list due_link;
+    struct skein_timer timer;
+    uint64_t expiry_ns;   /* ngtcp2's next timer, as of the last visit */
+    uint64_t deadline_ns; /* of the handshake, or of finishing */
+    uint64_t idle_timeout_ns, keep_alive_ns;
+    /* Received since the last visit; see receive.c. */
+    size_t held_bytes, held_count;
+    bool delivered;
+
+    /* Flow control; see budget.c. */
+    size_t window_bytes;
+    size_t unread_bytes, unreturned_bytes, unacked_bytes;
+    uint64_t largest_credit_bytes;
+    ngtcp2_mem allocator;
+    size_t library_bytes;
+
+    struct skein_list streams;
+    struct skein_list sendable[SKEIN_QUIC_PRIORITY_COUNT];
+    struct skein_list starved;  /* streams that wait for the connection's credit */
+    struct skein_list incoming; /* streams that were not accepted yet */
+    size_t held_stream_count, urgent_stream_count;
+    uint64_t last_used_ns;      /* when a stream was last closed */
+    struct skein_waitq changed; /* incoming streams, the stream limit, the end */
+    struct skein_waitq roomier; /* writers that wait for the connection's buffer space */
+    struct skein_waitq *dialer;
+
+    struct quic_queue datagrams_in, datagrams_out;
+    struct skein_waitq datagram_arrived;
+
+    ngtcp2_crypto_conn_ref tls_ref;
+    struct tls_session tls;
+    size_t handshake_bytes;
+    int handshake_error; /* set by a callback that refuses the peer */
+    struct skein_identity identity;
+    struct skein_tls_error *out_error; /* the dialer's */
+    char protocol[QUIC_PROTOCOL_BYTES];
+    const char *cipher;
+    uint64_t close_code;
+    struct quic_packet *farewell;
+    unsigned farewell_repeat_count;
+    struct quic_punch *punch;
+};
+
+struct quic_stream {
+    struct skein_stream base;
+    struct skein_quic_conn *conn;
+    int64_t id;
+    bool held;   /* by the program or by conn->incoming */
+    bool known;  /* to ngtcp2 */
+    bool remote; /* the peer opened it */
+    enum skein_quic_priority priority;
+    struct skein_list link, send_link, incoming_link;
+
+    struct quic_buffer in;
+    size_t unreturned_bytes;
+    bool in_ended;
+    int in_error;
+    struct skein_waitq readable;
+    /* The buffer of a reader that waits; arriving data goes there without another copy. */
+    uint8_t *direct;
+    size_t direct_capacity, direct_bytes;
+
+    struct quic_buffer out;
+    bool unannounced; /* the peer has not been sent any frame of it */
+    bool fin_wanted, fin_sent, fin_acked;
+    int out_error;
+    struct skein_waitq writable;
+};
+
+/* ---- endpoint.c ---- */
+void quic_unref(struct skein_quic *quic);
+struct quic_listener *quic_find_listener(struct skein_quic *quic, const char *protocol);
+/* Stops serving a protocol, and closes its connections that were not accepted. */
+void quic_unlisten(struct skein_quic *quic, const char *protocol);
+bool quic_protocol_is_valid(const char *protocol);
+
+/* ---- packet.c ---- */
+/* Returns NULL if memory ran out. @route and @data may be NULL. */
+struct quic_packet *quic_packet_new(const struct quic_route *route, const void *data, size_t count);
+void quic_queue_init(struct quic_queue *queue);
+void quic_queue_push(struct quic_queue *queue, struct quic_packet *packet);
+struct quic_packet *quic_queue_first(struct quic_queue *queue);
+struct quic_packet *quic_queue_pop(struct quic_queue *queue);
+void quic_queue_clear(struct quic_queue *queue);
+bool quic_addr_equal(const struct skein_addr *a, const struct skein_addr *b);
+/* Routes are compared by their addresses alone. */
+bool quic_route_equal(const struct quic_route *a, const struct quic_route *b);
+void quic_route_to_path(const struct quic_route *route, ngtcp2_path_storage *out_path);
+/* Leaves the route's key as it is. */
+void quic_route_from_path(struct quic_route *route, const ngtcp2_path *path);
+
+/* ---- ids.c ---- */
+enum quic_id_kind { QUIC_ID_CONNECTION, QUIC_ID_RESET_TOKEN };
+void quic_ids_init(struct quic_ids *ids);
+void quic_ids_deinit(struct quic_ids *ids);
+void quic_ids_add(struct skein_quic_conn *conn, enum quic_id_kind kind, const uint8_t *data,
+                  size_t count);
+void quic_ids_remove(struct skein_quic_conn *conn, enum quic_id_kind kind, const uint8_t *data,
+                     size_t count);
+void quic_ids_remove_all(struct skein_quic_conn *conn);
+struct skein_quic_conn *quic_ids_find(const struct quic_ids *ids, enum quic_id_kind kind,
+                                      const uint8_t *data, size_t count);
+void quic_id_generate(const struct skein_quic *quic, ngtcp2_cid *out_id);
+/* The shard that issued the ID, or -1 if it is not one of ours. */
+int quic_id_shard(const struct skein_quic *quic, const uint8_t *data, size_t count);
+void quic_reset_token(const struct skein_quic *quic, const uint8_t *id, size_t count,
+                      uint8_t *out_token);
+
+/* ---- shards.c ---- */
+/* Also sets the endpoint's secrets to the shared ones. */
+int quic_shards_join(struct skein_quic *quic);
+void quic_shards_leave(struct skein_quic *quic);
+void quic_shards_forward(struct skein_quic *quic, unsigned shard, const struct quic_route *route,
+                         const uint8_t *data, size_t count);
+
+/* ---- receive.c ---- */
+int quic_receiver_main(void *quic);
+/* The entry point of every packet. The caller has refreshed quic->now_ns. */
+void quic_receive(struct skein_quic *quic, const struct quic_route *route, const uint8_t *data,
+                  size_t count);
+void quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *route,
+                       const uint8_t *data, size_t count);
+
+/* ---- greet.c ---- */
+int quic_greeter_main(void *quic);
+/* Handles a packet that belongs to no connection. */
+void quic_greet(struct skein_quic *quic, const struct quic_route *route,
+                const ngtcp2_version_cid *ids, const uint8_t *data, size_t count);
+void quic_send_retry(struct skein_quic *quic, const struct quic_route *route, const uint8_t *data,
+                     size_t count);
+bool quic_stateless_allowed(struct skein_quic *quic);
+
+/* ---- send.c ---- */
+/* How long an acknowledgement waits for a reply to travel with. */
+#define QUIC_ACK_HOLD_NS (5 * QUIC_MS)
+int quic_sender_main(void *quic);
+/* Has the sender visit the connection after the fibers that are ready now. */
+void quic_conn_schedule(struct skein_quic_conn *conn);
+void quic_send_loose(struct skein_quic *quic, const struct quic_route *route, const void *data,
+                     size_t count);
+
+/* ---- fill.c ---- */
+/* The largest packet that the current path is known to carry. */
+size_t quic_conn_packet_bytes(struct skein_quic_conn *conn);
+bool quic_conn_has_sendable(const struct skein_quic_conn *conn);
+void quic_conn_check_credit(struct skein_quic_conn *conn);
+/* Returns the packet's size, 0 if nothing can be sent now, or an error of ngtcp2. */
+ngtcp2_ssize quic_conn_fill(struct skein_quic_conn *conn, ngtcp2_path *out_path, uint8_t *out,
+                            size_t bytes_max);
+
+/* ---- handshake.c ---- */
+struct quic_dial {
+    const struct skein_quic_peer *peer;
+    const char *protocol;
+    uint64_t idle_timeout_ns, keep_alive_ns; /* 0 means the endpoint's */
+    uint32_t packet_bytes_min;               /* if set, the size is not discovered */
+};
+int quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dial);
+/* @original_id is set after a Retry. */
+int quic_conn_start_server(struct skein_quic_conn *conn, const ngtcp2_pkt_hd *header,
+                           const ngtcp2_cid *original_id);
+/* Records why a handshake failed, unless a reason is known already. */
+void quic_conn_explain(struct skein_quic_conn *conn, enum skein_tls_failure failure,
+                       const char *text);
+
+/* ---- conn.c ---- */
+struct skein_quic_conn *quic_conn_new(struct skein_quic *quic, const struct quic_route *route);
+void quic_conn_unref(struct skein_quic_conn *conn);
+/* Ends the connection and may free it. @reason is sent to the peer unless it is NULL. */
+void quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reason);
+/* The same, for an error that ngtcp2 has returned. */
+void quic_conn_fail(struct skein_quic_conn *conn, int library_error);
+void quic_conn_end_farewell(struct skein_quic_conn *conn);
+void quic_conn_finish(struct skein_quic_conn *conn, uint64_t deadline_ns);
+/* Starts finishing if the program has closed the handle and every stream. */
+void quic_conn_check_released(struct skein_quic_conn *conn);
+bool quic_conn_is_drained(const struct skein_quic_conn *conn);
+bool quic_conn_has_peer_key(const struct skein_quic_conn *conn, const struct skein_public_key *key);
+
+/* ---- dial.c ---- */
+int quic_dial(struct skein_quic *quic, const struct quic_dial *dial,
+              struct skein_quic_conn **out_conn, struct skein_tls_error *out_error,
+              uint64_t deadline_ns);
+
+/* ---- budget.c ---- */
+bool quic_budget_has_room(const struct skein_quic *quic);
+/* Gives the connection the largest window that the budget allows. Returns false if it has none. */
+bool quic_budget_grant(struct skein_quic_conn *conn);
+void quic_budget_release(struct skein_quic_conn *conn);
+/* Accounts for @count bytes that the program has read or discarded, which may be 0. */
+void quic_budget_return(struct skein_quic_conn *conn, size_t count);
+size_t quic_budget_write_room(const struct quic_stream *stream);
+size_t quic_budget_datagram_bytes(const struct skein_quic_conn *conn);
+void quic_budget_init_allocator(struct skein_quic_conn *conn);
+
+/* ---- stream.c, stream_events.c ---- */
+struct quic_stream *quic_stream_new(struct skein_quic_conn *conn);
+/* Frees the stream once neither the program nor ngtcp2 has it. */
+void quic_stream_check_unused(struct quic_stream *stream);
+/* Queues the stream for the sender if it has anything to send. */
+void quic_stream_schedule(struct quic_stream *stream);
+void quic_stream_fail_output(struct quic_stream *stream, int error);
+/* ngtcp2 has dropped the stream; unfinished directions fail with these errors. */
+void quic_stream_forget(struct quic_stream *stream, int in_error, int out_error);
+void quic_stream_set_callbacks(ngtcp2_callbacks *callbacks);
+
+/* ---- datagram.c ---- */
+size_t quic_datagram_bytes_max(struct skein_quic_conn *conn);
+int quic_datagram_sendv(struct skein_quic_conn *conn, const struct iovec *iov, int iov_count);
+int quic_on_datagram(ngtcp2_conn *ng, uint32_t flags, const uint8_t *data, size_t count,
+                     void *conn);
+
+/* ---- relay_client.c ---- */
+void quic_relay_send(struct skein_quic *quic, const struct skein_public_key *to, const void *data,
+                     size_t count);
+bool quic_relay_owns(const struct skein_quic *quic, const struct skein_quic_conn *conn);
+/* Called on each visit of a connection that has a `punch`. Returns when to call again. */
+uint64_t quic_relay_tend(struct skein_quic_conn *conn, bool has_sent);
+void quic_relay_stop(struct skein_quic *quic);
+
+#endif

@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* From the socket to a connection, and the decision when to acknowledge. */
+#include "net/quic/internal.h"
+#include "skein/call.h"
+
+#define BATCH_COUNT 8
+#define SLOT_BYTES ((size_t)64 << 10) /* GRO joins packets up to this size */
+
+/* More than this is acknowledged at once. It is half of the smallest initial congestion window. */
+#define HOLD_BYTES_MAX 6000
+#define HOLD_COUNT_MAX 16
+/* A sender that filled two packets may be waiting for its congestion window to open. */
+#define SHORT_HOLD_BYTES 2000
+#define SHORT_HOLD_NS QUIC_MS
+#define FAREWELL_REPEAT_COUNT_MAX 4
+
+/*
+ * A packet that only acknowledges costs both sides a system call, and the peer a wake-up. So after
+ * a little data the sender is not called. The program's reply will do that, or else the timer.
+ */
+static void
+schedule_answer(struct skein_quic_conn *conn, bool same_route, size_t count)
+{
+    conn->held_bytes += count;
+    conn->held_count++;
+    if (list_is_linked(&conn->due_link))
+        return;
+    if (!conn->delivered || !same_route || !conn->established || conn->finishing ||
+        conn->held_bytes > MAX(HOLD_BYTES_MAX, conn->fixed_packet_bytes) ||
+        conn->held_count > HOLD_COUNT_MAX || quic_conn_has_sendable(conn)) {
+        quic_conn_schedule(conn);
+        return;
+    }
+    bool short_hold = conn->held_bytes > MAX(SHORT_HOLD_BYTES, conn->fixed_packet_bytes / 2);
+    uint64_t at_ns = conn->quic->now_ns + (short_hold ? SHORT_HOLD_NS : QUIC_ACK_HOLD_NS);
+    if (at_ns < skein_timer_deadline_ns(&conn->timer))
+        skein_timer_arm(&conn->timer, at_ns);
+}
+
+static void
+repeat_farewell(struct skein_quic_conn *conn)
+{
+    const struct quic_packet *farewell = conn->farewell;
+    if (conn->farewell_repeat_count++ < FAREWELL_REPEAT_COUNT_MAX)
+        quic_send_loose(conn->quic, &farewell->route, farewell->data, farewell->bytes);
+    else if (conn->established)
+        quic_conn_end_farewell(conn); /* further packets get a stateless reset */
+}
+
+void
+quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, const uint8_t *data,
+                  size_t count)
+{
+    struct skein_quic *quic = conn->quic;
+    if (!conn->ng) {
+        repeat_farewell(conn);
+        return;
+    }
+    struct quic_route route = *from;
+    if (route.relayed && !skein_public_key_equal(&route.key, &conn->route.key)) {
+        quic->stats.stray_packet_count++;
+        return;
+    }
+    /* A dialing side lets the kernel choose its source address, so it does not track that. */
+    if (conn->dialed && !route.relayed)
+        route.local = quic->local;
+    ngtcp2_path_storage path;
+    quic_route_to_path(&route, &path);
+    conn->delivered = false;
+    int rc = ngtcp2_conn_read_pkt(conn->ng, &path.path, NULL, data, count, quic->now_ns);
+    if (rc == NGTCP2_ERR_RETRY)
+        quic_send_retry(quic, &route, data, count);
+    if (rc < 0) {
+        quic_conn_fail(conn, rc);
+        return;
+    }
+    bool same_route = quic_route_equal(&route, &conn->route);
+    if (conn->punch && same_route)
+        conn->punch->unanswered_count = 0;
+    schedule_answer(conn, same_route, count);
+}
+
+/* A stateless reset looks like a packet for an unknown ID, and ends with the token. */
+static struct skein_quic_conn *
+find_reset_conn(struct skein_quic *quic, const uint8_t *data, size_t count)
+{
+    const size_t token_bytes = NGTCP2_STATELESS_RESET_TOKENLEN;
+    if (count <= token_bytes + NGTCP2_MIN_STATELESS_RESET_RANDLEN || (data[0] & 0x80))
+        return NULL;
+    return quic_ids_find(&quic->ids, QUIC_ID_RESET_TOKEN, data + count - token_bytes, token_bytes);
+}
+
+void
+quic_receive(struct skein_quic *quic, const struct quic_route *route, const uint8_t *data,
+             size_t count)
+{
+    ngtcp2_version_cid ids;
+    int rc = count > 0 ? ngtcp2_pkt_decode_version_cid(&ids, data, count, QUIC_ID_BYTES) : -1;
+    if (rc < 0 && rc != NGTCP2_ERR_VERSION_NEGOTIATION) {
+        quic->stats.stray_packet_count++;
+        return;
+    }
+    struct skein_quic_conn *conn = NULL;
+    if (ids.dcidlen <= NGTCP2_MAX_CIDLEN)
+        conn = quic_ids_find(&quic->ids, QUIC_ID_CONNECTION, ids.dcid, ids.dcidlen);
+    if (!conn && (conn = find_reset_conn(quic, data, count)) && !conn->ng)
+        return;
+    if (conn) {
+        quic_conn_receive(conn, route, data, count);
+        return;
+    }
+    int shard = quic_id_shard(quic, ids.dcid, ids.dcidlen);
+    if (shard >= 0 && (unsigned)shard != skein_shard_index())
+        quic_shards_forward(quic, (unsigned)shard, route, data, count);
+    else
+        quic_greet(quic, route, &ids, data, count);
+}
+
+static void
+receive_message(struct skein_quic *quic, const struct skein_datagram *message)
+{
+    struct quic_route route = {.local = quic->local, .remote = message->addr};
+    if (message->has_local)
+        memcpy(route.local.ip, message->local.ip, sizeof(route.local.ip));
+    size_t bytes = MIN(message->bytes, SLOT_BYTES);
+    size_t step = message->segment_bytes ? message->segment_bytes : bytes;
+    for (size_t at = 0; at < bytes; at += step) {
+        quic->stats.received_packet_count++;
+        quic_receive(quic, &route, (const uint8_t *)message->iov->iov_base + at,
+                     MIN(step, bytes - at));
+    }
+}
+
+int
+quic_receiver_main(void *arg)
+{
+    struct skein_quic *quic = arg;
+    uint8_t *slots = mem_alloc(BATCH_COUNT * SLOT_BYTES);
+    struct iovec iov[BATCH_COUNT];
+    struct skein_datagram messages[BATCH_COUNT];
+    for (size_t i = 0; i < BATCH_COUNT; i++) {
+        iov[i] = (struct iovec){slots + i * SLOT_BYTES, SLOT_BYTES};
+        messages[i] = (struct skein_datagram){.iov = &iov[i], .iov_count = 1};
+    }
+    for (int count = 0; !skein_cancelled();) {
+        /* A short batch has emptied the socket, so asking again at once would be wasted. */
+        if (count == BATCH_COUNT)
+            skein_yield();
+        else if (skein_net_wait(quic->socket, SKEIN_READABLE, SKEIN_NEVER) < 0)
+            count = -1;
+        if (count >= 0)
+            count = skein_datagram_recv(quic->socket, messages, BATCH_COUNT, SKEIN_NEVER);
+        if (count < 0) {
+            skein_sleep(skein_deadline_in(QUIC_MS)); /* the kernel is short of memory */
+            count = 0;
+            continue;
+        }
+        quic->stats.receive_call_count++;
+        quic->now_ns = skein_now_ns();
+        for (int i = 0; i < count; i++)
+            receive_message(quic, &messages[i]);
+    }
+    mem_free(slots);
+    return 0;
+}

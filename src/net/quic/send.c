@@ -1,0 +1,259 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The sender: it visits the connections that are due and hands their packets to the kernel, as many
+ * as possible in one system call. */
+#include "net/addr.h"
+#include "net/quic/internal.h"
+
+#define BATCH_BYTES ((size_t)256 << 10)
+#define BATCH_COUNT 16
+#define GSO_BYTES_MAX 65000
+#define GSO_COUNT_MAX 64
+/* What one connection may send before the others have a turn and pacing is applied. */
+#define VISIT_BYTES_MAX 64000
+#define LOOSE_BYTES_MAX ((size_t)1 << 20)
+#define SOCKET_FULL_WAIT_NS (100 * QUIC_MS)
+
+struct batch {
+    struct skein_quic *quic;
+    size_t bytes;
+    int count;
+    /* The last message can take further segments of this size for this route; 0 if it cannot. */
+    size_t segment_bytes;
+    struct quic_route route;
+    struct skein_datagram messages[BATCH_COUNT];
+    struct iovec iov[BATCH_COUNT];
+    uint8_t data[BATCH_BYTES];
+};
+
+static bool
+batch_has_room(const struct batch *batch, size_t bytes)
+{
+    return batch->count < BATCH_COUNT && batch->bytes + bytes <= BATCH_BYTES;
+}
+
+/* GSO takes packets of one size, of which the last may be shorter. */
+static bool
+batch_extend(struct batch *batch, const struct quic_route *route, size_t bytes)
+{
+    if (bytes > batch->segment_bytes || !quic_route_equal(route, &batch->route))
+        return false;
+    struct iovec *iov = &batch->iov[batch->count - 1];
+    if (iov->iov_len + bytes > MIN(GSO_BYTES_MAX, GSO_COUNT_MAX * batch->segment_bytes))
+        return false;
+    iov->iov_len += bytes;
+    batch->messages[batch->count - 1].segment_bytes = (uint16_t)batch->segment_bytes;
+    if (bytes < batch->segment_bytes)
+        batch->segment_bytes = 0;
+    return true;
+}
+
+/* Adds the packet that was written at the end of the data. */
+static void
+batch_add(struct batch *batch, const struct quic_route *route, size_t bytes, bool alone)
+{
+    struct skein_quic *quic = batch->quic;
+    uint8_t *packet = batch->data + batch->bytes;
+    if (route->relayed) {
+        quic_relay_send(quic, &route->key, packet, bytes);
+        return;
+    }
+    quic->stats.sent_packet_count++;
+    batch->bytes += bytes;
+    if (batch_extend(batch, route, bytes))
+        return;
+    batch->iov[batch->count] = (struct iovec){packet, bytes};
+    batch->messages[batch->count] = (struct skein_datagram){
+        .iov = &batch->iov[batch->count],
+        .iov_count = 1,
+        .has_addr = true,
+        .addr = route->remote,
+        /* A reply must leave from the address that the peer wrote to. */
+        .has_local = quic->wildcard && !net_addr_is_unspecified(&route->local),
+        .local = route->local,
+    };
+    batch->count++;
+    batch->route = *route;
+    batch->segment_bytes = alone || quic->without_gso ? 0 : bytes;
+}
+
+static int
+send_messages(struct skein_quic *quic, struct skein_datagram *messages, int count)
+{
+    quic->stats.send_call_count++;
+    return skein_datagram_send(quic->socket, messages, count, quic->now_ns + SOCKET_FULL_WAIT_NS);
+}
+
+static void
+send_segments_singly(struct skein_quic *quic, const struct skein_datagram *joined)
+{
+    for (size_t at = 0; at < joined->iov->iov_len; at += joined->segment_bytes) {
+        struct iovec iov = {(uint8_t *)joined->iov->iov_base + at,
+                            MIN(joined->segment_bytes, joined->iov->iov_len - at)};
+        struct skein_datagram message = *joined;
+        message.iov = &iov;
+        message.segment_bytes = 0;
+        quic->stats.send_error_count += send_messages(quic, &message, 1) < 0;
+    }
+}
+
+/* A packet that cannot be sent is treated like one that the network lost. */
+static void
+batch_send(struct batch *batch)
+{
+    struct skein_quic *quic = batch->quic;
+    for (int at = 0; at < batch->count;) {
+        struct skein_datagram *first = &batch->messages[at];
+        int rc = send_messages(quic, first, batch->count - at);
+        at += MAX(rc, 1);
+        if (first->segment_bytes && (rc == -EIO || rc == -EINVAL || rc == -EMSGSIZE)) {
+            quic->without_gso |= rc == -EIO; /* the device cannot compute checksums */
+            send_segments_singly(quic, first);
+        } else if (rc < 0) {
+            quic->stats.send_error_count++;
+        }
+    }
+    batch->bytes = batch->segment_bytes = 0;
+    batch->count = 0;
+}
+
+void
+quic_send_loose(struct skein_quic *quic, const struct quic_route *route, const void *data,
+                size_t count)
+{
+    if (route->relayed) {
+        quic_relay_send(quic, &route->key, data, count);
+        return;
+    }
+    struct quic_packet *packet =
+        quic->loose.bytes < LOOSE_BYTES_MAX ? quic_packet_new(route, data, count) : NULL;
+    if (!packet) {
+        quic->stats.overflow_packet_count++;
+        return;
+    }
+    quic_queue_push(&quic->loose, packet);
+    skein_wake_one(&quic->sender_idle);
+}
+
+void
+quic_conn_schedule(struct skein_quic_conn *conn)
+{
+    if (list_is_linked(&conn->due_link) || !conn->ng)
+        return;
+    list_push_back(&conn->quic->due, &conn->due_link);
+    skein_wake_one(&conn->quic->sender_idle);
+}
+
+static void
+note_path(struct skein_quic_conn *conn)
+{
+    struct quic_route route = conn->route;
+    quic_route_from_path(&route, ngtcp2_conn_get_path(conn->ng));
+    if (quic_route_equal(&route, &conn->route))
+        return;
+    conn->route = route;
+    conn->quic->stats.migration_count++;
+}
+
+/* **Returns** the bytes written, or an error of ngtcp2. */
+static ngtcp2_ssize
+write_packets(struct batch *batch, struct skein_quic_conn *conn)
+{
+    size_t path_bytes = quic_conn_packet_bytes(conn), total = 0;
+    /* ngtcp2 keeps to the path's size by itself, and needs the extra room for its probes. */
+    bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed;
+    size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
+    struct quic_route route = conn->route;
+    ngtcp2_path_storage path;
+    ngtcp2_path_storage_zero(&path);
+    for (;;) {
+        if (!batch_has_room(batch, room) || total + room > VISIT_BYTES_MAX) {
+            quic_conn_schedule(conn);
+            break;
+        }
+        ngtcp2_ssize bytes = quic_conn_fill(conn, &path.path, batch->data + batch->bytes, room);
+        if (bytes < 0)
+            return bytes;
+        if (bytes == 0)
+            break;
+        quic_route_from_path(&route, &path.path);
+        batch_add(batch, &route, (size_t)bytes, (size_t)bytes > path_bytes);
+        total += (size_t)bytes;
+    }
+    /* Before the round trip is measured, pacing would only delay the handshake. */
+    if (conn->established)
+        ngtcp2_conn_update_pkt_tx_time(conn->ng, conn->quic->now_ns);
+    return (ngtcp2_ssize)total;
+}
+
+static void
+arm_timer(struct skein_quic_conn *conn, bool has_sent)
+{
+    uint64_t at_ns = conn->punch ? quic_relay_tend(conn, has_sent) : SKEIN_NEVER;
+    uint64_t expiry_ns = conn->expiry_ns = ngtcp2_conn_get_expiry(conn->ng);
+    /* After every packet ngtcp2 asks for a pacing timer, which is useless with nothing to send. */
+    if (conn->established && !quic_conn_has_sendable(conn))
+        expiry_ns = MAX(expiry_ns, conn->quic->now_ns + QUIC_ACK_HOLD_NS);
+    skein_timer_arm(&conn->timer, MIN(MIN(at_ns, expiry_ns), conn->deadline_ns));
+}
+
+static void
+visit(struct batch *batch, struct skein_quic_conn *conn)
+{
+    uint64_t now_ns = conn->quic->now_ns;
+    ngtcp2_ssize rc = 0;
+    if (conn->deadline_ns <= now_ns && !conn->established)
+        rc = NGTCP2_ERR_HANDSHAKE_TIMEOUT;
+    else if (conn->expiry_ns <= now_ns)
+        rc = ngtcp2_conn_handle_expiry(conn->ng, now_ns);
+    if (rc == 0) {
+        conn->held_bytes = conn->held_count = 0;
+        note_path(conn);
+        quic_conn_check_credit(conn);
+        rc = write_packets(batch, conn);
+    }
+    if (rc < 0)
+        quic_conn_fail(conn, (int)rc);
+    else if (conn->finishing && (conn->deadline_ns <= now_ns || quic_conn_is_drained(conn)))
+        skein_quic_conn_abort(conn, 0);
+    else
+        arm_timer(conn, rc > 0);
+}
+
+static void
+batch_fill(struct batch *batch)
+{
+    struct skein_quic *quic = batch->quic;
+    quic->now_ns = skein_now_ns();
+    while (quic->loose.count > 0 && batch_has_room(batch, QUIC_PACKET_BYTES_MAX)) {
+        struct quic_packet *packet = quic_queue_pop(&quic->loose);
+        memcpy(batch->data + batch->bytes, packet->data, packet->bytes);
+        batch_add(batch, &packet->route, packet->bytes, true);
+        mem_free(packet);
+        /* Answers to strangers leave half of the batch to the connections. */
+        if (batch->count == BATCH_COUNT / 2)
+            break;
+    }
+    while (!list_is_empty(&quic->due) && batch_has_room(batch, QUIC_PACKET_BYTES_MAX))
+        visit(batch, LIST_ENTRY(list_pop_front(&quic->due), struct skein_quic_conn, due_link));
+}
+
+int
+quic_sender_main(void *arg)
+{
+    struct skein_quic *quic = arg;
+    struct batch *batch = mem_alloc(sizeof(*batch));
+    memset(batch, 0, offsetof(struct batch, data));
+    batch->quic = quic;
+    for (;;) {
+        batch_fill(batch);
+        batch_send(batch);
+        if (quic->stopping && quic->loose.count == 0)
+            break;
+        if (quic->loose.count > 0 || !list_is_empty(&quic->due))
+            skein_yield();
+        else
+            (void)!skein_wait(&quic->sender_idle, SKEIN_NEVER);
+    }
+    mem_free(batch);
+    return 0;
+}

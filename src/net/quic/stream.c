@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A QUIC stream as the program sees it. */
+#include "net/quic/internal.h"
+
+static const struct skein_stream_ops stream_ops;
+
+static struct quic_stream *
+stream_of(struct skein_stream *base)
+{
+    skein_assert(base->ops == &stream_ops);
+    return BASE_CONTAINER_OF(base, struct quic_stream, base);
+}
+
+struct quic_stream *
+quic_stream_new(struct skein_quic_conn *conn)
+{
+    struct quic_stream *stream = mem_zalloc(sizeof(*stream));
+    skein_stream_init(&stream->base, &stream_ops);
+    stream->conn = conn;
+    stream->held = stream->known = true;
+    stream->priority = SKEIN_QUIC_NORMAL;
+    skein_waitq_init(&stream->readable);
+    skein_waitq_init(&stream->writable);
+    list_push_back(&conn->streams, &stream->link);
+    conn->ref_count++;
+    conn->held_stream_count++;
+    conn->quic->stats.memory_bytes += sizeof(*stream);
+    return stream;
+}
+
+void
+quic_stream_check_unused(struct quic_stream *stream)
+{
+    struct skein_quic_conn *conn = stream->conn;
+    if (stream->held || stream->known)
+        return;
+    /* Only now may the peer open another, so its limit also covers streams that wait for us. */
+    if (stream->remote && conn->ng) {
+        ngtcp2_conn_extend_max_streams_bidi(conn->ng, 1);
+        quic_conn_schedule(conn);
+    }
+    conn->urgent_stream_count -= stream->priority == SKEIN_QUIC_URGENT;
+    conn->quic->stats.memory_bytes -= sizeof(*stream);
+    list_remove(&stream->link);
+    mem_free(stream);
+    quic_conn_unref(conn);
+}
+
+void
+quic_stream_schedule(struct quic_stream *stream)
+{
+    bool has_work = stream->out.unsent_bytes > 0 || stream->unannounced ||
+                    stream->fin_wanted != stream->fin_sent;
+    if (!has_work || stream->out_error || list_is_linked(&stream->send_link))
+        return;
+    list_push_back(&stream->conn->sendable[stream->priority], &stream->send_link);
+    quic_conn_schedule(stream->conn);
+}
+
+static void
+return_credit(struct quic_stream *stream, size_t count)
+{
+    struct skein_quic_conn *conn = stream->conn;
+    quic_budget_return(conn, count);
+    stream->unreturned_bytes += count;
+    /* ngtcp2 announces nothing less than half a window. */
+    if (stream->unreturned_bytes <= conn->quic->options.stream_window_bytes / 2 || !stream->known)
+        return;
+    if (ngtcp2_conn_extend_max_stream_offset(conn->ng, stream->id, stream->unreturned_bytes) < 0) {
+        quic_conn_fail(conn, NGTCP2_ERR_NOMEM);
+        return;
+    }
+    stream->unreturned_bytes = 0;
+    quic_conn_schedule(conn);
+}
+
+static ssize_t
+stream_read(struct skein_stream *base, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct quic_stream *stream = stream_of(base);
+    int rc = 0;
+    skein_assert(!stream->direct);
+    stream->direct = data;
+    stream->direct_capacity = count;
+    stream->direct_bytes = 0;
+    while (rc == 0 && !stream->in.bytes && !stream->direct_bytes && !stream->in_ended &&
+           !stream->in_error)
+        rc = skein_wait(&stream->readable, deadline_ns);
+    stream->direct = NULL;
+    size_t got = stream->direct_bytes, more = MIN(count - got, stream->in.bytes);
+    quic_buffer_take(&stream->in, &stream->conn->quic->chunks, (uint8_t *)data + got, more);
+    got += more;
+    if (got == 0)
+        return stream->in_ended ? 0 : stream->in_error ? stream->in_error : rc;
+    return_credit(stream, got);
+    return (ssize_t)got;
+}
+
+static int
+write_piece(struct quic_stream *stream, const uint8_t *data, size_t count, uint64_t deadline_ns)
+{
+    struct skein_quic_conn *conn = stream->conn;
+    for (;;) {
+        if (stream->out_error || stream->fin_wanted)
+            return stream->out_error ? stream->out_error : -EPIPE;
+        size_t piece = MIN(count, quic_budget_write_room(stream)), before = stream->out.bytes;
+        bool stored = quic_buffer_append(&stream->out, &conn->quic->chunks, data, piece);
+        conn->unacked_bytes += stream->out.bytes - before;
+        if (!stored)
+            return -SKEIN_ENOMEM;
+        quic_stream_schedule(stream);
+        if (piece == count)
+            return 0;
+        data += piece;
+        count -= piece;
+        bool stream_full = stream->out.bytes >= conn->quic->options.stream_window_bytes / 2;
+        int rc = skein_wait(stream_full ? &stream->writable : &conn->roomier, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+}
+
+static int
+stream_writev(struct skein_stream *base, struct iovec *iov, int iov_count, uint64_t deadline_ns)
+{
+    int rc = 0;
+    for (int i = 0; i < iov_count && rc == 0; i++)
+        rc = write_piece(stream_of(base), iov[i].iov_base, iov[i].iov_len, deadline_ns);
+    return rc;
+}
+
+static int
+stream_shutdown(struct skein_stream *base, uint64_t deadline_ns)
+{
+    struct quic_stream *stream = stream_of(base);
+    if (stream->fin_wanted)
+        return 0;
+    stream->fin_wanted = true;
+    quic_stream_schedule(stream);
+    return stream->out_error;
+}
+
+static void
+discard_input(struct quic_stream *stream)
+{
+    size_t count = stream->in.bytes;
+    quic_buffer_take(&stream->in, &stream->conn->quic->chunks, NULL, count);
+    quic_budget_return(stream->conn, count);
+}
+
+static void
+stream_close(struct skein_stream *base)
+{
+    struct quic_stream *stream = stream_of(base);
+    struct skein_quic_conn *conn = stream->conn;
+    discard_input(stream);
+    stream_shutdown(base, 0);
+    if (stream->known && !stream->in_ended && !stream->in_error) {
+        if (ngtcp2_conn_shutdown_stream_read(conn->ng, 0, stream->id, 0) < 0)
+            quic_conn_fail(conn, NGTCP2_ERR_NOMEM);
+        quic_conn_schedule(conn);
+    }
+    stream->held = false;
+    conn->held_stream_count--;
+    conn->last_used_ns = skein_coarse_now_ns();
+    quic_conn_check_released(conn);
+    quic_stream_check_unused(stream);
+}
+
+static int
+stream_peer(struct skein_stream *base, struct skein_endpoint *out_endpoint)
+{
+    const struct quic_route *route = &stream_of(base)->conn->route;
+    if (route->relayed)
+        return -EOPNOTSUPP;
+    *out_endpoint = (struct skein_endpoint){.addr = route->remote};
+    return 0;
+}
+
+static void
+stream_identity(struct skein_stream *base, struct skein_identity *out_identity)
+{
+    *out_identity = stream_of(base)->conn->identity;
+}
+
+static const char *
+stream_protocol(struct skein_stream *base)
+{
+    return stream_of(base)->conn->protocol;
+}
+
+static const struct skein_stream_ops stream_ops = {
+    .read = stream_read,
+    .writev = stream_writev,
+    .shutdown = stream_shutdown,
+    .close = stream_close,
+    .peer = stream_peer,
+    .identity = stream_identity,
+    .protocol = stream_protocol,
+};
+
+int
+skein_quic_stream_open(struct skein_quic_conn *conn, struct skein_stream **out_stream,
+                       uint64_t deadline_ns)
+{
+    OWNER_CHECK(conn->quic->shard);
+    int rc = 0;
+    while (rc == 0 && conn->ng && ngtcp2_conn_get_streams_bidi_left(conn->ng) == 0)
+        rc = skein_wait(&conn->changed, deadline_ns);
+    if (rc < 0 || conn->error)
+        return rc < 0 ? rc : conn->error;
+    int64_t id;
+    if (ngtcp2_conn_open_bidi_stream(conn->ng, &id, NULL) < 0)
+        return -SKEIN_ENOMEM;
+    struct quic_stream *stream = quic_stream_new(conn);
+    stream->id = id;
+    ngtcp2_conn_set_stream_user_data(conn->ng, id, stream);
+    /* If nothing is written in this turn, an empty frame lets the peer speak first. */
+    stream->unannounced = true;
+    quic_stream_schedule(stream);
+    *out_stream = &stream->base;
+    return 0;
+}
+
+int
+skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream **out_stream,
+                         uint64_t deadline_ns)
+{
+    OWNER_CHECK(conn->quic->shard);
+    while (list_is_empty(&conn->incoming)) {
+        int rc = conn->error ? conn->error : skein_wait(&conn->changed, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+    *out_stream =
+        &LIST_ENTRY(list_pop_front(&conn->incoming), struct quic_stream, incoming_link)->base;
+    return 0;
+}
+
+void
+skein_quic_stream_set_priority(struct skein_stream *base, enum skein_quic_priority priority)
+{
+    OWNER_CHECK(base->shard);
+    skein_assert((unsigned)priority < SKEIN_QUIC_PRIORITY_COUNT);
+    struct quic_stream *stream = stream_of(base);
+    stream->conn->urgent_stream_count -= stream->priority == SKEIN_QUIC_URGENT;
+    stream->conn->urgent_stream_count += priority == SKEIN_QUIC_URGENT;
+    stream->priority = priority;
+    list_remove(&stream->send_link);
+    quic_stream_schedule(stream);
+}
+
+void
+skein_quic_stream_reset(struct skein_stream *base)
+{
+    OWNER_CHECK(base->shard);
+    struct quic_stream *stream = stream_of(base);
+    struct skein_quic_conn *conn = stream->conn;
+    discard_input(stream);
+    stream->in_ended = false;
+    stream->in_error = -SKEIN_ECLOSED;
+    skein_wake_all(&stream->readable);
+    quic_stream_fail_output(stream, -SKEIN_ECLOSED);
+    if (stream->known && ngtcp2_conn_shutdown_stream(conn->ng, 0, stream->id, 0) < 0)
+        quic_conn_fail(conn, NGTCP2_ERR_NOMEM);
+    quic_conn_schedule(conn);
+}
