@@ -35,7 +35,7 @@ campaign(struct raft *raft, bool transfer)
 {
     raft_become_candidate(raft);
     ask_for_votes(raft, RAFT_VOTE, raft->term, transfer);
-    /* The own vote counts when it is durable, not before (row 13). */
+    /* The own vote counts when it is durable, not before. */
     raft_send(raft, (struct raft_message){.type = RAFT_VOTE_RESPONSE, .to = raft->id});
 }
 

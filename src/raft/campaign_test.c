@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: one leader a term, elections that end, pre-votes that disturb nobody and votes that are
- * durable before they count (sections 5.2 and 5.4.1; rows 11, 13, 14, 18, 34-34d, 36, 40, 46). */
+ * durable before they count (sections 5.2 and 5.4.1). */
 #include "tests/support/raft_test_util.h"
 
 static void
@@ -30,7 +30,7 @@ test_elects_itself_by_time(void **state)
 static void
 test_single_voter_waits_for_its_disk(void **state)
 {
-    struct testnet net; /* row 29 */
+    struct testnet net;
     testnet_init(&net, 1, 1, 1);
     net.nodes[1].slow_disk = true;
     testnet_campaign(&net, 1);
@@ -84,7 +84,7 @@ test_candidate_asks_when_durable(void **state)
 static void
 test_one_vote_a_term(void **state)
 {
-    struct testnet net; /* row 14 */
+    struct testnet net;
     testnet_init(&net, 3, 3, 1);
     struct raft_message m = testnet_message(RAFT_VOTE, 2, 1, 5);
     assert_int_equal(step(&net, 1, m), 0);
@@ -107,7 +107,7 @@ test_one_vote_a_term(void **state)
 static void
 test_two_leaders_cannot_be(void **state)
 {
-    struct testnet net; /* row 14 */
+    struct testnet net;
     lead(&net, 3);
     assert_int_equal(step(&net, 1, testnet_message(RAFT_HEARTBEAT, 2, 1, 1)), -SKEIN_EPROTO);
     assert_int_equal(testnet_leader(&net), 1);
@@ -136,7 +136,7 @@ test_shorter_log_does_not_win(void **state)
 static void
 test_pre_vote_leaves_no_trace(void **state)
 {
-    struct testnet net; /* rows 34a, 34c */
+    struct testnet net;
     testnet_init(&net, 3, 3, 1);
     struct raft_message m = testnet_message(RAFT_PRE_VOTE, 2, 1, 7);
     for (uint32_t i = 0; i < 30 && raft_role(net.nodes[1].raft) == RAFT_FOLLOWER; i++) {
@@ -158,7 +158,7 @@ test_pre_vote_leaves_no_trace(void **state)
 static void
 test_late_pre_vote_is_no_vote(void **state)
 {
-    struct testnet net; /* row 34c */
+    struct testnet net;
     testnet_init(&net, 3, 3, 1);
     struct raft_message grant = testnet_message(RAFT_PRE_VOTE_RESPONSE, 2, 1, 1);
     raft_campaign(net.nodes[1].raft);
@@ -174,7 +174,7 @@ test_late_pre_vote_is_no_vote(void **state)
 static void
 test_pre_vote_of_the_old_leader(void **state)
 {
-    struct testnet net; /* row 34: the quorum is up, and the old leader may try again at once */
+    struct testnet net; /* the quorum is up, and the old leader may try again at once */
     lead(&net, 3);
     testnet_crash(&net, 3);
     testnet_crash(&net, 1);
@@ -187,7 +187,7 @@ test_pre_vote_of_the_old_leader(void **state)
 static void
 test_old_term_is_told(void **state)
 {
-    struct testnet net; /* row 34b */
+    struct testnet net;
     lead(&net, 3);
     testnet_isolate(&net, 3, true);
     testnet_crash(&net, 1);
@@ -206,7 +206,7 @@ test_old_term_is_told(void **state)
 static void
 test_old_pre_vote_is_refused_aloud(void **state)
 {
-    struct testnet net; /* row 34b: who asks for a term that is over learns of ours */
+    struct testnet net; /* who asks for a term that is over learns of ours */
     testnet_init(&net, 3, 3, 1);
     assert_int_equal(step(&net, 1, testnet_message(RAFT_VOTE_RESPONSE, 2, 1, 9)), 0);
     assert_int_equal(step(&net, 1, testnet_message(RAFT_PRE_VOTE, 3, 1, 2)), 0);
@@ -223,7 +223,7 @@ test_old_pre_vote_is_refused_aloud(void **state)
 static void
 test_stuck_in_a_higher_term(void **state)
 {
-    struct testnet net; /* row 34b: nobody can follow a leader whose term is behind */
+    struct testnet net; /* nobody can follow a leader whose term is behind */
     lead(&net, 3);
     assert_int_equal(step(&net, 3, testnet_message(RAFT_VOTE_RESPONSE, 2, 3, 9)), 0);
     assert_int_equal(raft_term(net.nodes[3].raft), 9);
@@ -238,7 +238,7 @@ test_stuck_in_a_higher_term(void **state)
 static void
 test_lease_protects_the_leader(void **state)
 {
-    struct testnet net; /* rows 18, 40: a node that hears nobody, but is heard */
+    struct testnet net; /* a node that hears nobody, but is heard */
     lead(&net, 5);
     for (uint64_t from = 1; from <= 5; from++)
         net.cut[from][5] = true;
@@ -256,7 +256,7 @@ test_lease_protects_the_leader(void **state)
 static void
 test_full_omission(void **state)
 {
-    struct testnet net; /* row 40: 1-2 and 1-3 are up, 2-3 is cut, and then 1-2 goes as well */
+    struct testnet net; /* 1-2 and 1-3 are up, 2-3 is cut, and then 1-2 goes as well */
     lead(&net, 3);
     net.cut[2][3] = net.cut[3][2] = true;
     testnet_tick(&net, 100);
@@ -273,7 +273,7 @@ test_full_omission(void **state)
 static void
 test_check_quorum_steps_down(void **state)
 {
-    struct testnet net; /* row 46: what it appended alone goes when it comes back */
+    struct testnet net; /* what it appended alone goes when it comes back */
     lead(&net, 3);
     testnet_isolate(&net, 1, true);
     propose(&net, 1, "lost");
@@ -293,7 +293,7 @@ test_check_quorum_steps_down(void **state)
 static void
 test_step_down_keeps_the_vote(void **state)
 {
-    struct testnet net; /* row 36 */
+    struct testnet net;
     testnet_init(&net, 3, 3, 1);
     struct raft_message grant = testnet_message(RAFT_PRE_VOTE_RESPONSE, 2, 1, 1);
     raft_campaign(net.nodes[1].raft);

@@ -30,7 +30,7 @@ raft_maybe_commit(struct raft *raft)
         index = matched[i] > index ? matched[i] : index;
     if (!raft->config.count || index <= raft->log.commit)
         return false;
-    /* Section 5.4.2: only entries of the own term commit by counting (Figure 8; row 1). */
+    /* Section 5.4.2: only entries of the own term commit by counting (Figure 8). */
     if (raft_log_term(&raft->log, index) != raft->term && !mutation_on(MUTATION_COMMIT_OLD_TERM))
         return false;
     raft_commit_to(raft, index);

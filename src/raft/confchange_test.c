@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: no sequence of changes leads to a configuration that is not valid, or to two successive
- * ones that can decide apart from each other (rows 2, 6; Raft section 6). */
+ * ones that can decide apart from each other (Raft section 6). */
 #include "raft/confchange.h"
 #include "raft/quorum.h"
 #include "tests/support/raft_test_util.h"

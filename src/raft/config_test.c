@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: members come and go one at a time, and whoever is removed neither leads nor disturbs
- * (thesis section 4; rows 2, 15, 18, 26, 37). */
+ * (thesis section 4). */
 #include "raft/confchange.h"
 #include "tests/support/raft_test_util.h"
 
@@ -30,7 +30,7 @@ test_refused_changes(void **state)
 static void
 test_not_before_the_first_commit(void **state)
 {
-    struct testnet net; /* row 2 */
+    struct testnet net;
     testnet_init(&net, 3, 3, 1);
     net.cut[1][2] = net.cut[1][3] = false;
     raft_campaign(net.nodes[1].raft);
@@ -137,7 +137,7 @@ test_new_voter_votes_before_it_knows(void **state)
 static void
 test_removed_does_not_disturb(void **state)
 {
-    struct testnet net; /* row 18: it never hears of its removal, and the lease holds against it */
+    struct testnet net; /* it never hears of its removal, and the lease holds against it */
     lead(&net, 4);
     testnet_isolate(&net, 4, true);
     change(&net, 1, true, 4);
@@ -164,7 +164,7 @@ static void
 test_leader_removes_itself(void **state)
 {
     for (uint32_t count = 2; count <= 4; count++) {
-        struct testnet net; /* row 26 */
+        struct testnet net;
         lead(&net, count);
         change(&net, 1, true, 1);
         assert_int_equal(raft_role(net.nodes[1].raft), RAFT_FOLLOWER);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a leader reads by its lease only while nobody else can lead: counted from the sending of
- * heartbeats, less the drift, void when it has handed on (row 27), and kept by voters that restart
+ * heartbeats, less the drift, void when it has handed on, and kept by voters that restart
  * or come into another term. */
 #include "tests/support/raft_test_util.h"
 

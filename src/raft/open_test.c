@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: a disk whose parts contradict each other is refused; everything else opens as it was left
- * (rows 5, 12, 16, 37). */
+/* Goal: a disk whose parts contradict each other is refused; everything else opens as it was left.
+ */
 #include "raft/codec.h"
 #include "tests/support/raft_test_util.h"
 

@@ -26,7 +26,7 @@
  * must not leave this node before the log write is durable is in responses: votes, append
  * acknowledgements, requests for votes, the word that the write is done. Log writes become durable
  * in the order in which they were taken. The word of a write that was overwritten in the meantime
- * counts for nothing (the ABA guard, row 33): it carries the term in which the write was taken and
+ * counts for nothing (the ABA guard): it carries the term in which the write was taken and
  * its last entry's index and term, and is believed only in that term, while that entry stands
  * there. Once cut in that term, the entry cannot come back in it: it would be the leader's, and an
  * entry that is the leader's is not cut (log matching). Each new term brings a write, and a word,
@@ -234,15 +234,15 @@ struct raft_options {
      *   in a crash, they would be made again in the same term, for a shorter log;
      * - a node without a configuration takes no entries and asks for a snapshot;
      * - a voter's refusal tells what is committed, so that members that were not told of a removal
-     *   stop asking the removed one (row 26); and a leader that asks for votes itself is no reason
-     *   to believe that it leads (row 34);
+     *   stop asking the removed one; and a leader that asks for votes itself is no reason
+     *   to believe that it leads;
      * - a request for votes tells what is committed, too: its sender's addition may be news;
      * - a follower whose log ends before what the leader knows it acknowledged says so, and is
-     *   believed: its disk was lost (row 28);
+     *   believed: its disk was lost;
      * - whoever moves on to a later term tells the leader it followed, which so learns at once that
      *   it has lost its place, even if it does not hear the next one;
      * - a change of the configuration that cannot be done is refused with an error, and none is
-     *   taken before an entry of the leader's own term is committed (row 2);
+     *   taken before an entry of the leader's own term is committed;
      * - each entry is charged 32 bytes beside its data, so that empty ones are bounded, too, and a
      *   new leader charges what it inherits;
      * - an answer to a pre-vote counts for the round it was given in, and an order to lead when it
@@ -302,7 +302,7 @@ void raft_clock(struct raft *raft, uint64_t now_ns);
  * applied up to *out_index holds everything that was committed before @now_ns, read after the
  * request came. The lease counts from when the heartbeats were sent that a quorum has answered, for
  * lease_ns less what the clocks may differ (drift_ppm). A leader that has ordered another member to
- * lead has none any more in its term (row 27); a member that restarts behaves for an election
+ * lead has none any more in its term; a member that restarts behaves for an election
  * timeout as if it had just heard a leader. **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EAGAIN: no
  * lease now: raft_read_index.
  */
@@ -348,8 +348,8 @@ int raft_propose_config(struct raft *raft, const struct raft_conf_change *change
  * that the leader still leads, a read state with @context comes out of a Ready. Contexts are the
  * caller's: any number; each call is a read of its own, even with a context that was used before
  * (what goes over the wire to confirm it is numbered by the leader, so that an answer to an earlier
- * read confirms none that began later: row 4). A follower asks its leader. Waits for the term's
- * first commit before it begins (row 3). A read whose leader steps down is dropped without an
+ * read confirms none that began later). A follower asks its leader. Waits for the term's
+ * first commit before it begins. A read whose leader steps down is dropped without an
  * answer, and raft_ready.reads_dropped says so; one that a follower handed on may be lost on the
  * way, too: its caller has a deadline and tries again.
  * **Returns** 0; -SKEIN_ENOTLEADER: no leader known; -SKEIN_EAGAIN: read_count_max.

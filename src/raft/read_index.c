@@ -12,7 +12,7 @@
  * not the callers' contexts, travel in heartbeats. One heartbeat with the highest number asks for
  * all reads that wait, and a peer's answer to it confirms that one and every earlier one: it was
  * sent after all of them had begun. A late answer to an earlier round carries the earlier number
- * and confirms nothing newer, even if a caller uses its context again (row 4).
+ * and confirms nothing newer, even if a caller uses its context again.
  */
 
 uint64_t

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: a read is answered only by a leader that was one after the read began (rows 3, 4, 5, 19).
+/* Goal: a read is answered only by a leader that was one after the read began.
  */
 #include "tests/support/raft_test_util.h"
 
@@ -20,7 +20,7 @@ test_single_voter(void **state)
 static void
 test_alone_after_a_restart(void **state)
 {
-    struct testnet net; /* row 5: the disk knows of less than what was answered for */
+    struct testnet net; /* the disk knows of less than what was answered for */
     testnet_init(&net, 1, 1, 1);
     testnet_campaign(&net, 1);
     propose(&net, 1, "a");
@@ -59,7 +59,7 @@ test_one_round_for_many(void **state)
 static void
 test_waits_for_the_first_commit(void **state)
 {
-    struct testnet net; /* rows 3, 5 */
+    struct testnet net;
     lead(&net, 3);
     propose(&net, 1, "a");
     for (uint64_t id = 1; id <= 3; id++)
@@ -91,7 +91,7 @@ test_waits_for_the_first_commit(void **state)
 static void
 test_old_answers_confirm_nothing_newer(void **state)
 {
-    struct testnet net; /* row 4 */
+    struct testnet net;
     lead(&net, 5);
     assert_int_equal(raft_read_index(net.nodes[1].raft, 10), 0);
     testnet_collect(&net, 1);
@@ -123,7 +123,7 @@ test_old_answers_confirm_nothing_newer(void **state)
 static void
 test_retried_context_is_another_read(void **state)
 {
-    struct testnet net; /* row 4: an answer is late, and its context is used once more */
+    struct testnet net; /* an answer is late, and its context is used once more */
     lead(&net, 3);
     assert_int_equal(raft_read_index(net.nodes[1].raft, 10), 0);
     testnet_run(&net);
@@ -224,7 +224,7 @@ test_stranger_confirms_nothing(void **state)
 static void
 test_deposed_leader_drops(void **state)
 {
-    struct testnet net; /* row 19 */
+    struct testnet net;
     lead(&net, 3);
     testnet_isolate(&net, 1, true);
     assert_int_equal(raft_read_index(net.nodes[1].raft, 5), 0);

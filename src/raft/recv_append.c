@@ -78,7 +78,7 @@ denies_committed(const struct raft *raft, const struct raft_message *m)
     return denied;
 }
 
-/* Section 5.3. Nothing is ever cut off for being longer than the message (row 21). */
+/* Section 5.3. Nothing is ever cut off for being longer than the message. */
 int
 raft_on_append(struct raft *raft, struct raft_message *m)
 {
@@ -92,7 +92,7 @@ raft_on_append(struct raft *raft, struct raft_message *m)
     }
     if (denies_committed(raft, m))
         return -SKEIN_ECORRUPT;
-    /* What is committed is not written again (row 10). */
+    /* What is committed is not written again. */
     if (m->index < raft->log.commit) {
         answer(raft, m, raft->log.commit);
         return 0;
@@ -114,7 +114,7 @@ raft_on_append(struct raft *raft, struct raft_message *m)
     uint64_t covered =
         mutation_on(MUTATION_COMMIT_BEYOND_APPEND) ? raft_log_last(&raft->log) : matched;
     raft_commit_to(raft, m->commit < covered ? m->commit : covered);
-    /* Only what this message vouches for, however long our log is (row 45). */
+    /* Only what this message vouches for, however long our log is. */
     answer(raft, m, matched);
     return 0;
 }

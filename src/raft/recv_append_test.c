@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: logs become equal, whatever they were (Figure 7), nothing commits that should not (Figure
- * 8), and hostile or late messages change nothing (rows 1, 10, 17, 20, 21, 28, 33, 44, 45). */
+ * 8), and hostile or late messages change nothing. */
 #include "tests/support/raft_test_util.h"
 
 static struct raft_message
@@ -44,7 +44,7 @@ test_nonsense_is_refused(void **state)
     assert_int_equal(step(&net, 1, append(0, 1, 1, 0, 0, 1, 1)), -SKEIN_EPROTO);
     assert_int_equal(step(&net, 1, append(1, 1, 1, 0, 0, 1, 1)), -SKEIN_EPROTO);
     assert_int_equal(step(&net, 1, append(2, 1, UINT64_MAX, 0, 0, 0, 0)), -SKEIN_EPROTO);
-    assert_int_equal(step(&net, 1, append(2, 1, 5, 3, 0, 0, 0)), -SKEIN_EPROTO); /* row 12 */
+    assert_int_equal(step(&net, 1, append(2, 1, 5, 3, 0, 0, 0)), -SKEIN_EPROTO);
     struct raft_message unknown = testnet_message((enum raft_message_type)77, 2, 1, 1);
     assert_int_equal(step(&net, 1, unknown), -SKEIN_EPROTO);
     struct raft_message stored = testnet_message(RAFT_STORAGE_APPENDED, 2, 1, 1);
@@ -60,7 +60,7 @@ test_nonsense_is_refused(void **state)
 static void
 test_answers_what_it_covers(void **state)
 {
-    struct testnet net; /* rows 21, 45 */
+    struct testnet net;
     const uint64_t terms[] = {1, 1, 1, 1, 1};
     testnet_init(&net, 3, 3, 1);
     testnet_set_log(&net, 1, terms, 5, 1);
@@ -95,7 +95,7 @@ test_conflict_behind_what_matches(void **state)
 static void
 test_conflict_below_commit(void **state)
 {
-    struct testnet net; /* row 10 */
+    struct testnet net;
     lead(&net, 3);
     propose(&net, 1, "a");
     propose(&net, 1, "b");
@@ -117,7 +117,7 @@ test_conflict_below_commit(void **state)
 static void
 test_forgotten_by_a_majority(void **state)
 {
-    struct testnet net; /* row 10 */
+    struct testnet net;
     for (int compacted = 0; compacted <= 1; compacted++) {
         const uint64_t terms[] = {1, 1, 2, 2, 2};
         testnet_init(&net, 3, 3, 1);
@@ -246,7 +246,7 @@ test_figure_8(void **state)
 static void
 test_no_commit_without_quorum(void **state)
 {
-    struct testnet net; /* row 20 */
+    struct testnet net;
     lead(&net, 5);
     for (uint64_t id = 3; id <= 5; id++)
         testnet_isolate(&net, id, true);
@@ -269,7 +269,7 @@ test_no_commit_without_quorum(void **state)
 static void
 test_own_disk_counts_when_durable(void **state)
 {
-    struct testnet net; /* row 20: of three, with one peer gone, the leader's own write decides */
+    struct testnet net; /* of three, with one peer gone, the leader's own write decides */
     lead(&net, 3);
     testnet_isolate(&net, 3, true);
     net.nodes[1].slow_disk = true;
@@ -338,7 +338,7 @@ test_word_of_what_was_replaced(void **state)
 static void
 test_truncated_stays_away(void **state)
 {
-    struct testnet net; /* row 17: what was cut off does not come back with a restart */
+    struct testnet net; /* what was cut off does not come back with a restart */
     const uint64_t longer[] = {1, 1, 1, 1};
     testnet_init(&net, 3, 3, 1);
     testnet_set_log(&net, 1, longer, 4, 1);
@@ -355,7 +355,7 @@ test_truncated_stays_away(void **state)
 static void
 test_emptied_peer(void **state)
 {
-    struct testnet net; /* row 28 */
+    struct testnet net;
     lead(&net, 3);
     for (uint32_t i = 0; i < 20; i++)
         propose(&net, 1, "x");
@@ -424,7 +424,7 @@ test_late_refusals_send_nothing_again(void **state)
 static void
 test_a_lost_log_is_sent_once_a_word(void **state)
 {
-    struct testnet net; /* row 28 */
+    struct testnet net;
     lead(&net, 3);
     for (uint32_t i = 0; i < 20; i++)
         propose(&net, 1, "x");

@@ -18,7 +18,7 @@ raft_follow_commit(struct raft *raft, const struct raft_message *m)
         raft_commit_to(raft, last);
         return 0;
     }
-    /* The leader believes in more than we hold: our disk lost it (row 28). */
+    /* The leader believes in more than we hold: our disk lost it. */
     if (raft->options.etcd_rules)
         return -SKEIN_EPROTO;
     raft_repair_ask(raft, m->from);

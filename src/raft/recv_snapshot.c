@@ -69,6 +69,6 @@ raft_report_snapshot(struct raft *raft, uint64_t peer, bool ok)
     if (!ok)
         p->pending_snapshot = 0;
     raft_progress_become_probe(p);
-    /* Installed or lost, it needs a moment: go on at its next answer (row 39). */
+    /* Installed or lost, it needs a moment: go on at its next answer. */
     p->paused = true;
 }

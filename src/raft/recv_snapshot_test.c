@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a follower behind the compacted log comes back by a snapshot, also when it is lost; the
- * boundary between snapshot and log is exact (section 7; rows 12, 15, 16, 39). */
+ * boundary between snapshot and log is exact (section 7). */
 #include "tests/support/raft_test_util.h"
 
 static void
@@ -101,7 +101,7 @@ lose_two_snapshots(struct testnet *net, const struct raft_message *m)
 static void
 test_lost_snapshot(void **state)
 {
-    struct testnet net; /* row 39 */
+    struct testnet net;
     fall_behind(&net, 0);
     net.filter = lose_two_snapshots;
     testnet_isolate(&net, 3, false);

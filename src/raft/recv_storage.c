@@ -3,7 +3,7 @@
 
 #include "raft/internal.h"
 
-/* A log write is durable. Whether its entries count: raft.h, the ABA guard (row 33). */
+/* A log write is durable. Whether its entries count: raft.h, the ABA guard. */
 int
 raft_on_storage_appended(struct raft *raft, const struct raft_message *m)
 {

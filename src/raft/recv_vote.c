@@ -32,7 +32,7 @@ raft_on_vote(struct raft *raft, const struct raft_message *m)
                     (raft->vote == RAFT_NONE && raft->leader == RAFT_NONE) ||
                     (pre && m->term > raft->term);
     /* Also of who knows no configuration yet, or another one: whoever asks counts it as a voter,
-     * and may need its vote before it can tell it (row 24). */
+     * and may need its vote before it can tell it. */
     bool granted = may_vote && up_to_date(raft, m);
     /* With the longer log this node has to stand itself, and may not know that the sender votes. */
     if (!granted)
@@ -40,7 +40,7 @@ raft_on_vote(struct raft *raft, const struct raft_message *m)
     struct raft_message answer = {
         .type = pre ? RAFT_PRE_VOTE_RESPONSE : RAFT_VOTE_RESPONSE,
         .to = m->from,
-        /* A granted pre-vote is for the term asked for; a refusal tells our own (row 34b). */
+        /* A granted pre-vote is for the term asked for; a refusal tells our own. */
         .term = granted ? m->term : raft->term,
         .reject = !granted,
     };
@@ -63,11 +63,11 @@ raft_on_vote_response(struct raft *raft, const struct raft_message *m)
 {
     bool pre = m->type == RAFT_PRE_VOTE_RESPONSE;
     /* A removed node with a longer log stands for no election and refuses its vote to those who
-     * have not heard that its removal is committed, and so go on asking it: let them hear (row 26).
+     * have not heard that its removal is committed, and so go on asking it: let them hear.
      */
     if (m->reject)
         learn_commit(raft, m->index, m->log_term);
-    /* Answers to a pre-vote are never votes, nor the other way round (row 34c). */
+    /* Answers to a pre-vote are never votes, nor the other way round. */
     if (raft->role != (pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE))
         return 0;
     /* One to an earlier round is none to this one; etcd counts it. */

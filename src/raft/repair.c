@@ -8,7 +8,7 @@
  *
  * Who finds out: a heartbeat's commit is never beyond what its sender, in this term, knows to be
  * durable here. A follower whose log ends before it has lost what it acknowledged, whether it was
- * told so at its start or not, and says so (row 28). A refused append proves nothing of the kind:
+ * told so at its start or not, and says so. A refused append proves nothing of the kind:
  * it may only have overtaken the one before it. Nor does the log's length say so when what was lost
  * had overwritten what is left: until the log is as long again as it was, nothing in it counts as
  * committed because of a heartbeat, and what is known to be common is what was known to be

@@ -2,7 +2,7 @@
 /*
  * Goal: a node whose disk lost entries that it had acknowledged keeps its promises: it does not
  * stand, it votes for nobody who lacks them, and it is whole again as soon as a leader has sent
- * what is missing, also a leader that believes it has everything (rows 28, 42).
+ * what is missing, also a leader that believes it has everything.
  */
 #include "tests/support/raft_test_util.h"
 

@@ -46,7 +46,7 @@ raft_become_follower(struct raft *raft, uint64_t term, uint64_t leader)
     raft->leader = leader;
 }
 
-/* Neither term nor vote change: a pre-vote promises nothing (thesis section 9.6; row 34c). */
+/* Neither term nor vote change: a pre-vote promises nothing (thesis section 9.6). */
 void
 raft_become_pre_candidate(struct raft *raft)
 {
@@ -82,13 +82,13 @@ raft_become_leader(struct raft *raft)
         raft_progress_become_replicate(own);
         own->recent_active = true;
     }
-    /* Which of the entries behind commit are changes is not looked up: wait for all (row 37). */
+    /* Which of the entries behind commit are changes is not looked up: wait for all. */
     raft->pending_config_index = raft_log_last(&raft->log);
     raft_config_foresee(raft);
     if (!raft->options.etcd_rules)
         for (uint64_t i = raft->log.applied + 1; i <= raft_log_last(&raft->log); i++)
             raft->uncommitted_bytes += raft_entry_charge(raft, raft_log_at(&raft->log, i));
-    /* The no-op without which nothing older could ever commit (section 8; row 11). */
+    /* The no-op without which nothing older could ever commit (section 8). */
     raft_append_own(raft, &(struct raft_entry){.type = RAFT_ENTRY_NORMAL}, 1);
     raft_send_appends(raft);
 }

@@ -105,7 +105,7 @@ is_response(const struct raft_message *m)
 }
 
 /* Whoever heard from a leader within an election timeout helps nobody to depose it (thesis section
- * 4.2.3, 9.6; rows 18 and 40). The leader itself asking is no reason to believe in it (row 34). */
+ * 4.2.3, 9.6). The leader itself asking is no reason to believe in it. */
 static bool
 in_lease(const struct raft *raft, const struct raft_message *m)
 {
@@ -150,7 +150,7 @@ dispatch(struct raft *raft, struct raft_message *m)
 {
     if (from_leader(m)) {
         if (raft->role == RAFT_LEADER)
-            return -SKEIN_EPROTO; /* two leaders in a term cannot be (row 14) */
+            return -SKEIN_EPROTO; /* two leaders in a term cannot be */
         /* etcd lets anybody hand over a snapshot in the leader's place. */
         if (raft->leader != RAFT_NONE && raft->leader != m->from && !raft->options.etcd_rules)
             return -SKEIN_EPROTO;

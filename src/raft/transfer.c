@@ -26,13 +26,13 @@ lead_transfer(struct raft *raft, uint64_t target)
 {
     struct raft_progress *p = raft_peer(raft, target);
     if (!p || p->witness || !raft_config_is(&raft->config, target, RAFT_VOTER | RAFT_OUTGOING))
-        return -SKEIN_EINVALID; /* neither a learner (row 25) nor a witness can lead */
+        return -SKEIN_EINVALID; /* neither a learner nor a witness can lead */
     if (raft->transferee == target)
         return 0;
     raft->transferee = RAFT_NONE;
     if (target == raft->id)
         return -SKEIN_EINVALID;
-    /* Given up when the next whole election timeout has passed (thesis section 3.10; row 38). */
+    /* Given up when the next whole election timeout has passed (thesis section 3.10). */
     raft->election_elapsed = 0;
     raft->transferee = target;
     if (p->match == raft_log_last(&raft->log))
@@ -79,7 +79,7 @@ raft_transfer_maybe_finish(struct raft *raft, const struct raft_progress *p)
 int
 raft_on_timeout_now(struct raft *raft, const struct raft_message *m)
 {
-    /* No pre-vote: the old leader's next heartbeat would knock the target back (row 34d). */
+    /* No pre-vote: the old leader's next heartbeat would knock the target back. */
     bool from_leader =
         raft->leader == RAFT_NONE || m->from == raft->leader || raft->options.etcd_rules;
     if (raft->role == RAFT_FOLLOWER && from_leader)

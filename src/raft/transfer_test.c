@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: leadership moves at once, or the old leader goes on after one election timeout (thesis
- * section 3.10; rows 34d, 38). */
+ * section 3.10). */
 #include "tests/support/raft_test_util.h"
 
 static void
@@ -40,7 +40,7 @@ test_follower_asks_its_leader(void **state)
 static void
 test_moves_within_the_lease(void **state)
 {
-    struct testnet net; /* row 34d: and the old leader's heartbeat does not knock it back */
+    struct testnet net; /* and the old leader's heartbeat does not knock it back */
     lead(&net, 3);
     assert_int_equal(raft_transfer(net.nodes[1].raft, 3), 0);
     raft_tick(net.nodes[1].raft);
@@ -67,7 +67,7 @@ test_chooses_the_most_up_to_date(void **state)
 static void
 test_given_up(void **state)
 {
-    struct testnet net; /* row 38 */
+    struct testnet net;
     lead(&net, 3);
     testnet_isolate(&net, 3, true);
     assert_int_equal(raft_transfer(net.nodes[1].raft, 3), 0);
@@ -97,7 +97,7 @@ test_catches_up_first(void **state)
 static void
 test_step_down_forgets_it(void **state)
 {
-    struct testnet net; /* row 38 */
+    struct testnet net;
     lead(&net, 3);
     testnet_isolate(&net, 1, true);
     assert_int_equal(raft_transfer(net.nodes[1].raft, 3), 0);
