@@ -13,32 +13,27 @@ extern "C" {
 #endif
 
 /*
- * Balancers: which of several back ends takes the next request.
+ * Load balancers, which choose the back end for the next request.
  *
- *      add(target) ...          pick ----> the caller talks to the target ----> done
- *           |                    ^ |                                             |
- *           +---- targets -------+ +-- outstanding + 1          outstanding - 1, response time
+ *     rc = skein_balancer_pick(balancer, NULL, &pick, now_ns);
+ *     ... send the request to pick.target ...
+ *     skein_balancer_done(balancer, &pick, ok, now_ns);
  *
- * A *target* is a back end under a number that the caller chose; what it is (an address, a shard,
- * a pool) is the caller's business. A balancer does no I/O, reads no clock and draws its random
- * numbers from the seed it was given, so the same calls give the same picks everywhere.
+ * A target is a number that you assign to a back end, such as an address, a shard or a pool. A
+ * balancer does no I/O, reads no clock and takes its random numbers from a seed, so the same calls
+ * always give the same picks.
  *
- *  kind               the next request goes to                                           cost
- *  ROUND_ROBIN        the next one in the order of adding; weights do not count
- *  WEIGHTED           each by its weight, interleaved: of 5:1:1 it is a a b a c a a
- *  LEAST_CONNECTIONS  the one with the fewest outstanding requests for its weight
- *  IP_HASH            the one that belongs to ask->key; a key changes its target only when that
- *                     target goes or a new one takes it over (rendezvous hashing, weighted)
- *  RANDOM_TWO         of two drawn at random, the one with fewer outstanding for its weight
- *  RESPONSE_TIME      the least (response time x (outstanding + 1)), where the response time jumps
- *                     up to a peak at once and comes down by half in half_life_ns
+ * - ROUND_ROBIN takes the targets in the order they were added, and ignores weights.
+ * - WEIGHTED interleaves targets by weight, like nginx: 5:1:1 gives a a b a c a a.
+ * - LEAST_CONNECTIONS picks the fewest outstanding requests relative to weight.
+ * - IP_HASH maps a request's key to a target by weighted rendezvous hashing (Thaler and Ravishankar
+ *   1998). A key moves only when its target leaves or a new target takes it over.
+ * - RANDOM_TWO picks the less loaded of two random targets, relative to weight (Mitzenmacher 2001).
+ * - RESPONSE_TIME picks the lowest response time x (outstanding + 1). The estimate jumps to a new
+ *   peak at once, and decays by half every half_life_ns.
  *
- * Among equals LEAST_CONNECTIONS and RESPONSE_TIME take turns. Each pick costs time in proportion
- * to the number of targets.
- *
- * **Runs on** any thread, one at a time; nothing suspends.
- * **Source**: smooth weighted round robin as nginx does it; Thaler and Ravishankar 1998
- * (rendezvous), Mitzenmacher 2001 (two choices).
+ * LEAST_CONNECTIONS and RESPONSE_TIME rotate among equal targets. A pick takes time proportional to
+ * the number of targets. Any thread may use a balancer, one at a time, and nothing suspends.
  */
 
 enum skein_balancer_kind {
@@ -56,9 +51,9 @@ enum skein_balancer_kind {
 struct skein_balancer_options {
     enum skein_balancer_kind kind;
     uint32_t target_count_max; /* 1 to SKEIN_BALANCER_TARGETS_MAX */
-    uint64_t seed;             /* RANDOM_TWO: what it draws; IP_HASH: how keys are spread */
-    uint64_t half_life_ns;     /* RESPONSE_TIME, > 0 */
-    uint64_t failure_ns;       /* RESPONSE_TIME: a failed request counts as one that took this */
+    uint64_t seed;             /* for RANDOM_TWO's choices and IP_HASH's mapping */
+    uint64_t half_life_ns;     /* for RESPONSE_TIME; > 0 */
+    uint64_t failure_ns;       /* for RESPONSE_TIME: the response time charged for a failure */
 };
 
 #define SKEIN_BALANCER_OPTIONS_INIT                                      \
@@ -70,76 +65,91 @@ struct skein_target_id {
     uint32_t value;
 };
 
-/* What a request says about itself. Zeroed: nothing. */
+/* A request's constraints. A zeroed struct has none. */
 struct skein_ask {
-    uint64_t key;                        /* IP_HASH: of the client, for example skein_addr_hash */
+    uint64_t key;                        /* for IP_HASH, such as the client's skein_addr_hash */
     const struct skein_target_id *avoid; /* targets this request has tried already */
     uint32_t avoid_count;
 };
 
-/* One pick, to be given back with skein_balancer_done. */
+/* One pick, to be passed to skein_balancer_done. */
 struct skein_pick {
     struct skein_target_id target;
-    uint32_t
-        epoch; /* of the target: a done for one that was removed meanwhile counts for nothing */
+    uint32_t epoch; /* detects a target that was removed meanwhile */
     uint64_t begun_ns;
 };
 
 struct skein_balancer;
 
 /*
- * skein_balancer_open - a balancer without targets.
- * **Ownership**: the caller's, until skein_balancer_close.
- * **Returns** 0; -SKEIN_EINVALID: an option is out of its range.
+ * skein_balancer_open - create a balancer without targets.
+ * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
  */
 int skein_balancer_open(struct skein_balancer **out_balancer,
                         const struct skein_balancer_options *options) SKEIN_MUST_CHECK;
-/* skein_balancer_close - @balancer may be NULL. */
+
+/* skein_balancer_close - free a balancer. @balancer may be NULL. */
 void skein_balancer_close(struct skein_balancer *balancer);
 
 /*
- * skein_balancer_add - a target, up. @weight: 1 to SKEIN_BALANCER_WEIGHT_MAX.
- * **Returns** 0; -SKEIN_EEXIST; -SKEIN_EAGAIN: target_count_max are there; -SKEIN_EINVALID:
- * @weight.
+ * skein_balancer_add - add a target, initially up. @weight is 1 to SKEIN_BALANCER_WEIGHT_MAX.
+ * **Returns** 0; -SKEIN_EEXIST for a known target; -SKEIN_EAGAIN at target_count_max;
+ * -SKEIN_EINVALID for a bad @weight.
  */
 int skein_balancer_add(struct skein_balancer *balancer, struct skein_target_id target,
                        uint32_t weight) SKEIN_MUST_CHECK;
-/* skein_balancer_remove - its outstanding picks may still be given back. **Returns** 0;
- * -SKEIN_ENOTFOUND. */
+
+/*
+ * skein_balancer_remove - remove a target. Its outstanding picks may still be passed to
+ * skein_balancer_done.
+ * **Returns** 0; -SKEIN_ENOTFOUND for an unknown target.
+ */
 int skein_balancer_remove(struct skein_balancer *balancer,
                           struct skein_target_id target) SKEIN_MUST_CHECK;
-/* skein_balancer_set_up - a target that is not up is not picked. **Returns** 0; -SKEIN_ENOTFOUND.
+
+/*
+ * skein_balancer_set_up - mark a target as up or down. A target that is down is never picked.
+ * **Returns** 0; -SKEIN_ENOTFOUND for an unknown target.
  */
 int skein_balancer_set_up(struct skein_balancer *balancer, struct skein_target_id target,
                           bool up) SKEIN_MUST_CHECK;
 
 /*
- * skein_balancer_pick - choose. @ask: NULL for nothing. @out_pick: give it back with
- * skein_balancer_done, exactly once.
- * **Returns** 0; -SKEIN_ENOTFOUND: no target is up that @ask has not tried.
+ * skein_balancer_pick - choose a target. @ask may be NULL. Pass @out_pick to skein_balancer_done
+ * exactly once.
+ * **Returns** 0; -SKEIN_ENOTFOUND if every target is down or avoided by @ask.
  */
 int skein_balancer_pick(struct skein_balancer *balancer, const struct skein_ask *ask,
                         struct skein_pick *out_pick, uint64_t now_ns) SKEIN_MUST_CHECK;
-/* skein_balancer_done - the request has ended. @ok: it was answered. */
+
+/* skein_balancer_done - report that a request has ended. @ok says whether it was answered. */
 void skein_balancer_done(struct skein_balancer *balancer, const struct skein_pick *pick, bool ok,
                          uint64_t now_ns);
 
-/* What is known of a target. */
+/* The state of a target. */
 struct skein_target_status {
     bool up;
     uint32_t weight;
     uint32_t outstanding_count;
-    uint64_t response_ns; /* the smoothed response time, not decayed to now; 0: none yet */
+    uint64_t response_ns; /* the smoothed response time at its last update; 0 if unknown */
 };
-/* skein_balancer_status - **Returns** 0; -SKEIN_ENOTFOUND. */
+
+/*
+ * skein_balancer_status - get the state of a target.
+ * **Returns** 0; -SKEIN_ENOTFOUND for an unknown target.
+ */
 int skein_balancer_status(const struct skein_balancer *balancer, struct skein_target_id target,
                           struct skein_target_status *out_status) SKEIN_MUST_CHECK;
 
-/* skein_balancer_metrics_add - @balancer in the metrics of the current shard, as balancer="@name"
- * (copied): skein_balancer_targets_up and so on, until skein_balancer_metrics_remove, on the same
- * shard. **Returns** as skein_metrics_add. */
+/*
+ * skein_balancer_metrics_add - export the balancer in the current shard's metrics. Its series have
+ * the label balancer=@name, which is copied.
+ * **Returns** 0, or an error of skein_metrics_add.
+ */
 int skein_balancer_metrics_add(const struct skein_balancer *balancer,
                                const char *name) SKEIN_MUST_CHECK;
+
+/* skein_balancer_metrics_remove - remove the balancer's metrics, on the shard that added them. */
 void skein_balancer_metrics_remove(const struct skein_balancer *balancer);
 
 #ifdef __cplusplus

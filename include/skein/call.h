@@ -13,76 +13,72 @@ extern "C" {
 #endif
 
 /*
- * Between shards.
+ * Calls and messages between shards.
  *
- * The shards of a runtime (skein/runtime.h) share nothing; they talk through mailboxes, one ring
- * each way between each two of them, and one from a shard to itself, so that a shard needs no
- * special case for its own number.
+ * The shards of a runtime (skein/runtime.h) share nothing, and communicate through mailboxes. Each
+ * pair of shards has one ring in each direction, and a shard may also address itself.
  *
- *                     there                              here
- *   skein_call      fn(arg) in a fiber of its own      the caller is parked until it returned
- *   skein_post      fn(arg) between two fibers         nothing comes back
- *   skein_send      message->run between two fibers    message->home, when run has returned
+ * - skein_call runs a function in a new fiber on the other shard, and waits for its result.
+ * - skein_post runs a function there between fibers, and returns no result.
+ * - skein_send runs message->run there, and then message->home on the sending shard.
  *
- * Order: what a shard posts and sends to another one arrives in that order. Calls start in the
- * order they were made (each may then park and finish when it likes).
+ * "Between fibers" means on the shard's thread, outside any fiber. Such a function must not
+ * suspend, but may wake and spawn fibers, post and send.
  *
- * Back-pressure: a ring has 128 slots. skein_post and skein_send answer -SKEIN_EAGAIN when it is
- * full; skein_wait_room parks until it is not. Calls wait by themselves, in order, for room and for
- * one of the call_count_max credits that a shard has with each other shard: so many of its calls
- * run there at once at most. A shard always takes what arrives, whatever its own rings look like,
- * and answers find their way as room appears: two shards that fill each other's ring do not wait on
- * each other. But a chain of calls that leads back to the shard it came from holds a credit for
- * each step; give such calls a deadline.
+ * **Order.** Posts and messages from one shard to another arrive in order. Calls start in order,
+ * and may finish in any order.
  *
- * Memory: nothing changes hands. A message is freed by the shard that made it, in home; for other
- * objects there are foreign pointers, below. What @arg points to stays valid until the call has
- * returned.
+ * **Backpressure.** A ring has 128 slots. When it is full, skein_post and skein_send return
+ * -SKEIN_EAGAIN, and skein_wait_room waits for a slot. A call waits in FIFO order for a slot and
+ * for one of the call_count_max credits that its shard has with the target shard. A shard always
+ * drains its incoming rings, so two shards that fill each other's rings do not deadlock. However, a
+ * chain of calls that leads back to its origin holds one credit per step, so give such calls a
+ * deadline.
  *
- * Scheduling groups: a call runs in the group of the same name as the caller's (a preset is made
- * where it is missing; another name that the shard does not know becomes normal). What is posted or
- * sent runs outside all groups.
+ * **Memory.** Ownership never moves. The sender frees a message in its home function, and foreign
+ * pointers do the same for other objects. The data behind @arg must stay valid until the call
+ * returns.
  *
- * "Between two fibers" means on the shard's thread, outside any fiber: such a function must not
- * park (no call with a deadline); it may wake fibers, spawn, post and send.
+ * **Scheduling groups.** A call runs in the scheduling group with the same name as the caller's. A
+ * missing preset is created, and any other unknown name maps to "normal". Posts and messages run
+ * outside all groups.
  *
- * Unless said otherwise: **Runs on** a shard of a runtime; a shard number is below
- * skein_shard_count, all else is a programmer's error.
+ * Unless noted otherwise, call these functions on a shard of a runtime, with a shard number below
+ * skein_shard_count.
  */
 
-/* skein_shard_index / skein_shard_count - this shard's number, from 0; how many there are. A shard
- * that belongs to no runtime is number 0 of 1 (and can be neither called nor posted to). */
+/*
+ * skein_shard_index, skein_shard_count - get this shard's number (from 0) and the number of shards.
+ * A shard outside a runtime is number 0 of 1, and cannot receive calls or posts.
+ */
 unsigned skein_shard_index(void);
 unsigned skein_shard_count(void);
 
 /* ---- calls ---- */
 
 /*
- * skein_call - run @fn(@arg) in a fiber of shard @shard and wait until it has returned.
- * At the deadline, or when the calling fiber is cancelled, a call that is still here is withdrawn
- * and one that is there has its fiber cancelled; then it is waited for all the same, because it may
- * use @arg. A result that is not -SKEIN_ECANCELED beats both.
- * **Runs on** a fiber, suspends. Costs the transfer of a cache line each way and a fiber.
- * **Returns** what @fn returned; -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED; from the other shard, when the
- * call could not begin there: -SKEIN_EAGAIN: its fiber limit, -ENOMEM: no stack, -SKEIN_ECLOSED: it
- * is stopping.
+ * skein_call - run @fn(@arg) in a fiber on shard @shard, and suspend until it returns. On a timeout
+ * or cancellation, a call that has not left yet is withdrawn. Otherwise the remote fiber is
+ * cancelled and still waited for, because it may be using @arg; any result of it other than
+ * -SKEIN_ECANCELED is then returned. A call costs a fiber and one cache line transfer each way.
+ * **Returns** the result of @fn; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; or, if the other shard could
+ * not start the call, -SKEIN_EAGAIN (fiber limit), -ENOMEM (no stack) or -SKEIN_ECLOSED (stopping).
  */
 int64_t skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns);
 
 /*
- * skein_call_all - skein_call on every shard, this one too, all at once, and wait for all.
- * @out_results: one for each shard, by number; NULL: not wanted.
- * **Returns** 0 when each result is >= 0, else the negative one of the lowest shard.
+ * skein_call_all - run skein_call concurrently on every shard, including this one, and wait for
+ * all. @out_results receives one result per shard, and may be NULL.
+ * **Returns** 0 if no result is negative, or else the negative result of the lowest shard.
  */
 int skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_map_reduce - run @map(@arg) on every shard and fold the results here, in the order of the
- * shards' numbers, so that the outcome does not depend on who was faster.
- * @reduce: (so far, result of the next shard) -> so far; not called for a failed map.
- * **Returns** 0 with @out_value the fold over @initial; else the first negative result by shard
- * number (@out_value untouched).
+ * skein_map_reduce - run @map(@arg) on every shard and fold the results into @out_value. The fold
+ * starts with @initial and calls @reduce in shard order, so it is deterministic. @reduce is not
+ * called for a failed map. Suspends.
+ * **Returns** 0, or the negative result of the lowest shard, with @out_value unchanged.
  */
 int skein_map_reduce(int64_t (*map)(void *arg), void *arg,
                      int64_t (*reduce)(int64_t so_far, int64_t result), int64_t initial,
@@ -91,77 +87,88 @@ int skein_map_reduce(int64_t (*map)(void *arg), void *arg,
 /* ---- one-way ---- */
 
 /*
- * skein_post - have @fn(@arg) run on shard @shard, between two fibers.
- * **Runs on** a fiber or between two. **Returns** 0: it will run; -SKEIN_EAGAIN: the ring is full.
+ * skein_post - queue @fn(@arg) to run between fibers on shard @shard. It does not suspend, and also
+ * works outside a fiber.
+ * **Returns** 0 if the function will run; -SKEIN_EAGAIN if the ring is full.
  */
 int skein_post(unsigned shard, void (*fn)(void *arg), void *arg) SKEIN_MUST_CHECK;
 
 /*
- * A message: embedded in an object of the sender's. From skein_send until home is called it belongs
- * to the other shard, which may read and write it but not free it.
+ * A message, embedded in an object of the sender. From skein_send until home is called, the
+ * receiving shard may read and write the object, but must not free it.
  */
 struct skein_message {
-    void (*run)(struct skein_message *message);  /* there, between two fibers */
-    void (*home)(struct skein_message *message); /* here, between two fibers: free it */
+    void (*run)(struct skein_message *message);  /* called on the receiving shard */
+    void (*home)(struct skein_message *message); /* then on the sending shard, to free it */
 };
 
-/* skein_send - hand @message to shard @shard. **Ownership**: until home. **Returns** as skein_post;
- * on failure the message is still the caller's. */
+/*
+ * skein_send - lend @message to shard @shard until its home function is called.
+ * **Returns** 0; -SKEIN_EAGAIN if the ring is full, in which case the caller keeps the message.
+ */
 int skein_send(unsigned shard, struct skein_message *message) SKEIN_MUST_CHECK;
 
 /*
- * skein_wait_room - park until a post or message to shard @shard may fit; try again then.
- * **Runs on** a fiber, suspends. **Returns** 0, -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED.
+ * skein_wait_room - suspend until a post or message to shard @shard may fit. Then try again.
+ * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
  */
 int skein_wait_room(unsigned shard, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* ---- foreign pointers: an object that travels and is freed at home ---- */
+/* ---- foreign pointers: objects that any shard may hold and their own shard frees ---- */
 
 struct skein_foreign;
 
-/* skein_foreign_open - @drop(@object) will be called on this shard, between two fibers, once
- * somebody has dropped the pointer. Never NULL. */
+/*
+ * skein_foreign_open - wrap @object in a foreign pointer. After skein_foreign_drop, @drop(@object)
+ * is called between fibers on this shard. Never returns NULL.
+ */
 struct skein_foreign *skein_foreign_open(void *object, void (*drop)(void *object));
+
+/* skein_foreign_object - get the wrapped object. */
 void *skein_foreign_object(const struct skein_foreign *foreign);
-/* skein_foreign_home - the number of the shard that made it. */
+
+/* skein_foreign_home - get the number of the shard that created the pointer. */
 unsigned skein_foreign_home(const struct skein_foreign *foreign);
-/* skein_foreign_drop - the holder is done with it. NULL is allowed. **Runs on** any shard of the
- * runtime; does not suspend, needs no room and cannot fail. */
+
+/*
+ * skein_foreign_drop - release a foreign pointer on any shard of the runtime. It does not suspend,
+ * needs no room in a ring and cannot fail. @foreign may be NULL.
+ */
 void skein_foreign_drop(struct skein_foreign *foreign);
 
-/* ---- from threads that are no shard ---- */
+/* ---- from other threads ---- */
 
 struct skein_runtime;
 
 /*
- * skein_thread_post - skein_post from any thread. Valid until skein_runtime_run is about to return:
- * whoever starts such threads joins them in main_fn.
- * @runtime: skein_runtime_self, asked on a shard.
- * **Runs on** any thread. **Returns** 0; -SKEIN_EAGAIN: the shard's inbox is full
- * (inbox_count_max); -SKEIN_ECLOSED: it is stopping.
+ * skein_thread_post - like skein_post, from any thread. Get @runtime from skein_runtime_self on a
+ * shard. Join such threads before the runtime's main function returns.
+ * **Returns** 0; -SKEIN_EAGAIN if the shard's inbox holds inbox_count_max posts; -SKEIN_ECLOSED if
+ * the shard is stopping.
  */
 int skein_thread_post(struct skein_runtime *runtime, unsigned shard, void (*fn)(void *arg),
                       void *arg) SKEIN_MUST_CHECK;
 
 /*
- * skein_thread_call - skein_call from a thread that is no shard; blocks the thread.
- * **Returns** what @fn returned, or as skein_thread_post and skein_call (no deadline).
+ * skein_thread_call - like skein_call, from a thread that is not a shard. It blocks the thread and
+ * has no deadline.
+ * **Returns** the result of @fn, or an error of skein_thread_post or skein_call.
  */
 int64_t skein_thread_call(struct skein_runtime *runtime, unsigned shard, int64_t (*fn)(void *arg),
                           void *arg);
 
-/* ---- figures ---- */
+/* ---- statistics ---- */
 
 struct skein_mailbox_stats {
     uint64_t sent_count;     /* items that went into rings */
     uint64_t received_count; /* items taken out of them */
     uint64_t full_count;     /* posts and messages refused because the ring was full */
-    uint64_t wake_count;     /* sleeping shards this one woke */
-    uint64_t sleep_count;    /* times this one went to sleep */
-    uint64_t poll_count;     /* times it stayed awake polling and something came */
+    uint64_t wake_count;     /* times this shard woke another */
+    uint64_t sleep_count;    /* times this shard went to sleep */
+    uint64_t poll_count;     /* times an item arrived while this shard was polling */
 };
 
-/* skein_mailbox_stats_read - of the current shard, since it started. */
+/* skein_mailbox_stats_read - get the current shard's mailbox totals since it started. */
 void skein_mailbox_stats_read(struct skein_mailbox_stats *out_stats);
 
 #ifdef __cplusplus

@@ -14,17 +14,16 @@ extern "C" {
 #endif
 
 /*
- * Channels: items of one size, copied from fiber to fiber of one shard, in order.
+ * Channels, which copy fixed-size items in order between the fibers of one shard.
  *
- *      send --> [ up to capacity items ] --> recv          close: no more sends; what is in it can
- *      waits while it is full                waits while    still be received, then -SKEIN_ECLOSED
- *                                            it is empty
+ *     rc = skein_channel_init(&channel, sizeof(job), 16);
+ *     rc = skein_channel_send(&channel, &job, deadline_ns);    waits while it is full
+ *     rc = skein_channel_recv(&channel, &job, deadline_ns);    waits while it is empty
  *
- * Capacity 0: a send waits until somebody receives, and hands its item over directly. Waiting
- * senders are served in the order they came, and receivers among themselves; nobody overtakes. An
- * item that was sent (the call returned 0) is received exactly once, or is still in the channel;
- * one whose send failed is not received. A receiver that was handed an item and is cancelled before
- * it runs again returns 0 and has it.
+ * With capacity 0, a send waits for a receiver and passes its item directly. Waiting senders and
+ * receivers are each served in FIFO order. An item whose send returned 0 stays in the channel until
+ * it is received exactly once, and an item whose send failed is never received. A receiver that is
+ * cancelled after it was given an item still returns 0 with that item.
  */
 
 struct skein_channel {
@@ -38,43 +37,59 @@ struct skein_channel {
     bool closed;
 };
 
-/* skein_channel_init - @item_bytes at least 1, copied with memcpy. **Returns** 0; -SKEIN_ENOMEM;
- * -SKEIN_EINVALID: the two multiply to more than an address. */
+/*
+ * skein_channel_init - create a channel for @capacity items of @item_bytes (at least 1) each.
+ * **Returns** 0; -SKEIN_ENOMEM; -SKEIN_EINVALID if the total size overflows.
+ */
 int skein_channel_init(struct skein_channel *channel, size_t item_bytes,
                        size_t capacity) SKEIN_MUST_CHECK;
-/* skein_channel_deinit - nobody waits on it. Items in it are forgotten. Idempotent. */
+
+/*
+ * skein_channel_deinit - free a channel and discard its items. No fiber may be waiting. Idempotent.
+ */
 void skein_channel_deinit(struct skein_channel *channel);
-/* skein_channel_send - @item is copied. **Returns** 0; -SKEIN_ECLOSED; -SKEIN_ETIMEDOUT;
- * -SKEIN_ECANCELED. */
+
+/*
+ * skein_channel_send - copy @item into the channel, waiting for room.
+ * **Returns** 0; -SKEIN_ECLOSED; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
+ */
 int skein_channel_send(struct skein_channel *channel, const void *item,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_channel_recv - into @out_item. **Returns** 0; -SKEIN_ECLOSED: closed and empty;
- * -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED. */
+
+/*
+ * skein_channel_recv - wait for an item and copy it to @out_item.
+ * **Returns** 0; -SKEIN_ECLOSED if the channel is closed and empty; -SKEIN_ETIMEDOUT;
+ * -SKEIN_ECANCELED.
+ */
 int skein_channel_recv(struct skein_channel *channel, void *out_item,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_channel_try_send / _try_recv - the same without waiting, from any code on the shard:
- * -SKEIN_EAGAIN where they would. */
+
+/*
+ * skein_channel_try_send, skein_channel_try_recv - send or receive without waiting. They also work
+ * outside a fiber, on the channel's shard.
+ * **Returns** 0; -SKEIN_ECLOSED; -SKEIN_EAGAIN if the call would have to wait.
+ */
 int skein_channel_try_send(struct skein_channel *channel, const void *item) SKEIN_MUST_CHECK;
 int skein_channel_try_recv(struct skein_channel *channel, void *out_item) SKEIN_MUST_CHECK;
-/* skein_channel_close - senders that wait, and those to come, get -SKEIN_ECLOSED. Idempotent. */
-void skein_channel_close(struct skein_channel *channel);
+
+void skein_channel_close(struct skein_channel *channel); /* NULL disables this case */
 
 /* ---- select ---- */
 
 struct skein_select_case {
     struct skein_channel *channel; /* NULL: this case never happens */
-    bool send;                     /* else receive */
-    void *item;                    /* sent from, or received into; NULL: received and dropped */
-    int result;                    /* of the case that happened: 0, -SKEIN_ECLOSED */
-    struct skein_list link;        /* skein_select's own, while it waits */
+    bool send;                     /* false means receive */
+    void *item;                    /* the source or destination; NULL discards a received item */
+    int result;                    /* set in the chosen case: 0 or -SKEIN_ECLOSED */
+    struct skein_list link;        /* internal */
     struct skein_select_wait *wait;
 };
 
 /*
- * skein_select - exactly one of several sends and receives: the first in the order given that can
- * happen now, else the first that becomes possible. On a closed channel a case happens with
- * -SKEIN_ECLOSED.
- * **Returns** the index of the case; -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED: none happened.
+ * skein_select - perform exactly one of several sends and receives. It chooses the first case that
+ * is ready, or waits until one is. A case on a closed channel completes with -SKEIN_ECLOSED.
+ * **Returns** the index of the chosen case; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED if none was
+ * performed.
  */
 int skein_select(struct skein_select_case *cases, size_t case_count,
                  uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -3,8 +3,8 @@
 #define SKEIN_CORE_H
 
 /*
- * The runtime, whole: shards and their fibers, files, sockets, names and metrics. Each header says
- * its own part and can be included alone; skein/shard.h is where a program begins.
+ * The whole runtime: shards, fibers, files, sockets, DNS and metrics. Each of these headers can
+ * also be included alone. A program starts with skein_runtime_run in skein/runtime.h.
  */
 
 #include "skein/backend.h"

@@ -13,19 +13,20 @@ extern "C" {
 #endif
 
 /*
- * A connection to a name, by whichever of its addresses answers first ("happy eyeballs").
+ * Connect to a host name through whichever of its addresses answers first (Happy Eyeballs, RFC
+ * 8305).
  *
- *   AAAA --+                                    no answer for stagger_ns, or a failure:
- *          +--> IPv6, IPv4, IPv6 ... --> attempt --> attempt --> attempt
- *   A    --+    (IPv4 waits resolution_ns for the AAAA)   first one connected wins, the rest end
+ *     int handle = skein_dial(dns, "example.org", 80, deadline_ns);
  *
- * **Source**: RFC 8305.
+ * The AAAA and A records are looked up concurrently, and attempts alternate between IPv6 and IPv4.
+ * The next attempt starts after stagger_ns or after a failure. The first connection wins, and the
+ * other attempts are cancelled. All functions run in a fiber and suspend.
  */
 
 struct skein_dial_options {
-    uint64_t stagger_ns;          /* between attempts, 10 ms to 2 s (RFC 8305 section 5) */
-    uint64_t resolution_ns;       /* what IPv6 is waited for when IPv4 is known (section 3) */
-    struct skein_net_options net; /* of the sockets */
+    uint64_t stagger_ns;          /* between attempts; 10 ms to 2 s (RFC 8305 section 5) */
+    uint64_t resolution_ns;       /* the wait for AAAA once A has arrived (section 3) */
+    struct skein_net_options net; /* socket options */
 };
 
 #define SKEIN_DIAL_OPTIONS_INIT                            \
@@ -33,31 +34,36 @@ struct skein_dial_options {
         250000000ull, 50000000ull, SKEIN_NET_OPTIONS_INIT, \
     }
 
-/* How a call to skein_dial_with went. */
+/* Details of one dial. */
 struct skein_dial_info {
-    struct skein_addr addr; /* connected to; zeroed: to none */
+    struct skein_addr addr; /* the connected address; zeroed on failure */
     uint32_t attempt_count;
     uint64_t resolved_ns;  /* from the call to the first address */
     uint64_t connected_ns; /* from the call to its end */
 };
 
 /*
- * skein_dial - a connected TCP socket to @port of @name (or of an IP address as text).
- * **Runs on** a fiber, suspends. **Returns** a handle; -SKEIN_ETIMEDOUT: @deadline_ns passed;
- * -SKEIN_ECANCELED; when no address could be had, as skein_dns_lookup; when none could be connected
- * to, the first attempt's error (-ECONNREFUSED, -EHOSTUNREACH ...).
+ * skein_dial - open a TCP connection to @port of @name, a host name or an IP address.
+ * **Returns** a handle; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; an error of skein_dns_lookup; or, if
+ * every attempt failed, the first attempt's error, such as -ECONNREFUSED or -EHOSTUNREACH.
  */
 int skein_dial(struct skein_dns *dns, const char *name, uint16_t port,
                uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_dial_with - the same with options. @options: NULL: the usual ones. @out_info: may be NULL;
- * also filled on failure. **Returns** as skein_dial; -SKEIN_EINVALID: an option is out of its
- * range. */
+
+/*
+ * skein_dial_with - like skein_dial, with options. @options and @out_info may be NULL. @out_info is
+ * filled in even on failure.
+ * **Returns** the same as skein_dial; -SKEIN_EINVALID if an option is out of range.
+ */
 int skein_dial_with(struct skein_dns *dns, const char *name, uint16_t port,
                     const struct skein_dial_options *options, struct skein_dial_info *out_info,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_dial_any - the same race over @count addresses with ports, 1 to SKEIN_DNS_ADDRESSES_MAX, in
- * the order given: the first that connects. **Returns** as skein_dial_with. */
+/*
+ * skein_dial_any - race connections to @count addresses, in the given order. @count is 1 to
+ * SKEIN_DNS_ADDRESSES_MAX.
+ * **Returns** the same as skein_dial_with.
+ */
 int skein_dial_any(const struct skein_addr *addrs, uint32_t count,
                    const struct skein_dial_options *options, struct skein_dial_info *out_info,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;

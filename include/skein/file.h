@@ -15,46 +15,53 @@ extern "C" {
 #endif
 
 /*
- * Files for fibers: straight-line calls over the backend's ops. Each parks the calling
- * fiber until its op is complete. At the deadline, or when the fiber is cancelled, the op is
- * cancelled and the call waits for its final completion, so a buffer is never written after the
- * call has returned; a result that came first is returned in spite of both.
+ * Files and directories for fibers. The calls read like blocking code, but suspend only the calling
+ * fiber.
  *
- * All: **Runs on** any shard, in a fiber, suspends. **Returns** 0, a count or a handle (>= 0), else
- * -errno, -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED. File calls take no deadline: a disk operation that
- * was begun is waited for, also by a cancelled fiber (the caller cannot know how much was done).
+ *     int handle = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+ *     rc = skein_file_pwrite(handle, data, count, offset, SKEIN_FILE_DSYNC);
+ *     rc = skein_close(handle);
  *
- * Errors that every kind of file knows: -EBADF: @handle is closed, was never one, or is not open
- * for this; -EINVAL: a direct transfer that is not aligned, an offset beyond 2^63; -ENOSPC,
- * -EDQUOT: no space, nothing or a part was written; -EIO: the device failed (a failed sync never
- * becomes a success: see the log's latch); -EFBIG: beyond the largest file; -EISDIR, -ENOTDIR,
- * -ENOENT, -EACCES, -EROFS: as open(2). A file that another process truncates is short, which is no
- * error.
+ * Every function runs in a fiber on any shard. It returns 0, a count or a handle, or else -errno,
+ * -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED. A buffer is never written after its call has returned.
  *
- * A fiber that is cancelled already begins none, with exceptions that clean-up needs without a
- * shield: skein_close, skein_socket_shutdown, skein_socket_release and skein_work are always
- * carried out.
+ * Disk operations take no deadline. Once begun, they are waited for even in a cancelled fiber,
+ * because the caller could not otherwise know how much was done. A fiber that is already cancelled
+ * begins none, except that skein_close, skein_socket_shutdown, skein_socket_release and skein_work
+ * always run, so that cleanup needs no shield.
+ *
+ * These errors are common to all functions:
+ * - -EBADF: the handle is not open, or not open for this operation.
+ * - -EINVAL: a direct transfer is not aligned, or an offset exceeds 2^63.
+ * - -ENOSPC, -EDQUOT: there is no space, and part of the data may have been written.
+ * - -EIO: the device failed. Retrying a failed sync does not make the data durable.
+ * - -EFBIG: the file would be too large.
+ * - -EISDIR, -ENOTDIR, -ENOENT, -EACCES, -EROFS: see open(2).
+ *
+ * A file that another process truncates just reads short.
  */
 
-/* Flags of open. A file opened with SKEIN_FILE_DIRECT wants buffers, offsets and counts aligned to
- * 4096; where the file system refuses that the backend opens the file without and says nothing. */
+/*
+ * Flags for skein_file_open. SKEIN_FILE_DIRECT needs buffers, offsets and counts aligned to 4096,
+ * and is silently ignored if the file system does not support it.
+ */
 #define SKEIN_FILE_RDONLY 1u
 #define SKEIN_FILE_RDWR 2u
 #define SKEIN_FILE_CREATE 4u    /* create when absent */
 #define SKEIN_FILE_EXCLUSIVE 8u /* with CREATE: -EEXIST when present */
 #define SKEIN_FILE_TRUNC 16u
 #define SKEIN_FILE_DIRECT 32u
-#define SKEIN_FILE_DIRECTORY 64u /* open: a directory, for BACKEND_SYNC; unlink: rmdir */
-/* Flag of write: durable (data and the size needed to read it) when complete. */
+#define SKEIN_FILE_DIRECTORY 64u /* open a directory to sync it; in unlink, rmdir */
+/* For writes: the data and the size needed to read it are durable when the call returns. */
 #define SKEIN_FILE_DSYNC 128u
-/* Flag of sync: fdatasync. */
+/* For skein_file_sync: use fdatasync. */
 #define SKEIN_FILE_DATA_ONLY 256u
-/* Flags of BACKEND_ALLOCATE; calls below. */
+/* Used internally by skein_file_reserve, skein_file_punch and skein_file_zero. */
 #define SKEIN_FILE_RESERVE 512u
 #define SKEIN_FILE_PUNCH 1024u
 #define SKEIN_FILE_ZERO 2048u
 
-/* What direct transfers of a file have to be multiples of. */
+/* The alignment that direct I/O on a file requires. */
 struct skein_file_alignment {
     uint32_t memory_bytes; /* the buffer's address */
     uint32_t offset_bytes; /* the offset and the count */
@@ -63,90 +70,157 @@ struct skein_file_alignment {
 struct skein_stat {
     uint64_t size_bytes;
     bool is_directory;
-    uint64_t modified_ns; /* when its content or size, of a directory its names, last changed:
-                           * nanoseconds since 1970, as exact as the file system keeps them */
+    /* The last change of the content, the size or a directory's entries, in nanoseconds since
+     * 1970. */
+    uint64_t modified_ns;
 };
 
-/* The names in a directory, without . and .., in byte order; mem_alloc'd; skein_names_deinit frees.
- */
+/* The names in a directory, without . and .., in byte order. */
 struct skein_names {
     char **names;
     size_t count;
 };
 
-/* ---- files. flags: SKEIN_FILE_RDONLY ... SKEIN_FILE_DIRECTORY of core/backend.h ---- */
+/* ---- files and directories ---- */
+
+/*
+ * skein_file_open - open a file with SKEIN_FILE_* @flags. @mode is as in open(2).
+ * **Returns** a handle.
+ */
 int skein_file_open(const char *path, uint32_t flags, uint32_t mode) SKEIN_MUST_CHECK;
+
+/* skein_close - close a file or a socket, also in a cancelled fiber. */
 int skein_close(int handle);
-/* skein_wait_readable - until there is something to read from any descriptor of the process: a
- * socket, a pipe, a signalfd, a terminal. Ends also at the peer's end and at an error, which the
- * read then tells. */
+
+/*
+ * skein_wait_readable - wait until a socket, pipe, signalfd or terminal is readable. It also
+ * returns at the end of input or on an error, which the next read reports.
+ */
 int skein_wait_readable(int handle, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_file_pread - up to @count bytes at @offset; fewer only at the end of the file. */
+
+/*
+ * skein_file_pread - read @count bytes at @offset.
+ * **Returns** the number read, which is smaller only at the end of the file.
+ */
 ssize_t skein_file_pread(int handle, void *data, size_t count, uint64_t offset) SKEIN_MUST_CHECK;
-/* skein_file_pwrite - all of @count bytes, or an error. @flags: 0 or SKEIN_FILE_DSYNC. */
+
+/* skein_file_pwrite - write all @count bytes at @offset. @flags is 0 or SKEIN_FILE_DSYNC. */
 int skein_file_pwrite(int handle, const void *data, size_t count, uint64_t offset,
                       uint32_t flags) SKEIN_MUST_CHECK;
-/* skein_file_preadv, skein_file_pwritev - the same with memory in pieces. @iov is changed. */
+
+/*
+ * skein_file_preadv, skein_file_pwritev - the vectored forms of skein_file_pread and
+ * skein_file_pwrite. They modify @iov.
+ */
 ssize_t skein_file_preadv(int handle, struct iovec *iov, int iov_count,
                           uint64_t offset) SKEIN_MUST_CHECK;
 int skein_file_pwritev(int handle, struct iovec *iov, int iov_count, uint64_t offset,
                        uint32_t flags) SKEIN_MUST_CHECK;
-/* skein_file_sync - @flags: 0 (fsync) or SKEIN_FILE_DATA_ONLY. Directories: open with
- * SKEIN_FILE_DIRECTORY. */
+
+/*
+ * skein_file_sync - make a file or directory durable. @flags is 0 (fsync) or SKEIN_FILE_DATA_ONLY.
+ */
 int skein_file_sync(int handle, uint32_t flags) SKEIN_MUST_CHECK;
-/* skein_file_allocate - space for the range; a shorter file grows, the new part reads as zeros. */
+
+/* skein_file_allocate - allocate space for a range, extending the file with zeros if needed. */
 int skein_file_allocate(int handle, uint64_t offset, uint64_t bytes) SKEIN_MUST_CHECK;
-/* skein_file_reserve - space for the range; the file's size stays. */
+
+/* skein_file_reserve - allocate space for a range without changing the file's size. */
 int skein_file_reserve(int handle, uint64_t offset, uint64_t bytes) SKEIN_MUST_CHECK;
-/* skein_file_punch - the range reads as zeros and takes no space; the size stays. */
+
+/*
+ * skein_file_punch - free the space of a range, which then reads as zeros. The size is unchanged.
+ */
 int skein_file_punch(int handle, uint64_t offset, uint64_t bytes) SKEIN_MUST_CHECK;
-/* skein_file_zero - the range reads as zeros and keeps its space; a shorter file grows. */
+
+/* skein_file_zero - zero a range and keep its space, extending the file if needed. */
 int skein_file_zero(int handle, uint64_t offset, uint64_t bytes) SKEIN_MUST_CHECK;
+
+/* skein_file_truncate - set the size of a file. */
 int skein_file_truncate(int handle, uint64_t bytes) SKEIN_MUST_CHECK;
+
+/* skein_file_stat - get the size, type and modification time of @path. */
 int skein_file_stat(const char *path, struct skein_stat *out_stat) SKEIN_MUST_CHECK;
-/* skein_file_size - of an open file, also of one that has no name any more. */
+
+/* skein_file_size - get the size of an open file, even if it has been unlinked. */
 int skein_file_size(int handle, uint64_t *out_bytes) SKEIN_MUST_CHECK;
-/* skein_file_alignment - asked of the kernel (statx); where it does not say: 4096 and 4096. */
+
+/*
+ * skein_file_alignment - get the alignment for direct I/O from statx, or 4096 if it is not
+ * reported.
+ */
 int skein_file_alignment(int handle, struct skein_file_alignment *out_alignment) SKEIN_MUST_CHECK;
+
+/* skein_file_rename - rename a file, without syncing. */
 int skein_file_rename(const char *from, const char *to) SKEIN_MUST_CHECK;
-/* skein_file_rename_durable - rename, then sync the directories: the name holds over a crash. A
- * failure after the rename (of a sync) leaves the new name in place, perhaps not for good. */
+
+/*
+ * skein_file_rename_durable - rename a file and sync the directories, so that the new name survives
+ * a crash. If a sync fails, the new name is in place but may not be durable.
+ */
 int skein_file_rename_durable(const char *from, const char *to) SKEIN_MUST_CHECK;
+
+/* skein_file_unlink - remove a file, or with SKEIN_FILE_DIRECTORY an empty directory. */
 int skein_file_unlink(const char *path, uint32_t flags) SKEIN_MUST_CHECK;
-/* skein_file_mkdir - @mode as mkdir(2). -EEXIST when there. */
+
+/* skein_file_mkdir - create a directory, like mkdir(2). **Returns** 0; -EEXIST if it exists. */
 int skein_file_mkdir(const char *path, uint32_t mode) SKEIN_MUST_CHECK;
-/* skein_file_list - **Ownership**: free @out_names with skein_names_deinit. */
+
+/* skein_file_list - list a directory. Free @out_names with skein_names_deinit. */
 int skein_file_list(const char *path, struct skein_names *out_names) SKEIN_MUST_CHECK;
+
+/* skein_names_deinit - free the result of skein_file_list. */
 void skein_names_deinit(struct skein_names *names);
-/* skein_file_lock - exclusive advisory lock until close. -EWOULDBLOCK: another process has it. */
+
+/*
+ * skein_file_lock - take an exclusive advisory lock, held until the file is closed.
+ * **Returns** 0; -EWOULDBLOCK if another process holds it.
+ */
 int skein_file_lock(int handle) SKEIN_MUST_CHECK;
+
 /* skein_file_sync_directory - open, fsync and close the directory @path. */
 int skein_file_sync_directory(const char *path) SKEIN_MUST_CHECK;
 
-/* ---- whole files, and trees of them; names of up to 4095 bytes, else -ENAMETOOLONG ---- */
+/*
+ * ---- whole files and directory trees ----
+ *
+ * A path of more than 4095 bytes fails with -ENAMETOOLONG.
+ */
 
 /*
- * skein_file_load - all that is in the file, and a NUL behind it.
- * **Ownership**: skein_free *@out_data (skein/memory.h). **Returns** 0; -SKEIN_ETOOBIG: more than
- * @bytes_max; -SKEIN_ENOMEM; as open and pread.
+ * skein_file_load - read a whole file into memory, and append a NUL. Free *@out_data with
+ * skein_free.
+ * **Returns** 0; -SKEIN_ETOOBIG if the file exceeds @bytes_max; -SKEIN_ENOMEM; or an error of
+ * opening or reading.
  */
 int skein_file_load(const char *path, size_t bytes_max, void **out_data,
                     size_t *out_bytes) SKEIN_MUST_CHECK;
-/* skein_file_store - replace the file, or make it: after a crash, too, it is the old one or the new
- * one, whole. It is written beside its place, as PATH.new: one fiber at a time. */
+
+/*
+ * skein_file_store - create or replace a file atomically, even across a crash. It uses the
+ * temporary name PATH.new, so only one fiber at a time may store a path.
+ */
 int skein_file_store(const char *path, const void *data, size_t bytes,
                      uint32_t mode) SKEIN_MUST_CHECK;
-/* skein_file_make_path - the directory, with those above it. **Returns** 0 also when it is there;
- * -ENOTDIR: a file is in the way; as mkdir. */
+
+/*
+ * skein_file_make_path - create a directory and its missing parents.
+ * **Returns** 0, even if it exists; -ENOTDIR if a file is in the way; or an error of
+ * skein_file_mkdir.
+ */
 int skein_file_make_path(const char *path, uint32_t mode) SKEIN_MUST_CHECK;
-/* skein_file_remove_tree - a file, or a directory and all that is in it. Links are removed, not
- * followed. After a failure a part is left. **Returns** 0; -ENOENT; as unlink. */
+
+/*
+ * skein_file_remove_tree - remove a file, or a directory and its contents. Symbolic links are
+ * removed, not followed. A failure may leave part of the tree.
+ * **Returns** 0; -ENOENT; or an error of skein_file_unlink.
+ */
 int skein_file_remove_tree(const char *path) SKEIN_MUST_CHECK;
 
 /*
- * skein_file_send - @bytes of the file @handle from @offset to the stream socket @socket, without a
- * copy through this process where the kernel can. **Returns** 0; -ENODATA: the file ended before
- * @bytes (what there was has been sent); after every error the stream is broken: close it.
+ * skein_file_send - send @bytes of the file @handle, from @offset, to the stream socket @socket. It
+ * avoids copying where the kernel can. After any error the socket can only be closed.
+ * **Returns** 0; -ENODATA if the file ended early, after sending what it had.
  */
 int skein_file_send(int socket, int handle, uint64_t offset, uint64_t bytes,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;

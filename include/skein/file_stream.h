@@ -13,26 +13,24 @@ extern "C" {
 #endif
 
 /*
- * Files from one end to the other: a reader that reads ahead, a writer that writes behind.
+ * Sequential file I/O with read-ahead and write-behind.
  *
- *   reader:  file --[up to block_count reads under way]--> blocks in order --> peek, read
- *   writer:  write --> block being filled --[up to block_count writes under way]--> file
+ * Each reader or writer has block_count blocks, and keeps up to that many operations in flight. A
+ * writer that outruns the disk waits for a free block (backpressure), and a reader stops reading
+ * ahead when its blocks are full. Blocks are aligned to 4096 in memory and in the file, so both
+ * work with SKEIN_FILE_DIRECT.
  *
- * Memory: block_count blocks, no more; a writer that is faster than the disk waits for a block, a
- * reader's read-ahead stops when its blocks are full. Blocks are aligned in memory and lie on
- * multiples of 4096 in the file, so both work on files opened with SKEIN_FILE_DIRECT.
- *
- * The handle is borrowed and stays open until the stream is closed. A stream is one fiber's.
- *
- * Unless said otherwise: **Runs on** a fiber of the shard that opened it; suspends.
+ * The handle is borrowed and must stay open until the stream is closed. One fiber uses a stream, on
+ * the shard that opened it. Unless noted otherwise, every function may suspend.
  */
 
 struct skein_file_stream_options {
-    uint64_t offset;      /* where it begins */
+    uint64_t offset;      /* the starting offset in the file */
     uint32_t block_bytes; /* a multiple of 4096, up to 16 MiB; 0: 128 KiB */
     uint32_t block_count; /* 2 to 64; 0: 4 */
-    uint32_t flags;       /* writer: SKEIN_FILE_DSYNC: each block is durable when written;
-                           * SKEIN_FILE_DIRECT: the file was opened so */
+    /* For writers: SKEIN_FILE_DSYNC makes each block durable as it is written, and
+     * SKEIN_FILE_DIRECT says that the file was opened for direct I/O. */
+    uint32_t flags;
 };
 
 /* ---- reading ---- */
@@ -40,23 +38,31 @@ struct skein_file_stream_options {
 struct skein_file_reader;
 
 /*
- * skein_file_reader_open - @options: NULL: the defaults. Reading ahead begins at once.
- * **Ownership**: close with skein_file_reader_close. Does not suspend.
+ * skein_file_reader_open - create a reader and start reading ahead. @options may be NULL. Does not
+ * suspend.
  */
 struct skein_file_reader *skein_file_reader_open(int handle,
                                                  const struct skein_file_stream_options *options);
-/* skein_file_reader_close - waits for the reads that are under way. */
+
+/* skein_file_reader_close - wait for the reads in flight, and free the reader. */
 void skein_file_reader_close(struct skein_file_reader *reader);
+
 /*
- * skein_file_reader_peek - the next bytes, lent until the next call on this reader.
- * **Returns** how many (> 0) are at *@out_data; 0: the end of the file; -errno of the read, from
- * then on for ever; -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED: nothing is lost, ask again.
+ * skein_file_reader_peek - get the next bytes without consuming them. They are valid until the next
+ * call on this reader.
+ * **Returns** the number of bytes at *@out_data; 0 at the end of the file; the -errno of a failed
+ * read, from then on; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED, which lose no data.
  */
 ssize_t skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
                                uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_file_reader_skip - take @count bytes, of those last peeked at. Does not suspend. */
+
+/* skein_file_reader_skip - consume @count of the bytes from the last peek. Does not suspend. */
 void skein_file_reader_skip(struct skein_file_reader *reader, size_t count);
-/* skein_file_reader_read - copy out 1 to @count bytes; else as peek. */
+
+/*
+ * skein_file_reader_read - copy and consume 1 to @count bytes.
+ * **Returns** the same as skein_file_reader_peek.
+ */
 ssize_t skein_file_reader_read(struct skein_file_reader *reader, void *data, size_t count,
                                uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
@@ -64,25 +70,32 @@ ssize_t skein_file_reader_read(struct skein_file_reader *reader, void *data, siz
 
 struct skein_file_writer;
 
-/* skein_file_writer_open - as the reader's. **Ownership**: close with skein_file_writer_close.
- * With SKEIN_FILE_DIRECT, options->offset is a multiple of 4096. Does not suspend. */
+/*
+ * skein_file_writer_open - create a writer. @options may be NULL. With SKEIN_FILE_DIRECT, the
+ * offset must be a multiple of 4096. Does not suspend.
+ */
 struct skein_file_writer *skein_file_writer_open(int handle,
                                                  const struct skein_file_stream_options *options);
+
 /*
- * skein_file_writer_write - all of it, into blocks; waits for a free one.
- * **Returns** 0; the first error of a write under way (-ENOSPC, -EIO ...), told by the next call
- * and by every one after it, nothing more is written; -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED: a part
- * was taken, *@out_taken bytes (may be NULL).
+ * skein_file_writer_write - buffer all @count bytes, waiting for free blocks.
+ * **Returns** 0; the error of an earlier write (-ENOSPC, -EIO ...), which ends all writing and is
+ * returned from then on; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED after accepting *@out_taken bytes.
+ * @out_taken may be NULL.
  */
 int skein_file_writer_write(struct skein_file_writer *writer, const void *data, size_t count,
                             size_t *out_taken, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_file_writer_flush - hand everything to the file and wait until it was written (which is not
- * durable without SKEIN_FILE_DSYNC: see skein_file_sync). With SKEIN_FILE_DIRECT a file that ends
- * there is padded with zeros to a multiple of 4096 until close cuts them off. */
-int skein_file_writer_flush(struct skein_file_writer *writer) SKEIN_MUST_CHECK;
+
 /*
- * skein_file_writer_close - flush (also in a cancelled fiber), end, free.
- * **Returns** 0: every byte was written; the first error.
+ * skein_file_writer_flush - wait until all buffered data is written. It is durable only with
+ * SKEIN_FILE_DSYNC or after skein_file_sync. With SKEIN_FILE_DIRECT, the end of the file is padded
+ * with zeros to a multiple of 4096 until the writer is closed.
+ */
+int skein_file_writer_flush(struct skein_file_writer *writer) SKEIN_MUST_CHECK;
+
+/*
+ * skein_file_writer_close - flush and free the writer, also in a cancelled fiber.
+ * **Returns** 0 if every byte was written, or else the first error.
  */
 int skein_file_writer_close(struct skein_file_writer *writer) SKEIN_MUST_CHECK;
 

@@ -14,45 +14,38 @@ extern "C" {
 #endif
 
 /*
- * A linearizability checker for histories of clients (Herlihy and Wing 1990; the search is Wing and
- * Gong's with memory of failed configurations after Lowe 2017).
+ * A linearizability checker for client histories (Herlihy and Wing 1990). It uses Wing and Gong's
+ * search, with memoization of failed configurations after Lowe 2017.
  *
- *   call     call          return        return
- *    |--- op 1 --------------|              |
- *             |--- op 2 --------------------|        op 3 was called and its outcome is unknown:
- *                  |--- op 3 ............................. it may take effect at any later time or
- *                                                          never
+ * A history is linearizable if each finished operation can be assigned an instant between its call
+ * and its return, such that executing the operations in that order gives the observed results. An
+ * operation with an unknown outcome may take effect at any time after its call, or never. Keys are
+ * independent, so each is checked separately.
  *
- * A history is linearizable when each finished operation can be given one instant between its call
- * and its return such that, carried out at these instants, every one gives the result that was
- * observed. Keys are independent (locality), so each key is checked alone.
+ *     history = skein_linear_open(0);
+ *     op = skein_linear_call(history, client, SKEIN_LINEAR_READ, key, none, none, now_ns);
+ *     skein_linear_ok(history, op, true, value, now_ns);
+ *     verdict = skein_linear_check(history, NULL, NULL);
+ *     skein_linear_close(history);
  *
- * The order of use:
- *
- *   skein_linear_open -> skein_linear_call, _ok, _fail, _unknown ...   recorded by a program, or
- *                        skein_linear_read                             out of a file's bytes
- *                     -> skein_linear_check -> skein_linear_print      the verdict, and why
- *                     -> skein_linear_result_deinit, skein_linear_close
- *
- * Everything here is pure computation: no clock, no file but the FILE one hands in. One thread.
+ * The checker reads no clock and does no I/O except on a FILE that you pass. Use a history from one
+ * thread at a time.
  */
 
 /* What an operation does, in the terms of the built-in models. */
 enum skein_linear_kind {
     SKEIN_LINEAR_READ,      /* observed: the value or absent */
     SKEIN_LINEAR_WRITE,     /* arg: the value. observed, if any: the value before (SET .. GET) */
-    SKEIN_LINEAR_WRITE_NEW, /* SET NX: observed: absent when it was done, any value (say "") when it
-                               was refused */
-    SKEIN_LINEAR_WRITE_OLD, /* SET XX: observed: any value when it was done, absent when it was
-                               refused */
-    SKEIN_LINEAR_CAS,       /* arg2 -> arg; observed: "1" done, "0" the value was another */
+    SKEIN_LINEAR_WRITE_NEW, /* SET NX; observed: absent if done, any value if refused */
+    SKEIN_LINEAR_WRITE_OLD, /* SET XX; observed: any value if done, absent if refused */
+    SKEIN_LINEAR_CAS,       /* replace arg2 with arg; observed: "1" if done, "0" if not */
     SKEIN_LINEAR_APPEND,    /* arg; observed, if any: the length after, in decimal */
     SKEIN_LINEAR_ADD,       /* arg: a decimal integer; observed, if any: the sum, in decimal */
     SKEIN_LINEAR_DELETE,    /* observed, if any: "1" was there, "0" was not */
     SKEIN_LINEAR_KIND_COUNT,
     SKEIN_LINEAR_USER = 64 /* kinds from here to 1023 belong to a user's model */
 };
-/* skein_linear_kind_name - "read", "write-new" ...; "?" outside the range. */
+/* skein_linear_kind_name - get a kind's name, such as "read" or "write-new", or "?" if unknown. */
 const char *skein_linear_kind_name(uint32_t kind);
 
 /* A value, or absent (data NULL). */
@@ -68,28 +61,32 @@ struct skein_linear_value {
 struct skein_linear_op {
     uint32_t kind;
     bool finished;     /* false: the outcome is unknown, nothing was observed */
-    bool has_observed; /* false: it tells nothing but that it was done */
+    bool has_observed; /* false: the only observation is that it completed */
     struct skein_linear_value arg, arg2, observed;
 };
 
-struct skein_linear_state; /* where a step puts the state behind it */
+/* Receives the state after a model's step. */
+struct skein_linear_state;
 
-/* skein_linear_state_set - the state after the step is the @count bytes at @data (NULL: absent). */
+/*
+ * skein_linear_state_set - set the state after a step to @count bytes at @data (NULL means absent).
+ */
 void skein_linear_state_set(struct skein_linear_state *out_state, const void *data, size_t count);
 
 /*
- * One object of the checked kind, as bytes. The built-in ones have no step of their own.
+ * A model of one object, whose state is a byte string. The built-in models have no step function.
  *
- * step: carries @op out on @state. Deterministic, and of these arguments only; the same operation
- * may be tried on many states and many times. Calls skein_linear_state_set, or leaves the state as
- * it is. **Returns** whether what was observed agrees with the state; false: it cannot be here.
- * observes: true for an operation that never changes the state, whatever it is; it makes the search
- * much shorter. NULL: none does. kind_name: for the report. NULL: the number.
+ * - step applies @op to @state, and returns whether the observed result is possible in that state.
+ *   It calls skein_linear_state_set if the state changes. It must depend only on its arguments,
+ *   because an operation is tried many times, on many states.
+ * - observes returns true for an operation that never changes any state, which shortens the search
+ *   greatly. It may be NULL.
+ * - kind_name names a kind in reports. If it is NULL, the number is printed.
  */
 struct skein_linear_model {
     const char *name;
     struct skein_linear_value initial;
-    uint32_t kinds; /* of the built-in ones, a bit each; what a file may contain */
+    uint32_t kinds; /* a bit for each built-in kind that a file may contain */
     void *owner;
     bool (*step)(void *owner, const struct skein_linear_op *op, struct skein_linear_value state,
                  struct skein_linear_state *out_state);
@@ -98,9 +95,10 @@ struct skein_linear_model {
 };
 
 /*
- * skein_linear_model_find - a built-in model: "register" (read, write, cas; absent at first), "kv"
- * (get, put, append; empty at first), "store" (every kind above; absent at first). NULL: none of
- * them.
+ * skein_linear_model_find - find a built-in model by name. "register" has read, write and cas, and
+ * starts absent. "kv" has get, put and append, and starts empty. "store" has every built-in kind,
+ * and starts absent.
+ * **Returns** the model, or NULL for another name.
  */
 const struct skein_linear_model *skein_linear_model_find(const char *name);
 
@@ -109,66 +107,78 @@ const struct skein_linear_model *skein_linear_model_find(const char *name);
 struct skein_linear_history;
 
 /*
- * skein_linear_open - an empty history. @bytes_max: of memory for it; 0: without a limit. Only
- * skein_linear_read answers for the limit; a program that records bounds its own.
+ * skein_linear_open - create an empty history. @bytes_max limits its memory, and 0 means no limit.
+ * Only skein_linear_read enforces the limit; a program that records must bound itself.
  */
 struct skein_linear_history *skein_linear_open(uint64_t bytes_max);
-/* skein_linear_close - @history may be NULL. */
+
+/* skein_linear_close - free a history. @history may be NULL. */
 void skein_linear_close(struct skein_linear_history *history);
 
 /*
- * skein_linear_call - an operation begins now (events are ordered by these calls). Everything is
+ * skein_linear_call - record the start of an operation. Events are ordered by when you record them,
+ * and @time_ns is only for the report. Each @process may have one open operation. All arguments are
  * copied.
- * @process: who; one operation at a time each. @time_ns: for the report only.
- * Returns the operation's number.
+ * **Returns** the operation's number.
  */
 size_t skein_linear_call(struct skein_linear_history *history, uint32_t process, uint32_t kind,
                          struct skein_linear_value key, struct skein_linear_value arg,
                          struct skein_linear_value arg2, uint64_t time_ns);
-/* skein_linear_event_count - calls and returns so far. */
+
+/* skein_linear_event_count - get the number of calls and returns recorded so far. */
 uint64_t skein_linear_event_count(const struct skein_linear_history *history);
+
 /*
- * skein_linear_call_behind - as skein_linear_call, but it counts as called right behind the
- * @event-th event (of skein_linear_event_count): a read that may be as old as that. Several
- * operations of a process may then be open at a time; a file that is written of them is read again
- * only if each has a process of its own.
+ * skein_linear_call_behind - like skein_linear_call, but backdated to just after event number
+ * @event. Take @event from skein_linear_event_count. This models a read with bounded staleness. A
+ * process may then have several open operations, but a saved history can be read back only if each
+ * of them has its own process.
  */
 size_t skein_linear_call_behind(struct skein_linear_history *history, uint64_t event,
                                 uint32_t process, uint32_t kind, struct skein_linear_value key,
                                 struct skein_linear_value arg, struct skein_linear_value arg2,
                                 uint64_t time_ns);
-/* skein_linear_ok - it returned with @observed now. @has_observed: false when the operation tells
- * nothing but that it was done. */
+
+/*
+ * skein_linear_ok - record that @op returned @observed. Pass false for @has_observed if the only
+ * observation is that it completed.
+ */
 void skein_linear_ok(struct skein_linear_history *history, size_t op, bool has_observed,
                      struct skein_linear_value observed, uint64_t time_ns);
-/* skein_linear_fail - it certainly had no effect. */
+
+/* skein_linear_fail - record that @op certainly had no effect. */
 void skein_linear_fail(struct skein_linear_history *history, size_t op);
-/* skein_linear_unknown - it may take effect at any time from its call on, or never. Also the state
- * of every operation that was never ended. */
+
+/*
+ * skein_linear_unknown - record that @op may take effect at any later time, or never. An operation
+ * that is never ended counts the same.
+ */
 void skein_linear_unknown(struct skein_linear_history *history, size_t op);
 
+/* skein_linear_op_count - get the number of operations. */
 size_t skein_linear_op_count(const struct skein_linear_history *history);
-/* skein_linear_checked_count - operations that ended with skein_linear_ok. */
+
+/* skein_linear_checked_count - get the number of operations that ended with skein_linear_ok. */
 size_t skein_linear_checked_count(const struct skein_linear_history *history);
 
 /* ---- files ---- */
 
 /*
- * skein_linear_read - add what stands in @data to an empty history. The format is detected:
+ * skein_linear_read - parse @data into an empty history. The format is detected:
  *
- *   jepsen  INFO  jepsen.util - 3<TAB>:ok<TAB>:cas<TAB>[1 2]
- *           a register; :info, and :fail of a read, as Jepsen means them
- *   edn     {:process 0, :type :ok, :f :append, :key "4", :value "x 0 1 y"}
- *           one map a line, keys in any order; get, put, append: a kv; read, write, cas: a register
- *           a key, or one register; :value [key value] names the key, too (jepsen.independent)
- *   skein   "; skein history 1", then maps as above with :time and :observed: what
- *           skein_linear_write writes; a store
+ * - A Jepsen register log has tab-separated lines such as `INFO  jepsen.util - 3 :ok :cas [1 2]`.
+ *   :info, and :fail of a read, mean what they do in Jepsen.
+ * - EDN has one map per line, with keys in any order, such as `{:process 0, :type :ok, :f :append,
+ *   :key "4", :value "x"}`. get, put and append select the kv model; read, write and cas select
+ *   registers. :value [key value] also names a key, as in jepsen.independent.
+ * - Skein's format, from skein_linear_write, is the line "; skein history 1" and then such maps
+ *   with :time and :observed. It selects the store model.
  *
- * Strict: a line of another form, a return without a call, a second call of a process that has one
- * open, a return that contradicts its call, and a kind the model has not, end the reading.
- * @model: what it must be; NULL: as detected. @out_model: which it is.
- * @out_why: "line 12: ..." when it fails.
- * **Returns** 0; -SKEIN_EFORMAT: the bytes are no history; -SKEIN_ENOMEM: it is larger than the
+ * Parsing fails at a malformed line, a return without a matching call, a second open call of one
+ * process, or a kind that the model lacks.
+ * @model: the required model, or NULL to detect it. @out_model receives the model.
+ * @out_why: on failure, a message such as "line 12: ...".
+ * **Returns** 0; -SKEIN_EFORMAT if the data is not a history; -SKEIN_ENOMEM if it exceeds the
  * history's limit.
  */
 int skein_linear_read(struct skein_linear_history *history, const void *data, size_t count,
@@ -176,8 +186,10 @@ int skein_linear_read(struct skein_linear_history *history, const void *data, si
                       const struct skein_linear_model **out_model,
                       char out_why[256]) SKEIN_MUST_CHECK;
 
-/* skein_linear_write - the history in the skein format. The caller looks at ferror. Kinds of a
- * user's model are not written: the file would not be readable. */
+/*
+ * skein_linear_write - write the history in Skein's format. Check ferror afterwards. Kinds of a
+ * user's model are omitted, because they could not be read back.
+ */
 void skein_linear_write(const struct skein_linear_history *history, FILE *file);
 
 /* ---- the verdict ---- */
@@ -192,44 +204,49 @@ struct skein_linear_options {
     const struct skein_linear_model *model; /* NULL: "store" */
     uint64_t step_count_max;                /* configurations tried over all keys; 0: no limit */
     uint64_t memory_bytes_max;              /* history and search together; 0: 2 GiB */
-    /* Asked every few thousand steps: whether to give up. NULL: never. */
+    /* Called every few thousand steps; true stops the check. May be NULL. */
     bool (*stop)(void *owner);
     void *owner;
-    bool explain; /* look for the smallest part that fits nowhere */
+    bool explain; /* search for the smallest part that is not linearizable */
 };
 
 /* Filled by skein_linear_check. */
 struct skein_linear_result {
     enum skein_linear_verdict verdict;
-    const char *why;    /* of an undecided one; static */
-    size_t key_count;   /* keys looked at, the last one being the one with the fault */
+    const char *why;    /* if undecided, the reason; a static string */
+    size_t key_count;   /* keys checked; a violation is in the last one */
     uint64_t steps;     /* configurations tried */
-    uint64_t bytes_max; /* of memory at its largest moment */
-    /* Of a violation: the operations of one key (numbers, in order of their calls) that cannot all
-     * have their instants. All others of the key may take effect whenever it helps. */
+    uint64_t bytes_max; /* peak memory */
+    /* For a violation: the numbers of operations on one key, in call order, that cannot be
+     * linearized even if the key's other operations may take effect at any time. */
     size_t *ops;
     size_t op_count;
-    size_t other_count; /* of the key: those that do not help */
-    bool is_minimal;    /* each of ops is needed: without its instant the rest would fit */
+    size_t other_count; /* the key's other operations */
+    bool is_minimal;    /* relaxing any one of ops would make the rest linearizable */
 };
 
 /*
- * skein_linear_check - the cost grows with the operations open at once and not with the history's
- * length. A violation is found at the first key that has one, in the order of first use.
- * @options: NULL: the defaults. @out_result: NULL when only the verdict matters; else to be given
- * to skein_linear_result_deinit.
+ * skein_linear_check - check a history for linearizability. The difficulty depends on the number of
+ * concurrent operations, not on the history's length. Keys are checked in order of first use, up to
+ * the first violation. @options and @out_result may be NULL. Free @out_result with
+ * skein_linear_result_deinit.
  */
 enum skein_linear_verdict skein_linear_check(struct skein_linear_history *history,
                                              const struct skein_linear_options *options,
                                              struct skein_linear_result *out_result);
+
+/* skein_linear_result_deinit - free a result. */
 void skein_linear_result_deinit(struct skein_linear_result *result);
 
-/* skein_linear_print - one line for an undecided result; for a violation a table of the operations
- * and their times beside each other; nothing for OK. */
+/*
+ * skein_linear_print - explain a result. It prints a table of the operations for a violation, one
+ * line if the check is undecided, and nothing if it passed.
+ */
 void skein_linear_print(const struct skein_linear_history *history,
                         const struct skein_linear_options *options,
                         const struct skein_linear_result *result, FILE *file);
-/* skein_linear_print_json - the result as one JSON object, without a newline. */
+
+/* skein_linear_print_json - print a result as one JSON object, without a newline. */
 void skein_linear_print_json(const struct skein_linear_history *history,
                              const struct skein_linear_options *options,
                              const struct skein_linear_result *result, FILE *file);

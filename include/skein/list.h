@@ -2,8 +2,10 @@
 #ifndef SKEIN_LIST_H
 #define SKEIN_LIST_H
 
-/* A link, or the head, of an intrusive list. Embedded in public structs; its handling is the
- * library's own. A zeroed link is in no list. */
+/*
+ * A link or head of an intrusive list. Public structs embed it, but only the library may change it.
+ * A zeroed link is in no list.
+ */
 struct skein_list {
     struct skein_list *next;
     struct skein_list *prev;

@@ -14,79 +14,74 @@ extern "C" {
 #endif
 
 /*
- * A TCP listener on every shard.
+ * A TCP listener that serves connections on every shard.
  *
- *   kernel: SO_REUSEPORT, a hash of the addresses picks the shard
- *      | accept
- *      v
- *   shard a -- its live connections within the slack of the emptiest shard's? --> served here
- *      |  no: it is skewed
- *      +-- hand over: the handle, before anything was received from it --> served on that shard
+ * Each shard listens with SO_REUSEPORT, so the kernel picks a shard by hashing the addresses. That
+ * hash ignores load, and a few clients can all land on one shard. A shard therefore passes a new
+ * connection to the least loaded shard if its own count of live connections exceeds that shard's by
+ * more than 1 plus a sixteenth. An even load is never moved.
  *
- * The hash is blind to how many connections live where: a handful of clients, or many behind few
- * addresses, end up on one shard. So a shard that has more live connections than the emptiest one
- * by more than 1 + a sixteenth of that gives new ones away. An even load is never moved.
- *
- * Every connection is served in a fiber of its own; when serve returns the handle is closed.
+ * Each connection is served in its own fiber. When serve returns, the handle is closed.
  */
 
 struct skein_listener;
 
 struct skein_listener_options {
-    struct skein_endpoint endpoint;            /* port 0: the first shard picks one; no Unix path */
-    const struct skein_socket_option *options; /* beside REUSEPORT; borrowed for the start */
+    struct skein_endpoint endpoint;            /* TCP only; port 0 picks a free port */
+    const struct skein_socket_option *options; /* besides REUSEPORT; borrowed for the call */
     int option_count;
-    int backlog;             /* of each shard; 0: 128 */
-    uint32_t live_count_max; /* of each shard; then connections wait outside; 0: 10000 */
-    bool share;              /* other programs may listen on the port, too (a rolling restart) */
-    bool keep;               /* serve where the kernel put it, whatever the skew */
-    /* In a fiber of the serving shard; cancelled when the listener stops. @peer: the other end. */
+    int backlog;             /* per shard; 0 means 128 */
+    uint32_t live_count_max; /* per shard; more wait in the backlog; 0 means 10000 */
+    bool share;              /* let other processes share the port, for a rolling restart */
+    bool keep;               /* never move a connection to another shard */
+    /* Runs in a fiber of the serving shard, which is cancelled when the listener stops. */
     void (*serve)(void *arg, int handle, const struct skein_addr *peer);
     void *arg;
     enum skein_stack_class stack;
-    const char *name; /* in the metrics: listener="NAME"; borrowed; NULL: its address */
+    const char *name; /* the metrics label; borrowed; NULL means the address */
     /* Set this instead of `serve` to get each connection as a stream. The function owns the stream,
      * so it may wrap it (in TLS, say), and must close it. */
     void (*serve_stream)(void *arg, struct skein_stream *stream, const struct skein_addr *peer);
 };
 
 /*
- * skein_listener_start - listen on every shard.
- * **Runs on** a fiber of a runtime, suspends. **Returns** 0; as skein_net_listen (-EADDRINUSE: also
- * when who listens there would share the port, unless `share` is set); -SKEIN_EINVALID:
- * a Unix path, or more than 15 options; -SKEIN_EAGAIN, -ENOMEM: no fiber to be had.
+ * skein_listener_start - start listening on every shard. Runs in a fiber of a runtime and suspends.
+ * **Returns** 0; an error of skein_net_listen (without `share`, -EADDRINUSE even if the port's
+ * owner would share it); -SKEIN_EINVALID for a Unix path or more than 15 options; -SKEIN_EAGAIN or
+ * -ENOMEM if no fiber can be spawned.
  */
 int skein_listener_start(struct skein_listener **out_listener,
                          const struct skein_listener_options *options) SKEIN_MUST_CHECK;
 
-/* skein_listener_port - the port it listens on. */
+/* skein_listener_port - get the port that the listener is bound to. */
 uint16_t skein_listener_port(const struct skein_listener *listener);
 
 struct skein_listener_stats {
-    uint64_t accepted_count; /* taken from the kernel here */
-    uint64_t given_count;    /* of these, handed to another shard */
-    uint64_t served_count;   /* served here, live ones too, wherever they were accepted */
-    uint64_t live_count;     /* being served here now */
+    uint64_t accepted_count; /* accepted on this shard */
+    uint64_t given_count;    /* of these, passed to another shard */
+    uint64_t served_count;   /* served on this shard, including live ones */
+    uint64_t live_count;     /* being served on this shard now */
     uint64_t refused_count;  /* closed unserved, for lack of a fiber or of memory */
     uint64_t pause_count;    /* see skein_acceptor */
 };
 
-/* skein_listener_stats_read - @out_stats: one for each shard. **Runs on** a fiber, suspends.
- * **Returns** 0; as skein_call_all. */
+/*
+ * skein_listener_stats_read - fill @out_stats with one element per shard. Suspends.
+ * **Returns** 0, or an error of skein_call_all.
+ */
 int skein_listener_stats_read(struct skein_listener *listener,
                               struct skein_listener_stats *out_stats) SKEIN_MUST_CHECK;
 
 /*
- * skein_listener_imbalance - the balance figure: by how many per cent of an even share the busiest
- * shard has served more than that. 0: even; 100 on two shards: one served everything.
- * Pure; 0 when nothing was served.
+ * skein_listener_imbalance - compute by how many percent the busiest shard exceeds an even share.
+ * It is 0 for an even load or no connections, and 100 if one of two shards served everything.
  */
 uint32_t skein_listener_imbalance(const struct skein_listener_stats *stats, unsigned shard_count);
 
 /*
- * skein_listener_stop - stop accepting everywhere, let what is being handed over arrive, then
- * cancel the fibers that serve and wait for them. NULL is allowed. **Runs on** the shard that
- * started it, suspends; not cut short by cancellation.
+ * skein_listener_stop - stop accepting, then cancel and join the serving fibers. Connections that
+ * are moving between shards arrive first. Call it on the shard that started the listener. It
+ * suspends and ignores cancellation. @listener may be NULL.
  */
 void skein_listener_stop(struct skein_listener *listener);
 

@@ -12,18 +12,20 @@ extern "C" {
 #endif
 
 /*
- * Structured logs: one line an event, `time level module event key=value ...`, to the sink of the
- * thread, and so of the shard. The sink has the clock: the simulator gives each node a sink with
- * virtual time. Values with spaces, quotes or control characters are quoted and escaped.
+ * Structured logging, with one line per event.
  *
  *     skein_log(SKEIN_LOG_INFO, "raft", "became leader", "term=%" PRIu64 " node=%u", term, node);
  *
- * gives   2026-11-20T21:00:00.000123Z info raft "became leader" term=7 node=2
+ * This call writes:
  *
- * A line whose level no module has enabled costs one load and a branch: its arguments are not even
- * evaluated. Nothing is allocated in any case. Which levels are logged is set for each module,
- * while the program runs; of an event that repeats itself only so many lines a second are written,
- * and the next line of it says how many were not: suppressed=123.
+ *     2026-11-20T21:00:00.000123Z info raft "became leader" term=7 node=2
+ *
+ * Lines go to the calling thread's sink, which also supplies the clock, so simulated nodes log
+ * virtual time. Values with spaces, quotes or control characters are quoted and escaped.
+ *
+ * Logging never allocates. A line whose level is disabled in all modules costs one load and a
+ * branch, and its arguments are not evaluated. Each module's level can change at run time. Repeated
+ * events are rate-limited, and the event's next line reports the omissions as suppressed=123.
  */
 
 enum skein_log_level {
@@ -31,19 +33,19 @@ enum skein_log_level {
     SKEIN_LOG_INFO,
     SKEIN_LOG_WARN,
     SKEIN_LOG_ERROR,
-    SKEIN_LOG_OFF /* as a threshold only: nothing */
+    SKEIN_LOG_OFF /* as a threshold: log nothing */
 };
 
 /* ---- levels ---- */
 
 #define SKEIN_LOG_MODULES_MAX 32
 #define SKEIN_LOG_MODULE_BYTES_MAX 23
-/* Room for the longest text of levels. */
+/* The buffer size for skein_log_levels_text. */
 #define SKEIN_LOG_LEVELS_BYTES 1024
 
-/* What is logged, from which level on. Zeroed: everything. */
+/* The lowest level that each module logs. A zeroed struct logs everything. */
 struct skein_log_levels {
-    enum skein_log_level fallback; /* of modules that are not named */
+    enum skein_log_level fallback; /* for modules that are not listed */
     uint32_t count;
     struct {
         char module[SKEIN_LOG_MODULE_BYTES_MAX + 1];
@@ -52,17 +54,24 @@ struct skein_log_levels {
 };
 
 /*
- * skein_log_levels_parse - "info" or "info,raft=debug,kv=warn": the level of all, and of modules;
- * in any order, the last one of a name counts. What is not said stays as it is in @levels.
- * **Returns** 0; -SKEIN_EINVALID: what is accepted stands in @out_why; @levels is unchanged.
+ * skein_log_levels_parse - update @levels from text such as "info" or "info,raft=debug,kv=warn".
+ * The last setting for a module wins, and levels that are not mentioned stay unchanged.
+ * **Returns** 0; -SKEIN_EINVALID, with the accepted syntax in @out_why and @levels unchanged.
  */
 int skein_log_levels_parse(struct skein_log_levels *levels, const char *text,
                            char out_why[256]) SKEIN_MUST_CHECK;
-/* skein_log_levels_text - the inverse. Returns @out. */
+
+/*
+ * skein_log_levels_text - format levels in the syntax of skein_log_levels_parse.
+ * **Returns** @out.
+ */
 const char *skein_log_levels_text(const struct skein_log_levels *levels,
                                   char out[SKEIN_LOG_LEVELS_BYTES]);
-/* skein_log_level_name - "debug" and so on, "off". skein_log_level_find - -1: no such level. */
+
+/* skein_log_level_name - get a level's name, such as "debug" or "off". */
 const char *skein_log_level_name(enum skein_log_level level);
+
+/* skein_log_level_find - look up a level by name. **Returns** the level, or -1. */
 int skein_log_level_find(const char *name);
 
 /* ---- sinks ---- */
@@ -71,13 +80,13 @@ int skein_log_level_find(const char *name);
 
 struct skein_log_sink {
     void *owner;
-    enum skein_log_level level; /* as levels.fallback; the higher of the two counts */
+    enum skein_log_level level; /* like levels.fallback; the higher of the two applies */
     uint64_t (*wall_ns)(void *owner);
     void (*write)(void *owner, const char *line, uint64_t line_bytes); /* with its newline */
     struct skein_log_levels levels;
-    uint32_t lines_per_second; /* of one event; 0: as many as come */
+    uint32_t lines_per_second; /* for each event; 0 means no limit */
 
-    /* The log's own. */
+    /* Internal. */
     struct skein_log_counts {
         uint64_t lines[SKEIN_LOG_OFF]; /* written, by level */
         uint64_t suppressed;
@@ -89,16 +98,28 @@ struct skein_log_sink {
     } events[SKEIN_LOG_EVENTS];
 };
 
-/* skein_log_stderr - a sink that writes to standard error, one write(2) a line, on any thread; of
- * all modules what is of @level or above it, and 100 lines a second of one event. */
+/*
+ * skein_log_stderr - create a sink that logs @level and above to standard error. It works on any
+ * thread, makes one write(2) per line, and allows 100 lines per second for each event.
+ */
 struct skein_log_sink skein_log_stderr(enum skein_log_level level);
-/* skein_log_set_sink - the calling thread's sink, borrowed; NULL: none (lines are dropped). Returns
- * the previous one. */
+
+/*
+ * skein_log_set_sink - set the calling thread's sink, which is borrowed. NULL discards all lines.
+ * **Returns** the previous sink.
+ */
 struct skein_log_sink *skein_log_set_sink(struct skein_log_sink *sink);
-/* skein_log_set_levels - of the thread's sink, from now on. @levels: copied. **Returns** 0;
- * -SKEIN_ENOTFOUND: the thread has no sink. */
+
+/*
+ * skein_log_set_levels - copy @levels to the thread's sink.
+ * **Returns** 0; -SKEIN_ENOTFOUND if the thread has no sink.
+ */
 int skein_log_set_levels(const struct skein_log_levels *levels) SKEIN_MUST_CHECK;
-/* skein_log_get_levels - of the thread's sink; false: it has none. */
+
+/*
+ * skein_log_get_levels - get the levels of the thread's sink.
+ * **Returns** false if there is no sink.
+ */
 bool skein_log_get_levels(struct skein_log_levels *out_levels);
 
 /* ---- lines ---- */
@@ -106,22 +127,30 @@ bool skein_log_get_levels(struct skein_log_levels *out_levels);
 /* The lowest level that any module of the thread's sink logs; SKEIN_LOG_OFF without a sink. */
 extern __thread uint8_t skein_log_threshold;
 
-/* skein_log_enabled - whether a line of @level may be logged by some module. */
+/* skein_log_enabled - check whether any module logs at @level. */
 static inline bool
 skein_log_enabled(enum skein_log_level level)
 {
     return (uint8_t)level >= skein_log_threshold;
 }
 
-/* skein_log - the format gives the key=value pairs (NULL: none); values that may hold anything are
- * printed with skein_log_quote. At most 1 KiB a line. */
+/*
+ * skein_log - log one line of at most 1 KiB. The printf format gives the key=value pairs, and may
+ * be NULL. Pass untrusted values through skein_log_quote.
+ */
 #define skein_log(level, module, event, ...)                       \
     (__builtin_expect(skein_log_enabled(level), 0)                 \
          ? skein_log_line((level), (module), (event), __VA_ARGS__) \
          : (void)0)
+
+/* skein_log_line - the function behind skein_log, which always evaluates its arguments. */
 void skein_log_line(enum skein_log_level level, const char *module, const char *event,
                     const char *format, ...) __attribute__((format(printf, 4, 5)));
-/* skein_log_quote - @text as a quoted, escaped value in @out (truncated with ...); returns @out. */
+
+/*
+ * skein_log_quote - quote and escape @text into @out, truncating it with "..." if needed.
+ * **Returns** @out.
+ */
 const char *skein_log_quote(char *out, uint64_t out_bytes, const void *text, uint64_t text_bytes);
 
 #ifdef __cplusplus

@@ -12,52 +12,51 @@ extern "C" {
 #endif
 
 /*
- * The members of a cluster of skein/replica.h, changed while it serves.
+ * Change the membership of a skein/replica.h cluster while it serves.
  *
- * One says how the members shall be in the end, to the node that leads; it takes the steps:
+ * You give the leader the desired result, and it takes the steps: it adds new nodes as learners,
+ * waits until they have caught up, and then changes the voters, by joint consensus if more than one
+ * changes.
  *
- *   new nodes --heard--> learners --caught up--> one last change (one voter: simple; more: joint)
+ *     rc = skein_members_change(replica, SKEIN_MEMBERS_ADD, "4=127.0.0.1:7104", false, &id, why);
+ *     skein_members_status(replica, &status);    repeat until it is DONE or FAILED
  *
- * A new node is started with skein_replica_options.join, its own number and address in peers, and
- * those of members, to be found by. From the first change on, who is a member and where is part of
- * the replicated state: what is in the others' peers does not matter any more, and they need no
- * restart.
+ * Start a new node with skein_replica_options.join, and list it and the current members in its
+ * peers option. After the first change, the members and their addresses are part of the replicated
+ * state, so the other nodes need no new options and no restart.
  *
- * A change ends with the leader that it was given to. Given again to the next one it goes on with
- * what is left to do, and does nothing when nothing is. So whoever wants it done repeats it until
- * it is:
+ * A change fails with -SKEIN_ENOTLEADER if its leader loses leadership. Submit it again to the new
+ * leader, which does only the steps that remain.
  *
- *     skein_members_change ---> id
- *     skein_members_status ---> RUNNING ... DONE
- *                           \-> FAILED, -SKEIN_ENOTLEADER: once more, where the leader is now
- *
- * Of a node with several groups the first group's leader takes it, and all groups follow. Each call
- * is made on the replica's shard and does not suspend; @replica is what skein_replica_open gave,
- * but of skein_members_transfer.
+ * With several Raft groups, the leader of the first group takes the change and the other groups
+ * follow. These functions do not suspend on the replica's shard, but do in a fiber of another
+ * shard. @replica is the handle from skein_replica_open, except that skein_members_transfer takes
+ * any group's handle.
  */
 
 enum skein_members_kind {
-    SKEIN_MEMBERS_ADD,         /* the nodes become voters; those that are new, learners first */
-    SKEIN_MEMBERS_ADD_LEARNER, /* the new nodes get everything and have no vote, until promoted */
+    SKEIN_MEMBERS_ADD,         /* add voters; new nodes are learners until they catch up */
+    SKEIN_MEMBERS_ADD_LEARNER, /* add nodes that get the log but do not vote */
     SKEIN_MEMBERS_REMOVE,
-    SKEIN_MEMBERS_PROMOTE, /* learners become voters, when they have caught up */
+    SKEIN_MEMBERS_PROMOTE, /* learners become voters once they have caught up */
     SKEIN_MEMBERS_DEMOTE,  /* voters become learners */
-    SKEIN_MEMBERS_REPLACE, /* the second node takes the place of the first one */
-    SKEIN_MEMBERS_SET      /* these are the voters and there is nobody else */
+    SKEIN_MEMBERS_REPLACE, /* the second node replaces the first */
+    SKEIN_MEMBERS_SET      /* these become the voters, and all others are removed */
 };
 
 /*
- * skein_members_change - begin a change.
- * @nodes: numbers, and addresses of those that come: "2,4=127.0.0.1:7104".
- * @force: also when it may stop the cluster.
- * @out_id: to know it by in skein_members_status. @out_why: on failure one line for a person.
- * **Returns** 0: begun; -SKEIN_ENOTLEADER: skein_replica_status says who leads, if not this node,
- * which then has yet to commit: try again; -SKEIN_EBUSY: another change is under way;
- * -SKEIN_ENOTFOUND: a node is no member; -SKEIN_EINVALID: @nodes, or it makes no sense, with force
- * or without; -SKEIN_EREFUSED: it may stop the cluster, @out_why says how.
- *
- * Who is removed stops by itself: skein_replica_failure gives -SKEIN_EREMOVED there. It comes back
- * with an emptied directory, as any new node.
+ * skein_members_change - start a membership change. A removed node stops serving, and its
+ * skein_replica_failure returns -SKEIN_EREMOVED. To bring it back, empty its directory and add it.
+ * @nodes: node numbers, with addresses for new nodes, as in "2,4=127.0.0.1:7104".
+ * @force: proceed even if the change may leave the cluster without a reachable majority.
+ * @out_id: identifies the change in skein_members_status.
+ * **Returns** 0 if the change has started, or with a message in @out_why:
+ * - -SKEIN_ENOTLEADER: another node leads (see skein_replica_status), or this node has not yet
+ *   committed in its term and you should retry.
+ * - -SKEIN_EBUSY: another change is in progress.
+ * - -SKEIN_ENOTFOUND: a node is not a member.
+ * - -SKEIN_EINVALID: @nodes is malformed, or the change is impossible.
+ * - -SKEIN_EREFUSED: the change needs @force.
  */
 int skein_members_change(struct skein_replica *replica, enum skein_members_kind kind,
                          const char *nodes, bool force, uint64_t *out_id,
@@ -70,32 +69,42 @@ enum skein_members_state {
     SKEIN_MEMBERS_FAILED
 };
 
-/* The last change that was given to this node since it started, or that it has heard of since. */
+/* The state of a membership change. */
 struct skein_members_status {
     uint64_t id;
     enum skein_members_state state;
-    int failure;    /* FAILED: why; -SKEIN_ENOTLEADER: to be given to the next leader */
-    char note[256]; /* what it waits for, or why it failed, for a person */
+    int failure;    /* if FAILED, the cause; resubmit after -SKEIN_ENOTLEADER */
+    char note[256]; /* a message: what the change waits for, or why it failed */
 };
+
+/*
+ * skein_members_status - get the last change that this node has received or heard of since it
+ * started.
+ */
 void skein_members_status(struct skein_replica *replica, struct skein_members_status *out_status);
 
 /* A member, as this node sees it. */
 struct skein_member {
     uint32_t node;
     char addr[64];        /* "127.0.0.1:7104" */
-    bool votes;           /* false: a learner, or its disk was lost and the new one is not in yet */
-    bool answers;         /* heard within an election timeout; only the leader knows */
-    uint64_t match_index; /* it has the log up to here, at least; only the leader knows */
+    bool votes;           /* false for a learner, or while a lost directory is replaced */
+    bool answers;         /* responded within an election timeout; known on the leader */
+    uint64_t match_index; /* its log reaches at least this index; known on the leader */
 };
-/* skein_members_list - by number; returns how many. */
+
+/*
+ * skein_members_list - list the members in order of their numbers.
+ * **Returns** the number of members.
+ */
 uint32_t skein_members_list(struct skein_replica *replica,
                             struct skein_member out_members[SKEIN_REPLICA_NODES_MAX]);
 
 /*
- * skein_members_transfer - hand the leadership of @replica's group to @node; 0: to the voter that
- * is best up to date. Given up after an election timeout: skein_replica_status says who leads.
- * **Returns** 0: begun; -SKEIN_ENOTLEADER; -SKEIN_EINVALID: @node is no voter that answers, with
- * @out_why.
+ * skein_members_transfer - transfer the leadership of @replica's Raft group to @node. With 0, the
+ * most up-to-date voter is chosen. The transfer is abandoned after an election timeout;
+ * skein_replica_status shows the result.
+ * **Returns** 0 if it has started; -SKEIN_ENOTLEADER; -SKEIN_EINVALID, with a message in @out_why,
+ * if @node is not a responding voter.
  */
 int skein_members_transfer(struct skein_replica *replica, uint32_t node,
                            char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;

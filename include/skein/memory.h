@@ -13,46 +13,49 @@ extern "C" {
 #endif
 
 /*
- * Memory of a shard.
+ * Per-shard memory allocation, with budgets and failure injection.
  *
- * Each shard has a heap of its own, without locks. It is there to be used, and replaces malloc for
- * nobody: foreign code keeps what it has.
+ * Each shard has its own lock-free heap. Using it is optional, and it does not replace malloc.
  *
- *   2 MiB chunk, aligned to its size:
- *   | header | slab of 64 KiB | slab | slab | ...      one size class a slab
- *     ^ the owner: found from an object's address by masking it
+ * The heap takes aligned 2 MiB chunks and divides them into 64 KiB slabs of one size class each.
+ * Masking an object's address finds its owner. There are four size classes per power of two (16,
+ * 32, 48, 64, 80, 96, 112, 128, 160 ...), so rounding wastes at most a fifth above 64 bytes. An
+ * object larger than 256 KiB gets its own mapping.
  *
- * Sizes are rounded up to one of four classes a power of two (16 32 48 64 80 96 112 128 160 ...),
- * so at most a fifth is lost, beyond 64 bytes. What is larger than 256 KiB has a mapping of its
- * own.
+ * Any thread may free an object. On the owning shard that takes a few instructions. Elsewhere it
+ * takes one atomic operation and wakes nobody; the owner reclaims the object between turns or when
+ * it runs short.
  *
- * An object may be freed anywhere. On its own shard that is a few instructions; elsewhere it goes
- * onto the owner's list with one atomic operation, and the owner takes the list back between two
- * turns or when it next runs short. Nobody is woken for it.
- *
- * Where there are several NUMA nodes a runtime's shards bind their chunks to their node.
- *
- * In the simulator the chunks come from the node's arena: a crash drops them all.
+ * On a NUMA machine, a runtime binds each shard's chunks to its node. In the simulator, chunks come
+ * from the simulated node's arena, which a crash discards.
  */
 
 /* ---- objects ---- */
 
 /*
- * skein_alloc - @bytes uninitialised bytes, aligned to 16; 0 bytes give an object of their own.
- * **Runs on** a shard; does not suspend. **Returns** NULL: the heap's limit (memory_bytes_max of
- * the runtime) or the machine's is reached, or a failure was injected.
+ * skein_alloc - allocate uninitialized memory, aligned to 16, from the current shard's heap. A size
+ * of 0 gives a distinct object. Does not suspend.
+ * **Returns** the object, or NULL at the runtime's memory_bytes_max, if the machine is out of
+ * memory, or for an injected failure.
  */
 void *skein_alloc(size_t bytes) SKEIN_MUST_CHECK;
-/* skein_zalloc - the same, zeroed. */
+
+/* skein_zalloc - like skein_alloc, and zero the memory. */
 void *skein_zalloc(size_t bytes) SKEIN_MUST_CHECK;
-/* skein_alloc_aligned - the same, aligned to @align, a power of two from 16 to 65536. 4096 suits
- * SKEIN_FILE_DIRECT. */
+
+/*
+ * skein_alloc_aligned - like skein_alloc, aligned to @align. That is a power of two from 16 to
+ * 65536; use 4096 for SKEIN_FILE_DIRECT.
+ */
 void *skein_alloc_aligned(size_t align, size_t bytes) SKEIN_MUST_CHECK;
-/* skein_free - @object may be NULL. **Runs on** any thread, while the owner's shard is open. */
+
+/* skein_free - free an object from any thread, while its shard is open. @object may be NULL. */
 void skein_free(void *object);
-/* skein_usable_bytes - what an object really has room for. O(1). */
+
+/* skein_usable_bytes - get an object's real capacity, in O(1). */
 size_t skein_usable_bytes(const void *object);
-/* skein_owner - the number of the shard whose heap an object is from. O(1); any thread. */
+
+/* skein_owner - get the number of the shard that allocated an object, in O(1) from any thread. */
 unsigned skein_owner(const void *object);
 
 /* ---- buffers of huge pages ---- */
@@ -60,19 +63,24 @@ unsigned skein_owner(const void *object);
 struct skein_huge {
     void *data;    /* aligned to 2 MiB */
     size_t bytes;  /* rounded up to 2 MiB */
-    bool reserved; /* of the kernel's pool of huge pages; false: transparent ones, where it can */
+    bool reserved; /* true: reserved huge pages; false: transparent ones, if possible */
 };
 
-/* skein_huge_open - **Returns** 0; -SKEIN_ENOMEM. **Runs on** a shard; bound to its node. */
+/*
+ * skein_huge_open - allocate a buffer of huge pages on the current shard's NUMA node.
+ * **Returns** 0; -SKEIN_ENOMEM.
+ */
 int skein_huge_open(struct skein_huge *out_huge, size_t bytes) SKEIN_MUST_CHECK;
-/* skein_huge_close - idempotent; zeroed is valid. Any thread. */
+
+/* skein_huge_close - free the buffer, from any thread. Idempotent, and valid on a zeroed struct. */
 void skein_huge_close(struct skein_huge *huge);
 
 /* ---- budgets ---- */
 
 /*
- * How much one owner (a connection, a tenant, a cache) may have, counted in usable bytes. Budgets
- * nest: what is taken from one is taken from those above it, or from none. One shard only.
+ * A limit on the usable bytes held by one owner, such as a connection, a tenant or a cache. Budgets
+ * nest: a charge applies to a budget and all its ancestors, or to none. A budget belongs to one
+ * shard.
  */
 struct skein_budget {
     struct skein_budget *parent; /* NULL: none */
@@ -82,50 +90,62 @@ struct skein_budget {
     uint64_t refused_count;
 };
 
+/* skein_budget_init - initialize a budget of @bytes_max. @parent may be NULL. */
 void skein_budget_init(struct skein_budget *budget, struct skein_budget *parent,
                        uint64_t bytes_max);
-/* skein_budget_deinit - everything was given back. */
+
+/* skein_budget_deinit - end a budget. Everything must have been given back. */
 void skein_budget_deinit(struct skein_budget *budget);
-/* skein_budget_take - account for @bytes that come from elsewhere. **Returns** 0; -SKEIN_ENOMEM:
- * the budget, or one above it, is exhausted (free something, refuse the work, or wait). */
+
+/*
+ * skein_budget_take - charge @bytes that were allocated elsewhere.
+ * **Returns** 0; -SKEIN_ENOMEM if the budget or an ancestor is exhausted.
+ */
 int skein_budget_take(struct skein_budget *budget, uint64_t bytes) SKEIN_MUST_CHECK;
+
+/* skein_budget_give - give back @bytes that skein_budget_take charged. */
 void skein_budget_give(struct skein_budget *budget, uint64_t bytes);
-/* skein_budget_alloc - skein_alloc within the budget. @out_object: untouched on failure.
- * **Returns** 0; -SKEIN_ENOMEM: the budget is exhausted; -ENOMEM: there is no memory. */
+
+/*
+ * skein_budget_alloc - allocate like skein_alloc, and charge the budget.
+ * **Returns** 0; -SKEIN_ENOMEM if the budget is exhausted; -ENOMEM if the allocation fails.
+ * @out_object is unchanged on failure.
+ */
 int skein_budget_alloc(struct skein_budget *budget, size_t bytes,
                        void **out_object) SKEIN_MUST_CHECK;
-/* skein_budget_free - an object of skein_budget_alloc, on its shard. NULL is allowed. */
+
+/* skein_budget_free - free an object of skein_budget_alloc on its shard. @object may be NULL. */
 void skein_budget_free(struct skein_budget *budget, void *object);
 
-/* ---- figures ---- */
+/* ---- statistics ---- */
 
 struct skein_memory_stats {
     uint64_t used_bytes; /* in objects, as rounded */
     uint64_t used_bytes_peak;
     uint64_t held_bytes; /* taken from the machine */
     uint64_t alloc_count;
-    uint64_t free_count;        /* remote ones too, once they have come home */
-    uint64_t remote_free_count; /* freed by others */
-    uint64_t refused_count;     /* skein_alloc gave NULL: a limit */
-    uint64_t injected_count;    /* skein_alloc gave NULL: as asked for below */
+    uint64_t free_count;        /* including remote frees, once reclaimed */
+    uint64_t remote_free_count; /* freed by other threads */
+    uint64_t refused_count;     /* allocations that hit a limit */
+    uint64_t injected_count;    /* injected failures */
     int node;                   /* the NUMA node chunks are bound to; -1: none */
 };
 
-/* skein_memory_stats_read - of the current shard's heap. */
+/* skein_memory_stats_read - get the statistics of the current shard's heap. */
 void skein_memory_stats_read(struct skein_memory_stats *out_stats);
 
-/* ---- failures on purpose ---- */
+/* ---- failure injection ---- */
 
 /*
- * Of the current shard's allocations, every @nth fails (0: none does so) and each with a chance of
- * @per_million, drawn from the backend's entropy: in the simulator the seed decides which.
+ * Every @nth allocation fails (0 disables this), and each one fails with a probability of
+ * @per_million. The randomness comes from the backend, so it is deterministic in the simulator.
  */
 struct skein_memory_injection {
     uint64_t nth;
     uint32_t per_million;
 };
 
-/* skein_memory_inject - from now on; NULL: no failures. */
+/* skein_memory_inject - make the current shard's allocations fail. NULL ends the injection. */
 void skein_memory_inject(const struct skein_memory_injection *injection);
 
 #ifdef __cplusplus

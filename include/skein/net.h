@@ -17,33 +17,33 @@ extern "C" {
 #endif
 
 /*
- * Sockets beyond skein/socket.h: addresses as text, options, Unix sockets, datagrams, accept
- * limits.
+ * Addresses, socket options, Unix sockets, accept limits and datagrams. This header extends
+ * skein/socket.h.
  *
- *   skein_net_listen --> handle --> skein_acceptor_accept --+
- *   skein_net_connect -------------------------------------+--> skein_socket_recv, _send, _sendv,
- *                                                               _shutdown; skein_close
- *   skein_datagram_open --> handle --> skein_datagram_send, _recv; skein_close
+ *     rc = skein_net_parse("unix:/run/app.sock", &endpoint, why);
+ *     int handle = skein_net_connect(&endpoint, NULL, deadline_ns);
  *
- * A handle is a stream's or a datagram socket's for all its life: skein_socket_recv is for streams,
- * skein_datagram_recv for datagram sockets.
+ * Use the skein_socket_* functions with stream sockets, and the skein_datagram_* functions with
+ * datagram sockets. skein_close closes both.
  *
- * All but parse and format: **Runs on** any shard, in a fiber, suspends. **Returns** 0, a count or
- * a handle (>= 0), else -errno (-EBADF: not a handle; -ENOTSOCK; -EMFILE: no descriptor is left),
- * -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED.
+ * Every function that takes or returns a handle runs in a fiber on any shard, and may suspend. It
+ * returns 0, a count or a handle, or else -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -errno, such as
+ * -EBADF, -ENOTSOCK or -EMFILE.
  */
 
 /* ---- addresses ---- */
 
 #define SKEIN_UNIX_PATH_BYTES 108
 
-/* The name of a Unix socket: a path; "@name" in the abstract namespace (which goes with its last
- * user); "" for a socket without a name. At most 107 bytes and the final NUL. */
+/*
+ * The name of a Unix socket, of at most 107 bytes: a path, "@name" in the abstract namespace (which
+ * disappears with its last user), or "" for an unnamed socket.
+ */
 struct skein_unix_addr {
     char path[SKEIN_UNIX_PATH_BYTES];
 };
 
-/* Where something can be reached. */
+/* An IP address and port, or the name of a Unix socket. */
 struct skein_endpoint {
     bool is_unix;
     struct skein_addr addr;           /* !is_unix */
@@ -53,37 +53,41 @@ struct skein_endpoint {
 #define SKEIN_ENDPOINT_TEXT_BYTES 128
 
 /*
- * skein_net_parse - "127.0.0.1:7001", "[::1]:7001", "[fe80::1%2]:7001" (the scope is an interface's
- * number), "localhost:7001", "unix:/run/x.sock", "unix:@abstract". Other names: skein/dns.h.
- * **Returns** 0; -SKEIN_EINVALID, with the reason in @out_why; @out_endpoint is then untouched.
+ * skein_net_parse - parse an endpoint. It accepts `127.0.0.1:7001`, `[::1]:7001`,
+ * `[fe80::1%2]:7001` (with an interface index), `localhost:7001`, `unix:/run/x.sock` and
+ * `unix:@abstract`. For other host names, use skein/dns.h.
+ * **Returns** 0; -SKEIN_EINVALID, with the reason in @out_why and @out_endpoint unchanged.
  */
 int skein_net_parse(const char *text, struct skein_endpoint *out_endpoint,
                     char out_why[128]) SKEIN_MUST_CHECK;
-/* skein_net_format - the same text back. Returns @out. */
+
+/* skein_net_format - format an endpoint in the syntax of skein_net_parse. **Returns** @out. */
 const char *skein_net_format(const struct skein_endpoint *endpoint,
                              char out[SKEIN_ENDPOINT_TEXT_BYTES]);
-/* skein_addr_hash - of the IP address, without the port: the key of SKEIN_BALANCER_IP_HASH. */
+
+/* skein_addr_hash - hash an IP address without its port, as a key for SKEIN_BALANCER_IP_HASH. */
 uint64_t skein_addr_hash(const struct skein_addr *addr);
 
-/* ---- options ----
+/*
+ * ---- options ----
  *
- * Each is applied with one call to the kernel and can be read back. A value out of its range is
- * -SKEIN_EINVALID; one the kernel refuses is its -errno (-EPERM for MARK without the right to).
+ * Each option takes one system call and can be read back. A value out of range fails with
+ * -SKEIN_EINVALID, and one that the kernel refuses fails with its -errno.
  */
 
 enum skein_socket_option_name {
-    SKEIN_SOCKET_NODELAY,              /* 0, 1; streams begin with 1 */
+    SKEIN_SOCKET_NODELAY,              /* 0, 1; on by default for streams */
     SKEIN_SOCKET_KEEPALIVE,            /* 0, 1 */
     SKEIN_SOCKET_KEEPALIVE_IDLE_S,     /* 1 to 32767 */
     SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, /* 1 to 32767 */
     SKEIN_SOCKET_KEEPALIVE_COUNT,      /* 1 to 127 */
-    SKEIN_SOCKET_RECV_BUFFER_BYTES,    /* 1152 to 2^30; at most what the kernel allows comes back */
-    SKEIN_SOCKET_SEND_BUFFER_BYTES,    /* 2304 to 2^30; likewise */
+    SKEIN_SOCKET_RECV_BUFFER_BYTES,    /* 1152 to 2^30; capped by the kernel */
+    SKEIN_SOCKET_SEND_BUFFER_BYTES,    /* 2304 to 2^30; capped by the kernel */
     SKEIN_SOCKET_LINGER_S,             /* -1: off; 0: close resets; to 32767 */
-    SKEIN_SOCKET_REUSEADDR,            /* 0, 1; listeners begin with 1 */
-    SKEIN_SOCKET_REUSEPORT,            /* 0, 1; before binding: give it to listen or open */
+    SKEIN_SOCKET_REUSEADDR,            /* 0, 1; on by default for listeners */
+    SKEIN_SOCKET_REUSEPORT,            /* 0, 1; pass it to listen or open */
     SKEIN_SOCKET_FASTOPEN,             /* listeners: queue, 0 to 65535 */
-    SKEIN_SOCKET_FASTOPEN_CONNECT,     /* 0, 1; give it to connect */
+    SKEIN_SOCKET_FASTOPEN_CONNECT,     /* 0, 1; pass it to connect */
     SKEIN_SOCKET_QUICKACK,             /* 0, 1; the kernel leaves the mode again by itself */
     SKEIN_SOCKET_USER_TIMEOUT_MS,      /* 0 to 2^31 - 1 */
     SKEIN_SOCKET_UNSENT_BYTES,         /* 0 to 2^32 - 1; beyond it sends wait */
@@ -106,20 +110,25 @@ struct skein_socket_option {
     int64_t value;
 };
 
-/* skein_net_set - **Returns** 0; -SKEIN_EINVALID: out of range; -ENOPROTOOPT, -EOPNOTSUPP: not for
- * this kind of socket; -EPERM. */
+/*
+ * skein_net_set - set a socket option.
+ * **Returns** 0; -SKEIN_EINVALID if @value is out of range; -ENOPROTOOPT or -EOPNOTSUPP for the
+ * wrong kind of socket; -EPERM without the needed privilege.
+ */
 int skein_net_set(int handle, enum skein_socket_option_name name, int64_t value) SKEIN_MUST_CHECK;
+
+/* skein_net_get - read a socket option. */
 int skein_net_get(int handle, enum skein_socket_option_name name,
                   int64_t *out_value) SKEIN_MUST_CHECK;
 
 /* ---- streams, TCP and Unix ---- */
 
 struct skein_net_options {
-    const struct skein_socket_option *options; /* set before anything else is done */
+    const struct skein_socket_option *options; /* applied before binding or connecting */
     int option_count;
     int backlog; /* listen: > 0 */
-    /* listen, Unix paths: a socket file that nobody listens on any more is replaced. A file that is
-     * no socket, or one that is listened on, never: -EADDRINUSE. */
+    /* When listening on a Unix path, replace a socket file that has no listener. Any other existing
+     * file always causes -EADDRINUSE. */
     bool replace_stale;
 };
 
@@ -128,61 +137,87 @@ struct skein_net_options {
         NULL, 0, 128, false,   \
     }
 
-/* skein_net_listen - a listening stream socket; port 0 picks a free one. @options: NULL for none.
- * A Unix path's file stays when the handle is closed: skein_file_unlink. **Returns** a handle;
- * -EADDRINUSE; -EADDRNOTAVAIL; -EACCES; -SKEIN_EINVALID. */
+/*
+ * skein_net_listen - open a listening stream socket. Port 0 picks a free port, and @options may be
+ * NULL. A Unix socket's file remains after closing; remove it with skein_file_unlink.
+ * **Returns** a handle; -EADDRINUSE; -EADDRNOTAVAIL; -EACCES; -SKEIN_EINVALID.
+ */
 int skein_net_listen(const struct skein_endpoint *endpoint,
                      const struct skein_net_options *options) SKEIN_MUST_CHECK;
-/* skein_net_connect - a connected stream. **Returns** a handle; -ECONNREFUSED; -EHOSTUNREACH,
- * -ENETUNREACH; -ENOENT: no such Unix path; -SKEIN_ETIMEDOUT: a dead host, or a
- * backlog that stays full, at @deadline_ns. */
+
+/*
+ * skein_net_connect - open a TCP or Unix connection.
+ * **Returns** a handle; -ECONNREFUSED; -EHOSTUNREACH; -ENETUNREACH; -ENOENT for a missing Unix
+ * path; -SKEIN_ETIMEDOUT if the host is silent or its backlog stays full.
+ */
 int skein_net_connect(const struct skein_endpoint *endpoint,
                       const struct skein_net_options *options,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_net_local - get a socket's local address. */
 int skein_net_local(int handle, struct skein_endpoint *out_endpoint) SKEIN_MUST_CHECK;
-/* skein_net_peer - **Returns** 0; -ENOTCONN. */
+
+/* skein_net_peer - get the address of a socket's peer. **Returns** 0; -ENOTCONN. */
 int skein_net_peer(int handle, struct skein_endpoint *out_endpoint) SKEIN_MUST_CHECK;
 
-/* Who is at the other end of a Unix stream: as it was when it connected. */
+/* The peer of a Unix stream socket, at the time it connected. */
 struct skein_credentials {
     int64_t process_id;
     uint32_t user_id;
     uint32_t group_id;
 };
-/* skein_net_credentials - **Returns** 0; -EOPNOTSUPP: no Unix stream; -ENOTCONN. */
+
+/*
+ * skein_net_credentials - get the credentials of a Unix stream socket's peer.
+ * **Returns** 0; -EOPNOTSUPP for another kind of socket; -ENOTCONN.
+ */
 int skein_net_credentials(int handle, struct skein_credentials *out_credentials) SKEIN_MUST_CHECK;
 
-/* ---- readiness, for foreign libraries that do their own calls: on handles that skein_socket_recv
- * was never called for, or that were released (skein_socket_release) ---- */
+/* ---- readiness, for libraries that make their own system calls ---- */
 #define SKEIN_READABLE 1u
 #define SKEIN_WRITABLE 2u
-/* skein_net_wait - until @handle is one of @what, has failed or was hung up on. **Returns** 0. */
+
+/*
+ * skein_net_wait - wait until @handle is readable or writable, as @what says. It also returns 0 on
+ * an error or a hang-up. If skein_socket_recv was ever called on the handle, call
+ * skein_socket_release first.
+ */
 int skein_net_wait(int handle, uint32_t what, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* ---- accepting with a limit ----
+/*
+ * ---- accepting with a limit ----
  *
  *     skein_acceptor_init(&acceptor, listener, 1000);
  *     while ((handle = skein_acceptor_accept(&acceptor, &peer, SKEIN_NEVER)) >= 0)
  *         spawn a fiber that ends with skein_close(handle), skein_acceptor_release(&acceptor)
  *
- * With the limit reached, connections wait in the kernel's backlog, and beyond it outside. Without
- * descriptors or memory, and whatever else goes wrong, accept pauses (10 ms, doubling to 1 s, cut
- * short by a release) and goes on; each such time is logged once. Only a handle that is no listener
- * (any more) ends it, which is logged as an error.
+ * At the limit, new connections wait in the kernel's backlog. If accepting fails, for example for
+ * lack of descriptors or memory, the acceptor logs it once and retries with a backoff from 10 ms to
+ * 1 s, which a release cuts short. It gives up, and logs an error, only if the handle is not a
+ * listening socket.
  */
 struct skein_acceptor {
     int listener; /* borrowed */
     uint32_t live_count, live_count_max;
-    uint64_t pause_count; /* times that accepting failed: no descriptor or no memory, mostly */
+    uint64_t pause_count; /* failed accepts, usually for lack of descriptors or memory */
     struct skein_waitq released;
 };
 
+/*
+ * skein_acceptor_init - set up an acceptor for up to @live_count_max (at least 1) live connections.
+ */
 void skein_acceptor_init(struct skein_acceptor *acceptor, int listener, uint32_t live_count_max);
-/* skein_acceptor_accept - @out_peer: may be NULL. **Returns** a handle that counts until
- * skein_acceptor_release; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; -ECONNRESET: the listener was closed
- * meanwhile; else it is unusable. */
+
+/*
+ * skein_acceptor_accept - accept a connection, which counts as live until skein_acceptor_release.
+ * @out_peer may be NULL.
+ * **Returns** a handle; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; -ECONNRESET if the listener was closed
+ * meanwhile; or another error if the listener is unusable.
+ */
 int skein_acceptor_accept(struct skein_acceptor *acceptor, struct skein_addr *out_peer,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_acceptor_release - report that an accepted connection has ended. */
 void skein_acceptor_release(struct skein_acceptor *acceptor);
 
 /* ---- datagrams, UDP and Unix ---- */
@@ -191,44 +226,63 @@ void skein_acceptor_release(struct skein_acceptor *acceptor);
 struct skein_datagram {
     struct iovec *iov;
     int iov_count;
-    /* Received: the sender. Sent: the addressee; has_addr false: the connected peer. */
+    /* The sender of a received datagram, or the destination of a sent one. Sending without has_addr
+     * uses the connected peer. */
     bool has_addr;
     struct skein_addr addr;
-    struct skein_unix_addr *unix_addr; /* not NULL: the same for Unix sockets; borrowed */
-    /* PACKET_INFO. Received: the address it was sent to. Sent, if interface_index or an address is
-     * set: where it leaves from. has_local: as has_addr. */
+    struct skein_unix_addr *unix_addr; /* if not NULL, used for Unix sockets; borrowed */
+    /* With PACKET_INFO, the address that a received datagram was sent to. When sending, has_local
+     * and interface_index select the source. */
     bool has_local;
     struct skein_addr local;
     uint32_t interface_index;
-    /* Sent, UDP (GSO): the kernel cuts the bytes into datagrams of this size. Received (GRO):
-     * several datagrams of one sender have been joined, each of this size but the last. 0: one. */
+    /* When sending UDP, the kernel splits the data into datagrams of this size (GSO). When
+     * receiving, several datagrams of one sender were joined, and all but the last have this size
+     * (GRO). 0 means one datagram. */
     uint16_t segment_bytes;
-    /* Received: how many bytes there were; with `truncated`, more than the vector took. */
+    /* The received size, which exceeds the vector's size if `truncated` is set. */
     size_t bytes;
     bool truncated;
 };
 
 #define SKEIN_MESSAGES_MAX 64
 
-/* skein_datagram_open - @local: where to receive; port 0 picks one; a Unix "" has no name.
- * @peer: NULL, or connect: send to it, receive only from it. **Returns** a handle; -EADDRINUSE ...
+/*
+ * skein_datagram_open - open a UDP or Unix datagram socket bound to @local. Port 0 picks a free
+ * port, and the Unix name "" leaves it unnamed. With a @peer, it exchanges datagrams only with that
+ * peer.
+ * **Returns** a handle, or an error such as -EADDRINUSE.
  */
 int skein_datagram_open(const struct skein_endpoint *local, const struct skein_endpoint *peer,
                         const struct skein_net_options *options) SKEIN_MUST_CHECK;
-/* skein_datagram_send - 1 to SKEIN_MESSAGES_MAX messages in one call. **Returns** how many were
- * sent (>= 1; fewer: the next one is at fault, send again to hear why); -EMSGSIZE; -ECONNREFUSED: a
- * connected peer is not there. */
+
+/*
+ * skein_datagram_send - send 1 to SKEIN_MESSAGES_MAX datagrams. If only some are sent, the next one
+ * failed; send it again to get its error.
+ * **Returns** the number sent (at least 1); -EMSGSIZE; -ECONNREFUSED if the connected peer is not
+ * listening.
+ */
 int skein_datagram_send(int handle, struct skein_datagram *messages, int message_count,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_datagram_recv - wait for one, take up to @message_count that are there. **Returns** how
- * many (>= 1); -ECONNREFUSED: what was sent to the connected peer found nobody. */
+
+/*
+ * skein_datagram_recv - wait for a datagram, and receive up to @message_count.
+ * **Returns** the number received (at least 1); -ECONNREFUSED if an earlier send found the
+ * connected peer not listening.
+ */
 int skein_datagram_recv(int handle, struct skein_datagram *messages, int message_count,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_datagram_join - receive what is sent to multicast @group (the port does not count) on an
- * interface; 0: the system chooses. **Returns** 0; -EINVAL: no group; -ENODEV; -EADDRINUSE:
- * joined already. */
+
+/*
+ * skein_datagram_join - join a multicast group. The port of @group is ignored, and an
+ * @interface_index of 0 lets the system choose.
+ * **Returns** 0; -EINVAL if @group is not a multicast address; -ENODEV; -EADDRINUSE if already
+ * joined.
+ */
 int skein_datagram_join(int handle, const struct skein_addr *group,
                         uint32_t interface_index) SKEIN_MUST_CHECK;
+
+/* skein_datagram_leave - leave a multicast group. */
 int skein_datagram_leave(int handle, const struct skein_addr *group,
                          uint32_t interface_index) SKEIN_MUST_CHECK;
 

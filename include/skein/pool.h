@@ -16,51 +16,47 @@ extern "C" {
 #endif
 
 /*
- * Connections to several back ends, kept and shared.
+ * A connection pool for several back ends, with load balancing, circuit breakers and retries.
  *
- *                    a place free? else wait, FIFO        balancer, breaker of each target
- *   acquire(ask) -------------------------> place -------------------------> target
- *      ^                                                                       | idle one, still
- *      |             fails: the next target;                                   | alive? else
- *      |             none left: back off, again                                v connect
- *      +---- a connection <----------------------------------------------------+
+ *     rc = skein_pool_open(&pool, &options);
+ *     rc = skein_pool_add(pool, target, &endpoint, 1);
+ *     rc = skein_pool_acquire(pool, NULL, &conn, deadline_ns);
+ *     ... use conn.stream or conn.handle ...
+ *     skein_pool_release(pool, &conn, SKEIN_OUTCOME_OK);
  *
- *   release(OK) ---> idle ---> reused; or closed: idle for too long, too old, found dead
- *   release(FAILED) -> closed, and counted against its target
+ * An acquire waits in FIFO order for a free slot. The balancer and the targets' breakers then
+ * choose a target, and the pool reuses a live idle connection or opens a new one. After a failure
+ * it tries the next target, and after the last target it backs off and starts another round.
  *
- * A keeper fiber closes what is too old, opens what conn_count_min asks for, checks idle
- * connections each check_ns, and tries targets that were found down until they are up again,
- * however full the pool is (with conn_count_max 1: when it is empty). A target at which acquires
- * run out of time is tried by it with connect_ns_max, and is down when it fails, unless it is the
- * only one that is up.
+ * A maintenance fiber closes old connections, keeps conn_count_min open, and checks idle ones every
+ * check_ns. It also probes targets that are down, even when the pool is full (with conn_count_max
+ * 1, only when it is empty). If acquires time out at a target, the fiber probes it for
+ * connect_ns_max and marks it down on failure, unless it is the only target that is up.
  *
- * Bounds: connections open at any time, idle and in use, conn_count_max; fibers waiting,
- * waiter_count_max; targets, target_count_max. Nobody who waits is overtaken.
- *
- * **Runs on** one shard, in fibers; what has a deadline suspends. The same in the simulator.
+ * A pool belongs to one shard and is used from fibers. Functions that take a deadline suspend.
  */
 
 struct skein_pool;
 
 struct skein_pool_options {
-    uint32_t conn_count_min; /* kept open although idle */
-    uint32_t conn_count_max; /* >= 1, >= conn_count_min */
+    uint32_t conn_count_min; /* kept open even when idle */
+    uint32_t conn_count_max; /* idle and in use; >= 1 and >= conn_count_min */
     uint32_t waiter_count_max;
     uint32_t target_count_max; /* 1 to SKEIN_BALANCER_TARGETS_MAX */
-    uint64_t idle_ns_max;      /* idle for longer: closed, down to conn_count_min; > 0 */
-    uint64_t lifetime_ns_max;  /* older: closed, when it is idle; > 0 */
-    uint64_t connect_ns_max;   /* of one attempt, and of one check; > 0 */
-    uint64_t check_ns;         /* between two checks of an idle connection or a down target; > 0 */
-    uint64_t trust_ns;         /* idle for less: taken without asking whether it still lives */
+    uint64_t idle_ns_max;      /* close after idling this long, down to conn_count_min; > 0 */
+    uint64_t lifetime_ns_max;  /* close an older connection once it is idle; > 0 */
+    uint64_t connect_ns_max;   /* the timeout of one attempt or check; > 0 */
+    uint64_t check_ns;         /* the interval for idle connections and down targets; > 0 */
+    uint64_t trust_ns;         /* skip the liveness check if idle for less than this */
     enum skein_balancer_kind balancer;
-    struct skein_breaker_options breaker; /* of each target */
-    struct skein_retry_options retry;     /* rounds over the targets, of one acquire */
-    struct skein_net_options net;         /* of the sockets */
-    /* A connection's first words (a greeting, a login). **Returns** 0, else it is closed and counts
-     * as failed. NULL: none. */
+    struct skein_breaker_options breaker; /* for each target */
+    struct skein_retry_options retry;     /* for the rounds of one acquire */
+    struct skein_net_options net;         /* socket options */
+    /* Performs a new connection's handshake, such as a login. After a result other than 0, the
+     * connection is closed and counts as failed. May be NULL. */
     int (*greet)(void *arg, int handle, uint64_t deadline_ns);
-    /* Does an idle connection work? **Returns** 0; else it is closed. NULL: it has to be open, with
-     * nothing to read. */
+    /* Checks an idle connection, which is closed unless the result is 0. If this is NULL, the
+     * connection must be open and have nothing to read. */
     int (*check)(void *arg, int handle, uint64_t deadline_ns);
     void *arg;
     const char *name; /* in the metrics: pool="NAME", breaker="NAME/TARGET"; borrowed */
@@ -78,60 +74,75 @@ struct skein_pool_options {
             SKEIN_RETRY_OPTIONS_INIT, SKEIN_NET_OPTIONS_INIT, NULL, NULL, NULL, "pool", NULL, \
     }
 
-/* An acquired connection: given back with skein_pool_release, exactly once. */
+/* An acquired connection. Pass it to skein_pool_release exactly once. */
 struct skein_pool_conn {
     int handle;
     struct skein_target_id target;
-    void *owned;                 /* the pool's */
+    void *owned;                 /* internal */
     struct skein_stream *stream; /* the connection as a stream; borrowed, so do not close it */
 };
 
 /*
- * skein_pool_open - a pool without targets, and its keeper.
- * **Ownership**: the caller's, until skein_pool_close. **Returns** 0; -SKEIN_EINVALID: an option is
- * out of its range; else as skein_spawn.
+ * skein_pool_open - create a pool without targets, and start its maintenance fiber.
+ * **Returns** 0; -SKEIN_EINVALID if an option is out of range; or an error of skein_spawn.
  */
 int skein_pool_open(struct skein_pool **out_pool,
                     const struct skein_pool_options *options) SKEIN_MUST_CHECK;
 
-/* skein_pool_add - a target. **Returns** as skein_balancer_add. */
+/* skein_pool_add - add a target. **Returns** 0, or an error of skein_balancer_add. */
 int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,
                    const struct skein_endpoint *endpoint, uint32_t weight) SKEIN_MUST_CHECK;
-/* skein_pool_remove - its idle connections are closed now, those in use when they come back.
- * **Returns** 0; -SKEIN_ENOTFOUND. */
+
+/*
+ * skein_pool_remove - remove a target. Its idle connections are closed now, and the others on
+ * release.
+ * **Returns** 0; -SKEIN_ENOTFOUND for an unknown target.
+ */
 int skein_pool_remove(struct skein_pool *pool, struct skein_target_id target) SKEIN_MUST_CHECK;
 
 /*
- * skein_pool_acquire - a connection to a target that @ask (NULL: any) may have. One round tries at
- * most 32 targets, those that @ask avoids included.
- * **Returns** 0; -SKEIN_EAGAIN: waiter_count_max wait; -SKEIN_ENOTFOUND: there is no target, or
- * none is up; -SKEIN_EBUSY: the breakers of all are open; -SKEIN_EINVALID: @ask avoids more than
- * 32; -SKEIN_ECLOSED: drained or closed; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; else the last target's
- * error (-ECONNREFUSED ...).
+ * skein_pool_acquire - get a connection to a target that @ask allows. @ask may be NULL. One round
+ * tries at most 32 targets, including those that @ask avoids.
+ * **Returns** 0, or:
+ * - -SKEIN_EAGAIN: waiter_count_max fibers are already waiting.
+ * - -SKEIN_ENOTFOUND: no target is up.
+ * - -SKEIN_EBUSY: the breakers of all targets are open.
+ * - -SKEIN_EINVALID: @ask avoids more than 32 targets.
+ * - -SKEIN_ECLOSED: the pool is drained or closed.
+ * - -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED, or the last target's error, such as -ECONNREFUSED.
  */
 int skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
                        struct skein_pool_conn *out_conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_pool_release - @outcome: OK: whole and between two requests, it is kept; FAILED: closed,
- * the target's fault; NONE: closed, nobody's fault. Does not fail. */
+
+/*
+ * skein_pool_release - return a connection. SKEIN_OUTCOME_OK keeps it for reuse, so it must be
+ * intact and between requests. SKEIN_OUTCOME_FAILED closes it and counts against its target.
+ * SKEIN_OUTCOME_NONE only closes it.
+ */
 void skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *conn,
                         enum skein_outcome outcome);
 
-/* skein_pool_drain - no acquire succeeds from now on, those who wait get -SKEIN_ECLOSED; wait until
- * all connections are back. May be called again. **Returns** 0; -SKEIN_ETIMEDOUT: some are out. */
+/*
+ * skein_pool_drain - wait until all connections are released. Waiting and future acquires fail with
+ * -SKEIN_ECLOSED. The call may be repeated.
+ * **Returns** 0; -SKEIN_ETIMEDOUT.
+ */
 int skein_pool_drain(struct skein_pool *pool, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_pool_close - every connection is back. @pool may be NULL. */
+
+/* skein_pool_close - free a pool after all connections are released. @pool may be NULL. */
 void skein_pool_close(struct skein_pool *pool);
 
 struct skein_pool_stats {
-    uint32_t open_count, idle_count, waiting_count; /* now */
+    uint32_t open_count, idle_count, waiting_count; /* current values */
     uint64_t acquired_count, reused_count;
     uint64_t connect_count, connect_failed_count;
     uint64_t idle_closed_count; /* unused for too long */
     uint64_t aged_count;        /* too old */
     uint64_t dead_count;        /* found closed by the peer, or failing its check */
     uint64_t retry_count;       /* rounds after the first */
-    uint64_t refused_count;     /* too many waiting */
+    uint64_t refused_count;     /* acquires refused at waiter_count_max */
 };
+/* skein_pool_stats_read - get the pool's statistics. */
 void skein_pool_stats_read(const struct skein_pool *pool, struct skein_pool_stats *out_stats);
 
 #ifdef __cplusplus

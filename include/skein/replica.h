@@ -14,211 +14,237 @@ extern "C" {
 #endif
 
 /*
- * A state machine of yours, replicated: Raft, a log on a real disk, checkpoints, and links between
- * the nodes. You write six callbacks; every node that runs them ends in the same state.
+ * Replicate your own state machine with Raft, a durable log, checkpoints and links between nodes.
+ * You write six callbacks, and every node that runs them reaches the same state.
  *
- *     skein_replica_write ----> log on a majority of disks ----> apply, on every node, in one order
- *     skein_replica_read  ----> the leader confirms that it leads --> query, there
+ *     rc = skein_replica_open(&replica, &options, why);
+ *     n = skein_replica_write(replica, "add 5", 5, reply, sizeof(reply), deadline_ns);
+ *     n = skein_replica_read(replica, "get", 3, reply, sizeof(reply), deadline_ns);
+ *     skein_replica_stop(replica, deadline_ns);
  *
- * Writes are linearizable and durable on a majority when they are answered; reads see every write
- * that was answered before they began. Any node takes both: a follower hands them to the leader.
+ * A write is acknowledged once it is durable on a majority, and a read sees every write that was
+ * acknowledged before it began. Any node accepts both; a follower forwards them to the leader.
  *
- * The machine is deterministic: the same commands in the same order give the same state and the
- * same replies everywhere. So no clock (log time comes with each command), no randomness, no
- * addresses, nothing of the node it runs on. Its calls are made on one shard, one at a time; only
- * snapshot_save and snapshot_load may suspend.
+ * The state machine must be deterministic: the same commands in the same order must give the same
+ * state and replies on every node. It must not use clocks (each command carries log time), random
+ * numbers, addresses or anything specific to its node. Its callbacks run on one shard, one at a
+ * time, and only snapshot_save and snapshot_load may suspend.
  *
- * A node is opened in a fiber of a shard (skein/runtime.h, or skein/sim.h: the same node in the
- * simulator). Members come and go by skein/members.h. Example: examples/07_counter.c; guide:
- * docs/guide.md.
+ * Open a node in a fiber, under skein/runtime.h or in the simulator (skein/sim.h). A fiber on any
+ * shard of the runtime may then call its functions. From another shard every call suspends, and a
+ * request that cannot be passed to the node's shard fails with -SKEIN_EBUSY. skein/members.h
+ * changes the membership. See docs/guide.md and examples/07_counter.c.
  */
 
 struct skein_command {
-    uint64_t index;   /* of the log entry; several commands may share one */
-    uint64_t time_ms; /* log time: milliseconds since 1970, never going back */
+    uint64_t index;   /* the log entry's index; several commands may share one */
+    uint64_t time_ms; /* log time: milliseconds since 1970, never decreasing */
     const void *data; /* borrowed for the call */
     size_t count;
 };
 
-/* Where a callback puts its reply. */
+/* The buffer for a callback's reply. */
 struct skein_reply;
-/* skein_reply_put - append @count bytes. NULL @reply: nobody waits here, nothing happens. */
+/* skein_reply_put - append @count bytes to the reply. Does nothing if @reply is NULL. */
 void skein_reply_put(struct skein_reply *reply, const void *data, size_t count);
 
-/* Where snapshot_save puts its bytes and snapshot_load gets them; both may suspend. */
+/* snapshot_save writes to a sink, and snapshot_load reads from a source. */
 struct skein_sink;
 struct skein_source;
-/* So much of a snapshot is kept until all of it is there, or more comes. */
+/* A sink buffers this much of a snapshot before it starts writing. */
 #define SKEIN_SINK_HELD_BYTES ((size_t)64 << 10)
-/* skein_sink_put - does not suspend as long as all puts together have at most
- * SKEIN_SINK_HELD_BYTES.
- * **Returns** 0, or a negative code, to be given back by snapshot_save. */
+
+/*
+ * skein_sink_put - append @count bytes to a snapshot. It suspends only once the snapshot has grown
+ * beyond SKEIN_SINK_HELD_BYTES.
+ * **Returns** 0, or a negative code that snapshot_save must return.
+ */
 int skein_sink_put(struct skein_sink *sink, const void *data, size_t count) SKEIN_MUST_CHECK;
-/* skein_source_get - exactly @count bytes. **Returns** 0; -SKEIN_EEOF: none left;
- * -SKEIN_ECORRUPT: damaged; to be given back by snapshot_load. */
+
+/*
+ * skein_source_get - read exactly @count bytes of a snapshot. May suspend. snapshot_load must
+ * return its errors.
+ * **Returns** 0; -SKEIN_EEOF if the snapshot has ended; -SKEIN_ECORRUPT if it is corrupt.
+ */
 int skein_source_get(struct skein_source *source, void *data, size_t count) SKEIN_MUST_CHECK;
 
 struct skein_machine_ops {
+    /* Recorded in the data directory, which a machine with another name then cannot open. */
     const char *name;
-    /* open - an empty machine. @config: skein_replica_options.machine_config. 0 or negative. */
+    /* open - create an empty state. @config is skein_replica_options.machine_config. Returns 0 or a
+     * negative code. */
     int (*open)(void **out_machine, void *config);
-    /* apply - one committed command. What cannot be carried out is answered in @reply (NULL where
-     * nobody waits); apply itself does not fail. */
+    /* apply - apply one committed command. It cannot fail: report a rejected command in @reply,
+     * which is NULL on nodes where no caller waits. */
     void (*apply)(void *machine, const struct skein_command *command, struct skein_reply *reply);
-    /* query - a read; changes nothing. */
+    /* query - answer a read without changing the state. */
     void (*query)(void *machine, const struct skein_command *command, struct skein_reply *reply);
-    /* snapshot_save - the state as it is at the call. A small one is just put. One of more than
-     * SKEIN_SINK_HELD_BYTES is captured before the first put: puts suspend then, and further
-     * commands are applied meanwhile. */
+    /* snapshot_save - write the state as it is at the call. If it exceeds SKEIN_SINK_HELD_BYTES,
+     * capture it before the first put, because puts then suspend while further commands are
+     * applied. */
     int (*snapshot_save)(void *machine, struct skein_sink *sink);
-    /* snapshot_load - replace the whole state; on failure the machine is empty. */
+    /* snapshot_load - replace the whole state. After a failure the state must be empty. */
     int (*snapshot_load)(void *machine, struct skein_source *source);
+    /* close - free the state. */
     void (*close)(void *machine);
-    /* The newest edition of commands that apply reads; 0: 1. See skein_replica_edition. */
+    /* The newest command version that apply understands; 0 means 1. See skein_replica_edition. */
     uint16_t edition;
 };
 
-/* At most this many nodes. */
+/* The most nodes in a cluster, and the size of an error message. */
 #define SKEIN_REPLICA_NODES_MAX 15
 #define SKEIN_REPLICA_WHY_BYTES 512
 
+/* In these options, 0 selects the default. */
 struct skein_replica_options {
-    const char *cluster_name; /* 1 to 64 bytes; directories and peers of another name are refused */
+    const char *cluster_name; /* 1 to 64 bytes; a directory or peer with another name is refused */
     uint32_t node;            /* this node's number */
-    /* Every node of the cluster, this one included: "1=127.0.0.1:7101,2=127.0.0.1:7102". Plain TCP:
-     * for loopback and networks where nobody else can connect. */
+    /* All nodes, including this one: "1=127.0.0.1:7101,2=127.0.0.1:7102". Plain TCP is safe only on
+     * loopback or a trusted network. */
     const char *peers;
-    const char *data_dir; /* created when absent; its parent exists */
+    const char *data_dir; /* created if its parent exists */
     const struct skein_machine_ops *machine;
     void *machine_config;
-    uint64_t tick_ns;                /* 0: 50 ms; 1 ms to 1 minute; a heartbeat each tick */
-    uint32_t election_ticks;         /* 0: 10; an election after 10 to 20 ticks without a leader; 2
-                                        to 1000 */
-    uint64_t segment_bytes;          /* 0: 64 MiB; of the log */
-    uint64_t checkpoint_log_bytes;   /* 0: 64 MiB; a checkpoint when the log has grown by that, and
-                                        by a quarter of the last one if that has over 256 MiB */
-    uint64_t checkpoint_entries;     /* or by so many entries; 0: however many */
-    uint64_t checkpoint_interval_ns; /* or the last is so old and the log has grown; 0: never */
-    uint32_t checkpoints_kept;       /* files; 0: 1 */
-    uint32_t snapshot_sends_max;     /* to other nodes at a time; 0: 2 */
-    uint64_t snapshot_bytes_per_second; /* sent by this node; 0: no limit */
-    uint64_t catchup_log_bytes;         /* 0: 256 MiB; kept for who is being sent a snapshot */
-    uint64_t keep_log_bytes;            /* 0: 16 MiB; kept behind a checkpoint for slow followers */
-    uint64_t pending_bytes_max;         /* 0: 64 MiB of commands that wait here */
-    uint64_t command_bytes_max;         /* 0: 16 MiB; at most 32 MiB */
-    /* For SKEIN_READ_LEASE: by how much, in millionths, the clocks of two nodes may differ in
-     * speed; at most 100,000. 0: no leases. Then tick_ns and election_ticks are the same on every
+    uint64_t tick_ns; /* the heartbeat interval, 1 ms to 1 minute; default 50 ms */
+    /* A follower starts an election after n to 2n ticks without a leader. 2 to 1000; default 10. */
+    uint32_t election_ticks;
+    uint64_t segment_bytes; /* the size of one log file; default 64 MiB */
+    /* Write a checkpoint when the log has grown by this much (default 64 MiB), and also by a
+     * quarter of the last checkpoint if that exceeds 256 MiB. */
+    uint64_t checkpoint_log_bytes;
+    uint64_t checkpoint_entries;        /* also after this many entries; default off */
+    uint64_t checkpoint_interval_ns;    /* also after this long if the log grew; default off */
+    uint32_t checkpoints_kept;          /* checkpoint files to keep; default 1 */
+    uint32_t snapshot_sends_max;        /* concurrent snapshot transfers; default 2 */
+    uint64_t snapshot_bytes_per_second; /* this node's send rate; default unlimited */
+    uint64_t catchup_log_bytes;         /* log kept during a snapshot transfer; default 256 MiB */
+    uint64_t keep_log_bytes;            /* log kept for lagging followers; default 16 MiB */
+    uint64_t pending_bytes_max;         /* commands waiting on this node; default 64 MiB */
+    uint64_t command_bytes_max;         /* at most 32 MiB; default 16 MiB */
+    /* Enables SKEIN_READ_LEASE: the most by which two nodes' clock rates differ, in parts per
+     * million, up to 100,000. With leases, tick_ns and election_ticks must be the same on every
      * node. */
     uint32_t lease_drift_ppm;
-    /* 0: 1. So many groups, each with a machine, a leader and an order of its own, on one log and
-     * one link (skein_replica_group). Fixed when the directory is made, the same on all nodes; at
-     * most 4096. What is allowed above is for all of them together. */
+    /* The number of Raft groups, up to 4096; default 1. Each has its own state machine, leader and
+     * order (skein_replica_group), and all share the log, the links and the limits above. It must
+     * be the same on every node, and is fixed when the directory is created. */
     uint32_t group_count;
-    /* 0: never. Ticks without anything to do until a group sleeps: it costs nothing then, and a
-     * dead node is noticed by the others' host, an election timeout later than awake. */
+    /* An idle Raft group sleeps after this many ticks; by default it never does. A sleeping group
+     * costs nothing, but its failover takes one election timeout longer. */
     uint32_t quiesce_ticks;
-    /* A new directory waits to be let in by members that serve (skein/members.h), and founds no
-     * cluster with others. One that is a member's already: no difference. */
+    /* With an empty directory, wait to be admitted (skein/members.h) and never bootstrap a cluster.
+     * This has no effect on a node that is a member already. */
     bool join;
-    /* 0 to 4: of the nodes that are up, one of the lowest rank comes to lead. */
+    /* 0 to 4. An available node with the lowest rank becomes leader. */
     uint32_t election_rank;
 };
 
 struct skein_replica;
 
 /*
- * skein_replica_open - lock and read the data directory, listen for the peers, begin. Returns as
- * soon as the directory is read; there may be no leader yet.
- * @options: borrowed for the call, but machine and machine_config, until stop.
- * @out_why: on failure one line for a person, with file, place and remedy.
- * **Returns** 0; -SKEIN_EINVALID: an option (peers, numbers); -SKEIN_EBUSY: another process has the
- * directory; -SKEIN_EIDENTITY: it is another cluster's or node's; -SKEIN_EFORMAT; -SKEIN_ECORRUPT:
- * damaged beyond what peers can repair; -errno. **Runs on** a fiber, suspends.
+ * skein_replica_open - lock and read the data directory, and start the node. It suspends until the
+ * directory is read; there may be no leader yet.
+ * @options: borrowed for the call, except machine and machine_config, which must outlive the node.
+ * @out_why: on failure, one line with the place, the cause and the fix.
+ * **Returns** 0; -SKEIN_EINVALID for a bad option; -SKEIN_EBUSY if another process uses the
+ * directory; -SKEIN_EIDENTITY if it belongs to another cluster, node or state machine;
+ * -SKEIN_EFORMAT if this build cannot read it; -SKEIN_ECORRUPT if it has corruption that peers
+ * cannot repair; or -errno.
  */
 int skein_replica_open(struct skein_replica **out_replica,
                        const struct skein_replica_options *options,
                        char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
- * skein_replica_group - the group of this number, 0 to group_count - 1, in the same node; NULL:
- * there are not so many. @replica itself is group 0. For all calls but stop, which is @replica's
- * and ends all; the handle is good until then. Nothing is ordered between two groups.
+ * skein_replica_group - get the handle of one of the node's Raft groups. @replica itself is group
+ * 0. The handle works with every function except skein_replica_stop, and is valid until @replica is
+ * stopped. Commands in different groups are not ordered.
+ * **Returns** the handle, or NULL unless @group is below group_count.
  */
 struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_t group);
 
 /*
- * skein_replica_write, skein_replica_read - carry out one command on whichever node leads.
- * @reply: what the machine replied; @capacity bytes of room.
- * **Returns** the reply's length (more than @capacity: the rest is cut off; a write is done);
- *   -SKEIN_ENOLEADER: no leader before the deadline, or another took its place: not applied;
- *   -SKEIN_EUNKNOWN: writes only: may have been or may yet be applied;
- *   -SKEIN_EBUSY: pending_bytes_max, not applied; -SKEIN_ETOOBIG: command_bytes_max, not applied;
- *   -SKEIN_ELATCHED: the disk of this node failed, not applied; -SKEIN_ECLOSED: stopping;
- *   -SKEIN_ECANCELED: the fiber was cancelled (a write's outcome is unknown).
- * **Runs on** the replica's shard, in a fiber, suspends.
+ * skein_replica_write, skein_replica_read - run one command on the leader and wait for its reply.
+ * Both suspend.
+ * @reply: receives up to @capacity bytes of the state machine's reply.
+ * **Returns** the reply's full length (if it exceeds @capacity, the reply is truncated but a write
+ * was still applied), or:
+ * - -SKEIN_ENOLEADER: not applied, because there was no leader before the deadline or a new leader
+ *   discarded the command.
+ * - -SKEIN_EUNKNOWN: the write may have been applied, or may still be.
+ * - -SKEIN_EBUSY: not applied, because pending_bytes_max is reached.
+ * - -SKEIN_ETOOBIG: not applied, because the command exceeds command_bytes_max.
+ * - -SKEIN_ELATCHED: not applied, because this node's disk has failed.
+ * - -SKEIN_ECLOSED: not applied, because the node is stopping.
+ * - -SKEIN_ECANCELED: the fiber was cancelled, and a write's outcome is unknown.
  */
 ssize_t skein_replica_write(struct skein_replica *replica, const void *command, size_t count,
                             void *reply, size_t capacity, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 ssize_t skein_replica_read(struct skein_replica *replica, const void *command, size_t count,
                            void *reply, size_t capacity, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* How fresh a read is (docs/guide.md, "Reads"). */
+/* The consistency of a read (docs/guide.md, "Reads"). */
 enum skein_read_level {
-    SKEIN_READ_LINEARIZABLE, /* as skein_replica_read */
-    SKEIN_READ_LEASE,        /* the same, without asking the other nodes, as long as clocks keep
-                                to lease_drift_ppm and none stands still with its machine */
-    SKEIN_READ_FOLLOWER,     /* as linearizable; this node answers, the leader only confirms */
-    SKEIN_READ_STALE         /* this node answers: sees what was answered stale_ns before */
+    SKEIN_READ_LINEARIZABLE, /* the leader answers after confirming with a majority */
+    SKEIN_READ_LEASE,        /* the leader answers alone, trusting lease_drift_ppm */
+    SKEIN_READ_FOLLOWER,     /* linearizable; this node answers, the leader confirms */
+    SKEIN_READ_STALE         /* this node answers, at most stale_ns out of date */
 };
+
 /*
- * skein_replica_read_at - as skein_replica_read, at @level. @stale_ns: for SKEIN_READ_STALE.
- * **Returns** in addition -SKEIN_EREFUSED: SKEIN_READ_LEASE without lease_drift_ppm; -SKEIN_ESTALE:
- * until the deadline this node could not show that its state is fresh enough; -SKEIN_EINVALID: no
- * such level.
+ * skein_replica_read_at - like skein_replica_read, at the consistency @level. @stale_ns is the
+ * bound for SKEIN_READ_STALE. Lease reads can be stale if a virtual machine's clock is paused.
+ * **Returns** the same as skein_replica_read; -SKEIN_EREFUSED for a lease read without
+ * lease_drift_ppm; -SKEIN_ESTALE if this node could not prove by the deadline that its state is
+ * fresh enough; -SKEIN_EINVALID for an unknown level.
  */
 ssize_t skein_replica_read_at(struct skein_replica *replica, enum skein_read_level level,
                               uint64_t stale_ns, const void *command, size_t count, void *reply,
                               size_t capacity, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * Sessions: a write that is carried out once, however often it is sent (docs/guide.md, "Exactly
- * once"). The session is a part of the replicated state: every node knows it, it outlives leaders
- * and restarts, and it travels with snapshots.
+ * skein_session_open - open a session, in which a retried write is applied exactly once. Sessions
+ * are part of the replicated state, so they survive failover and restarts. Suspends.
  *
- *     skein_session_open ---> session
- *     skein_session_write (session, 1, ...) ---> -SKEIN_EUNKNOWN: was it?
- *     skein_session_write (session, 1, ...) ---> the reply, carried out once
- *     skein_session_write (session, 2, ...) ...
+ *     rc = skein_session_open(replica, 600000, &session, deadline_ns);
+ *     n = skein_session_write(replica, session, 1, ...);    returns -SKEIN_EUNKNOWN
+ *     n = skein_session_write(replica, session, 1, ...);    returns the reply
+ *     n = skein_session_write(replica, session, 2, ...);    the next write
  *
- * skein_session_open - @ttl_ms: 1,000 to 604,800,000 of log time; a session that nobody writes in
- * for so long is gone. **Returns** 0; -SKEIN_EBUSY: 16,384 sessions are in use; -SKEIN_EINVALID:
- * @ttl_ms; else as skein_replica_write.
- * skein_session_close - **Returns** 0, also when it is gone already; else as skein_replica_write.
+ * @ttl_ms: the session expires after this much log time without a write; 1,000 to 604,800,000.
+ * **Returns** 0; -SKEIN_EBUSY if 16,384 sessions are in use; -SKEIN_EINVALID for a bad @ttl_ms; or
+ * an error of skein_replica_write.
  */
 int skein_session_open(struct skein_replica *replica, uint64_t ttl_ms, uint64_t *out_session,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_session_close - end a session. Suspends.
+ * **Returns** 0, even if the session has expired; or an error of skein_replica_write.
+ */
 int skein_session_close(struct skein_replica *replica, uint64_t session,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_session_write - as skein_replica_write, in @session. @sequence: 1 and up, yours: the same
- * one again is the same write, by way of any node. At most 32 may be under way in one session; the
- * replies of the last 32 are kept (64 KiB a session, 64 MiB in all; a larger one is not).
- * **Returns** in addition -SKEIN_ESESSION: no such session, or it has expired: not carried out by
- * this call, and whether by an earlier one is not known any more; -SKEIN_EREPEATED: it was carried
- * out by an earlier call (or 32 higher ones were), and the reply is not kept; -SKEIN_EINVALID: a
- * number out of range, or another command was carried out under this sequence.
+ * skein_session_write - like skein_replica_write, but safe to retry. The same @session and
+ * @sequence identify the same write on any node. Number your writes from 1, with at most 32 in
+ * flight per session. The last 32 replies are kept, up to 64 KiB per session and 64 MiB in total.
+ * **Returns** the same as skein_replica_write, or:
+ * - -SKEIN_ESESSION: the session is unknown or has expired. This call was not applied, but an
+ *   earlier attempt may have been.
+ * - -SKEIN_EREPEATED: an earlier call applied this sequence, or 32 higher ones, and the reply is
+ *   not kept.
+ * - -SKEIN_EINVALID: a number is out of range, or another command has used this sequence.
  */
 ssize_t skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t sequence,
                             const void *command, size_t count, void *reply, size_t capacity,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_replica_edition - the newest edition of commands that may be written now. To give a machine
- * new commands while it serves, raise skein_machine_ops.edition in the build that knows them,
- * restart the nodes one by one with it, and write a new command only when this says its edition:
- * every node reads it then. A node of an older build that is started after that stops with
- * -SKEIN_EFORMAT.
+ * skein_replica_edition - get the newest command version that every node understands. To add
+ * commands in a rolling upgrade, raise skein_machine_ops.edition in the new build, and write a new
+ * command only once this function returns its version. A node of an older build that starts after
+ * that stops with -SKEIN_EFORMAT.
  */
 uint32_t skein_replica_edition(struct skein_replica *replica);
 
@@ -229,44 +255,47 @@ struct skein_replica_status {
     uint64_t term;
     uint64_t commit_index, applied_index, last_index, checkpoint_index;
     uint64_t log_time_ms;
-    bool repairing; /* its log was damaged, and its peers are making it whole */
+    bool repairing; /* the log was corrupt, and peers are repairing it */
 };
+/* skein_replica_status - get this node's phase, leader and log position. */
 void skein_replica_status(struct skein_replica *replica, struct skein_replica_status *out_status);
 
-/* skein_replica_failure - 0, or why this node serves no more, with @out_why: its disk failed;
- * -SKEIN_EREMOVED: it was taken out of the cluster (skein/members.h). */
+/*
+ * skein_replica_failure - check whether this node has stopped serving.
+ * **Returns** 0 if it has not; -SKEIN_EREMOVED if it was removed from the cluster; or another
+ * negative code, such as a disk error. @out_why then explains it.
+ */
 int skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPLICA_WHY_BYTES]);
 
 /*
- * skein_replica_backup - the state of all groups in a file @path of this node's machine, which is
- * there whole or not at all. It holds every write that was answered before the call; the cluster
- * goes on serving. `skein snapshot verify` checks it, `skein snapshot restore` makes the directory
- * of a new cluster's first node of it. Each machine is asked one empty query.
- * **Returns** 0; else with @out_why: -SKEIN_ETOOBIG: more than 256 groups; -SKEIN_ENOLEADER,
- * -SKEIN_ETIMEDOUT, -SKEIN_ECLOSED, -SKEIN_ECANCELED; -errno.
- * **Runs on** the replica's shard, in a fiber, suspends.
+ * skein_replica_backup - write the state of all Raft groups atomically to the local file @path. The
+ * backup holds every write acknowledged before the call, and the cluster keeps serving. Each state
+ * machine receives one empty query. Use `skein snapshot verify` and `skein snapshot restore` with
+ * the file. Suspends.
+ * **Returns** 0, or with a message in @out_why: -SKEIN_ETOOBIG for more than 256 groups;
+ * -SKEIN_ENOLEADER; -SKEIN_ETIMEDOUT; -SKEIN_ECLOSED; -SKEIN_ECANCELED; or -errno.
  */
 int skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t deadline_ns,
                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
- * skein_replica_recover - when a majority of the nodes is lost for ever: of what the stopped node's
- * @data_dir holds, make the first node of a new cluster. **Writes that were answered may be lost**;
- * take the node whose last_index is the highest. Then open it as before, and the others with empty
- * directories: they join. What there was stays in @data_dir, in before-*
- * (docs/design/0023-a-lost-quorum.md). Cut off in between, it is called again.
- * **Returns** 0; else with @out_why: -SKEIN_EBUSY: a process uses the directory; -SKEIN_ENOTFOUND:
- * it is no member's; -SKEIN_ECORRUPT; -SKEIN_EINVALID: a callback is missing; -errno; what
- * snapshot_load returned. **Runs on** a fiber, suspends.
+ * skein_replica_recover - turn a stopped node into the only voter of a new cluster. Use it after a
+ * majority is lost permanently. **Acknowledged writes may be lost.** Choose the node whose last log
+ * entry has the highest term and, among those, the highest index. Then open it as before, and add
+ * the other nodes, with empty directories, through skein_members_change. The old state is kept in
+ * before-* in @data_dir. If the call is interrupted, repeat it. Suspends.
+ * **Returns** 0, or with a message in @out_why: -SKEIN_EBUSY if a process uses the directory;
+ * -SKEIN_ENOTFOUND if it is not a member's directory; -SKEIN_ECORRUPT; -SKEIN_EINVALID if a
+ * callback is missing; an error of snapshot_load; or -errno.
  */
 int skein_replica_recover(const char *data_dir, const struct skein_machine_ops *machine,
                           void *machine_config,
                           char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
- * skein_replica_stop - take nothing new, let what is under way finish, hand leadership over, close
- * the log and the machine; what is left at @deadline_ns is cut off. Frees @replica; NULL: nothing.
- * **Runs on** the replica's shard, in a fiber, suspends.
+ * skein_replica_stop - shut the node down gracefully and free @replica. It refuses new requests,
+ * finishes those in flight, transfers leadership, and closes the log and the state machines. Work
+ * that remains at @deadline_ns is aborted. @replica may be NULL. Suspends.
  */
 void skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns);
 

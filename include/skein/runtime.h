@@ -14,7 +14,7 @@ extern "C" {
 #endif
 
 /*
- * A program of many shards.
+ * Run a program on one shard per core.
  *
  *     static int main_fiber(void *arg) { ... skein_call(1, work, &w, SKEIN_NEVER); ... return 0; }
  *
@@ -23,56 +23,57 @@ extern "C" {
  *     int result;
  *     int rc = skein_runtime_run(&options, main_fiber, NULL, &result, why);
  *
- * One thread a shard, pinned to a processor of its own; the calling thread becomes shard 0 and is
- * given back, its affinity restored, when the run is over. Each shard has a stack pool, a backend
- * and mailboxes of its own, allocated on its own thread, so that they lie in its NUMA node.
+ * Each shard is a thread pinned to its own processor. The calling thread becomes shard 0, and gets
+ * its affinity back afterwards. Each shard allocates its stacks, backend and mailboxes on its own
+ * thread, and so on its own NUMA node. The main function runs on shard 0, while the other shards
+ * serve calls.
  *
- *   open all -> connect -> main_fn on shard 0 -> shards stop, the last first -> all close
- *                           ^ others serve calls
+ * **Placement.** Shards use the processors of the process's cpuset, or those in `cpus`. Whole cores
+ * are used before second hardware threads. NUMA nodes are filled one by one, or in rotation with
+ * `spread`.
  *
- * Logs: each shard has a copy of the sink of the thread that starts them (skein/log.h), with levels
- * and limits of its own; write is called by all their threads. No sink, no logs, not even of
- * stalls:
+ * **Stopping.** After the main function returns, each shard, from the highest down, refuses new
+ * calls with -SKEIN_ECLOSED, then cancels and joins the calls that it is running. The main function
+ * must itself stop any services that it started on other shards.
+ *
+ * **Logging.** Each shard gets a copy of the starting thread's log sink (skein/log.h), with its own
+ * levels and rate limits, so the sink's write function is called from all threads. Without a sink
+ * nothing is logged, not even stalls. To set one:
  *
  *     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
  *     skein_log_set_sink(&sink);
- *
- * Stopping: when main_fn has returned, each shard, the highest first, refuses calls
- * (-SKEIN_ECLOSED), cancels those that run there and waits for them; then all end together. What
- * main_fn has started on other shards in scopes of its own (services), it stops itself, before it
- * returns.
- *
- * Which processors: those the process may use (its cpuset), or the part of them named in `cpus`;
- * whole cores first, then their second hardware threads; node by node, or, spread, nodes in turn.
  */
 
-/* Room for a sentence that says what went wrong and what to do about it. */
+/* The size of a message with the cause of an error and its fix. */
 #define SKEIN_WHY_BYTES 256
-/* Idle polling by circumstances: none where shards share processors or are not pinned, else up to
- * 200 us on bare metal and 2 ms on a virtual machine (where waking costs more). */
+
+/*
+ * Poll for up to 200 us on bare metal, or 2 ms on a virtual machine, where waking costs more.
+ * Shards that share processors or are not pinned do not poll.
+ */
 #define SKEIN_IDLE_POLL_AUTO (UINT64_MAX - 1)
-/* Never sleep: a core each, all the time. */
+/* Never sleep, so that each shard uses a whole core. */
 #define SKEIN_IDLE_POLL_ALWAYS UINT64_MAX
 
 struct skein_runtime_options {
-    unsigned shard_count; /* 0: one for each processor, at most 256 */
-    const char *cpus;     /* processors to use, "0-3,8"; NULL: all the process may use */
-    bool pin;             /* each shard to its processor */
-    bool spread;          /* shards over NUMA nodes in turn; false: fill one node after the other */
-    /* How long a shard with nothing to do may poll before it sleeps; 0: not at all. The window in
-     * use adapts below that, by how soon sleeps end, so that an idle process costs nothing. */
+    unsigned shard_count; /* 0 means one per processor; at most 256 */
+    const char *cpus;     /* such as "0-3,8"; NULL means the whole cpuset */
+    bool pin;             /* pin each shard to its processor */
+    bool spread;          /* rotate over NUMA nodes instead of filling each in turn */
+    /* The longest that an idle shard polls before it sleeps; 0 disables polling. The actual window
+     * adapts to how soon sleeps end, so an idle process uses no CPU. */
     uint64_t idle_poll_ns;
-    uint32_t fiber_count_max;  /* of a shard; 0: 65536 */
-    uint32_t group_count_max;  /* scheduling groups of a shard; 0: 256 */
-    uint64_t stall_ns;         /* longer turns of a shard are logged; 0: 25 ms; SKEIN_NEVER: none */
-    uint64_t memory_bytes_max; /* of a shard's heap (skein/memory.h); 0: no limit of ours */
-    uint32_t call_count_max;   /* calls a shard may have in progress on each other; 0: 256 */
-    uint32_t inbox_count_max;  /* posts of foreign threads that wait at a shard; 0: 1024 */
-    enum skein_backend_kind backend; /* of each shard; 0: io_uring, else epoll */
-    uint64_t gather_ns;              /* of the backends: skein/backend.h; 0: 40 us */
-    unsigned helper_count; /* helper threads of a shard, 1 to 64, started when needed; 0: 2 */
-    bool measure_stacks;   /* how deep fibers go, in the metrics: skein_stacks_high_water_bytes */
-    const char *root;      /* where /sys and /proc are read; NULL: "". For tests. */
+    uint32_t fiber_count_max;        /* per shard; 0 means 65536 */
+    uint32_t group_count_max;        /* scheduling groups per shard; 0 means 256 */
+    uint64_t stall_ns;               /* log longer turns; 0 means 25 ms, SKEIN_NEVER none */
+    uint64_t memory_bytes_max;       /* per shard's heap (skein/memory.h); 0 means no limit */
+    uint32_t call_count_max;         /* calls in flight to each other shard; 0 means 256 */
+    uint32_t inbox_count_max;        /* queued posts from other threads; 0 means 1024 */
+    enum skein_backend_kind backend; /* 0 means io_uring, or epoll if that is refused */
+    uint64_t gather_ns;              /* see skein/backend.h; 0 means 40 us */
+    unsigned helper_count;           /* helper threads per shard, 1 to 64; 0 means 2 */
+    bool measure_stacks;             /* export skein_stacks_high_water_bytes */
+    const char *root;                /* for tests: a prefix for /sys and /proc, or NULL */
 };
 
 #define SKEIN_RUNTIME_OPTIONS_INIT                        \
@@ -81,19 +82,23 @@ struct skein_runtime_options {
     }
 
 /*
- * skein_runtime_run - start the shards, run @main_fn(@arg) as shard 0's first fiber, stop in order.
- * @out_result: what @main_fn returned. @out_why: on failure, what is wrong and the remedy.
- * **Runs on** a thread that is no shard; returns when all shards have ended.
- * **Returns** 0; -SKEIN_EINVALID: an option is out of range, or /sys or /proc say something that
- * cannot be understood; -EMFILE, -ENFILE: no descriptors for the backends; -EAGAIN: no more
- * threads; -ENOMEM: limits on (locked) memory; -ENOSYS, -EPERM: no backend works here. main_fn has
- * not run then.
+ * skein_runtime_run - start the shards, run @main_fn(@arg) in a fiber on shard 0, and stop them.
+ * Call it on a thread that is not a shard; it returns when all shards have ended. @out_result
+ * receives the result of @main_fn.
+ * **Returns** 0, or one of these, with a message in @out_why and without running @main_fn:
+ * - -SKEIN_EINVALID: an option is out of range, or /sys or /proc cannot be parsed.
+ * - -EMFILE, -ENFILE: there are no descriptors for the backends.
+ * - -EAGAIN: no more threads can be created.
+ * - -ENOMEM: a limit on memory or locked memory is reached.
+ * - -ENOSYS, -EPERM: no backend is available.
  */
 int skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(void *arg),
                       void *arg, int *out_result, char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
-/* skein_runtime_self - for skein_thread_post and skein_thread_call. **Runs on** a shard of a
- * runtime. */
+/*
+ * skein_runtime_self - get the current shard's runtime, for skein_thread_post and
+ * skein_thread_call.
+ */
 struct skein_runtime *skein_runtime_self(void);
 
 #ifdef __cplusplus

@@ -13,7 +13,7 @@ extern "C" {
 #endif
 
 /*
- * A sharded service: one instance of something on every shard, each touched by its own shard only.
+ * Sharded services, which have one instance per shard that only this shard touches.
  *
  *     static const struct skein_service_ops counter_ops = {
  *         .bytes = sizeof(struct counter), .start = counter_start, .stop = counter_stop};
@@ -23,58 +23,61 @@ extern "C" {
  *     skein_service_invoke_on(counters, 2, counter_add, &five, deadline_ns);
  *     skein_service_stop(counters);
  *
- *   start: shard 0, 1, 2 ... one after the other; when one fails, those that have started stop
- *   stop:  all instances stop being invoked -> what runs in them is waited for -> close, on all
- *          shards at once -> the last shard first, each instance's scope is cancelled and joined,
- *          then its stop is called
+ * Instances start one by one from shard 0. If one fails, those already started are stopped.
  *
- * An instance has a scope for the fibers it starts: they end before its memory goes. It has a fiber
- * of its own from the start, which stops it: that works also where no more fibers are to be had.
+ * Stopping first refuses new invocations and waits for the running ones. Then close is called on
+ * all shards concurrently. Finally, from the last shard down, each instance's scope is cancelled
+ * and joined, and its stop function is called.
+ *
+ * Fibers in an instance's scope end before its memory is freed. Each instance reserves a fiber for
+ * stopping, so stopping works even at the shard's fiber limit.
  */
 
 struct skein_service;
 
 struct skein_service_ops {
-    size_t bytes; /* of an instance; zeroed before start */
-    /* In a fiber of the instance's shard. @scope: for its fibers. Returns 0 or a negative code. */
+    size_t bytes; /* the size of an instance, which is zeroed before start */
+    /* Starts an instance, in a fiber of its shard. Spawn its fibers in @scope. Returns 0 or a
+     * negative code. */
     int (*start)(void *local, struct skein_scope *scope, void *arg);
-    /* The same shard; its fibers have ended. NULL: nothing to do. */
+    /* Runs on the instance's shard after its fibers have ended. May be NULL. */
     void (*stop)(void *local);
-    /* The same shard, before any instance stops: give up what others bring or hold. NULL: nothing
-     * to do. */
+    /* Runs on the instance's shard before any instance stops, to end its dealings with the others.
+     * May be NULL. */
     void (*close)(void *local);
 };
 
 /*
- * skein_service_start - an instance on every shard; @ops is borrowed for the service's life.
- * **Runs on** a fiber of any shard, suspends. **Returns** 0; what start returned where it failed
- * first; as skein_call.
+ * skein_service_start - start an instance on every shard. @ops must outlive the service. Runs in a
+ * fiber on any shard, and suspends.
+ * **Returns** 0; the first error of a start function; or an error of skein_call.
  */
 int skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
                         void *arg) SKEIN_MUST_CHECK;
 
-/* skein_service_local - this shard's instance. **Runs on** any shard; does not suspend. */
+/* skein_service_local - get the current shard's instance. Does not suspend. */
 void *skein_service_local(const struct skein_service *service);
 
 /*
- * skein_service_invoke_on - @fn(instance, @arg) in a fiber of shard @shard.
- * **Runs on** a fiber of any shard, suspends. **Returns** as skein_call; -SKEIN_ECLOSED: the
- * service is stopping.
+ * skein_service_invoke_on - run @fn(instance, @arg) in a fiber on shard @shard. Suspends.
+ * **Returns** the same as skein_call; -SKEIN_ECLOSED if the service is stopping.
  */
 int64_t skein_service_invoke_on(struct skein_service *service, unsigned shard,
                                 int64_t (*fn)(void *local, void *arg), void *arg,
                                 uint64_t deadline_ns);
 
-/* skein_service_invoke_all - the same on every shard at once. @out_results, **Returns**: as
- * skein_call_all. */
+/*
+ * skein_service_invoke_all - run @fn(instance, @arg) concurrently on every shard. @out_results and
+ * the return value are as for skein_call_all.
+ */
 int skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *local, void *arg),
                              void *arg, int64_t *out_results,
                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
- * skein_service_stop - every instance stops; the service is gone. NULL is allowed. Not cut short by
- * cancellation. **Runs on** the shard that started it, in a fiber that is not the service's,
- * suspends.
+ * skein_service_stop - stop every instance and free the service. Call it on the shard that started
+ * the service, from a fiber outside the service. It suspends and ignores cancellation. @service may
+ * be NULL.
  */
 void skein_service_stop(struct skein_service *service);
 

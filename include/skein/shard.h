@@ -13,18 +13,15 @@ extern "C" {
 #endif
 
 /*
- * A shard: one thread's scheduler of fibers, with its timers and its backend.
+ * A shard is one thread's fiber scheduler, with its timers and its I/O backend. Most programs let
+ * skein_runtime_run (skein/runtime.h) create their shards, and use only the clock functions of this
+ * header.
  *
- *        +--------- turn ----------+
- *        v                         |
- *   ready fibers, in FIFO order -> due timers -> nothing ready: backend wait until next timer
+ * In each turn a shard runs its ready fibers and its due timers. When nothing is ready, it waits in
+ * the backend until the next timer. skein_shard_run drives this loop. The simulator instead drives
+ * many shards on one thread with skein_shard_turn, and the code on a shard sees no difference.
  *
- * In the real world skein_shard_run drives this. The simulator drives many shards on one thread: it
- * delivers an event to a node's backend and calls skein_shard_turn, which runs until nothing is
- * ready and says when it wants to run again. Node code sees no difference.
- *
- * The current shard is the thread's; calls in skein/fiber.h, skein/fiber.h and skein/io.h act on
- * it.
+ * Each thread has a current shard, on which the runtime's functions act.
  */
 
 struct backend;
@@ -33,15 +30,14 @@ struct skein_shard;
 struct skein_stack_pool;
 
 /*
- * For tests of programs: schedules that are allowed and rare. With a seed ready fibers run in an
- * order drawn from it, and calls that may suspend, but need not, sometimes do; so what relies on an
- * order that nobody promised fails, and fails again with the same seed. Put into the options of
- * simulated shards it leaves them deterministic.
+ * Randomized scheduling, for tests. With a seed, ready fibers run in a random order, and calls that
+ * are allowed to suspend sometimes do so needlessly. Code that relies on an unspecified order then
+ * fails, reproducibly. Simulated shards stay deterministic.
  */
 struct skein_chaos {
     uint64_t seed;             /* 0: the usual order */
-    uint64_t cancel_at;        /* main is cancelled at the n-th suspension of any fiber; 0: never */
-    uint64_t suspension_count; /* how often a fiber suspended itself so far */
+    uint64_t cancel_at;        /* cancel main at the n-th suspension of any fiber; 0 means never */
+    uint64_t suspension_count; /* the number of suspensions so far */
 };
 
 struct skein_shard_options {
@@ -49,87 +45,102 @@ struct skein_shard_options {
     struct skein_stack_pool *stacks; /* borrowed; may serve several shards of one thread */
     uint32_t fiber_count_max;        /* 0: 65536; millions are fine, see skein_spawn */
     uint32_t group_count_max;        /* scheduling groups; 0: 256 */
-    uint64_t stall_ns;               /* a turn that takes longer is reported in the log; 0: 25 ms;
-                                        SKEIN_NEVER: none is */
+    uint64_t stall_ns;               /* log longer turns; 0 means 25 ms, SKEIN_NEVER none */
     struct skein_chaos *chaos;       /* for tests; borrowed; NULL: none */
 };
 
-/* skein_shard_open - a shard for this thread; becomes nobody's current yet. */
+/* skein_shard_open - create a shard for this thread, without making it current. **Returns** 0. */
 int skein_shard_open(struct skein_shard **out_shard,
                      const struct skein_shard_options *options) SKEIN_MUST_CHECK;
 
 /*
- * skein_shard_start - spawn @main_fn as the shard's first fiber. When it has returned, the fibers
- * in skein_shard_scope are cancelled and joined; then the shard is finished.
+ * skein_shard_start - spawn @main_fn as the shard's first fiber. After it returns, the fibers in
+ * skein_shard_scope are cancelled and joined, and the shard is finished.
  */
 void skein_shard_start(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg);
 
-/* skein_shard_run - start, then turn and wait until finished. Returns what @main_fn returned. */
+/*
+ * skein_shard_run - start the shard and run it until it is finished.
+ * **Returns** the result of @main_fn.
+ */
 int skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg);
 
 /*
- * skein_shard_turn - make the shard current, run until no fiber is ready, and make the previous
- * shard current again.
- * Returns the monotonic time of the next timer, UINT64_MAX when there is none.
+ * skein_shard_turn - run the shard until no fiber is ready. The shard is current only during the
+ * call.
+ * **Returns** the monotonic time of the next timer, or UINT64_MAX if there is none.
  */
 uint64_t skein_shard_turn(struct skein_shard *shard);
 
-/* skein_shard_finished - main_fn has returned; @out_result is then what it returned. */
+/* skein_shard_finished - check whether the main function has returned, and if so get its result. */
 bool skein_shard_finished(const struct skein_shard *shard, int *out_result);
 
-/* skein_shard_close - a finished shard. */
+/* skein_shard_close - free a finished shard. */
 void skein_shard_close(struct skein_shard *shard);
 
 /*
- * skein_shard_abandon - a crash: nothing is unwound, no fiber runs again; stacks go back to the
- * pool. What the fibers had allocated is the arena's to drop; the shard's own memory is in it too.
+ * skein_shard_abandon - stop a shard as if it had crashed. No fiber runs again or is unwound, and
+ * the stacks return to their pool. The memory of the shard and its fibers is not freed; the
+ * simulator discards it with the node's arena.
  */
 void skein_shard_abandon(struct skein_shard *shard);
 
-/* The current shard's; NULL when none runs on this thread. */
+/* skein_shard_current - get the thread's current shard, or NULL. */
 struct skein_shard *skein_shard_current(void);
+
+/* skein_shard_backend - get the current shard's backend. */
 struct backend *skein_shard_backend(void);
 
-/* skein_now_ns - monotonic time, read from the backend. */
+/* skein_now_ns - get the backend's monotonic time, which deadlines are measured in. */
 uint64_t skein_now_ns(void);
-/* skein_boot_ns - monotonic time that goes on while the machine is suspended, from another origin.
+
+/*
+ * skein_boot_ns - get a monotonic time that keeps running while the machine is suspended. Its
+ * origin differs from that of skein_now_ns.
  */
 uint64_t skein_boot_ns(void);
-/* skein_wall_ns - nanoseconds since 1970. */
+
+/* skein_wall_ns - get the wall-clock time, in nanoseconds since 1970. */
 uint64_t skein_wall_ns(void);
-/* skein_entropy - @count random bytes of the backend. */
+
+/* skein_entropy - fill @data with @count random bytes from the backend. */
 void skein_entropy(void *data, size_t count);
-/* skein_random - one random number of the backend. */
+
+/* skein_random - get a random 64-bit number from the backend. */
 uint64_t skein_random(void);
 
 /*
- * skein_hurry - with true, the current shard's sleeps end with the first completion instead of
- * gathering several (gather_ns in skein/backend.h). For as long as many clients wait for a single
- * event, such as a sync or a peer's answer. Nests: each true wants one false.
- * Runs on: a shard; does not suspend.
+ * skein_hurry - suspend completion batching (gather_ns in skein/backend.h) on the current shard.
+ * While it is on, the shard wakes at the first completion. Use it while many clients wait for one
+ * event, such as a sync or a peer's reply. Calls nest: match each true with a false. Does not
+ * suspend.
  */
 void skein_hurry(bool on);
 
-/* skein_shard_metrics - the current shard's registry (skein/metrics.h). */
+/* skein_shard_metrics - get the current shard's metrics registry (skein/metrics.h). */
 struct skein_metrics *skein_shard_metrics(void);
 
 /* A deadline that never passes. */
 #define SKEIN_NEVER UINT64_MAX
-/* skein_deadline_in - now + @delay_ns, saturating. */
+/* skein_deadline_in - get the deadline @delay_ns from now. It saturates at SKEIN_NEVER. */
 uint64_t skein_deadline_in(uint64_t delay_ns);
 
-/* ---- stacks: pooled, guarded below. One pool a thread (in the simulator: one for all nodes). ----
+/*
+ * ---- stacks ----
+ *
+ * Stacks are pooled, and have a guard page below them. Each thread has one pool, which in the
+ * simulator serves all nodes.
  */
 
-/* Of a stack only what is touched costs memory: the first page, and the deepest use so far. */
+/* Stack sizes. Only the pages that a stack has touched use memory. */
 enum skein_stack_class {
-    SKEIN_STACK_SMALL, /* 64 KiB: node code */
-    SKEIN_STACK_LARGE, /* 256 KiB: foreign libraries */
-    SKEIN_STACK_TINY,  /* 16 KiB: fibers by the million, when address space matters */
+    SKEIN_STACK_SMALL, /* 64 KiB: ordinary code */
+    SKEIN_STACK_LARGE, /* 256 KiB: third-party libraries */
+    SKEIN_STACK_TINY,  /* 16 KiB: millions of fibers, when address space matters */
     SKEIN_STACK_CLASS_COUNT
 };
 
-/* How the page below a stack is made to fault. */
+/* How the guard page is installed. */
 enum skein_stack_guard {
     SKEIN_STACK_GUARD_AUTO, /* MADV_GUARD_INSTALL (Linux 6.13), else as SPLIT */
     SKEIN_STACK_GUARD_SPLIT /* mprotect: two mappings a stack, so a pool has at most 30,000 */
@@ -137,32 +148,44 @@ enum skein_stack_guard {
 
 struct skein_stack_pool_options {
     enum skein_stack_guard guard;
-    uint32_t free_count_max; /* stacks of a class that are kept with their pages; 0: 1024 */
-    bool measure;            /* note how deep each fiber went, and who went deepest: a system
-                              * call and a scan at the end of each fiber */
+    uint32_t free_count_max; /* free stacks per class that keep their pages; 0 means 1024 */
+    /* Record the deepest use and its fiber, at the cost of a system call and a scan whenever a
+     * fiber ends. */
+    bool measure;
 };
 
 #define SKEIN_STACK_NAME_BYTES 32
 
 struct skein_stack_stats {
     size_t used_count;                            /* by live fibers */
-    size_t free_count;                            /* kept */
-    size_t mapped_count;                          /* these, and those without pages */
+    size_t free_count;                            /* free, with their pages */
+    size_t mapped_count;                          /* all, including those without pages */
     size_t mapped_bytes;                          /* of address space, guards included */
     size_t high_water_bytes;                      /* the deepest use; 0: not measured */
-    char high_water_name[SKEIN_STACK_NAME_BYTES]; /* of the fiber that went there, cut off */
+    char high_water_name[SKEIN_STACK_NAME_BYTES]; /* that fiber's name, truncated */
 };
 
+/*
+ * skein_stack_pool_open, skein_stack_pool_open_with - create a stack pool, with default or given
+ * options.
+ */
 struct skein_stack_pool *skein_stack_pool_open(void);
 struct skein_stack_pool *skein_stack_pool_open_with(const struct skein_stack_pool_options *options);
-/* skein_stack_pool_close - no fiber may use a stack of it. */
+
+/* skein_stack_pool_close - free a pool whose stacks are no longer in use. */
 void skein_stack_pool_close(struct skein_stack_pool *pool);
+
+/* skein_stack_pool_stats - get a pool's statistics for one class of stacks. */
 void skein_stack_pool_stats(const struct skein_stack_pool *pool, enum skein_stack_class stack_class,
                             struct skein_stack_stats *out_stats);
 
 /* ---- helper threads ---- */
-/* skein_work - run @work(@arg) on a helper thread and park until it returned; its value comes back.
- * @work must not touch the shard. In the simulator it runs at a drawn instant, on this thread. */
+
+/*
+ * skein_work - run @work(@arg) on a helper thread, and suspend until it returns. @work must not
+ * touch the shard. In the simulator it runs on this thread, at a random instant.
+ * **Returns** the result of @work.
+ */
 int64_t skein_work(int64_t (*work)(void *arg), void *arg);
 
 #ifdef __cplusplus

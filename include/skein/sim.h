@@ -14,78 +14,76 @@ extern "C" {
 #endif
 
 /*
- * A program of yours in the simulator: the code that runs on the real runtime runs here, unchanged,
- * on machines whose time, files, network and entropy are made up from one seed.
+ * Deterministic simulation of your program. Code written for the runtime runs here unchanged, on
+ * machines whose time, files, network and entropy all derive from one seed.
  *
- *   machine 1 .. n: node_main, with a disk each; crash, pause, full disks, clocks that jump ...
- *   machine n + 1:  workload_main, without a disk; it never fails
- *   between them:   a network with delays, loss of datagrams, partitions
+ *     struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
+ *     options.node_main = node;
+ *     options.workload_main = clients;
+ *     rc = skein_sim_run(&options, &result);
  *
- *   0 s              faults              calm: everything is mended       workload_main returns
- *   |--- faults until faults_ns -----------|---------------------------------|--> the result
+ * Machines 1 to n each have a disk and run node_main. They suffer crashes, pauses, disk faults and
+ * clock jumps. Machine n + 1 has no disk, runs workload_main and never fails. The network between
+ * them delays, loses datagrams and partitions. After faults_ns, all faults are healed.
  *
- * Both mains run as the main_fn of skein_runtime_run does, on shard 0, with all that shards have
- * for each other (skein/call.h, skein/service.h, skein/listener.h); a machine's shards share a
- * thread.
+ * Both functions run on shard 0, like the main function of skein_runtime_run, and may use calls,
+ * services and listeners across shards. A machine's shards share one thread.
  *
- * node_main is the first fiber of its machine; when it returns, or the machine crashes, it is
- * started again after a while and finds its disk as a crash has left it. workload_main drives the
- * nodes over sockets, notes what they answered (skein/linear.h) and judges it. Whoever finds
- * something that must not be calls skein_sim_fail. What must happen is a matter of time: the run
- * fails with SKEIN_SIM_LIVENESS when workload_main has not returned at time_ns_max.
+ * When node_main returns or its machine crashes, it restarts after a while with the disk as a crash
+ * would leave it. workload_main drives the nodes over sockets and checks their answers, for example
+ * with skein/linear.h. Any code reports a safety violation with skein_sim_fail. The run ends when
+ * workload_main returns, and fails with SKEIN_SIM_LIVENESS if that has not happened by time_ns_max.
  *
- * The same options twice give the same run, event for event (trace_hash). For that, the code may
- * ask nothing but the runtime for time, entropy, files and sockets, start no threads, and let no
- * order depend on addresses. Memory of skein_alloc is dropped at a crash; memory of malloc is not.
- * A failed assertion ends the process, as everywhere: run each seed in a process of its own to go
- * on behind it.
+ * The same options give the same events and the same trace_hash. For that, the code must get time,
+ * entropy, files and sockets only from the runtime, start no threads, and let no order depend on
+ * addresses. A crash discards memory from skein_alloc, but not from malloc. A failed assertion ends
+ * the real process, so run each seed in its own process to continue past one.
  */
 
 #define SKEIN_SIM_NODES_MAX 15
 #define SKEIN_SIM_SHARDS_MAX 4
-#define SKEIN_SIM_TIME_NS_MAX ((uint64_t)1000000 * 1000000000) /* of every time in the options */
+#define SKEIN_SIM_TIME_NS_MAX ((uint64_t)1000000 * 1000000000) /* for each option */
 #define SKEIN_SIM_FAULT_GAP_NS_MIN ((uint64_t)1000000)
 #define SKEIN_SIM_WHY_BYTES 256
 
-/* Kinds of trouble, a bit each. */
+/* The kinds of faults, as bits. */
 enum skein_sim_fault {
-    SKEIN_SIM_CRASH = 1 << 0,      /* the process ends: the machine goes on */
-    SKEIN_SIM_POWER_LOSS = 1 << 1, /* and what was not synced is at stake */
-    SKEIN_SIM_PAUSE = 1 << 2,      /* it stands still, and does not know */
-    SKEIN_SIM_PARTITION = 1 << 3,  /* two sides that do not hear each other */
-    SKEIN_SIM_ONE_WAY = 1 << 4,    /* one machine does not hear another one */
-    SKEIN_SIM_ISOLATE = 1 << 5,    /* one machine is alone */
-    SKEIN_SIM_DELAY = 1 << 6, /* messages are late, datagrams come twice, or in another order */
-    SKEIN_SIM_LOSS = 1 << 7,  /* up to 30 % of datagrams are lost */
+    SKEIN_SIM_CRASH = 1 << 0,      /* the process dies, but the machine stays up */
+    SKEIN_SIM_POWER_LOSS = 1 << 1, /* the machine dies, and unsynced data may be lost */
+    SKEIN_SIM_PAUSE = 1 << 2,      /* the process freezes without noticing */
+    SKEIN_SIM_PARTITION = 1 << 3,  /* the network splits in two */
+    SKEIN_SIM_ONE_WAY = 1 << 4,    /* a link fails in one direction */
+    SKEIN_SIM_ISOLATE = 1 << 5,    /* one machine is cut off */
+    SKEIN_SIM_DELAY = 1 << 6,      /* messages are late; datagrams are repeated or reordered */
+    SKEIN_SIM_LOSS = 1 << 7,       /* up to 30 % of datagrams are lost */
     SKEIN_SIM_DISK_ERROR = 1 << 8, /* writes and syncs fail with -EIO */
     SKEIN_SIM_DISK_FULL = 1 << 9,
     SKEIN_SIM_DISK_SLOW = 1 << 10,
     SKEIN_SIM_REFORMAT = 1 << 11,   /* a machine comes back with an empty disk */
     SKEIN_SIM_CLOCK = 1 << 12,      /* the wall clock jumps by up to 10 s */
-    SKEIN_SIM_TORN = 1 << 13,       /* the power goes, and blocks of 4 KiB under way lack sectors */
-    SKEIN_SIM_ROT = 1 << 14,        /* it goes, and one sector in a hundred of all files is noise */
+    SKEIN_SIM_TORN = 1 << 13,       /* a power loss tears 4 KiB blocks that are in flight */
+    SKEIN_SIM_ROT = 1 << 14,        /* a power loss corrupts 1 % of all files' sectors */
     SKEIN_SIM_READ_ERROR = 1 << 15, /* reads of files fail with -EIO */
-    SKEIN_SIM_MEMORY = 1 << 16,     /* the runtime's allocations fail: those that may, with
-                                       -SKEIN_ENOMEM, as those of skein_budget_alloc */
+    SKEIN_SIM_MEMORY = 1 << 16,     /* the runtime's fallible allocations fail */
     SKEIN_SIM_FAULTS_ALL = (1 << 17) - 1
 };
 #define SKEIN_SIM_FAULT_KINDS 17
 #define SKEIN_SIM_WEIGHT_MAX 1000
 
-/* What a program may lose none of its promises by, if it syncs what it promises. */
+/* The faults that any program should survive if it syncs data before acknowledging it. */
 #define SKEIN_SIM_FAULTS_USUAL (((1 << 13) - 1) & ~SKEIN_SIM_REFORMAT & ~SKEIN_SIM_DISK_FULL)
 
-/* Per mille, as long as faults are on; a fault that is drawn adds to them. */
+/* Base rates per mille while faults are on. Injected faults add to them. */
 struct skein_sim_rates {
-    uint32_t loss, duplicate, late; /* of datagrams; late: messages of streams, too */
-    uint32_t torn;                  /* of blocks under way when the power goes */
+    uint32_t loss, duplicate, late; /* of datagrams; late also applies to streams */
+    uint32_t torn;                  /* of blocks in flight at a power loss */
     uint32_t read_error, write_error, sync_error;
     uint32_t memory; /* of allocations that may fail */
 };
 enum skein_sim_verdict {
     SKEIN_SIM_PASSED = 0,
     SKEIN_SIM_SAFETY = 1,  /* skein_sim_fail was called */
-    SKEIN_SIM_LIVENESS = 2 /* the time was up, or events went round in a circle */
+    SKEIN_SIM_LIVENESS = 2 /* the time ran out, or events looped without progress */
 };
 
 struct skein_sim; /* one run */
@@ -93,7 +91,7 @@ struct skein_sim; /* one run */
 struct skein_sim_options {
     uint64_t seed;
     uint32_t node_count; /* 1 to SKEIN_SIM_NODES_MAX */
-    /* Of a node's runtime, up to SKEIN_SIM_SHARDS_MAX; 0: 1. The workload has one. */
+    /* Shards per node, up to SKEIN_SIM_SHARDS_MAX; 0 means 1. The workload has one shard. */
     uint32_t shard_count;
     int (*node_main)(struct skein_sim *sim, uint32_t node, void *arg); /* @node: from 1 */
     int (*workload_main)(struct skein_sim *sim, void *arg);            /* 0: it passed */
@@ -101,10 +99,10 @@ struct skein_sim_options {
     uint32_t faults;                         /* of enum skein_sim_fault */
     uint32_t weights[SKEIN_SIM_FAULT_KINDS]; /* by bit, up to SKEIN_SIM_WEIGHT_MAX; 0: 10 */
     struct skein_sim_rates always;
-    uint64_t faults_ns;        /* how long; 0: 30 s */
-    uint64_t fault_gap_ns_max; /* between two of them, from SKEIN_SIM_FAULT_GAP_NS_MIN; 0: 1 s */
-    uint64_t latency_ns_max;   /* of a message without trouble; 0: 2 ms */
-    uint64_t time_ns_max;      /* of the whole run; 0: faults_ns and 10 minutes */
+    uint64_t faults_ns;        /* how long faults are injected; 0 means 30 s */
+    uint64_t fault_gap_ns_max; /* at least SKEIN_SIM_FAULT_GAP_NS_MIN; 0 means 1 s */
+    uint64_t latency_ns_max;   /* of a message without faults; 0 means 2 ms */
+    uint64_t time_ns_max;      /* of the whole run; 0 means faults_ns plus 10 minutes */
     FILE *trace;               /* every event as a line; NULL: none */
 };
 
@@ -121,40 +119,43 @@ struct skein_sim_result {
 };
 
 /*
- * skein_sim_run - one run, from the first boot to the verdict. @out_result: filled when 0 is
- * returned.
- * **Runs on** a thread that is no shard; returns when the run is over.
- * **Returns** 0; -SKEIN_EINVALID: an option is out of its range, or a function is missing: which
- * one, is in out_result->why, and nothing else is filled.
+ * skein_sim_run - run one simulation to its verdict. Call it on a thread that is not a shard.
+ * **Returns** 0, with @out_result filled in; -SKEIN_EINVALID if an option is out of range or a
+ * function is missing, in which case only out_result->why is set.
  */
 int skein_sim_run(const struct skein_sim_options *options,
                   struct skein_sim_result *out_result) SKEIN_MUST_CHECK;
 
 /*
- * skein_sim_set - change @options as a person says it: "crash=40,rot=off,loss=5%,fault-gap-ms=200".
- * The names of kinds are those of enum skein_sim_fault ("power-loss", "disk-error" ...), and take
- * off, on or a weight; those of rates ("loss", "write-error" ...) take a percentage; of times:
- * faults-ms, fault-gap-ms, latency-max-us, time-ms.
- * **Returns** 0; -SKEIN_EINVALID: @out_why says what is wrong, and nothing is changed.
+ * skein_sim_set - change @options from text such as "crash=40,rot=off,loss=5%,fault-gap-ms=200". A
+ * kind of fault ("power-loss", "disk-error" ...) takes off, on or a weight. A rate ("loss",
+ * "write-error" ...) takes a percentage. The times are faults-ms, fault-gap-ms, latency-max-us and
+ * time-ms.
+ * **Returns** 0; -SKEIN_EINVALID, with the cause in @out_why and @options unchanged.
  */
 int skein_sim_set(struct skein_sim_options *options, const char *list,
                   char out_why[SKEIN_SIM_WHY_BYTES]) SKEIN_MUST_CHECK;
-/* skein_sim_plan - the same from a file, NAME = VALUE on each line, # begins a comment. **Returns**
- * also -EIO: it cannot be read. */
+
+/*
+ * skein_sim_plan - like skein_sim_set, from a file of NAME = VALUE lines and # comments.
+ * **Returns** the same as skein_sim_set; -EIO if the file cannot be read.
+ */
 int skein_sim_plan(struct skein_sim_options *options, FILE *file,
                    char out_why[SKEIN_SIM_WHY_BYTES]) SKEIN_MUST_CHECK;
 
-/* ---- for the code inside ---- */
+/* ---- for simulated code ---- */
 
-/* skein_sim_addr - where node @node can be reached; also what a node may listen on. */
+/* skein_sim_addr - get the address at which node @node listens and is reached. */
 struct skein_addr skein_sim_addr(uint32_t node, uint16_t port);
 
-/* skein_sim_fail - something happened that must not: the run ends, at the end of this turn. The
- * first reason counts. */
+/*
+ * skein_sim_fail - report a safety violation, which ends the run after this turn. The first message
+ * is kept.
+ */
 void skein_sim_fail(struct skein_sim *sim, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* skein_sim_calm - everything is mended and nothing will break any more. */
+/* skein_sim_calm - check whether all faults are healed and no more will be injected. */
 bool skein_sim_calm(const struct skein_sim *sim);
 
 #ifdef __cplusplus

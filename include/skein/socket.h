@@ -14,20 +14,29 @@ extern "C" {
 #endif
 
 /*
- * Sockets for fibers: straight-line calls that park the calling fiber until the operation is
- * complete. At the deadline, or when the fiber is cancelled, the operation is cancelled and the
- * call waits for its final completion, so a buffer is never written after the call has returned; a
- * result that came first is returned in spite of both. skein_close closes (skein/file.h).
+ * TCP sockets for fibers. The calls read like blocking code, but suspend only the calling fiber.
  *
- * A shard receives ahead of the program's calls. So from the first accept or receive on, a handle
- * is used and closed on that shard alone, until skein_socket_release; what an accept yields is new.
+ *     int handle = skein_socket_connect(&addr, deadline_ns);
+ *     rc = skein_socket_send(handle, "ping\n", 5, deadline_ns);
+ *     n = skein_socket_recv(handle, reply, sizeof(reply), deadline_ns);
+ *     rc = skein_close(handle);
  *
- * All: **Runs on** any shard, in a fiber, suspends. **Returns** 0, a count or a handle (>= 0), else
+ * On a timeout or cancellation, the call cancels its operation and waits for the final completion,
+ * so a buffer is never written after the call has returned. A result that arrived first is still
+ * returned.
+ *
+ * A shard receives ahead of the program's calls. After the first accept or receive on a handle,
+ * only that shard may use or close it, until skein_socket_release. A newly accepted handle may go
+ * to any shard.
+ *
+ * Every function runs in a fiber and may suspend. It returns 0, a count or a handle, or else
  * -errno, -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED.
  */
 
-/* An address: IPv4 and IPv6 as 16 bytes (v4-mapped), port in host order. scope: the number of the
- * interface that a link-local IPv6 address is on; else 0. */
+/*
+ * An IP address and port. IPv4 addresses are v4-mapped, and the port is in host byte order. The
+ * scope is the interface index of a link-local IPv6 address, and otherwise 0.
+ */
 struct skein_addr {
     uint8_t ip[16];
     uint16_t port;
@@ -35,38 +44,61 @@ struct skein_addr {
 };
 
 /* ---- sockets ---- */
+
+/*
+ * skein_socket_listen - open a listening TCP socket. Port 0 picks a free port.
+ * **Returns** a handle.
+ */
 int skein_socket_listen(const struct skein_addr *addr, int backlog) SKEIN_MUST_CHECK;
+
+/* skein_socket_local_addr - get a socket's local address. */
 int skein_socket_local_addr(int handle, struct skein_addr *out_addr) SKEIN_MUST_CHECK;
+
+/* skein_socket_accept - wait for a connection. **Returns** its handle. */
 int skein_socket_accept(int handle, struct skein_addr *out_peer,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_socket_connect - a connected TCP socket (TCP_NODELAY set). */
+
+/* skein_socket_connect - open a TCP connection with TCP_NODELAY. **Returns** a handle. */
 int skein_socket_connect(const struct skein_addr *addr, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_socket_recv - 1 to @count bytes; 0: the peer sent its end. */
+
+/*
+ * skein_socket_recv - receive 1 to @count bytes.
+ * **Returns** the number, or 0 at the end of the stream.
+ */
 ssize_t skein_socket_recv(int handle, void *data, size_t count,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_socket_recvv - the same into memory in pieces, filled in order. @iov is not changed. */
+
+/*
+ * skein_socket_recvv - like skein_socket_recv, filling the pieces of @iov in order. It does not
+ * modify @iov.
+ */
 ssize_t skein_socket_recvv(int handle, struct iovec *iov, int iov_count,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_socket_send - all of the bytes, or an error (after which the stream is broken: close it).
- */
+
+/* skein_socket_send - send all @count bytes. After an error the socket can only be closed. */
 int skein_socket_send(int handle, const void *data, size_t count,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_socket_sendv - like skein_socket_send, for several pieces. It may modify @iov. */
 int skein_socket_sendv(int handle, struct iovec *iov, int iov_count,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_socket_shutdown - end the sending direction, also in a cancelled fiber. */
 int skein_socket_shutdown(int handle) SKEIN_MUST_CHECK;
+
 /*
- * skein_socket_release - the shard lets go of a stream, which can then go on elsewhere: on another
- * shard, in a child process, in a library that makes its own calls. Carried out in a cancelled
- * fiber, too.
- * @data: gets what was received ahead and not read yet, up to @count bytes (64 KiB are enough
- * unless the peer sends in bulk).
- * **Returns** how many bytes that were, mostly 0; -SKEIN_ETOOBIG: more than @count: nothing has
- * changed, receive some or make room; -EBUSY: a fiber waits for it; -EOPNOTSUPP: a listener.
+ * skein_socket_release - detach a stream socket from this shard, also in a cancelled fiber. Another
+ * shard, a child process or a library can then use it.
+ * @data: receives up to @count bytes that were received ahead and not yet read. 64 KiB is enough
+ * unless the peer sends in bulk.
+ * **Returns** the number of those bytes, usually 0; -SKEIN_ETOOBIG, with nothing changed, if there
+ * are more than @count; -EBUSY if a fiber is waiting on the socket; -EOPNOTSUPP for a listener.
  */
 ssize_t skein_socket_release(int handle, void *data, size_t count) SKEIN_MUST_CHECK;
+
 /*
- * skein_socket_splice - 1 to @count bytes that come on the stream @from go on to the stream @to,
- * without a copy through this process where the kernel can: for proxies.
+ * skein_socket_splice - forward 1 to @count bytes from the socket @from to the socket @to. It is
+ * meant for proxies, and avoids copying where the kernel can.
  *
  *     do
  *         n = skein_socket_splice(to, from, SIZE_MAX, skein_deadline_in(IDLE_NS));
@@ -74,14 +106,13 @@ ssize_t skein_socket_release(int handle, void *data, size_t count) SKEIN_MUST_CH
  *     if (n == 0)
  *         rc = skein_socket_shutdown(to);
  *
- * It costs 0.4 to 0.6 of the CPU of skein_socket_recv and _send with messages of 256 KiB and more;
- * up to 64 KiB it gains little or nothing, and short ones cost up to a third more.
- * @count: SIZE_MAX: whatever is there. What comes behind it can be received as ever.
- * **Returns** how many went on, all of which @to has taken; 0: the peer of @from sent its end.
- * -SKEIN_ETIMEDOUT: nothing came: nothing is lost, it can be called again. -EPIPE: @to takes no
- * more, or had not taken all by the deadline. -EBUSY: another fiber receives from @from.
- * After every error but -SKEIN_ETIMEDOUT, bytes that had been taken from @from and not been given
- * to @to are gone: close both.
+ * Splicing saves CPU from about 256 KiB per message. It gains little up to 64 KiB, and short
+ * messages cost more than a receive and a send (docs/performance.md). A @count of SIZE_MAX forwards
+ * whatever has arrived, and bytes beyond @count can still be received normally. After any error
+ * except -SKEIN_ETIMEDOUT, bytes may have been lost, so close both sockets.
+ * **Returns** the number of bytes forwarded; 0 at the end of @from; -SKEIN_ETIMEDOUT if nothing
+ * arrived; -EPIPE if @to is closed or did not accept everything by the deadline; -EBUSY if another
+ * fiber is receiving from @from.
  */
 ssize_t skein_socket_splice(int to, int from, size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 

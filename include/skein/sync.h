@@ -14,28 +14,22 @@ extern "C" {
 #endif
 
 /*
- * Waiting for each other: plain objects between the fibers of one shard.
+ * Synchronization between the fibers of one shard: mutexes, read-write locks, condition variables,
+ * semaphores, gates, barriers, wait groups, one-time initialization and abort sources.
  *
- *     mutex, rwlock, cond     a thing that one, or many readers, may have; a change of it
- *     semaphore               a number of units
- *     gate                    who is inside; closing it waits until all have left
- *     barrier, waitgroup      all are here; all are done
- *     once                    done by the first, waited for by the others
- *     abort                   one signal to many: fibers are cancelled, functions called
+ * These rules apply to all of them:
+ * - Waiters are served in FIFO order. A release hands the resource directly to the first waiter, so
+ *   no other fiber can overtake it.
+ * - A wake-up is never lost. A waiter that times out or is cancelled after the handover still
+ *   returns 0 and holds the resource. If a waiter gives up earlier, those behind it are
+ *   reconsidered.
+ * - A call that need not wait succeeds at once, even in a cancelled fiber. Under struct skein_chaos
+ *   it may yield first.
+ * - A shard has one thread, so nothing changes between two calls that suspend.
  *
- * What holds for all of them
- *  - First come, first served: what is released is *handed* to the one that has waited longest, who
- *    therefore has it when it wakes up. Nobody overtakes, also not a fiber that asks at the moment
- *    of the release.
- *  - A wake-up is never lost: a waiter that was handed something and is cancelled, or whose
- * deadline passes, before it runs again returns 0 and has it. One that gives up while it waits
- * leaves the queue, and those behind it are looked at anew.
- *  - A call that need not wait returns at once, also in a cancelled fiber (under struct skein_chaos
- *    it may let others run first).
- *  - There is one thread, so between two calls that park nothing changes.
- *
- * Initialised with _init; nothing to free. Not to be moved while somebody waits.
- * Errors of calls with a deadline: -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED, and what stands beside them.
+ * Each object is set up with its init function, needs no cleanup, and must not move while a fiber
+ * waits on it. A function that takes a deadline returns 0, -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED,
+ * unless it documents more.
  */
 
 /* ---- mutex ---- */
@@ -45,29 +39,46 @@ struct skein_mutex {
     struct skein_fiber *owner;
 };
 
+/* skein_mutex_init - initialize an unlocked mutex. */
 void skein_mutex_init(struct skein_mutex *mutex);
-/* skein_mutex_lock - not recursive: the owner must not ask again. */
+
+/* skein_mutex_lock - wait for the mutex and lock it. It is not recursive. */
 int skein_mutex_lock(struct skein_mutex *mutex, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_mutex_try_lock - false: somebody has it. */
+
+/* skein_mutex_try_lock - lock the mutex without waiting. **Returns** false if it is held. */
 bool skein_mutex_try_lock(struct skein_mutex *mutex) SKEIN_MUST_CHECK;
-/* skein_mutex_unlock - by the owner. Hands it on. */
+
+/*
+ * skein_mutex_unlock - unlock the mutex and hand it to the first waiter. Only the owner may call
+ * it.
+ */
 void skein_mutex_unlock(struct skein_mutex *mutex);
 
 /* ---- rwlock ---- */
 
-/* Readers together, or one writer. A writer that waits stops readers that come after it. */
+/* Admits many readers or one writer. A waiting writer blocks later readers. */
 struct skein_rwlock {
     struct skein_list waiters;
     uint64_t reader_count;
     struct skein_fiber *writer;
 };
 
+/* skein_rwlock_init - initialize an unlocked read-write lock. */
 void skein_rwlock_init(struct skein_rwlock *lock);
+
+/* skein_rwlock_read_lock - wait for shared access. */
 int skein_rwlock_read_lock(struct skein_rwlock *lock, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_rwlock_read_unlock - release shared access. */
 void skein_rwlock_read_unlock(struct skein_rwlock *lock);
+
+/* skein_rwlock_write_lock - wait for exclusive access. */
 int skein_rwlock_write_lock(struct skein_rwlock *lock, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_rwlock_write_unlock - release exclusive access. */
 void skein_rwlock_write_unlock(struct skein_rwlock *lock);
-/* skein_rwlock_downgrade - the writer becomes a reader without letting a writer in between. */
+
+/* skein_rwlock_downgrade - turn exclusive into shared access, without admitting another writer. */
 void skein_rwlock_downgrade(struct skein_rwlock *lock);
 
 /* ---- condition ---- */
@@ -76,57 +87,83 @@ struct skein_cond {
     struct skein_waitq q;
 };
 
+/* skein_cond_init - initialize a condition variable. */
 void skein_cond_init(struct skein_cond *cond);
+
 /*
- * skein_cond_wait - unlock @mutex, wait for a signal, lock it again. The caller has the mutex when
- * it returns, whatever it returns: for the mutex it waits without deadline and without being
- * cancelled.
+ * skein_cond_wait - unlock @mutex, wait for a signal, and lock it again. The caller holds the mutex
+ * on every return, because relocking ignores the deadline and cancellation.
  *
  *     while (!ready)
  *         if ((rc = skein_cond_wait(&cond, &mutex, deadline_ns)) < 0) break;
  */
 int skein_cond_wait(struct skein_cond *cond, struct skein_mutex *mutex,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_cond_signal - wake the first waiter. */
 void skein_cond_signal(struct skein_cond *cond);
+
+/* skein_cond_broadcast - wake all waiters. */
 void skein_cond_broadcast(struct skein_cond *cond);
 
 /* ---- semaphore ---- */
 
-/* Units, say bytes of a budget. One who asks for many is not overtaken by one who asks for few. */
+/* Counts units, such as bytes of a budget. Small requests never overtake a large one. */
 struct skein_semaphore {
     struct skein_list waiters;
     uint64_t units;
     bool closed;
 };
 
+/* skein_semaphore_init - initialize a semaphore with @units. */
 void skein_semaphore_init(struct skein_semaphore *semaphore, uint64_t units);
-/* skein_semaphore_acquire - @units >= 0; more than will ever be there wait for ever.
- * **Returns** also -SKEIN_ECLOSED. */
+
+/*
+ * skein_semaphore_acquire - wait for @units and take them. A request for more than will ever be
+ * available waits until its deadline.
+ * **Returns** 0; -SKEIN_ECLOSED; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
+ */
 int skein_semaphore_acquire(struct skein_semaphore *semaphore, uint64_t units,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* skein_semaphore_try_acquire - false: closed, not enough, or others wait already. */
+
+/*
+ * skein_semaphore_try_acquire - take @units without waiting.
+ * **Returns** false if the semaphore is closed, has too few units or has waiters.
+ */
 bool skein_semaphore_try_acquire(struct skein_semaphore *semaphore,
                                  uint64_t units) SKEIN_MUST_CHECK;
-/* skein_semaphore_release - also more than were acquired; any code on the shard may call it. */
+
+/*
+ * skein_semaphore_release - add @units, which need not have been acquired. It also works outside a
+ * fiber.
+ */
 void skein_semaphore_release(struct skein_semaphore *semaphore, uint64_t units);
-/* skein_semaphore_close - who waits and who comes gets -SKEIN_ECLOSED. */
+
+/* skein_semaphore_close - make waiting and future acquires fail with -SKEIN_ECLOSED. */
 void skein_semaphore_close(struct skein_semaphore *semaphore);
 
 /* ---- gate ---- */
 
-/* Counts the operations under way on something that will be shut down. */
+/* Counts the operations in flight on an object, so that its shutdown can wait for them. */
 struct skein_gate {
     struct skein_waitq closers;
     uint64_t inside_count;
     bool closed;
 };
 
+/* skein_gate_init - initialize an open gate. */
 void skein_gate_init(struct skein_gate *gate);
-/* skein_gate_enter - **Returns** 0; -SKEIN_ECLOSED. */
+
+/* skein_gate_enter - start an operation. **Returns** 0; -SKEIN_ECLOSED if the gate is closed. */
 int skein_gate_enter(struct skein_gate *gate) SKEIN_MUST_CHECK;
+
+/* skein_gate_leave - end an operation. */
 void skein_gate_leave(struct skein_gate *gate);
-/* skein_gate_close - nobody enters from now on; wait until all have left. Any number of fibers may
- * wait, and wait again: closed it stays, whatever this returns. */
+
+/*
+ * skein_gate_close - close the gate and wait for all operations to end. The gate stays closed
+ * whatever the result. Several fibers may call it, repeatedly.
+ */
 int skein_gate_close(struct skein_gate *gate, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- barrier ---- */
@@ -137,10 +174,15 @@ struct skein_barrier {
     uint64_t waiting_count;
 };
 
-/* skein_barrier_init - @party_count fibers, at least 1, let each other through, again and again. */
+/* skein_barrier_init - initialize a reusable barrier for @party_count fibers, at least 1. */
 void skein_barrier_init(struct skein_barrier *barrier, uint64_t party_count);
-/* skein_barrier_wait - **Returns** 1 in the fiber that came last, 0 in the others. One that gives
- * up is not counted any more: the others go on waiting for somebody in its place. */
+
+/*
+ * skein_barrier_wait - wait until all parties have arrived. A fiber that gives up no longer counts,
+ * and the others keep waiting.
+ * **Returns** 1 in the last fiber to arrive and 0 in the others; -SKEIN_ETIMEDOUT;
+ * -SKEIN_ECANCELED.
+ */
 int skein_barrier_wait(struct skein_barrier *barrier, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- wait-group ---- */
@@ -150,11 +192,16 @@ struct skein_waitgroup {
     uint64_t count;
 };
 
+/* skein_waitgroup_init - initialize a wait group with a count of 0. */
 void skein_waitgroup_init(struct skein_waitgroup *group);
+
+/* skein_waitgroup_add - add @count pending tasks. */
 void skein_waitgroup_add(struct skein_waitgroup *group, uint64_t count);
-/* skein_waitgroup_done - one of those added; any code on the shard may call it. */
+
+/* skein_waitgroup_done - mark one task as done. It also works outside a fiber. */
 void skein_waitgroup_done(struct skein_waitgroup *group);
-/* skein_waitgroup_wait - until the count has been 0. */
+
+/* skein_waitgroup_wait - wait until the count reaches 0. */
 int skein_waitgroup_wait(struct skein_waitgroup *group, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- once ---- */
@@ -165,11 +212,13 @@ struct skein_once {
     bool running;
 };
 
+/* skein_once_init - prepare a one-time initialization. */
 void skein_once_init(struct skein_once *once);
+
 /*
- * skein_once_run - call @fn(@arg) unless that has succeeded before. Of several callers one runs it
- * and the others wait. When it fails, it fails for the one that ran it; the next one tries.
- * **Returns** 0: it has succeeded, now or before; what @fn returned below 0.
+ * skein_once_run - call @fn(@arg) unless it has already succeeded. One caller runs it while the
+ * others wait. If it fails, that caller gets the error and the next one tries.
+ * **Returns** 0 once it has succeeded; the error of @fn; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
  */
 int skein_once_run(struct skein_once *once, int (*fn)(void *arg), void *arg,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -182,8 +231,7 @@ struct skein_abort {
     bool requested;
 };
 
-/* A subscription: a function to be called, or a fiber to be cancelled. The subscriber's, often on
- * its stack. */
+/* A function to call or a fiber to cancel on abort. The subscriber owns it, often on its stack. */
 struct skein_abort_subscription {
     struct skein_list link;
     struct skein_fiber *fiber;
@@ -191,21 +239,34 @@ struct skein_abort_subscription {
     void *arg;
 };
 
+/* skein_abort_init - initialize an abort source, which signals many subscribers once. */
 void skein_abort_init(struct skein_abort *abort_source);
-/* skein_abort_request - once: every subscription, in their order, is taken off and carried out.
- * What is called must not park. */
+
+/*
+ * skein_abort_request - request the abort. Each subscription is removed and run, in order. Its
+ * callback must not suspend.
+ */
 void skein_abort_request(struct skein_abort *abort_source);
-/* skein_abort_subscribe - @fn(@arg) when it is requested; **Returns** false: it was already, and
- * @fn is not called. */
+
+/*
+ * skein_abort_subscribe - call @fn(@arg) when the abort is requested.
+ * **Returns** false, without calling @fn, if it was already requested.
+ */
 bool skein_abort_subscribe(struct skein_abort *abort_source,
                            struct skein_abort_subscription *subscription, void (*fn)(void *arg),
                            void *arg) SKEIN_MUST_CHECK;
-/* skein_abort_attach - the running fiber is cancelled when it is requested; at once if it was. */
+
+/* skein_abort_attach - cancel the running fiber when the abort is requested, or now if it was. */
 void skein_abort_attach(struct skein_abort *abort_source,
                         struct skein_abort_subscription *subscription);
-/* skein_abort_unsubscribe - of either kind; before the subscription's memory or its fiber ends. */
+
+/*
+ * skein_abort_unsubscribe - remove a subscription. Call it before its memory or its fiber goes
+ * away.
+ */
 void skein_abort_unsubscribe(struct skein_abort_subscription *subscription);
-/* skein_abort_wait - until it is requested. */
+
+/* skein_abort_wait - wait until the abort is requested. */
 int skein_abort_wait(struct skein_abort *abort_source, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus

@@ -15,9 +15,9 @@ extern "C" {
 struct skein_shard;
 
 /*
- * Timers of a shard: a function is called at an instant, once or again and again. In fibers
- * skein_sleep and the deadlines of calls are simpler; these are for what has no fiber, by the
- * million: a record of the caller's, armed and cancelled in O(1), no allocation.
+ * One-shot and periodic timers that call a function. In a fiber, skein_sleep and deadlines are
+ * simpler. Timers suit objects without a fiber, even millions of them: you provide the memory, and
+ * arming and cancelling take O(1).
  *
  *     skein_timer_init(&conn->idle, on_idle, conn);
  *     skein_timer_arm(&conn->idle, skein_deadline_in(30 * SECOND));
@@ -25,14 +25,15 @@ struct skein_shard;
  *     skein_timer_arm(&conn->idle, ...);    again: the deadline moves
  *     skein_timer_cancel(&conn->idle);      idempotent; before the record's memory goes
  *
- * The function runs between two fibers: it must not park; it may wake fibers, spawn, and arm and
- * cancel timers, its own too. Never before the deadline; deadlines are nanoseconds of skein_now_ns.
- * Timers that are due together are called in the order of their deadlines, those of the same
- * instant in the order in which they were armed; on every run the same. One that is armed for the
- * past is called in the shard's next turn.
+ * The function runs between fibers, so it must not suspend. It may wake and spawn fibers, and arm
+ * or cancel any timer, including its own.
+ *
+ * Deadlines use the clock of skein_now_ns, and a timer never fires early. Timers that are due
+ * together fire in order of deadline, and then in order of arming. A timer armed for the past fires
+ * in the shard's next turn.
  */
 
-/* What the shard keeps of a timer. */
+/* Internal. */
 struct skein_timer_node {
     struct skein_list link;
     uint64_t deadline_ns;
@@ -49,25 +50,34 @@ struct skein_timer {
     struct skein_shard *shard; /* where it was last armed */
 };
 
-/* skein_timer_init - @fn(@arg) will be called. */
+/* skein_timer_init - initialize an unarmed timer that will call @fn(@arg). */
 void skein_timer_init(struct skein_timer *timer, void (*fn)(void *arg), void *arg);
-/* skein_timer_arm - once, at @deadline_ns. Replaces what was armed. */
+
+/* skein_timer_arm - fire once at @deadline_ns, replacing any earlier setting. */
 void skein_timer_arm(struct skein_timer *timer, uint64_t deadline_ns);
+
 /*
- * skein_timer_arm_periodic - at @first_ns, and then each @period_ns after it (at least 1): the n-th
- * call is due at first + n * period however late the ones before were. When several are due at once
- * @fn is called once, and timer->missed_count counts the others.
+ * skein_timer_arm_periodic - fire at @first_ns and then every @period_ns (at least 1), without
+ * drift. If several periods are due at once, the function is called once and timer->missed_count
+ * counts the others.
  */
 void skein_timer_arm_periodic(struct skein_timer *timer, uint64_t first_ns, uint64_t period_ns);
-/* skein_timer_cancel - it will not be called. */
+
+/* skein_timer_cancel - disarm the timer. Idempotent. Call it before freeing the timer's memory. */
 void skein_timer_cancel(struct skein_timer *timer);
+
+/* skein_timer_is_armed - check whether the timer is armed. */
 bool skein_timer_is_armed(const struct skein_timer *timer);
-/* skein_timer_deadline_ns - when it will be called; SKEIN_NEVER: it is not armed. */
+
+/*
+ * skein_timer_deadline_ns - get the time of the next call, or SKEIN_NEVER if the timer is not
+ * armed.
+ */
 uint64_t skein_timer_deadline_ns(const struct skein_timer *timer);
 
 /*
- * skein_coarse_now_ns - monotonic time as it was when this turn of the shard first asked: costs no
- * clock. Late by as long as the turn has been running (its fibers, up to 500 us when they behave).
+ * skein_coarse_now_ns - get monotonic time, cached from its first use in this turn of the shard. It
+ * avoids reading the clock, and lags by as long as the turn has run, normally at most 500 us.
  */
 uint64_t skein_coarse_now_ns(void);
 

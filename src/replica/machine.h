@@ -11,19 +11,20 @@
 #include "base/wire.h"
 
 /*
- * The seam of state machines: what a user of the replicated log writes. Six callbacks.
+ * The internal interface of a replicated state machine. It has six required callbacks (open, apply,
+ * query, snapshot_save, snapshot_load and close) and five optional ones (failure, prepare, is_full,
+ * persist and note). skein/replica.h exposes only the required ones.
  *
- * A machine is deterministic: the same commands in the same order give the same state and the same
- * replies on every member. It sees no clock; the log's time (milliseconds since 1970, never going
- * back) comes with each command. All calls are made on one shard, one at a time but for those of
- * which it is said; what may suspend says so.
+ * A machine is deterministic: the same commands in the same order give the same state and replies
+ * on every member. It reads no clock; each command carries log time (milliseconds since 1970, never
+ * decreasing). All calls are made on one shard. They do not suspend or overlap unless their comment
+ * says so.
  *
- * **A machine that keeps its state on disk itself** has persist and note in addition. Its
- * checkpoint is a persist: the replica gives it a note (index, configuration ...), which comes to
- * be durable with the state of the call, and after a restart the replica begins with the note and
- * not with a file. A checkpoint's file (snapshot_save) is written only when somebody asks for one:
- * a follower that is too far behind, a backup. A snapshot that comes in is loaded as ever, and
- * persisted.
+ * **A machine that keeps its own state on disk** also has persist and note. Its checkpoint is a
+ * call of persist, which makes the state durable together with the replica's note (index,
+ * configuration ...). After a restart, the replica starts from that note instead of a file. A
+ * checkpoint file (snapshot_save) is written only for a lagging follower or a backup. A received
+ * snapshot is loaded as usual and then persisted.
  */
 
 /* Which kinds of entries may be in the log (replica/edition.h): two numbers, each from 1 on. */

@@ -5,24 +5,38 @@
 #include "replica/host.h"
 
 /*
- * What a node tells the others about itself once a second, so that each can say where the leader's
- * clients connect, and a leader knows who should rather lead (docs/design/0024-leaders.md). Nothing
- * of it is believed for more than that: a wrong card costs a detour.
+ * The node status message ("card"), which each node sends to the others once a second. It is not
+ * replicated state, but nodes do act on it:
+ *
+ * - The client address is reported to clients as the leader's (docs/design/0024-leaders.md).
+ * - The election rank and the load can cause a leadership transfer.
+ * - The edition tells the leader when it may raise the cluster's edition, which cannot be undone
+ *   (replica/edition.h).
+ * - The process ids reveal a duplicate node, which then exits (twin.h).
+ *
+ * A false message can therefore stop a node, so it needs the same trust in its sender as a Raft
+ * message.
  */
 
 /* card_tick - tell the others when it is time. */
 void card_tick(struct host *host, uint64_t now_ns);
+
 /* card_on_message - an ENVELOPE_CARD. */
 void card_on_message(struct host *host, uint32_t from, struct bytes message);
+
 /* card_client - where the clients of @node connect; port 0: it has not said. */
 struct skein_addr card_client(struct host *host, uint32_t node);
+
 /* card_may_yield - it leads, has committed in its term, and no change of members is under way. */
 bool card_may_yield(const struct replica *replica);
+
 /* card_heir - @node's disk, if it may lead: a voter that answers and has nearly everything; else
  * RAFT_NONE. */
 uint64_t card_heir(const struct replica *replica, uint32_t node);
+
 /* card_has_yielded - it tried: not again for ten election timeouts. */
 void card_has_yielded(struct replica *replica, uint64_t now_ns);
+
 /* card_yield - a leader hands over to a voter of a lower rank that has what it has, and answers. It
  * looks for one once an election timeout, and tries at most once in ten. */
 void card_yield(struct replica *replica, uint64_t now_ns);
