@@ -152,7 +152,7 @@ cluster_transfer(struct cluster *cluster)
             return 0;
         }
         again_ns = begun > 0 ? skein_deadline_in(AGAIN_NS) : 0;
-    } while (skein_now_ns() < cluster->deadline_ns &&
+    } while ((view.reached || !nodes_denied()) && skein_now_ns() < cluster->deadline_ns &&
              skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
     return failed(cluster, &wish, &view);
 }

@@ -6,7 +6,6 @@
 
 #include "app/commands.h"
 #include "app/nodes.h"
-#include "app/world.h"
 #include "kv/caller.h"
 #include "resp/resp.h"
 #include "skein/shard.h"
@@ -41,6 +40,7 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct client_options, nodes)},
     {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
+    NODES_ACCESS_ROWS(struct client_options),
 };
 
 #define READ_LEVELS "linearizable, lease, follower or stale:MS"
@@ -53,6 +53,7 @@ static const struct flags_row get_rows[] = {
     {"read-level", "LEVEL", "linearizable",
      "The read consistency: " READ_LEVELS " (at most MS milliseconds old).", flags_parse_text,
      FLAGS_FIELD(struct client_options, read_level)},
+    NODES_ACCESS_ROWS(struct client_options),
 };
 
 static const struct flags_command get_command = {
@@ -107,6 +108,8 @@ print_reply(const struct client_call *call, const struct kv_reply *reply)
         fprintf(stderr, "(nil)\n");
         return EXIT_ABSENT;
     case KV_REPLY_ERROR:
+        if (nodes_check_reply(NULL, reply) < 0)
+            return 1;
         fprintf(stderr, "skein %s: %.*s\n", call->name, (int)reply->text.count,
                 (const char *)reply->text.data);
         return 1;
@@ -122,7 +125,9 @@ static void
 explain(const struct client_call *call, const struct kv_caller *caller, int rc)
 {
     const char *what = "not carried out";
-    if (rc == -ECONNREFUSED) {
+    if ((rc == -ECONNREFUSED || rc == -EACCES) && nodes_denied())
+        return;
+    if (rc == -ECONNREFUSED || rc == -EACCES) {
         fprintf(stderr,
                 "skein %s: no node answers (%s); is the cluster running (skein dev), and is "
                 "--connect right?\n",
@@ -171,6 +176,7 @@ client_main(void *arg)
         argv[i] = (struct kv_arg){(const uint8_t *)call->argv[i], strlen(call->argv[i])};
     kv_caller_open(&caller, nodes->list, nodes->count,
                    call->options.timeout_ns / 1000000 + SESSION_MS_MORE);
+    kv_caller_set_prepare(caller, nodes_prepare);
     kv_caller_read_level(caller, call->level, call->stale_ms);
     int rc = kv_caller_call(caller, argv, call->argc, deadline_ns, &reply);
     if (rc < 0)
@@ -201,7 +207,7 @@ run(const struct flags_command *command, int argc, char **argv)
     call.argv[call.argc++] = command->name;
     for (int i = 0; i < count; i++)
         call.argv[call.argc++] = arguments[i];
-    return world_run(command->name, client_main, &call);
+    return nodes_run(command->name, &call.options.nodes, client_main, &call);
 }
 
 int

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -6,7 +7,6 @@
 
 #include "app/cluster.h"
 #include "app/commands.h"
-#include "app/world.h"
 #include "net/addr.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -37,6 +37,7 @@ static const struct flags_row rows[] = {
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, accept_loss)},
     {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
+    NODES_ACCESS_ROWS(struct cluster_options),
 };
 
 static const struct flags_command cluster_command = {
@@ -79,16 +80,10 @@ int
 cluster_ask(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
             struct kv_reply *out_reply)
 {
-    struct kv_client *client;
     uint64_t deadline_ns = skein_deadline_in(2000 * UINT64_C(1000000));
     if (deadline_ns > cluster->deadline_ns)
         deadline_ns = cluster->deadline_ns;
-    int rc = kv_client_connect(&client, &cluster->options.nodes.list[at], deadline_ns);
-    if (rc < 0)
-        return rc;
-    rc = kv_client_call(client, out_reply, deadline_ns, argc, argv);
-    kv_client_close(client);
-    return rc;
+    return nodes_call(&cluster->options.nodes.list[at], argc, argv, out_reply, deadline_ns);
 }
 
 /* The leader's answer: each node is asked, again and again, until one leads. */
@@ -113,6 +108,8 @@ ask_leader(struct cluster *cluster, uint32_t argc, const char *const *argv,
             cluster->reached |= asked == 0;
             kv_reply_deinit(&reply);
         }
+        if (nodes_denied() && !cluster->reached)
+            return -EACCES;
         if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 || skein_now_ns() >= cluster->deadline_ns)
             return cluster->reached ? -SKEIN_ENOLEADER : rc;
     }
@@ -361,5 +358,5 @@ cmd_cluster(int argc, char **argv)
         fprintf(stderr, "skein cluster: recover needs --data DIR, and nothing else has it\n");
         return FLAGS_EXIT_USAGE;
     }
-    return world_run("cluster", cluster_main, &cluster);
+    return nodes_run("cluster", &cluster.options.nodes, cluster_main, &cluster);
 }

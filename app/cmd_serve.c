@@ -308,6 +308,10 @@ serve_main(void *arg)
     struct skein_addr addr = kv_node_addr(serve->node);
     obs_log(OBS_INFO, "serve", "listening", "node=%" PRIu32 " addr=%s pid=%d",
             serve->config->node.replica.node, net_addr_format(&addr, text), (int)getpid());
+    if (serve->config->has_tls_port) {
+        addr = kv_node_tls_addr(serve->node);
+        obs_log(OBS_INFO, "serve", "TLS port", "addr=%s", net_addr_format(&addr, text));
+    }
     if (serve->config->metrics.on) {
         addr = kv_node_metrics_addr(serve->node);
         obs_log(OBS_INFO, "serve", "metrics", "addr=%s", net_addr_format(&addr, text));

@@ -55,6 +55,7 @@ static const struct flags_row rows[] = {
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, json)},
+    NODES_ACCESS_ROWS(struct snapshot_options),
 };
 
 static const struct flags_command snapshot_command = {
@@ -158,12 +159,12 @@ find_leader(const struct snapshot_options *options, struct skein_addr *out_addr,
 
 /* "$123\r\n", or what the node says instead. */
 static int
-read_length(int handle, uint64_t deadline_ns, uint64_t *out_bytes, char why[512])
+read_length(struct skein_stream *stream, uint64_t deadline_ns, uint64_t *out_bytes, char why[512])
 {
     char line[256];
     size_t have = 0;
     while (have < sizeof line - 1) {
-        ssize_t n = skein_socket_recv(handle, line + have, 1, deadline_ns);
+        ssize_t n = skein_stream_read(stream, line + have, 1, deadline_ns);
         if (n <= 0)
             return n < 0 ? (int)n : -SKEIN_EEOF;
         if (line[have++] == '\n')
@@ -180,7 +181,8 @@ read_length(int handle, uint64_t deadline_ns, uint64_t *out_bytes, char why[512]
 }
 
 static int
-receive(const struct snapshot_options *options, int handle, int file, uint64_t bytes)
+receive(const struct snapshot_options *options, struct skein_stream *stream, int file,
+        uint64_t bytes)
 {
     struct progress progress = progress_begin();
     uint8_t *piece = mem_alloc(PIECE_BYTES);
@@ -188,7 +190,7 @@ receive(const struct snapshot_options *options, int handle, int file, uint64_t b
     for (uint64_t at = 0; at < bytes && rc == 0;) {
         size_t wanted = bytes - at < PIECE_BYTES ? (size_t)(bytes - at) : PIECE_BYTES;
         ssize_t n =
-            skein_socket_recv(handle, piece, wanted, skein_deadline_in(options->timeout_ns));
+            skein_stream_read(stream, piece, wanted, skein_deadline_in(options->timeout_ns));
         rc = n > 0   ? skein_file_pwrite(file, piece, (size_t)n, at, 0)
              : n < 0 ? (int)n
                      : -SKEIN_EEOF;
@@ -206,12 +208,13 @@ fetch(const struct snapshot_options *options, const struct skein_addr *addr, con
 {
     static const char command[] = "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
     uint64_t deadline_ns = skein_deadline_in(options->timeout_ns), bytes = 0;
-    int handle = skein_socket_connect(addr, deadline_ns);
-    if (handle < 0)
-        return handle;
-    int rc = skein_socket_send(handle, command, sizeof command - 1, deadline_ns);
+    struct skein_stream *stream;
+    int rc = nodes_open_stream(&stream, addr, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = skein_stream_write(stream, command, sizeof command - 1, deadline_ns);
     if (rc == 0)
-        rc = read_length(handle, deadline_ns, &bytes, why);
+        rc = read_length(stream, deadline_ns, &bytes, why);
     int file =
         rc < 0
             ? rc
@@ -219,10 +222,10 @@ fetch(const struct snapshot_options *options, const struct skein_addr *addr, con
     if (rc == 0 && file < 0)
         rc = disk_explain(file, "cannot create", part, why);
     if (rc == 0)
-        rc = receive(options, handle, file, bytes);
+        rc = receive(options, stream, file, bytes);
     if (file >= 0)
         skein_close(file);
-    skein_close(handle);
+    skein_stream_close(stream);
     return rc;
 }
 
@@ -427,7 +430,9 @@ cmd_snapshot(int argc, char **argv)
         if (rc < 0)
             return failed(rc, "", "");
     }
-    int status = world_run("snapshot", snapshot_main, &options);
+    int status = options.action == save
+                     ? nodes_run("snapshot", &options.nodes, snapshot_main, &options)
+                     : world_run("snapshot", snapshot_main, &options);
     skein_signals_close(options.signals);
     return status;
 }

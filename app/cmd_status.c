@@ -6,7 +6,6 @@
 #include "app/commands.h"
 #include "app/json.h"
 #include "app/nodes.h"
-#include "app/world.h"
 #include "skein/shard.h"
 #include "net/addr.h"
 #include "skein/error.h"
@@ -31,6 +30,7 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
     {"json", NULL, NULL, "Print every field of INFO skein as JSON.", flags_parse_switch,
      FLAGS_FIELD(struct status_options, json)},
+    NODES_ACCESS_ROWS(struct status_options),
 };
 
 static const struct flags_command status_command = {
@@ -143,5 +143,5 @@ cmd_status(int argc, char **argv)
         flags_parse(&status_command, argc - 1, argv + 1, &status.options, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    return world_run("status", status_main, &status);
+    return nodes_run("status", &status.options.nodes, status_main, &status);
 }

@@ -9,7 +9,7 @@
 
 #include "skein/error.h"
 
-#define ROWS_MAX 64
+#define ROWS_MAX 128
 
 static const struct flags_row *
 find(const struct flags_command *command, const char *name, size_t name_bytes)

@@ -20,6 +20,7 @@ static const struct command commands[] = {
     {"del", cmd_del, "delete keys"},
     {"cluster", cmd_cluster, "list or change the members and the leader"},
     {"status", cmd_status, "show the state of each node"},
+    {"key", cmd_key, "make or show the key that identifies a node"},
     {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"snapshot", cmd_snapshot, "save, verify or restore a backup"},

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "app/nodes.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,24 +10,95 @@
 #include "net/addr.h"
 #include "skein/error.h"
 
+/* Undoes the percent-encoding of a part of a URL. */
+static bool
+decode(const char *text, const char *end, char *out, size_t out_bytes)
+{
+    size_t count = 0;
+    for (; text < end && count + 1 < out_bytes; count++) {
+        out[count] = *text++;
+        if (out[count] != '%')
+            continue;
+        if (end - text < 2 || !isxdigit((unsigned char)text[0]) ||
+            !isxdigit((unsigned char)text[1]))
+            return false;
+        out[count] = (char)strtol((char[]){text[0], text[1], '\0'}, NULL, 16);
+        text += 2;
+    }
+    out[count] = '\0';
+    return text == end && strlen(out) == count;
+}
+
+/* Takes "rediss://user:password@" off the front of @entry, and "/0" off its end. */
+static char *
+strip_url(struct nodes *nodes, char *entry)
+{
+    bool tls = strncasecmp(entry, "rediss://", 9) == 0;
+    if (!tls && strncasecmp(entry, "redis://", 8) != 0)
+        return entry;
+    nodes->url_tls |= tls;
+    entry += tls ? 9 : 8;
+    char *at = strrchr(entry, '@');
+    if (at) {
+        const char *colon = memchr(entry, ':', (size_t)(at - entry));
+        if (!decode(entry, colon ? colon : entry, nodes->url_user, sizeof(nodes->url_user)) ||
+            !decode(colon ? colon + 1 : entry, at, nodes->url_password,
+                    sizeof(nodes->url_password)))
+            return NULL;
+        entry = at + 1;
+    }
+    char *path = entry + strcspn(entry, "/");
+    if (strcmp(path, "/") == 0 || strcmp(path, "/0") == 0)
+        *path = '\0';
+    return entry;
+}
+
+static bool
+is_host_name(const char *host)
+{
+    for (const char *c = host; *c; c++)
+        if (!isalnum((unsigned char)*c) && !strchr("-_.", *c))
+            return false;
+    return host[strspn(host, "0123456789.")] != '\0';
+}
+
+static bool
+add_node(struct nodes *nodes, const char *entry)
+{
+    struct skein_addr *addr = &nodes->list[nodes->count];
+    char *host = nodes->hosts[nodes->count], stand_in[32], reason[128];
+    const char *port = entry ? strrchr(entry, ':') : NULL;
+    if (!port || port - entry >= SKEIN_DNS_NAME_BYTES)
+        return false;
+    snprintf(host, SKEIN_DNS_NAME_BYTES, "%.*s", (int)(port - entry), entry);
+    if (net_addr_parse(entry, addr, reason) < 0) {
+        snprintf(stand_in, sizeof(stand_in), "127.0.0.1%.16s", port);
+        if (!is_host_name(host) || net_addr_parse(stand_in, addr, reason) < 0)
+            return false;
+        nodes->unresolved[nodes->count] = true;
+    }
+    nodes->count++;
+    return addr->port != 0;
+}
+
 int
 nodes_parse(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
-    struct nodes nodes = {.count = 0};
+    struct nodes nodes = {.access = ((struct nodes *)field)->access};
     for (;;) {
-        char one[128], reason[128];
+        char entry[2048];
         size_t bytes = strcspn(text, ",");
         if (nodes.count == NODES_MAX) {
             snprintf(out_why, 256, "a list of at most %d addresses", NODES_MAX);
             return -SKEIN_EINVALID;
         }
-        snprintf(one, sizeof(one), "%.*s", (int)(bytes < 120 ? bytes : 120), text);
-        struct skein_addr *addr = &nodes.list[nodes.count];
-        if (net_addr_parse(one, addr, reason) < 0 || addr->port == 0) {
-            snprintf(out_why, 256, "a list of addresses like 127.0.0.1:7001,127.0.0.1:7002");
+        snprintf(entry, sizeof(entry), "%.*s", (int)(bytes < sizeof(entry) ? bytes : 0), text);
+        if (!add_node(&nodes, strip_url(&nodes, entry))) {
+            snprintf(out_why, 256,
+                     "a list of addresses like 127.0.0.1:7001,127.0.0.1:7002 or "
+                     "rediss://db-1:7443,db-2:7443");
             return -SKEIN_EINVALID;
         }
-        nodes.count++;
         if (text[bytes] == '\0')
             break;
         text += bytes + 1;
@@ -39,13 +111,8 @@ int
 nodes_info(const struct skein_addr *addr, struct bytes *out_text, uint64_t deadline_ns)
 {
     static const char *const argv[] = {"INFO", "stats", "skein"};
-    struct kv_client *client;
     struct kv_reply reply = {.type = KV_REPLY_NULL};
-    int rc = kv_client_connect(&client, addr, deadline_ns);
-    if (rc < 0)
-        return rc;
-    rc = kv_client_call(client, &reply, deadline_ns, BASE_COUNT_OF(argv), argv);
-    kv_client_close(client);
+    int rc = nodes_call(addr, BASE_COUNT_OF(argv), argv, &reply, deadline_ns);
     if (rc < 0)
         return rc;
     if (reply.type == KV_REPLY_BULK)

@@ -7,6 +7,8 @@
 
 #include "app/flags.h"
 #include "db/redis/client.h"
+#include "kv/server/users.h"
+#include "skein/dns.h"
 
 /*
  * The nodes a command talks to, and what INFO says about one of them.
@@ -14,16 +16,73 @@
 
 #define NODES_MAX 16
 
+/* The flags of NODES_ACCESS_ROWS. A text is NULL if it was not given. */
+struct nodes_access {
+    const char *user, *password, *password_file;
+    const char *tls_ca_file, *tls_certificate_file, *tls_key_file, *tls_name;
+    bool tls;
+};
+
 struct nodes {
     struct skein_addr list[NODES_MAX];
     uint32_t count;
+    char hosts[NODES_MAX][SKEIN_DNS_NAME_BYTES]; /* as typed: what a certificate must cover */
+    bool unresolved[NODES_MAX];                  /* only the port is known before nodes_run */
+    char url_user[KV_USER_NAME_BYTES_MAX + 1], url_password[KV_PASSWORD_BYTES_MAX + 1];
+    bool url_tls;
+    struct nodes_access access;
 };
 
-/* nodes_parse - "127.0.0.1:7001,127.0.0.1:7002", into a struct nodes. */
+/* nodes_parse - "127.0.0.1:7001,db-2:7002" or "rediss://user:password@db-1:7443,db-2:7443", into a
+ * struct nodes. Scheme, user and password apply to the whole list. */
 flags_parse_fn nodes_parse;
 
 /* The row every client command has. */
 #define NODES_DEFAULT "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
+
+/* The rows for TLS and passwords, of a command whose options @type has a member `nodes`. The
+ * variables of --tls-cert and --tls-key differ from those of `skein serve`. */
+/* clang-format off */
+#define NODES_ACCESS_TEXT(type, name, value, member, help, ...) \
+    {name, value, NULL, help, flags_parse_text, FLAGS_FIELD(type, nodes.access.member), __VA_ARGS__}
+#define NODES_ACCESS_ROWS(type) \
+    NODES_ACCESS_TEXT(type, "user", "NAME", user, "Authenticate as this user instead of " \
+        "\"default\".", 1, KV_USER_NAME_BYTES_MAX), \
+    NODES_ACCESS_TEXT(type, "password", "PASSWORD", password, "Authenticate with this password. " \
+        "Other local users can see command lines.", 1, KV_PASSWORD_BYTES_MAX), \
+    NODES_ACCESS_TEXT(type, "password-file", "FILE", password_file, \
+        "Authenticate with the password in this file.", 0), \
+    {"tls", NULL, NULL, "Use TLS. The other --tls flags and rediss:// in --connect imply this.", \
+        flags_parse_switch, FLAGS_FIELD(type, nodes.access.tls)}, \
+    NODES_ACCESS_TEXT(type, "tls-ca", "FILE", tls_ca_file, \
+        "Trust these authorities instead of the system's.", 0), \
+    NODES_ACCESS_TEXT(type, "tls-name", "NAME", tls_name, \
+        "The name that the nodes' certificates must cover, instead of the host in --connect.", 0), \
+    NODES_ACCESS_TEXT(type, "tls-cert", "FILE", tls_certificate_file, \
+        "Present this client certificate.", .env = "client-tls-cert"), \
+    NODES_ACCESS_TEXT(type, "tls-key", "FILE", tls_key_file, \
+        "The private key of --tls-cert.", .env = "client-tls-key")
+/* clang-format on */
+
+/*
+ * nodes_run - like world_run, after resolving the names of @nodes and reading its password and TLS
+ * files. Until it returns, the functions below connect with them. When a node and we do not accept
+ * each other, they print why, once, and return -EACCES.
+ */
+int nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg);
+/* nodes_denied - whether that has happened. Trying again is then useless. */
+bool nodes_denied(void);
+/* nodes_prepare - run the handshake and authenticate on a new connection (kv_caller_prepare_fn). */
+int nodes_prepare(struct skein_stream **stream, const struct skein_addr *addr,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int nodes_open_stream(struct skein_stream **out_stream, const struct skein_addr *addr,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* nodes_call - one command on a connection of its own. **Returns** as kv_client_call. */
+int nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *argv,
+               struct kv_reply *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* nodes_check_reply - -EACCES if @reply asks for a password or for TLS, else 0. @addr may be NULL.
+ */
+int nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply) SKEIN_MUST_CHECK;
 
 /*
  * nodes_info - ask the node at @addr for INFO's sections stats and skein. @out_text: **Ownership**:

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "app/serve_access.h"
 #include "kv/route.h"
 #include "net/addr.h"
 #include "skein/error.h"
@@ -68,6 +69,7 @@ static const struct flags_row rows[] = {
      "Allow addresses other than loopback although traffic is neither encrypted nor authenticated. "
      "Use it only on a trusted network.",
      flags_parse_switch, FIELD(allow_plaintext)},
+    SERVE_ACCESS_ROWS,
     {"key-bytes-max", "BYTES", "64K", "The longest key that this node's clients may use.",
      flags_parse_bytes, FIELD(node.limits.key_bytes_max), 1, 64 * KIB},
     {"value-bytes-max", "BYTES", "1M", "The longest value that this node's clients may write.",
@@ -257,26 +259,18 @@ check_plaintext(const struct serve_config *config, char out_why[256])
 {
     char text[NET_ADDR_TEXT_BYTES];
     const struct skein_addr *open_addr = NULL;
-    const char *flag = "--listen";
     if (config->allow_plaintext)
         return 0;
-    if (!net_addr_is_loopback(&config->node.listen))
-        open_addr = &config->node.listen;
-    if (!open_addr && config->metrics.on && !net_addr_is_loopback(&config->metrics.addr)) {
-        flag = "--metrics";
-        open_addr = &config->metrics.addr;
-    }
-    for (uint32_t i = 0; i < config->peers.count && !open_addr; i++) {
-        flag = "--peers";
+    for (uint32_t i = 0; i < config->peers.count && !open_addr; i++)
         if (!net_addr_is_loopback(&config->peers.list[i].addr))
             open_addr = &config->peers.list[i].addr;
-    }
     if (!open_addr)
         return 0;
-    snprintf(out_why, 256,
-             "%s: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
-             "you trust give --allow-plaintext",
-             flag, net_addr_format(open_addr, text));
+    snprintf(
+        out_why, 256,
+        "--peers: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
+        "you trust give --allow-plaintext",
+        net_addr_format(open_addr, text));
     return -SKEIN_EINVALID;
 }
 
@@ -313,5 +307,6 @@ serve_config_check(struct serve_config *config, char out_why[256])
     node->metrics_listen = config->metrics.addr;
     node->replica.peers = peers->list;
     node->replica.peer_count = peers->count;
-    return check_plaintext(config, out_why);
+    int rc = serve_access_check(config, out_why);
+    return rc < 0 ? rc : check_plaintext(config, out_why);
 }

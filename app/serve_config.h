@@ -27,7 +27,8 @@ struct serve_config {
     struct serve_metrics metrics;
     const char *io_properties; /* a file of skein iotune; NULL: none */
     struct skein_backend_options backend;
-    bool allow_plaintext; /* peers or clients that are not on loopback */
+    bool allow_plaintext;                     /* peers or clients that are not on loopback */
+    bool allow_unauthenticated, has_tls_port; /* app/serve_access.h */
 };
 
 extern const struct flags_command serve_command;

@@ -17,6 +17,9 @@ if build_tests
   subdir('gdb')
   subdir('inject')
   subdir('misuse')
+  if have_tls
+    subdir('tls')
+  endif
   # Beside a redis-server; skips when there is none.
   test('redis_compare', find_program('bash'), args: [files('redis_compare.sh'), skein_exe],
     suite: 'integration', timeout: 180, is_parallel: false)

@@ -50,7 +50,8 @@ enum skein_tls_failure {
     SKEIN_TLS_TIMEOUT,   /* the handshake took too long */
     SKEIN_TLS_OVERLOAD,  /* dropped as the slowest of too many unfinished handshakes */
     SKEIN_TLS_TOO_BIG,   /* the handshake exceeds SKEIN_TLS_HANDSHAKE_BYTES_MAX */
-    SKEIN_TLS_PROTOCOL,  /* the peer does not speak TLS, or broke its rules */
+    SKEIN_TLS_NOT_TLS,   /* the peer does not speak TLS */
+    SKEIN_TLS_PROTOCOL,  /* the peer broke the rules of TLS */
     SKEIN_TLS_VERSION,   /* no common TLS version, cipher or kind of credential */
     SKEIN_TLS_ALPN,      /* no common application protocol */
     SKEIN_TLS_NO_CERTIFICATE, /* the peer presented no certificate or key */

@@ -26,6 +26,7 @@ struct kv_caller {
     uint32_t count, next;
     struct kv_client *connection;
     struct skein_addr peer;
+    kv_caller_prepare_fn *prepare; /* may be NULL */
     uint64_t ttl_ms;
     enum replica_level level;
     uint64_t stale_ms;
@@ -63,6 +64,12 @@ kv_caller_open(struct kv_caller **out_caller, const struct skein_addr *addrs, ui
     *out_caller = caller;
 }
 
+void
+kv_caller_set_prepare(struct kv_caller *caller, kv_caller_prepare_fn *prepare)
+{
+    caller->prepare = prepare;
+}
+
 static void
 leave(struct kv_caller *caller)
 {
@@ -91,7 +98,15 @@ go_to(struct kv_caller *caller, const struct skein_addr *addr, uint64_t deadline
 {
     leave(caller);
     caller->peer = *addr;
-    int rc = kv_client_connect(&caller->connection, addr, soon(deadline_ns, CONNECT_NS));
+    int rc = skein_socket_connect(addr, soon(deadline_ns, CONNECT_NS));
+    if (rc >= 0) {
+        struct skein_stream *stream = skein_stream_from_socket(rc);
+        rc = caller->prepare ? caller->prepare(&stream, addr, soon(deadline_ns, ATTEMPT_NS)) : 0;
+        if (rc < 0)
+            skein_stream_close(stream);
+        else
+            caller->connection = kv_client_open(stream);
+    }
     if (rc < 0)
         explain(caller, skein_error_text(rc), strlen(skein_error_text(rc)));
     return rc;
@@ -141,9 +156,9 @@ is_passing(const struct kv_reply *reply)
     return false;
 }
 
-/* A session to write in. 0; 1: not now; -SKEIN_EPROTO. */
+/* A session to write in. 0; 1: not now, or (@out_reply set) not permitted; -SKEIN_EPROTO. */
 static int
-ensure_session(struct kv_caller *caller, uint64_t deadline_ns)
+ensure_session(struct kv_caller *caller, uint64_t deadline_ns, struct kv_reply *out_reply)
 {
     char ttl[24];
     const char *const argv[] = {"SKEIN", "SESSION", "OPEN", ttl};
@@ -153,6 +168,11 @@ ensure_session(struct kv_caller *caller, uint64_t deadline_ns)
     snprintf(ttl, sizeof(ttl), "%" PRIu64, caller->ttl_ms);
     if (ask(caller, 4, argv, deadline_ns, &reply) < 0)
         return 1;
+    if (begins_with(&reply, "NOAUTH") || begins_with(&reply, "NOPERM") ||
+        begins_with(&reply, "NOTLS")) {
+        *out_reply = reply;
+        return 1;
+    }
     int rc = is_passing(&reply) ? 1 : -SKEIN_EPROTO;
     if (reply.type == KV_REPLY_BULK && reply.text.count == ID_DIGITS) {
         memcpy(caller->session, reply.text.data, ID_DIGITS);
@@ -256,7 +276,7 @@ attempt(struct kv_caller *caller, struct call *call, struct kv_reply *out_reply,
 {
     if (!caller->connection) {
         int rc = connect_next(caller, call->deadline_ns);
-        caller->refused = rc == -ECONNREFUSED ? caller->refused + 1 : 0;
+        caller->refused = rc == -ECONNREFUSED || rc == -EACCES ? caller->refused + 1 : 0;
         if (caller->attempts == 0 && caller->refused >= caller->count) {
             *out_rc = rc;
             return VERDICT_DONE;
@@ -270,7 +290,11 @@ attempt(struct kv_caller *caller, struct call *call, struct kv_reply *out_reply,
         return out_reply->type == KV_REPLY_ERROR ? VERDICT_DONE : VERDICT_AGAIN;
     }
     if (call->kind == KV_WRITE) {
-        *out_rc = ensure_session(caller, soon(call->deadline_ns, call->attempt_ns));
+        *out_rc = ensure_session(caller, soon(call->deadline_ns, call->attempt_ns), out_reply);
+        if (out_reply->type == KV_REPLY_ERROR) {
+            *out_rc = 0;
+            return VERDICT_DONE;
+        }
         if (*out_rc != 0)
             return *out_rc < 0 ? VERDICT_DONE : VERDICT_AGAIN;
         if (call->sequence == 0)

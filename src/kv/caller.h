@@ -31,6 +31,12 @@ struct kv_caller;
 void kv_caller_open(struct kv_caller **out_caller, const struct skein_addr *addrs, uint32_t count,
                     uint64_t session_ttl_ms);
 
+/* Prepares a new connection, such as with TLS and AUTH, and may replace *@stream. -EACCES means
+ * that the node and we do not accept each other, which counts like a refused connection. */
+typedef int kv_caller_prepare_fn(struct skein_stream **stream, const struct skein_addr *addr,
+                                 uint64_t deadline_ns);
+void kv_caller_set_prepare(struct kv_caller *caller, kv_caller_prepare_fn *prepare);
+
 /* kv_caller_read_level - reads are at @level from now on. @stale_ms: for REPLICA_STALE. Before the
  * first call; a node that refuses the level answers the read by its error. */
 void kv_caller_read_level(struct kv_caller *caller, enum replica_level level, uint64_t stale_ms);

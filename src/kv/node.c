@@ -67,6 +67,7 @@ open_face(struct kv_node *node, char out_why[512])
     struct kv_face_options face = {.replica = node->replica,
                                    .group_count = group_count,
                                    .listen = options->listen,
+                                   .access = options->access,
                                    .limits = options->limits,
                                    .command_timeout_ns = options->command_timeout_ns,
                                    .send_timeout_ns = 60 * SECOND_NS,
@@ -92,8 +93,12 @@ static void
 advertise(struct kv_node *node)
 {
     struct skein_addr addr = node->options.advertise;
+    const struct kv_face *face = node->face;
+    /* Where only the TLS port faces the network, that is the one that clients can use. */
+    bool tls = face->access.tls && net_addr_is_loopback(&face->addr) &&
+               !net_addr_is_loopback(&face->tls_addr);
     if (addr.port == 0)
-        addr = node->face->addr;
+        addr = tls ? face->tls_addr : face->addr;
     if (!net_addr_is_unspecified(&addr))
         replica_advertise(node->replica, &addr);
 }
@@ -166,6 +171,12 @@ struct skein_addr
 kv_node_addr(const struct kv_node *node)
 {
     return node->face->addr;
+}
+
+struct skein_addr
+kv_node_tls_addr(const struct kv_node *node)
+{
+    return node->face->tls_addr;
 }
 
 struct skein_addr

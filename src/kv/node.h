@@ -7,6 +7,7 @@
 
 #include "skein/fiber.h"
 #include "kv/machine/machine.h"
+#include "kv/server/access.h"
 #include "obs/log.h"
 #include "replica/replica.h"
 
@@ -35,6 +36,7 @@ struct kv_node_options {
     bool allow_plaintext;         /* peers that are not on loopback may be added */
     bool metrics;                 /* serve them over HTTP (kv/server/scrape.h) on ... */
     struct skein_addr metrics_listen;
+    struct kv_access_options access; /* TLS and passwords for clients */
 };
 /* kv_node_options_init - the defaults. */
 void kv_node_options_init(struct kv_node_options *options);
@@ -50,6 +52,8 @@ int kv_node_open(struct kv_node **out_node, const struct kv_node_options *option
 struct replica *kv_node_replica(struct kv_node *node);
 /* kv_node_addr - where clients connect. */
 struct skein_addr kv_node_addr(const struct kv_node *node);
+/* kv_node_tls_addr - where clients connect with TLS; all zeros if there is no such port. */
+struct skein_addr kv_node_tls_addr(const struct kv_node *node);
 /* kv_node_metrics_addr - where metrics are served; all zeros: nowhere. */
 struct skein_addr kv_node_metrics_addr(const struct kv_node *node);
 /* kv_node_wait - park until the replica failed (its code; why in @out_why) or the fiber is

@@ -215,7 +215,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
 {
     const struct kv_resp *parser = &conn->parser;
     const struct kv_command *command = kv_command_find(parser->argv[0]);
-    bool arity_ok = command && kv_command_arity_ok(command, parser->argc);
+    bool permitted = conn->user.rights == KV_RIGHTS_ADMIN || kv_conn_permit(conn, &command);
+    bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok)
         command = kv_conn_script(conn, command);
     conn->commands++;
@@ -225,7 +226,9 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     if (arity_ok && command->kind != KV_LOCAL && !conn->multi.open)
         return handle_data(conn, turn, command);
     int rc = end_turn(conn, turn);
-    if (rc == 0)
+    if (rc == 0 && !permitted)
+        kv_conn_deny(conn, command);
+    else if (rc == 0)
         rc = carry_out(conn, command, arity_ok);
     if (rc < 0)
         return rc;
@@ -261,6 +264,8 @@ handle_received(struct kv_conn *conn)
         conn->closing = true;
         kv_reply_error(conn_buffer_out(conn), conn->parser.error);
     }
+    if (rc == 0 && !conn->closing && (conn->guest_until_ns || conn->commands == 0))
+        kv_conn_check_input(conn);
     return rc < 0 ? rc : send_pending(conn);
 }
 
@@ -275,11 +280,12 @@ receive(struct kv_conn *conn)
         return send_pending(conn) < 0 ? rc : 0;
     }
     bool big = conn_buffer_is_big(conn);
+    uint64_t deadline_ns = conn->guest_until_ns ? conn->guest_until_ns : SKEIN_NEVER;
     conn->receiving = true;
     ssize_t n =
         skein_stream_read(conn->stream, conn->in + conn->in_end, conn->in_capacity - conn->in_end,
-                          big ? skein_deadline_in(SECOND_NS) : SKEIN_NEVER);
-    if (n == -SKEIN_ETIMEDOUT) {
+                          big ? skein_deadline_in(SECOND_NS) : deadline_ns);
+    if (n == -SKEIN_ETIMEDOUT && big && !conn->closing) {
         conn->receiving = false;
         conn_buffer_shrink(conn);
         rc = conn_buffer_room(conn);
@@ -287,9 +293,10 @@ receive(struct kv_conn *conn)
             return rc;
         conn->receiving = true;
         n = skein_stream_read(conn->stream, conn->in + conn->in_end,
-                              conn->in_capacity - conn->in_end, SKEIN_NEVER);
+                              conn->in_capacity - conn->in_end, deadline_ns);
     }
     conn->receiving = false;
+    conn->face->access.guest_drop_count += n == -SKEIN_ETIMEDOUT && conn->guest_until_ns;
     if (n > 0) {
         conn->in_end += (size_t)n;
         conn->face->stats.input_bytes += (uint64_t)n;
@@ -324,29 +331,33 @@ conn_main(void *arg)
     struct kv_conn *conn = arg;
     struct kv_face *face = conn->face;
     ssize_t n = 1;
-    int rc = 0;
+    int rc = kv_conn_secure(conn);
     while (!conn->closing && !face->stopping && rc == 0 && (n = receive(conn)) > 0)
         rc = handle_received(conn);
     if (rc == 0 && n > 0)
         linger(conn);
     skein_stream_close(conn->stream);
+    kv_conn_leave_guests(conn);
+    face->access.leaving_count -= conn->dropped;
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     conn_buffer_deinit(conn);
     kv_resp_deinit(&conn->parser);
     face->conn_count--;
-    skein_acceptor_release(&face->acceptor);
+    skein_acceptor_release(kv_face_acceptor(face, conn->tls));
     list_remove(&conn->link);
     list_push_back(&face->done, &conn->link);
     skein_wake_one(&face->reaper_q);
 }
 
 int
-kv_conn_open(struct kv_face *face, struct skein_stream *stream, const struct skein_addr *peer)
+kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
+             const struct skein_addr *peer)
 {
     struct kv_conn *conn = mem_zalloc(sizeof(*conn));
     conn->face = face;
     conn->stream = stream;
+    conn->tls = tls;
     conn->peer = *peer;
     conn->opened_ns = conn->active_ns = skein_coarse_now_ns();
     kv_resp_init(&conn->parser, face->options.query_bytes_max);
@@ -356,6 +367,7 @@ kv_conn_open(struct kv_face *face, struct skein_stream *stream, const struct ske
         mem_free(conn);
         return rc;
     }
+    kv_conn_log_out(conn);
     conn->id = ++face->next_id;
     face->conn_count++;
     list_push_back(&face->conns, &conn->link);

@@ -73,6 +73,13 @@ struct kv_conn {
     const struct kv_command *last; /* the newest one that is known; NULL: none */
     struct skein_addr peer;
     struct skein_stream *stream;
+    /* Its access (kv/server/access.h). */
+    struct kv_user user;
+    struct skein_list guest_link;
+    uint64_t guest_until_ns; /* 0: it is no guest */
+    uint32_t refusal_count;
+    bool tls, dropped;
+
     bool receiving;           /* waits for a command: may be cancelled without harm */
     bool closing;             /* close when the replies are sent */
     enum replica_level level; /* of its reads: SKEIN READ */
@@ -104,7 +111,7 @@ int kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct byte
 
 /* kv_conn_open - a connection on @stream, with its fiber. **Ownership**: takes @stream on success.
  * **Returns** as skein_spawn. */
-int kv_conn_open(struct kv_face *face, struct skein_stream *stream,
+int kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
                  const struct skein_addr *peer) SKEIN_MUST_CHECK;
 
 /* What is known of the batches under construction in face->batches. */
@@ -186,6 +193,8 @@ bool kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command,
 bool kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_exec - one reply into the buffer. Suspends. */
 void kv_conn_exec(struct kv_conn *conn);
+/* kv_conn_multi_spoil - make EXEC refuse the open transaction. */
+void kv_conn_multi_spoil(struct kv_conn *conn);
 /* kv_conn_multi_reset - no transaction. */
 void kv_conn_multi_reset(struct kv_conn *conn);
 

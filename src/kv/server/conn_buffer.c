@@ -48,7 +48,7 @@ conn_buffer_room(struct kv_conn *conn)
     bool filled = conn->in_end == conn->in_capacity;
     compact(conn);
     bool full = conn->in_end == conn->in_capacity;
-    if (!filled || (!full && conn->in_capacity >= IN_BYTES_TOGETHER))
+    if (!filled || (!full && (conn->in_capacity >= IN_BYTES_TOGETHER || conn->guest_until_ns)))
         return 0;
     int rc = grow(conn);
     return full ? rc : 0;

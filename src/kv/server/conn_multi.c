@@ -22,8 +22,8 @@ kv_conn_multi_reset(struct kv_conn *conn)
 }
 
 /* The batch is of no use any more: its memory is given back before EXEC comes. */
-static void
-spoil(struct kv_conn *conn)
+void
+kv_conn_multi_spoil(struct kv_conn *conn)
 {
     kv_conn_multi_reset(conn);
     conn->multi.open = conn->multi.spoilt = true;
@@ -72,13 +72,13 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     struct kv_conn_multi *multi = &conn->multi;
     int group = kv_route_one(kv_route(command, argv, argc, conn->face->group_count));
     if (kv_conn_too_new(conn, argv, argc)) {
-        spoil(conn);
+        kv_conn_multi_spoil(conn);
         return;
     }
     const char *why = refusal(conn, batch_bytes(argv, argc), group);
     if (why) {
         kv_reply_error(conn_buffer_out(conn), why);
-        spoil(conn);
+        kv_conn_multi_spoil(conn);
         return;
     }
     kv_reply_simple(conn_buffer_out(conn), "QUEUED");
@@ -125,7 +125,7 @@ kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool
         kv_reply_wrong_arity(conn_buffer_out(conn), command);
     else
         kv_reply_error(conn_buffer_out(conn), "ERR Command not allowed inside a transaction");
-    spoil(conn);
+    kv_conn_multi_spoil(conn);
     return true;
 }
 

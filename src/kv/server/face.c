@@ -20,50 +20,64 @@
 #define REFUSE_NS (100 * MS_NS)
 
 static void
-refuse(struct kv_face *face, struct skein_stream *stream, const char *text)
+refuse(struct kv_face *face, struct skein_stream *stream, bool tls, const char *text)
 {
     face->stats.rejected++;
-    int rc = skein_stream_write(stream, text, strlen(text), skein_deadline_in(REFUSE_NS));
+    /* Telling a TLS client why would cost a handshake. */
+    int rc = tls ? 0 : skein_stream_write(stream, text, strlen(text), skein_deadline_in(REFUSE_NS));
     if (rc < 0)
         obs_log(OBS_DEBUG, "kv", "client refused unheard", "error=%s", skein_error_name(rc));
     skein_stream_close(stream);
-    skein_acceptor_release(&face->acceptor);
+    skein_acceptor_release(kv_face_acceptor(face, tls));
 }
 
 static void
-welcome(struct kv_face *face, struct skein_stream *stream, const struct skein_addr *peer)
+welcome(struct kv_face *face, struct skein_stream *stream, bool tls, const struct skein_addr *peer)
 {
-    if (face->conn_count >= face->options.client_count_max) {
-        refuse(face, stream, "-ERR max number of clients reached\r\n");
+    bool full = face->conn_count - face->access.leaving_count >= face->options.client_count_max;
+    if (full && !kv_access_drop_guest(face)) {
+        refuse(face, stream, tls, "-ERR max number of clients reached\r\n");
         return;
     }
-    int rc = kv_conn_open(face, stream, peer);
+    int rc = kv_conn_open(face, stream, tls, peer);
     if (rc < 0) {
         obs_log(OBS_WARN, "kv", "client refused", "error=%s", skein_error_name(rc));
-        refuse(face, stream, "-ERR this node cannot serve more clients\r\n");
+        refuse(face, stream, tls, "-ERR this node cannot serve more clients\r\n");
         return;
     }
     face->stats.connections++;
 }
 
 static void
-listener_main(void *arg)
+accept_clients(struct kv_face *face, bool tls)
 {
-    struct kv_face *face = arg;
+    struct skein_acceptor *acceptor = kv_face_acceptor(face, tls);
     struct skein_addr peer;
     int handle;
-    while ((handle = skein_acceptor_accept(&face->acceptor, &peer, SKEIN_NEVER)) >= 0) {
+    while ((handle = skein_acceptor_accept(acceptor, &peer, SKEIN_NEVER)) >= 0) {
         if (!face->stopping) {
-            welcome(face, skein_stream_from_socket(handle), &peer);
+            welcome(face, skein_stream_from_socket(handle), tls, &peer);
             continue;
         }
         /* It came before the cancellation did. */
-        skein_acceptor_release(&face->acceptor);
+        skein_acceptor_release(acceptor);
         skein_close(handle);
     }
     if (handle != -SKEIN_ECANCELED)
         obs_log(OBS_ERROR, "kv", "no more clients are accepted", "error=%s",
                 skein_error_name(handle));
+}
+
+static void
+listener_main(void *face)
+{
+    accept_clients(face, false);
+}
+
+static void
+tls_listener_main(void *face)
+{
+    accept_clients(face, true);
 }
 
 static void
@@ -97,27 +111,50 @@ draw_run_id(struct kv_face *face)
 }
 
 static int
-begin_listening(struct kv_face *face, char out_why[512])
+begin_listening(struct kv_face *face, bool tls, char out_why[512])
 {
-    char text[NET_ADDR_TEXT_BYTES];
-    net_addr_format(&face->options.listen, text);
-    int handle = net_listen(&face->options.listen, BACKLOG);
+    const struct skein_addr *wanted =
+        tls ? &face->options.access.tls_listen : &face->options.listen;
+    char text[NET_ADDR_TEXT_BYTES], fix[80];
+    net_addr_format(wanted, text);
+    int handle = net_listen(wanted, BACKLOG);
     if (handle < 0) {
-        snprintf(
-            out_why, 512, "cannot listen for clients on %s: %s%s", text, skein_error_text(handle),
-            handle == -EADDRINUSE ? "; stop the program that has it, or choose another --listen"
-                                  : "");
+        snprintf(fix, sizeof(fix), "; stop the program that has it, or choose another %s",
+                 tls ? "--tls-listen" : "--listen");
+        snprintf(out_why, 512, "cannot listen for clients on %s: %s%s", text,
+                 skein_error_text(handle), handle == -EADDRINUSE ? fix : "");
         return handle;
     }
-    int rc = skein_socket_local_addr(handle, &face->addr);
-    if (rc < 0) {
+    skein_acceptor_init(kv_face_acceptor(face, tls), handle, UINT32_MAX);
+    int rc = skein_socket_local_addr(handle, tls ? &face->tls_addr : &face->addr);
+    if (rc < 0)
         snprintf(out_why, 512, "cannot read the address of the socket on %s: %s", text,
                  skein_error_text(rc));
-        skein_close(handle);
+    return rc;
+}
+
+static int
+start(struct kv_face *face, char out_why[512])
+{
+    bool plain = !face->options.access.tls_only;
+    face->acceptor.listener = face->tls_acceptor.listener = -1;
+    int rc = kv_access_open(face, out_why);
+    if (rc == 0 && plain)
+        rc = begin_listening(face, false, out_why);
+    if (rc == 0 && face->access.tls)
+        rc = begin_listening(face, true, out_why);
+    if (rc < 0)
         return rc;
-    }
-    skein_acceptor_init(&face->acceptor, handle, UINT32_MAX);
-    return 0;
+    if (!plain)
+        face->addr = face->tls_addr;
+    rc = skein_spawn(&face->scope, "reaper", reaper_main, face, SKEIN_STACK_SMALL);
+    if (rc == 0 && plain)
+        rc = skein_spawn(&face->scope, "listener", listener_main, face, SKEIN_STACK_SMALL);
+    if (rc == 0 && face->access.tls)
+        rc = skein_spawn(&face->scope, "tls-listener", tls_listener_main, face, SKEIN_STACK_SMALL);
+    if (rc < 0)
+        snprintf(out_why, 512, "cannot start serving clients: %s", skein_error_text(rc));
+    return rc;
 }
 
 static void
@@ -127,7 +164,11 @@ end_fibers(struct kv_face *face)
     skein_wake_all(&face->reaper_q);
     skein_scope_cancel(&face->scope);
     skein_scope_join(&face->scope);
-    skein_close(face->acceptor.listener);
+    if (face->acceptor.listener >= 0)
+        skein_close(face->acceptor.listener);
+    if (face->tls_acceptor.listener >= 0)
+        skein_close(face->tls_acceptor.listener);
+    kv_access_close(face);
 }
 
 int
@@ -145,17 +186,8 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     list_init(&face->done);
     draw_run_id(face);
     kv_face_metrics_open(face);
-    int rc = begin_listening(face, out_why);
+    int rc = start(face, out_why);
     if (rc < 0) {
-        kv_face_metrics_close(face);
-        mem_free(face);
-        return rc;
-    }
-    rc = skein_spawn(&face->scope, "reaper", reaper_main, face, SKEIN_STACK_SMALL);
-    if (rc == 0)
-        rc = skein_spawn(&face->scope, "listener", listener_main, face, SKEIN_STACK_SMALL);
-    if (rc < 0) {
-        snprintf(out_why, 512, "cannot start serving clients: %s", skein_error_text(rc));
         end_fibers(face);
         kv_face_metrics_close(face);
         mem_free(face);
@@ -163,6 +195,12 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     }
     *out_face = face;
     return 0;
+}
+
+struct skein_acceptor *
+kv_face_acceptor(struct kv_face *face, bool tls)
+{
+    return tls ? &face->tls_acceptor : &face->acceptor;
 }
 
 struct replica *

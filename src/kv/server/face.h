@@ -10,6 +10,7 @@
 #include "core/backend.h"
 #include "skein/fiber.h"
 #include "kv/command/batch.h"
+#include "kv/server/access.h"
 #include "kv/server/face_metrics.h"
 #include "kv/script/script_cache.h"
 #include "kv/route.h"
@@ -49,6 +50,7 @@ struct kv_face_options {
     uint64_t query_bytes_max;
     bool advertised;      /* SKEIN LEADER names the leader: every key is its group's */
     bool allow_plaintext; /* peers that are not on loopback may be added */
+    struct kv_access_options access;
 };
 
 struct kv_face_stats {
@@ -76,8 +78,11 @@ struct kv_face {
     uint64_t query_bytes;    /* held by all receive buffers */
     uint64_t reply_bytes;    /* of all replies being sent */
     uint64_t second, second_commands;
-    struct skein_acceptor acceptor; /* without a limit: who is too many is told so */
-    struct skein_addr addr;
+    struct skein_acceptor acceptor;     /* without a limit: who is too many is told so */
+    struct skein_addr addr;             /* of the TLS port if there is no other */
+    struct skein_acceptor tls_acceptor; /* if access.tls is set */
+    struct skein_addr tls_addr;
+    struct kv_access access;
     bool stopping;
     bool reaper_ends;
     char run_id[41];
@@ -99,6 +104,7 @@ int kv_face_open(struct kv_face **out_face, const struct kv_face_options *option
 void kv_face_stop_accepting(struct kv_face *face);
 /* kv_face_stop - both phases, then free. **Runs on** a fiber, suspends, also a cancelled one. */
 void kv_face_stop(struct kv_face *face, uint64_t deadline_ns);
+struct skein_acceptor *kv_face_acceptor(struct kv_face *face, bool tls);
 /* kv_face_group - the replica of @group, below face->group_count. */
 struct replica *kv_face_group(const struct kv_face *face, uint32_t group);
 /* kv_face_edition - of commands that every node reads, in every group (kv/edition.h). */

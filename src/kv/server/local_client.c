@@ -20,7 +20,7 @@ put_client(struct wire_writer *text, const struct kv_conn *conn, uint64_t now_ns
     size_t out_bytes = conn_buffer_pending(conn);
     size_t held_bytes = conn->in_capacity + conn->out.capacity + multi->batch.capacity;
     net_addr_format(&conn->peer, peer);
-    net_addr_format(&conn->face->addr, local);
+    net_addr_format(conn->tls ? &conn->face->tls_addr : &conn->face->addr, local);
     kv_local_printf(text,
                     "id=%" PRIu64 " addr=%s laddr=%s name=%s age=%" PRIu64 " idle=%" PRIu64
                     " flags=%c db=0 sub=0 psub=0 ssub=0",
@@ -33,10 +33,11 @@ put_client(struct wire_writer *text, const struct kv_conn *conn, uint64_t now_ns
                     conn->in_capacity - conn->in_end, multi->batch.count, out_bytes,
                     conn->out.capacity, held_bytes);
     kv_local_printf(text,
-                    " events=%s cmd=%s user=default redir=-1 resp=%d lib-name=%s lib-ver=%s"
+                    " events=%s cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s"
                     " tot-cmds=%" PRIu64 "\n",
                     conn->receiving ? "r" : "", conn->last ? conn->last->name : "NULL",
-                    conn->resp3 ? 3 : 2, conn->lib_name, conn->lib_version, conn->commands);
+                    conn->user.name, conn->resp3 ? 3 : 2, conn->lib_name, conn->lib_version,
+                    conn->commands);
 }
 
 static void

@@ -29,7 +29,7 @@ static const struct setting settings[] = {
     {"maxmemory-policy", "noeviction"},
     {"port", NULL},
     {"proto-max-bulk-len", NULL},
-    {"requirepass", ""},
+    {"requirepass", NULL},
     {"save", ""},
     {"timeout", "0"},
 };
@@ -40,6 +40,8 @@ setting_value(const struct kv_face *face, const struct setting *setting,
 {
     if (setting->value)
         return setting->value;
+    if (strcmp(setting->name, "requirepass") == 0)
+        return face->access.users.count > 0 ? "(hidden)" : "";
     struct skein_log_levels levels = {.fallback = SKEIN_LOG_OFF};
     if (strcmp(setting->name, "loglevel") == 0) {
         (void)skein_log_get_levels(&levels);

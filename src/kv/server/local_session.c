@@ -110,6 +110,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     conn_buffer_speak(conn, false);
+    kv_conn_log_out(conn);
     conn->name[0] = 0;
     conn->level = REPLICA_LINEARIZABLE;
     conn->stale_ns = 0;
@@ -136,32 +137,19 @@ kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         kv_reply_simple(local->out, "OK");
 }
 
-/* The one user there is, who needs no password: as a Redis without users and passwords. */
-static bool
-is_user(const struct kv_arg *name)
-{
-    return name->count == 7 && memcmp(name->data, "default", 7) == 0;
-}
-
-static void
-wrong_user(struct kv_local *local)
-{
-    kv_reply_error(local->out, "WRONGPASS invalid username-password pair or user is disabled.");
-}
-
 void
 kv_local_auth(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
+    static const struct kv_arg nameless = {(const uint8_t *)KV_USER_DEFAULT,
+                                           sizeof(KV_USER_DEFAULT) - 1};
     if (argc > 3)
         kv_reply_error(local->out, "ERR syntax error");
-    else if (argc == 3 && is_user(&argv[1]))
-        kv_reply_simple(local->out, "OK");
-    else if (argc == 3)
-        wrong_user(local);
-    else
+    else if (argc == 2 && local->face->access.users.count == 0)
         kv_reply_error(local->out,
                        "ERR AUTH <password> called without any password configured for the "
                        "default user. Are you sure your configuration is correct?");
+    else if (kv_conn_log_in(local->conn, argc == 3 ? argv[1] : nameless, argv[argc - 1]))
+        kv_reply_simple(local->out, "OK");
 }
 
 /* "*3" with another kind. */
@@ -244,10 +232,8 @@ kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
     for (uint32_t i = 2; i < argc; i++) {
         if (kv_local_is(&argv[i], "auth") && i + 2 < argc) {
-            if (!is_user(&argv[i + 1])) {
-                wrong_user(local);
+            if (!kv_conn_log_in(local->conn, argv[i + 1], argv[i + 2]))
                 return;
-            }
             i += 2;
             continue;
         }
@@ -262,6 +248,10 @@ kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                        "special characters.");
             return;
         }
+    }
+    if (local->conn->user.rights == KV_RIGHTS_NONE) {
+        kv_conn_deny(local->conn, NULL);
+        return;
     }
     if (name)
         kv_local_set_name(local->conn->name, name);

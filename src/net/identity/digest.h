@@ -6,9 +6,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Cryptographic hashes. They need the `tls` feature; digest_equal does not. */
+/* Cryptographic hashes. */
 
 #define DIGEST_BYTES 32
+
+/* digest_available - false in a build without the `tls` feature, where hashing ends the process. */
+bool digest_available(void);
 
 void digest_sha256(const void *data, size_t count, uint8_t out_digest[DIGEST_BYTES]);
 void digest_hmac_sha256(const void *key, size_t key_bytes, const void *data, size_t count,

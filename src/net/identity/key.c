@@ -35,6 +35,12 @@ must(int gnutls_code)
         mem_exhausted(gnutls_strerror(gnutls_code));
 }
 
+bool
+digest_available(void)
+{
+    return true;
+}
+
 void
 digest_sha256(const void *data, size_t count, uint8_t out_digest[DIGEST_BYTES])
 {

@@ -8,6 +8,12 @@
 #include "net/identity/digest.h"
 #include "skein/tls.h"
 
+bool
+digest_available(void)
+{
+    return false;
+}
+
 void
 digest_sha256(const void *data, size_t count, uint8_t out_digest[DIGEST_BYTES])
 {

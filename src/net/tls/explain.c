@@ -42,6 +42,7 @@ code_of(enum skein_tls_failure failure)
         return -SKEIN_EBUSY;
     case SKEIN_TLS_TOO_BIG:
         return -SKEIN_ETOOBIG;
+    case SKEIN_TLS_NOT_TLS:
     case SKEIN_TLS_PROTOCOL:
     case SKEIN_TLS_VERSION:
     case SKEIN_TLS_ALPN:

@@ -11,6 +11,7 @@ skein_tls_failure_name(enum skein_tls_failure failure)
         [SKEIN_TLS_TIMEOUT] = "timeout",
         [SKEIN_TLS_OVERLOAD] = "overload",
         [SKEIN_TLS_TOO_BIG] = "too_big",
+        [SKEIN_TLS_NOT_TLS] = "not_tls",
         [SKEIN_TLS_PROTOCOL] = "protocol",
         [SKEIN_TLS_VERSION] = "version",
         [SKEIN_TLS_ALPN] = "alpn",

@@ -178,7 +178,7 @@ step(struct handshake *h)
         return rc;
     if (s->pulled_bytes == 0 && s->in.end > 0 && s->in.data[0] != RECORD_HANDSHAKE &&
         s->in.data[0] != RECORD_ALERT)
-        return tls_session_fail(&s->session, SKEIN_TLS_PROTOCOL,
+        return tls_session_fail(&s->session, SKEIN_TLS_NOT_TLS,
                                 "the peer does not speak TLS on this port");
     int code;
     do

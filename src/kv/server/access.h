@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_ACCESS_H
+#define KV_ACCESS_H
+
+#include "kv/server/users.h"
+#include "skein/fiber.h"
+#include "skein/tls.h"
+
+/*
+ * Who may use a node's client ports: the TLS context and the users, both read from files that are
+ * checked for changes once a second (access.c), and the rules for a connection (conn_access.c).
+ *
+ * A connection is a guest until it has finished its TLS handshake and, if there are users,
+ * authenticated. A guest gets one small buffer, a limited time and a limited number of errors, and
+ * gives up its place when the server is full.
+ */
+
+#define KV_GUEST_COMMAND_BYTES_MAX 4095
+#define KV_GUEST_REFUSALS_MAX 32
+#define KV_GUEST_NS UINT64_C(60000000000)
+
+/* All texts are borrowed, and NULL if not given. */
+struct kv_access_options {
+    const char *password, *password_file; /* of the user "default" */
+    const char *users_file;
+    const char *tls_certificate_file; /* there is a TLS port if this is set */
+    const char *tls_key_file, *tls_client_ca_file, *tls_crl_file;
+    struct skein_addr tls_listen;
+    bool tls_only; /* there is no plaintext port */
+    bool allow_tls12;
+};
+
+struct kv_access {
+    struct skein_tls *tls;    /* NULL without a TLS port */
+    struct kv_users users;    /* if empty, everybody is an admin */
+    struct skein_list guests; /* struct kv_conn, oldest first */
+    uint32_t leaving_count;   /* guests that were dropped to make room and have not ended yet */
+    uint64_t auth_failure_count, denied_count, guest_drop_count, reload_failure_count;
+    struct skein_tls_stats tls_stats; /* a copy for the metrics */
+
+    struct kv_users seen_users; /* the files as last read, if they were not applied */
+    bool tls_failing, users_failing;
+};
+
+struct kv_conn;
+struct kv_face;
+
+/* kv_access_open - read the files of face->options.access, and start watching them in face->scope.
+ * Suspends. **Returns** 0, or an error with a line in @out_why. Close it in either case. */
+int kv_access_open(struct kv_face *face, char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_access_close - after face->scope was joined. */
+void kv_access_close(struct kv_face *face);
+/* kv_access_drop_guest - close the oldest guest. False if there is none. */
+bool kv_access_drop_guest(struct kv_face *face);
+
+/* kv_conn_log_out - give the connection the rights of a new one. */
+void kv_conn_log_out(struct kv_conn *conn);
+/* kv_conn_log_in - false, with the error replied, if @name or @password is wrong. */
+bool kv_conn_log_in(struct kv_conn *conn, struct kv_arg name, struct kv_arg password);
+/* kv_conn_secure - run the TLS handshake, if the connection needs one. Suspends. */
+int kv_conn_secure(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_conn_permit - the command just parsed as it may run, which for a read-only user turns EVAL
+ * into EVAL_RO. False if it may not; then call kv_conn_deny, in the order of the replies. */
+bool kv_conn_permit(struct kv_conn *conn, const struct kv_command **command);
+void kv_conn_deny(struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_check_input - after the complete commands were handled: close a connection that sends TLS
+ * to a plain port, or is a guest beyond its limits. */
+void kv_conn_check_input(struct kv_conn *conn);
+/* kv_conn_end - close the connection, at once if it is idle, else after its current command. */
+void kv_conn_end(struct kv_conn *conn);
+/* kv_conn_leave_guests - does nothing if it is no guest. */
+void kv_conn_leave_guests(struct kv_conn *conn);
+
+#endif
