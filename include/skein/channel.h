@@ -72,12 +72,16 @@ int skein_channel_recv(struct skein_channel *channel, void *out_item,
 int skein_channel_try_send(struct skein_channel *channel, const void *item) SKEIN_MUST_CHECK;
 int skein_channel_try_recv(struct skein_channel *channel, void *out_item) SKEIN_MUST_CHECK;
 
-void skein_channel_close(struct skein_channel *channel); /* NULL disables this case */
+/*
+ * skein_channel_close - make waiting and future sends fail with -SKEIN_ECLOSED. Items in the
+ * channel can still be received. Idempotent.
+ */
+void skein_channel_close(struct skein_channel *channel);
 
 /* ---- select ---- */
 
 struct skein_select_case {
-    struct skein_channel *channel; /* NULL: this case never happens */
+    struct skein_channel *channel; /* NULL disables this case */
     bool send;                     /* false means receive */
     void *item;                    /* the source or destination; NULL discards a received item */
     int result;                    /* set in the chosen case: 0 or -SKEIN_ECLOSED */

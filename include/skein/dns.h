@@ -101,7 +101,17 @@ struct skein_dns_addresses {
     uint64_t ttl_ns; /* the remaining lifetime; UINT64_MAX if not from a server */
 };
 
-/* The host name, still to be resolved. */
+/*
+ * skein_dns_lookup - resolve @name to addresses. Suspends.
+ * **Returns** 0, or:
+ * - -SKEIN_ENOTFOUND: the name, or a record of that type, does not exist.
+ * - -SKEIN_ETIMEDOUT: the deadline passed, or no server answered in any round.
+ * - -SKEIN_EAGAIN: every server is unreachable or reported a failure, such as SERVFAIL or REFUSED.
+ * - -SKEIN_EPROTO: there are too many aliases, or an answer over TCP is malformed.
+ * - -SKEIN_EBUSY: query_count_max queries are in flight.
+ * - -SKEIN_EINVALID: @name is not a valid name.
+ * - -SKEIN_ECANCELED: the fiber was cancelled.
+ */
 int skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family,
                      struct skein_dns_addresses *out_addresses,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
