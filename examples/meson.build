@@ -4,7 +4,8 @@
 install_data('01_echo_server.c', '02_chat.c', '03_parallel_hash.c', '04_load_balancer.c',
   '05_worker_pool.c', '06_simulate.c', '07_counter.c', '08_bank.c', '09_lock.c', 'three_nodes.h',
   install_dir: get_option('datadir') / 'doc/skein/examples')
-install_data('../docs/guide.md', install_dir: get_option('datadir') / 'doc/skein')
+install_subdir('../docs', strip_directory: true, exclude_directories: ['man'],
+  install_dir: get_option('datadir') / 'doc/skein')
 example_inc = include_directories('../include')
 example_load_balancer = executable('04_load_balancer', '04_load_balancer.c',
   include_directories: example_inc, dependencies: [net, core])

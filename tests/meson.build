@@ -8,6 +8,9 @@ if build_tests
     suite: ['unsanitized', 'long'], timeout: 180)
   test('man', find_program('bash'), args: [files('man_test.sh'), skein_exe, meson.project_source_root() / 'docs/man'],
     suite: 'program')
+  test('reference', find_program('bash'),
+    args: [files('reference_test.sh'), skein_exe, meson.project_source_root() / 'docs'],
+    suite: ['program', 'unsanitized'], timeout: 120)
   subdir('conformance')
   subdir('net')
   if have_quic
