@@ -1,11 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Programs of at most 120 lines that use nothing but include/skein; each is run by a test, and
-# installed as source. tests/install_test.sh compiles them from what is installed.
-install_data('01_echo_server.c', '02_chat.c', '03_parallel_hash.c', '04_load_balancer.c',
-  '05_worker_pool.c', '06_simulate.c', '07_counter.c', '08_bank.c', '09_lock.c', 'three_nodes.h',
-  install_dir: get_option('datadir') / 'doc/skein/examples')
-install_subdir('../docs', strip_directory: true, exclude_directories: ['man'],
-  install_dir: get_option('datadir') / 'doc/skein')
+# installed as source. tests/packaging/install_test.sh compiles them from what is installed.
 example_inc = include_directories('../include')
 example_load_balancer = executable('04_load_balancer', '04_load_balancer.c',
   include_directories: example_inc, dependencies: [net, core])
@@ -28,7 +23,7 @@ endforeach
 example_simulate = executable('06_simulate', '06_simulate.c', include_directories: example_inc,
   dependencies: [sim_user, core])
 
-if get_option('tests')
+if build_tests
   test('examples/simulate', find_program('bash'), args: [files('simulate_test.sh'), example_simulate],
     suite: 'program', protocol: 'exitcode', timeout: 120)
   test('examples/shards', find_program('bash'), args: [files('shards_test.sh'), meson.current_build_dir()],

@@ -2,8 +2,20 @@
 # What `make install` puts in place besides the program and the libraries.
 prefix = get_option('prefix')
 install_subdir('../include/skein', install_dir: get_option('includedir'))
-install_man(run_command('sh', '-c', 'ls "$1"/docs/man/*.?', '-', meson.project_source_root(),
-  check: true).stdout().strip().split('\n'))
+
+list_files = ['sh', '-c', 'cd "$1" && ls $2 | grep -v _test', '-', meson.current_source_dir()]
+doc_dir = get_option('datadir') / 'doc/skein'
+install_man(run_command(list_files, '../docs/man/*.?', check: true).stdout().split())
+install_subdir('../docs', strip_directory: true, exclude_directories: ['man'], install_dir: doc_dir)
+install_data(run_command(list_files, '../examples/*.[ch]', check: true).stdout().split(),
+  install_dir: doc_dir / 'examples')
+man3 = custom_target('man3', output: 'man3', depfile: 'man3.d',
+  command: [find_program('../tools/man-from-headers'), meson.project_version(),
+    meson.project_source_root() / 'include/skein', '@OUTPUT@', '@DEPFILE@'],
+  install: true, install_dir: get_option('mandir'))
+
+# Everything that has to be built for an installation, without tests and examples.
+alias_target('installable', skein_exe, libskein, libskein_sim, man3)
 
 systemd_dir = prefix / 'lib/systemd/system'
 foreach unit : ['skein@.service', 'skein-snapshot.service']
@@ -13,10 +25,21 @@ endforeach
 install_data('skein-snapshot.timer', install_dir: systemd_dir)
 
 pkgconfig = import('pkgconfig')
+# Requires.private would make a static link ask for our libraries' own dependencies too, which
+# distributions do not install with them.
+outside = []
+foreach one_or_more : libskein_deps
+  outside += one_or_more
+endforeach
+direct_libraries = []
+foreach library : outside
+  direct_libraries += library.type_name() != 'pkgconfig' ? library : run_command('pkg-config',
+    '--libs', library.name(), check: true).stdout().split()
+endforeach
 # The dynamic loader does not search other prefixes, so a program has to record where to look.
 rpath = prefix in ['/usr', '/usr/local'] ? [] : ['-Wl,-rpath,${libdir}']
 pkgconfig.generate(name: 'skein', extra_cflags: consumer_args,
-  libraries: ['-L${libdir}', '-lskein', '-pthread'] + rpath, libraries_private: libskein_deps,
+  libraries: ['-L${libdir}', '-lskein', '-pthread'] + rpath, libraries_private: direct_libraries,
   description: 'Shard-per-core runtime, networking, messaging and Raft consensus')
 pkgconfig.generate(name: 'skein-sim', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-sim'],

@@ -1,13 +1,13 @@
 #!/bin/bash
 # Goal: the systemd units that are installed are ones systemd takes, and what they run works: a
 # backup is made and checked, an old one is removed, and a failed one removes nothing.
-#   tests/units_test.sh SKEIN UNIT_DIR
+#   tests/packaging/units_test.sh SKEIN UNIT_DIR
 # UNIT_DIR: where the build put the units. systemd itself is asked only where it is installed.
 # Exit status: 0 when all holds, else 1.
 set -uo pipefail
 skein=$(realpath "$1")
 units=$2
-packaging=$(cd "$(dirname "$0")/../packaging" && pwd)
+packaging=$(cd "$(dirname "$0")/../../packaging" && pwd)
 dir=$(mktemp -d)
 pid=
 
