@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+# Goal: what was written against release 0.1.0 goes on working. The programs compile with pkg-config's flags and pass; each
+# name of the lists is still there (new ones are welcome), and each function can be linked.
+#   PREFIX=where/make/install/put/it check-api.sh        ports: see nodes.py, and $COMPAT_PORT + 10 to 13
+# Exit status: 0 when all holds, else 1. The last line is the result.
+set -u
+prefix=$(cd "${1:-${PREFIX:?the installation to check}}" && pwd) || exit 1
+here=$(cd "$(dirname "$0")" && pwd)
+dir=$(mktemp -d)
+trap 'rm -rf "$dir"' EXIT
+pc=$(find "$prefix" -name skein.pc -print -quit)
+[ -n "$pc" ] || { echo "FAILED: no skein.pc in $prefix"; exit 1; }
+export LC_ALL=C SKEIN=$prefix/bin/skein PKG_CONFIG_PATH=${pc%/*} LD_LIBRARY_PATH=${pc%/*/*}
+faults=0 programs=0 passed=0 names=0 kept=0
+fault() { echo "FAULT $*"; faults=$((faults + 1)); }
+build() { # SOURCE PROGRAM PACKAGE
+    local flags
+    read -ra flags < <(pkg-config --cflags --libs "$3")
+    cc -std=gnu11 -Werror=implicit-function-declaration -Werror=incompatible-pointer-types -Werror=int-conversion \
+        -o "$2" "$1" "${flags[@]}" >"$dir/out" 2>&1
+}
+
+for source in "$here"/programs/*.c; do
+    name=$(basename "$source" .c) package=skein programs=$((programs + 1))
+    grep -q skein/sim.h "$source" && package=skein-sim
+    mkdir "$dir/$name"
+    if ! build "$source" "$dir/program" $package; then
+        fault "$name does not build: $(grep -m 2 -E 'error|undefined' "$dir/out")"
+    elif (cd "$dir/$name" && timeout -s KILL 120 ../program $((${COMPAT_PORT:-7560} + 10))) >"$dir/out" 2>&1; then
+        passed=$((passed + 1))
+    else
+        fault "$name: status $?: $(tail -n 2 "$dir/out")"
+    fi
+done
+
+{
+    for header in "$prefix"/include/skein/*.h; do echo "#include <skein/${header##*/}>"; done
+    echo 'void (*const all[])(void) = {'
+    sed 's/.*/(void (*)(void))&,/' "$here/functions.txt"
+    echo '}; int main(void) { return 0; }'
+} >"$dir/all.c"
+build "$dir/all.c" "$dir/program" skein-sim || fault "not every function links: $(grep -m 2 -E 'error|undefined' "$dir/out")"
+
+python3 -B "$here/names.py" "$prefix" "$dir" 2>"$dir/out" || fault "names.py: $(tail -n 1 "$dir/out")"
+for list in functions flags commands info-fields metrics; do
+    [ -s "$here/$list.txt" ] || { fault "no $list.txt"; continue; }
+    touch "$dir/$list.txt"
+    gone=$(comm -23 <(sort "$here/$list.txt") <(sort "$dir/$list.txt"))
+    count=$(wc -l <"$here/$list.txt")
+    names=$((names + count)) kept=$((kept + count - $(grep -c . <<<"$gone")))
+    [ -z "$gone" ] || fault "$list.txt, gone: $(head -n 10 <<<"$gone" | paste -sd ,)"
+done
+
+[ "$faults" = 0 ] && verdict=ok || verdict=FAILED
+echo "$verdict: $passed of $programs programs, $kept of $names names"
+[ "$faults" = 0 ]
