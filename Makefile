@@ -10,10 +10,11 @@ SEED   ?=
 SOAK_SEEDS ?= 10000
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test check sim soak bench fuzz fmt docs install clean deps-% configure-tests
+.PHONY: help run build test check sim soak bench fuzz fmt docs install uninstall deb dist clean
+.PHONY: lint pins installable configure-tests
 
 help:  ## this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: build  ## start a three-node cluster; installs what is missing and builds first
 	@exec $(BUILD)/skein dev
@@ -32,6 +33,13 @@ check: deps-check configure-tests  ## the quick gate: format, layers, lint, all 
 	@tools/lint $(BUILD)
 	@$(MESON_TEST) $(QUICK)
 	@$(BUILD)/skein sim --seeds $(SEEDS)
+
+lint: deps-check configure-tests  ## clang-tidy, shellcheck, ruff and mypy on every file
+	@ninja -C $(BUILD) $(NINJA_QUIET) skein
+	@tools/lint $(BUILD) --all
+
+pins: deps-build deps-fuzz  ## refresh the seeds that the mutation gate tries first
+	@tools/mutation-gate --pin
 
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
@@ -58,17 +66,37 @@ fmt: deps-check  ## format the sources
 docs: deps-docs  ## check the manual pages and render them to build/docs
 	@tools/docs $(BUILD)/docs
 
-install: build  ## install to PREFIX (/usr/local), below DESTDIR
-	@meson introspect $(BUILD) --buildoptions | grep -q '"prefix", "value": "$(PREFIX)"' || \
-	    meson setup --reconfigure $(BUILD) --prefix $(PREFIX) >/dev/null
-	@ninja -C $(BUILD) $(NINJA_QUIET)
-	@DESTDIR=$(DESTDIR) meson install -C $(BUILD) --no-rebuild --quiet
+install: installable  ## install to PREFIX (/usr/local), below DESTDIR
+	@DESTDIR="$(DESTDIR)" meson install -C $(BUILD) --no-rebuild --quiet
+	@$(LDCONFIG)
+
+uninstall: installable  ## remove what "make install" put there; give the same PREFIX and DESTDIR
+	@DESTDIR="$(DESTDIR)" packaging/uninstall $(BUILD)
+	@$(LDCONFIG)
+
+deb: deps-deb  ## build Debian packages in build/deb
+	@rm -rf $(BUILD)/deb
+	@$(MAKE) --no-print-directory install PREFIX=/usr DESTDIR="$(abspath $(BUILD))/deb/root"
+	@packaging/make-deb $(BUILD)/deb/root $(BUILD)/deb
+	@rm -rf $(BUILD)/deb/root
+
+dist: deps-dist  ## pack the last commit as build/dist/skein-VERSION.tar.xz
+	@mkdir -p $(BUILD)/dist
+	@git diff --quiet HEAD || echo "make dist: changes that are not committed are left out" >&2
+	@git -c tar.tar.xz.command='xz -c' archive --prefix=skein-$(VERSION)/ \
+	    -o $(BUILD)/dist/skein-$(VERSION).tar.xz HEAD
+	@echo $(BUILD)/dist/skein-$(VERSION).tar.xz
 
 clean:  ## remove the build folder
 	@rm -rf $(BUILD)
 
 deps-%:
 	@tools/install-deps $*
+
+installable: build
+	@meson introspect $(BUILD) --buildoptions | grep -q '"prefix", "value": "$(PREFIX)"' || \
+	    meson setup --reconfigure $(BUILD) --prefix "$(PREFIX)" >/dev/null
+	@ninja -C $(BUILD) $(NINJA_QUIET) installable
 
 # Tests need more packages than the program: they are switched on when first asked for.
 configure-tests: deps-build deps-test $(BUILD)/build.ninja
@@ -86,6 +114,12 @@ MESON_maxperf := --buildtype=release -Db_lto=true
 
 # A test's tier is its meson suite: none for "make test", long for .ci/run, soak for "make soak".
 QUICK      := --no-suite long --no-suite soak
+# Many tests wait for timers and disks, so twice as many run as there are cores.
+export MESON_TESTTHREADS ?= $(shell echo $$(($$(nproc) * 2)))
 MESON_TEST  = meson test -C $(BUILD) --no-rebuild --print-errorlogs
+
+VERSION  = $(shell sed -n 's/.*SKEIN_VERSION_STRING "\(.*\)"/\1/p' include/skein/version.h)
+# The dynamic loader finds libraries in /usr/local through a cache, which only root can update.
+LDCONFIG = $(if $(DESTDIR),:,[ "$$(id -u)" -ne 0 ] || PATH="$$PATH:/sbin" ldconfig)
 
 NINJA_QUIET := $(if $(V),-v,--quiet)

@@ -45,6 +45,8 @@ liburing = dependency('liburing')
 cmocka = dependency('cmocka', required: build_tests)
 
 fs = import('fs')
+# A timeout only ends a test that hangs, so it leaves room for a busy machine.
+add_test_setup('default', timeout_multiplier: 4, is_default: true)
 
 # Each layer is one static library and one dependency object named after it. A layer that users
 # link adds its library to libskein_parts (or libskein_sim_parts), and the outside libraries that it

@@ -13,7 +13,7 @@ app_dependencies = [kv, replica, sim, linear]
 
 
 # kv_node_options_init lies beside the whole node, so the test links what the program links.
-if get_option('tests')
+if build_tests
   test('app/flags', executable('app_flags_test', app_flag_sources, 'flags_test.c',
     dependencies: [kv, replica, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('app/serve_names', executable('app_serve_names_test', 'serve_names.c', 'serve_names_test.c',

@@ -4,11 +4,11 @@ executable('floor', 'floor.c', build_by_default: false)
 executable('bench_fiber', 'fiber.c', dependencies: core, build_by_default: false)
 executable('bench_groups', 'groups.c', dependencies: core, build_by_default: false)
 bench_hosts = executable('bench_hosts', 'hosts.c', 'hosts_node.c', include_directories: inc,
-  dependencies: [replica, linear, core], build_by_default: get_option('tests'))
-if get_option('tests')
+  dependencies: [replica, linear, core], build_by_default: build_tests)
+if build_tests
   # Few groups and seconds: that all of it works. What it costs is for bench/hosts to show.
   test('bench/hosts', bench_hosts, args: ['--groups', '100', '--writes', '1000', '--seconds', '1'],
-    suite: ['program', 'long'], timeout: 180, is_parallel: false)
+    suite: ['program', 'long'], timeout: 180)
 endif
 executable('bench_raft', 'raft.c', include_directories: inc, dependencies: [raft, base],
   build_by_default: false)

@@ -11,18 +11,9 @@ cleanup() {
 }
 trap cleanup EXIT
 
-# free COUNT: the first of COUNT ports that nobody uses, below the ephemeral ones.
-free() {
-    local first i
-    for _ in $(seq 100); do
-        first=$((20000 + RANDOM % 10000))
-        for ((i = first; i < first + $1; i++)); do
-            grep -qs ":$(printf %04X "$i") " /proc/net/tcp /proc/net/tcp6 && continue 2
-        done
-        echo "$first"
-        return
-    done
-}
+# shellcheck source=tests/ports.bash
+. "${BASH_SOURCE%/*}/../tests/ports.bash"
+reserve_ports
 
 faults=0
 fault() {
@@ -30,13 +21,12 @@ fault() {
     faults=$((faults + 1))
 }
 
-port=$(free 3)
+port=$((base + 10))
 timeout 60 "$build/08_bank" "$dir/bank" "$port" >"$dir/out" 2>&1 || fault "08_bank: $(cat "$dir/out")"
 [ "$(grep -c ': 8000 in all' "$dir/out")" -eq 3 ] || fault "08_bank: $(cat "$dir/out")"
-port=$(free 3)
+port=$((base + 20))
 timeout 60 "$build/09_lock" "$dir/lock" "$port" >"$dir/out" 2>&1 || fault "09_lock: $(cat "$dir/out")"
 
-base=$(free 6)
 peers=1=127.0.0.1:$base,2=127.0.0.1:$((base + 1)),3=127.0.0.1:$((base + 2))
 start() {
     "$build/07_counter" "$1" "$peers" "$dir/counter-$1" $((base + 2 + $1)) 2>>"$dir/log" &

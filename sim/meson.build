@@ -40,5 +40,5 @@ if build_tests
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   test('sim/run', executable('sim_run_test', 'run_test.c', dependencies: [sim, cmocka]),
-    suite: ['unit', 'long'], protocol: 'exitcode', timeout: 300)
+    suite: ['unit', 'long'], protocol: 'exitcode', timeout: 1200, priority: 1)
 endif

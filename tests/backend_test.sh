@@ -24,7 +24,10 @@ fault() {
 "$refuse" EPERM true
 [ $? -eq 77 ] && exit 77
 
-peer_port=$((20000 + $$ % 10000))
+# shellcheck source=tests/ports.bash
+. "${BASH_SOURCE%/*}/ports.bash"
+reserve_ports
+peer_port=$base
 
 # serves PATTERN PREFIX... -- ARGUMENT... : a node, started behind a prefix, has the pattern in its
 # log, keeps what it is given over a restart, and ends at SIGTERM.

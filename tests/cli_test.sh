@@ -48,7 +48,10 @@ port_of() { sed -nE 's/.*listening.* addr=127\.0\.0\.1:([0-9]+).*/\1/p' "$1" | t
 
 # Peers need a port that all know beforehand: one below the range from which the kernel draws; a
 # collision is a clear error, and the next is tried.
-peer_port=$((20000 + $$ % 10000))
+# shellcheck source=tests/ports.bash
+. "${BASH_SOURCE%/*}/ports.bash"
+reserve_ports
+peer_port=$base
 
 # start NAME ARGUMENT... : one node, alone; sets pid and port.
 start() {

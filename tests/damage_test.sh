@@ -13,7 +13,10 @@ cleanup() {
 trap cleanup EXIT
 command -v redis-cli >/dev/null || { echo "skipped: no redis-cli"; exit 77; }
 
-peer_port=$((20000 + $$ % 10000))
+# shellcheck source=tests/ports.bash
+. "${BASH_SOURCE%/*}/ports.bash"
+reserve_ports
+peer_port=$base
 keys=$(seq -f 'key:%g' 1 400)
 
 # start DATA: 0 when it listens (sets pid, port), 1 when it ended by itself (its last line in $dir/err).

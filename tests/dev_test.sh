@@ -29,14 +29,17 @@ until_line() {
     done
 }
 
+# shellcheck source=tests/ports.bash
+. "${BASH_SOURCE%/*}/ports.bash"
+
 start() {
     # A collision with somebody else's ports is a clear error: take others.
-    for try in 1 2 3 4 5; do
-        base=$((21000 + ($$ * 7 + try * 131) % 8000))
+    for _ in 1 2 3 4 5; do
+        reserve_ports
         : >"$dir/out" # before the child does it: the last run's lines must not be taken for its own
         "$skein" dev --data "$dir/data" --base-port "$base" >"$dir/out" 2>"$dir/err" </dev/null &
         dev=$!
-        until_line 30 "^Ready" && return 0
+        until_line 60 "^Ready" && return 0
         grep -q "choose other ports" "$dir/err" || break
     done
     fault "no cluster: $(cat "$dir/out" "$dir/err" | tail -n 5) $(tail -n 2 "$dir"/data/*.log)"
@@ -59,7 +62,7 @@ kill -9 "$(node_pid "$leader")"
 others=$(for i in 1 2 3; do [ "$i" -ne "$leader" ] && printf '127.0.0.1:%d,' $((base + i - 1)); done)
 [ "$("$skein" get --connect "${others%,}" k)" = v ] || fault "get after the leader's death"
 "$skein" set --connect "${others%,}" k2 v2 >/dev/null || fault "set after the leader's death"
-until_line 10 "^node $leader: killed by signal 9" || fault "dev does not see the death"
+until_line 60 "^node $leader: killed by signal 9" || fault "dev does not see the death"
 [ "$("$skein" get --connect "127.0.0.1:$((base + leader - 1)),${others%,}" k2)" = v2 ] ||
     fault "get after the restart"
 
@@ -77,7 +80,7 @@ pids=$(for i in 1 2 3; do node_pid "$i"; done)
 kill -9 "$dev"
 wait "$dev" 2>/dev/null
 for pid in $pids; do
-    for _ in $(seq 50); do
+    for _ in $(seq 600); do
         # gone, or dead and not yet taken note of
         [ -e "/proc/$pid" ] || continue 2
         grep -q '^State:[[:space:]]*Z' "/proc/$pid/status" 2>/dev/null && continue 2

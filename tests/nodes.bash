@@ -2,7 +2,9 @@
 # What tests with real nodes share; sourced. A directory that goes with the test, ports that no other test running now
 # uses, and the processes: pid[NODE], and what is in the list `others`, are killed at the end.
 dir=$(mktemp -d)
-base=$((20000 + $$ % 160 * 50))
+# shellcheck source=tests/ports.bash
+. "${BASH_SOURCE%/*}/ports.bash"
+reserve_ports
 faults=0
 others=''
 declare -A pid

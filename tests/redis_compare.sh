@@ -5,7 +5,7 @@
 # the server (INFO, CLIENT ID and LIST, COMMAND's categories, CONFIG's values), and the differences
 # that docs/design/0006-kv-commands.md names.
 #   tests/redis_compare.sh SKEIN
-# Exit status: 0 when all replies are equal (or redis-server is not installed: skipped), else 1.
+# Exit status: 0 when all replies are equal; 77 without redis-server; else 1.
 set -uo pipefail
 skein=$1
 here=$(cd "$(dirname "$0")" && pwd)
@@ -13,7 +13,7 @@ commands=$here/redis_compare.txt
 for tool in redis-server redis-cli; do
     if ! command -v "$tool" >/dev/null; then
         echo "skipped: $tool is not installed"
-        exit 0
+        exit 77
     fi
 done
 dir=$(mktemp -d)
@@ -45,7 +45,7 @@ await() {
 # range from which the kernel draws until one is free.
 start_redis() {
     for try in 1 2 3 4 5 6 7 8; do
-        redis_port=$((10000 + ($$ * 3 + try * 97) % 9000))
+        redis_port=$((30000 + ($$ * 3 + try * 97) % 2000))
         redis-server --port "$redis_port" --bind 127.0.0.1 --save '' --appendonly no --databases 1 \
             --dir "$dir" --logfile '' >"$dir/redis.log" 2>&1 </dev/null &
         pid=$!

@@ -8,7 +8,7 @@ moment or is known to differ (docs/design/0006-kv-commands.md).
 
     tests/redis_random.py SKEIN [SEED [COUNT]]
 
-Exit status: 0 when all replies are equal (or redis-server is not installed: skipped), else 1; the
+Exit status: 0 when all replies are equal, 77 without redis-server, else 1; the
 last line is the one that repeats it.
 """
 import os
@@ -264,12 +264,12 @@ def main():
     count = int(sys.argv[3]) if len(sys.argv) > 3 else 3000
     if not shutil.which("redis-server"):
         print("skipped: redis-server is not installed")
-        return 0
+        return 77
     directory = tempfile.mkdtemp()
     processes = []
     try:
         # Below the range from which the kernel draws.
-        first = 10000 + os.getpid() * 7 % 9000
+        first = 20000 + os.getpid() * 7 % 4000
         ports = range(first, first + 800, 97)
         process, redis_port = start(
             lambda port: ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "",
@@ -278,7 +278,7 @@ def main():
         processes.append(process)
         process, skein_port = start(
             lambda port: [skein_program, "serve", "--node", "1", "--peers",
-                          "1=127.0.0.1:%d" % (port + 10000), "--listen", "127.0.0.1:0", "--tick-ms",
+                          "1=127.0.0.1:%d" % (port + 5000), "--listen", "127.0.0.1:0", "--tick-ms",
                           "10", "--command-timeout-ms", "60000", "--data", directory + "/data"],
             rb"listening.* addr=127\.0\.0\.1:(\d+)", directory + "/skein.log", ports)
         processes.append(process)

@@ -10,6 +10,9 @@ if build_tests
     suite: 'unit', timeout: 120)
   test('sim/linear_verdict', executable('sim_linear_verdict_test', 'verdict_test.c',
     dependencies: [linear, cmocka]), suite: 'unit', timeout: 120)
-  test('sim/linear_read', executable('sim_linear_read_test', 'read_test.c',
-    dependencies: [linear, cmocka]), suite: 'unit', timeout: 120, workdir: meson.project_source_root())
+  read_test = executable('sim_linear_read_test', 'read_test.c', dependencies: [linear, cmocka])
+  test('sim/linear_formats', read_test, suite: 'unit', timeout: 120)
+  # Histories that other projects publish; skipped unless SKEIN_TEST_DATA or ../shared/data has them.
+  test('sim/linear_read', read_test, args: '--published', suite: 'unit', timeout: 120,
+    workdir: meson.project_source_root())
 endif

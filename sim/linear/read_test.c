@@ -335,8 +335,7 @@ static void
 published_register_verdicts_are_reproduced(void **state)
 {
     char folder[512], path[1024], name[64], verdict[64];
-    if (!data_folder(folder, sizeof(folder), "jepsen-etcd"))
-        skip();
+    assert_non_null(data_folder(folder, sizeof(folder), "jepsen-etcd"));
     snprintf(path, sizeof(path), "%s/VERDICTS.txt", folder);
     FILE *verdicts = fopen(path, "r");
     assert_non_null(verdicts);
@@ -355,8 +354,7 @@ static void
 published_kv_verdicts_are_reproduced(void **state)
 {
     char folder[512], path[1024];
-    if (!data_folder(folder, sizeof(folder), "kv"))
-        skip();
+    assert_non_null(data_folder(folder, sizeof(folder), "kv"));
     DIR *dir = opendir(folder);
     unsigned compared = 0;
     for (struct dirent *entry; (entry = readdir(dir));) {
@@ -371,9 +369,26 @@ published_kv_verdicts_are_reproduced(void **state)
     assert_true(compared > 0);
 }
 
-int
-main(void)
+/* A test of their own, so that it reports SKIP where the histories are missing. */
+static int
+run_published(void)
 {
+    char folder[512];
+    if (!data_folder(folder, sizeof(folder), "jepsen-etcd") ||
+        !data_folder(folder, sizeof(folder), "kv"))
+        return 77;
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(published_register_verdicts_are_reproduced),
+        cmocka_unit_test(published_kv_verdicts_are_reproduced),
+    };
+    return cmocka_run_group_tests_name("linear/published", tests, NULL, NULL);
+}
+
+int
+main(int argc, char **argv)
+{
+    if (argc > 1 && strcmp(argv[1], "--published") == 0)
+        return run_published();
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(formats_are_read_as_they_mean_it),
         cmocka_unit_test(what_is_no_history_is_refused_with_its_line),
@@ -381,8 +396,6 @@ main(void)
         cmocka_unit_test(larger_than_the_limit_is_refused),
         cmocka_unit_test(another_model_than_the_file_is_refused),
         cmocka_unit_test(what_is_written_is_read_back),
-        cmocka_unit_test(published_register_verdicts_are_reproduced),
-        cmocka_unit_test(published_kv_verdicts_are_reproduced),
     };
     return cmocka_run_group_tests_name("linear/read", tests, NULL, NULL);
 }

@@ -42,13 +42,15 @@ core_lib = static_library('skein_core', core_sync, core_future, core_shards, cor
 core = declare_dependency(link_with: core_lib, include_directories: inc,
   dependencies: [base, obs, threads, liburing, libdw])
 
-if get_option('tests')
+if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']
   core_tests_sched = ['backend/uring_gather', 'backend/splice', 'backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/watch']
+  core_tests_threads = ['sync/future_shards', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers
     test('core/' + fs.name(t),
       executable('core_' + fs.name(t) + '_test', t + '_test.c', dependencies: [core, cmocka],
-        implicit_include_directories: false), suite: 'unit', protocol: 'exitcode')
+        implicit_include_directories: false),
+      suite: ['unit'] + (t in core_tests_threads ? ['threads'] : []), protocol: 'exitcode')
   endforeach
   test('core/context', executable('core_context_test', 'fiber/context_test.c', dependencies: core,
       implicit_include_directories: false), suite: 'unit', protocol: 'exitcode')

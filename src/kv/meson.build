@@ -16,7 +16,7 @@ kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, redis, replica, tls])
 
-if get_option('tests')
+if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
@@ -28,10 +28,11 @@ if get_option('tests')
   # The face over sockets, with a fake in place of replica and machine.
   foreach t : ['caller', 'server/client', 'server/conn_multi', 'server/face', 'server/groups', 'server/local']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
-      dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
+      dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
+      protocol: 'exitcode')
   endforeach
   test('kv/scrape', executable('kv_scrape_test', 'server/scrape_test.c', metric_check,
     dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('kv/node', executable('kv_node_test', 'node_test.c', metric_check, dependencies: [kv, cmocka]),
-    suite: 'unit', protocol: 'exitcode', timeout: 60)
+    suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)
 endif

@@ -11,7 +11,7 @@ net = declare_dependency(link_with: net_lib, include_directories: inc, dependenc
 subdir('tls')
 subdir('quic')
 
-if get_option('tests')
+if build_tests
   foreach t : ['addr', 'pool/balancer', 'pool/breaker', 'listen']
     test('net/' + fs.name(t), executable('net_' + fs.name(t) + '_test', t + '_test.c', dependencies: [net, core, cmocka]),
       suite: 'unit', protocol: 'exitcode')

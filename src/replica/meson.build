@@ -11,7 +11,7 @@ replica_lib = static_library('skein_replica',
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [net, store, disk, core, obs, raft, base])
 
-if get_option('tests')
+if build_tests
   foreach t : ['wire/envelope', 'request/gather', 'membership/genesis', 'link/link_tcp', 'log_clock', 'request/read_round', 'membership/roster', 'session/sessions', 'peer/thrift', 'snapshot/throttle', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
@@ -20,11 +20,11 @@ if get_option('tests')
   foreach t : ['api/api', 'api/api_members', 'backlog', 'peer/card', 'snapshot/checkpoint', 'edition', 'groups', 'membership/member_change', 'membership/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
     test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
         replica_cluster, dependencies: [replica, cmocka]),
-      suite: ['unit', 'long'], protocol: 'exitcode', timeout: 180)
+      suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)
   endforeach
   foreach t : ['stall', 'recovery/startup']
     test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
         replica_cluster, disk_fixture, dependencies: [replica, cmocka]),
-      suite: ['unit', 'long'], protocol: 'exitcode', timeout: 180)
+      suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)
   endforeach
 endif

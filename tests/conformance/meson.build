@@ -22,7 +22,7 @@ foreach kind : ['io_uring', 'epoll', 'poll']
   test('conformance/backend_soak_' + kind, backend_soak, args: [kind, '8000'],
     suite: 'conformance', protocol: 'exitcode', timeout: 120)
   test('conformance/backend_' + kind, backend_kernel_test, args: kind,
-    suite: 'conformance', protocol: 'exitcode', timeout: 120)
+    suite: ['conformance'] + (kind == 'poll' ? [] : ['threads']), protocol: 'exitcode', timeout: 120)
 endforeach
 test('conformance/backend_sim', executable('conformance_backend_sim_test', 'backend_sim_test.c',
     include_directories: conformance_inc, link_with: backend_suite,
@@ -53,7 +53,7 @@ shards_suite = static_library('shards_suite', 'shards_suite.c', 'listener_suite.
   include_directories: [inc, conformance_inc], dependencies: [net, core])
 test('conformance/shards_threads', executable('conformance_shards_threads_test',
     'shards_threads_test.c', include_directories: conformance_inc, link_with: shards_suite,
-    dependencies: [net, core, cmocka]), suite: 'conformance', protocol: 'exitcode', timeout: 120)
+    dependencies: [net, core, cmocka]), suite: ['conformance', 'threads'], protocol: 'exitcode', timeout: 120)
 test('conformance/shards_sim', executable('conformance_shards_sim_test', 'shards_sim_test.c',
     include_directories: conformance_inc, link_with: shards_suite,
     dependencies: [sim_world, net, core, cmocka]),

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -30,6 +31,23 @@ port_is_free(uint16_t port)
     return is_free;
 }
 
+/* Keeps other tests out of the block until this process ends; see tests/ports.bash. */
+static bool
+reserve_ports(uint16_t base)
+{
+    char path[64];
+    snprintf(path, sizeof(path), "/tmp/skein-test-ports-%u.lock", base);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        fd = open(path, O_RDONLY | O_CREAT | O_CLOEXEC, 0644);
+    if (fd < 0)
+        return false;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
+        return true;
+    close(fd);
+    return false;
+}
+
 int
 procs_init(struct procs *procs, const char *skein, uint32_t count)
 {
@@ -39,13 +57,13 @@ procs_init(struct procs *procs, const char *skein, uint32_t count)
     snprintf(procs->folder, sizeof(procs->folder), "%s/skein-drill-XXXXXX", tmp ? tmp : "/tmp");
     if (!mkdtemp(procs->folder))
         return -errno;
-    for (uint32_t try = 0; try < 200; try++) {
-        uint16_t base = (uint16_t)(20000 + (getpid() * 37u + try * 211u) % 11000);
+    for (uint32_t try = 0; try < 40; try++) {
+        uint16_t base = (uint16_t)(10000 + ((uint32_t)getpid() + try) % 40 * 250);
         bool all = true;
         for (uint32_t n = 1; n <= count; n++)
             all = all && port_is_free((uint16_t)(base + n)) &&
                   port_is_free((uint16_t)(base + 100 + n));
-        if (!all)
+        if (!all || !reserve_ports(base))
             continue;
         procs->base_port = base;
         size_t at = 0;

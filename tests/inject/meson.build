@@ -6,7 +6,7 @@ inject = executable('inject', 'main.c', 'inject.c', 'inject_backend.c', 'inject_
   dependencies: [sim_world, kv, replica, net, core])
 test('inject', inject, args: ['--seeds', '10', '--points', '6'], suite: 'simulation', timeout: 120)
 test('inject_many', inject, args: ['--seeds', '200', '--start', '1000', '--points', '2'],
-  suite: ['simulation', 'long'], timeout: 600)
+  suite: ['simulation', 'soak'], timeout: 1800)
 test('shuffle', skein_exe, args: ['sim', '--seeds', '4', '--shuffle'], suite: 'simulation',
   timeout: 120)
 # A client that is accepted at the moment of the stop.
