@@ -34,3 +34,6 @@ executable('bench_soak', '../tests/conformance/backend_soak.c', include_director
 executable('bench_file', 'file.c', include_directories: inc, dependencies: core, build_by_default: false)
 executable('bench_wal_log', 'wal_log.c', include_directories: inc, dependencies: [disk, core],
   build_by_default: false)
+if have_tls
+  executable('bench_tls', 'tls.c', dependencies: tls, build_by_default: false)
+endif

@@ -36,3 +36,10 @@ if build_tests
       include_directories: inc, dependencies: [net, core, cmocka]),
     args: example_load_balancer, suite: 'program', protocol: 'exitcode')
 endif
+
+# tests/tls/examples_test.py runs these against other programs' TLS.
+example_tls = []
+foreach e : ['tls_echo', 'tls_mutual']
+  example_tls += executable(e, e + '.c', include_directories: example_inc, dependencies: tls)
+  install_data(e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
+endforeach

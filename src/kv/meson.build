@@ -36,3 +36,7 @@ if build_tests
   test('kv/node', executable('kv_node_test', 'node_test.c', metric_check, dependencies: [kv, cmocka]),
     suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)
 endif
+if build_tests and have_tls
+  test('kv/users', executable('kv_users_test', 'server/users_test.c', dependencies: [kv, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
+endif

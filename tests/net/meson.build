@@ -8,6 +8,8 @@ test('net/link_sim', executable('net_link_sim_test', 'link_sim_test.c',
     include_directories: inc, dependencies: [sim_world, replica, net, cmocka]),
   suite: 'unit', protocol: 'exitcode')
 if have_tls
+  test('tls/key', executable('tls_key_test', 'key_test.c', tls_pair, stream_suite,
+      dependencies: [sim_world, tls, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   test('tls/stream', executable('tls_stream_test', 'tls_stream_test.c', tls_fixture, tls_pair,
       stream_suite, dependencies: [tls, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
 endif

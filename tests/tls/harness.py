@@ -146,3 +146,24 @@ class Client:
     def __call__(self, *words):
         self.send(words)
         return self.reply()
+
+
+@contextlib.contextmanager
+def background(*argv, ready):
+    """Runs a server until the block ends. Yields its process, the first group of the pattern @ready
+    in its output, and a function that returns its output so far."""
+    with tempfile.NamedTemporaryFile(dir=".") as log:
+        process = subprocess.Popen([str(a) for a in argv], stdin=subprocess.PIPE, stdout=log,
+                                   stderr=log)
+
+        def output():
+            return pathlib.Path(log.name).read_text(errors="replace")
+
+        try:
+            until(lambda: re.search(ready, output()) or process.poll() is not None, argv[0])
+            found = re.search(ready, output())
+            assert found, output()
+            yield process, found[found.lastindex or 0], output
+        finally:
+            process.terminate()
+            process.communicate(timeout=PATIENCE)

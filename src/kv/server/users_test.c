@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a users or password file is read as people write it, or refused with the line and the
+ * cause, and never with a password in the message. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "kv/server/users.h"
+
+static struct kv_arg
+arg(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+static void
+bad_files(void **state)
+{
+    static const char *const rows[][2] = {
+        {"", "no users"},
+        {"# only a comment\n", "no users"},
+        {"a admin hunter2\r\n\r\nb hunter2\r\n", "line 3: expected NAME"},
+        {"a admin", "line 1: expected NAME"},
+        {"user a on >hunter2 +@all", "line 1: expected NAME"},
+        {"a admin nopass", "nopass"},
+        {"a admin sha256:hunter2", "64 hexadecimal"},
+        {"a admin hunter2\na read-only hunter2", "line 2: the user a already has admin"},
+        {"a\033 admin hunter2", "control characters"},
+    };
+    char why[256], line[KV_PASSWORD_BYTES_MAX + 16] = "a admin ";
+    struct kv_users users = {0};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        assert_int_equal(kv_users_parse(&users, arg(rows[i][0]), why), -SKEIN_EINVALID);
+        assert_non_null(strstr(why, rows[i][1]));
+        assert_null(strstr(why, "hunter2"));
+        kv_users_deinit(&users);
+    }
+    memset(line + 8, 'x', KV_PASSWORD_BYTES_MAX + 1);
+    assert_int_equal(kv_users_parse(&users, arg(line), why), -SKEIN_EINVALID);
+    struct kv_arg utf16 = {(const uint8_t *)"\xff\xfez\0 \0", 6};
+    assert_int_equal(kv_users_parse(&users, utf16, why), -SKEIN_EINVALID);
+    assert_non_null(strstr(why, "UTF-16"));
+}
+
+static void
+good_files(void **state)
+{
+    char why[256];
+    struct kv_users users = {0};
+    const char *text = "\xef\xbb\xbf  zoë\tread-only\t#1 pass word \rb admin x\r\nb admin y";
+    assert_int_equal(kv_users_parse(&users, arg(text), why), 0);
+    assert_int_equal(kv_users_find(&users, arg("zoë"), arg("#1 pass word"))->rights,
+                     KV_RIGHTS_READ);
+    assert_int_equal(kv_users_find(&users, arg("b"), arg("x"))->rights, KV_RIGHTS_ADMIN);
+    assert_non_null(kv_users_find(&users, arg("b"), arg("y")));
+    assert_null(kv_users_find(&users, arg("zoë"), arg("x")));
+    assert_null(kv_users_find(&users, arg("B"), arg("x")));
+    assert_null(kv_users_find(&users, arg(""), arg("")));
+    kv_users_deinit(&users);
+}
+
+static void
+password_files(void **state)
+{
+    static const char *const good[] = {"p w", "p w\n", "\xef\xbb\xbfp w\r\n", " p w \n\n"};
+    static const char *const bad[] = {"", "\n", "p\nw\n"};
+    struct kv_arg password;
+    char why[256];
+    for (size_t i = 0; i < BASE_COUNT_OF(good); i++) {
+        assert_int_equal(kv_password_parse(arg(good[i]), &password, why), 0);
+        assert_true(password.count == 3 && memcmp(password.data, "p w", 3) == 0);
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
+        assert_int_equal(kv_password_parse(arg(bad[i]), &password, why), -SKEIN_EINVALID);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(bad_files), cmocka_unit_test(good_files),
+                                       cmocka_unit_test(password_files)};
+    return cmocka_run_group_tests_name("users", tests, NULL, NULL);
+}
