@@ -20,6 +20,12 @@ foreach e : ['03_parallel_hash', '05_worker_pool']
   example_shards += executable(e, e + '.c', include_directories: example_inc, dependencies: core)
 endforeach
 
+http_examples = {}
+foreach e : ['http_hello', 'http_server', 'http_proxy']
+  http_examples += {e: executable(e, e + '.c', include_directories: example_inc, dependencies: http)}
+  install_data(e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
+endforeach
+
 example_simulate = executable('06_simulate', '06_simulate.c', include_directories: example_inc,
   dependencies: [sim_user, core])
 

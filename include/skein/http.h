@@ -54,6 +54,7 @@ struct skein_http_exchange;
 struct skein_http_router;
 struct skein_http_server;
 struct skein_tls;
+struct skein_tls_options;
 
 struct skein_http_field {
     const char *name; /* in lower case if it was received */
@@ -295,8 +296,8 @@ struct skein_http_server_options {
     const char *listen;
     skein_http_handler *handler;
     void *arg;
-    struct skein_tls *tls; /* borrowed; NULL: no TLS */
-    const char *name;      /* in the metrics: server="NAME"; borrowed */
+    const struct skein_tls_options *tls; /* Skein sets `protocols`; NULL: no TLS */
+    const char *name;                    /* in the metrics: server="NAME"; borrowed */
     /* Sends the response for an error status that Skein decides on. It gets `arg`. For a request
      * that could not be parsed, the method and the path are empty. May be NULL. */
     int (*on_error)(struct skein_http_exchange *x, int status, void *arg);
@@ -326,7 +327,7 @@ struct skein_http_server_options {
 /*
  * skein_http_server_start - start serving. @out_why, which may be NULL, explains a failure.
  * **Runs on** a fiber, suspends. **Returns** 0; -SKEIN_EINVALID if an option is out of range;
- * -EOPNOTSUPP for TLS in a build without it; an error of skein_net_listen (-EADDRINUSE ...).
+ * an error of skein_tls_open or of skein_net_listen (-EADDRINUSE ...).
  */
 int skein_http_server_start(struct skein_http_server **out_server,
                             const struct skein_http_server_options *options,
@@ -334,6 +335,9 @@ int skein_http_server_start(struct skein_http_server **out_server,
 
 /* skein_http_server_port - the TCP port on which the server listens; 0 if it has none. */
 uint16_t skein_http_server_port(const struct skein_http_server *server);
+
+/* skein_http_server_tls - the TLS context, borrowed, for skein_tls_reload; NULL without TLS. */
+struct skein_tls *skein_http_server_tls(const struct skein_http_server *server);
 
 /*
  * skein_http_server_serve - serve one connection, of any kind, in the calling fiber until it ends.

@@ -36,7 +36,8 @@ enum skein_http_protocol {
 
 struct skein_http_client_options {
     enum skein_http_protocol protocol;
-    struct skein_tls *tls; /* for https; borrowed; NULL: trust the system's authorities */
+    /* For https; Skein sets `protocols`. NULL: trust the system's authorities. */
+    const struct skein_tls_options *tls;
     struct skein_dns *dns; /* borrowed; NULL: the client opens a resolver when it needs one */
     /* If set, all requests are balanced over these instead of going to the URL's host. Each is
      * "HOST:PORT" or "unix:PATH". Copied. */
@@ -64,7 +65,7 @@ struct skein_http_client_options {
 /*
  * skein_http_client_open - @options may be NULL. No connection is made yet. **Runs on** a fiber.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend is malformed;
- * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it.
+ * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it; an error of skein_tls_open, which is logged.
  */
 int skein_http_client_open(struct skein_http_client **out_client,
                            const struct skein_http_client_options *options) SKEIN_MUST_CHECK;

@@ -434,6 +434,23 @@ skein_listener_imbalance(const struct skein_listener_stats *stats, unsigned shar
     return total == 0 ? 0 : (uint32_t)((most * shard_count - total) * 100 / total);
 }
 
+static int64_t
+front_stop_accepting(void *local, void *arg)
+{
+    skein_shield(true);
+    front_close(local);
+    skein_shield(false);
+    return 0;
+}
+
+void
+listener_stop_accepting(struct skein_listener *listener)
+{
+    /* A shard that cannot be called now closes its socket in skein_listener_stop. */
+    (void)!skein_service_invoke_all(listener->service, front_stop_accepting, NULL, NULL,
+                                    SKEIN_NEVER);
+}
+
 void
 skein_listener_stop(struct skein_listener *listener)
 {

@@ -11,4 +11,9 @@
  */
 unsigned listener_choose(const uint64_t *loads, unsigned count, unsigned self);
 
+struct skein_listener;
+
+/* listener_stop_accepting - close the port on all shards, and go on serving the connections. */
+void listener_stop_accepting(struct skein_listener *listener);
+
 #endif

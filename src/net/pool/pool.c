@@ -303,12 +303,22 @@ skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *handed,
     skein_breaker_report(&conn->target->breaker, &conn->pass, outcome, now_ns);
     skein_balancer_done(pool->balancer, &conn->pick, outcome != SKEIN_OUTCOME_FAILED, now_ns);
     conn->idle_since_ns = now_ns;
-    if (outcome == SKEIN_OUTCOME_OK)
+    if (outcome == SKEIN_OUTCOME_OK && conn->stream)
         pool_conn_rest(pool, conn);
     else
         pool_conn_close(pool, conn);
     skein_semaphore_release(&pool->places, 1);
     skein_gate_leave(&pool->gate);
+}
+
+struct skein_stream *
+pool_take(struct skein_pool *pool, struct skein_pool_conn *handed)
+{
+    struct pool_conn *conn = handed->owned;
+    struct skein_stream *stream = conn->stream;
+    conn->stream = NULL;
+    skein_pool_release(pool, handed, SKEIN_OUTCOME_OK);
+    return stream;
 }
 
 /* ---- closing ---- */

@@ -74,4 +74,7 @@ void pool_make_room(struct skein_pool *pool);
 /* pool_keeper - the keeper's fiber. @arg: the pool. */
 void pool_keeper(void *arg);
 
+/* pool_take - release a connection as a success, but keep its stream, which the caller now owns. */
+struct skein_stream *pool_take(struct skein_pool *pool, struct skein_pool_conn *handed);
+
 #endif

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_HTTP_MIDDLEWARE_H
+#define SKEIN_HTTP_MIDDLEWARE_H
+
+#include "skein/http.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * Ready-made middleware and handlers for the router of skein/http.h.
+ *
+ *     static struct skein_http_auth_options auth = {.token = "s3cret"};
+ *     static struct skein_http_files_options site = {.root = "public"};
+ *     rc = skein_http_use(router, "/", skein_http_access_log, NULL);
+ *     rc = skein_http_use(router, "/api", skein_http_bearer_auth, &auth);
+ *     rc = skein_http_route(router, "GET", "/metrics", skein_http_serve_metrics, NULL);
+ *
+ * Options are borrowed for as long as the server runs, and all shards read them. Zeroed members
+ * have the defaults that their comments give.
+ */
+
+/* skein_http_access_log - middleware: log each request at level info, in the module "http". The
+ * query is left out. The sink's `lines_per_second` applies. */
+int skein_http_access_log(struct skein_http_exchange *x, void *unused);
+
+/* skein_http_measure - middleware: count responses and time them by route, in
+ * skein_http_route_responses_total and skein_http_route_duration_seconds. */
+int skein_http_measure(struct skein_http_exchange *x, void *unused);
+
+/* skein_http_gzip - middleware: compress text of 256 bytes or more for clients that accept it, and
+ * decode request bodies in gzip, within `body_bytes_max`. Other request codings get 415. */
+int skein_http_gzip(struct skein_http_exchange *x, void *unused);
+
+struct skein_http_cors_options {
+    const char *origins;         /* "https://a.example, https://b.example", or "*"; NULL: none */
+    const char *methods;         /* "GET, PUT"; NULL: whatever is asked for */
+    const char *headers;         /* of requests; NULL: whatever is asked for */
+    const char *exposed_headers; /* of responses; NULL: only the standard ones */
+    bool credentials;            /* allow cookies; has no effect with "*" */
+    uint32_t max_age_s;          /* for which browsers keep a preflight; 0: their default */
+};
+
+/* skein_http_cors - middleware: answer preflight requests and add the CORS headers for allowed
+ * origins. Add it before authentication, because preflights carry no credentials. */
+int skein_http_cors(struct skein_http_exchange *x, void *cors_options);
+
+struct skein_http_auth_options {
+    const char *realm;           /* NULL: "restricted" */
+    const char *token;           /* bearer: the token that is accepted */
+    const char *user, *password; /* basic: the account that is accepted */
+    /* Decides instead of those. @user is NULL for a bearer token. It may suspend. */
+    bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
+    void *arg;
+};
+
+/* skein_http_bearer_auth, skein_http_basic_auth - middleware: answer 401 unless the Authorization
+ * header has accepted credentials. The comparison takes constant time. */
+int skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options);
+int skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options);
+
+struct skein_http_limiter;
+
+struct skein_http_limiter_options {
+    double per_second;    /* the sustained rate of requests of one client; 0.0001 to 1e9 */
+    uint32_t burst_count; /* how many may come at once; 0: 1 */
+    /* Clients are told apart by this header, for example one that a trusted proxy sets. NULL, or a
+     * request without it: by their IPv4 address or IPv6 /64 network. Copied. */
+    const char *key_header;
+};
+
+/*
+ * skein_http_limiter_open - the state of a rate limit, shared by all shards. It has a fixed size of
+ * 512 KiB: clients are hashed to 65,536 buckets and share the limit if they collide. Needs no
+ * shard.
+ * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
+ */
+int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
+                            const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK;
+/* skein_http_limiter_close - after its servers have stopped. @limiter may be NULL. */
+void skein_http_limiter_close(struct skein_http_limiter *limiter);
+/* skein_http_rate_limit - middleware: answer 429, with Retry-After, to a client over the limit. */
+int skein_http_rate_limit(struct skein_http_exchange *x, void *limiter);
+
+/* skein_http_serve_metrics - a handler for the metrics of all shards. The format is the one that
+ * ?format= names, else OpenMetrics if the Accept header asks for it, else Prometheus text. */
+int skein_http_serve_metrics(struct skein_http_exchange *x, void *unused);
+
+struct skein_http_files_options {
+    const char *root;          /* the directory; symbolic links in it are followed */
+    const char *index;         /* the file that a directory stands for; NULL: "index.html" */
+    const char *cache_control; /* NULL: no such header */
+};
+
+/*
+ * skein_http_serve_files - a handler for static files, with ETags, conditional requests and byte
+ * ranges. The file's name is what the route's wildcard matched, or else the whole path. Names that
+ * begin with a dot are hidden, except ".well-known". Directories are not listed.
+ */
+int skein_http_serve_files(struct skein_http_exchange *x, void *files_options);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

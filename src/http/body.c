@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reading and writing bodies within their limits. */
+#include <errno.h>
+
+#include "base/assert.h"
+#include "core/owner.h"
+#include "http/exchange.h"
+#include "skein/http_client.h"
+#include "skein/timer.h"
+
+/* Each byte that arrives buys this much more waiting: 1,000 bytes a second. */
+#define CREDIT_PER_BYTE_NS UINT64_C(1000000)
+/* A declared length is trusted this far before the bytes have arrived. */
+#define RESERVE_BYTES_MAX 65536
+
+void
+skein_http_limit_body(struct skein_http_exchange *x, uint64_t bytes_max, uint64_t wait_ns)
+{
+    x->in.bytes_max = bytes_max;
+    x->in.credit_ns = x->in.credit_ns_max = wait_ns;
+}
+
+static ssize_t
+read_on_credit(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct http_incoming *in = &x->in;
+    uint64_t begun_ns = skein_coarse_now_ns();
+    deadline_ns = http_min(deadline_ns, http_after(begun_ns, in->credit_ns));
+    ssize_t n = x->ops->read(x, data, count, deadline_ns);
+    in->credit_ns -= http_min(in->credit_ns, skein_coarse_now_ns() - begun_ns);
+    if (n > 0)
+        in->credit_ns = http_min(in->credit_ns_max,
+                                 http_after(in->credit_ns, (uint64_t)n * CREDIT_PER_BYTE_NS));
+    return n;
+}
+
+ssize_t
+http_read_raw(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct http_incoming *in = &x->in;
+    if (in->bytes > in->bytes_max ||
+        (in->length != HTTP_LENGTH_UNKNOWN && in->length > in->bytes_max))
+        return -SKEIN_ETOOBIG;
+    ssize_t n = in->credit_ns_max == SKEIN_NEVER ? x->ops->read(x, data, count, deadline_ns)
+                                                 : read_on_credit(x, data, count, deadline_ns);
+    if (x->aborted)
+        return -ECONNABORTED;
+    in->timed_out = n == -SKEIN_ETIMEDOUT;
+    if (n > 0)
+        in->bytes += (uint64_t)n;
+    return in->bytes > in->bytes_max ? -SKEIN_ETOOBIG : n;
+}
+
+static int
+await_head(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
+    if (x->aborted)
+        return -ECONNABORTED;
+    if (x->front || (x->status != 0 && !x->decompress))
+        return 0;
+    int rc = x->ops->await(x, deadline_ns);
+    if (x->aborted)
+        return -ECONNABORTED;
+    if (rc == 0 && x->decompress && !x->is_head && http_status_has_body(x->status))
+        rc = http_gzip_decode(x);
+    if (rc == 0)
+        x->decompress = false;
+    return rc;
+}
+
+int
+skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
+    OWNER_CHECK(x->shard);
+    int rc = await_head(x, deadline_ns);
+    return rc < 0 ? rc : x->status;
+}
+
+ssize_t
+skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(x->shard);
+    skein_assert(count > 0);
+    int rc = await_head(x, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (x->upgraded)
+        return 0;
+    return x->in.coding ? x->in.coding->read(x, data, count, deadline_ns)
+                        : http_read_raw(x, data, count, deadline_ns);
+}
+
+int
+skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *out_bytes,
+                uint64_t deadline_ns)
+{
+    OWNER_CHECK(x->shard);
+    struct http_buffer *body = &x->in.body;
+    int rc = await_head(x, deadline_ns);
+    if (rc == 0 && !body->data && x->in.length != HTTP_LENGTH_UNKNOWN)
+        rc = http_buffer_reserve(body, x->budget, http_min(x->in.length, RESERVE_BYTES_MAX) + 1);
+    while (rc == 0 && !x->in.body_complete) {
+        rc = http_buffer_reserve(body, x->budget, 1);
+        if (rc < 0)
+            break;
+        ssize_t n =
+            skein_http_read(x, body->data + body->end, body->capacity - body->end, deadline_ns);
+        if (n < 0)
+            return (int)n;
+        body->end += (size_t)n;
+        x->in.body_complete = n == 0;
+    }
+    if (rc < 0)
+        return rc;
+    body->data[body->end] = '\0';
+    *out_data = body->data;
+    if (out_bytes)
+        *out_bytes = body->end;
+    return 0;
+}
+
+/* Decides on the Content-Length while the head is unsent, and enforces it afterwards. */
+static int
+check_length(struct skein_http_exchange *x, size_t count, bool last)
+{
+    struct http_outgoing *out = &x->out;
+    if (out->length == HTTP_LENGTH_UNKNOWN) {
+        /* An empty answer to HEAD says nothing about the size of the resource. */
+        if (last && !out->head_sent && out->trailers.count == 0 && (count > 0 || !x->is_head))
+            out->length = count;
+        return 0;
+    }
+    uint64_t left = out->length - out->bytes;
+    return http_sends_body(x) && (count > left || (last && count < left)) ? -SKEIN_EINVALID : 0;
+}
+
+int
+http_send_raw(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+              uint64_t deadline_ns)
+{
+    struct http_outgoing *out = &x->out;
+    int rc = check_length(x, count, last);
+    if (rc < 0) {
+        out->refused = true;
+        return rc;
+    }
+    if (!http_sends_body(x)) {
+        count = 0;
+        /* Tell an endless response to HEAD that nobody is listening. */
+        if (out->head_sent && !last)
+            return x->is_head && out->length == HTTP_LENGTH_UNKNOWN ? -EPIPE : 0;
+    }
+    for (;;) {
+        size_t piece = http_min(count, HTTP_PIECE_BYTES);
+        uint64_t until_ns = http_min(deadline_ns, http_after(skein_coarse_now_ns(), out->piece_ns));
+        rc = x->ops->send(x, data, piece, last && piece == count, until_ns);
+        if (x->aborted)
+            rc = -ECONNABORTED;
+        if (rc < 0)
+            return out->head_sent ? out->failure = rc : rc;
+        out->bytes += piece;
+        if (piece == count)
+            break;
+        data = (const char *)data + piece;
+        count -= piece;
+    }
+    out->ended = last;
+    return 0;
+}
+
+static int
+send_part(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+          uint64_t deadline_ns)
+{
+    if (x->aborted)
+        return -ECONNABORTED;
+    if (x->out.failure < 0)
+        return x->out.failure;
+    if (x->out.ended)
+        return -SKEIN_ECLOSED;
+    if (x->out.refused)
+        return -SKEIN_EINVALID;
+    return x->out.coding ? x->out.coding->send(x, data, count, last, deadline_ns)
+                         : http_send_raw(x, data, count, last, deadline_ns);
+}
+
+int
+skein_http_write(struct skein_http_exchange *x, const void *data, size_t count,
+                 uint64_t deadline_ns)
+{
+    OWNER_CHECK(x->shard);
+    return send_part(x, data, count, false, deadline_ns);
+}
+
+int
+skein_http_end(struct skein_http_exchange *x, const void *data, size_t count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(x->shard);
+    return send_part(x, data, count, true, deadline_ns);
+}

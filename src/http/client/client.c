@@ -1,0 +1,207 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A client's options, its TLS contexts and its table of origins. */
+#include "http/client/client.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "core/owner.h"
+#include "http/h2/h2.h"
+#include "skein/dns.h"
+#include "skein/log.h"
+#include "skein/tls.h"
+
+static int
+open_context(struct skein_tls **out_tls, struct skein_tls_options options,
+             enum skein_http_protocol protocol)
+{
+    static const char *const protocols[] = {"h2", "http/1.1"};
+    struct skein_tls_error error = {0};
+    char quoted[600];
+    options.protocols = protocol == SKEIN_HTTP_1 ? protocols + 1 : protocols;
+    options.protocol_count = protocol == SKEIN_HTTP_AUTO ? 2 : 1;
+    int rc = *out_tls ? 0 : skein_tls_open(out_tls, &options, &error);
+    if (rc < 0)
+        skein_log(SKEIN_LOG_ERROR, "http", "cannot set up TLS", "error=%s",
+                  skein_log_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+    return rc;
+}
+
+static int
+open_tls(void *arg)
+{
+    struct skein_http_client *client = arg;
+    struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
+    options.allow_tls12 = true; /* much of the public web has nothing newer */
+    if (client->options.tls)
+        options = *client->options.tls;
+    int rc = open_context(&client->tls_h1, options, SKEIN_HTTP_1);
+    if (rc == 0 && client->options.protocol != SKEIN_HTTP_1)
+        rc = open_context(&client->tls, options, client->options.protocol);
+    return rc;
+}
+
+int
+http_client_tls(struct http_origin *origin, struct skein_tls **out_tls)
+{
+    struct skein_http_client *client = origin->client;
+    int rc = skein_once_run(&client->tls_opened, open_tls, client, SKEIN_NEVER);
+    *out_tls = origin->h1_only ? client->tls_h1 : client->tls;
+    return rc;
+}
+
+static bool
+options_hold(const struct skein_http_client_options *options)
+{
+    struct skein_retry_budget retry;
+    const struct skein_pool_options *pool = &options->pool;
+    return options->protocol <= SKEIN_HTTP_2 && options->origin_count_max > 0 &&
+           options->head_bytes_max >= 256 && options->head_bytes_max <= 1 << 20 &&
+           options->backend_count <= pool->target_count_max && pool->name &&
+           pool->conn_count_max > 0 && pool->idle_ns_max > 0 && pool->connect_ns_max > 0 &&
+           skein_retry_init(&retry, &pool->retry) == 0;
+}
+
+int
+skein_http_client_open(struct skein_http_client **out_client,
+                       const struct skein_http_client_options *options)
+{
+    static const struct skein_http_client_options defaults = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    options = options ? options : &defaults;
+    if (!options_hold(options))
+        return -SKEIN_EINVALID;
+    if (options->protocol == SKEIN_HTTP_2 && !h2_available)
+        return -EOPNOTSUPP;
+    struct skein_http_client *client = mem_zalloc(sizeof(*client));
+    client->options = *options;
+    if (!h2_available)
+        client->options.protocol = SKEIN_HTTP_1;
+    client->shard = skein_shard_current();
+    owner_hold_acquire(&client->hold, "skein_http_client_close");
+    client->dns = options->dns;
+    skein_budget_init(&client->budget, NULL, UINT64_MAX);
+    skein_once_init(&client->tls_opened);
+    skein_once_init(&client->dns_opened);
+    list_init(&client->origins);
+    client->backends = mem_alloc(options->backend_count * sizeof(client->backends[0]));
+    int rc = 0;
+    for (uint32_t i = 0; i < options->backend_count; i++)
+        if (!http_backend_parse(options->backends[i], &client->backends[i]))
+            rc = -SKEIN_EINVALID;
+    /* The caller's TLS options are only borrowed for this call. */
+    if (rc == 0 && options->tls)
+        rc = skein_once_run(&client->tls_opened, open_tls, client, SKEIN_NEVER);
+    if (rc < 0) {
+        skein_http_client_close(client);
+        return rc;
+    }
+    *out_client = client;
+    return 0;
+}
+
+static void
+origin_close(struct http_origin *origin)
+{
+    skein_assert(origin->use_count == 0);
+    list_remove(&origin->link);
+    origin->client->origin_count--;
+    skein_shield(true);
+    skein_scope_cancel(&origin->fibers);
+    skein_scope_join(&origin->fibers);
+    skein_pool_close(origin->pool);
+    skein_stream_close(origin->spare);
+    skein_shield(false);
+    mem_free(origin->targets);
+    mem_free(origin);
+}
+
+void
+skein_http_client_close(struct skein_http_client *client)
+{
+    if (!client)
+        return;
+    OWNER_CHECK(client->shard);
+    while (!list_is_empty(&client->origins))
+        origin_close(LIST_ENTRY(client->origins.next, struct http_origin, link));
+    if (!client->options.dns)
+        skein_dns_close(client->dns);
+    owner_hold_release(&client->hold);
+    skein_tls_close(client->tls);
+    skein_tls_close(client->tls_h1);
+    skein_budget_deinit(&client->budget);
+    mem_free(client->backends);
+    mem_free(client);
+}
+
+static int
+origin_open(struct skein_http_client *client, const struct http_url *url, bool h1_only,
+            struct http_origin **out_origin)
+{
+    struct http_origin *origin = mem_zalloc(sizeof(*origin));
+    origin->client = client;
+    origin->secure = url->secure;
+    origin->h1_only = h1_only;
+    origin->speaks_h1 = h1_only;
+    origin->port = url->port;
+    memcpy(origin->host, url->host, strlen(url->host) + 1);
+    snprintf(origin->name, sizeof(origin->name), "%.40s/%s", client->options.pool.name,
+             url->authority);
+    skein_mutex_init(&origin->resolving);
+    skein_mutex_init(&origin->connecting);
+    list_init(&origin->sessions);
+    skein_scope_init(&origin->fibers);
+    int rc = skein_retry_init(&origin->retry, &client->options.pool.retry);
+    if (rc == 0 && !client->options.connect)
+        rc = http_origin_open_pool(origin);
+    if (rc < 0) {
+        mem_free(origin);
+        return rc;
+    }
+    client->origin_count++;
+    *out_origin = origin;
+    return 0;
+}
+
+static void
+close_unused_origin(struct skein_http_client *client)
+{
+    for (struct skein_list *link = client->origins.prev; link != &client->origins;
+         link = link->prev) {
+        struct http_origin *origin = LIST_ENTRY(link, struct http_origin, link);
+        if (origin->use_count == 0) {
+            origin_close(origin);
+            return;
+        }
+    }
+}
+
+int
+http_origin_acquire(struct skein_http_client *client, const struct http_url *url, bool h1_only,
+                    struct http_origin **out_origin)
+{
+    const struct skein_http_client_options *options = &client->options;
+    /* Without TLS there is nothing to negotiate with, except on a stream of the caller's. */
+    h1_only |= options->protocol == SKEIN_HTTP_1 ||
+               (options->protocol == SKEIN_HTTP_AUTO && !url->secure && !options->connect);
+    struct http_origin *origin = NULL;
+    list_for_each (link, &client->origins) {
+        struct http_origin *known = LIST_ENTRY(link, struct http_origin, link);
+        if (known->port == url->port && known->secure == url->secure && known->h1_only == h1_only &&
+            http_same(known->host, url->host)) {
+            origin = known;
+            break;
+        }
+    }
+    int rc = origin ? 0 : origin_open(client, url, h1_only, &origin);
+    if (rc < 0)
+        return rc;
+    list_remove(&origin->link);
+    list_push_front(&client->origins, &origin->link);
+    origin->use_count++;
+    if (client->origin_count > options->origin_count_max)
+        close_unused_origin(client);
+    *out_origin = origin;
+    return 0;
+}

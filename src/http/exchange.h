@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HTTP_EXCHANGE_H
+#define HTTP_EXCHANGE_H
+
+#include "http/buffer.h"
+#include "http/io.h"
+#include "http/text.h"
+#include "skein/breaker.h"
+#include "skein/http.h"
+
+/*
+ * What an exchange is in every version and on both sides. h1/ and h2/ embed the struct and supply
+ * the framing through the table of functions; limits, lengths and content codings are done here.
+ */
+
+#define HTTP_FIELD_COUNT_MAX 128
+/* The most that one call of `send` gets, and the unit of the write timeout. */
+#define HTTP_PIECE_BYTES ((size_t)65536)
+
+struct http_exchange_ops {
+    ssize_t (*read)(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns);
+    /* Sends the head unless x->head_sent, and the trailers if @last. */
+    int (*send)(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+                uint64_t deadline_ns);
+    void (*abort)(struct skein_http_exchange *x, uint32_t code);
+    /* NULL once the connection is gone. */
+    struct skein_stream *(*transport)(struct skein_http_exchange *x);
+    /* HTTP/1 only. */
+    int (*upgrade)(struct skein_http_exchange *x, struct skein_stream **out_stream,
+                   uint64_t deadline_ns);
+    /* Clients only. `close` returns OK if an HTTP/1 connection can be used again. */
+    int (*await)(struct skein_http_exchange *x, uint64_t deadline_ns);
+    enum skein_outcome (*close)(struct skein_http_exchange *x);
+};
+
+/* A content coding between the caller and the framing. It has `read` or `send`. */
+struct http_coding {
+    ssize_t (*read)(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns);
+    int (*send)(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+                uint64_t deadline_ns);
+    void (*close)(struct skein_http_exchange *x);
+};
+
+struct http_fields {
+    struct skein_http_field *at;
+    uint32_t count, capacity;
+};
+
+struct http_incoming {
+    struct http_fields headers, trailers;
+    uint64_t length; /* declared, or HTTP_LENGTH_UNKNOWN */
+    uint64_t bytes, bytes_max;
+    uint64_t credit_ns, credit_ns_max; /* how much longer the body may keep us waiting */
+    struct http_buffer body;           /* of skein_http_body */
+    struct http_coding *coding;
+    bool body_complete, timed_out, wants_continue;
+};
+
+struct http_outgoing {
+    struct http_fields headers, trailers;
+    size_t field_bytes; /* an upper bound for all those as HTTP/1 text */
+    uint64_t length;    /* or HTTP_LENGTH_UNKNOWN */
+    uint64_t bytes;
+    uint64_t piece_ns;
+    struct http_coding *coding;
+    int failure;
+    bool head_sent, ended, close, has_date;
+    bool refused; /* a field was invalid, so the message must not go out without it */
+};
+
+/* Where a request stands in a router. */
+struct http_routing {
+    const struct skein_http_router *router;
+    const struct http_route *route;
+    const struct http_route *other_methods; /* for 405 */
+    size_t next;                            /* middleware */
+};
+
+struct skein_http_exchange {
+    const struct http_exchange_ops *ops;
+    struct skein_shard *shard;
+    struct skein_budget *budget;
+    struct http_front *front; /* on a server */
+    struct http_call *call;   /* on a client */
+    const char *method, *target, *authority, *path;
+    int version, status;
+    uint32_t reset_code;
+    bool secure;     /* a client's scheme */
+    bool decompress; /* a client decodes gzip */
+    bool is_head, aborted, finished, upgraded;
+    bool failing; /* on_error was called */
+    struct http_incoming in;
+    struct http_outgoing out;
+    struct http_routing routing;
+    char *free_begin, *free_end; /* for skein_http_alloc */
+    struct http_block *blocks;
+};
+
+/* http_exchange_init - @memory, aligned to 16, serves the first allocations. */
+void http_exchange_init(struct skein_http_exchange *x, const struct http_exchange_ops *ops,
+                        struct skein_budget *budget, void *memory, size_t memory_bytes);
+void http_exchange_deinit(struct skein_http_exchange *x);
+
+/* http_copy - a string in the exchange's memory; NULL if there is none left. */
+char *http_copy(struct skein_http_exchange *x, const void *data, size_t count);
+
+/* http_fields_add - append without copying the strings. Returns 0 or -SKEIN_ENOMEM. */
+int http_fields_add(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
+                    const char *value) SKEIN_MUST_CHECK;
+const char *http_fields_find(const struct http_fields *fields, const char *name);
+void http_fields_remove(struct http_fields *fields, const char *name);
+
+/* http_read_raw, http_send_raw - read and send below the content coding. */
+ssize_t http_read_raw(struct skein_http_exchange *x, void *data, size_t count,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int http_send_raw(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* http_status_has_body - RFC 9110, section 6.4.1. */
+static inline bool
+http_status_has_body(int status)
+{
+    return status >= 200 && status != 204 && status != 304;
+}
+
+/* http_sends_body - false for a response whose body is left out. */
+static inline bool
+http_sends_body(const struct skein_http_exchange *x)
+{
+    return !x->front || (!x->is_head && http_status_has_body(x->status));
+}
+
+/* ---- gzip.c: both return 0 or -SKEIN_ENOMEM, and do nothing in a build without zlib ---- */
+
+extern const bool http_has_gzip;
+/* http_gzip_decode - decode the incoming body if it is declared as gzip. */
+int http_gzip_decode(struct skein_http_exchange *x) SKEIN_MUST_CHECK;
+/* http_gzip_encode - compress the response if its head and size suggest a gain. */
+int http_gzip_encode(struct skein_http_exchange *x) SKEIN_MUST_CHECK;
+
+#endif

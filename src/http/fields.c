@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Headers and trailers. */
+#include "core/owner.h"
+#include "http/exchange.h"
+
+int
+http_fields_add(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
+                const char *value)
+{
+    if (fields->count == fields->capacity) {
+        uint32_t capacity = fields->capacity ? 2 * fields->capacity : 8;
+        struct skein_http_field *at = skein_http_alloc(x, capacity * sizeof(at[0]));
+        if (!at)
+            return -SKEIN_ENOMEM;
+        if (fields->count > 0)
+            memcpy(at, fields->at, fields->count * sizeof(at[0]));
+        fields->at = at;
+        fields->capacity = capacity;
+    }
+    fields->at[fields->count++] = (struct skein_http_field){name, value};
+    return 0;
+}
+
+const char *
+http_fields_find(const struct http_fields *fields, const char *name)
+{
+    for (uint32_t i = 0; i < fields->count; i++)
+        if (http_same(fields->at[i].name, name))
+            return fields->at[i].value;
+    return NULL;
+}
+
+void
+http_fields_remove(struct http_fields *fields, const char *name)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < fields->count; i++)
+        if (!http_same(fields->at[i].name, name))
+            fields->at[kept++] = fields->at[i];
+    fields->count = kept;
+}
+
+const char *
+skein_http_header(const struct skein_http_exchange *x, const char *name)
+{
+    return http_fields_find(&x->in.headers, name);
+}
+
+bool
+skein_http_header_has(const struct skein_http_exchange *x, const char *name, const char *token)
+{
+    const struct http_fields *fields = &x->in.headers;
+    for (uint32_t i = 0; i < fields->count; i++)
+        if (http_same(fields->at[i].name, name) && http_list_find(fields->at[i].value, token))
+            return true;
+    return false;
+}
+
+size_t
+skein_http_headers(const struct skein_http_exchange *x, const struct skein_http_field **out_fields)
+{
+    *out_fields = x->in.headers.at;
+    return x->in.headers.count;
+}
+
+const char *
+skein_http_trailer(const struct skein_http_exchange *x, const char *name)
+{
+    return http_fields_find(&x->in.trailers, name);
+}
+
+size_t
+skein_http_trailers(const struct skein_http_exchange *x, const struct skein_http_field **out_fields)
+{
+    *out_fields = x->in.trailers.at;
+    return x->in.trailers.count;
+}
+
+static int
+refuse(struct skein_http_exchange *x, int rc)
+{
+    x->out.refused = true;
+    return rc;
+}
+
+#define IS(name, name_bytes, literal) \
+    ((name_bytes) == sizeof(literal) - 1 && http_same(name, literal))
+
+/* Takes note of a header that concerns the framing. Returns 1 if it is not to be stored. */
+static int
+interpret(struct skein_http_exchange *x, const char *name, size_t name_bytes, const char *value)
+{
+    if (IS(name, name_bytes, "content-length"))
+        return http_parse_length(value, &x->out.length) ? 1 : -SKEIN_EINVALID;
+    if (IS(name, name_bytes, "connection") && http_list_find(value, "close")) {
+        x->out.close = true;
+        return 1;
+    }
+    if (IS(name, name_bytes, "host") && !x->front) {
+        x->authority = value;
+        return http_is_authority(value) ? 1 : -SKEIN_EINVALID;
+    }
+    x->out.has_date |= IS(name, name_bytes, "date");
+    return 0;
+}
+
+static int
+add(struct skein_http_exchange *x, struct http_fields *fields, const char *name, const char *value)
+{
+    /* HTTP/2 forbids white space around a value, and HTTP/1 ignores it. */
+    while (*value == ' ' || *value == '\t')
+        value++;
+    size_t name_bytes = http_token_bytes(name), value_bytes = strlen(value);
+    if (name_bytes == 0 || http_value_span(value, value_bytes) != value_bytes ||
+        IS(name, name_bytes, "transfer-encoding"))
+        return refuse(x, -SKEIN_EINVALID);
+    while (value_bytes > 0 && (value[value_bytes - 1] == ' ' || value[value_bytes - 1] == '\t'))
+        value_bytes--;
+    char *copy = skein_http_alloc(x, name_bytes + value_bytes + 2);
+    if (!copy)
+        return refuse(x, -SKEIN_ENOMEM);
+    char *value_copy = copy + name_bytes + 1;
+    memcpy(copy, name, name_bytes + 1);
+    memcpy(value_copy, value, value_bytes);
+    value_copy[value_bytes] = '\0';
+    int rc = fields == &x->out.headers ? interpret(x, copy, name_bytes, value_copy) : 0;
+    if (rc == 0)
+        rc = http_fields_add(x, fields, copy, value_copy);
+    x->out.field_bytes += name_bytes + value_bytes + 4;
+    return rc < 0 ? refuse(x, rc) : 0;
+}
+
+int
+skein_http_add_header(struct skein_http_exchange *x, const char *name, const char *value)
+{
+    OWNER_CHECK(x->shard);
+    return x->out.head_sent ? -SKEIN_ECLOSED : add(x, &x->out.headers, name, value);
+}
+
+int
+skein_http_set_header(struct skein_http_exchange *x, const char *name, const char *value)
+{
+    OWNER_CHECK(x->shard);
+    if (x->out.head_sent)
+        return -SKEIN_ECLOSED;
+    http_fields_remove(&x->out.headers, name);
+    if (value)
+        return add(x, &x->out.headers, name, value);
+    if (http_same(name, "content-length"))
+        x->out.length = HTTP_LENGTH_UNKNOWN;
+    x->out.has_date &= !http_same(name, "date");
+    return 0;
+}
+
+int
+skein_http_add_trailer(struct skein_http_exchange *x, const char *name, const char *value)
+{
+    OWNER_CHECK(x->shard);
+    return x->out.ended ? -SKEIN_ECLOSED : add(x, &x->out.trailers, name, value);
+}

@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The gzip content coding, streamed in both directions. */
+#include "http/exchange.h"
+
+#ifdef HAVE_ZLIB
+#define ZLIB_CONST
+#include <zlib.h>
+
+#include "base/mem.h"
+
+#define GZIP_WINDOW_BITS (15 + 16)
+/* Compression costs a shard's time, and higher levels gain little. */
+#define LEVEL 4
+#define COMPRESS_BYTES_MIN 256
+/* What zlib allocates, from its documentation. */
+#define DEFLATE_BYTES (264 << 10)
+#define INFLATE_BYTES (40 << 10)
+
+const bool http_has_gzip = true;
+
+struct gzip {
+    struct http_coding coding;
+    z_stream z;
+    size_t charged_bytes;
+    uint64_t bytes; /* decoded */
+    bool active, inside;
+    Bytef buffer[16384];
+};
+
+static void *
+z_alloc(void *arg, uInt count, uInt bytes)
+{
+    return mem_try_alloc((size_t)count * bytes);
+}
+
+static void
+z_free(void *arg, void *data)
+{
+    mem_free(data);
+}
+
+static struct gzip *
+gzip_open(struct skein_http_exchange *x, const struct http_coding *coding, size_t zlib_bytes)
+{
+    size_t bytes = sizeof(struct gzip) + zlib_bytes;
+    if (skein_budget_take(x->budget, bytes) < 0)
+        return NULL;
+    struct gzip *gzip = mem_alloc(sizeof(*gzip));
+    memset(gzip, 0, offsetof(struct gzip, buffer));
+    gzip->coding = *coding;
+    gzip->z.zalloc = z_alloc;
+    gzip->z.zfree = z_free;
+    gzip->charged_bytes = bytes;
+    return gzip;
+}
+
+static void
+gzip_close(struct skein_http_exchange *x, struct http_coding **coding, int (*end)(z_stream *z))
+{
+    struct gzip *gzip = (struct gzip *)*coding;
+    if (gzip->active)
+        end(&gzip->z);
+    skein_budget_give(x->budget, gzip->charged_bytes);
+    mem_free(gzip);
+    *coding = NULL;
+}
+
+/* ---- decoding ---- */
+
+static ssize_t
+decoder_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct gzip *gzip = (struct gzip *)x->in.coding;
+    z_stream *z = &gzip->z;
+    count = http_min(count, HTTP_PIECE_BYTES);
+    z->next_out = data;
+    z->avail_out = (uInt)count;
+    while (gzip->bytes <= x->in.bytes_max) {
+        gzip->inside |= z->avail_in > 0;
+        int rc = gzip->inside ? inflate(z, Z_NO_FLUSH) : Z_OK;
+        if (rc == Z_STREAM_END) {
+            gzip->inside = false;
+            rc = inflateReset(z); /* another member may follow */
+        }
+        if (rc != Z_OK && rc != Z_BUF_ERROR)
+            return rc == Z_MEM_ERROR ? -SKEIN_ENOMEM : -SKEIN_EPROTO;
+        size_t made = count - z->avail_out;
+        if (made > 0) {
+            /* A bomb yields megabytes without ever waiting for input. */
+            if ((gzip->bytes + made) / HTTP_PIECE_BYTES != gzip->bytes / HTTP_PIECE_BYTES)
+                skein_yield();
+            gzip->bytes += made;
+            return gzip->bytes > x->in.bytes_max ? -SKEIN_ETOOBIG : (ssize_t)made;
+        }
+        if (z->avail_in > 0)
+            continue;
+        ssize_t n = http_read_raw(x, gzip->buffer, sizeof(gzip->buffer), deadline_ns);
+        if (n <= 0)
+            return n == 0 && gzip->inside ? -SKEIN_EPROTO : n;
+        z->next_in = gzip->buffer;
+        z->avail_in = (uInt)n;
+    }
+    return -SKEIN_ETOOBIG;
+}
+
+static void
+decoder_close(struct skein_http_exchange *x)
+{
+    gzip_close(x, &x->in.coding, inflateEnd);
+}
+
+int
+http_gzip_decode(struct skein_http_exchange *x)
+{
+    static const struct http_coding decoder = {.read = decoder_read, .close = decoder_close};
+    const char *name = skein_http_header(x, "content-encoding");
+    if (!name || !(http_same(name, "gzip") || http_same(name, "x-gzip")) || x->in.coding)
+        return 0;
+    struct gzip *gzip = gzip_open(x, &decoder, INFLATE_BYTES);
+    if (!gzip)
+        return -SKEIN_ENOMEM;
+    x->in.coding = &gzip->coding;
+    gzip->active = inflateInit2(&gzip->z, GZIP_WINDOW_BITS) == Z_OK;
+    if (!gzip->active) {
+        decoder_close(x);
+        return -SKEIN_ENOMEM;
+    }
+    http_fields_remove(&x->in.headers, "content-encoding");
+    http_fields_remove(&x->in.headers, "content-length");
+    return 0;
+}
+
+/* ---- encoding ---- */
+
+static int
+encoder_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+             uint64_t deadline_ns)
+{
+    struct gzip *gzip = (struct gzip *)x->out.coding;
+    z_stream *z = &gzip->z;
+    z->next_in = data;
+    for (;;) {
+        if (z->avail_in == 0) {
+            z->avail_in = (uInt)http_min(count, HTTP_PIECE_BYTES);
+            count -= z->avail_in;
+        }
+        z->next_out = gzip->buffer;
+        z->avail_out = sizeof(gzip->buffer);
+        /* Each write is flushed, because the client may be waiting for it. */
+        int rc = deflate(z, count > 0 ? Z_NO_FLUSH : last ? Z_FINISH : Z_SYNC_FLUSH);
+        size_t made = sizeof(gzip->buffer) - z->avail_out;
+        bool done = last ? rc == Z_STREAM_END : count == 0 && z->avail_out > 0;
+        rc = made > 0 || done ? http_send_raw(x, gzip->buffer, made, last && done, deadline_ns) : 0;
+        if (rc < 0)
+            return x->out.failure = rc;
+        if (done)
+            return 0;
+        skein_yield();
+    }
+}
+
+static void
+encoder_close(struct skein_http_exchange *x)
+{
+    gzip_close(x, &x->out.coding, deflateEnd);
+}
+
+static bool
+is_compressible(const char *type)
+{
+    static const char *const words[] = {"json", "xml", "javascript", "wasm"};
+    if (!type || http_skip_prefix(type, "application/grpc"))
+        return false;
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++)
+        if (strstr(type, words[i]))
+            return true;
+    return http_skip_prefix(type, "text/") && !http_skip_prefix(type, "text/event-stream");
+}
+
+static bool
+gains(const struct skein_http_exchange *x, size_t count, bool last)
+{
+    const struct http_fields *headers = &x->out.headers;
+    uint64_t length = last ? count : x->out.length;
+    return http_sends_body(x) && x->status != 206 && length >= COMPRESS_BYTES_MIN &&
+           is_compressible(http_fields_find(headers, "content-type")) &&
+           !http_fields_find(headers, "content-encoding") &&
+           !http_list_find(http_fields_find(headers, "cache-control"), "no-transform");
+}
+
+/* The compressed bytes are another representation, to which a strong validator does not apply. */
+static void
+describe_encoded(struct skein_http_exchange *x)
+{
+    const char *tag = http_fields_find(&x->out.headers, "etag");
+    char *weak = tag && tag[0] == '"' ? skein_http_alloc(x, strlen(tag) + 3) : NULL;
+    if (weak)
+        stpcpy(stpcpy(weak, "W/"), tag);
+    if (tag && tag[0] == '"')
+        skein_http_set_header(x, "ETag", weak);
+    skein_http_set_header(x, "Content-Length", NULL);
+    skein_http_set_header(x, "Accept-Ranges", NULL);
+    skein_http_set_header(x, "Content-Encoding", "gzip");
+}
+
+/* The first write decides. Without memory for zlib, the response goes out as it is. */
+static int
+undecided_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+               uint64_t deadline_ns)
+{
+    static const struct http_coding encoder = {.send = encoder_send, .close = encoder_close};
+    struct gzip *gzip = gains(x, count, last) ? gzip_open(x, &encoder, DEFLATE_BYTES) : NULL;
+    x->out.coding = gzip ? &gzip->coding : NULL;
+    if (gzip) {
+        gzip->active = deflateInit2(&gzip->z, LEVEL, Z_DEFLATED, GZIP_WINDOW_BITS, 8,
+                                    Z_DEFAULT_STRATEGY) == Z_OK;
+        if (!gzip->active)
+            encoder_close(x);
+    }
+    if (!x->out.coding)
+        return http_send_raw(x, data, count, last, deadline_ns);
+    describe_encoded(x);
+    return x->out.refused ? x->out.failure = -SKEIN_ENOMEM
+                          : encoder_send(x, data, count, last, deadline_ns);
+}
+
+static void
+undecided_close(struct skein_http_exchange *x)
+{
+    x->out.coding = NULL;
+}
+
+int
+http_gzip_encode(struct skein_http_exchange *x)
+{
+    if (x->out.coding || x->out.head_sent)
+        return 0;
+    if (!(x->out.coding = skein_http_alloc(x, sizeof(*x->out.coding))))
+        return -SKEIN_ENOMEM;
+    *x->out.coding = (struct http_coding){.send = undecided_send, .close = undecided_close};
+    return 0;
+}
+
+#else
+
+const bool http_has_gzip = false;
+
+int
+http_gzip_decode(struct skein_http_exchange *x)
+{
+    return 0;
+}
+
+int
+http_gzip_encode(struct skein_http_exchange *x)
+{
+    return 0;
+}
+
+#endif

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HTTP_H1_H1_H
+#define HTTP_H1_H1_H
+
+#include "http/h1/parse.h"
+#include "skein/sync.h"
+
+/* An HTTP/1 connection and its current exchange, as both sides use them. */
+
+/*
+ * Input is read into a small buffer of the owner's, and moves to a large one only while a long
+ * head, a chunked body or a long pipeline needs it. The head of the current exchange is parsed in
+ * place, so the buffer that holds it is pinned until the exchange ends.
+ */
+struct h1_conn {
+    struct skein_stream *stream; /* NULL after an upgrade */
+    struct skein_budget *budget;
+    char *data, *small;
+    size_t begin, end, capacity, small_bytes;
+    char *retired; /* a large buffer that is no longer read into, but has the head */
+    size_t scanned, head_bytes_max;
+    bool pinned, filled;
+    bool broken; /* a write failed */
+    struct http_io reading, writing;
+};
+
+enum h1_body { H1_BODY_DONE, H1_BODY_LENGTH, H1_BODY_CHUNKED, H1_BODY_UNTIL_CLOSE };
+
+struct h1_exchange {
+    struct skein_http_exchange x;
+    struct h1_conn *conn;
+    enum h1_body body;
+    struct h1_chunks chunks; /* `left` also counts down a Content-Length */
+    int read_failure;
+    bool peer_closes, sends_chunks;
+    /* Unsent output. On a server it outlasts the exchange, to collect a pipeline's responses. */
+    struct http_buffer output;
+    struct skein_mutex output_lock; /* the reading fiber also flushes, and sends 100 Continue */
+    struct skein_http_field fields[HTTP_FIELD_COUNT_MAX];
+    _Alignas(16) char memory[2048];
+};
+
+static inline struct h1_exchange *
+h1_of(struct skein_http_exchange *x)
+{
+    return (struct h1_exchange *)x;
+}
+
+/* ---- input.c ---- */
+
+void h1_conn_init(struct h1_conn *conn, struct skein_stream *stream, struct skein_budget *budget,
+                  char *small, size_t small_bytes, size_t head_bytes_max);
+/* h1_conn_unpin - the exchange has ended. Frees the large buffers, unless input is left. */
+void h1_conn_unpin(struct h1_conn *conn);
+void h1_conn_deinit(struct h1_conn *conn);
+/* h1_fill - read more input. Returns 0; -SKEIN_EEOF; -SKEIN_ENOMEM; an error of the stream. */
+int h1_fill(struct h1_conn *conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* h1_find_head - the length of the buffered head; 0 if it is incomplete; -SKEIN_ETOOBIG. */
+ssize_t h1_find_head(struct h1_conn *conn);
+/* h1_take_head - consume and pin @bytes. Returns where they lie. */
+char *h1_take_head(struct h1_conn *conn, size_t bytes);
+/* h1_take_stream - give up the connection, with the input that is left. */
+struct skein_stream *h1_take_stream(struct h1_conn *conn);
+
+void h1_exchange_init(struct h1_exchange *h1, const struct http_exchange_ops *ops,
+                      struct h1_conn *conn);
+void h1_expect_body(struct h1_exchange *h1, const struct h1_head *head, enum h1_body unframed);
+ssize_t h1_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns);
+void h1_abort(struct skein_http_exchange *x, uint32_t code);
+struct skein_stream *h1_transport(struct skein_http_exchange *x);
+
+/* ---- output.c: the caller holds output_lock if another fiber may use the exchange ---- */
+
+/* Room for the start line without its target, and the headers that Skein adds. */
+#define H1_HEAD_SPARE_BYTES 256
+
+/* h1_put_headers - append the framing, the caller's headers and the empty line to reserved room. */
+void h1_put_headers(struct h1_exchange *h1, bool framed);
+/* h1_put_body - append or send body bytes; @hold allows them to stay in the buffer. */
+int h1_put_body(struct h1_exchange *h1, const void *data, size_t count, bool last, bool hold,
+                uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int h1_flush(struct h1_exchange *h1, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- serve.c ---- */
+
+struct http_conn;
+/* h1_serve - serve requests until the connection ends; hands over to HTTP/2 after its preface. */
+void h1_serve(struct http_conn *conn);
+/* h1_drop_spares - free the exchanges that a shard keeps for reuse. */
+void h1_drop_spares(struct http_front *front);
+
+/* ---- call.c ---- */
+
+/* h1_call_open - a client's exchange on @stream, which is borrowed. */
+struct skein_http_exchange *h1_call_open(struct skein_stream *stream, struct skein_budget *budget,
+                                         size_t head_bytes_max);
+
+#endif

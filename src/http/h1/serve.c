@@ -1,0 +1,337 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The server's side of an HTTP/1 connection: one fiber reads a request and runs its handler. */
+#include "base/mem.h"
+#include "http/h1/h1.h"
+#include "http/h2/h2.h"
+#include "http/server/server.h"
+#include "skein/timer.h"
+
+/* With the frames above it, this is all that an idle connection holds. */
+#define SMALL_BYTES 4096
+/* An unread body up to this size is skipped, to keep the connection. */
+#define SKIP_BYTES_MAX 262144
+#define OUTPUT_BYTES_MIN 4096
+#define OUTPUT_KEPT_BYTES_MAX 65536
+
+struct serving {
+    struct h1_conn wire;
+    struct http_conn *conn;
+    const struct skein_http_server_options *options;
+    struct h1_exchange *h1; /* NULL while the connection is idle */
+    bool idle;
+};
+
+static int
+acquire_exchange(struct serving *serving)
+{
+    struct http_front *front = serving->conn->front;
+    if (serving->h1)
+        return 0;
+    if (front->spare_count > 0) {
+        serving->h1 = front->spares[--front->spare_count];
+        return 0;
+    }
+    struct h1_exchange *h1 = mem_try_alloc(sizeof(*h1));
+    if (!h1)
+        return -SKEIN_ENOMEM;
+    h1->output = (struct http_buffer){0};
+    skein_mutex_init(&h1->output_lock);
+    /* This room lets a 503 go out after the budget has run out. */
+    if (http_buffer_reserve(&h1->output, &front->budget, OUTPUT_BYTES_MIN) < 0) {
+        mem_free(h1);
+        return -SKEIN_ENOMEM;
+    }
+    serving->h1 = h1;
+    return 0;
+}
+
+static void
+free_exchange(struct http_front *front, struct h1_exchange *h1)
+{
+    http_buffer_deinit(&h1->output, &front->budget);
+    mem_free(h1);
+}
+
+void
+h1_drop_spares(struct http_front *front)
+{
+    while (front->spare_count > 0)
+        free_exchange(front, front->spares[--front->spare_count]);
+}
+
+static uint64_t
+write_deadline(const struct skein_http_server_options *options)
+{
+    return http_after(skein_coarse_now_ns(), options->write_ns);
+}
+
+/* Sends the responses that were held back, and returns the exchange to the shard. */
+static int
+release_exchange(struct serving *serving)
+{
+    struct http_front *front = serving->conn->front;
+    struct h1_exchange *h1 = serving->h1;
+    if (!h1)
+        return 0;
+    int rc = h1->output.end > 0 ? h1_flush(h1, write_deadline(serving->options)) : 0;
+    serving->h1 = NULL;
+    if (front->spare_count < HTTP_SPARE_COUNT_MAX && h1->output.capacity <= OUTPUT_KEPT_BYTES_MAX &&
+        front->budget.used_bytes < front->budget.bytes_max / 2)
+        front->spares[front->spare_count++] = h1;
+    else
+        free_exchange(front, h1);
+    return rc;
+}
+
+static int
+put_head(struct h1_exchange *h1, bool last)
+{
+    struct skein_http_exchange *x = &h1->x;
+    struct http_buffer *output = &h1->output;
+    int rc = http_buffer_reserve(output, x->budget, H1_HEAD_SPARE_BYTES + x->out.field_bytes);
+    if (rc < 0)
+        return rc;
+    /* A client that still waits for 100 Continue may or may not send its body. */
+    bool stranded = h1->body != H1_BODY_DONE &&
+                    (x->in.wants_continue || x->in.timed_out || h1->read_failure < 0 ||
+                     (last && h1->chunks.left > SKIP_BYTES_MAX));
+    if (x->status != 101)
+        x->out.close |= h1->peer_closes || stranded || x->front->draining;
+    x->in.wants_continue = false;
+    if (x->status == 200) {
+        HTTP_PUT_LITERAL(output, "HTTP/1.1 200 OK\r\n");
+    } else {
+        const char *reason = skein_http_reason(x->status);
+        HTTP_PUT_LITERAL(output, "HTTP/1.1 ");
+        output->end += http_format_number(output->data + output->end, (uint64_t)x->status);
+        HTTP_PUT_LITERAL(output, " ");
+        http_buffer_put(output, reason, strlen(reason));
+        HTTP_PUT_LITERAL(output, "\r\n");
+    }
+    if (!x->out.has_date) {
+        HTTP_PUT_LITERAL(output, "Date: ");
+        http_buffer_put(output, http_front_date(x->front), HTTP_DATE_BYTES);
+        HTTP_PUT_LITERAL(output, "\r\n");
+    }
+    h1_put_headers(h1, http_status_has_body(x->status));
+    return 0;
+}
+
+static int
+serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+           uint64_t deadline_ns)
+{
+    struct h1_exchange *h1 = h1_of(x);
+    /* Only a fiber that reads the body can compete for the output. */
+    bool lock = h1->body != H1_BODY_DONE;
+    int rc = lock ? skein_mutex_lock(&h1->output_lock, deadline_ns) : 0;
+    if (rc < 0)
+        return rc;
+    if (!x->out.head_sent)
+        rc = put_head(h1, last);
+    bool pipelined = last && !lock && !x->out.close && h1->conn->begin < h1->conn->end;
+    if (rc == 0)
+        rc = h1_put_body(h1, data, count, last, pipelined, deadline_ns);
+    if (lock)
+        skein_mutex_unlock(&h1->output_lock);
+    return rc;
+}
+
+static ssize_t
+serve_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    struct h1_exchange *h1 = h1_of(x);
+    bool may_wait = h1->body == H1_BODY_CHUNKED ||
+                    (h1->body == H1_BODY_LENGTH && h1->conn->begin == h1->conn->end);
+    /* The client may be waiting for earlier responses. A writer that has the lock sends them. */
+    if (may_wait && (x->in.wants_continue || h1->output.end > 0) &&
+        skein_mutex_try_lock(&h1->output_lock)) {
+        int rc = 0;
+        if (x->in.wants_continue)
+            rc = http_buffer_append(&h1->output, x->budget, go_on, sizeof(go_on) - 1);
+        x->in.wants_continue = false;
+        if (rc == 0)
+            rc = h1_flush(h1, write_deadline(x->front->options));
+        skein_mutex_unlock(&h1->output_lock);
+        if (rc < 0)
+            return rc;
+    }
+    return h1_read(x, data, count, deadline_ns);
+}
+
+static int
+serve_upgrade(struct skein_http_exchange *x, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct h1_exchange *h1 = h1_of(x);
+    if (h1->body != H1_BODY_DONE || x->out.head_sent || x->out.refused)
+        return -SKEIN_EINVALID;
+    x->status = 101;
+    x->out.close = false;
+    int rc = put_head(h1, true);
+    if (rc == 0)
+        rc = h1_flush(h1, http_min(deadline_ns, write_deadline(x->front->options)));
+    if (rc < 0)
+        return x->out.failure = rc;
+    *out_stream = h1_take_stream(h1->conn);
+    return 0;
+}
+
+static const struct http_exchange_ops serve_ops = {.read = serve_read,
+                                                   .send = serve_send,
+                                                   .abort = h1_abort,
+                                                   .transport = h1_transport,
+                                                   .upgrade = serve_upgrade};
+
+/* Returns the length of the next head; -SKEIN_ECLOSED if no request has begun; another error. */
+static ssize_t
+wait_for_head(struct serving *serving, bool first)
+{
+    struct h1_conn *wire = &serving->wire;
+    const struct skein_http_server_options *options = serving->options;
+    uint64_t deadline_ns = first ? http_after(skein_coarse_now_ns(), options->head_ns) : 0;
+    for (;;) {
+        size_t have = wire->end - wire->begin, scanned = wire->scanned;
+        ssize_t bytes = have > 0 ? h1_find_head(wire) : 0;
+        if (bytes != 0)
+            return bytes;
+        /* Another protocol, such as TLS, may never send an empty line. */
+        if (have > 0 && memchr(wire->data + wire->begin + scanned, '\0', have - scanned))
+            return -SKEIN_EPROTO;
+        if (release_exchange(serving) < 0)
+            return -SKEIN_ECLOSED;
+        serving->idle = have == 0 || (have <= 2 && wire->data[wire->begin] == '\r');
+        if (serving->idle && serving->conn->front->draining)
+            return -SKEIN_ECLOSED;
+        uint64_t now_ns = skein_coarse_now_ns();
+        if (!serving->idle && deadline_ns == 0)
+            deadline_ns = http_after(now_ns, options->head_ns);
+        int rc = h1_fill(wire, deadline_ns ? deadline_ns : http_after(now_ns, options->idle_ns));
+        bool idle = serving->idle;
+        serving->idle = false;
+        if (rc < 0)
+            return idle ? -SKEIN_ECLOSED : rc;
+    }
+}
+
+/* The status for a head that did not arrive; 0 if there is nobody to tell. */
+static int
+refusal_of(const struct h1_conn *wire, ssize_t rc)
+{
+    if (rc == -SKEIN_ETOOBIG)
+        return memchr(wire->data + wire->begin, '\n', wire->head_bytes_max) ? 431 : 414;
+    if (rc == -SKEIN_ETIMEDOUT)
+        return 408;
+    if (rc == -SKEIN_ENOMEM)
+        return 503;
+    return rc == -SKEIN_EPROTO ? 400 : 0;
+}
+
+static int
+parse(struct serving *serving, size_t bytes)
+{
+    struct h1_exchange *h1 = serving->h1;
+    struct skein_http_exchange *x = &h1->x;
+    struct h1_head head;
+    char *text = h1_take_head(&serving->wire, bytes);
+    int refusal = h1_parse_request(text, bytes, serving->options->lenient, &x->in.headers, &head);
+    x->is_head = head.method && head.method[0] == 'H' && strcmp(head.method, "HEAD") == 0;
+    if (refusal != 0)
+        return refusal;
+    x->method = head.method;
+    x->target = head.target;
+    x->authority = head.host ? head.host : "";
+    x->version = head.version;
+    x->in.wants_continue = head.wants_continue;
+    h1->peer_closes = head.close;
+    h1_expect_body(h1, &head, H1_BODY_DONE);
+    return 0;
+}
+
+/* Kept out of line, so that its buffer does not deepen the stack of every connection. */
+static __attribute__((noinline)) bool
+skip_body(struct serving *serving)
+{
+    char waste[2048];
+    uint64_t deadline_ns = skein_deadline_in(serving->options->head_ns);
+    for (size_t skipped = 0; skipped <= SKIP_BYTES_MAX;) {
+        ssize_t n = h1_read(&serving->h1->x, waste, sizeof(waste), deadline_ns);
+        if (n <= 0)
+            return n == 0;
+        skipped += (size_t)n;
+    }
+    return false;
+}
+
+enum next { NEXT_REQUEST, NEXT_CLOSE, NEXT_LINGER, NEXT_DROP };
+
+static enum next
+serve_request(struct serving *serving, size_t bytes, int refusal)
+{
+    if (acquire_exchange(serving) < 0)
+        return NEXT_DROP;
+    struct h1_exchange *h1 = serving->h1;
+    struct skein_http_exchange *x = &h1->x;
+    h1_exchange_init(h1, &serve_ops, &serving->wire);
+    http_front_adopt(serving->conn->front, x);
+    if (refusal == 0)
+        refusal = parse(serving, bytes);
+    x->out.close = refusal != 0;
+    http_handle(x, refusal);
+    enum next next = NEXT_REQUEST;
+    if (x->upgraded || x->aborted || serving->wire.broken || skein_cancelled())
+        next = NEXT_DROP;
+    else if (h1->peer_closes && h1->body == H1_BODY_DONE &&
+             serving->wire.begin == serving->wire.end)
+        next = NEXT_CLOSE;
+    else if (x->out.close || (h1->body != H1_BODY_DONE && !skip_body(serving)))
+        next = NEXT_LINGER;
+    http_exchange_deinit(x);
+    h1_conn_unpin(&serving->wire);
+    return next;
+}
+
+static void
+drain(void *arg)
+{
+    struct serving *serving = arg;
+    if (serving->idle)
+        http_io_interrupt(&serving->wire.reading);
+}
+
+static bool
+is_h2_preface(const struct h1_conn *wire, ssize_t bytes)
+{
+    static const char start[] = "PRI * HTTP/2.0\r\n\r\n";
+    return bytes == sizeof(start) - 1 && memcmp(wire->data, start, sizeof(start) - 1) == 0;
+}
+
+void
+h1_serve(struct http_conn *conn)
+{
+    char small[SMALL_BYTES];
+    struct serving serving = {.conn = conn, .options = conn->front->options};
+    struct h1_conn *wire = &serving.wire;
+    h1_conn_init(wire, conn->stream, &conn->front->budget, small, sizeof(small),
+                 serving.options->head_bytes_max);
+    conn->drain = drain;
+    conn->drain_arg = &serving;
+    enum next next = NEXT_REQUEST;
+    for (bool first = true; next == NEXT_REQUEST; first = false) {
+        ssize_t bytes = wait_for_head(&serving, first);
+        if (first && serving.options->http2 && is_h2_preface(wire, bytes)) {
+            h2_serve(conn, wire->data, wire->end);
+            h1_conn_deinit(wire);
+            return;
+        }
+        int refusal = bytes < 0 ? refusal_of(wire, bytes) : 0;
+        next = bytes < 0 && refusal == 0 ? NEXT_CLOSE
+                                         : serve_request(&serving, (size_t)bytes, refusal);
+    }
+    conn->drain = NULL;
+    int rc = release_exchange(&serving);
+    h1_conn_deinit(wire);
+    conn->stream = wire->stream;
+    if (rc == 0 && next != NEXT_DROP && !wire->broken)
+        http_linger(conn->stream, next == NEXT_LINGER);
+}

@@ -1,0 +1,303 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What nghttp2 reports about the frames that it receives and sends. Nothing here suspends. */
+#include <errno.h>
+
+#include "base/assert.h"
+#include "http/h2/session.h"
+#include "http/server/server.h"
+#include "skein/timer.h"
+
+/* RFC 9113, section 6.5.2. */
+#define FIELD_OVERHEAD_BYTES 32
+#define FRAME_HEAD_BYTES 9
+/* The unread body of an answered request is dropped up to this size; then the stream is reset. */
+#define DISCARD_BYTES_MAX ((size_t)2 * H2_STREAM_WINDOW_BYTES)
+/* Each reset stream costs a credit. A completed stream earns one, and so does this much time. */
+#define RESET_CREDIT_MAX 1000
+#define RESET_CREDIT_NS UINT64_C(10000000)
+
+static struct h2_stream *
+stream_of(nghttp2_session *ng, int32_t id)
+{
+    return nghttp2_session_get_stream_user_data(ng, id);
+}
+
+static int
+on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
+{
+    struct h2_session *session = arg;
+    int32_t id = frame->hd.stream_id;
+    if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
+        struct h2_stream *stream = stream_of(ng, id);
+        if (stream)
+            stream->head_bytes = 0;
+        return 0;
+    }
+    /* Handlers can outlast their reset streams, which nghttp2 no longer counts. */
+    bool room = session->held_count / 2 < session->limits.stream_count_max;
+    struct h2_stream *stream = room ? h2_stream_open(session) : NULL;
+    if (!stream)
+        return nghttp2_submit_rst_stream(ng, NGHTTP2_FLAG_NONE, id, NGHTTP2_REFUSED_STREAM);
+    stream->id = id;
+    stream->open = true;
+    return nghttp2_session_set_stream_user_data(ng, id, stream);
+}
+
+/* nghttp2 has checked which pseudo-headers there are, so a letter tells them apart. */
+static void
+take_pseudo_header(struct h2_stream *stream, const char *name, const char *value)
+{
+    struct skein_http_exchange *x = &stream->x;
+    uint64_t status;
+    if (name[1] == 'm') {
+        x->method = value;
+        x->is_head = strcmp(value, "HEAD") == 0;
+    } else if (name[1] == 'p') {
+        x->target = value;
+    } else if (name[1] == 'a') {
+        x->authority = value;
+    } else if (name[2] == 't' && http_parse_length(value, &status)) {
+        stream->status = (int)status;
+    }
+}
+
+static int
+take_field(struct h2_stream *stream, const char *name, size_t name_bytes, const char *value,
+           size_t value_bytes)
+{
+    struct skein_http_exchange *x = &stream->x;
+    if (name[0] == ':' && name[1] == 's' && name[2] == 'c')
+        return 0;
+    if (!(value = http_copy(x, value, value_bytes)))
+        return -SKEIN_ENOMEM;
+    if (name[0] == ':') {
+        take_pseudo_header(stream, name, value);
+        return 0;
+    }
+    if (!(name = http_copy(x, name, name_bytes)))
+        return -SKEIN_ENOMEM;
+    if (stream->head_received)
+        return http_fields_add(x, &x->in.trailers, name, value);
+    if (name_bytes == 14 && strcmp(name, "content-length") == 0)
+        (void)http_parse_length(value, &x->in.length);
+    else if (x->front && name_bytes == 6 && strcmp(name, "expect") == 0)
+        x->in.wants_continue = http_same(value, "100-continue");
+    else if (x->front && name_bytes == 4 && !x->authority[0] && strcmp(name, "host") == 0)
+        x->authority = value;
+    return http_fields_add(x, &x->in.headers, name, value);
+}
+
+static int
+on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, size_t name_bytes,
+          const uint8_t *value, size_t value_bytes, uint8_t flags, void *arg)
+{
+    struct h2_session *session = arg;
+    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    if (!stream)
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    stream->head_bytes += name_bytes + value_bytes + FIELD_OVERHEAD_BYTES;
+    /* A few bytes can repeat a large table entry many times, so stop decoding at some point. */
+    if (stream->head_bytes / 4 > session->limits.head_bytes_max) {
+        h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ETOOBIG);
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
+    if (stream->head_bytes > session->limits.head_bytes_max)
+        stream->refusal = -SKEIN_ETOOBIG;
+    if (stream->refusal == 0)
+        stream->refusal =
+            take_field(stream, (const char *)name, name_bytes, (const char *)value, value_bytes);
+    return 0;
+}
+
+/* A client may split Cookie into several fields (RFC 9113, section 8.2.3). */
+static int
+join_cookies(struct skein_http_exchange *x)
+{
+    struct http_fields *headers = &x->in.headers;
+    size_t bytes = 0, count = 0;
+    for (uint32_t i = 0; i < headers->count; i++) {
+        if (headers->at[i].name[0] == 'c' && strcmp(headers->at[i].name, "cookie") == 0) {
+            bytes += strlen(headers->at[i].value) + 2;
+            count++;
+        }
+    }
+    if (count < 2)
+        return 0;
+    char *joined = skein_http_alloc(x, bytes), *at = joined;
+    if (!joined)
+        return -SKEIN_ENOMEM;
+    for (uint32_t i = 0; i < headers->count; i++)
+        if (strcmp(headers->at[i].name, "cookie") == 0)
+            at = stpcpy(at > joined ? stpcpy(at, "; ") : at, headers->at[i].value);
+    http_fields_remove(headers, "cookie");
+    return http_fields_add(x, headers, "cookie", joined);
+}
+
+static void
+on_headers_end(struct h2_stream *stream)
+{
+    struct skein_http_exchange *x = &stream->x;
+    if (x->front && !stream->head_received) {
+        stream->head_received = true;
+        if (stream->refusal == 0)
+            stream->refusal = join_cookies(x);
+        h2_stream_start(stream);
+    } else if (stream->refusal != 0) {
+        h2_stream_reset(stream, NGHTTP2_CANCEL, stream->refusal);
+    } else if (!stream->head_received && stream->status < 200) {
+        /* An interim response. Its memory stays, so their number is limited. */
+        x->in.headers.count = 0;
+        stream->discarded_bytes += stream->head_bytes;
+        if (stream->discarded_bytes > stream->session->limits.head_bytes_max)
+            h2_stream_reset(stream, NGHTTP2_CANCEL, -SKEIN_EPROTO);
+    } else if (!stream->head_received) {
+        stream->head_received = true;
+        x->status = stream->status;
+        if (x->is_head || !http_status_has_body(x->status))
+            x->in.length = HTTP_LENGTH_UNKNOWN;
+    }
+}
+
+static int
+on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
+{
+    struct h2_session *session = arg;
+    if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) &&
+        session->drain == H2_DRAIN_PINGED)
+        h2_go_away(session);
+    if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
+        return 0;
+    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    if (!stream)
+        return 0;
+    if (frame->hd.type == NGHTTP2_HEADERS)
+        on_headers_end(stream);
+    if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) && stream->failure == 0)
+        stream->in_ended = true;
+    skein_wake_all(&stream->readable);
+    return 0;
+}
+
+static int
+on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, size_t count,
+        void *arg)
+{
+    struct h2_session *session = arg;
+    struct h2_stream *stream = stream_of(ng, id);
+    nghttp2_session_consume_connection(ng, count);
+    if (!stream || stream->failure != 0)
+        return 0;
+    if (stream->held) {
+        if (http_buffer_append(&stream->in, session->budget, data, count) < 0)
+            h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ENOMEM);
+        skein_wake_all(&stream->readable);
+        return 0;
+    }
+    stream->discarded_bytes += count;
+    if (stream->discarded_bytes > DISCARD_BYTES_MAX && stream->out_sent)
+        h2_stream_reset(stream, NGHTTP2_NO_ERROR, -ECONNRESET);
+    else
+        nghttp2_session_consume_stream(ng, id, count);
+    return 0;
+}
+
+/* Opening and resetting streams is cheap for a client and costly for us (CVE-2023-44487). */
+static void
+account_for_close(struct h2_session *session, bool reset)
+{
+    if (!reset) {
+        session->reset_credit += session->reset_credit < RESET_CREDIT_MAX;
+        return;
+    }
+    uint64_t now_ns = skein_coarse_now_ns();
+    uint64_t earned = session->credited_ns == 0 ? RESET_CREDIT_MAX
+                                                : (now_ns - session->credited_ns) / RESET_CREDIT_NS;
+    if (earned > 0) {
+        session->reset_credit =
+            (uint32_t)http_min(session->reset_credit + earned, RESET_CREDIT_MAX);
+        session->credited_ns = now_ns + (now_ns == 0);
+    }
+    if (session->reset_credit > 0) {
+        session->reset_credit--;
+    } else if (session->drain != H2_DRAIN_FINAL) {
+        session->drain = H2_DRAIN_FINAL;
+        session->front->stats.flood_count++;
+        nghttp2_session_terminate_session(session->ng, NGHTTP2_ENHANCE_YOUR_CALM);
+    }
+}
+
+static int
+on_stream_close(nghttp2_session *ng, int32_t id, uint32_t code, void *arg)
+{
+    struct h2_session *session = arg;
+    struct h2_stream *stream = stream_of(ng, id);
+    if (session->front)
+        account_for_close(session, !stream || !stream->out_sent);
+    if (!stream)
+        return 0;
+    stream->x.reset_code = code;
+    int failure = stream->in_ended && !session->front ? -EPIPE : -ECONNRESET;
+    if (code == NGHTTP2_REFUSED_STREAM && !session->front && !stream->head_received)
+        failure = -SKEIN_EAGAIN;
+    h2_stream_closed(stream, failure);
+    return 0;
+}
+
+/* Moves a DATA frame from its stream to the connection's output, without nghttp2's copy. */
+static int
+on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, size_t count,
+             nghttp2_data_source *source, void *arg)
+{
+    struct h2_session *session = arg;
+    struct h2_stream *stream = source->ptr;
+    if (http_buffer_reserve(&session->output, session->budget, FRAME_HEAD_BYTES + count) < 0)
+        return NGHTTP2_ERR_CALLBACK_FAILURE;
+    http_buffer_put(&session->output, head, FRAME_HEAD_BYTES);
+    if (count > 0) {
+        http_buffer_put(&session->output, stream->out.data + stream->out.begin, count);
+        http_buffer_drop(&stream->out, count);
+    }
+    /* A peer that opens its window by a few bytes at a time makes no progress. */
+    if (count >= 1024)
+        stream->progress_ns = skein_coarse_now_ns();
+    if (http_buffer_count(&stream->out) < HTTP_PIECE_BYTES)
+        skein_wake_all(&stream->writable);
+    return session->output.end < HTTP_PIECE_BYTES ? 0 : NGHTTP2_ERR_PAUSE;
+}
+
+static int
+on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
+{
+    if ((frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) ||
+        !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
+        return 0;
+    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    if (stream)
+        stream->out_sent = true;
+    return 0;
+}
+
+/* Without this, a response whose head is too large for nghttp2 would never end. */
+static int
+on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, void *arg)
+{
+    if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat == NGHTTP2_HCAT_REQUEST)
+        return 0;
+    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    if (stream && error == NGHTTP2_ERR_FRAME_SIZE_ERROR)
+        h2_stream_reset(stream, NGHTTP2_INTERNAL_ERROR, -SKEIN_ETOOBIG);
+    return 0;
+}
+
+void
+h2_set_callbacks(nghttp2_session_callbacks *callbacks)
+{
+    nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
+    nghttp2_session_callbacks_set_send_data_callback(callbacks, on_send_data);
+    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
+    nghttp2_session_callbacks_set_on_frame_not_send_callback(callbacks, on_frame_not_sent);
+}

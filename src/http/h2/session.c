@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The two fibers of an HTTP/2 connection, its timeouts and its end. */
+#include "http/h2/session.h"
+
+#include <errno.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "http/server/server.h"
+#include "skein/timer.h"
+
+#define INPUT_BYTES 32768
+#define BATCH_BYTES 65536
+#define OUTPUT_KEPT_BYTES_MAX 16384
+/* A peer that causes this many frames without reading any is flooding us. */
+#define QUEUED_FRAME_COUNT_MAX 10000
+/* What a client assumes until the server's SETTINGS arrive (RFC 9113, section 6.5.2). */
+#define ASSUMED_STREAM_COUNT 100
+
+const bool h2_available = true;
+
+/* nghttp2 allocates as node code does, so that the simulator can crash a node that uses it. */
+static void *
+ng_malloc(size_t bytes, void *arg)
+{
+    return mem_alloc(bytes);
+}
+
+static void
+ng_free(void *data, void *arg)
+{
+    mem_free(data);
+}
+
+static void *
+ng_calloc(size_t count, size_t bytes, void *arg)
+{
+    return mem_zalloc(count * bytes);
+}
+
+static void *
+ng_realloc(void *data, size_t bytes, void *arg)
+{
+    return mem_realloc(data, bytes);
+}
+
+static void
+open_nghttp2(struct h2_session *session)
+{
+    nghttp2_mem mem = {NULL, ng_malloc, ng_free, ng_calloc, ng_realloc};
+    nghttp2_session_callbacks *callbacks;
+    nghttp2_option *option;
+    if (nghttp2_session_callbacks_new(&callbacks) != 0 || nghttp2_option_new(&option) != 0)
+        mem_exhausted("no memory for an HTTP/2 connection");
+    h2_set_callbacks(callbacks);
+    nghttp2_option_set_no_auto_window_update(option, 1);
+    nghttp2_option_set_no_closed_streams(option, 1);
+    nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
+#ifdef HAVE_NGHTTP2_RESET_RATE_LIMIT
+    /* That limit reads the real clock and punishes busy clients; events.c has its own. */
+    nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
+#endif
+    int rc = session->front
+                 ? nghttp2_session_server_new3(&session->ng, callbacks, session, option, &mem)
+                 : nghttp2_session_client_new3(&session->ng, callbacks, session, option, &mem);
+    skein_assert(rc == 0);
+    nghttp2_option_del(option);
+    nghttp2_session_callbacks_del(callbacks);
+    nghttp2_settings_entry settings[] = {
+        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, H2_STREAM_WINDOW_BYTES},
+        {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, session->limits.head_bytes_max},
+        {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, session->limits.stream_count_max},
+        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+    };
+    nghttp2_submit_settings(session->ng, NGHTTP2_FLAG_NONE, settings, session->front ? 3 : 4);
+    nghttp2_session_set_local_window_size(session->ng, NGHTTP2_FLAG_NONE, 0,
+                                          H2_CONNECTION_WINDOW_BYTES);
+}
+
+static struct h2_session *
+session_open(struct skein_stream *stream, struct http_front *front, struct skein_budget *budget,
+             const struct h2_limits *limits)
+{
+    struct h2_session *session = mem_alloc(sizeof(*session));
+    *session = (struct h2_session){.stream = stream,
+                                   .front = front,
+                                   .budget = budget,
+                                   .limits = *limits,
+                                   .dirty = true,
+                                   .active_ns = skein_coarse_now_ns()};
+    list_init(&session->streams);
+    skein_scope_init(&session->fibers);
+    skein_waitq_init(&session->work);
+    open_nghttp2(session);
+    return session;
+}
+
+static void
+free_if_unused(struct h2_session *session)
+{
+    if (!session->released || session->held_count > 0)
+        return;
+    skein_assert(list_is_empty(&session->streams));
+    mem_free(session);
+}
+
+void
+h2_let_go(struct h2_session *session)
+{
+    session->held_count--;
+    session->active_ns = skein_coarse_now_ns();
+    free_if_unused(session);
+}
+
+static void
+fail(struct h2_session *session, int failure)
+{
+    if (session->failure == 0)
+        session->failure = failure;
+}
+
+/* ---- writing ---- */
+
+/* Returns the number of bytes that were written. */
+static ssize_t
+write_batch(struct h2_session *session)
+{
+    struct http_buffer *output = &session->output;
+    while (output->end < BATCH_BYTES) {
+        const uint8_t *data;
+        ssize_t n = nghttp2_session_mem_send(session->ng, &data);
+        if (n == 0)
+            break;
+        if (n < 0 || http_buffer_append(output, session->budget, data, (size_t)n) < 0)
+            return -SKEIN_ENOMEM;
+    }
+    size_t count = output->end;
+    if (count == 0)
+        return 0;
+    int rc = skein_stream_write(session->stream, output->data, count,
+                                http_after(skein_coarse_now_ns(), session->limits.write_ns));
+    output->end = 0;
+    return rc < 0 ? rc : (ssize_t)count;
+}
+
+static void
+writer_main(void *arg)
+{
+    struct h2_session *session = arg;
+    ssize_t rc = 0;
+    while (rc >= 0 && session->failure == 0) {
+        if (!session->dirty) {
+            if (list_is_empty(&session->streams) &&
+                session->output.capacity > OUTPUT_KEPT_BYTES_MAX)
+                http_buffer_deinit(&session->output, session->budget);
+            rc = skein_wait(&session->work, SKEIN_NEVER);
+            continue;
+        }
+        session->dirty = false;
+        rc = write_batch(session);
+        if (session->drain == H2_DRAIN_NOTICED) {
+            session->drain = H2_DRAIN_PINGED;
+            nghttp2_submit_ping(session->ng, NGHTTP2_FLAG_NONE, NULL);
+            session->dirty = true;
+        }
+        bool wants_write = nghttp2_session_want_write(session->ng);
+        session->dirty |= rc > 0 && wants_write;
+        if (rc >= 0 && !wants_write && !nghttp2_session_want_read(session->ng))
+            fail(session, -SKEIN_ECLOSED);
+    }
+    fail(session, (int)rc);
+    http_io_interrupt(&session->reading);
+}
+
+/* ---- ending ---- */
+
+void
+h2_go_away(struct h2_session *session)
+{
+    if (session->drain == H2_DRAIN_FINAL)
+        return;
+    session->drain = H2_DRAIN_FINAL;
+    nghttp2_submit_goaway(session->ng, NGHTTP2_FLAG_NONE,
+                          nghttp2_session_get_last_proc_stream_id(session->ng), NGHTTP2_NO_ERROR,
+                          NULL, 0);
+    h2_wake(session);
+}
+
+static void
+drain(void *arg)
+{
+    struct h2_session *session = arg;
+    if (session->drain != H2_DRAIN_NONE)
+        return;
+    session->drain = H2_DRAIN_NOTICED;
+    nghttp2_submit_shutdown_notice(session->ng);
+    h2_wake(session);
+    session->check_ns = skein_deadline_in(HTTP_SECOND_NS);
+    http_io_interrupt(&session->reading);
+}
+
+void
+h2_probe(struct h2_session *session)
+{
+    if (session->pinged_ns != 0 || session->failure != 0)
+        return;
+    session->pinged_ns = skein_coarse_now_ns();
+    nghttp2_submit_ping(session->ng, NGHTTP2_FLAG_NONE, NULL);
+    h2_wake(session);
+}
+
+static void
+check_timeouts(struct h2_session *session, uint64_t now_ns)
+{
+    const struct h2_limits *limits = &session->limits;
+    uint64_t shortest_ns = http_min(limits->idle_ns, http_min(limits->answer_ns, limits->write_ns));
+    session->check_ns = http_after(now_ns, shortest_ns / 4 + 1);
+    if (session->pinged_ns != 0 && now_ns >= http_after(session->pinged_ns, limits->answer_ns))
+        fail(session, -ECONNRESET);
+    bool idle = list_is_empty(&session->streams) &&
+                now_ns >= http_after(session->active_ns, limits->idle_ns);
+    if (idle || session->drain == H2_DRAIN_PINGED)
+        h2_go_away(session);
+    /* A stream without a handler has nobody else to time it out. */
+    list_for_each (link, &session->streams) {
+        struct h2_stream *stream = LIST_ENTRY(link, struct h2_stream, link);
+        bool sending = stream->head_received && !stream->out_sent;
+        uint64_t limit_ns = sending ? limits->write_ns : limits->answer_ns;
+        if (stream->held || now_ns < http_after(stream->progress_ns, limit_ns))
+            continue;
+        if (session->front && !stream->head_received)
+            fail(session, -ECONNRESET); /* an incomplete header block stalls all streams */
+        else
+            h2_stream_reset(stream, stream->out_sent ? NGHTTP2_NO_ERROR : NGHTTP2_CANCEL,
+                            -SKEIN_ETIMEDOUT);
+    }
+}
+
+/* ---- reading ---- */
+
+static void
+receive(struct h2_session *session, const char *data, size_t count)
+{
+    session->pinged_ns = 0;
+    session->read_count++;
+    if (nghttp2_session_mem_recv(session->ng, (const uint8_t *)data, count) < 0 ||
+        nghttp2_session_get_outbound_queue_size(session->ng) > QUEUED_FRAME_COUNT_MAX)
+        fail(session, -SKEIN_EPROTO);
+    else if (nghttp2_session_want_write(session->ng) || !nghttp2_session_want_read(session->ng))
+        h2_wake(session);
+}
+
+static void
+read_until_end(struct h2_session *session)
+{
+    char *input = mem_alloc(INPUT_BYTES);
+    while (session->failure == 0) {
+        uint64_t now_ns = skein_coarse_now_ns();
+        if (now_ns >= session->check_ns) {
+            check_timeouts(session, now_ns);
+            continue;
+        }
+        ssize_t n =
+            http_io_read(&session->reading, session->stream, input, INPUT_BYTES, session->check_ns);
+        if (n > 0 && session->failure == 0)
+            receive(session, input, (size_t)n);
+        else if (n != -SKEIN_ETIMEDOUT || skein_deadline_ns() <= skein_now_ns())
+            fail(session, n < 0 ? (int)n : -SKEIN_EEOF);
+        /* A pipe or a TLS stream may have more input without suspending. */
+        if (n == INPUT_BYTES || n == -SKEIN_ETIMEDOUT)
+            skein_yield();
+    }
+    mem_free(input);
+}
+
+static void
+close_streams(struct h2_session *session)
+{
+    int failure = session->failure;
+    if (failure != -SKEIN_EPROTO && failure != -SKEIN_EIDENTITY && failure != -SKEIN_ENOMEM)
+        failure = -ECONNRESET;
+    list_for_each_safe (link, &session->streams)
+        h2_stream_closed(LIST_ENTRY(link, struct h2_stream, link), failure);
+}
+
+static void
+run(struct h2_session *session, const char *data, size_t count)
+{
+    struct skein_scope writer;
+    skein_scope_init(&writer);
+    if (count > 0)
+        receive(session, data, count);
+    int rc = skein_spawn(&writer, "http2-writer", writer_main, session, SKEIN_STACK_SMALL);
+    if (rc < 0)
+        fail(session, rc);
+    read_until_end(session);
+    skein_scope_cancel(&writer);
+    skein_scope_join(&writer);
+    close_streams(session);
+    if (session->failure == -SKEIN_ECLOSED)
+        http_linger(session->stream, session->front != NULL);
+    skein_scope_join(&session->fibers);
+}
+
+static void
+release(struct h2_session *session)
+{
+    nghttp2_session_del(session->ng);
+    session->ng = NULL;
+    session->stream = NULL;
+    http_buffer_deinit(&session->output, session->budget);
+    session->released = true;
+    free_if_unused(session);
+}
+
+void
+h2_serve(struct http_conn *conn, const char *data, size_t count)
+{
+    const struct skein_http_server_options *options = conn->front->options;
+    struct h2_limits limits = {options->head_bytes_max, options->stream_count_max, options->idle_ns,
+                               options->head_ns, options->write_ns};
+    struct h2_session *session =
+        session_open(conn->stream, conn->front, &conn->front->budget, &limits);
+    conn->drain = drain;
+    conn->drain_arg = session;
+    if (conn->front->draining)
+        drain(session);
+    run(session, data, count);
+    conn->drain = NULL;
+    release(session);
+}
+
+struct h2_session *
+h2_client_open(struct skein_stream *stream, struct skein_budget *budget,
+               const struct h2_limits *limits)
+{
+    return session_open(stream, NULL, budget, limits);
+}
+
+void
+h2_client_run(struct h2_session *session)
+{
+    run(session, NULL, 0);
+}
+
+uint32_t
+h2_client_load(const struct h2_session *session)
+{
+    if (session->failure != 0 || session->drain != H2_DRAIN_NONE ||
+        !nghttp2_session_check_request_allowed(session->ng))
+        return UINT32_MAX;
+    uint32_t allowed =
+        nghttp2_session_get_remote_settings(session->ng, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+    return session->held_count < allowed ? session->held_count : UINT32_MAX;
+}
+
+void
+h2_client_release(struct h2_session *session)
+{
+    struct skein_stream *stream = session->stream;
+    fail(session, -ECONNRESET);
+    release(session);
+    skein_stream_close(stream);
+}

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HTTP_H2_SESSION_H
+#define HTTP_H2_SESSION_H
+
+#include <nghttp2/nghttp2.h>
+
+#include "http/h2/h2.h"
+#include "skein/sync.h"
+
+/*
+ * nghttp2 does the framing, and never suspends or does I/O. Around it a connection has two fibers:
+ *
+ *     reader: stream --> nghttp2 --> events.c fills the streams and starts their handlers
+ *     writer: stream <-- nghttp2 <-- stream.c queues what handlers and callers send
+ *
+ * The writer runs after the fibers that were ready when it was woken, so their frames leave in one
+ * write. A stream's window reopens as its body is read. The connection's window reopens at once, so
+ * a stream that nobody reads holds up no other; the memory budget bounds the total.
+ */
+
+#define H2_STREAM_WINDOW_BYTES (256 << 10)
+#define H2_CONNECTION_WINDOW_BYTES (4 << 20)
+
+enum h2_drain {
+    H2_DRAIN_NONE,
+    H2_DRAIN_NOTICED, /* a GOAWAY that refuses nothing is queued */
+    H2_DRAIN_PINGED,  /* the answer will come after all requests that were in flight */
+    H2_DRAIN_FINAL
+};
+
+struct h2_session {
+    nghttp2_session *ng;
+    struct skein_stream *stream; /* NULL once a client's connection is closed */
+    struct http_front *front;    /* NULL on a client */
+    struct skein_budget *budget;
+    struct h2_limits limits;
+    struct skein_list streams;
+    uint32_t held_count; /* streams that a handler or a caller has */
+    bool released;
+    struct skein_scope fibers;
+    struct skein_waitq work;
+    bool dirty;
+    struct http_io reading;
+    struct http_buffer output;
+    int failure; /* -SKEIN_ECLOSED after an orderly end */
+    enum h2_drain drain;
+    uint64_t check_ns;  /* when the timeouts are looked at next */
+    uint64_t active_ns; /* when a stream last began or ended */
+    uint64_t pinged_ns; /* of an unanswered ping; else 0 */
+    uint64_t read_count;
+    uint32_t reset_credit;
+    uint64_t credited_ns;
+};
+
+struct h2_stream {
+    struct skein_http_exchange x;
+    struct h2_session *session;
+    struct skein_list link;
+    int32_t id; /* 0 until a client sends the head */
+    bool open;  /* nghttp2 knows the stream */
+    bool held, head_received, in_ended, out_ended, out_sent, deferred;
+    int refusal; /* why a header block was not stored */
+    int failure;
+    int status; /* of the header block that a client is receiving */
+    size_t head_bytes, discarded_bytes;
+    uint64_t progress_ns, read_count;
+    struct http_buffer in, out;
+    struct skein_waitq readable, writable;
+    struct skein_abort reset; /* cancels the handler */
+    _Alignas(16) char memory[1280];
+};
+
+/* ---- session.c ---- */
+
+static inline void
+h2_wake(struct h2_session *session)
+{
+    if (session->dirty)
+        return;
+    session->dirty = true;
+    skein_wake_one(&session->work);
+}
+
+/* h2_go_away - accept no further streams, and end when the current ones have. */
+void h2_go_away(struct h2_session *session);
+/* h2_probe - end the connection unless the peer shows in time that it is alive. */
+void h2_probe(struct h2_session *session);
+/* h2_let_go - a held stream was released; this may free the session. */
+void h2_let_go(struct h2_session *session);
+
+/* ---- events.c ---- */
+
+void h2_set_callbacks(nghttp2_session_callbacks *callbacks);
+
+/* ---- stream.c ---- */
+
+struct h2_stream *h2_stream_open(struct h2_session *session);
+/* h2_stream_start - run the handler of a request whose head is complete. */
+void h2_stream_start(struct h2_stream *stream);
+/* h2_stream_reset - send RST_STREAM and fail the stream's calls with @failure. */
+void h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure);
+/* h2_stream_closed - nghttp2 has forgotten the stream; this may free it. */
+void h2_stream_closed(struct h2_stream *stream, int failure);
+
+#endif

@@ -1,0 +1,380 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* An HTTP/2 stream as an exchange. */
+#include <errno.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "http/h2/session.h"
+#include "http/server/server.h"
+#include "skein/timer.h"
+
+/* Room for the pseudo-headers and the headers that Skein adds. */
+#define OWN_FIELD_COUNT 6
+#define STACK_FIELD_COUNT 24
+
+static struct h2_stream *
+stream_of(struct skein_http_exchange *x)
+{
+    return (struct h2_stream *)x;
+}
+
+static void
+free_if_unused(struct h2_stream *stream)
+{
+    if (stream->open || stream->held)
+        return;
+    struct skein_budget *budget = stream->x.budget;
+    list_remove(&stream->link);
+    http_buffer_deinit(&stream->in, budget);
+    http_buffer_deinit(&stream->out, budget);
+    http_exchange_deinit(&stream->x);
+    skein_budget_give(budget, sizeof(*stream));
+    mem_free(stream);
+}
+
+static void
+fail(struct h2_stream *stream, int failure)
+{
+    if (stream->failure == 0)
+        stream->failure = failure;
+    skein_wake_all(&stream->readable);
+    skein_wake_all(&stream->writable);
+}
+
+void
+h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure)
+{
+    struct h2_session *session = stream->session;
+    if (stream->open && stream->failure == 0) {
+        nghttp2_submit_rst_stream(session->ng, NGHTTP2_FLAG_NONE, stream->id, code);
+        stream->x.reset_code = code;
+        h2_wake(session);
+    }
+    fail(stream, failure);
+}
+
+void
+h2_stream_closed(struct h2_stream *stream, int failure)
+{
+    stream->open = false;
+    if (stream->held) {
+        fail(stream, stream->id == 0 ? -SKEIN_EAGAIN : failure);
+        if (!stream->out_sent || !stream->in_ended)
+            skein_abort_request(&stream->reset);
+    }
+    free_if_unused(stream);
+}
+
+static void
+release(struct h2_stream *stream)
+{
+    struct h2_session *session = stream->session;
+    size_t unread = http_buffer_count(&stream->in);
+    if (unread > 0 && stream->open && !stream->in_ended) {
+        nghttp2_session_consume_stream(session->ng, stream->id, unread);
+        h2_wake(session);
+    }
+    stream->held = false;
+    stream->progress_ns = skein_coarse_now_ns();
+    free_if_unused(stream);
+    h2_let_go(session);
+}
+
+/* ---- reading ---- */
+
+static nghttp2_nv
+field(const char *name, const char *value)
+{
+    return (nghttp2_nv){(uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name),
+                        strlen(value), NGHTTP2_NV_FLAG_NONE};
+}
+
+static void
+send_continue(struct h2_stream *stream)
+{
+    nghttp2_nv status = field(":status", "100");
+    stream->x.in.wants_continue = false;
+    if (!stream->open || stream->in_ended || stream->x.out.head_sent)
+        return;
+    nghttp2_submit_headers(stream->session->ng, NGHTTP2_FLAG_NONE, stream->id, NULL, &status, 1,
+                           NULL);
+    h2_wake(stream->session);
+}
+
+static ssize_t
+stream_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct h2_stream *stream = stream_of(x);
+    if (x->in.wants_continue)
+        send_continue(stream);
+    while (http_buffer_count(&stream->in) == 0) {
+        if (stream->in_ended)
+            return 0;
+        int rc = stream->failure ? stream->failure : skein_wait(&stream->readable, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+    count = http_min(count, http_buffer_count(&stream->in));
+    memcpy(data, stream->in.data + stream->in.begin, count);
+    http_buffer_drop(&stream->in, count);
+    if (stream->open && !stream->in_ended) {
+        nghttp2_session_consume_stream(stream->session->ng, stream->id, count);
+        if (nghttp2_session_want_write(stream->session->ng))
+            h2_wake(stream->session);
+    }
+    return (ssize_t)count;
+}
+
+static int
+stream_await(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
+    struct h2_stream *stream = stream_of(x);
+    int rc = 0;
+    while (rc == 0 && !stream->head_received)
+        rc = stream->failure ? stream->failure : skein_wait(&stream->readable, deadline_ns);
+    return rc;
+}
+
+/* ---- writing ---- */
+
+/* RFC 9113, section 8.2.2. */
+static bool
+is_connection_specific(const nghttp2_nv *nv)
+{
+    const char *name = (const char *)nv->name;
+    switch (nv->namelen) {
+    case 2:
+        return http_same(name, "te") && !http_same((const char *)nv->value, "trailers");
+    case 7:
+        return http_same(name, "upgrade");
+    case 10:
+        return http_same(name, "connection") || http_same(name, "keep-alive");
+    case 16:
+        return http_same(name, "proxy-connection");
+    default:
+        return false;
+    }
+}
+
+static size_t
+put_fields(nghttp2_nv *nvs, size_t count, const struct http_fields *fields)
+{
+    for (uint32_t i = 0; i < fields->count; i++) {
+        nvs[count] = field(fields->at[i].name, fields->at[i].value);
+        count += !is_connection_specific(&nvs[count]);
+    }
+    return count;
+}
+
+static nghttp2_nv *
+room_for(struct skein_http_exchange *x, size_t count, nghttp2_nv *on_stack)
+{
+    return count <= STACK_FIELD_COUNT ? on_stack : skein_http_alloc(x, count * sizeof(*on_stack));
+}
+
+static bool
+has_trailers(const struct skein_http_exchange *x)
+{
+    return x->out.trailers.count > 0 && http_sends_body(x);
+}
+
+static ssize_t
+provide(nghttp2_session *ng, int32_t id, uint8_t *unused, size_t count, uint32_t *flags,
+        nghttp2_data_source *source, void *arg)
+{
+    struct h2_stream *stream = source->ptr;
+    struct skein_http_exchange *x = &stream->x;
+    size_t have = http_buffer_count(&stream->out);
+    if (have == 0 && !stream->out_ended) {
+        stream->deferred = true;
+        return NGHTTP2_ERR_DEFERRED;
+    }
+    if (have > 0)
+        *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+    if (have > count || !stream->out_ended)
+        return (ssize_t)http_min(have, count);
+    *flags |= NGHTTP2_DATA_FLAG_EOF;
+    if (has_trailers(x)) {
+        nghttp2_nv on_stack[STACK_FIELD_COUNT];
+        nghttp2_nv *nvs = room_for(x, x->out.trailers.count, on_stack);
+        if (!nvs || nghttp2_submit_trailer(ng, id, nvs, put_fields(nvs, 0, &x->out.trailers)) != 0)
+            return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+        *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
+    }
+    return (ssize_t)have;
+}
+
+static int
+submit_head(struct h2_stream *stream)
+{
+    struct skein_http_exchange *x = &stream->x;
+    nghttp2_session *ng = stream->session->ng;
+    nghttp2_nv on_stack[STACK_FIELD_COUNT];
+    nghttp2_nv *nvs = room_for(x, x->out.headers.count + OWN_FIELD_COUNT, on_stack);
+    if (!nvs)
+        return -SKEIN_ENOMEM;
+    char status[4] = "", length[HTTP_NUMBER_BYTES_MAX + 1];
+    size_t count = 0;
+    if (x->front) {
+        http_format_number(status, (uint64_t)x->status);
+        nvs[count++] = field(":status", status);
+        if (!x->out.has_date)
+            nvs[count++] = field("date", http_front_date(x->front));
+    } else {
+        nvs[count++] = field(":method", x->method);
+        nvs[count++] = field(":scheme", x->secure ? "https" : "http");
+        nvs[count++] = field(":authority", x->authority);
+        nvs[count++] = field(":path", x->target);
+    }
+    bool empty = stream->out_ended && http_buffer_count(&stream->out) == 0 && !has_trailers(x);
+    if (x->out.length != HTTP_LENGTH_UNKNOWN && x->out.length > 0 &&
+        (!x->front || http_status_has_body(x->status))) {
+        length[http_format_number(length, x->out.length)] = '\0';
+        nvs[count++] = field("content-length", length);
+    }
+    count = put_fields(nvs, count, &x->out.headers);
+    nghttp2_data_provider provider = {.source.ptr = stream, .read_callback = provide};
+    if (x->front) {
+        int rc = nghttp2_submit_response(ng, stream->id, nvs, count, empty ? NULL : &provider);
+        return rc == 0 ? 0 : -ECONNRESET;
+    }
+    int32_t id = nghttp2_submit_request(ng, NULL, nvs, count, empty ? NULL : &provider, stream);
+    if (id < 0)
+        return -SKEIN_EAGAIN;
+    stream->id = id;
+    stream->open = true;
+    stream->read_count = stream->session->read_count;
+    return 0;
+}
+
+static int
+stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+            uint64_t deadline_ns)
+{
+    struct h2_stream *stream = stream_of(x);
+    int rc = stream->failure;
+    while (rc == 0 && count > 0 && http_buffer_count(&stream->out) >= HTTP_PIECE_BYTES) {
+        rc = skein_wait(&stream->writable, deadline_ns);
+        if (stream->failure != 0 && rc != -SKEIN_ECANCELED)
+            rc = stream->failure;
+    }
+    if (rc == 0)
+        rc = http_buffer_append(&stream->out, x->budget, data, count);
+    if (rc < 0)
+        return rc;
+    stream->out_ended = last;
+    if (!x->out.head_sent) {
+        x->out.head_sent = true;
+        if ((rc = submit_head(stream)) < 0)
+            h2_stream_reset(stream, NGHTTP2_INTERNAL_ERROR, rc);
+    } else if (stream->deferred) {
+        stream->deferred = false;
+        nghttp2_session_resume_data(stream->session->ng, stream->id);
+    }
+    h2_wake(stream->session);
+    return rc;
+}
+
+/* ---- the rest of an exchange ---- */
+
+static void
+stream_abort(struct skein_http_exchange *x, uint32_t code)
+{
+    h2_stream_reset(stream_of(x), code, -ECONNABORTED);
+}
+
+static struct skein_stream *
+stream_transport(struct skein_http_exchange *x)
+{
+    return stream_of(x)->session->stream;
+}
+
+static enum skein_outcome
+stream_close(struct skein_http_exchange *x)
+{
+    struct h2_stream *stream = stream_of(x);
+    /* Nothing at all has come since the request, so the connection may be dead. */
+    if (stream->open && stream->read_count == stream->session->read_count)
+        h2_probe(stream->session);
+    h2_stream_reset(stream, NGHTTP2_CANCEL, -ECONNABORTED);
+    release(stream);
+    return SKEIN_OUTCOME_NONE;
+}
+
+static const struct http_exchange_ops stream_ops = {.read = stream_read,
+                                                    .send = stream_send,
+                                                    .abort = stream_abort,
+                                                    .transport = stream_transport,
+                                                    .await = stream_await,
+                                                    .close = stream_close};
+
+struct h2_stream *
+h2_stream_open(struct h2_session *session)
+{
+    if (skein_budget_take(session->budget, sizeof(struct h2_stream)) < 0)
+        return NULL;
+    struct h2_stream *stream = mem_alloc(sizeof(*stream));
+    memset(&stream->session, 0,
+           offsetof(struct h2_stream, memory) - offsetof(struct h2_stream, session));
+    http_exchange_init(&stream->x, &stream_ops, session->budget, stream->memory,
+                       sizeof(stream->memory));
+    stream->x.version = 20;
+    if (session->front)
+        http_front_adopt(session->front, &stream->x);
+    stream->session = session;
+    stream->progress_ns = session->active_ns = skein_coarse_now_ns();
+    skein_waitq_init(&stream->readable);
+    skein_waitq_init(&stream->writable);
+    skein_abort_init(&stream->reset);
+    list_push_back(&session->streams, &stream->link);
+    return stream;
+}
+
+struct skein_http_exchange *
+h2_call_open(struct h2_session *session)
+{
+    struct h2_stream *stream = h2_stream_open(session);
+    if (!stream)
+        return NULL;
+    stream->held = true;
+    session->held_count++;
+    return &stream->x;
+}
+
+static int
+refusal_of(const struct h2_stream *stream)
+{
+    const struct skein_http_exchange *x = &stream->x;
+    if (stream->refusal != 0)
+        return stream->refusal == -SKEIN_ETOOBIG ? 431 : 503;
+    if (!x->target[0])
+        return 501; /* CONNECT */
+    bool path = x->target[0] == '/' || strcmp(x->target, "*") == 0;
+    return path && !strchr(x->target, '#') && http_is_authority(x->authority) ? 0 : 400;
+}
+
+static void
+handler_main(void *arg)
+{
+    struct h2_stream *stream = arg;
+    if (stream->failure == 0) {
+        struct skein_abort_subscription subscription = {0};
+        skein_abort_attach(&stream->reset, &subscription);
+        http_handle(&stream->x, refusal_of(stream));
+        skein_abort_unsubscribe(&subscription);
+    }
+    release(stream);
+}
+
+void
+h2_stream_start(struct h2_stream *stream)
+{
+    struct h2_session *session = stream->session;
+    enum skein_stack_class stack = session->front->options->stack;
+    if (skein_spawn(&session->fibers, "http2-request", handler_main, stream, stack) < 0) {
+        h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
+        return;
+    }
+    stream->held = true;
+    session->held_count++;
+}

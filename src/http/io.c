@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/io.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/fiber/expire.h"
+
+/* fiber_expire needs a wait that has a timer. */
+#define DISTANT_NS (SKEIN_NEVER - 1)
+
+ssize_t
+http_io_read(struct http_io *io, struct skein_stream *stream, void *data, size_t count,
+             uint64_t deadline_ns)
+{
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, DISTANT_NS);
+    io->fiber = skein_fiber_self();
+    ssize_t n = skein_stream_read(stream, data, count, deadline_ns);
+    io->fiber = NULL;
+    skein_deadline_pop(&deadline);
+    return n;
+}
+
+int
+http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec *iov, int iov_count,
+               uint64_t deadline_ns)
+{
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, DISTANT_NS);
+    io->fiber = skein_fiber_self();
+    int rc = skein_stream_writev(stream, iov, iov_count, deadline_ns);
+    io->fiber = NULL;
+    skein_deadline_pop(&deadline);
+    return rc;
+}
+
+void
+http_io_interrupt(struct http_io *io)
+{
+    if (io->fiber)
+        fiber_expire(io->fiber);
+}
+
+void
+http_linger(struct skein_stream *stream, bool wait)
+{
+    const size_t waste_bytes = 16384;
+    uint64_t deadline_ns = skein_deadline_in(HTTP_SECOND_NS);
+    if (skein_stream_shutdown(stream, deadline_ns) < 0 || !wait)
+        return;
+    char *waste = mem_alloc(waste_bytes);
+    while (skein_stream_read(stream, waste, waste_bytes, deadline_ns) > 0 &&
+           skein_now_ns() < deadline_ns && !skein_cancelled())
+        skein_yield();
+    mem_free(waste);
+}
+
+struct prefixed {
+    struct skein_stream base;
+    struct skein_stream *inner;
+    size_t begin, end;
+    char data[];
+};
+
+static struct skein_stream *
+inner_of(struct skein_stream *stream)
+{
+    return ((struct prefixed *)stream)->inner;
+}
+
+static ssize_t
+prefixed_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct prefixed *prefixed = (struct prefixed *)stream;
+    if (prefixed->begin == prefixed->end)
+        return skein_stream_read(prefixed->inner, data, count, deadline_ns);
+    count = http_min(count, prefixed->end - prefixed->begin);
+    memcpy(data, prefixed->data + prefixed->begin, count);
+    prefixed->begin += count;
+    return (ssize_t)count;
+}
+
+static int
+prefixed_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_t deadline_ns)
+{
+    return skein_stream_writev(inner_of(stream), iov, iov_count, deadline_ns);
+}
+
+static int
+prefixed_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
+{
+    return skein_stream_shutdown(inner_of(stream), deadline_ns);
+}
+
+static void
+prefixed_close(struct skein_stream *stream)
+{
+    skein_stream_close(inner_of(stream));
+    mem_free(stream);
+}
+
+static int
+prefixed_peer(struct skein_stream *stream, struct skein_endpoint *out_endpoint)
+{
+    return skein_stream_peer(inner_of(stream), out_endpoint);
+}
+
+static void
+prefixed_identity(struct skein_stream *stream, struct skein_identity *out_identity)
+{
+    skein_stream_identity(inner_of(stream), out_identity);
+}
+
+static const char *
+prefixed_protocol(struct skein_stream *stream)
+{
+    return skein_stream_protocol(inner_of(stream));
+}
+
+static int
+prefixed_socket(struct skein_stream *stream)
+{
+    return skein_stream_socket(inner_of(stream));
+}
+
+static const struct skein_stream_ops prefixed_ops = {
+    .read = prefixed_read,
+    .writev = prefixed_writev,
+    .shutdown = prefixed_shutdown,
+    .close = prefixed_close,
+    .peer = prefixed_peer,
+    .identity = prefixed_identity,
+    .protocol = prefixed_protocol,
+    .socket = prefixed_socket,
+};
+
+struct skein_stream *
+http_prefixed_stream(struct skein_stream *inner, const void *data, size_t count)
+{
+    if (count == 0)
+        return inner;
+    struct prefixed *prefixed = mem_alloc(sizeof(*prefixed) + count);
+    skein_stream_init(&prefixed->base, &prefixed_ops);
+    prefixed->inner = inner;
+    prefixed->begin = 0;
+    prefixed->end = count;
+    memcpy(prefixed->data, data, count);
+    return &prefixed->base;
+}

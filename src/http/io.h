@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HTTP_IO_H
+#define HTTP_IO_H
+
+#include "skein/fiber.h"
+#include "skein/stream.h"
+
+/* One direction of a stream, in which another fiber can cut a call short. Zeroed is idle. */
+struct http_io {
+    struct skein_fiber *fiber;
+};
+
+ssize_t http_io_read(struct http_io *io, struct skein_stream *stream, void *data, size_t count,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec *iov,
+                   int iov_count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* http_io_interrupt - make the call in progress, if any, time out now. Unlike a cancellation, this
+ * leaves the fiber's later calls alone. */
+void http_io_interrupt(struct http_io *io);
+
+/* http_linger - shut @stream down and, if @wait, discard its input for up to a second. Closing with
+ * unread input would reset the connection, and the peer could lose the last response. */
+void http_linger(struct skein_stream *stream, bool wait);
+
+/* http_prefixed_stream - a stream that yields a copy of @data and then continues with @inner, which
+ * it owns. */
+struct skein_stream *http_prefixed_stream(struct skein_stream *inner, const void *data,
+                                          size_t count);
+
+/* http_after - @now_ns + @delay_ns, saturating. */
+static inline uint64_t
+http_after(uint64_t now_ns, uint64_t delay_ns)
+{
+    return delay_ns > SKEIN_NEVER - now_ns ? SKEIN_NEVER : now_ns + delay_ns;
+}
+
+static inline uint64_t
+http_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+#define HTTP_SECOND_NS UINT64_C(1000000000)
+
+#endif

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* JSON bodies, through jansson. */
+#include <errno.h>
+
+#include "http/exchange.h"
+
+#ifdef HAVE_JANSSON
+#include <jansson.h>
+
+/* The tree of "[{},{},..." takes about this many times the memory of its text. */
+#define EXPANSION 80
+
+static bool
+is_json(const char *type)
+{
+    const char *suffix = type ? memchr(type, '+', strcspn(type, ";")) : NULL;
+    return http_list_find(type, "application/json") || http_list_find(suffix, "+json");
+}
+
+/* An upper bound for the memory that parsing takes: each comma or bracket may begin a value. */
+static uint64_t
+tree_bytes(const char *text, size_t bytes)
+{
+    uint64_t values = 1;
+    for (size_t i = 0; i < bytes; i++)
+        values += text[i] == ',' ? 1 : text[i] == '{' || text[i] == '[' ? 2 : 0;
+    return values * EXPANSION + bytes;
+}
+
+/* jansson recurses for each level, and a fiber's stack is small. */
+static bool
+is_shallow(const char *text, size_t bytes)
+{
+    const int depth_max = 128;
+    int depth = 0;
+    bool quoted = false;
+    for (size_t i = 0; i < bytes && depth <= depth_max; i++) {
+        if (text[i] == '"')
+            quoted = !quoted;
+        else if (quoted)
+            i += text[i] == '\\';
+        else
+            depth += (text[i] == '[' || text[i] == '{') - (text[i] == ']' || text[i] == '}');
+    }
+    return depth <= depth_max;
+}
+
+int
+skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
+{
+    const char *text;
+    size_t bytes;
+    int rc = skein_http_body(x, &text, &bytes, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (!is_json(skein_http_header(x, "content-type")))
+        return -SKEIN_EFORMAT;
+    if (strncmp(text, "\xef\xbb\xbf", 3) == 0) {
+        text += 3;
+        bytes -= 3;
+    }
+    if (tree_bytes(text, bytes) > x->budget->bytes_max - x->budget->used_bytes)
+        return -SKEIN_ETOOBIG;
+    if (!is_shallow(text, bytes))
+        return -SKEIN_EINVALID;
+    *out_value = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
+    return *out_value ? 0 : -SKEIN_EINVALID;
+}
+
+struct dump {
+    struct skein_budget *budget;
+    struct http_buffer text;
+};
+
+static int
+put(const char *data, size_t count, void *arg)
+{
+    struct dump *dump = arg;
+    return http_buffer_append(&dump->text, dump->budget, data, count) < 0 ? -1 : 0;
+}
+
+int
+skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *value)
+{
+    struct dump dump = {x->budget};
+    int rc = value ? json_dump_callback(value, put, &dump, JSON_COMPACT | JSON_ENCODE_ANY) : -1;
+    json_decref(value);
+    rc = rc < 0 ? -SKEIN_ENOMEM
+                : skein_http_reply(x, status, "application/json", dump.text.data, dump.text.end);
+    http_buffer_deinit(&dump.text, x->budget);
+    return rc;
+}
+
+#else
+
+int
+skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
+{
+    return -EOPNOTSUPP;
+}
+
+int
+skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *value)
+{
+    return -EOPNOTSUPP;
+}
+
+#endif

@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: Apache-2.0
+# HTTP/1.1 needs no outside library and is always built, because the metrics port uses it.
+nghttp2 = dependency('libnghttp2', version: '>=1.52', required: get_option('http2'))
+jansson = dependency('jansson', required: get_option('json'))
+http_zlib = dependency('zlib', required: get_option('gzip'))
+have_http2 = nghttp2.found()
+
+http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', 'io.c', 'json.c',
+  'status.c', 'text.c', 'url.c',
+  'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/serve.c',
+  'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
+  'server/server.c', 'server/auth.c', 'server/files.c', 'server/limiter.c', 'server/negotiate.c',
+  'client/client.c', 'client/fetch.c', 'client/origin.c', 'client/resolve.c')
+http_args = []
+if have_http2
+  http_sources += files('h2/events.c', 'h2/session.c', 'h2/stream.c')
+  if cc.has_function('nghttp2_option_set_stream_reset_rate_limit', dependencies: nghttp2)
+    http_args += '-DHAVE_NGHTTP2_RESET_RATE_LIMIT'
+  endif
+else
+  http_sources += files('h2/off.c')
+endif
+if jansson.found()
+  http_args += '-DHAVE_JANSSON'
+endif
+if http_zlib.found()
+  http_args += '-DHAVE_ZLIB'
+endif
+
+http_deps = [nghttp2, jansson, http_zlib]
+http_lib = static_library('skein_http', http_sources, c_args: http_args, include_directories: inc,
+  dependencies: http_deps)
+http = declare_dependency(link_with: http_lib, include_directories: inc,
+  dependencies: [tls, net, core, obs] + http_deps)
+libskein_parts += http_lib
+libskein_deps += http_deps

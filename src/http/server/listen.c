@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Accepting connections: TCP on all shards through skein_listener, anything else on one shard. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "http/server/server.h"
+#include "net/listener.h"
+#include "skein/file.h"
+
+#define BACKLOG 4096
+
+static void
+serve_listened(void *arg, struct skein_stream *stream, const struct skein_addr *peer)
+{
+    struct skein_http_server *server = arg;
+    http_front_serve(http_front_of(server), stream, server->tls != NULL);
+}
+
+struct accepted {
+    struct skein_http_server *server;
+    int handle;
+};
+
+static void
+serve_accepted(void *arg)
+{
+    struct accepted accepted = *(struct accepted *)arg;
+    struct http_front *front = http_front_of(accepted.server);
+    mem_free(arg);
+    http_front_serve(front, skein_stream_from_socket(accepted.handle),
+                     accepted.server->tls != NULL);
+    front->accepted_count--;
+}
+
+/* Runs on the shard that is to serve the connection. */
+static int64_t
+take(void *arg)
+{
+    struct accepted *accepted = mem_alloc(sizeof(*accepted));
+    *accepted = *(struct accepted *)arg;
+    struct http_front *front = http_front_of(accepted->server);
+    int rc = front->accepted_count >= front->options->connection_count_max
+                 ? -SKEIN_EBUSY
+                 : skein_spawn(&front->accepted, "http-connection", serve_accepted, accepted,
+                               front->options->stack);
+    if (rc < 0)
+        mem_free(accepted);
+    else
+        front->accepted_count++;
+    return rc;
+}
+
+/* Offers the connection to the shards in turn, and waits while all of them are full. */
+static void
+place(struct accepted *accepted, unsigned *turn)
+{
+    bool local = accepted->server->local;
+    do {
+        for (unsigned i = 0; i < (local ? 1 : skein_shard_count()); i++) {
+            unsigned shard = (*turn)++ % skein_shard_count();
+            if ((local ? take(accepted) : skein_call(shard, take, accepted, SKEIN_NEVER)) == 0)
+                return;
+        }
+    } while (skein_sleep(skein_deadline_in(HTTP_SECOND_NS / 100)) == 0);
+    skein_close(accepted->handle);
+}
+
+static void
+accept_main(void *arg)
+{
+    struct accepted accepted = {.server = arg};
+    struct skein_acceptor *acceptor = &accepted.server->acceptor;
+    unsigned turn = 0;
+    while ((accepted.handle = skein_acceptor_accept(acceptor, NULL, SKEIN_NEVER)) >= 0) {
+        place(&accepted, &turn);
+        skein_acceptor_release(acceptor);
+    }
+}
+
+static int
+listen_here(struct skein_http_server *server)
+{
+    struct skein_net_options net = {.backlog = BACKLOG, .replace_stale = true};
+    int handle = skein_net_listen(&server->endpoint, &net);
+    if (handle < 0)
+        return handle;
+    skein_acceptor_init(&server->acceptor, handle, 1);
+    int rc = server->endpoint.is_unix ? 0 : skein_net_local(handle, &server->endpoint);
+    if (rc == 0)
+        rc = skein_spawn(&server->accepting, "http-accept", accept_main, server, SKEIN_STACK_SMALL);
+    return rc;
+}
+
+static int
+listen_everywhere(struct skein_http_server *server)
+{
+    struct skein_listener_options options = {
+        .endpoint = server->endpoint,
+        .backlog = BACKLOG,
+        .live_count_max = server->options.connection_count_max,
+        .serve_stream = serve_listened,
+        .arg = server,
+        .stack = server->options.stack,
+    };
+    int rc = skein_listener_start(&server->listener, &options);
+    if (rc == 0)
+        server->endpoint.addr.port = skein_listener_port(server->listener);
+    return rc;
+}
+
+int
+http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
+{
+    const char *text = server->options.listen;
+    char why[128];
+    int rc = skein_net_parse(text, &server->endpoint, why);
+    if (rc < 0) {
+        snprintf(out_why, SKEIN_WHY_BYTES, "cannot listen on \"%.80s\": %s", text, why);
+        return rc;
+    }
+    rc =
+        server->local || server->endpoint.is_unix ? listen_here(server) : listen_everywhere(server);
+    if (rc < 0)
+        snprintf(
+            out_why, SKEIN_WHY_BYTES, "cannot listen on %.110s: %s%s", text, skein_error_text(rc),
+            rc == -EADDRINUSE ? "; stop the program that has it, or choose another address" : "");
+    return rc;
+}
+
+void
+http_stop_accepting(struct skein_http_server *server)
+{
+    if (server->listener)
+        listener_stop_accepting(server->listener);
+    if (server->acceptor.listener < 0)
+        return;
+    skein_scope_cancel(&server->accepting);
+    skein_scope_join(&server->accepting);
+    const char *path = server->endpoint.unix_addr.path;
+    if (server->endpoint.is_unix && path[0] != '@')
+        (void)!skein_file_unlink(path, 0);
+    skein_close(server->acceptor.listener);
+}

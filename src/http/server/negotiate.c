@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Middleware that adapts a response to the request's headers: CORS and compression. */
+#include "http/exchange.h"
+#include "skein/http_middleware.h"
+
+static int
+answer_preflight(struct skein_http_exchange *x, const struct skein_http_cors_options *options,
+                 const char *method)
+{
+    char age[HTTP_NUMBER_BYTES_MAX + 1];
+    const char *headers = options->headers;
+    if (!headers)
+        headers = skein_http_header(x, "access-control-request-headers");
+    skein_http_add_header(x, "Vary",
+                          "Access-Control-Request-Method, Access-Control-Request-Headers");
+    skein_http_set_header(x, "Access-Control-Allow-Methods",
+                          options->methods ? options->methods : method);
+    skein_http_set_header(x, "Access-Control-Allow-Headers", headers);
+    age[http_format_number(age, options->max_age_s)] = '\0';
+    if (options->max_age_s > 0)
+        skein_http_set_header(x, "Access-Control-Max-Age", age);
+    skein_http_set_status(x, 204);
+    return 0;
+}
+
+int
+skein_http_cors(struct skein_http_exchange *x, void *cors_options)
+{
+    const struct skein_http_cors_options *options = cors_options;
+    const char *origin = skein_http_header(x, "origin");
+    const char *method = skein_http_header(x, "access-control-request-method");
+    bool preflight = origin && method && strcmp(x->method, "OPTIONS") == 0;
+    bool any = http_list_find(options->origins, "*") != NULL;
+    bool listed =
+        origin && origin[0] && !strchr(origin, ',') && http_list_find(options->origins, origin);
+    if (!any)
+        skein_http_add_header(x, "Vary", "Origin");
+    if (!any && !listed)
+        return preflight ? skein_http_reply_error(x, 403) : skein_http_next(x);
+    skein_http_set_header(x, "Access-Control-Allow-Origin", any ? "*" : origin);
+    if (options->credentials && !any)
+        skein_http_set_header(x, "Access-Control-Allow-Credentials", "true");
+    if (preflight)
+        return answer_preflight(x, options, method);
+    skein_http_set_header(x, "Access-Control-Expose-Headers", options->exposed_headers);
+    return skein_http_next(x);
+}
+
+static bool
+accepts_gzip(const char *list)
+{
+    const char *rest = http_list_find(list, "gzip");
+    if (!rest && !(rest = http_list_find(list, "*")))
+        return false;
+    /* Only a weight of zero, such as ";q=0.0", refuses. */
+    const char *weight = *rest == ';' ? http_skip_prefix(rest + strspn(rest, "; \t"), "q=") : NULL;
+    if (!weight)
+        return true;
+    weight += strspn(weight, "0.");
+    return *weight >= '1' && *weight <= '9';
+}
+
+int
+skein_http_gzip(struct skein_http_exchange *x, void *unused)
+{
+    int rc = http_gzip_decode(x);
+    const char *coding = skein_http_header(x, "content-encoding");
+    if (rc == 0 && coding && !http_same(coding, "identity")) {
+        skein_http_set_header(x, "Accept-Encoding", http_has_gzip ? "gzip" : "identity");
+        return skein_http_reply_error(x, 415);
+    }
+    if (rc == 0)
+        rc = skein_http_add_header(x, "Vary", "Accept-Encoding");
+    if (rc == 0 && accepts_gzip(skein_http_header(x, "accept-encoding")))
+        rc = http_gzip_encode(x);
+    return rc < 0 ? rc : skein_http_next(x);
+}

@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Metrics and the access log. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "http/server/server.h"
+#include "skein/http_middleware.h"
+#include "skein/log.h"
+#include "skein/metrics.h"
+
+#define CLASS_COUNT 5
+#define GATHER_NS (10 * HTTP_SECOND_NS)
+
+static const char *const classes[CLASS_COUNT] = {"1xx", "2xx", "3xx", "4xx", "5xx"};
+
+static const struct skein_metric front_rows[] = {
+    {"skein_http_connections", "HTTP connections being served.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct http_front, stats.connection_count)},
+    {"skein_http_requests_in_flight", "Requests whose handler is running.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct http_front, stats.request_count)},
+    {"skein_http_aborted_total", "Requests that got no complete response.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct http_front, stats.aborted_count)},
+    {"skein_http_reset_floods_total", "HTTP/2 connections closed for resetting too many streams.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct http_front, stats.flood_count)},
+    {"skein_http_handshake_failures_total", "Connections whose TLS handshake failed.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct http_front, stats.handshake_failed_count)},
+    {"skein_http_buffered_bytes", "Memory of heads and bodies, within memory_bytes_max.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct http_front, budget.used_bytes)},
+    {"skein_http_memory_refusals_total", "Allocations refused by memory_bytes_max.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct http_front, budget.refused_count)},
+};
+
+static const struct skein_metric responses_row = {
+    "skein_http_responses_total", "Responses, by the class of their status.", SKEIN_COUNTER, 0, 8};
+
+struct http_route_stats {
+    uint64_t response_counts[CLASS_COUNT];
+    struct skein_histogram *duration;
+    const char *pattern;
+    struct http_route_stats *next;
+};
+
+static const struct skein_metric duration_row = {
+    "skein_http_route_duration_seconds", "Time from a request's head to the end of its response.",
+    SKEIN_HISTOGRAM, SKEIN_FIELD(struct http_route_stats, duration), .decimals = 9};
+static const struct skein_metric route_responses_row = {
+    "skein_http_route_responses_total", "Responses, by route and by the class of their status.",
+    SKEIN_COUNTER, 0, 8};
+
+/* A registry that is full counts what it refuses, so failures are ignored in this file. */
+static void
+add_classes(const uint64_t *counts, const struct skein_metric *row, struct skein_label *labels,
+            size_t label_count)
+{
+    for (size_t i = 0; i < CLASS_COUNT; i++) {
+        labels[label_count - 1] = (struct skein_label){"status", classes[i]};
+        (void)!skein_metrics_add(skein_shard_metrics(), &counts[i], row, 1, labels, label_count);
+    }
+}
+
+static void
+remove_classes(const uint64_t *counts)
+{
+    for (size_t i = 0; i < CLASS_COUNT; i++)
+        skein_metrics_remove(skein_shard_metrics(), &counts[i]);
+}
+
+void
+http_metrics_open(struct http_front *front)
+{
+    struct skein_label labels[2] = {{"server", front->options->name}};
+    (void)!skein_metrics_add(skein_shard_metrics(), front, front_rows, BASE_COUNT_OF(front_rows),
+                             labels, 1);
+    add_classes(front->stats.response_counts, &responses_row, labels, 2);
+}
+
+void
+http_metrics_close(struct http_front *front)
+{
+    skein_metrics_remove(skein_shard_metrics(), front);
+    remove_classes(front->stats.response_counts);
+    while (front->route_stats) {
+        struct http_route_stats *stats = front->route_stats;
+        front->route_stats = stats->next;
+        skein_metrics_remove(skein_shard_metrics(), stats);
+        remove_classes(stats->response_counts);
+        skein_histogram_close(stats->duration);
+        mem_free(stats);
+    }
+}
+
+/* The label is the pattern and not the path, so that clients cannot create series. */
+static struct http_route_stats *
+stats_of(struct http_front *front, const char *pattern)
+{
+    struct http_route_stats *stats = front->route_stats;
+    while (stats && stats->pattern != pattern)
+        stats = stats->next;
+    if (stats)
+        return stats;
+    const struct skein_histogram_options range = {10000, 100 * HTTP_SECOND_NS, 1};
+    struct skein_label labels[3] = {{"server", front->options->name},
+                                    {"route", pattern ? pattern : "none"}};
+    stats = mem_zalloc(sizeof(*stats));
+    stats->pattern = pattern;
+    stats->next = front->route_stats;
+    front->route_stats = stats;
+    (void)!skein_histogram_open(&stats->duration, &range);
+    (void)!skein_metrics_add(skein_shard_metrics(), stats, &duration_row, 1, labels, 2);
+    add_classes(stats->response_counts, &route_responses_row, labels, 3);
+    return stats;
+}
+
+int
+skein_http_measure(struct skein_http_exchange *x, void *unused)
+{
+    uint64_t begun_ns = skein_now_ns();
+    int rc = skein_http_next(x);
+    skein_http_finish(x, rc);
+    struct http_route_stats *stats = stats_of(x->front, http_route_pattern(x));
+    stats->response_counts[x->aborted ? CLASS_COUNT - 1 : x->status / 100 - 1]++;
+    if (stats->duration)
+        skein_histogram_record(stats->duration, skein_now_ns() - begun_ns);
+    return rc;
+}
+
+/* The query is left out because it often carries secrets. */
+static __attribute__((noinline)) void
+log_request(struct skein_http_exchange *x, const struct skein_endpoint *peer, uint64_t took_ns)
+{
+    char address[SKEIN_ENDPOINT_TEXT_BYTES], quoted[SKEIN_ENDPOINT_TEXT_BYTES + 8], path[512];
+    const char *from = peer ? skein_net_format(peer, address) : "";
+    skein_log(SKEIN_LOG_INFO, "http", "request",
+              "peer=%s method=%.32s path=%s version=%d.%d status=%d bytes=%" PRIu64
+              " duration_us=%" PRIu64 "%s",
+              skein_log_quote(quoted, sizeof(quoted), from, strlen(from)), x->method,
+              skein_log_quote(path, sizeof(path), x->target, strcspn(x->target, "?")),
+              x->version / 10, x->version % 10, x->status, x->out.bytes, took_ns / 1000,
+              x->aborted ? " aborted=true" : "");
+}
+
+int
+skein_http_access_log(struct skein_http_exchange *x, void *unused)
+{
+    if (!skein_log_enabled(SKEIN_LOG_INFO))
+        return skein_http_next(x);
+    struct skein_endpoint peer;
+    uint64_t begun_ns = skein_now_ns();
+    bool has_peer = skein_http_peer(x, &peer) == 0;
+    int rc = skein_http_next(x);
+    skein_http_finish(x, rc);
+    log_request(x, has_peer ? &peer : NULL, skein_now_ns() - begun_ns);
+    return rc;
+}
+
+struct page {
+    struct skein_budget *budget;
+    struct http_buffer text;
+};
+
+static int
+put(void *arg, const char *text, size_t bytes)
+{
+    struct page *page = arg;
+    skein_yield();
+    return http_buffer_append(&page->text, page->budget, text, bytes);
+}
+
+int
+skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
+{
+    const char *name = skein_http_query(x, "format");
+    int format = SKEIN_FORMAT_PROMETHEUS;
+    if (name)
+        format = skein_format_find(name);
+    else if (skein_http_header_has(x, "accept", "application/openmetrics-text"))
+        format = SKEIN_FORMAT_OPENMETRICS;
+    if (format < 0)
+        return skein_http_reply_error(x, 400);
+    /* The page is complete before it is sent: a part of it would look like missing series. */
+    struct page page = {x->budget};
+    struct skein_snapshot *snapshot = skein_snapshot_open();
+    int rc = skein_metrics_gather(snapshot, skein_deadline_in(GATHER_NS));
+    if (rc == 0)
+        rc = skein_snapshot_write(snapshot, (enum skein_metric_format)format, skein_wall_ns(), put,
+                                  &page);
+    skein_snapshot_close(snapshot);
+    if (rc == 0)
+        rc = skein_http_set_header(x, "Cache-Control", "no-store");
+    if (rc == 0)
+        rc = skein_http_reply(x, 200, skein_format_content_type((enum skein_metric_format)format),
+                              page.text.data, page.text.end);
+    http_buffer_deinit(&page.text, x->budget);
+    return rc;
+}

@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Running a handler, turning its result into a response, and the helpers that handlers use. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "core/owner.h"
+#include "http/server/server.h"
+#include "http/url.h"
+#include "skein/log.h"
+
+int
+skein_http_reply(struct skein_http_exchange *x, int status, const char *content_type,
+                 const void *data, size_t count)
+{
+    if (x->out.head_sent)
+        return -SKEIN_ECLOSED;
+    skein_http_set_status(x, status);
+    int rc = content_type ? skein_http_set_header(x, "Content-Type", content_type) : 0;
+    return rc < 0 ? rc : skein_http_end(x, data, count, SKEIN_NEVER);
+}
+
+int
+skein_http_reply_text(struct skein_http_exchange *x, int status, const char *text)
+{
+    static const char name[] = "Content-Type", type[] = "text/plain; charset=utf-8";
+    OWNER_CHECK(x->shard);
+    if (x->out.head_sent)
+        return -SKEIN_ECLOSED;
+    /* Literals need neither the check nor the copy of skein_http_set_header. */
+    http_fields_remove(&x->out.headers, name);
+    x->out.field_bytes += sizeof(name) + sizeof(type) + 2;
+    int rc = http_fields_add(x, &x->out.headers, name, type);
+    return rc < 0 ? rc : skein_http_reply(x, status, NULL, text, strlen(text));
+}
+
+int
+skein_http_reply_error(struct skein_http_exchange *x, int status)
+{
+    char text[64];
+    if (x->front && x->front->options->on_error && !x->failing) {
+        x->failing = true;
+        skein_http_set_status(x, status);
+        return x->front->options->on_error(x, status, x->front->options->arg);
+    }
+    snprintf(text, sizeof(text), "%s\n", skein_http_reason(status));
+    return skein_http_reply_text(x, status, text);
+}
+
+static int
+status_of(const struct skein_http_exchange *x, int result)
+{
+    switch (x->out.refused ? 0 : -result) {
+    case SKEIN_EINVALID:
+    case SKEIN_EPROTO:
+    case SKEIN_EEOF:
+        return 400;
+    case SKEIN_ENOTFOUND:
+        return 404;
+    case SKEIN_ETIMEDOUT:
+        return x->in.timed_out ? 408 : 504;
+    case SKEIN_ETOOBIG:
+        return 413;
+    case SKEIN_EFORMAT:
+        return 415;
+    case SKEIN_EBUSY:
+    case SKEIN_EAGAIN:
+    case SKEIN_ENOMEM:
+        return 503;
+    default:
+        return 500;
+    }
+}
+
+/* Drops what described the intended body, and keeps what middleware added, such as CORS. */
+static int
+reply_instead(struct skein_http_exchange *x, int result)
+{
+    static const char *const names[] = {"content-length", "content-encoding",   "content-range",
+                                        "etag",           "last-modified",      "cache-control",
+                                        "location",       "content-disposition"};
+    char path[128];
+    int status = status_of(x, result);
+    if (status == 500 && result != -ECONNRESET)
+        skein_log(SKEIN_LOG_WARN, "http", "handler failed", "path=%s error=\"%s\"",
+                  skein_log_quote(path, sizeof(path), x->path, strlen(x->path)),
+                  x->out.refused ? "an invalid header, or a body that contradicts its length"
+                                 : skein_error_text(result));
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        skein_http_set_header(x, names[i], NULL);
+    x->out.trailers.count = 0;
+    int rc = skein_http_reply_error(x, status);
+    return rc < 0 || x->out.ended ? rc : skein_http_end(x, NULL, 0, SKEIN_NEVER);
+}
+
+void
+skein_http_finish(struct skein_http_exchange *x, int result)
+{
+    OWNER_CHECK(x->shard);
+    if (x->finished || !x->front)
+        return;
+    x->finished = true;
+    if (x->out.ended || x->aborted)
+        return;
+    /* A response to HEAD is complete with its head. */
+    if (result >= 0 || (x->out.head_sent && !http_sends_body(x)))
+        result = skein_http_end(x, NULL, 0, SKEIN_NEVER);
+    if (result < 0 && !x->out.head_sent && !skein_cancelled())
+        result = reply_instead(x, result);
+    if (result < 0)
+        skein_http_abort(x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
+}
+
+static int
+set_path(struct skein_http_exchange *x)
+{
+    const char *target = x->target, *at = target;
+    while (*at && *at != '?' && *at != '%' && (*at != '/' || (at[1] != '/' && at[1] != '.')))
+        at++;
+    if (!*at) {
+        x->path = target;
+        return 0;
+    }
+    char *path = skein_http_alloc(x, strcspn(target, "?") + 1);
+    if (!path)
+        return 503;
+    if (!http_path_decode(target, path))
+        return 400;
+    x->path = path;
+    return 0;
+}
+
+void
+http_handle(struct skein_http_exchange *x, int refusal)
+{
+    struct http_front *front = x->front;
+    front->stats.request_count++;
+    if (refusal == 0)
+        refusal = set_path(x);
+    skein_http_finish(x, refusal != 0 ? skein_http_reply_error(x, refusal)
+                                      : front->options->handler(x, front->options->arg));
+    front->stats.request_count--;
+    if (x->aborted)
+        front->stats.aborted_count++;
+    else
+        front->stats.response_counts[x->status / 100 - 1]++;
+}
+
+bool
+skein_http_draining(const struct skein_http_exchange *x)
+{
+    return x->front && x->front->draining;
+}
+
+/* ---- queries and forms ---- */
+
+static int
+find_parameter(struct skein_http_exchange *x, const char *form, const char *name,
+               const char **out_value)
+{
+    size_t bytes;
+    const char *encoded = http_form_find(form, name, &bytes);
+    char *value = encoded ? skein_http_alloc(x, bytes + 1) : NULL;
+    if (value)
+        http_form_decode(encoded, bytes, value);
+    *out_value = value;
+    return encoded && !value ? -SKEIN_ENOMEM : 0;
+}
+
+const char *
+skein_http_query(struct skein_http_exchange *x, const char *name)
+{
+    const char *query = strchr(x->target, '?'), *value = NULL;
+    if (query)
+        (void)find_parameter(x, query + 1, name, &value);
+    return value;
+}
+
+int
+skein_http_form(struct skein_http_exchange *x, const char *name, const char **out_value,
+                uint64_t deadline_ns)
+{
+    const char *form;
+    size_t bytes;
+    if (!skein_http_header_has(x, "content-type", "application/x-www-form-urlencoded"))
+        return -SKEIN_EFORMAT;
+    int rc = skein_http_body(x, &form, &bytes, deadline_ns);
+    if (rc == 0 && strlen(form) != bytes)
+        rc = -SKEIN_EINVALID;
+    return rc < 0 ? rc : find_parameter(x, form, name, out_value);
+}
+
+/* ---- server-sent events ---- */
+
+static int
+put_line(struct skein_http_exchange *x, struct http_buffer *text, const char *name,
+         const char *value, size_t value_bytes)
+{
+    int rc = http_buffer_reserve(text, x->budget, strlen(name) + value_bytes + 1);
+    if (rc == 0) {
+        http_buffer_put(text, name, strlen(name));
+        http_buffer_put(text, value, value_bytes);
+        HTTP_PUT_LITERAL(text, "\n");
+    }
+    return rc;
+}
+
+static int
+put_event(struct skein_http_exchange *x, struct http_buffer *text, const char *event,
+          const char *id, const char *data)
+{
+    int rc = event ? put_line(x, text, "event: ", event, strlen(event)) : 0;
+    if (rc == 0 && id)
+        rc = put_line(x, text, "id: ", id, strlen(id));
+    if (rc == 0 && !data)
+        rc = put_line(x, text, ":", "", 0);
+    while (rc == 0 && data) {
+        size_t bytes = strcspn(data, "\r\n");
+        rc = put_line(x, text, "data: ", data, bytes);
+        data += bytes;
+        data = *data ? data + 1 + (data[0] == '\r' && data[1] == '\n') : NULL;
+    }
+    return rc < 0 ? rc : put_line(x, text, "", "", 0);
+}
+
+int
+skein_http_send_event(struct skein_http_exchange *x, const char *event, const char *id,
+                      const char *data, uint64_t deadline_ns)
+{
+    OWNER_CHECK(x->shard);
+    if ((event && strpbrk(event, "\r\n")) || (id && strpbrk(id, "\r\n")))
+        return -SKEIN_EINVALID;
+    if (!x->out.head_sent) {
+        skein_http_set_header(x, "Content-Type", "text/event-stream");
+        skein_http_set_header(x, "Cache-Control", "no-cache");
+    }
+    struct http_buffer text = {0};
+    int rc = put_event(x, &text, event, id, data);
+    if (rc == 0)
+        rc = skein_http_write(x, text.data, text.end, deadline_ns);
+    http_buffer_deinit(&text, x->budget);
+    return rc;
+}

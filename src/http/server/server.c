@@ -1,0 +1,266 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A server's life: its part on each shard, its connections, and the graceful drain. */
+#include "http/server/server.h"
+
+#include <stdio.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "core/owner.h"
+#include "http/h1/h1.h"
+#include "http/h2/h2.h"
+#include "skein/log.h"
+#include "skein/timer.h"
+#include "skein/tls.h"
+
+struct http_front *
+http_front_of(const struct skein_http_server *server)
+{
+    if (server->local)
+        OWNER_CHECK(server->shard);
+    return server->fronts[server->local ? 0 : skein_shard_index()];
+}
+
+void
+http_front_adopt(struct http_front *front, struct skein_http_exchange *x)
+{
+    x->front = front;
+    x->status = 200;
+    x->in.bytes_max = front->options->body_bytes_max;
+    x->in.credit_ns = x->in.credit_ns_max = front->options->body_ns;
+    x->out.piece_ns = front->options->write_ns;
+}
+
+const char *
+http_front_date(struct http_front *front)
+{
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (now_ns >= front->date_until_ns) {
+        uint64_t wall_ns = skein_wall_ns();
+        http_format_date(front->date, wall_ns);
+        front->date_until_ns = now_ns + HTTP_SECOND_NS - wall_ns % HTTP_SECOND_NS;
+    }
+    return front->date;
+}
+
+/* Out of line, so that its error text is not on the stack of every connection. */
+static __attribute__((noinline)) int
+shake_hands(struct http_conn *conn)
+{
+    struct skein_tls_error error;
+    char quoted[256];
+    int rc = skein_tls_accept(conn->front->server->tls, &conn->stream, &error,
+                              skein_deadline_in(conn->front->options->head_ns));
+    if (rc < 0) {
+        conn->front->stats.handshake_failed_count++;
+        skein_log(SKEIN_LOG_INFO, "http", "TLS handshake failed", "error=%s",
+                  skein_log_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+    }
+    return rc;
+}
+
+void
+http_front_serve(struct http_front *front, struct skein_stream *stream, bool secure)
+{
+    struct http_conn conn = {.front = front, .stream = stream};
+    struct skein_abort_subscription stop = {0};
+    list_push_back(&front->conns, &conn.link);
+    front->stats.connection_count++;
+    skein_abort_attach(&front->stop, &stop);
+    if (!secure || shake_hands(&conn) == 0) {
+        const char *protocol = skein_stream_protocol(conn.stream);
+        if (front->options->http2 && protocol && strcmp(protocol, "h2") == 0)
+            h2_serve(&conn, NULL, 0);
+        else
+            h1_serve(&conn);
+    }
+    skein_stream_close(conn.stream);
+    skein_abort_unsubscribe(&stop);
+    front->stats.connection_count--;
+    list_remove(&conn.link);
+    skein_wake_all(&front->conn_ended);
+}
+
+void
+skein_http_server_serve(struct skein_http_server *server, struct skein_stream *stream)
+{
+    http_front_serve(http_front_of(server), stream, false);
+}
+
+/* ---- on every shard ---- */
+
+struct visit {
+    struct skein_http_server *server;
+    uint64_t deadline_ns;
+};
+
+static int64_t
+front_open(void *arg)
+{
+    struct skein_http_server *server = ((struct visit *)arg)->server;
+    struct http_front *front = mem_zalloc(sizeof(*front));
+    front->server = server;
+    front->options = &server->options;
+    skein_budget_init(&front->budget, NULL, server->options.memory_bytes_max);
+    list_init(&front->conns);
+    skein_waitq_init(&front->conn_ended);
+    skein_abort_init(&front->stop);
+    skein_scope_init(&front->accepted);
+    http_metrics_open(front);
+    server->fronts[server->local ? 0 : skein_shard_index()] = front;
+    return 0;
+}
+
+static int64_t
+front_drain(void *arg)
+{
+    const struct visit *visit = arg;
+    struct http_front *front = http_front_of(visit->server);
+    if (!front)
+        return 0;
+    front->draining = true;
+    list_for_each (link, &front->conns) {
+        struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
+        if (conn->drain)
+            conn->drain(conn->drain_arg);
+    }
+    while (!list_is_empty(&front->conns) && skein_wait(&front->conn_ended, visit->deadline_ns) == 0)
+        continue;
+    skein_abort_request(&front->stop);
+    while (!list_is_empty(&front->conns))
+        (void)!skein_wait(&front->conn_ended, SKEIN_NEVER);
+    skein_scope_join(&front->accepted);
+    return 0;
+}
+
+static int64_t
+front_close(void *arg)
+{
+    struct http_front *front = http_front_of(((struct visit *)arg)->server);
+    if (!front)
+        return 0;
+    http_metrics_close(front);
+    h1_drop_spares(front);
+    skein_budget_deinit(&front->budget);
+    mem_free(front);
+    return 0;
+}
+
+static int
+on_shards(struct skein_http_server *server, int64_t (*fn)(void *arg), uint64_t deadline_ns)
+{
+    struct visit visit = {server, deadline_ns};
+    return server->local ? (int)fn(&visit) : skein_call_all(fn, &visit, NULL, SKEIN_NEVER);
+}
+
+/* For steps that must not be left out. A call fails only while its shard has no fiber to spare. */
+static void
+on_every_shard(struct skein_http_server *server, int64_t (*fn)(void *arg))
+{
+    struct visit visit = {server, 0};
+    for (unsigned shard = 0; !server->local && shard < skein_shard_count(); shard++) {
+        int64_t rc;
+        while ((rc = skein_call(shard, fn, &visit, SKEIN_NEVER)) < 0 && rc != -SKEIN_ECLOSED)
+            (void)skein_sleep(skein_deadline_in(HTTP_SECOND_NS / 100));
+    }
+    if (server->local)
+        fn(&visit);
+}
+
+/* ---- starting and stopping ---- */
+
+static const char *
+fault_of(const struct skein_http_server_options *options)
+{
+    if (!options->handler)
+        return "the option `handler` is not set";
+    if (!options->name || options->connection_count_max == 0 || options->stream_count_max == 0 ||
+        options->memory_bytes_max == 0 || options->idle_ns == 0 || options->head_ns == 0 ||
+        options->body_ns == 0 || options->write_ns == 0)
+        return "a limit, a timeout or the name is 0; begin with SKEIN_HTTP_SERVER_OPTIONS_INIT";
+    if (options->head_bytes_max < 256 || options->head_bytes_max > 1 << 20)
+        return "the option `head_bytes_max` must be 256 to 1048576";
+    if (options->tls && options->stack == SKEIN_STACK_TINY)
+        return "TLS needs a larger stack than SKEIN_STACK_TINY";
+    return NULL;
+}
+
+static int
+open_tls(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
+{
+    static const char *const protocols[] = {"h2", "http/1.1"};
+    struct skein_tls_options options = *server->options.tls;
+    struct skein_tls_error error = {0};
+    options.protocols = server->options.http2 ? protocols : protocols + 1;
+    options.protocol_count = server->options.http2 ? 2 : 1;
+    int rc = skein_tls_open(&server->tls, &options, &error);
+    if (rc < 0)
+        snprintf(out_why, SKEIN_WHY_BYTES, "%.255s", error.text);
+    return rc;
+}
+
+int
+skein_http_server_start(struct skein_http_server **out_server,
+                        const struct skein_http_server_options *options,
+                        char out_why[SKEIN_WHY_BYTES])
+{
+    char unwanted[SKEIN_WHY_BYTES];
+    char *why = out_why ? out_why : unwanted;
+    const char *fault = fault_of(options);
+    if (fault) {
+        snprintf(why, SKEIN_WHY_BYTES, "%s", fault);
+        return -SKEIN_EINVALID;
+    }
+    struct skein_http_server *server = mem_zalloc(sizeof(*server));
+    server->options = *options;
+    server->options.http2 = options->http2 && h2_available;
+    server->shard = skein_shard_current();
+    owner_hold_acquire(&server->hold, "skein_http_server_stop");
+    server->local = !options->all_shards || skein_shard_count() == 1;
+    server->fronts = mem_zalloc(skein_shard_count() * sizeof(struct http_front *));
+    server->acceptor.listener = -1;
+    skein_scope_init(&server->accepting);
+    int rc = options->tls ? open_tls(server, why) : 0;
+    if (rc == 0 && (rc = on_shards(server, front_open, 0)) < 0)
+        snprintf(why, SKEIN_WHY_BYTES, "cannot start on all shards: %s", skein_error_text(rc));
+    if (rc == 0 && options->listen)
+        rc = http_listen(server, why);
+    if (rc < 0) {
+        skein_http_server_stop(server, 0);
+        return rc;
+    }
+    *out_server = server;
+    return 0;
+}
+
+uint16_t
+skein_http_server_port(const struct skein_http_server *server)
+{
+    return server->endpoint.is_unix ? 0 : server->endpoint.addr.port;
+}
+
+struct skein_tls *
+skein_http_server_tls(const struct skein_http_server *server)
+{
+    return server->tls;
+}
+
+void
+skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
+{
+    if (!server)
+        return;
+    OWNER_CHECK(server->shard);
+    deadline_ns = skein_cancelled() ? 0 : skein_deadline_nearest(deadline_ns);
+    skein_shield(true);
+    http_stop_accepting(server);
+    if (on_shards(server, front_drain, deadline_ns) < 0)
+        on_every_shard(server, front_drain);
+    skein_listener_stop(server->listener);
+    on_every_shard(server, front_close);
+    skein_shield(false);
+    owner_hold_release(&server->hold);
+    skein_tls_close(server->tls);
+    mem_free((void *)server->fronts);
+    mem_free(server);
+}

@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/text.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+const char http_token_chars[256] = {
+    ['!'] = '!', ['#'] = '#', ['$'] = '$', ['%'] = '%', ['&'] = '&', ['\''] = '\'', ['*'] = '*',
+    ['+'] = '+', ['-'] = '-', ['.'] = '.', ['^'] = '^', ['_'] = '_', ['`'] = '`',   ['|'] = '|',
+    ['~'] = '~', ['0'] = '0', ['1'] = '1', ['2'] = '2', ['3'] = '3', ['4'] = '4',   ['5'] = '5',
+    ['6'] = '6', ['7'] = '7', ['8'] = '8', ['9'] = '9', ['a'] = 'a', ['b'] = 'b',   ['c'] = 'c',
+    ['d'] = 'd', ['e'] = 'e', ['f'] = 'f', ['g'] = 'g', ['h'] = 'h', ['i'] = 'i',   ['j'] = 'j',
+    ['k'] = 'k', ['l'] = 'l', ['m'] = 'm', ['n'] = 'n', ['o'] = 'o', ['p'] = 'p',   ['q'] = 'q',
+    ['r'] = 'r', ['s'] = 's', ['t'] = 't', ['u'] = 'u', ['v'] = 'v', ['w'] = 'w',   ['x'] = 'x',
+    ['y'] = 'y', ['z'] = 'z', ['A'] = 'a', ['B'] = 'b', ['C'] = 'c', ['D'] = 'd',   ['E'] = 'e',
+    ['F'] = 'f', ['G'] = 'g', ['H'] = 'h', ['I'] = 'i', ['J'] = 'j', ['K'] = 'k',   ['L'] = 'l',
+    ['M'] = 'm', ['N'] = 'n', ['O'] = 'o', ['P'] = 'p', ['Q'] = 'q', ['R'] = 'r',   ['S'] = 's',
+    ['T'] = 't', ['U'] = 'u', ['V'] = 'v', ['W'] = 'w', ['X'] = 'x', ['Y'] = 'y',   ['Z'] = 'z',
+};
+
+size_t
+http_token_bytes(const char *text)
+{
+    size_t count = 0;
+    while (http_token_chars[(uint8_t)text[count]])
+        count++;
+    return text[count] ? 0 : count;
+}
+
+size_t
+http_value_span(const char *data, size_t count)
+{
+    const uint64_t ones = UINT64_MAX / 255, highs = ones * 0x80;
+    size_t at = 0;
+    /* Skip eight bytes at a time while none is below 0x20 or equal to 0x7f. */
+    for (; at + 8 <= count; at += 8) {
+        uint64_t word;
+        memcpy(&word, data + at, 8);
+        if (((word - ones * 0x20) | ((word ^ ones * 0x7f) - ones)) & ~word & highs)
+            break;
+    }
+    for (; at < count; at++) {
+        uint8_t c = (uint8_t)data[at];
+        if ((c < 0x20 && c != '\t') || c == 0x7f)
+            break;
+    }
+    return at;
+}
+
+static int
+lower(char c)
+{
+    return c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c;
+}
+
+const char *
+http_skip_prefix(const char *text, const char *prefix)
+{
+    for (; *prefix; text++, prefix++)
+        if (lower(*text) != lower(*prefix))
+            return NULL;
+    return text;
+}
+
+bool
+http_same(const char *a, const char *b)
+{
+    const char *rest = http_skip_prefix(a, b);
+    return rest && !*rest;
+}
+
+const char *
+http_list_find(const char *list, const char *token)
+{
+    while (list) {
+        const char *rest = http_skip_prefix(list + strspn(list, ", \t"), token);
+        if (rest) {
+            rest += strspn(rest, " \t");
+            if (!*rest || *rest == ',' || *rest == ';')
+                return rest;
+        }
+        list = strchr(list + strspn(list, ", \t"), ',');
+    }
+    return NULL;
+}
+
+int
+http_hex(char c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    return lower(c) >= 'a' && lower(c) <= 'f' ? lower(c) - 'a' + 10 : -1;
+}
+
+const char *
+http_parse_digits(const char *text, uint64_t *out_value)
+{
+    uint64_t value = 0;
+    const char *at = text;
+    for (; *at >= '0' && *at <= '9'; at++) {
+        if (value >= INT64_MAX / 10)
+            return NULL;
+        value = value * 10 + (uint64_t)(*at - '0');
+    }
+    *out_value = value;
+    return at > text ? at : NULL;
+}
+
+bool
+http_parse_length(const char *text, uint64_t *out_value)
+{
+    uint64_t value;
+    const char *end = http_parse_digits(text, &value);
+    if (!end || *end)
+        return false;
+    *out_value = value;
+    return true;
+}
+
+size_t
+http_format_number(char *out, uint64_t value)
+{
+    size_t count = 1;
+    for (uint64_t rest = value; rest >= 10; rest /= 10)
+        count++;
+    for (size_t i = count; i-- > 0; value /= 10)
+        out[i] = (char)('0' + value % 10);
+    return count;
+}
+
+void
+http_format_date(char out[HTTP_DATE_BYTES + 1], uint64_t wall_ns)
+{
+    /* strftime would follow the program's locale. */
+    static const char days[] = "SunMonTueWedThuFriSat";
+    static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
+    time_t seconds = (time_t)(wall_ns / 1000000000);
+    struct tm tm;
+    gmtime_r(&seconds, &tm);
+    snprintf(out, HTTP_DATE_BYTES + 1, "%.3s, %02u %.3s %04u %02u:%02u:%02u GMT",
+             days + 3 * (size_t)tm.tm_wday, (unsigned)tm.tm_mday % 100,
+             months + 3 * (size_t)tm.tm_mon, (unsigned)(tm.tm_year + 1900) % 10000,
+             (unsigned)tm.tm_hour % 100, (unsigned)tm.tm_min % 100, (unsigned)tm.tm_sec % 100);
+}
+
+bool
+http_is_authority(const char *text)
+{
+    for (; *text; text++) {
+        char c = *text;
+        bool usual = (c >= '0' && c <= ':') || (lower(c) >= 'a' && lower(c) <= 'z') || c == '.';
+        if (!usual && !strchr("-_~[]%!$&'()*+,;=", c))
+            return false;
+    }
+    return true;
+}
