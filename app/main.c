@@ -21,6 +21,7 @@ static const struct command commands[] = {
     {"cluster", cmd_cluster, "list or change the members and the leader"},
     {"status", cmd_status, "show the state of each node"},
     {"key", cmd_key, "make or show the key that identifies a node"},
+    {"relay", cmd_relay, "forward encrypted packets between nodes behind NATs"},
     {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"snapshot", cmd_snapshot, "save, verify or restore a backup"},

@@ -29,6 +29,11 @@ endforeach
 example_simulate = executable('06_simulate', '06_simulate.c', include_directories: example_inc,
   dependencies: [sim_user, core])
 
+example_quic_echo = executable('quic_echo', 'quic_echo.c', include_directories: example_inc,
+  dependencies: quic)
+example_quic_protocol = executable('quic_protocol', 'quic_protocol.c',
+  include_directories: example_inc, dependencies: quic)
+
 if build_tests
   test('examples/simulate', find_program('bash'), args: [files('simulate_test.sh'), example_simulate],
     suite: 'program', protocol: 'exitcode', timeout: 120)

@@ -157,7 +157,14 @@ struct skein_quic_stats {
     uint64_t migration_count;        /* connections that moved to another path */
 };
 
+/* skein_quic_stats_read - get the endpoint's statistics. */
 void skein_quic_stats_read(struct skein_quic *quic, struct skein_quic_stats *out_stats);
+
+#define SKEIN_QUIC_LIBRARIES_BYTES 64
+
+/* skein_quic_libraries - name the versions in use, as in "ngtcp2 1.11.0, GnuTLS 3.8.9". Runs
+ * anywhere. **Returns** @out_text, which is empty in a build without the `quic` feature. */
+char *skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES]);
 
 /* ---- connections ---- */
 
@@ -214,7 +221,7 @@ int skein_quic_conn_wait(struct skein_quic_conn *conn, uint64_t deadline_ns);
 struct skein_quic_conn_info {
     const struct skein_identity *identity; /* of the peer */
     const char *protocol;
-    const char *cipher;     /* such as "AES-128-GCM" */
+    const char *algorithms; /* of TLS, as text for a person */
     struct skein_addr peer; /* zero while relayed */
     bool relayed;
     int error;           /* 0, or why the connection has ended */
@@ -223,6 +230,7 @@ struct skein_quic_conn_info {
     size_t datagram_bytes_max; /* 0 if the peer takes no datagrams */
 };
 
+/* skein_quic_conn_info - describe a connection, also after it has ended. */
 void skein_quic_conn_info(struct skein_quic_conn *conn, struct skein_quic_conn_info *out_info);
 
 /* ---- streams ---- */
@@ -326,6 +334,7 @@ struct skein_quic_relay_stats {
  * **Returns** 0; -SKEIN_EINVALID without raw keys or on a shared port; as skein_quic_listen. */
 int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                           const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK;
+/* skein_quic_relay_stats_read - get the relay's statistics. */
 void skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                                  struct skein_quic_relay_stats *out_stats);
 /* skein_quic_relay_close - disconnect its clients. @relay may be NULL.

@@ -6,3 +6,18 @@ test('quic/sim', quic_test, args: 'sim', suite: 'unit', timeout: 300)
 test('quic/io_uring', quic_test, args: 'kernel', suite: 'unit', timeout: 300)
 test('quic/epoll', quic_test, args: 'kernel', env: {'SKEIN_TEST_BACKEND': 'epoll'},
   suite: 'long', timeout: 300)
+test('quic/seeds', quic_test, args: ['sim', 'loss_and_reordering', '2', '20'], suite: 'long',
+  timeout: 300)
+test('quic/stalled', quic_test, args: ['sim', 'ten_thousand_stalled_handshakes'], suite: 'long',
+  timeout: 600)
+test('quic/soak', quic_test, args: ['sim', 'all', '2', '200'], suite: 'soak', timeout: 3600)
+test('quic/shards', executable('quic_shards_test', 'shards_test.c', quic_fixture,
+  dependencies: quic), suite: 'unit', timeout: 300)
+
+quic_nat_peer = executable('quic_nat_peer', 'nat_peer.c', quic_fixture, dependencies: quic)
+test('quic/programs', find_program('bash'), args: [files('programs_test.sh'), skein_exe,
+  quic_nat_peer, example_quic_echo, example_quic_protocol], suite: 'program', timeout: 300)
+test('quic/nat', find_program('bash'), args: [files('nat_test.sh'), skein_exe, quic_nat_peer],
+  suite: ['program', 'long'], timeout: 300)
+test('quic/interop', find_program('bash'), args: [files('interop_test.sh'), example_quic_echo],
+  suite: ['program', 'long'], timeout: 600)

@@ -1,2 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Real packets over a bad or changing network. */
+#include "skein/file.h"
 #include "tests/quic/cases.h"
-const struct quic_case network_cases[] = {{0}};
+
+struct flow {
+    struct skein_stream *from, *to;
+    size_t bytes;
+};
+
+static int
+run_flow(void *flows, size_t index)
+{
+    const struct flow *flow = (struct flow *)flows + index;
+    char byte;
+    bool ok = quic_test_transfer(flow->from, flow->to, flow->bytes) &&
+              skein_stream_shutdown(flow->from, PATIENT) == 0 &&
+              skein_stream_read(flow->to, &byte, 1, PATIENT) == 0;
+    return ok ? 0 : -SKEIN_ECORRUPT;
+}
+
+static void
+over_bad_wire(struct check *check, uint32_t packet_bytes, size_t flow_bytes)
+{
+    struct skein_quic_options options = {.packet_bytes = packet_bytes,
+                                         .stream_window_bytes = 128 * KIB,
+                                         .handshake_timeout_ns = 90 * SECOND,
+                                         .idle_timeout_ns = 90 * SECOND};
+    struct quic_pair pair;
+    struct quic_wire wire;
+    struct skein_stream *ends[4][2];
+    struct flow flows[8];
+    quic_node_open(&pair.nodes[0], options);
+    quic_node_open(&pair.nodes[1], options);
+    quic_wire_open(&wire, &pair.nodes[1].addr);
+    wire.loss_percent = 10;
+    wire.reorder_percent = 20;
+    wire.duplicate_percent = 5;
+    quic_pair_connect(&pair, &wire.addr);
+    /* Anybody on the path can break a handshake by damaging it, so that begins only now. */
+    wire.corrupt_percent = 2;
+    wire.secret = "\x1f\x3e\x5d\x7c\x9b\xba\xd9\xf8"; /* from the pattern that the flows send */
+    for (size_t i = 0; i < 4; i++) {
+        skein_assert(quic_pair_streams(&pair, ends[i]) == 0);
+        flows[2 * i] = (struct flow){ends[i][0], ends[i][1], flow_bytes};
+        flows[2 * i + 1] = (struct flow){ends[i][1], ends[i][0], flow_bytes >> (4 * i)};
+    }
+    CHECK(check, skein_for_each(8, 8, run_flow, flows) == 0);
+    CHECK(check, wire.lost_count > 0 && wire.reordered_count > 0 && wire.secret_count == 0);
+    CHECK(check, packet_bytes ? wire.largest_bytes == packet_bytes : wire.largest_bytes > 9000);
+    for (size_t i = 0; i < 8; i++)
+        skein_stream_close(flows[i].from);
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
+static void
+loss_and_reordering(struct check *check)
+{
+    over_bad_wire(check, 1200, 150 * KIB);
+}
+
+static void
+loss_and_reordering_of_large_packets(struct check *check)
+{
+    over_bad_wire(check, 0, 600 * KIB);
+}
+
+static void
+migration_loses_nothing(struct check *check)
+{
+    struct quic_pair pair;
+    struct skein_stream *ends[2];
+    struct skein_addr addr;
+    char got[6];
+    quic_pair_open(&pair, DEFAULTS);
+    CHECK(check, quic_pair_streams(&pair, ends) == 0);
+    CHECK(check, skein_quic_rebind(pair.nodes[0].quic, &pair.nodes[1].addr) == -EADDRINUSE);
+    for (uint64_t i = 1; i <= 6; i++) {
+        CHECK(check, skein_stream_write(ends[1], "moving", 6, PATIENT) == 0);
+        CHECK(check, skein_quic_rebind(pair.nodes[0].quic, &quic_test_loopback) == 0);
+        CHECK(check, !skein_stream_read_all(ends[0], got, 6, PATIENT) && !memcmp(got, "moving", 6));
+        CHECK(check, quic_test_transfer(ends[0], ends[1], 100 * KIB));
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 100 * KIB));
+        skein_quic_local(pair.nodes[0].quic, &addr);
+        CHECK(check, quic_test_info(pair.conns[1]).peer.port == addr.port);
+        CHECK(check, quic_node_stats(&pair.nodes[1]).migration_count == i);
+    }
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+    quic_pair_close(&pair);
+}
+
+static void
+a_nat_changes_the_port(struct check *check)
+{
+    struct quic_pair pair;
+    struct quic_wire wire;
+    struct skein_stream *ends[2];
+    quic_node_open(&pair.nodes[0], DEFAULTS);
+    quic_node_open(&pair.nodes[1], DEFAULTS);
+    quic_wire_open(&wire, &pair.nodes[1].addr);
+    quic_pair_connect(&pair, &wire.addr);
+    CHECK(check, quic_pair_streams(&pair, ends) == 0);
+    /* The server sees another source, and then the first one again. The client notices nothing. */
+    struct quic_wire nat;
+    quic_wire_open(&nat, &pair.nodes[1].addr);
+    for (int i = 0; i < 4; i++) {
+        wire.server = i % 2 ? pair.nodes[1].addr : nat.addr;
+        CHECK(check, quic_test_transfer(ends[0], ends[1], 50 * KIB));
+        CHECK(check, quic_test_transfer(ends[1], ends[0], 50 * KIB));
+        CHECK(check, quic_test_info(pair.conns[1]).peer.port == (i % 2 ? wire : nat).addr.port);
+        skein_sleep(skein_deadline_in(SECOND));
+    }
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+    quic_wire_close(&nat);
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
+/* A wildcard endpoint must answer from the address that was dialed, here not the default one. */
+static void
+wildcard_replies_from_the_dialed_address(struct check *check)
+{
+    for (int v6 = 0; v6 < 2; v6++) {
+        struct quic_pair pair;
+        struct skein_stream *ends[2];
+        struct skein_endpoint any = {.addr.ip = {[10] = v6 ? 0 : 0xff, [11] = v6 ? 0 : 0xff}};
+        int probe = skein_datagram_open(&any, NULL, NULL);
+        if (probe < 0 || skein_close(probe) < 0)
+            continue; /* the kernel has no IPv6 */
+        for (size_t i = 0; i < 2; i++) {
+            CHECK(check, skein_key_generate(&pair.nodes[i].key) == 0);
+            pair.nodes[i].addr = any.addr;
+            quic_node_reopen(&pair.nodes[i], (struct skein_quic_options){.packet_bytes = 1400});
+        }
+        struct skein_addr addr = quic_test_loopback;
+        addr.ip[15] = 9;
+        addr.port = pair.nodes[1].addr.port;
+        quic_pair_connect(&pair, &addr);
+        CHECK(check, quic_pair_streams(&pair, ends) == 0);
+        CHECK(check, quic_test_transfer(ends[1], ends[0], MIB));
+        /* GSO carried several packets in each system call. */
+        struct skein_quic_stats stats = quic_node_stats(&pair.nodes[1]);
+        CHECK(check, stats.sent_packet_count > 2 * stats.send_call_count);
+        skein_stream_close(ends[0]);
+        skein_stream_close(ends[1]);
+        quic_pair_close(&pair);
+    }
+}
+
+const struct quic_case network_cases[] = {
+    QUIC_CASE(loss_and_reordering, ANYWHERE),
+    QUIC_CASE(loss_and_reordering_of_large_packets, IN_SIMULATOR),
+    QUIC_CASE(migration_loses_nothing, ANYWHERE),
+    QUIC_CASE(a_nat_changes_the_port, IN_SIMULATOR),
+    QUIC_CASE(wildcard_replies_from_the_dialed_address, ON_KERNEL),
+    {0},
+};

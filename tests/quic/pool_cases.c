@@ -1,2 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The pool shares, checks, replaces and cleans up connections. */
 #include "tests/quic/cases.h"
-const struct quic_case pool_cases[] = {{0}};
+
+struct pooled {
+    struct quic_node client, server;
+    struct quic_wire wire;
+    struct skein_quic_pool *pool;
+    struct skein_stream *streams[10];
+};
+
+static void
+pooled_open(struct pooled *p, const struct skein_quic_pool_options *options)
+{
+    *p = (struct pooled){0};
+    quic_node_open(&p->client, DEFAULTS);
+    quic_node_open(&p->server, DEFAULTS);
+    quic_wire_open(&p->wire, &p->server.addr);
+    p->pool = skein_quic_pool_open(p->client.quic, options);
+}
+
+static void
+close_streams(struct pooled *p)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(p->streams); i++) {
+        skein_stream_close(p->streams[i]);
+        p->streams[i] = NULL;
+    }
+}
+
+static void
+pooled_close(struct pooled *p)
+{
+    skein_quic_close(p->client.quic, 0);
+    skein_quic_pool_close(p->pool);
+    close_streams(p);
+    quic_wire_close(&p->wire);
+    skein_quic_close(p->server.quic, 0);
+}
+
+static int
+take(struct pooled *p, size_t index, const char *protocol, uint64_t deadline_ns)
+{
+    struct skein_quic_peer peer = {&p->server.key.public_key, NULL, &p->wire.addr, 1};
+    return skein_quic_pool_stream(p->pool, &peer, protocol, &p->streams[index], NULL, deadline_ns);
+}
+
+/* The first caller, whose dial the others share, gives up early. */
+static int
+take_one(void *arg, size_t index)
+{
+    int rc = take(arg, index, QUIC_TEST_PROTOCOL, index == 0 ? skein_deadline_in(1) : PATIENT);
+    return index == 0 && rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+}
+
+static void
+a_pool_shares_and_cleans_up(struct check *check)
+{
+    struct pooled p;
+    pooled_open(&p, NULL);
+    CHECK(check, skein_for_each(10, 10, take_one, &p) == 0);
+    CHECK(check, quic_node_stats(&p.client).established_count == 1);
+    skein_sleep(skein_deadline_in(200 * SECOND));
+    close_streams(&p);
+    skein_sleep(skein_deadline_in(55 * SECOND));
+    CHECK(check, quic_node_stats(&p.client).connection_count == 1);
+    skein_sleep(skein_deadline_in(15 * SECOND));
+    CHECK(check, quic_node_stats(&p.client).connection_count == 0);
+    pooled_close(&p);
+}
+
+static void
+a_pool_replaces_dead_connections(struct check *check)
+{
+    struct pooled p;
+    pooled_open(&p, &(struct skein_quic_pool_options){.health_interval_ns = SECOND});
+    CHECK(check, take(&p, 0, QUIC_TEST_PROTOCOL, PATIENT) == 0);
+    close_streams(&p);
+    skein_sleep(skein_deadline_in(10 * SECOND));
+    p.wire.loss_percent = 100;
+    skein_sleep(skein_deadline_in(5 * SECOND));
+    CHECK(check, quic_node_stats(&p.client).connection_count == 0);
+    CHECK(check, take(&p, 0, QUIC_TEST_PROTOCOL, PATIENT) == -ETIMEDOUT);
+    p.wire.loss_percent = 0;
+    CHECK(check, take(&p, 0, QUIC_TEST_PROTOCOL, PATIENT) == 0);
+    CHECK(check, quic_node_stats(&p.client).established_count == 2);
+    pooled_close(&p);
+}
+
+static void
+a_full_pool_drops_an_unused_connection(struct check *check)
+{
+    struct pooled p;
+    pooled_open(&p, &(struct skein_quic_pool_options){.connection_count_max = 1});
+    CHECK(check, skein_quic_listen(p.server.quic, "second") == 0);
+    CHECK(check, take(&p, 0, "unknown", PATIENT) == -SKEIN_EPROTO);
+    CHECK(check, take(&p, 0, QUIC_TEST_PROTOCOL, PATIENT) == 0);
+    CHECK(check, take(&p, 1, "second", PATIENT) == -SKEIN_EBUSY);
+    close_streams(&p);
+    CHECK(check, take(&p, 1, "second", PATIENT) == 0);
+    CHECK(check, strcmp(skein_stream_protocol(p.streams[1]), "second") == 0);
+    pooled_close(&p);
+}
+
+const struct quic_case pool_cases[] = {
+    QUIC_CASE(a_pool_shares_and_cleans_up, IN_SIMULATOR),
+    QUIC_CASE(a_pool_replaces_dead_connections, IN_SIMULATOR),
+    QUIC_CASE(a_full_pool_drops_an_unused_connection, IN_SIMULATOR),
+    {0},
+};

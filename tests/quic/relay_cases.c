@@ -1,2 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The relay, and connections that move between it and a direct path. nat_test.sh has real NATs. */
 #include "tests/quic/cases.h"
-const struct quic_case relay_cases[] = {{0}};
+
+struct relayed {
+    struct quic_node node;
+    struct skein_quic_relay *relay;
+    struct quic_pair pair;
+    /* The acceptor reaches the relay through this proxy, so the address that the relay sees leads
+     * nowhere, as behind a symmetric NAT. */
+    struct quic_wire nat;
+    struct skein_stream *ends[2];
+};
+
+static struct skein_quic_relay_stats
+stats_of(const struct relayed *r)
+{
+    struct skein_quic_relay_stats stats;
+    skein_quic_relay_stats_read(r->relay, &stats);
+    return stats;
+}
+
+static void
+relayed_open(struct relayed *r, bool behind_nat, const struct skein_quic_relay_options *options)
+{
+    *r = (struct relayed){0};
+    quic_node_open(&r->node, DEFAULTS);
+    skein_assert(skein_quic_relay_open(&r->relay, r->node.quic, options) == 0);
+    quic_wire_open(&r->nat, &r->node.addr);
+    for (size_t i = 0; i < 2; i++) {
+        quic_node_open(&r->pair.nodes[i], DEFAULTS);
+        const struct skein_addr *addr = i == 1 && behind_nat ? &r->nat.addr : &r->node.addr;
+        skein_assert(!skein_quic_use_relay(r->pair.nodes[i].quic, &r->node.key.public_key, addr,
+                                           NULL, PATIENT));
+    }
+}
+
+static void
+relayed_close(struct relayed *r)
+{
+    skein_stream_close(r->ends[0]);
+    skein_stream_close(r->ends[1]);
+    quic_pair_close(&r->pair);
+    quic_wire_close(&r->nat);
+    skein_quic_relay_close(r->relay);
+    skein_quic_close(r->node.quic, 0);
+}
+
+static bool
+talks(struct relayed *r, size_t bytes)
+{
+    return (r->ends[0] || quic_pair_streams(&r->pair, r->ends) == 0) &&
+           quic_test_transfer(r->ends[0], r->ends[1], bytes) &&
+           quic_test_transfer(r->ends[1], r->ends[0], bytes);
+}
+
+static bool
+is_relayed(const struct relayed *r)
+{
+    return quic_test_info(r->pair.conns[0]).relayed || quic_test_info(r->pair.conns[1]).relayed;
+}
+
+static void
+a_relayed_connection_goes_direct(struct check *check)
+{
+    struct relayed r;
+    relayed_open(&r, false, NULL);
+    quic_pair_connect(&r.pair, NULL);
+    CHECK(check, is_relayed(&r) && stats_of(&r).client_count == 2);
+    CHECK(check, talks(&r, 300 * KIB));
+    QUIC_TEST_UNTIL(talks(&r, 10) && !is_relayed(&r));
+    CHECK(check, !is_relayed(&r));
+    skein_quic_relay_close(r.relay);
+    r.relay = NULL;
+    CHECK(check, talks(&r, 300 * KIB));
+    relayed_close(&r);
+}
+
+static void
+a_failed_direct_path_returns_to_the_relay(struct check *check)
+{
+    struct relayed r;
+    struct quic_wire direct;
+    relayed_open(&r, true, NULL);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    quic_pair_connect(&r.pair, &direct.addr);
+    for (int round = 0; round < 2; round++) {
+        CHECK(check, talks(&r, 100 * KIB) && !is_relayed(&r));
+        direct.loss_percent = 100;
+        CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
+        direct.loss_percent = 0;
+        for (int i = 0; i < 100 && is_relayed(&r); i++)
+            CHECK(check, !skein_sleep(skein_deadline_in(SECOND)) && talks(&r, 10));
+    }
+    quic_wire_close(&direct);
+    relayed_close(&r);
+}
+
+static void
+the_relay_limits_each_key(struct check *check)
+{
+    struct relayed r;
+    relayed_open(&r, true, &(struct skein_quic_relay_options){.bytes_per_second = 50 * KIB});
+    quic_pair_connect(&r.pair, NULL);
+    uint64_t begun_ns = skein_now_ns();
+    CHECK(check, talks(&r, 200 * KIB) && is_relayed(&r));
+    CHECK(check, skein_now_ns() - begun_ns > 7 * SECOND && stats_of(&r).limited_count > 0);
+    relayed_close(&r);
+}
+
+static void
+clients_survive_a_restart_of_the_relay(struct check *check)
+{
+    struct relayed r;
+    relayed_open(&r, true, NULL);
+    quic_pair_connect(&r.pair, NULL);
+    CHECK(check, talks(&r, 10));
+    skein_quic_relay_close(r.relay);
+    skein_quic_close(r.node.quic, 0);
+    skein_sleep(skein_deadline_in(2 * SECOND));
+    quic_node_reopen(&r.node, DEFAULTS);
+    CHECK(check, skein_quic_relay_open(&r.relay, r.node.quic, NULL) == 0);
+    CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
+    /* A close also finds its way through the relay. */
+    skein_sleep(skein_deadline_in(SECOND));
+    skein_quic_close(r.pair.nodes[0].quic, PATIENT);
+    r.pair.nodes[0].quic = NULL;
+    CHECK(check, skein_quic_conn_wait(r.pair.conns[1], skein_deadline_in(SECOND)) == -ECONNRESET);
+    relayed_close(&r);
+}
+
+static bool
+admit_nobody(void *arg, const struct skein_identity *peer, const char *protocol)
+{
+    return false;
+}
+
+static void
+the_relay_checks_keys_and_messages(struct check *check)
+{
+    struct relayed r;
+    struct quic_node stranger, closed;
+    struct skein_quic_relay *closed_relay;
+    struct skein_quic_conn *conn;
+    relayed_open(&r, false, NULL);
+    quic_node_open(&stranger, DEFAULTS);
+    quic_node_open(&closed, (struct skein_quic_options){.admit = admit_nobody});
+    CHECK(check, quic_node_dial(&r.pair.nodes[0], &stranger, NULL, &conn, NULL) == -ETIMEDOUT);
+    CHECK(check, stats_of(&r).unknown_count > 0);
+
+    struct skein_quic_peer peer = {&r.node.key.public_key, NULL, &r.node.addr, 1};
+    CHECK(check, !skein_quic_connect(stranger.quic, &peer, "skein-relay/1", &conn, NULL, PATIENT));
+    /* A message to itself comes back under its own key. A call brings its address. */
+    uint8_t message[64] = {1}, got[64];
+    memcpy(message + 1, stranger.key.public_key.bytes, 32);
+    CHECK(check, !skein_quic_datagram_send(conn, message, 32)); /* too short */
+    CHECK(check, !skein_quic_datagram_send(conn, message, 51)); /* a forged address */
+    CHECK(check, !skein_quic_datagram_send(conn, message, 33));
+    CHECK(check, skein_quic_datagram_recv(conn, got, sizeof(got), PATIENT) == 51);
+    CHECK(check, !memcmp(got, message, 33) && (got[49] << 8 | got[50]) == stranger.addr.port);
+    CHECK(check, stats_of(&r).malformed_count == 2);
+    /* A peer does not answer the call of a key that it has no connection with. */
+    memcpy(message + 1, r.pair.nodes[0].key.public_key.bytes, 32);
+    CHECK(check, !skein_quic_datagram_send(conn, message, 33));
+    CHECK(check, skein_quic_datagram_recv(conn, got, 64, skein_deadline_in(SECOND)) < 0);
+    skein_quic_conn_close(conn);
+
+    CHECK(check, skein_quic_relay_open(&closed_relay, closed.quic, NULL) == 0);
+    CHECK(check, skein_quic_use_relay(stranger.quic, &closed.key.public_key, &closed.addr, NULL,
+                                      PATIENT) == -SKEIN_EIDENTITY);
+    skein_quic_close(closed.quic, 0);
+    skein_quic_relay_close(closed_relay);
+    skein_quic_close(stranger.quic, 0);
+    relayed_close(&r);
+}
+
+const struct quic_case relay_cases[] = {
+    QUIC_CASE(a_relayed_connection_goes_direct, ANYWHERE),
+    QUIC_CASE(a_failed_direct_path_returns_to_the_relay, IN_SIMULATOR),
+    QUIC_CASE(the_relay_limits_each_key, IN_SIMULATOR),
+    QUIC_CASE(clients_survive_a_restart_of_the_relay, IN_SIMULATOR),
+    QUIC_CASE(the_relay_checks_keys_and_messages, IN_SIMULATOR),
+    {0},
+};

@@ -211,8 +211,10 @@ run_wire(void *arg)
     struct skein_datagram message = {.iov = &iov, .iov_count = 1};
     while (skein_datagram_recv(wire->socket, &message, 1, SKEIN_NEVER) == 1) {
         bool from_server = message.addr.port == wire->server.port;
-        if (!from_server)
+        if (wire->client.port == 0)
             wire->client = message.addr;
+        if (!from_server && message.addr.port != wire->client.port)
+            continue;
         wire->largest_bytes = MAX(wire->largest_bytes, message.bytes);
         wire->secret_count +=
             wire->secret && memmem(iov.iov_base, message.bytes, wire->secret, strlen(wire->secret));

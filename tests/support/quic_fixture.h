@@ -50,7 +50,7 @@ void quic_pair_close(struct quic_pair *pair);
 /* quic_test_transfer - write @bytes of a pattern to @from and check them at @to. */
 bool quic_test_transfer(struct skein_stream *from, struct skein_stream *to, size_t bytes);
 
-/* A UDP proxy for one client. Its public fields may be changed at any time. */
+/* A UDP proxy for the first client that uses it. Its public fields may be changed at any time. */
 struct quic_wire {
     struct skein_addr addr; /* dial this */
     unsigned loss_percent, reorder_percent, duplicate_percent, corrupt_percent;

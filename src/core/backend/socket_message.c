@@ -8,6 +8,8 @@
 /* Messages of one system call; larger batches take several. Their records are on the stack. */
 #define BATCH_COUNT 16
 
+static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
+
 struct control {
     _Alignas(struct cmsghdr)
         uint8_t bytes[CMSG_SPACE(sizeof(struct in6_pktinfo)) +
@@ -73,10 +75,21 @@ write_address(const struct skein_datagram *message, int domain, union plain_sock
     return sizeof(out->v6);
 }
 
+/* The family that the message's addresses suggest. An IPv6 socket accepts the IPv4 forms too. */
+static int
+likely_domain(const struct skein_datagram *message)
+{
+    if (message->unix_addr)
+        return AF_UNIX;
+    return memcmp(message->addr.ip, v4_mapped, sizeof(v4_mapped)) == 0 ? AF_INET : AF_INET6;
+}
+
 static int
 prepare_send(struct batch *batch, int index, const struct skein_datagram *message, int domain)
 {
     struct msghdr *header = &batch->headers[index].msg_hdr;
+    if (domain == AF_UNSPEC)
+        domain = likely_domain(message);
     *header = (struct msghdr){.msg_iov = message->iov, .msg_iovlen = (size_t)message->iov_count};
     if (message->has_addr) {
         int bytes = write_address(message, domain, &batch->addresses[index]);
@@ -113,13 +126,20 @@ send_batch(int fd, int domain, const struct skein_datagram *messages, int count)
 int
 socket_messages_send(int fd, struct skein_datagram *messages, int count)
 {
-    int domain = domain_of(fd);
-    int sent = 0;
-    if (domain < 0)
-        return domain;
+    int domain = AF_UNSPEC, sent = 0;
+    /* A connected socket reports an earlier error once, which a second try would lose. */
+    for (int i = 0; i < count && domain == AF_UNSPEC; i++)
+        if (!messages[i].has_addr && (domain = domain_of(fd)) < 0)
+            return domain;
     while (sent < count) {
         int wanted = count - sent < BATCH_COUNT ? count - sent : BATCH_COUNT;
         int rc = send_batch(fd, domain, messages + sent, wanted);
+        /* Asking for the family costs a system call, so that is done only after a failure. */
+        if (rc < 0 && rc != -EAGAIN && rc != -ECONNREFUSED && domain == AF_UNSPEC) {
+            if ((domain = domain_of(fd)) < 0)
+                return domain;
+            continue;
+        }
         if (rc < 0)
             return sent > 0 ? sent : rc;
         sent += rc;
@@ -132,7 +152,6 @@ socket_messages_send(int fd, struct skein_datagram *messages, int count)
 static void
 read_control(struct msghdr *header, struct skein_datagram *message)
 {
-    static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
     for (struct cmsghdr *c = CMSG_FIRSTHDR(header); c; c = CMSG_NXTHDR(header, c)) {
         if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
             struct in_pktinfo info;

@@ -247,6 +247,12 @@ quic_conn_is_drained(const struct skein_quic_conn *conn)
 {
     if (conn->datagrams_out.count > 0)
         return false;
+    /* The close must not overtake the last packets of relayed connections. */
+    if (quic_relay_owns(conn->quic, conn)) {
+        ngtcp2_conn_info info;
+        ngtcp2_conn_get_conn_info(conn->ng, &info);
+        return info.bytes_in_flight == 0;
+    }
     list_for_each (link, &conn->streams) {
         const struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, link);
         if (!stream->out_error &&
@@ -323,7 +329,7 @@ skein_quic_conn_info(struct skein_quic_conn *conn, struct skein_quic_conn_info *
     *out_info = (struct skein_quic_conn_info){
         .identity = &conn->identity,
         .protocol = conn->protocol,
-        .cipher = conn->cipher,
+        .algorithms = conn->algorithms,
         .peer = conn->route.remote,
         .relayed = conn->route.relayed,
         .error = conn->error,

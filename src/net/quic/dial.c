@@ -66,6 +66,7 @@ static int
 run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
 {
     uint64_t next_ns = 0;
+    size_t running_count = 0;
     deadline_ns = skein_deadline_nearest(deadline_ns);
     for (;;) {
         size_t live_count = 0;
@@ -82,9 +83,10 @@ run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
         uint64_t now_ns = skein_now_ns();
         if (now_ns >= deadline_ns)
             return -SKEIN_ETIMEDOUT;
-        if (has_more && (live_count == 0 || now_ns >= next_ns)) {
+        if (has_more && (live_count < running_count || now_ns >= next_ns)) {
             start_next(race, &errors[race->started_count]);
             next_ns = now_ns + STAGGER_NS;
+            running_count = live_count + 1;
         } else if (skein_wait(&race->changed, has_more ? MIN(next_ns, deadline_ns) : deadline_ns) ==
                    -SKEIN_ECANCELED) {
             return -SKEIN_ECANCELED;

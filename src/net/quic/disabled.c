@@ -174,3 +174,10 @@ void
 skein_quic_relay_close(struct skein_quic_relay *relay)
 {
 }
+
+char *
+skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES])
+{
+    out_text[0] = '\0';
+    return out_text;
+}

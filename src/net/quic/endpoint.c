@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Opening, moving and closing an endpoint, and routing its connections by protocol. */
+#include <stdio.h>
+
 #include "net/addr.h"
 #include "net/quic/internal.h"
 #include "skein/file.h"
@@ -275,6 +277,14 @@ skein_quic_stats_read(struct skein_quic *quic, struct skein_quic_stats *out_stat
     OWNER_CHECK(quic->shard);
     *out_stats = quic->stats;
     out_stats->memory_bytes += quic->chunks.used_bytes;
+}
+
+char *
+skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES])
+{
+    snprintf(out_text, SKEIN_QUIC_LIBRARIES_BYTES, "ngtcp2 %s, GnuTLS %s",
+             ngtcp2_version(0)->version_str, gnutls_check_version(NULL));
+    return out_text;
 }
 
 bool

@@ -95,7 +95,9 @@ on_handshake_completed(ngtcp2_conn *ng, void *arg)
         return refuse(conn, -SKEIN_EPROTO, GNUTLS_A_NO_APPLICATION_PROTOCOL);
     }
     conn->identity = conn->tls.identity;
-    conn->cipher = gnutls_cipher_get_name(gnutls_cipher_get(conn->tls.gnutls));
+    char *algorithms = gnutls_session_get_desc(conn->tls.gnutls);
+    snprintf(conn->algorithms, sizeof(conn->algorithms), "%s", algorithms ? algorithms : "");
+    gnutls_free(algorithms);
     if (conn->route.relayed && !quic_conn_has_peer_key(conn, &conn->route.key)) {
         quic_conn_explain(conn, SKEIN_TLS_PIN,
                           "the peer's key is not the one that the relay named");

@@ -177,7 +177,7 @@ struct skein_quic_conn {
     struct skein_identity identity;
     struct skein_tls_error *out_error; /* the dialer's */
     char protocol[QUIC_PROTOCOL_BYTES];
-    const char *cipher;
+    char algorithms[128];
     uint64_t close_code;
     struct quic_packet *farewell;
     unsigned farewell_repeat_count;

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein relay: forwards QUIC packets between nodes that cannot reach each other directly. */
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "app/commands.h"
+#include "app/flags.h"
+#include "app/world.h"
+#include "base/mem.h"
+#include "net/addr.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+#include "skein/process.h"
+#include "skein/quic.h"
+
+#define REPORT_INTERVAL_NS UINT64_C(60000000000)
+#define ALLOW_FILE_BYTES_MAX ((size_t)16 << 20)
+/* A client sends only datagrams. This window gives it queues of 256 KiB, and the budget grants that
+ * to every client. */
+#define WINDOW_BYTES ((size_t)1 << 20)
+#define BUDGET_BYTES_PER_CLIENT (5 * WINDOW_BYTES)
+
+struct relay_options {
+    struct skein_addr listen;
+    const char *key_file, *allow_file;
+    bool allow_any_key;
+    uint64_t bytes_per_second;
+    uint32_t client_count_max;
+};
+
+struct relay_command {
+    struct relay_options options;
+    struct skein_signals *signals;
+    struct skein_public_key *keys; /* sorted */
+    size_t key_count, key_capacity;
+};
+
+#define FIELD(member) FLAGS_FIELD(struct relay_options, member)
+
+static const struct flags_row rows[] = {
+    {"listen", "ADDRESS", NULL, "the UDP address to serve on, such as [::]:7400",
+     flags_parse_address, FIELD(listen), .required = true, .env = "relay-listen"},
+    {"key", "FILE", NULL, "the relay's key, from skein key new", flags_parse_text, FIELD(key_file),
+     .required = true, .env = "relay-key"},
+    {"allow", "FILE", NULL, "the public keys that may use the relay, one on each line",
+     flags_parse_text, FIELD(allow_file), .env = "relay-allow"},
+    {"allow-any-key", NULL, NULL, "let anybody who can reach the relay use it", flags_parse_switch,
+     FIELD(allow_any_key), .env = "relay-allow-any-key"},
+    {"rate", "BYTES", "8M", "what each key may send in a second", flags_parse_bytes,
+     FIELD(bytes_per_second), 1024, UINT64_C(1) << 40, .env = "relay-rate"},
+    {"max-clients", "N", "1024", "how many keys may be connected at once", flags_parse_number,
+     FIELD(client_count_max), 2, 50000, .env = "relay-max-clients"},
+};
+
+static const struct flags_command command = {
+    .name = "relay",
+    .usage = "--listen ADDRESS --key FILE --allow FILE [OPTION...]",
+    .summary = "forward encrypted packets between nodes behind NATs",
+    .details =
+        "Nodes register with the relay under their keys and can then dial each other by key.\n"
+        "They move to a direct path as soon as hole punching finds one. The relay cannot\n"
+        "read what it forwards. SIGTERM or Ctrl-C stops it.",
+    .rows = rows,
+    .row_count = BASE_COUNT_OF(rows),
+};
+
+static int
+compare_keys(const void *a, const void *b)
+{
+    return memcmp(a, b, SKEIN_PUBLIC_KEY_BYTES);
+}
+
+static bool
+admit(void *arg, const struct skein_identity *peer, const char *protocol)
+{
+    const struct relay_command *relay = arg;
+    return relay->options.allow_any_key ||
+           bsearch(peer->key, relay->keys, relay->key_count, sizeof(*relay->keys), compare_keys);
+}
+
+static bool
+add_key(struct relay_command *relay, const char *line, size_t bytes)
+{
+    const char *comment = memchr(line, '#', bytes);
+    bytes = comment ? (size_t)(comment - line) : bytes;
+    while (bytes > 0 && line[bytes - 1] && strchr(" \t\r", line[bytes - 1]))
+        bytes--;
+    if (bytes == 0)
+        return true;
+    mem_grow(&relay->keys, &relay->key_capacity, relay->key_count, sizeof(*relay->keys));
+    return skein_public_key_parse(&relay->keys[relay->key_count++], line, bytes) == 0;
+}
+
+static bool
+parse_keys(struct relay_command *relay, const char *text, size_t bytes)
+{
+    const char *path = relay->options.allow_file;
+    size_t at = bytes >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    for (unsigned number = 1; at < bytes; number++) {
+        const char *end = memchr(text + at, '\n', bytes - at);
+        size_t line_bytes = end ? (size_t)(end - text) - at : bytes - at;
+        if (!add_key(relay, text + at, line_bytes)) {
+            fprintf(stderr,
+                    "skein relay: %s:%u: expected one public key in UTF-8, the 64 hexadecimal "
+                    "digits that skein key show prints\n",
+                    path, number);
+            return false;
+        }
+        at += line_bytes + 1;
+    }
+    if (relay->key_count == 0) {
+        fprintf(stderr, "skein relay: %s lists no key, so nobody could use the relay\n", path);
+        return false;
+    }
+    qsort(relay->keys, relay->key_count, sizeof(*relay->keys), compare_keys);
+    return true;
+}
+
+static bool
+load_keys(struct relay_command *relay)
+{
+    void *text;
+    size_t bytes;
+    int rc = skein_file_load(relay->options.allow_file, ALLOW_FILE_BYTES_MAX, &text, &bytes);
+    if (rc < 0) {
+        fprintf(stderr, "skein relay: --allow %s: %s\n", relay->options.allow_file,
+                skein_error_text(rc));
+        return false;
+    }
+    bool parsed = parse_keys(relay, text, bytes);
+    skein_free(text);
+    return parsed;
+}
+
+static void
+report(struct skein_quic *quic, struct skein_quic_relay *relay, const char *event)
+{
+    struct skein_quic_relay_stats stats;
+    struct skein_quic_stats endpoint;
+    skein_quic_relay_stats_read(relay, &stats);
+    skein_quic_stats_read(quic, &endpoint);
+    uint64_t refused_count = endpoint.refused_count;
+    for (size_t i = 0; i < SKEIN_TLS_FAILURE_COUNT; i++)
+        refused_count += endpoint.handshake_failure_counts[i];
+    skein_log(
+        SKEIN_LOG_INFO, "relay", event,
+        "clients=%" PRIu64 " forwarded=%" PRIu64 " forwarded_bytes=%" PRIu64 " over_rate=%" PRIu64
+        " unknown_key=%" PRIu64 " malformed=%" PRIu64 " queue_full=%" PRIu64 " refused=%" PRIu64,
+        stats.client_count, stats.forwarded_count, stats.forwarded_bytes, stats.limited_count,
+        stats.unknown_count, stats.malformed_count, endpoint.dropped_datagram_count, refused_count);
+}
+
+static int
+open_endpoint(struct relay_command *relay, const struct skein_key *key,
+              struct skein_quic **out_quic)
+{
+    struct skein_quic_options options = {
+        .admit = admit,
+        .admit_arg = relay,
+        .reset_key = key,
+        .stream_window_bytes = 1024,
+        .stream_count_max = 1,
+        .connection_window_bytes = WINDOW_BYTES,
+        .budget_bytes = relay->options.client_count_max * BUDGET_BYTES_PER_CLIENT,
+        .connection_count_max = relay->options.client_count_max,
+    };
+    int rc = skein_tls_open(&options.tls, &(struct skein_tls_options){.key = key}, NULL);
+    if (rc == 0)
+        rc = skein_quic_open(out_quic, &relay->options.listen, &options);
+    skein_tls_close(options.tls);
+    return rc;
+}
+
+static int
+serve(struct relay_command *state, const struct skein_key *key)
+{
+    struct skein_quic *quic = NULL;
+    struct skein_quic_relay *relay = NULL;
+    struct skein_quic_relay_options options = {.bytes_per_second = state->options.bytes_per_second};
+    struct skein_addr local = state->options.listen;
+    char addr[NET_ADDR_TEXT_BYTES], id[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    int rc = open_endpoint(state, key, &quic);
+    if (rc == 0)
+        rc = skein_quic_relay_open(&relay, quic, &options);
+    if (rc < 0) {
+        fprintf(stderr, "skein relay: cannot listen on UDP %s: %s\n", net_addr_format(&local, addr),
+                rc == -EOPNOTSUPP ? "this build has no QUIC" : skein_error_text(rc));
+    } else {
+        skein_quic_local(quic, &local);
+        skein_log(SKEIN_LOG_INFO, "relay", "listening", "address=%s key=%s",
+                  net_addr_format(&local, addr), skein_public_key_format(&key->public_key, id));
+        struct skein_signal signal;
+        while (skein_signals_next(state->signals, &signal, skein_deadline_in(REPORT_INTERVAL_NS)) ==
+               -SKEIN_ETIMEDOUT)
+            report(quic, relay, "statistics");
+        report(quic, relay, "stopping");
+    }
+    skein_quic_relay_close(relay);
+    skein_quic_close(quic, 0);
+    return rc < 0;
+}
+
+static int
+run(void *arg)
+{
+    struct relay_command *relay = arg;
+    struct skein_key key;
+    if (relay->options.allow_file && !load_keys(relay))
+        return 1;
+    int rc = skein_key_load(&key, relay->options.key_file);
+    if (rc < 0) {
+        fprintf(stderr, "skein relay: --key %s: %s\n", relay->options.key_file,
+                skein_key_error_text(rc));
+        return 1;
+    }
+    int status = serve(relay, &key);
+    skein_key_wipe(&key);
+    return status;
+}
+
+int
+cmd_relay(int argc, char **argv)
+{
+    struct relay_command relay = {0};
+    char **arguments;
+    int count;
+    enum flags_outcome outcome =
+        flags_parse(&command, argc - 1, argv + 1, &relay.options, &arguments, &count);
+    if (outcome != FLAGS_RUN)
+        return flags_exit(outcome);
+    if ((relay.options.allow_file != NULL) == relay.options.allow_any_key) {
+        fprintf(stderr, "skein relay: say who may use the relay, with either --allow FILE or "
+                        "--allow-any-key\n");
+        return FLAGS_EXIT_USAGE;
+    }
+    int rc = skein_signals_open(&relay.signals, (int[]){SIGTERM, SIGINT}, 2);
+    if (rc < 0) {
+        fprintf(stderr, "skein relay: cannot catch signals: %s\n", skein_error_text(rc));
+        return 1;
+    }
+    struct obs_sink sink = world_sink(&(struct skein_log_levels){.fallback = SKEIN_LOG_INFO});
+    struct skein_log_sink *previous = skein_log_set_sink(&sink);
+    int status = world_run("relay", run, &relay);
+    skein_log_set_sink(previous);
+    skein_signals_close(relay.signals);
+    mem_free(relay.keys);
+    return status;
+}
