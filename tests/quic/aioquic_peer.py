@@ -8,7 +8,7 @@ import asyncio
 import ssl
 import sys
 
-from aioquic.asyncio import connect, serve  # type: ignore
+from aioquic.asyncio import QuicConnectionProtocol, connect, serve  # type: ignore
 from aioquic.quic.configuration import QuicConfiguration  # type: ignore
 
 
@@ -24,10 +24,17 @@ async def run_client(port, configuration):
 async def run_server(port, configuration):
     configuration.load_cert_chain("cert.pem", "key.pem")
     streams: asyncio.Queue = asyncio.Queue()
+    conns = []
+
+    def create_protocol(*args, **kwargs):
+        conns.append(QuicConnectionProtocol(*args, **kwargs))
+        return conns[-1]
+
     await serve(
         "127.0.0.1",
         port,
         configuration=configuration,
+        create_protocol=create_protocol,
         retry=True,
         stream_handler=lambda reader, writer: streams.put_nowait((reader, writer)),
     )
@@ -35,7 +42,7 @@ async def run_server(port, configuration):
     reader, writer = await streams.get()
     writer.write(await reader.read())
     writer.write_eof()
-    await writer.transport.protocol.wait_closed()
+    await conns[0].wait_closed()
 
 
 def main(mode, port, alpn):
