@@ -53,7 +53,7 @@ struct skein_msg_transport;
 #define SKEIN_MSG_TOPIC_BYTES_MAX 65000
 #define SKEIN_MSG_PART_COUNT_MAX 1024
 /* A counted body (skein_bytes_alloc, skein_bytes_wrap, or a received one) of at least this size is
- * queued by reference and never copied. It must not be modified afterwards. */
+ * queued by reference, and must not be modified afterwards. Messages with parts are copied. */
 #define SKEIN_MSG_NO_COPY_BYTES 2048
 
 enum skein_msg_pattern {
@@ -83,6 +83,8 @@ enum skein_msg_dialect {
 
 /* In skein_msg.flags: the first publication after a reconnect. Any number may have been missed. */
 #define SKEIN_MSG_RECONNECTED 1u
+/* In skein_msg.flags: the body starts with the topic, so SP and ZMTP do not send it again. */
+#define SKEIN_MSG_TOPIC_IN_BODY 2u
 
 /*
  * A message to send starts zeroed, and the socket copies or references what it needs. A received
@@ -316,9 +318,9 @@ int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern 
 
 /*
  * skein_msg_listen - accept peers at @url: tcp://HOST:PORT (port 0 picks a free one, and host *
- * means every address), ipc://PATH, ipc://@ABSTRACT, or inproc://NAME for sockets on any shard of
- * this runtime. Each peer's dialect is recognized by its first byte. @options and @out_why may be
- * NULL. Runs in a fiber and suspends.
+ * means every IPv4 address), ipc://PATH, ipc://@ABSTRACT, or inproc://NAME for sockets on any shard
+ * of this runtime. Each peer's dialect is recognized by its first byte. @options and @out_why may
+ * be NULL. Runs in a fiber and suspends.
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option; -EADDRINUSE or
  * another error of the transport. @out_why explains every error.
  */
@@ -346,7 +348,7 @@ int skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint);
 
 /* skein_msg_disconnect - end one connection and count its queue as dropped. Does not suspend.
  * **Returns** 0; -SKEIN_ENOTFOUND if the peer is gone. */
-int skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer);
+int skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer_id);
 
 /* skein_msg_wait_peers - wait until at least @count peers are connected. **Returns** 0. */
 int skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count,

@@ -102,6 +102,8 @@ enum skein_socket_option_name {
     SKEIN_SOCKET_GRO,                  /* datagrams, 0, 1: see skein_datagram.segment_bytes */
     SKEIN_SOCKET_PACKET_INFO,          /* datagrams, 0, 1: see skein_datagram.local */
     SKEIN_SOCKET_ERROR,                /* read only: the pending error, errno; reading clears it */
+    SKEIN_SOCKET_RTT_US,               /* read only, TCP: the smoothed round-trip time */
+    SKEIN_SOCKET_RETRANSMIT_COUNT,     /* read only, TCP: segments sent again */
     SKEIN_SOCKET_OPTION_COUNT
 };
 

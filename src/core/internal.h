@@ -149,6 +149,7 @@ struct skein_shard {
     struct io_limiter *io;   /* NULL: disks are given what is asked of them */
     struct shard_port *port; /* NULL: no other shards (core/smp/mailbox_port.h) */
     struct pool *pool;       /* NULL: nothing was allocated yet (core/mem/heap.h) */
+    struct msg_shard *msg;   /* NULL: no messaging socket is open (msg/socket.h) */
 };
 
 /* shard_count_result - in the figures of the shard that has submitted @op. */

@@ -11,10 +11,37 @@ if not have_msg
 endif
 
 msg_sources = files(
+  'endpoint.c',
+  'pattern/backlog.c',
+  'pattern/publish.c',
+  'pattern/reply.c',
+  'pattern/request.c',
+  'pattern/subscribe.c',
   'pattern/topic.c',
+  'peer/control.c',
+  'peer/handshake.c',
+  'peer/peer.c',
+  'peer/reader.c',
+  'peer/writer.c',
+  'queue/buffer.c',
+  'queue/send_queue.c',
+  'queue/store.c',
+  'recv.c',
+  'send.c',
+  'socket.c',
+  'stats.c',
+  'transport/address.c',
+  'transport/builtin.c',
+  'transport/inproc.c',
+  'transport/inproc_link.c',
+  'transport/socket.c',
   'wire/compress.c',
   'wire/curve.c',
   'wire/curve_handshake.c',
+  'wire/native.c',
+  'wire/sp.c',
+  'wire/zmtp.c',
+  'wire/zmtp_greet.c',
   'wire/zmtp_handshake.c',
 )
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
@@ -32,5 +59,12 @@ if build_tests
     ]
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+  endforeach
+  foreach t : ['pattern/pattern']
+    msg_test = executable('msg_' + fs.name(t) + '_test', t + '_test.c', dependencies: [msg, cmocka])
+    foreach backend : ['io_uring', 'epoll']
+      test('msg/' + fs.name(t) + '_' + backend, msg_test, env: {'SKEIN_TEST_BACKEND': backend},
+        suite: 'unit', protocol: 'exitcode', timeout: 120)
+    endforeach
   endforeach
 endif

@@ -40,6 +40,8 @@ static const struct option_row rows[] = {
     [SKEIN_SOCKET_GRO] = {IPPROTO_UDP, UDP_GRO, 0, 0, 0, 1},
     [SKEIN_SOCKET_PACKET_INFO] = {IPPROTO_IP, IP_PKTINFO, IPPROTO_IPV6, IPV6_RECVPKTINFO, 0, 1},
     [SKEIN_SOCKET_ERROR] = {SOL_SOCKET, SO_ERROR, 0, 0, 1, 0},
+    [SKEIN_SOCKET_RTT_US] = {IPPROTO_TCP, TCP_INFO, 0, 0, 1, 0},
+    [SKEIN_SOCKET_RETRANSMIT_COUNT] = {IPPROTO_TCP, TCP_INFO, 0, 0, 1, 0},
 };
 
 _Static_assert(sizeof(rows) / sizeof(rows[0]) == SKEIN_SOCKET_OPTION_COUNT, "one row an option");
@@ -115,6 +117,15 @@ socket_option_get(int fd, struct skein_socket_option *option)
         if (getsockopt(fd, level, name, &linger, &linger_bytes) < 0)
             return -errno;
         option->value = linger.l_onoff ? linger.l_linger : -1;
+        return 0;
+    }
+    if (option->name == SKEIN_SOCKET_RTT_US || option->name == SKEIN_SOCKET_RETRANSMIT_COUNT) {
+        struct tcp_info info = {0};
+        socklen_t info_bytes = sizeof(info);
+        if (getsockopt(fd, level, name, &info, &info_bytes) < 0)
+            return -errno;
+        option->value =
+            option->name == SKEIN_SOCKET_RTT_US ? info.tcpi_rtt : info.tcpi_total_retrans;
         return 0;
     }
     uint32_t value = 0;

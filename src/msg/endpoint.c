@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Endpoints: accepting connections, and dialing again with a backoff. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "msg/wire/dialect.h"
+
+#define ACCEPT_PAUSE_NS (100 * MSG_MS)
+#define ALL_DIALECTS ((1u << SKEIN_MSG_DIALECT_COUNT) - 1)
+
+static void
+accept_main(void *arg)
+{
+    struct msg_endpoint *endpoint = arg;
+    struct skein_msg_socket *socket = endpoint->socket;
+    while (!skein_cancelled()) {
+        struct skein_stream *stream = NULL;
+        int rc = endpoint->options.transport->accept(endpoint->listener, &stream);
+        if (rc == 0 && (rc = msg_peer_start(endpoint, stream)) < 0) {
+            socket->stats.refused_count++;
+            skein_stream_close(stream);
+        }
+        if (rc < 0 && !skein_cancelled()) {
+            snprintf(socket->last_error, sizeof(socket->last_error), "%s: cannot accept: %s",
+                     endpoint->url, skein_error_text(rc));
+            skein_sleep(skein_deadline_in(ACCEPT_PAUSE_NS));
+        }
+    }
+}
+
+static void
+dial_main(void *arg)
+{
+    struct msg_endpoint *endpoint = arg;
+    struct skein_msg_socket *socket = endpoint->socket;
+    const struct skein_msg_options *options = &socket->options;
+    uint64_t backoff_ns = options->reconnect_ns_min;
+    while (!socket->closing || !list_is_empty(&socket->requests.unsent)) {
+        endpoint->was_useful = false;
+        if (msg_peer_start(endpoint, NULL) < 0)
+            socket->stats.dial_failure_count++;
+        else if (skein_wait(&endpoint->ended, SKEIN_NEVER) < 0)
+            return;
+        if (endpoint->was_useful)
+            backoff_ns = options->reconnect_ns_min;
+        /* The jitter keeps the clients of a restarted server from all returning at once. */
+        if (skein_sleep(skein_deadline_in(prng_range(&socket->prng, backoff_ns / 2, backoff_ns))))
+            return;
+        backoff_ns = msg_min(msg_after(backoff_ns, backoff_ns), options->reconnect_ns_max);
+    }
+}
+
+/* ---- opening ---- */
+
+static int
+choose_transport(struct msg_endpoint *endpoint, const char *url, char *out_why)
+{
+    const char *separator = strstr(url, "://");
+    if (strlen(url) >= SKEIN_MSG_URL_BYTES)
+        return msg_explain(-SKEIN_EINVALID, out_why, "a URL is limited to 255 bytes");
+    if (!separator)
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "not a URL; write tcp://HOST:PORT, ipc://PATH or inproc://NAME");
+    char scheme[SKEIN_MSG_URL_BYTES];
+    snprintf(scheme, sizeof(scheme), "%.*s", (int)(separator - url), url);
+    snprintf(endpoint->url, sizeof(endpoint->url), "%s", url);
+    snprintf(endpoint->address, sizeof(endpoint->address), "%s", separator + 3);
+    const struct skein_msg_transport *transport = endpoint->options.transport;
+    if (transport && strcmp(transport->scheme, scheme) != 0)
+        return msg_explain(-SKEIN_EINVALID, out_why, "the given transport serves only %s://",
+                           transport->scheme);
+    endpoint->options.transport = transport ? transport : skein_msg_transport_find(scheme);
+    if (!endpoint->options.transport)
+        return msg_explain(
+            -SKEIN_EINVALID, out_why,
+            "there is no transport for this scheme; try tcp://, ipc:// or inproc://");
+    return 0;
+}
+
+static int
+choose_dialects(struct msg_endpoint *endpoint, char *out_why)
+{
+    const struct skein_msg_endpoint_options *options = &endpoint->options;
+    enum skein_msg_pattern pattern = endpoint->socket->pattern;
+    bool listens = endpoint->place.listens;
+    if ((unsigned)options->dialect >= SKEIN_MSG_DIALECT_COUNT ||
+        options->dialect_mask > ALL_DIALECTS)
+        return msg_explain(-SKEIN_EINVALID, out_why, "the dialect is unknown");
+    unsigned mask = options->dialect_mask ? options->dialect_mask : ALL_DIALECTS;
+    if (!listens)
+        mask = 1u << options->dialect;
+    if (options->zmtp.mechanism != SKEIN_MSG_ZMTP_NULL && !(mask &= 1u << SKEIN_MSG_DIALECT_ZMTP))
+        return msg_explain(-SKEIN_EINVALID, out_why, "PLAIN and CURVE need the zmtp dialect");
+    if (!msg_zmtp_supports(pattern) && !(mask &= ~(1u << SKEIN_MSG_DIALECT_ZMTP)))
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "ZeroMQ has no %s socket; use the msg or sp dialect",
+                           skein_msg_pattern_name(pattern));
+    if (options->no_extensions && !listens && options->dialect == SKEIN_MSG_DIALECT_MSG &&
+        pattern != SKEIN_MSG_REQ && pattern != SKEIN_MSG_SUB)
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "in msg-rs only req and sub connect, so a %s socket needs extensions",
+                           skein_msg_pattern_name(pattern));
+    endpoint->place.dialect = options->dialect;
+    endpoint->place.dialect_mask = mask;
+    return 0;
+}
+
+#define TEXT_COUNT 5
+
+static void
+list_texts(struct skein_msg_zmtp_options *zmtp, const char **out_texts[TEXT_COUNT])
+{
+    const char **texts[TEXT_COUNT] = {&zmtp->username, &zmtp->password, &zmtp->secret_key,
+                                      &zmtp->server_key, &zmtp->routing_id};
+    memcpy((void *)out_texts, (const void *)texts, sizeof(texts));
+}
+
+static void
+endpoint_free(struct msg_endpoint *endpoint)
+{
+    const char **texts[TEXT_COUNT];
+    list_texts(&endpoint->options.zmtp, texts);
+    for (size_t i = 0; i < TEXT_COUNT; i++) {
+        char *text = (char *)(uintptr_t)*texts[i];
+        if (text)
+            explicit_bzero(text, strlen(text));
+        mem_free(text);
+    }
+    mem_free(endpoint);
+}
+
+static struct msg_endpoint *
+endpoint_new(struct skein_msg_socket *socket, const struct skein_msg_endpoint_options *options,
+             bool listens)
+{
+    struct msg_endpoint *endpoint = mem_zalloc(sizeof(*endpoint));
+    const char **texts[TEXT_COUNT];
+    endpoint->socket = socket;
+    if (options)
+        endpoint->options = *options;
+    list_texts(&endpoint->options.zmtp, texts);
+    for (size_t i = 0; i < TEXT_COUNT; i++)
+        *texts[i] = *texts[i] ? mem_strdup(*texts[i]) : NULL;
+    endpoint->place =
+        (struct skein_msg_place){.address = endpoint->address,
+                                 .options = endpoint->options.transport_options,
+                                 .listens = listens,
+                                 .sp_protocol = msg_sp_protocol(socket->pattern, listens),
+                                 .socket = socket};
+    skein_scope_init(&endpoint->scope);
+    skein_waitq_init(&endpoint->ended);
+    return endpoint;
+}
+
+static void
+close_listener(struct msg_endpoint *endpoint)
+{
+    skein_shield(true);
+    endpoint->options.transport->close(endpoint->listener);
+    skein_shield(false);
+}
+
+static int
+start_listening(struct msg_endpoint *endpoint, char *out_why)
+{
+    const struct skein_msg_transport *transport = endpoint->options.transport;
+    struct skein_msg_socket *socket = endpoint->socket;
+    char address[SKEIN_MSG_URL_BYTES];
+    memcpy(address, endpoint->address, sizeof(address));
+    msg_socket_enter(socket);
+    int rc = transport->listen(&endpoint->place, &endpoint->listener, address, out_why);
+    if (rc == 0) {
+        snprintf(endpoint->url, sizeof(endpoint->url), "%s://%.*s", transport->scheme,
+                 (int)(sizeof(endpoint->url) - 4 - strlen(transport->scheme)), address);
+        rc = socket->closing ? -SKEIN_ECLOSED
+                             : skein_spawn(&endpoint->scope, "msg-accept", accept_main, endpoint,
+                                           SKEIN_STACK_LARGE);
+        if (rc < 0)
+            close_listener(endpoint);
+    }
+    msg_socket_leave(socket);
+    return rc;
+}
+
+static int
+endpoint_open(struct skein_msg_socket *socket, const char *url,
+              const struct skein_msg_endpoint_options *options, bool listens, char *out_why)
+{
+    struct msg_endpoint *endpoint = endpoint_new(socket, options, listens);
+    char why[SKEIN_MSG_WHY_BYTES] = "";
+    int rc = socket->closing ? -SKEIN_ECLOSED : choose_transport(endpoint, url, why);
+    if (rc == 0)
+        rc = msg_zmtp_check(&endpoint->options.zmtp, listens, why);
+    if (rc == 0)
+        rc = choose_dialects(endpoint, why);
+    if (rc == 0 && endpoint->options.transport->check)
+        rc = endpoint->options.transport->check(&endpoint->place, why);
+    if (rc == 0)
+        rc = listens ? start_listening(endpoint, why)
+                     : skein_spawn(&endpoint->scope, "msg-dial", dial_main, endpoint,
+                                   SKEIN_STACK_SMALL);
+    if (rc < 0) {
+        endpoint_free(endpoint);
+        return msg_explain(rc, out_why, "%.100s: %s", url, why[0] ? why : skein_error_text(rc));
+    }
+    endpoint->number = socket->endpoint_count++;
+    list_push_back(&socket->endpoints, &endpoint->link);
+    return endpoint->number;
+}
+
+int
+skein_msg_listen(struct skein_msg_socket *socket, const char *url,
+                 const struct skein_msg_endpoint_options *options,
+                 char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    OWNER_CHECK(socket->shard);
+    return endpoint_open(socket, url, options, true, out_why);
+}
+
+int
+skein_msg_connect(struct skein_msg_socket *socket, const char *url,
+                  const struct skein_msg_endpoint_options *options,
+                  char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    OWNER_CHECK(socket->shard);
+    return endpoint_open(socket, url, options, false, out_why);
+}
+
+/* ---- closing ---- */
+
+static struct msg_endpoint *
+find(const struct skein_msg_socket *socket, int number)
+{
+    list_for_each (link, &socket->endpoints)
+        if (LIST_ENTRY(link, struct msg_endpoint, link)->number == number)
+            return LIST_ENTRY(link, struct msg_endpoint, link);
+    return NULL;
+}
+
+const char *
+skein_msg_endpoint_url(struct skein_msg_socket *socket, int endpoint)
+{
+    OWNER_CHECK(socket->shard);
+    const struct msg_endpoint *found = find(socket, endpoint);
+    return found ? found->url : NULL;
+}
+
+/* Cancellation alone would not stop a reader whose stream always has more. */
+static void
+fail_peers(struct skein_msg_socket *socket, const struct msg_endpoint *only)
+{
+    for (size_t i = socket->peers.count; i-- > 0;)
+        if (!only || socket->peers.ready[i]->endpoint == only)
+            msg_peer_fail(socket->peers.ready[i], -SKEIN_ECLOSED, "the endpoint was closed");
+    list_for_each_safe (link, &socket->peers.handshaking) {
+        struct msg_peer *peer = LIST_ENTRY(link, struct msg_peer, link);
+        if (!only || peer->endpoint == only)
+            msg_peer_fail(peer, -SKEIN_ECLOSED, NULL);
+    }
+}
+
+static void
+endpoint_close(struct msg_endpoint *endpoint)
+{
+    skein_scope_cancel(&endpoint->scope);
+    skein_scope_join(&endpoint->scope);
+    if (endpoint->place.listens)
+        close_listener(endpoint);
+    endpoint_free(endpoint);
+}
+
+int
+skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
+{
+    OWNER_CHECK(socket->shard);
+    struct msg_endpoint *found = socket->closing ? NULL : find(socket, endpoint);
+    if (!found)
+        return -SKEIN_ENOTFOUND;
+    list_remove(&found->link);
+    fail_peers(socket, found);
+    msg_socket_enter(socket);
+    endpoint_close(found);
+    msg_socket_leave(socket);
+    return 0;
+}
+
+void
+msg_endpoints_close(struct skein_msg_socket *socket)
+{
+    fail_peers(socket, NULL);
+    list_for_each (link, &socket->endpoints)
+        skein_scope_cancel(&LIST_ENTRY(link, struct msg_endpoint, link)->scope);
+    list_for_each_safe (link, &socket->endpoints)
+        endpoint_close(LIST_ENTRY(link, struct msg_endpoint, link));
+    list_init(&socket->endpoints);
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_INBOX_H
+#define MSG_INBOX_H
+
+#include "msg/peer/peer.h"
+
+/*
+ * A dialect builds each message directly in the inbox's next slot. The pattern then commits the
+ * slot or releases its contents, without suspending in between.
+ */
+
+void msg_inbox_grow(struct msg_inbox *inbox);
+
+/* msg_inbox_discard - release every message, and count it as unread. */
+void msg_inbox_discard(struct skein_msg_socket *socket);
+
+/* msg_inbox_slot - the next slot, uninitialized. */
+static inline struct skein_msg *
+msg_inbox_slot(struct msg_inbox *inbox)
+{
+    if (MSG_UNLIKELY(inbox->count == inbox->capacity))
+        msg_inbox_grow(inbox);
+    return &inbox->slots[(inbox->first + inbox->count) & (inbox->capacity - 1)];
+}
+
+/* msg_inbox_begin - the next slot, as a message with @body, whose reference it takes over. */
+static inline struct skein_msg *
+msg_inbox_begin(struct skein_msg_socket *socket, struct skein_bytes body)
+{
+    struct skein_msg *message = msg_inbox_slot(&socket->inbox);
+    /* Field by field, because compilers clear a struct of this size with a slow `rep stos`. */
+    message->body = body;
+    message->topic = (struct skein_bytes){0};
+    message->parts = NULL;
+    message->part_count = 0;
+    message->status = 0;
+    message->peer = message->tag = message->deadline_ns = 0;
+    message->identity = NULL;
+    message->gap_count = message->flags = 0;
+    message->internal.route = NULL;
+    message->internal.route_bytes_or_id = 0;
+    message->internal.queued_bytes = (uint32_t)(sizeof(*message) + body.count);
+    return message;
+}
+
+/* msg_inbox_commit - make the slot available to the application. */
+static inline void
+msg_inbox_commit(struct skein_msg_socket *socket, const struct skein_msg *message)
+{
+    socket->stats.traffic.recv_queue_bytes += message->internal.queued_bytes;
+    socket->inbox.count++;
+    if (!list_is_empty(&socket->inbox.readable.waiters))
+        skein_wake_one(&socket->inbox.readable);
+}
+
+/* msg_peer_sign - count @message as received and name @peer as its sender. */
+static inline void
+msg_peer_sign(struct msg_peer *peer, struct skein_msg *message)
+{
+    message->peer = peer->id;
+    message->identity = &peer->identity;
+    peer->refs++;
+    peer->traffic.received_count++;
+    peer->socket->stats.traffic.received_count++;
+}
+
+/* msg_peer_commit - sign and commit the slot. */
+static inline void
+msg_peer_commit(struct msg_peer *peer, struct skein_msg *message)
+{
+    msg_peer_sign(peer, message);
+    peer->traffic.recv_queue_bytes += message->internal.queued_bytes;
+    msg_inbox_commit(peer->socket, message);
+}
+
+/* msg_peer_refuse - release the slot instead of committing it. */
+static inline void
+msg_peer_refuse(struct msg_peer *peer, struct skein_msg *message, enum skein_msg_drop reason)
+{
+    skein_msg_release(message, 1);
+    msg_peer_count_drop(peer, reason, 1);
+}
+
+/* msg_parts_open - room for @count parts of @message, which the caller adds one by one with
+ * msg_parts_add. **Returns** false without memory. */
+bool msg_parts_open(struct skein_msg *message, size_t count);
+/* msg_parts_add - add a part that lies in the buffer of the message's body. */
+void msg_parts_add(struct skein_msg *message, const uint8_t *data, size_t count);
+
+#endif

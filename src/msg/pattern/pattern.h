@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_PATTERN_PATTERN_H
+#define MSG_PATTERN_PATTERN_H
+
+#include "msg/inbox.h"
+#include "msg/wire/dialect.h"
+
+/* What the patterns do with messages, whatever the dialect. A `message` is the inbox's next slot.
+ */
+
+/* ---- request.c: REQ and SURVEYOR ---- */
+
+void msg_requests_init(struct skein_msg_socket *socket);
+/* msg_requests_deinit - forget all requests, and count those that were never sent. */
+void msg_requests_deinit(struct skein_msg_socket *socket);
+/* msg_requests_interrupt - end every skein_msg_request with -SKEIN_ECLOSED. */
+void msg_requests_interrupt(struct skein_msg_socket *socket);
+/* msg_requests_submit - send a request or a survey whose outcome goes to the inbox. */
+int msg_requests_submit(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_requests_pump - send waiting requests to the peers that have room. */
+void msg_requests_pump(struct skein_msg_socket *socket);
+/* msg_requests_on_peer_end - fail or resend what @peer has not answered. */
+void msg_requests_on_peer_end(struct msg_peer *peer);
+void msg_requests_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id);
+/* msg_requests_on_bad_reply - fail the request whose reply could not be decoded. */
+void msg_requests_on_bad_reply(struct msg_peer *peer, uint32_t id, int error);
+
+/* ---- reply.c: REP, RESPONDENT and ROUTER ---- */
+
+/* msg_replies_send - answer @request, which this socket has received. */
+int msg_replies_send(struct skein_msg_socket *socket, const struct skein_msg *request,
+                     struct msg_outgoing *out, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_replies_on_resendable - deliver a request from a peer that resends, unless it is a repeat. */
+void msg_replies_on_resendable(struct msg_peer *peer, struct skein_msg *message);
+/* msg_replies_on_bad_request - tell a Skein peer that its request could not be decoded. */
+void msg_replies_on_bad_request(struct msg_peer *peer, uint32_t id, int error);
+
+/* ---- publish.c: PUB, and the fan-out of BUS and SURVEYOR ---- */
+
+int msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_broadcast_wait - under the blocking policy, wait until every peer has room. */
+int msg_broadcast_wait(struct skein_msg_socket *socket, const struct msg_outgoing *out,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_broadcast - offer a message to every peer, under the overflow policy. */
+void msg_broadcast(struct skein_msg_socket *socket, struct msg_outgoing *out);
+/* msg_publisher_on_filter - apply a subscriber's change. */
+void msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind,
+                             const void *filter, size_t count);
+
+/* ---- backlog.c: the overflow policies ---- */
+
+/* msg_backlog_offer - queue or drop a message that cannot go straight into the send queue. */
+void msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out);
+/* msg_backlog_refill - move a batch from the backlog to the send queue. */
+void msg_backlog_refill(struct msg_peer *peer);
+
+/* ---- subscribe.c: SUB ---- */
+
+void msg_filters_deinit(struct skein_msg_socket *socket);
+/* msg_filters_send - tell a new peer every subscription. */
+void msg_filters_send(struct msg_peer *peer);
+/* msg_subscriber_on_unfiltered - deliver a message of SP or ZMTP if it is subscribed to. Without
+ * @has_topic, the topic is at the start of the body. */
+void msg_subscriber_on_unfiltered(struct msg_peer *peer, struct skein_msg *message, bool has_topic);
+/* msg_subscriber_on_sequence - note the number of the next publication, which reveals drops. */
+void msg_subscriber_on_sequence(struct msg_peer *peer, uint32_t sequence);
+
+static inline bool
+msg_authorized(const struct msg_peer *peer, enum skein_msg_access access, struct skein_bytes topic)
+{
+    const struct skein_msg_options *options = &peer->socket->options;
+    return !options->authorize ||
+           options->authorize(options->arg, &peer->identity, access,
+                              topic.count > 0 ? (const char *)topic.data : "", topic.count);
+}
+
+static inline void
+msg_subscriber_deliver(struct msg_peer *peer, struct skein_msg *message)
+{
+    if (MSG_UNLIKELY(!msg_authorized(peer, SKEIN_MSG_ACCESS_PUBLISH, message->topic))) {
+        msg_peer_refuse(peer, message, SKEIN_MSG_DROP_DENIED);
+        return;
+    }
+    message->gap_count = peer->gap_count;
+    message->flags |= peer->next_flags;
+    message->internal.queued_bytes += (uint32_t)message->topic.count;
+    peer->gap_count = peer->next_flags = 0;
+    msg_peer_commit(peer, message);
+}
+
+/* ---- PUSH, PAIR, DEALER and REQ ---- */
+
+/* msg_next_peer - the next peer in turn that has room for @bytes, or NULL. */
+static inline struct msg_peer *
+msg_next_peer(struct skein_msg_socket *socket, size_t bytes)
+{
+    struct msg_peers *peers = &socket->peers;
+    for (size_t tried = 0; tried < peers->count; tried++) {
+        if (peers->next >= peers->count)
+            peers->next = 0;
+        struct msg_peer *peer = peers->ready[peers->next++];
+        if (msg_peer_has_room(peer, bytes))
+            return peer;
+    }
+    return NULL;
+}
+
+#endif

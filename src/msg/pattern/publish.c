@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sending one message to many peers: publications, the last-value cache, surveys and the bus. */
+#include <errno.h>
+
+#include "msg/pattern/pattern.h"
+
+/* A publisher without subscribers still lets new connections in after this many messages. */
+#define UNMATCHED_YIELD_COUNT 1024
+
+static struct msg_peer *
+peer_of(struct topic_subscriber *subscriber)
+{
+    return BASE_CONTAINER_OF(subscriber, struct msg_peer, subscriber);
+}
+
+static inline void
+offer(struct msg_peer *peer, struct msg_outgoing *out)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    msg_peer_count_sent(peer);
+    if (MSG_UNLIKELY(peer->backlog.count > 0 || peer->queue.bytes >= socket->committed_bytes_max ||
+                     !msg_peer_has_room(peer, out->queued_bytes) || msg_peer_put(peer, out) < 0))
+        msg_backlog_offer(peer, out);
+    msg_peer_wake_writer(peer);
+}
+
+static inline void
+offer_publication(struct msg_peer *peer, struct msg_outgoing *out)
+{
+    if (MSG_UNLIKELY(peer->state != PEER_READY))
+        return;
+    if (MSG_UNLIKELY(!msg_authorized(peer, SKEIN_MSG_ACCESS_RECEIVE, out->message->topic))) {
+        msg_peer_count_sent(peer);
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_DENIED, 1);
+        msg_peer_count_burst(peer, MSG_FRAMING_BYTES);
+        return;
+    }
+    offer(peer, out);
+}
+
+static void
+count_unmatched(struct skein_msg_socket *socket)
+{
+    if (++socket->stats.unmatched_count % UNMATCHED_YIELD_COUNT == 0)
+        socket->yield_due = true;
+}
+
+/* Copies a large borrowed body once, so that all queues can refer to it. If that fails, each queue
+ * tries to make its own copy. */
+static __attribute__((noinline)) void
+share_body(struct skein_msg_socket *socket, struct msg_outgoing *out, struct skein_msg *shared)
+{
+    const struct skein_msg *message = out->message;
+    struct skein_bytes body = msg_buffer_alloc(socket->shared->buffers, message->body.count);
+    if (!body.buf)
+        return;
+    memcpy(msg_writable(body), message->body.data, message->body.count);
+    body.count = message->body.count;
+    *shared = (struct skein_msg){.body = body, .topic = message->topic, .flags = message->flags};
+    out->message = shared;
+}
+
+static inline bool
+should_share(const struct skein_msg *message, size_t peer_count)
+{
+    return peer_count > 1 && message->body.count >= SKEIN_MSG_NO_COPY_BYTES && !message->body.buf &&
+           message->part_count == 0;
+}
+
+static inline void
+unshare_body(struct msg_outgoing *out, struct skein_msg *shared, const struct skein_msg *message)
+{
+    if (MSG_UNLIKELY(out->message == shared))
+        msg_unref(&shared->body);
+    out->message = message;
+}
+
+/* ---- BUS and SURVEYOR ---- */
+
+int
+msg_broadcast_wait(struct skein_msg_socket *socket, const struct msg_outgoing *out,
+                   uint64_t deadline_ns)
+{
+    if (socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK)
+        return 0;
+    for (size_t i = 0; i < socket->peers.count;) {
+        if (msg_peer_has_room(socket->peers.ready[i++], out->queued_bytes))
+            continue;
+        int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
+        if (rc < 0)
+            return rc;
+        i = 0;
+    }
+    return 0;
+}
+
+void
+msg_broadcast(struct skein_msg_socket *socket, struct msg_outgoing *out)
+{
+    const struct skein_msg *message = out->message;
+    struct skein_msg shared;
+    if (socket->peers.count == 0)
+        count_unmatched(socket);
+    if (should_share(message, socket->peers.count))
+        share_body(socket, out, &shared);
+    /* Backwards, because a peer that is disconnected is replaced by the last one. */
+    for (size_t i = socket->peers.count; i-- > 0;)
+        offer(socket->peers.ready[i], out);
+    unshare_body(out, &shared, message);
+}
+
+/* ---- PUB ---- */
+
+static inline bool
+all_have_room(const struct skein_msg_socket *socket, size_t match_count, size_t bytes)
+{
+    for (size_t i = 0; i < match_count; i++)
+        if (!msg_peer_has_room(peer_of(socket->topics.matches[i]), bytes) &&
+            peer_of(socket->topics.matches[i])->state == PEER_READY)
+            return false;
+    return true;
+}
+
+static int
+cache_value(struct skein_msg_socket *socket, const struct msg_outgoing *out)
+{
+    struct msg_entry *entry = msg_entry_open(out->message);
+    if (!entry)
+        return -SKEIN_ENOMEM;
+    struct msg_entry *old = msg_store_find(&socket->cache, entry->message.topic);
+    if (old)
+        msg_store_delete(&socket->cache, old);
+    if (entry->bytes > socket->options.last_value_bytes_max) {
+        msg_entry_close(entry);
+        return 0;
+    }
+    entry->stamp_us = out->stamp_us;
+    msg_store_push(&socket->cache, entry);
+    msg_store_trim(&socket->cache, socket->options.last_value_bytes_max);
+    return 0;
+}
+
+int
+msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    const struct skein_msg *message = out->message;
+    size_t count;
+    for (;;) {
+        count = topic_match(&socket->topics, message->topic.data, message->topic.count);
+        if (socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK ||
+            all_have_room(socket, count, out->queued_bytes))
+            break;
+        int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+    out->stamp_us = msg_stamp_us(socket);
+    if (MSG_UNLIKELY(socket->options.last_value_bytes_max > 0) && cache_value(socket, out) < 0)
+        return -SKEIN_ENOMEM;
+    if (MSG_UNLIKELY(count == 0))
+        count_unmatched(socket);
+    struct skein_msg shared;
+    if (MSG_UNLIKELY(should_share(message, count)))
+        share_body(socket, out, &shared);
+    for (size_t i = 0; i < count; i++)
+        offer_publication(peer_of(socket->topics.matches[i]), out);
+    unshare_body(out, &shared, message);
+    return 0;
+}
+
+static void
+send_cached(struct msg_peer *peer, const struct msg_entry *entry)
+{
+    struct msg_outgoing out;
+    if (msg_outgoing_init(&out, peer->socket, &entry->message) < 0)
+        return;
+    out.stamp_us = entry->stamp_us;
+    /* The blocking policy cannot wait here, and a peer could otherwise subscribe without end. */
+    out.may_drop = true;
+    offer_publication(peer, &out);
+    msg_outgoing_deinit(&out);
+}
+
+static void
+send_last_values(struct msg_peer *peer, enum topic_kind kind, const void *filter, size_t count)
+{
+    const struct msg_store *cache = &peer->socket->cache;
+    if (kind == TOPIC_DOTTED && topic_pattern_prefix(filter, count) == count) {
+        const struct msg_entry *entry = msg_store_find(cache, skein_bytes_static(filter, count));
+        if (entry)
+            send_cached(peer, entry);
+        return;
+    }
+    list_for_each (link, &cache->entries) {
+        const struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+        const struct skein_bytes *topic = &entry->message.topic;
+        if (topic_pattern_matches(kind, filter, count, topic->data, topic->count))
+            send_cached(peer, entry);
+    }
+}
+
+void
+msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
+                        size_t count)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    int rc = 0;
+    if (add && !msg_authorized(peer, SKEIN_MSG_ACCESS_SUBSCRIBE, skein_bytes_static(filter, count)))
+        rc = -EACCES;
+    else if (add)
+        rc = topic_subscribe(&socket->topics, &peer->subscriber, kind, filter, count);
+    if (rc < 0) {
+        socket->stats.denied_count++;
+        peer->control.denied_count++;
+    } else if (rc == 0) {
+        /* A cancellation, or a repeat: msg-rs and ZeroMQ cancel once however often they asked. */
+        topic_unsubscribe(&socket->topics, &peer->subscriber, kind, filter, count);
+    } else {
+        msg_wake_all(&socket->changed);
+        if (!socket->closing)
+            send_last_values(peer, kind, filter, count);
+    }
+}
+
+int
+skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes,
+                           size_t count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(socket->shard);
+    int rc = socket->pattern == SKEIN_MSG_PUB ? 0 : -EOPNOTSUPP;
+    while (rc == 0 && topic_match(&socket->topics, topic, topic_bytes) < count)
+        rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
+    return rc;
+}

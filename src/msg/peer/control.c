@@ -1,0 +1,342 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "msg/peer/control.h"
+
+#include "base/mem.h"
+#include "msg/pattern/pattern.h"
+
+enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE };
+
+#define VERSION 1
+#define HELLO_BYTES 40
+#define HELLO_RESENDS 1u
+#define HELLO_PREFIXES 2u
+#define STATUS_BYTES 20
+#define STATUS_ANSWER 1u
+#define SETTLE_BYTES 16
+
+#define LEDGER_COUNT 256
+/* A peer cannot ask for more heartbeats than this. */
+#define HEARTBEAT_NS_MIN (10 * MSG_MS)
+/* Closing a socket with unread input resets the connection and destroys what the kernel has not
+ * sent. A peer that cannot confirm gets this long to close its side first. */
+#define FAREWELL_NS (250 * MSG_MS)
+
+static uint8_t *
+put_control(struct msg_peer *peer, enum control_type type, uint32_t flags, size_t body_bytes)
+{
+    uint8_t *frame = msg_peer_reserve(peer, FRAME_DATA_HEADER_BYTES + body_bytes);
+    if (!frame)
+        return NULL;
+    frame_put_data(frame, FRAME_CONTROL, type, flags, body_bytes);
+    return frame + FRAME_DATA_HEADER_BYTES;
+}
+
+/* ---- settling a broken connection ---- */
+
+static struct msg_ledger *
+find_ledger(struct skein_msg_socket *socket, uint64_t connection_id)
+{
+    size_t count = connection_id == 0 ? 0 : msg_min(socket->ledger_count, LEDGER_COUNT);
+    for (size_t i = 0; i < count; i++)
+        if (socket->ledgers[i].connection_id == connection_id)
+            return &socket->ledgers[i];
+    return NULL;
+}
+
+void
+msg_control_on_end(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    const struct msg_control *control = &peer->control;
+    bool confirms = peer->extended && !peer->shut_down;
+    uint64_t open_count =
+        confirms ? control->written_count - control->confirmed_count : peer->in_flight_count;
+    socket->stats.unconfirmed_count += open_count;
+    if (socket->closing)
+        socket->report.unconfirmed_count += open_count;
+    if (!confirms || !control->hello_received)
+        return;
+    if (!socket->ledgers)
+        socket->ledgers = mem_alloc(LEDGER_COUNT * sizeof(socket->ledgers[0]));
+    socket->ledgers[socket->ledger_count++ % LEDGER_COUNT] =
+        (struct msg_ledger){control->connection_id, control->written_count,
+                            control->confirmed_count, control->read_count};
+    if (!peer->endpoint->place.listens)
+        peer->endpoint->previous_connection_id = control->connection_id;
+}
+
+/* The other side has read @read_count messages in all, so the rest was lost. */
+static void
+settle(struct skein_msg_socket *socket, struct msg_ledger *ledger, uint64_t read_count)
+{
+    if (read_count < ledger->confirmed_count || read_count > ledger->written_count)
+        return;
+    socket->stats.unconfirmed_count -= ledger->written_count - ledger->confirmed_count;
+    socket->stats.traffic.drop_counts[SKEIN_MSG_DROP_LOST] += ledger->written_count - read_count;
+    ledger->written_count = ledger->confirmed_count = read_count;
+}
+
+/* The dialer has given up its previous connection, which this side may not have noticed yet. */
+static void
+on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    peer->next_flags = SKEIN_MSG_RECONNECTED;
+    for (size_t i = 0; i < socket->peers.count; i++) {
+        struct msg_peer *old = socket->peers.ready[i];
+        if (old != peer && old->control.connection_id == previous_id) {
+            msg_peer_fail(old, -SKEIN_EEOF, "the peer has connected again");
+            break;
+        }
+    }
+    struct msg_ledger *ledger = find_ledger(socket, previous_id);
+    if (!ledger)
+        return;
+    settle(socket, ledger, read_count);
+    uint8_t *body = put_control(peer, CONTROL_SETTLE, 0, SETTLE_BYTES);
+    if (body)
+        frame_store(frame_store(body, previous_id, 8), ledger->read_count, 8);
+}
+
+/* ---- HELLO ---- */
+
+void
+msg_control_put_hello(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    const struct skein_msg_options *options = &socket->options;
+    if (peer->control.hello_sent)
+        return;
+    peer->control.hello_sent = true;
+    const struct msg_ledger *previous = NULL;
+    if (!peer->endpoint->place.listens) {
+        peer->control.connection_id = skein_random() | 1;
+        previous = find_ledger(socket, peer->endpoint->previous_connection_id);
+    }
+    uint8_t *at = put_control(peer, CONTROL_HELLO, 0, HELLO_BYTES);
+    if (!at)
+        return;
+    *at++ = VERSION;
+    *at++ = (uint8_t)socket->pattern;
+    at = frame_store(
+        at, (options->resend ? HELLO_RESENDS : 0) | (options->prefix_topics ? HELLO_PREFIXES : 0),
+        2);
+    at = frame_store(at, msg_min(options->heartbeat_ns / MSG_MS, UINT32_MAX), 4);
+    at = frame_store(at, socket->id, 8);
+    at = frame_store(at, peer->control.connection_id, 8);
+    at = frame_store(at, previous ? previous->connection_id : 0, 8);
+    frame_store(at, previous ? previous->read_count : 0, 8);
+}
+
+static void
+on_hello(struct msg_peer *peer, const uint8_t *body)
+{
+    struct msg_control *control = &peer->control;
+    if (control->hello_received || body[0] < VERSION || body[1] >= SKEIN_MSG_PATTERN_COUNT) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed HELLO");
+        return;
+    }
+    enum msg_role role = peer->role;
+    if (msg_peer_meet(peer, body[1]) < 0)
+        return;
+    if (peer->state != PEER_HANDSHAKE && peer->role != role) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer changed its pattern");
+        return;
+    }
+    uint64_t flags = frame_load(body + 2, 2), heartbeat_ms = frame_load(body + 4, 4);
+    control->hello_received = peer->extended = true;
+    control->resends = body[1] == SKEIN_MSG_REQ && (flags & HELLO_RESENDS);
+    control->prefixes = flags & HELLO_PREFIXES;
+    control->remote_id = frame_load(body + 8, 8);
+    if (heartbeat_ms != UINT32_MAX) {
+        uint64_t asked_ns = heartbeat_ms * MSG_MS;
+        control->heartbeat_ns = msg_min(control->heartbeat_ns,
+                                        asked_ns > HEARTBEAT_NS_MIN ? asked_ns : HEARTBEAT_NS_MIN);
+    }
+    msg_control_put_hello(peer);
+    if (peer->endpoint->place.listens) {
+        control->connection_id = frame_load(body + 16, 8);
+        if (frame_load(body + 24, 8) != 0)
+            on_reconnected(peer, frame_load(body + 24, 8), frame_load(body + 32, 8));
+    }
+    if (peer->state == PEER_HANDSHAKE && msg_peer_ready(peer) < 0)
+        return;
+    msg_control_start_heartbeats(peer);
+    msg_peer_wake_writer(peer);
+}
+
+/* ---- STATUS ---- */
+
+void
+msg_control_send_status(struct msg_peer *peer)
+{
+    if (!peer->extended)
+        return;
+    peer->control.status_due = true;
+    msg_peer_wake_writer(peer);
+}
+
+static bool
+may_say_farewell(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    return socket->closing && peer->state == PEER_READY && !peer->control.farewell_sent &&
+           peer->backlog.count == 0 && list_is_empty(&socket->requests.unsent);
+}
+
+void
+msg_control_before_write(struct msg_peer *peer)
+{
+    struct msg_control *control = &peer->control;
+    bool farewell = may_say_farewell(peer);
+    control->farewell_sent |= farewell;
+    if (!peer->extended || !(farewell || control->status_due))
+        return;
+    control->status_due = false;
+    uint8_t *at =
+        put_control(peer, CONTROL_STATUS, control->farewell_sent ? STATUS_ANSWER : 0, STATUS_BYTES);
+    if (!at)
+        return;
+    at = frame_store(at, control->read_count, 8);
+    at = frame_store(at, peer->sequence, 4);
+    at = frame_store(at, control->filter_count, 4);
+    frame_store(at, control->denied_count, 4);
+}
+
+static void
+on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
+{
+    struct msg_control *control = &peer->control;
+    uint64_t read_count = frame_load(body, 8);
+    if (read_count < control->confirmed_count || read_count > control->written_count) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer confirmed messages that were not sent");
+        return;
+    }
+    control->confirmed_count = read_count;
+    if (peer->role == ROLE_SUBSCRIBE) {
+        uint32_t denied_count = (uint32_t)frame_load(body + 16, 4);
+        msg_subscriber_on_sequence(peer, (uint32_t)frame_load(body + 8, 4));
+        control->filter_ack_count = (uint32_t)frame_load(body + 12, 4);
+        peer->socket->filter_refused |= denied_count != control->denied_count;
+        control->denied_count = denied_count;
+        msg_wake_all(&peer->socket->changed);
+    }
+    /* Two sides that both close would otherwise answer each other's answers. */
+    if ((flags & STATUS_ANSWER) && control->answered_count != control->read_count + 1) {
+        control->answered_count = control->read_count + 1;
+        control->status_due = true;
+    }
+    if (control->status_due || control->farewell_sent)
+        msg_peer_wake_writer(peer);
+}
+
+void
+msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
+{
+    if (peer->endpoint->options.no_extensions) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer uses extensions, which are switched off here");
+    } else if (frame->flags == CONTROL_HELLO && frame->body_bytes >= HELLO_BYTES) {
+        on_hello(peer, body);
+    } else if (!peer->extended) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a control frame before its HELLO");
+    } else if (frame->flags == CONTROL_STATUS && frame->body_bytes >= STATUS_BYTES) {
+        on_status(peer, frame->id, body);
+    } else if (frame->flags == CONTROL_SETTLE && frame->body_bytes >= SETTLE_BYTES) {
+        struct msg_ledger *ledger = find_ledger(peer->socket, frame_load(body, 8));
+        if (ledger)
+            settle(peer->socket, ledger, frame_load(body + 8, 8));
+    } else if (frame->flags <= CONTROL_SETTLE) { /* later types are skipped */
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed control frame");
+    }
+}
+
+void
+msg_control_on_drained(struct msg_peer *peer)
+{
+    const struct msg_control *control = &peer->control;
+    if (!control->farewell_sent || peer->shut_down || peer->state != PEER_READY)
+        return;
+    if (peer->extended && control->confirmed_count < control->written_count)
+        return;
+    bool confirmed = peer->extended || control->written_count == 0;
+    uint64_t deadline_ns = skein_deadline_in(FAREWELL_NS);
+    peer->shut_down = true;
+    if (skein_stream_shutdown(peer->stream, deadline_ns) < 0 || confirmed)
+        msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
+    else if (peer->state == PEER_READY)
+        skein_timer_arm(&peer->timer, deadline_ns);
+}
+
+/* ---- heartbeats ---- */
+
+void
+msg_control_start_heartbeats(struct msg_peer *peer)
+{
+    uint64_t period_ns = peer->control.heartbeat_ns;
+    if (peer->state != PEER_READY || peer->shut_down)
+        return;
+    if (period_ns == SKEIN_NEVER)
+        skein_timer_cancel(&peer->timer);
+    else
+        skein_timer_arm_periodic(&peer->timer, skein_deadline_in(period_ns), period_ns);
+}
+
+void
+msg_control_on_pong(struct msg_peer *peer)
+{
+    peer->control.probing = false;
+    peer->control.caught_up_count = peer->control.probe_at_count;
+}
+
+/*
+ * Other libraries answer a probe only when they have read everything before it, so the silence of a
+ * slow consumer means nothing. **Returns** whether this peer had caught up and still owes an
+ * answer.
+ */
+static bool
+probe(struct msg_peer *peer)
+{
+    struct msg_control *control = &peer->control;
+    uint64_t sent_count = peer->traffic.sent_count;
+    bool idle = sent_count == control->idle_at_count && !peer->writing;
+    bool zmtp = peer->dialect == SKEIN_MSG_DIALECT_ZMTP && peer->zmtp->has_commands;
+    bool native = peer->dialect == SKEIN_MSG_DIALECT_MSG && peer->role == ROLE_ASK &&
+                  !peer->endpoint->options.no_extensions;
+    control->idle_at_count = sent_count;
+    if (control->probing)
+        return control->caught_up_count == control->probe_at_count;
+    if (idle && (zmtp || native)) {
+        control->probing = true;
+        control->probe_at_count = sent_count;
+        control->silent_ns = 0;
+        (zmtp ? msg_zmtp_put_ping : msg_native_put_ping)(peer);
+        msg_peer_wake_writer(peer);
+    }
+    return false;
+}
+
+void
+msg_control_on_timer(void *arg)
+{
+    struct msg_peer *peer = arg;
+    struct msg_control *control = &peer->control;
+    const struct skein_msg_options *options = &peer->socket->options;
+    if (peer->state == PEER_HANDSHAKE) {
+        msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the handshake timed out");
+        return;
+    }
+    if (peer->shut_down) {
+        msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
+        return;
+    }
+    msg_control_send_status(peer);
+    bool expected = peer->extended || probe(peer);
+    if (!expected || peer->paused || options->heartbeat_ns == SKEIN_NEVER)
+        return;
+    /* Silence is counted in heartbeats, so a pause of this process does not look like one. */
+    if (control->silent_ns >= options->heartbeat_timeout_ns) {
+        peer->socket->stats.heartbeat_failure_count++;
+        msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the peer has stopped sending heartbeats");
+    }
+    control->silent_ns += control->heartbeat_ns;
+}

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_PEER_CONTROL_H
+#define MSG_PEER_CONTROL_H
+
+#include "msg/peer/peer.h"
+
+/* Skein's control frames, heartbeats, and the orderly end of a connection. */
+
+/* msg_control_put_hello - send this side's HELLO, once. */
+void msg_control_put_hello(struct msg_peer *peer);
+
+/* msg_control_on_frame - handle a FRAME_CONTROL. It fails the peer on bad input. */
+void msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *body);
+
+/* msg_control_send_status - have a Skein peer told what was read and applied so far. */
+void msg_control_send_status(struct msg_peer *peer);
+
+/* msg_control_before_write - queue the control frames that are due. */
+void msg_control_before_write(struct msg_peer *peer);
+
+/* msg_control_on_drained - the send queue is empty. While the socket closes, this ends the
+ * connection once the peer has everything. Runs in the writer and may suspend. */
+void msg_control_on_drained(struct msg_peer *peer);
+
+/* msg_control_on_pong - a peer without the extensions has answered a probe. */
+void msg_control_on_pong(struct msg_peer *peer);
+
+/* msg_control_start_heartbeats - for a peer that has become ready. */
+void msg_control_start_heartbeats(struct msg_peer *peer);
+
+/* msg_control_on_timer - the function of peer->timer. */
+void msg_control_on_timer(void *arg);
+
+/* msg_control_on_end - count what the peer has not confirmed, and remember the connection. */
+void msg_control_on_end(struct msg_peer *peer);
+
+#endif

@@ -1,0 +1,332 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The life of a connection, and the socket's table of peers. */
+#include "msg/peer/peer.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "core/internal.h"
+#include "msg/pattern/pattern.h"
+#include "msg/peer/control.h"
+#include "msg/stats.h"
+
+/* A connection that lasted this long resets its dialer's backoff. */
+#define USEFUL_NS MSG_SECOND
+
+/* ---- the table ---- */
+
+static void
+update_share(struct skein_msg_socket *socket)
+{
+    size_t count = socket->peers.count > 0 ? socket->peers.count : 1;
+    socket->peers.share_bytes = socket->options.send_bytes_max / 2 / count;
+    socket->stats.peer_count = socket->peers.count;
+    skein_wake_all(&socket->room);
+    skein_wake_all(&socket->changed);
+}
+
+static void
+table_add(struct msg_peer *peer)
+{
+    struct msg_peers *peers = &peer->socket->peers;
+    if (2 * peers->count >= peers->slot_count) {
+        size_t count = peers->slot_count ? 2 * peers->slot_count : 8;
+        peers->slots = mem_realloc(peers->slots, count * sizeof(struct msg_peer *));
+        while (peers->slot_count < count)
+            peers->slots[peers->slot_count++] = NULL;
+    }
+    while (peers->slots[peers->slot_next])
+        peers->slot_next = (peers->slot_next + 1) % peers->slot_count;
+    peers->slots[peers->slot_next] = peer;
+    peer->id = (uint64_t)++peers->serial << 32 | peers->slot_next;
+    mem_grow(&peers->ready, &peers->capacity, peers->count, sizeof(struct msg_peer *));
+    peer->ready_index = peers->count;
+    peers->ready[peers->count++] = peer;
+    update_share(peer->socket);
+}
+
+static void
+table_remove(struct msg_peer *peer)
+{
+    struct msg_peers *peers = &peer->socket->peers;
+    struct msg_peer *last = peers->ready[--peers->count];
+    peers->ready[peer->ready_index] = last;
+    last->ready_index = peer->ready_index;
+    peers->slots[(uint32_t)peer->id] = NULL;
+    update_share(peer->socket);
+}
+
+struct msg_peer *
+msg_peer_find(const struct skein_msg_socket *socket, uint64_t id)
+{
+    const struct msg_peers *peers = &socket->peers;
+    struct msg_peer *peer = (uint32_t)id < peers->slot_count ? peers->slots[(uint32_t)id] : NULL;
+    return peer && peer->id == id ? peer : NULL;
+}
+
+/* ---- events ---- */
+
+static void
+report(struct msg_peer *peer, enum skein_msg_event_kind kind)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    const struct msg_endpoint *endpoint = peer->endpoint;
+    char text[sizeof(socket->last_error)];
+    bool from = endpoint->place.listens && peer->address[0];
+    const char *why = peer->why ? peer->why : skein_error_text(peer->error);
+    snprintf(text, sizeof(text), "%.200s%s%.64s: %.230s", endpoint->url, from ? " from " : "",
+             from ? peer->address : "", kind == SKEIN_MSG_CONNECTED ? "connected" : why);
+    if (kind != SKEIN_MSG_CONNECTED && peer->error != -SKEIN_ECLOSED)
+        memcpy(socket->last_error, text, strlen(text) + 1);
+    struct skein_msg_event event = {.kind = kind,
+                                    .endpoint = endpoint->number,
+                                    .peer = peer->id,
+                                    .identity = peer->id ? &peer->identity : NULL,
+                                    .error = peer->error,
+                                    .text = text};
+    if (socket->options.on_event)
+        socket->options.on_event(socket->options.arg, &event);
+}
+
+static void
+count_failure(const struct msg_peer *peer)
+{
+    struct skein_msg_stats *stats = &peer->socket->stats;
+    if (peer->error == -SKEIN_ECLOSED)
+        return;
+    if (peer->error == -SKEIN_EBUSY)
+        stats->refused_count++;
+    else if (peer->id == 0 && !peer->stream && !peer->endpoint->place.listens)
+        stats->dial_failure_count++;
+    else if (peer->id == 0)
+        stats->handshake_failure_count++;
+    if (peer->error == -SKEIN_EPROTO || peer->error == -SKEIN_ETOOBIG)
+        stats->protocol_error_count++;
+}
+
+/* ---- states ---- */
+
+int
+msg_peer_meet(struct msg_peer *peer, enum skein_msg_pattern remote)
+{
+    enum skein_msg_pattern pattern = peer->socket->pattern;
+    if (!msg_patterns_match(pattern, remote))
+        return msg_peer_fail(peer, -EPROTOTYPE, "a %s socket cannot talk to the peer's %s socket",
+                             skein_msg_pattern_name(pattern), skein_msg_pattern_name(remote));
+    if (pattern == SKEIN_MSG_PUB)
+        peer->role = ROLE_PUBLISH;
+    else if (pattern == SKEIN_MSG_SUB)
+        peer->role = ROLE_SUBSCRIBE;
+    else if (pattern == SKEIN_MSG_REQ || pattern == SKEIN_MSG_SURVEYOR || remote == SKEIN_MSG_REP)
+        peer->role = ROLE_ASK;
+    else if (pattern == SKEIN_MSG_REP || pattern == SKEIN_MSG_RESPONDENT || remote == SKEIN_MSG_REQ)
+        peer->role = ROLE_ANSWER;
+    else
+        peer->role = ROLE_PLAIN;
+    /* Two routers that throttled each other would deadlock. */
+    peer->throttled =
+        peer->role == ROLE_ANSWER || (pattern == SKEIN_MSG_ROUTER && remote != SKEIN_MSG_ROUTER);
+    return 0;
+}
+
+static void
+leave_handshake(struct msg_peer *peer)
+{
+    list_remove(&peer->link);
+    peer->socket->stats.handshake_count--;
+}
+
+int
+msg_peer_ready(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    struct msg_endpoint *endpoint = peer->endpoint;
+    if (peer->state != PEER_HANDSHAKE)
+        return peer->error;
+    if (socket->pattern == SKEIN_MSG_PAIR && socket->peers.count > 0)
+        return msg_peer_fail(peer, -SKEIN_EBUSY, "this pair socket has a peer already");
+    leave_handshake(peer);
+    peer->state = PEER_READY;
+    peer->ready_ns = peer->wrote_ns = skein_coarse_now_ns();
+    table_add(peer);
+    socket->stats.connect_count++;
+    if (endpoint->was_connected) {
+        socket->stats.reconnect_count++;
+        peer->next_flags = SKEIN_MSG_RECONNECTED;
+    }
+    endpoint->was_connected = !endpoint->place.listens;
+    msg_stats_add_peer(peer);
+    msg_control_start_heartbeats(peer);
+    report(peer, SKEIN_MSG_CONNECTED);
+    if (peer->role == ROLE_SUBSCRIBE)
+        msg_filters_send(peer);
+    else if (peer->role == ROLE_PUBLISH && peer->dialect == SKEIN_MSG_DIALECT_SP)
+        msg_publisher_on_filter(peer, true, TOPIC_PREFIX, "", 0); /* it filters by itself */
+    msg_requests_pump(socket);
+    if (socket->closing)
+        msg_peer_wake_writer(peer);
+    return peer->error;
+}
+
+static void
+drop_queues(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    msg_peer_count_dequeued(peer, peer->queue.bytes + peer->backlog.bytes);
+    size_t count = peer->backlog.count + msg_send_queue_clear(&peer->queue);
+    msg_store_clear(&peer->backlog);
+    bool closed = socket->closing && peer->error == -SKEIN_ECLOSED;
+    msg_peer_count_drop(peer, closed ? SKEIN_MSG_DROP_CLOSED : SKEIN_MSG_DROP_DISCONNECTED, count);
+    if (socket->closing)
+        socket->report.unsent_count += count;
+}
+
+void
+msg_peer_stop_sending(struct msg_peer *peer)
+{
+    skein_assert(peer->state == PEER_READY);
+    peer->state = PEER_DRAINING;
+    skein_timer_cancel(&peer->timer);
+    drop_queues(peer);
+    table_remove(peer);
+    skein_wake_all(&peer->resumed);
+}
+
+int
+msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
+{
+    skein_assert(error < 0);
+    if (peer->state == PEER_FAILED)
+        return peer->error;
+    /* A connection's fiber is cancelled from outside only when its endpoint closes. */
+    peer->error = error == -SKEIN_ECANCELED ? -SKEIN_ECLOSED : error;
+    if (format) {
+        char why[SKEIN_MSG_WHY_BYTES];
+        va_list arguments;
+        va_start(arguments, format);
+        vsnprintf(why, sizeof(why), format, arguments);
+        va_end(arguments);
+        peer->why = mem_strdup(why);
+    }
+    count_failure(peer);
+    if (peer->state == PEER_HANDSHAKE) {
+        leave_handshake(peer);
+        skein_timer_cancel(&peer->timer);
+        drop_queues(peer);
+    } else if (peer->state == PEER_READY) {
+        msg_peer_stop_sending(peer);
+    }
+    peer->state = PEER_FAILED;
+    msg_control_on_end(peer);
+    skein_scope_cancel(&peer->writer);
+    if (peer->reader)
+        fiber_cancel(peer->reader);
+    return peer->error;
+}
+
+int
+msg_peer_too_big(struct msg_peer *peer, uint64_t bytes)
+{
+    peer->control.read_count++; /* so that the sender does not count it as lost too */
+    msg_peer_count_drop(peer, SKEIN_MSG_DROP_TOO_BIG, 1);
+    return msg_peer_fail(peer, -SKEIN_ETOOBIG,
+                         "the peer sent a message of %" PRIu64 " bytes; message_bytes_max is %zu",
+                         bytes, peer->socket->options.message_bytes_max);
+}
+
+void
+msg_peer_free(struct msg_peer *peer)
+{
+    mem_free(peer);
+}
+
+/* ---- the fiber ---- */
+
+static void
+finish(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    struct msg_endpoint *endpoint = peer->endpoint;
+    skein_assert(peer->state == PEER_FAILED);
+    peer->reader = NULL;
+    topic_remove_subscriber(&socket->topics, &peer->subscriber);
+    if (peer->id != 0)
+        msg_requests_on_peer_end(peer);
+    if (peer->id != 0 || peer->error != -SKEIN_ECLOSED)
+        report(peer, peer->id != 0 ? SKEIN_MSG_DISCONNECTED : SKEIN_MSG_FAILED);
+    skein_scope_join(&peer->writer);
+    skein_assert(peer->traffic.send_queue_bytes == 0);
+    skein_stream_close(peer->stream);
+    msg_stats_remove_peer(peer);
+    msg_send_queue_deinit(&peer->queue);
+    msg_unref(&peer->input.buffer);
+    if (peer->zmtp)
+        curve_session_deinit(&peer->zmtp->curve);
+    mem_free(peer->zmtp);
+    mem_free(peer->why);
+    endpoint->was_useful = peer->id != 0 && (peer->traffic.received_count > 0 ||
+                                             skein_now_ns() - peer->ready_ns >= USEFUL_NS);
+    skein_wake_all(&endpoint->ended);
+    msg_peer_unref(peer);
+}
+
+static void
+peer_main(void *arg)
+{
+    struct msg_peer *peer = arg;
+    uint64_t deadline_ns = skein_deadline_in(peer->socket->options.handshake_ns);
+    peer->reader = skein_fiber_self();
+    if (peer->state == PEER_HANDSHAKE && msg_handshake(peer, deadline_ns) == 0)
+        msg_reader_run(peer);
+    finish(peer);
+}
+
+int
+msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
+{
+    struct skein_msg_socket *socket = endpoint->socket;
+    const struct skein_msg_options *options = &socket->options;
+    struct msg_peer *peer = mem_zalloc(sizeof(*peer));
+    /* Hooks, TLS and compression run foreign code on this stack. */
+    int rc = skein_spawn(&endpoint->scope, "msg-peer", peer_main, peer, SKEIN_STACK_LARGE);
+    if (rc < 0) {
+        mem_free(peer);
+        return rc;
+    }
+    peer->socket = socket;
+    peer->socket_id = socket->id;
+    peer->endpoint = endpoint;
+    peer->stream = stream;
+    peer->refs = 1;
+    /* Replies were asked for. Pausing them early could deadlock a caller that is still sending. */
+    peer->recv_bytes_max =
+        socket->pattern == SKEIN_MSG_REQ ? options->recv_bytes_max : options->peer_recv_bytes_max;
+    peer->subscriber.bytes_max = options->peer_recv_bytes_max;
+    peer->queue.buffers = socket->shared->buffers;
+    peer->control.heartbeat_ns = options->heartbeat_ns;
+    msg_store_init(&peer->backlog, options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE, socket->seed);
+    skein_scope_init(&peer->writer);
+    skein_waitq_init(&peer->resumed);
+    skein_timer_init(&peer->timer, msg_control_on_timer, peer);
+    list_push_back(&socket->peers.handshaking, &peer->link);
+    socket->stats.handshake_count++;
+    if (socket->peers.count + socket->stats.handshake_count > options->peer_count_max)
+        msg_peer_fail(LIST_ENTRY(socket->peers.handshaking.next, struct msg_peer, link),
+                      -SKEIN_EBUSY, "too many connections; peer_count_max is %" PRIu32,
+                      options->peer_count_max);
+    return 0;
+}
+
+int
+skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer_id)
+{
+    OWNER_CHECK(socket->shard);
+    struct msg_peer *peer = msg_peer_find(socket, peer_id);
+    if (!peer)
+        return -SKEIN_ENOTFOUND;
+    msg_peer_fail(peer, -ECONNABORTED, "the application disconnected the peer");
+    return 0;
+}

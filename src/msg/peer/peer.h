@@ -1,0 +1,279 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_PEER_PEER_H
+#define MSG_PEER_PEER_H
+
+#include "msg/queue/send_queue.h"
+#include "msg/socket.h"
+#include "msg/wire/curve.h"
+#include "msg/wire/frame.h"
+
+/*
+ * One connection. Its fiber runs the handshake and then reads. A second fiber exists only while
+ * there is something to write. The struct lives on while received messages refer to its identity.
+ *
+ *   HANDSHAKE --msg_peer_ready--> READY --a write fails--> DRAINING --> FAILED
+ *       \----------------------------\------ msg_peer_fail ------------/
+ *
+ * A peer that cannot be written to is still read to its end, because it may have closed the
+ * connection after sending its last messages.
+ */
+
+enum msg_peer_state { PEER_HANDSHAKE, PEER_READY, PEER_DRAINING, PEER_FAILED };
+
+/* What this side's frames look like. It follows from the patterns of both sides. */
+enum msg_role {
+    ROLE_PLAIN,  /* messages without an envelope */
+    ROLE_ASK,    /* sends an id with each message and gets it back */
+    ROLE_ANSWER, /* receives an id or a route and returns it */
+    ROLE_PUBLISH,
+    ROLE_SUBSCRIBE,
+};
+
+/* The receive buffer. at..end has not been consumed, and end..limit is free. */
+struct msg_input {
+    struct skein_bytes buffer;
+    uint8_t *at, *end, *limit;
+    size_t need_bytes;    /* from `at`, before parsing can go on */
+    size_t message_bytes; /* of the last message, with its framing */
+    size_t buffer_bytes;  /* of the next buffer */
+    uint64_t read_ns;     /* when the messages that are being parsed arrived */
+};
+
+/* Equal latencies in a row are recorded together, because a turn of the shard has one time. */
+struct msg_latency_run {
+    uint64_t value_ns, count;
+    struct skein_histogram *histogram;
+};
+
+/* The state of Skein's extensions and of heartbeats (peer/control.c). */
+struct msg_control {
+    bool offered, hello_sent, hello_received;
+    bool resends;       /* the peer repeats requests after a reconnect */
+    bool prefixes;      /* the peer's filters are prefixes */
+    bool status_due;    /* the writer sends a status frame first */
+    bool farewell_sent; /* the socket is closing and nothing more will be queued */
+    uint64_t remote_id, connection_id;
+    uint64_t written_count, confirmed_count, read_count; /* messages */
+    uint32_t filter_count;                               /* subscription changes sent, or applied */
+    uint32_t filter_ack_count, denied_count;
+    uint64_t heartbeat_ns;
+    uint64_t silent_ns;      /* for how long nothing was read */
+    uint64_t answered_count; /* read_count + 1 when the peer last asked for a status */
+    bool probing;            /* a probe is unanswered */
+    /* traffic.sent_count at the last heartbeat, probe, and answered probe. */
+    uint64_t idle_at_count, probe_at_count, caught_up_count;
+};
+
+struct msg_zmtp {
+    bool has_commands; /* version 3.1 */
+    bool encrypted;
+    struct curve_session curve;
+    /* Progress through a message whose last part has not arrived. */
+    size_t scanned_bytes, part_count;
+};
+
+struct msg_peer {
+    struct skein_msg_socket *socket;
+    uint64_t socket_id; /* unlike the pointer, it is never reused after the socket has closed */
+    size_t refs;
+    uint64_t id;
+    enum msg_peer_state state;
+    enum msg_role role;
+    enum skein_msg_dialect dialect;
+    bool extended;
+    bool writing, shut_down;
+    bool paused;    /* the reader waits for a budget */
+    bool throttled; /* it is not read from while its send queue is full */
+    bool sp_ipc, sp_hops, sp_websocket;
+    bool has_metrics;
+    bool gap_unreported; /* a status frame has to tell the subscriber of the last drops */
+    uint32_t sequence;   /* of the next publication in either direction, or a DEALER's last id */
+    uint32_t gap_count;  /* to report with the next message */
+    uint32_t next_flags; /* likewise */
+    size_t burst_bytes;
+    size_t recv_bytes_max;
+    struct skein_msg_traffic traffic;
+    struct msg_send_queue queue;
+    struct msg_input input;
+    struct msg_store backlog; /* messages that can still be dropped; they follow the queue */
+    struct topic_subscriber subscriber;
+    struct msg_latency_run latency;
+    struct msg_control control;
+    struct msg_zmtp *zmtp;
+
+    struct msg_endpoint *endpoint;
+    struct skein_stream *stream;
+    struct skein_fiber *reader;
+    struct skein_scope writer;
+    struct skein_waitq resumed;
+    struct skein_timer timer; /* the end of the handshake, then heartbeats, then the farewell */
+    struct skein_list link;   /* while handshaking */
+    size_t ready_index;
+    size_t in_flight_count; /* messages in the write that is in progress */
+    uint64_t ready_ns, sample_due_ns, wrote_ns;
+    uint64_t tcp_rtt_ns, tcp_retransmit_count;
+    int error;
+    char *why;
+    char address[SKEIN_ENDPOINT_TEXT_BYTES];
+    struct skein_identity identity;
+};
+
+/* ---- peer.c ---- */
+
+/* msg_peer_start - run a connection in a new fiber. A dialer passes no @stream.
+ * **Returns** 0; an error of skein_spawn, after which @stream is still the caller's. */
+int msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream) SKEIN_MUST_CHECK;
+
+/* msg_peer_meet - check the other side's pattern and choose the role. **Returns** 0, or the error
+ * with which the peer has failed. */
+int msg_peer_meet(struct msg_peer *peer, enum skein_msg_pattern remote) SKEIN_MUST_CHECK;
+
+/* msg_peer_ready - end the handshake and start sending. **Returns** as msg_peer_meet. */
+int msg_peer_ready(struct msg_peer *peer) SKEIN_MUST_CHECK;
+
+/* msg_peer_fail - end the connection; only the first cause counts. The peer stays allocated and
+ * subscribed until its fiber runs. @format may be NULL. **Returns** the first error. */
+int msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
+    __attribute__((format(printf, 3, 4), cold));
+
+/* msg_peer_too_big - fail the peer because of a message that announces @bytes. */
+int msg_peer_too_big(struct msg_peer *peer, uint64_t bytes) __attribute__((cold));
+
+/* msg_peer_stop_sending - take a ready peer out of service and drop what is queued for it. */
+void msg_peer_stop_sending(struct msg_peer *peer);
+
+/* msg_peer_find - the ready peer with this id, or NULL. */
+struct msg_peer *msg_peer_find(const struct skein_msg_socket *socket, uint64_t id);
+
+void msg_peer_free(struct msg_peer *peer);
+
+static inline void
+msg_peer_unref(struct msg_peer *peer)
+{
+    if (MSG_UNLIKELY(--peer->refs == 0))
+        msg_peer_free(peer);
+}
+
+/* msg_peer_of - the sender of a received message whose identity is not NULL. */
+static inline struct msg_peer *
+msg_peer_of(const struct skein_msg *message)
+{
+    return BASE_CONTAINER_OF((uintptr_t)message->identity, struct msg_peer, identity);
+}
+
+static inline void
+msg_peer_count_drop(struct msg_peer *peer, enum skein_msg_drop reason, uint64_t count)
+{
+    peer->traffic.drop_counts[reason] += count;
+    peer->socket->stats.traffic.drop_counts[reason] += count;
+}
+
+static inline void
+msg_peer_count_sent(struct msg_peer *peer)
+{
+    peer->traffic.sent_count++;
+    peer->socket->stats.traffic.sent_count++;
+}
+
+/* ---- handshake.c ---- */
+
+/* msg_handshake - connect if need be, run the hook and greet. In the msg dialect the peer may
+ * become ready only with its first frame. **Returns** as msg_peer_meet. */
+int msg_handshake(struct msg_peer *peer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- reader.c ---- */
+
+/* msg_reader_run - read and deliver until the peer has failed. */
+void msg_reader_run(struct msg_peer *peer);
+
+/* msg_reader_unread - put back the byte that told the dialect. **Returns** as msg_peer_meet. */
+int msg_reader_unread(struct msg_peer *peer, uint8_t byte) SKEIN_MUST_CHECK;
+
+/* msg_peer_may_read - whether the budgets allow another message from @peer. */
+static inline bool
+msg_peer_may_read(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    return peer->traffic.recv_queue_bytes < peer->recv_bytes_max &&
+           socket->stats.traffic.recv_queue_bytes < socket->options.recv_bytes_max &&
+           !(peer->throttled &&
+             peer->traffic.send_queue_bytes >= socket->options.peer_send_bytes_max);
+}
+
+/* ---- writer.c ---- */
+
+void msg_writer_start(struct msg_peer *peer);
+
+/* msg_peer_wake_writer - have the queue written. This may fail the peer, which frees the queue. */
+static inline void
+msg_peer_wake_writer(struct msg_peer *peer)
+{
+    if (!peer->writing)
+        msg_writer_start(peer);
+}
+
+/* msg_peer_has_room - whether the budgets allow @bytes more in the peer's send queue. */
+static inline bool
+msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    uint64_t after = peer->traffic.send_queue_bytes + bytes;
+    if (after <= socket->options.peer_send_bytes_max &&
+        (after <= socket->peers.share_bytes ||
+         socket->stats.traffic.send_queue_bytes + bytes <= socket->options.send_bytes_max / 2))
+        return true;
+    return peer->traffic.send_queue_bytes == 0;
+}
+
+/* msg_peer_count_burst - ask the sender to yield after each batch, even one that was dropped. */
+static inline void
+msg_peer_count_burst(struct msg_peer *peer, size_t bytes)
+{
+    peer->burst_bytes += bytes;
+    if (MSG_UNLIKELY(peer->burst_bytes >= peer->socket->batch_bytes)) {
+        peer->burst_bytes = 0;
+        peer->socket->yield_due = true;
+    }
+}
+
+static inline void
+msg_peer_count_queued(struct msg_peer *peer, size_t bytes)
+{
+    peer->traffic.send_queue_bytes += bytes;
+    peer->socket->stats.traffic.send_queue_bytes += bytes;
+    msg_peer_count_burst(peer, bytes);
+}
+
+static inline void
+msg_peer_count_dequeued(struct msg_peer *peer, size_t bytes)
+{
+    peer->traffic.send_queue_bytes -= bytes;
+    peer->socket->stats.traffic.send_queue_bytes -= bytes;
+}
+
+/*
+ * msg_peer_append - queue @head_bytes for the caller to fill, followed by @body. The caller wakes
+ * the writer afterwards. **Returns** the head; NULL without memory, and then nothing was queued.
+ */
+static inline uint8_t *
+msg_peer_append(struct msg_peer *peer, size_t head_bytes, const struct skein_bytes *body,
+                bool is_message)
+{
+    bool shared = body->count >= SKEIN_MSG_NO_COPY_BYTES && body->buf;
+    uint8_t *head = msg_send_queue_reserve(&peer->queue, head_bytes + (shared ? 0 : body->count));
+    if (MSG_UNLIKELY(!head))
+        return NULL;
+    peer->queue.open_count += is_message;
+    if (shared)
+        msg_send_queue_attach(&peer->queue, *body);
+    else
+        frame_copy(head + head_bytes, body->data, body->count);
+    msg_peer_count_queued(peer, head_bytes + body->count);
+    return head;
+}
+
+/* msg_peer_reserve - queue a frame that is no message, for the caller to fill. **Returns** NULL if
+ * the peer cannot be written to; without memory it fails. */
+uint8_t *msg_peer_reserve(struct msg_peer *peer, size_t bytes);
+
+#endif

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Writes a peer's send queue. The fiber starts with the first queued byte and runs when the sender
+ * suspends, so it finds the sender's whole burst. It ends when the queue is empty.
+ */
+#include "msg/pattern/pattern.h"
+#include "msg/peer/control.h"
+#include "msg/stats.h"
+#include "msg/transport/inproc.h"
+
+#define WRITE_PIECE_COUNT_MAX MSG_INPROC_PIECE_COUNT_MAX
+/* Budgets are released after each write, so a write is not much larger than this. */
+#define WRITE_BYTES_MAX ((size_t)512 << 10)
+
+uint8_t *
+msg_peer_reserve(struct msg_peer *peer, size_t bytes)
+{
+    if (peer->state > PEER_READY || peer->shut_down)
+        return NULL;
+    uint8_t *space = msg_send_queue_reserve(&peer->queue, bytes);
+    if (space)
+        msg_peer_count_queued(peer, bytes);
+    else
+        msg_peer_fail(peer, -SKEIN_ENOMEM, NULL);
+    return space;
+}
+
+static int
+write_pieces(struct msg_peer *peer, struct msg_piece *pieces, size_t count)
+{
+    struct iovec iov[WRITE_PIECE_COUNT_MAX];
+    if (msg_inproc_is(peer->stream))
+        return msg_inproc_give(peer->stream, pieces, count);
+    for (size_t i = 0; i < count; i++)
+        iov[i] = (struct iovec){msg_writable(pieces[i].bytes), pieces[i].bytes.count};
+    return skein_stream_writev(peer->stream, iov, (int)count, SKEIN_NEVER);
+}
+
+static void
+write_batch(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    struct msg_piece pieces[WRITE_PIECE_COUNT_MAX];
+    size_t bytes = peer->queue.bytes;
+    size_t count =
+        msg_send_queue_take(&peer->queue, pieces, WRITE_PIECE_COUNT_MAX,
+                            msg_min(WRITE_BYTES_MAX, socket->options.peer_send_bytes_max / 2));
+    bytes -= peer->queue.bytes;
+    for (size_t i = 0; i < count; i++)
+        peer->in_flight_count += pieces[i].message_count;
+    peer->control.written_count += peer->in_flight_count;
+    peer->burst_bytes = 0;
+    int rc = write_pieces(peer, pieces, count);
+    for (size_t i = 0; i < count; i++)
+        msg_unref(&pieces[i].bytes);
+    msg_peer_count_dequeued(peer, bytes);
+    msg_wake_all(&socket->room);
+    if (peer->paused && peer->throttled)
+        msg_wake_all(&peer->resumed);
+    if (rc < 0) {
+        if (peer->state == PEER_READY && rc != -SKEIN_ENOMEM)
+            msg_peer_stop_sending(peer);
+        else
+            msg_peer_fail(peer, rc, NULL);
+        return;
+    }
+    peer->in_flight_count = 0;
+    peer->wrote_ns = skein_coarse_now_ns();
+    peer->traffic.sent_bytes += bytes;
+    socket->stats.traffic.sent_bytes += bytes;
+    if (!list_is_empty(&socket->requests.unsent))
+        msg_requests_pump(socket);
+    msg_stats_sample(peer);
+}
+
+static void
+writer_main(void *arg)
+{
+    struct msg_peer *peer = arg;
+    while (peer->state <= PEER_READY) {
+        if (peer->backlog.count > 0)
+            msg_backlog_refill(peer);
+        if (peer->gap_unreported && peer->backlog.count == 0) {
+            peer->gap_unreported = false;
+            peer->control.status_due = true;
+        }
+        if (peer->control.status_due || peer->socket->closing)
+            msg_control_before_write(peer);
+        if (peer->queue.bytes == 0 && peer->backlog.count == 0)
+            break;
+        if (peer->queue.bytes > 0)
+            write_batch(peer);
+    }
+    msg_send_queue_clear(&peer->queue); /* an idle peer keeps no chunk */
+    if (peer->socket->closing)
+        msg_control_on_drained(peer);
+    peer->writing = false;
+}
+
+void
+msg_writer_start(struct msg_peer *peer)
+{
+    if (peer->state > PEER_READY || peer->shut_down)
+        return;
+    int rc = skein_spawn(&peer->writer, "msg-writer", writer_main, peer, SKEIN_STACK_LARGE);
+    if (rc < 0) {
+        msg_peer_fail(peer, rc, "cannot start a fiber to write: %s", skein_error_text(rc));
+        return;
+    }
+    peer->writing = true;
+    peer->wrote_ns = skein_coarse_now_ns();
+}

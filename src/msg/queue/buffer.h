@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_QUEUE_BUFFER_H
+#define MSG_QUEUE_BUFFER_H
+
+#include "base/bytes.h"
+
+/*
+ * Counted buffers in power-of-two sizes, recycled within one shard.
+ *
+ * Both malloc and the shard's heap return blocks of this size to the kernel as soon as a queue
+ * drains, and the page faults that follow cost more than moving the messages does.
+ */
+
+struct msg_buffers;
+
+struct msg_buffers *msg_buffers_open(void);
+
+/* msg_buffers_close - free the cache. Buffers that are still referenced stay valid. */
+void msg_buffers_close(struct msg_buffers *buffers);
+
+/* msg_buffer_alloc - a view of a whole buffer of at least @bytes; its `buf` is NULL if there is no
+ * memory. */
+struct skein_bytes msg_buffer_alloc(struct msg_buffers *buffers, size_t bytes);
+
+/* msg_view - a new reference to @count bytes at @data, which lie in @buf. */
+static inline struct skein_bytes
+msg_view(struct bytes_buf *buf, const uint8_t *data, size_t count)
+{
+    buf->refs++;
+    return (struct skein_bytes){.buf = buf, .data = data, .count = count};
+}
+
+/* msg_unref - skein_bytes_unref without a call, unless the reference is the last. */
+static inline void
+msg_unref(struct skein_bytes *bytes)
+{
+    struct bytes_buf *buf = bytes->buf;
+    if (!buf)
+        return;
+    if (buf->refs == 1) {
+        skein_bytes_unref(bytes);
+        return;
+    }
+    buf->refs--;
+    bytes->buf = NULL;
+}
+
+/* msg_writable - the bytes of a buffer that the caller is still filling. */
+static inline uint8_t *
+msg_writable(struct skein_bytes bytes)
+{
+    return (uint8_t *)(uintptr_t)bytes.data;
+}
+
+#endif

@@ -1,0 +1,132 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The calls that send, and the patterns that give each message to one peer. */
+#include <errno.h>
+
+#include "msg/pattern/pattern.h"
+
+static inline int
+send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    struct msg_peer *peer;
+    while (MSG_UNLIKELY(!(peer = msg_next_peer(socket, out->queued_bytes)))) {
+        int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+    if (MSG_UNLIKELY(peer->role == ROLE_ASK)) /* a DEALER ignores the id that comes back */
+        out->id = peer->sequence = peer->sequence % INT32_MAX + 1;
+    return msg_peer_send(peer, out);
+}
+
+static int
+send_routed(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    const struct skein_msg *message = out->message;
+    for (;;) {
+        struct msg_peer *peer = msg_peer_find(socket, message->peer);
+        if (!peer)
+            return -SKEIN_ENOTFOUND;
+        if (peer->role == ROLE_ANSWER) /* only a received message has the envelope */
+            return message->identity == &peer->identity
+                       ? msg_replies_send(socket, message, out, deadline_ns)
+                       : -SKEIN_EINVALID;
+        if (msg_peer_has_room(peer, out->queued_bytes))
+            return msg_peer_send(peer, out);
+        int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+}
+
+static inline int
+dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    switch (socket->pattern) {
+    case SKEIN_MSG_PUSH:
+    case SKEIN_MSG_PAIR:
+    case SKEIN_MSG_DEALER:
+        return send_in_turn(socket, out, deadline_ns);
+    case SKEIN_MSG_PUB:
+        return msg_publish(socket, out, deadline_ns);
+    case SKEIN_MSG_REQ:
+    case SKEIN_MSG_SURVEYOR:
+        return msg_requests_submit(socket, out, deadline_ns);
+    case SKEIN_MSG_ROUTER:
+        return send_routed(socket, out, deadline_ns);
+    case SKEIN_MSG_BUS: {
+        int rc = msg_broadcast_wait(socket, out, deadline_ns);
+        if (rc == 0)
+            msg_broadcast(socket, out);
+        return rc;
+    }
+    default:
+        return -EOPNOTSUPP;
+    }
+}
+
+int
+skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *messages,
+                     size_t count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(socket->shard);
+    count = msg_min(count, INT32_MAX);
+    for (size_t i = 0; i < count; i++) {
+        struct msg_outgoing out;
+        int rc = socket->closing ? -SKEIN_ECLOSED : msg_outgoing_init(&out, socket, &messages[i]);
+        if (rc == 0) {
+            rc = dispatch(socket, &out, deadline_ns);
+            msg_outgoing_deinit(&out);
+        }
+        if (MSG_UNLIKELY(rc < 0))
+            return i > 0 ? (int)i : rc;
+        if (MSG_UNLIKELY(socket->yield_due))
+            msg_socket_yield(socket, deadline_ns);
+    }
+    return (int)count;
+}
+
+/* Sets only the fields that sending reads. Clearing the whole struct would take longer than
+ * queueing a small message does. */
+static inline int
+send_one(struct skein_msg_socket *socket, struct skein_bytes topic, const void *data, size_t count,
+         uint64_t deadline_ns)
+{
+    struct skein_msg message;
+    message.body = (struct skein_bytes){.data = data, .count = count};
+    message.topic = topic;
+    message.part_count = 0;
+    message.status = 0;
+    message.flags = 0;
+    message.peer = message.tag = message.deadline_ns = 0;
+    message.identity = NULL;
+    int rc = skein_msg_send_batch(socket, &message, 1, deadline_ns);
+    return rc < 0 ? rc : 0;
+}
+
+int
+skein_msg_send(struct skein_msg_socket *socket, const void *data, size_t count,
+               uint64_t deadline_ns)
+{
+    return send_one(socket, (struct skein_bytes){0}, data, count, deadline_ns);
+}
+
+int
+skein_msg_publish(struct skein_msg_socket *socket, const char *topic, const void *data,
+                  size_t count, uint64_t deadline_ns)
+{
+    if (socket->pattern != SKEIN_MSG_PUB)
+        return -EOPNOTSUPP;
+    struct skein_bytes view = {.data = (const uint8_t *)topic, .count = strlen(topic)};
+    return send_one(socket, view, data, count, deadline_ns);
+}
+
+int
+skein_msg_flush(struct skein_msg_socket *socket, uint64_t deadline_ns)
+{
+    OWNER_CHECK(socket->shard);
+    int rc = 0;
+    while (rc == 0 && (socket->stats.traffic.send_queue_bytes > socket->requests.kept_bytes ||
+                       !list_is_empty(&socket->requests.unsent)))
+        rc = msg_socket_wait(socket, &socket->room, deadline_ns);
+    return rc;
+}

@@ -1,0 +1,353 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opening and closing a socket, and its options. */
+#include "msg/socket.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "core/internal.h"
+#include "msg/pattern/pattern.h"
+#include "msg/stats.h"
+#include "skein/dns.h"
+
+#define KIB ((size_t)1 << 10)
+#define MIB ((size_t)1 << 20)
+#define MESSAGE_BYTES_MAX (1024 * MIB)
+#define REQUEST_COUNT_MAX (UINT32_C(1) << 28)
+
+static const struct {
+    size_t batch_bytes, read_bytes;
+} profiles[] = {
+    [SKEIN_MSG_BALANCED] = {64 * KIB, 64 * KIB},
+    [SKEIN_MSG_LATENCY] = {8 * KIB, 16 * KIB},
+    [SKEIN_MSG_THROUGHPUT] = {256 * KIB, 256 * KIB},
+};
+
+#define BIT(name) (1u << SKEIN_MSG_##name)
+
+static const struct {
+    const char *name;
+    unsigned remotes;
+} patterns[SKEIN_MSG_PATTERN_COUNT] = {
+    [SKEIN_MSG_REQ] = {"req", BIT(REP) | BIT(ROUTER)},
+    [SKEIN_MSG_REP] = {"rep", BIT(REQ) | BIT(DEALER)},
+    [SKEIN_MSG_PUB] = {"pub", BIT(SUB)},
+    [SKEIN_MSG_SUB] = {"sub", BIT(PUB)},
+    [SKEIN_MSG_PUSH] = {"push", BIT(PULL)},
+    [SKEIN_MSG_PULL] = {"pull", BIT(PUSH)},
+    [SKEIN_MSG_SURVEYOR] = {"surveyor", BIT(RESPONDENT)},
+    [SKEIN_MSG_RESPONDENT] = {"respondent", BIT(SURVEYOR)},
+    [SKEIN_MSG_PAIR] = {"pair", BIT(PAIR)},
+    [SKEIN_MSG_BUS] = {"bus", BIT(BUS)},
+    [SKEIN_MSG_DEALER] = {"dealer", BIT(REP) | BIT(ROUTER) | BIT(DEALER)},
+    [SKEIN_MSG_ROUTER] = {"router", BIT(REQ) | BIT(ROUTER) | BIT(DEALER)},
+};
+
+const char *
+skein_msg_pattern_name(enum skein_msg_pattern pattern)
+{
+    return (unsigned)pattern < SKEIN_MSG_PATTERN_COUNT ? patterns[pattern].name : "unknown";
+}
+
+const char *
+skein_msg_dialect_name(enum skein_msg_dialect dialect)
+{
+    static const char *const names[SKEIN_MSG_DIALECT_COUNT] = {"msg", "sp", "zmtp"};
+    return (unsigned)dialect < SKEIN_MSG_DIALECT_COUNT ? names[dialect] : "unknown";
+}
+
+bool
+msg_patterns_match(enum skein_msg_pattern pattern, enum skein_msg_pattern remote)
+{
+    return patterns[pattern].remotes & 1u << remote;
+}
+
+int
+msg_explain(int error, char *out_why, const char *format, ...)
+{
+    if (!out_why)
+        return error;
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(out_why, SKEIN_MSG_WHY_BYTES, format, arguments);
+    va_end(arguments);
+    return error;
+}
+
+/* ---- what the sockets of a shard share ---- */
+
+struct msg_shard *
+msg_shard_current(void)
+{
+    return skein_shard_current()->msg;
+}
+
+static struct msg_shard *
+shared_acquire(struct skein_shard *shard)
+{
+    if (!shard->msg) {
+        shard->msg = mem_zalloc(sizeof(*shard->msg));
+        shard->msg->buffers = msg_buffers_open();
+        list_init(&shard->msg->inproc_listeners);
+    }
+    shard->msg->socket_count++;
+    shard->msg->opened_count++;
+    return shard->msg;
+}
+
+static void
+shared_release(struct skein_shard *shard)
+{
+    if (--shard->msg->socket_count > 0)
+        return;
+    msg_buffers_close(shard->msg->buffers);
+    mem_free(shard->msg);
+    shard->msg = NULL;
+}
+
+/* ---- opening ---- */
+
+#define OR_DEFAULT(field, value) ((field) = (field) ? (field) : (value))
+
+static void
+fill_defaults(struct skein_msg_options *options, enum skein_msg_pattern pattern)
+{
+    OR_DEFAULT(options->message_bytes_max, 16 * MIB);
+    OR_DEFAULT(options->peer_send_bytes_max, 4 * MIB);
+    OR_DEFAULT(options->peer_recv_bytes_max, MIB);
+    OR_DEFAULT(options->send_bytes_max, 256 * MIB);
+    OR_DEFAULT(options->recv_bytes_max, 256 * MIB);
+    OR_DEFAULT(options->peer_count_max, 16384);
+    OR_DEFAULT(options->request_count_max, 65536);
+    OR_DEFAULT(options->timeout_ns, (pattern == SKEIN_MSG_SURVEYOR ? 1 : 5) * MSG_SECOND);
+    OR_DEFAULT(options->handshake_ns, 10 * MSG_SECOND);
+    OR_DEFAULT(options->reconnect_ns_max, options->reconnect_ns_min > 5 * MSG_SECOND
+                                              ? options->reconnect_ns_min
+                                              : 5 * MSG_SECOND);
+    OR_DEFAULT(options->reconnect_ns_min, msg_min(50 * MSG_MS, options->reconnect_ns_max));
+    bool derived = options->heartbeat_timeout_ns > 0 && options->heartbeat_ns == 0;
+    OR_DEFAULT(options->heartbeat_ns,
+               msg_min(5 * MSG_SECOND, derived ? options->heartbeat_timeout_ns / 3 : SKEIN_NEVER));
+    OR_DEFAULT(options->heartbeat_timeout_ns, 3 * msg_min(options->heartbeat_ns, SKEIN_NEVER / 3));
+    OR_DEFAULT(options->linger_ns, 5 * MSG_SECOND);
+    OR_DEFAULT(options->compress_bytes_min, 8 * KIB);
+    OR_DEFAULT(options->dedup_bytes_max, 4 * MIB);
+    OR_DEFAULT(options->peer_metrics_count_max, 32);
+}
+
+static const char *
+fault_of(const struct skein_msg_options *options, enum skein_msg_pattern pattern)
+{
+    if ((unsigned)pattern >= SKEIN_MSG_PATTERN_COUNT)
+        return "the pattern is unknown";
+    if ((unsigned)options->profile >= BASE_COUNT_OF(profiles))
+        return "the profile is unknown";
+    if ((unsigned)options->overflow > SKEIN_MSG_OVERFLOW_DISCONNECT)
+        return "the overflow policy is unknown";
+    if ((unsigned)options->compression > SKEIN_MSG_COMPRESS_LZ4)
+        return "the compression algorithm is unknown";
+    if (options->message_bytes_max > MESSAGE_BYTES_MAX)
+        return "message_bytes_max is at most 1 GiB";
+    if (options->request_count_max > REQUEST_COUNT_MAX)
+        return "request_count_max is at most 268,435,456";
+    if (options->reconnect_ns_min > options->reconnect_ns_max)
+        return "reconnect_ns_min exceeds reconnect_ns_max";
+    if (options->heartbeat_ns < MSG_MS)
+        return "heartbeat_ns is at least one millisecond";
+    if (options->heartbeat_ns != SKEIN_NEVER &&
+        options->heartbeat_timeout_ns <= options->heartbeat_ns)
+        return "heartbeat_timeout_ns must exceed heartbeat_ns";
+    if (options->name && strlen(options->name) >= sizeof(((struct skein_msg_socket *)0)->name))
+        return "the name is limited to 63 bytes";
+    return NULL;
+}
+
+static void
+choose_sizes(struct skein_msg_socket *socket)
+{
+    const struct skein_msg_options *options = &socket->options;
+    size_t budget = msg_min(options->peer_send_bytes_max, options->send_bytes_max / 2);
+    /* A healthy peer must get several batches before a policy applies. */
+    socket->batch_bytes = msg_min(profiles[options->profile].batch_bytes, budget / 16);
+    socket->read_bytes_max = profiles[options->profile].read_bytes;
+    socket->committed_bytes_max = SIZE_MAX;
+    if (options->overflow == SKEIN_MSG_OVERFLOW_DROP_OLDEST)
+        socket->committed_bytes_max = 4 * socket->batch_bytes + 1;
+    else if (options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE)
+        socket->committed_bytes_max = 2 * socket->batch_bytes + 1;
+}
+
+int
+skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
+               const struct skein_msg_options *options, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_shard *shard = skein_shard_current();
+    if (!shard)
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "this thread is no shard; use skein/msg_thread.h, or open the socket "
+                           "within skein_runtime_run");
+    struct skein_msg_options filled = options ? *options : (struct skein_msg_options){0};
+    fill_defaults(&filled, pattern);
+    const char *fault = fault_of(&filled, pattern);
+    if (fault)
+        return msg_explain(-SKEIN_EINVALID, out_why, "%s", fault);
+    struct skein_msg_socket *socket = mem_zalloc(sizeof(*socket));
+    socket->shard = shard;
+    socket->pattern = pattern;
+    socket->options = filled;
+    socket->shared = shared_acquire(shard);
+    socket->id = skein_random();
+    socket->seed = skein_random();
+    prng_init(&socket->prng, skein_random());
+    if (filled.name)
+        snprintf(socket->name, sizeof(socket->name), "%s", filled.name);
+    else
+        snprintf(socket->name, sizeof(socket->name), "%s-%" PRIu64, patterns[pattern].name,
+                 socket->shared->opened_count);
+    socket->options.name = socket->name;
+    choose_sizes(socket);
+    socket->topics.bytes_max = pattern == SKEIN_MSG_PUB ? filled.recv_bytes_max : 0;
+    socket->stamp_at_ns = SKEIN_NEVER;
+    msg_store_init(&socket->cache, true, socket->seed);
+    list_init(&socket->filters);
+    list_init(&socket->endpoints);
+    list_init(&socket->peers.handshaking);
+    skein_waitq_init(&socket->inbox.readable);
+    skein_waitq_init(&socket->inbox.drained);
+    skein_waitq_init(&socket->room);
+    skein_waitq_init(&socket->changed);
+    msg_requests_init(socket);
+    msg_stats_add_socket(socket);
+    if (filled.profile == SKEIN_MSG_LATENCY)
+        skein_hurry(true);
+    *out_socket = socket;
+    return 0;
+}
+
+/* ---- waiting ---- */
+
+void
+msg_socket_enter(struct skein_msg_socket *socket)
+{
+    socket->caller_count++;
+}
+
+void
+msg_socket_leave(struct skein_msg_socket *socket)
+{
+    if (--socket->caller_count == 0 && socket->closing)
+        skein_wake_all(&socket->changed);
+}
+
+int
+msg_socket_wait(struct skein_msg_socket *socket, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    if (socket->closing)
+        return -SKEIN_ECLOSED;
+    if (deadline_ns == SKEIN_MSG_NOW)
+        return -SKEIN_EAGAIN;
+    socket->yield_due = false;
+    msg_socket_enter(socket);
+    int rc = skein_wait(queue, deadline_ns);
+    msg_socket_leave(socket);
+    return socket->closing ? -SKEIN_ECLOSED : rc;
+}
+
+void
+msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns)
+{
+    socket->yield_due = false;
+    if (deadline_ns == SKEIN_MSG_NOW)
+        return;
+    msg_socket_enter(socket);
+    skein_yield();
+    msg_socket_leave(socket);
+}
+
+int
+skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(socket->shard);
+    int rc = 0;
+    while (rc == 0 && socket->peers.count < count)
+        rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
+    return rc;
+}
+
+const char *
+skein_msg_last_error(struct skein_msg_socket *socket)
+{
+    OWNER_CHECK(socket->shard);
+    return socket->last_error;
+}
+
+/* ---- closing ---- */
+
+static void
+dismiss_callers(struct skein_msg_socket *socket)
+{
+    msg_requests_interrupt(socket);
+    msg_inbox_discard(socket);
+    skein_wake_all(&socket->inbox.readable);
+    skein_wake_all(&socket->room);
+    skein_wake_all(&socket->changed);
+    skein_shield(true);
+    while (socket->caller_count > 0) {
+        int rc = skein_wait(&socket->changed, SKEIN_NEVER);
+        skein_assert(rc == 0);
+    }
+    skein_shield(false);
+}
+
+/* Each peer's writer ends its connection once the other side has everything (peer/control.c). */
+static void
+linger(struct skein_msg_socket *socket, uint64_t deadline_ns)
+{
+    if (deadline_ns == SKEIN_MSG_NOW)
+        return;
+    deadline_ns = msg_min(deadline_ns, skein_deadline_in(socket->options.linger_ns));
+    while (!list_is_empty(&socket->requests.unsent) && skein_wait(&socket->room, deadline_ns) == 0)
+        continue;
+    for (size_t i = socket->peers.count; i-- > 0;)
+        msg_peer_wake_writer(socket->peers.ready[i]);
+    while (socket->peers.count > 0 && skein_wait(&socket->changed, deadline_ns) == 0)
+        continue;
+}
+
+int
+skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
+                struct skein_msg_close_report *out_report)
+{
+    if (out_report)
+        *out_report = (struct skein_msg_close_report){0};
+    if (!socket)
+        return 0;
+    OWNER_CHECK(socket->shard);
+    skein_assert(!socket->closing);
+    socket->closing = true;
+    dismiss_callers(socket);
+    linger(socket, deadline_ns);
+    msg_endpoints_close(socket);
+    msg_requests_deinit(socket);
+    msg_inbox_discard(socket);
+    skein_msg_stats_read(socket, &socket->report.stats);
+    if (out_report)
+        *out_report = socket->report;
+    int rc = socket->report.unsent_count + socket->report.unconfirmed_count ? -SKEIN_ETIMEDOUT : 0;
+    if (socket->options.profile == SKEIN_MSG_LATENCY)
+        skein_hurry(false);
+    msg_stats_remove_socket(socket);
+    msg_filters_deinit(socket);
+    topic_index_deinit(&socket->topics);
+    msg_store_clear(&socket->cache);
+    skein_dns_close(socket->own_dns);
+    mem_free(socket->inbox.slots);
+    mem_free(socket->peers.ready);
+    mem_free(socket->peers.slots);
+    mem_free(socket->ledgers);
+    shared_release(socket->shard);
+    mem_free(socket);
+    return rc;
+}

@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_SOCKET_H
+#define MSG_SOCKET_H
+
+#include "base/list.h"
+#include "base/prng.h"
+#include "core/owner.h"
+#include "msg/pattern/topic.h"
+#include "msg/queue/buffer.h"
+#include "msg/queue/store.h"
+#include "skein/fiber.h"
+#include "skein/msg.h"
+#include "skein/msg_transport.h"
+#include "skein/timer.h"
+
+/*
+ * A messaging socket. docs/design/0030-messaging.md explains the design.
+ *
+ *   send.c, pattern/ --> wire/ encodes --> a peer's send queue --> peer/writer.c --> stream
+ *   recv.c <-- inbox <-- pattern/ <-- wire/ parses in place <-- peer/reader.c <----- stream
+ */
+
+#define MSG_MS UINT64_C(1000000)
+#define MSG_SECOND (1000 * MSG_MS)
+#define MSG_UNLIKELY(condition) __builtin_expect(!!(condition), 0)
+
+struct msg_peer;
+struct msg_request;
+
+/* What the sockets of one shard share. It exists while one of them is open. */
+struct msg_shard {
+    size_t socket_count;
+    uint64_t opened_count;
+    struct msg_buffers *buffers;
+    struct skein_list inproc_listeners;
+};
+
+/* Received messages that the application has not taken, as a ring. */
+struct msg_inbox {
+    struct skein_msg *slots;
+    size_t first, count, capacity;
+    struct skein_waitq readable;
+    struct skein_waitq drained; /* readers that wait for the socket's budget */
+};
+
+/* The peers that can be sent to. */
+struct msg_peers {
+    struct msg_peer **ready; /* dense, in no particular order */
+    size_t count, capacity;
+    size_t next;                   /* whose turn it is */
+    struct msg_peer **slots;       /* by the low half of a peer's id */
+    size_t slot_count, slot_next;  /* at least half of the slots are free */
+    uint32_t serial;               /* the high half of the last id */
+    size_t share_bytes;            /* of the socket's send budget that is reserved for each */
+    struct skein_list handshaking; /* connections that are not peers yet, oldest first */
+    size_t silent_count;           /* of those, the ones that a PUB waits for without a deadline */
+    size_t metrics_count;
+};
+
+/* The outstanding requests of a REQ, or the surveys of a SURVEYOR. */
+struct msg_requests {
+    struct msg_request **table; /* by the low bits of the id; at most half full */
+    size_t capacity;
+    uint32_t last_id;
+    struct skein_list usual; /* with the socket's timeout, and so in the order of their deadlines */
+    struct skein_list others; /* with a deadline of their own */
+    struct skein_list unsent; /* waiting for a peer that has room */
+    struct skein_list spare;
+    size_t kept_bytes;        /* copies for sending later, which count as queued */
+    struct skein_timer timer; /* for the first of `usual`, or earlier */
+    bool timer_is_armed;
+};
+
+/* What was written to and read from a connection that has ended, until both sides compare it. */
+struct msg_ledger {
+    uint64_t connection_id;
+    uint64_t written_count, confirmed_count, read_count;
+};
+
+struct skein_msg_socket {
+    struct skein_shard *shard;
+    enum skein_msg_pattern pattern;
+    bool closing;
+    bool yield_due; /* a batch is full, so the sender should let the writers run */
+    size_t batch_bytes;
+    size_t committed_bytes_max; /* of a send queue; what follows can still be dropped */
+    size_t read_bytes_max;
+    struct skein_msg_options options; /* with the defaults filled in */
+    struct skein_msg_stats stats;
+    struct msg_inbox inbox;
+    struct msg_peers peers;
+    struct msg_requests requests;
+
+    struct topic_index topics; /* PUB: its peers' subscriptions. SUB: its own filters. */
+    struct skein_list filters; /* SUB */
+    bool filter_refused;       /* SUB: since the last skein_msg_wait_subscribed */
+    struct msg_store cache;    /* PUB: the last values. REP and ROUTER: recent replies. */
+    uint64_t stamp_us, stamp_at_ns;
+
+    struct skein_waitq room;    /* a send queue has shrunk, or a peer has come or gone */
+    struct skein_waitq changed; /* peers, subscriptions or callers */
+    size_t caller_count;        /* fibers that are suspended in a call */
+
+    struct skein_list endpoints;
+    int endpoint_count;
+    struct msg_ledger *ledgers;
+    size_t ledger_count;
+    struct skein_msg_close_report report;
+
+    uint64_t id;   /* random; identifies this socket to peers across connections */
+    uint64_t seed; /* of hash tables; secret */
+    struct prng prng;
+    struct msg_shard *shared;
+    struct skein_dns *own_dns;
+    struct skein_histogram *latency;
+    uint64_t retransmit_count;
+    char name[64];
+    char last_error[2 * SKEIN_MSG_WHY_BYTES];
+};
+
+struct msg_endpoint {
+    struct skein_list link;
+    struct skein_msg_socket *socket;
+    int number;
+    struct skein_msg_endpoint_options options; /* its texts are copies */
+    struct skein_msg_place place;
+    void *listener;
+    struct skein_scope scope; /* the fiber that accepts or dials, and those of the connections */
+    char url[SKEIN_MSG_URL_BYTES];
+    char address[SKEIN_MSG_URL_BYTES];
+
+    /* A dialer's. */
+    struct skein_waitq ended;
+    bool was_connected;
+    bool was_useful; /* the last connection worked, so the backoff starts over */
+    bool sp_pair0;   /* the listener speaks version 0 of SP's pair protocol */
+    uint64_t previous_connection_id;
+};
+
+/* msg_explain - format a cause into @out_why, which may be NULL. **Returns** @error. */
+int msg_explain(int error, char *out_why, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/* msg_socket_wait - wait on @queue on behalf of the application. **Returns** 0; -SKEIN_EAGAIN for
+ * SKEIN_MSG_NOW; -SKEIN_ECLOSED, after which the caller must return without suspending; an error of
+ * skein_wait. */
+int msg_socket_wait(struct skein_msg_socket *socket, struct skein_waitq *queue,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* msg_socket_yield - let the writers run, unless the deadline is SKEIN_MSG_NOW. */
+void msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns);
+
+/* msg_socket_enter - keep the socket from being freed until msg_socket_leave and the caller's next
+ * suspension. */
+void msg_socket_enter(struct skein_msg_socket *socket);
+void msg_socket_leave(struct skein_msg_socket *socket);
+
+/* msg_shard_current - the state of this shard's sockets; NULL if none is open. */
+struct msg_shard *msg_shard_current(void);
+
+/* msg_endpoints_close - close every endpoint, and wait for the fibers of all connections. */
+void msg_endpoints_close(struct skein_msg_socket *socket);
+
+/* msg_patterns_match - whether a socket of @pattern can talk to one of @remote. */
+bool msg_patterns_match(enum skein_msg_pattern pattern, enum skein_msg_pattern remote);
+
+/* msg_stamp_us - the wall clock, read once in each turn of the shard. */
+static inline uint64_t
+msg_stamp_us(struct skein_msg_socket *socket)
+{
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (now_ns != socket->stamp_at_ns) {
+        socket->stamp_at_ns = now_ns;
+        socket->stamp_us = skein_wall_ns() / 1000;
+    }
+    return socket->stamp_us;
+}
+
+static inline uint64_t
+msg_after(uint64_t now_ns, uint64_t delay_ns)
+{
+    return delay_ns > SKEIN_NEVER - now_ns ? SKEIN_NEVER : now_ns + delay_ns;
+}
+
+static inline uint64_t
+msg_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline void
+msg_wake_all(struct skein_waitq *queue)
+{
+    if (MSG_UNLIKELY(!list_is_empty(&queue->waiters)))
+        skein_wake_all(queue);
+}
+
+#endif

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* tcp:// and ipc://, over the kernel's stream sockets. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "msg/socket.h"
+#include "msg/transport/builtin.h"
+#include "net/addr.h"
+#include "skein/dial.h"
+#include "skein/file.h"
+
+#define BACKLOG 4096
+#define KEEPALIVE_S_MIN 5
+#define KEEPALIVE_S_MAX 7200
+
+struct listener {
+    struct skein_acceptor acceptor;
+    struct skein_endpoint local;
+};
+
+static struct skein_net_options
+net_options_of(const struct skein_msg_place *place)
+{
+    struct skein_net_options defaults = {.backlog = BACKLOG, .replace_stale = true};
+    struct skein_net_options options =
+        place->options ? *(const struct skein_net_options *)place->options : defaults;
+    if (options.backlog <= 0)
+        options.backlog = BACKLOG;
+    return options;
+}
+
+/* Peers that have no heartbeats are watched by the kernel, unless the user has set that up. */
+static void
+keep_alive(const struct skein_msg_socket *socket, int handle)
+{
+    int64_t on = 0;
+    if (socket->options.heartbeat_ns == SKEIN_NEVER ||
+        skein_net_get(handle, SKEIN_SOCKET_KEEPALIVE, &on) < 0 || on)
+        return;
+    uint64_t period_s = socket->options.heartbeat_ns / MSG_SECOND;
+    period_s = period_s < KEEPALIVE_S_MIN ? KEEPALIVE_S_MIN : msg_min(period_s, KEEPALIVE_S_MAX);
+    const struct skein_socket_option options[] = {
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 3 * (int64_t)period_s},
+        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, (int64_t)period_s},
+        {SKEIN_SOCKET_KEEPALIVE_COUNT, 3},
+        {SKEIN_SOCKET_KEEPALIVE, 1}};
+    for (size_t i = 0; i < BASE_COUNT_OF(options); i++)
+        if (skein_net_set(handle, options[i].name, options[i].value) < 0)
+            return;
+}
+
+/* ---- listening ---- */
+
+static int
+open_listener(const struct skein_msg_place *place, struct skein_endpoint local, void **out_listener)
+{
+    struct skein_net_options options = net_options_of(place);
+    int handle = skein_net_listen(&local, &options);
+    if (handle < 0)
+        return handle;
+    int rc = local.is_unix ? 0 : skein_net_local(handle, &local);
+    if (rc < 0) {
+        skein_close(handle);
+        return rc;
+    }
+    if (!local.is_unix)
+        keep_alive(place->socket, handle); /* connections inherit it */
+    struct listener *listener = mem_zalloc(sizeof(*listener));
+    listener->local = local;
+    skein_acceptor_init(&listener->acceptor, handle, UINT32_MAX);
+    *out_listener = listener;
+    return 0;
+}
+
+static int
+socket_accept(void *arg, struct skein_stream **out_stream)
+{
+    struct listener *listener = arg;
+    int handle = skein_acceptor_accept(&listener->acceptor, NULL, SKEIN_NEVER);
+    if (handle < 0)
+        return handle;
+    skein_acceptor_release(&listener->acceptor); /* the messaging socket has its own limit */
+    *out_stream = skein_stream_from_socket(handle);
+    return 0;
+}
+
+static void
+socket_close(void *arg)
+{
+    struct listener *listener = arg;
+    if (listener->local.is_unix && listener->local.unix_addr.path[0] != '@')
+        (void)!skein_file_unlink(listener->local.unix_addr.path, 0);
+    skein_close(listener->acceptor.listener);
+    mem_free(listener);
+}
+
+/* ---- tcp ---- */
+
+static int
+tcp_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    char host[SKEIN_MSG_URL_BYTES] = "";
+    uint16_t port = 0;
+    int rc = skein_msg_address_split(place->address, host, &port, out_why);
+    if (rc == 0 && !place->listens && (port == 0 || !host[0] || strcmp(host, "*") == 0))
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "connecting needs a host and a port, as in 127.0.0.1:7000");
+    return rc;
+}
+
+static int
+dial_name(const struct skein_msg_place *place, const char *host, uint16_t port, char *out_why,
+          uint64_t deadline_ns)
+{
+    struct skein_dial_options options = SKEIN_DIAL_OPTIONS_INIT;
+    struct skein_dns *dns;
+    options.net = net_options_of(place);
+    int rc = msg_address_resolver(place->socket, &dns);
+    if (rc == 0)
+        rc = skein_dial_with(dns, host, port, &options, NULL, deadline_ns);
+    return rc == -SKEIN_ENOTFOUND ? msg_explain(rc, out_why, "the host name does not exist") : rc;
+}
+
+/* Dialing a closed local port again and again can end with the kernel choosing that very port. */
+static bool
+is_connected_to_itself(int handle)
+{
+    struct skein_endpoint local, remote;
+    return skein_net_local(handle, &local) == 0 && skein_net_peer(handle, &remote) == 0 &&
+           local.addr.port == remote.addr.port &&
+           memcmp(local.addr.ip, remote.addr.ip, sizeof(local.addr.ip)) == 0;
+}
+
+static int
+tcp_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
+            char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+{
+    char host[SKEIN_MSG_URL_BYTES] = "";
+    uint16_t port = 0;
+    int rc = skein_msg_address_split(place->address, host, &port, out_why);
+    if (rc < 0)
+        return rc;
+    struct skein_endpoint remote = {0};
+    struct skein_net_options options = net_options_of(place);
+    int handle = msg_address_is_literal(host, port, &remote.addr)
+                     ? skein_net_connect(&remote, &options, deadline_ns)
+                     : dial_name(place, host, port, out_why, deadline_ns);
+    if (handle < 0)
+        return handle;
+    if (is_connected_to_itself(handle)) {
+        skein_close(handle);
+        return -ECONNREFUSED;
+    }
+    keep_alive(place->socket, handle);
+    *out_stream = skein_stream_from_socket(handle);
+    return 0;
+}
+
+static int
+tcp_listen(const struct skein_msg_place *place, void **out_listener,
+           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_endpoint local = {0};
+    int rc = skein_msg_address_resolve(place, &local.addr, out_why,
+                                       skein_deadline_in(place->socket->options.handshake_ns));
+    if (rc == 0)
+        rc = open_listener(place, local, out_listener);
+    if (rc == 0)
+        net_addr_format(&((struct listener *)*out_listener)->local.addr, out_address);
+    return rc;
+}
+
+const struct skein_msg_transport msg_transport_tcp = {.scheme = "tcp",
+                                                      .check = tcp_check,
+                                                      .connect = tcp_connect,
+                                                      .listen = tcp_listen,
+                                                      .accept = socket_accept,
+                                                      .close = socket_close};
+
+/* ---- ipc ---- */
+
+static int
+ipc_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    size_t count = strlen(place->address);
+    if (count == 0 || count >= SKEIN_UNIX_PATH_BYTES)
+        return msg_explain(-SKEIN_EINVALID, out_why, "the path must have 1 to %d bytes",
+                           SKEIN_UNIX_PATH_BYTES - 1);
+    return 0;
+}
+
+static struct skein_endpoint
+ipc_endpoint(const struct skein_msg_place *place)
+{
+    struct skein_endpoint endpoint = {.is_unix = true};
+    snprintf(endpoint.unix_addr.path, sizeof(endpoint.unix_addr.path), "%s", place->address);
+    return endpoint;
+}
+
+static int
+ipc_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
+            char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+{
+    struct skein_endpoint remote = ipc_endpoint(place);
+    struct skein_net_options options = net_options_of(place);
+    return skein_stream_connect(out_stream, &remote, &options, deadline_ns);
+}
+
+static int
+ipc_listen(const struct skein_msg_place *place, void **out_listener,
+           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    return open_listener(place, ipc_endpoint(place), out_listener);
+}
+
+const struct skein_msg_transport msg_transport_ipc = {.scheme = "ipc",
+                                                      .sp_ipc_framing = true,
+                                                      .check = ipc_check,
+                                                      .connect = ipc_connect,
+                                                      .listen = ipc_listen,
+                                                      .accept = socket_accept,
+                                                      .close = socket_close};

@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_WIRE_DIALECT_H
+#define MSG_WIRE_DIALECT_H
+
+#include "msg/peer/peer.h"
+
+/* Each dialect turns messages into frames in a peer's send queue, and its input into messages. */
+
+/* A message on its way to one or more peers. */
+struct msg_outgoing {
+    const struct skein_msg *message;
+    size_t queued_bytes; /* an upper bound of its size in a send queue */
+    uint64_t stamp_us;
+    uint32_t id;          /* of a request, or the number of bytes at `route` */
+    bool is_error;        /* an error reply */
+    bool may_drop;        /* even under the blocking policy */
+    bool compress_tried;  /* the body is compressed once for all peers */
+    const uint8_t *route; /* of a reply in SP and ZMTP */
+    struct skein_bytes compressed;
+};
+
+/* Enough for the frames around one part, also with CURVE and a request's envelope. */
+#define MSG_FRAMING_BYTES 128
+
+/* msg_outgoing_init - measure @message. Afterwards call msg_outgoing_deinit, unless this fails.
+ * **Returns** 0; -SKEIN_ETOOBIG. */
+static inline int
+msg_outgoing_init(struct msg_outgoing *out, const struct skein_msg_socket *socket,
+                  const struct skein_msg *message)
+{
+    size_t bytes_max = socket->options.message_bytes_max;
+    size_t topic_bytes = socket->pattern == SKEIN_MSG_PUB ? message->topic.count : 0;
+    size_t bytes = message->body.count;
+    if (MSG_UNLIKELY(message->part_count >= SKEIN_MSG_PART_COUNT_MAX || bytes > bytes_max ||
+                     topic_bytes > SKEIN_MSG_TOPIC_BYTES_MAX))
+        return -SKEIN_ETOOBIG;
+    for (uint32_t i = 0; i < message->part_count; i++) {
+        if (message->parts[i].count > bytes_max - bytes)
+            return -SKEIN_ETOOBIG;
+        bytes += message->parts[i].count;
+    }
+    *out = (struct msg_outgoing){.message = message,
+                                 .queued_bytes =
+                                     bytes + topic_bytes +
+                                     MSG_FRAMING_BYTES * (1 + (size_t)message->part_count)};
+    return 0;
+}
+
+static inline void
+msg_outgoing_deinit(struct msg_outgoing *out)
+{
+    msg_unref(&out->compressed);
+}
+
+/* msg_topic_is_separate - false for a message that arrived in one piece, topic first, so that
+ * forwarding it does not repeat the topic. */
+static inline bool
+msg_topic_is_separate(const struct skein_msg *message)
+{
+    return message->topic.count > 0 && !(message->flags & SKEIN_MSG_TOPIC_IN_BODY);
+}
+
+/* msg_payload_bytes - the size of the body and the parts. */
+static inline size_t
+msg_payload_bytes(const struct skein_msg *message)
+{
+    size_t bytes = message->body.count;
+    for (uint32_t i = 0; i < message->part_count; i++)
+        bytes += message->parts[i].count;
+    return bytes;
+}
+
+/* The encoders return 0 or -SKEIN_ENOMEM, after which nothing was queued. */
+int msg_native_put(struct msg_peer *peer, struct msg_outgoing *out) SKEIN_MUST_CHECK;
+int msg_sp_put(struct msg_peer *peer, const struct msg_outgoing *out) SKEIN_MUST_CHECK;
+int msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out) SKEIN_MUST_CHECK;
+
+/* msg_peer_put - encode a message for a ready peer. The caller counts it and wakes the writer. */
+static inline int
+msg_peer_put(struct msg_peer *peer, struct msg_outgoing *out)
+{
+    if (peer->dialect == SKEIN_MSG_DIALECT_MSG)
+        return msg_native_put(peer, out);
+    return peer->dialect == SKEIN_MSG_DIALECT_SP ? msg_sp_put(peer, out) : msg_zmtp_put(peer, out);
+}
+
+/* msg_peer_send - msg_peer_put, counted and written. */
+static inline int
+msg_peer_send(struct msg_peer *peer, struct msg_outgoing *out)
+{
+    int rc = msg_peer_put(peer, out);
+    if (rc == 0) {
+        msg_peer_count_sent(peer);
+        msg_peer_wake_writer(peer);
+    }
+    return rc;
+}
+
+/*
+ * The decoders deliver the complete messages in peer->input while the budgets allow. If they stop
+ * for lack of bytes, they set need_bytes; otherwise it is 0. They fail the peer on bad input.
+ */
+void msg_native_consume(struct msg_peer *peer);
+void msg_sp_consume(struct msg_peer *peer);
+void msg_zmtp_consume(struct msg_peer *peer);
+
+/* msg_native_consume_split - if the input is exactly one header and @body is its body, deliver them
+ * and take over the reference. **Returns** whether it did. */
+bool msg_native_consume_split(struct msg_peer *peer, struct skein_bytes body);
+
+/* Greetings. @first is the byte that a listener has read. They return as msg_peer_meet. */
+int msg_native_greet(struct msg_peer *peer) SKEIN_MUST_CHECK;
+int msg_sp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
+int msg_zmtp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
+
+/* Subscription changes, at a SUB. */
+void msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count);
+void msg_zmtp_put_filter(struct msg_peer *peer, bool add, const void *prefix, size_t count);
+
+/* Probes that a peer without Skein's extensions answers. */
+void msg_native_put_ping(struct msg_peer *peer);
+void msg_zmtp_put_ping(struct msg_peer *peer);
+
+/* msg_sp_protocol - the WebSocket subprotocol of the side that listens. */
+const char *msg_sp_protocol(enum skein_msg_pattern pattern, bool listens);
+
+/* msg_zmtp_check - validate an endpoint's security options. **Returns** 0; -SKEIN_EINVALID. */
+int msg_zmtp_check(const struct skein_msg_zmtp_options *options, bool listens, char *out_why);
+
+/* msg_zmtp_supports - whether ZeroMQ has this pattern. */
+bool msg_zmtp_supports(enum skein_msg_pattern pattern);
+
+#endif

@@ -1,0 +1,437 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The msg dialect: the frames of msg-rs, and how two Skein peers agree on more. */
+#include <errno.h>
+
+#include "msg/pattern/pattern.h"
+#include "msg/peer/control.h"
+#include "msg/stats.h"
+#include "msg/wire/compress.h"
+
+/*
+ * A dialer offers the extensions in a frame that msg-rs accepts and ignores: a health check with a
+ * particular id, or the cancellation of a subscription that cannot exist.
+ */
+#define OFFER_ID UINT32_C(0x534b4e31) /* "SKN1" */
+#define OFFER_FILTER "MSG.SKEIN.1"
+#define OFFER_PREFIX_FILTER "MSG.SKEIN.1.prefix"
+#define SUBSCRIBE "MSG.SUB."
+#define UNSUBSCRIBE "MSG.UNSUB."
+
+#define CONTROL_BYTES_MAX 4096
+#define PART_HEADER_BYTES ((size_t)4)
+#define EXTENSION_FLAGS (FRAME_FLAG_PARTS | FRAME_FLAG_ERROR)
+
+static bool
+equals(const uint8_t *data, size_t count, const char *text)
+{
+    return count == strlen(text) && memcmp(data, text, count) == 0;
+}
+
+static bool
+starts_with(const uint8_t *data, size_t count, const char *text)
+{
+    return count >= strlen(text) && memcmp(data, text, strlen(text)) == 0;
+}
+
+/* ---- sending ---- */
+
+static inline int
+put_frame(struct msg_peer *peer, const struct msg_outgoing *out, unsigned flags,
+          const struct skein_bytes *body)
+{
+    const struct skein_bytes *topic = &out->message->topic;
+    bool publishes = peer->role == ROLE_PUBLISH;
+    size_t bytes = publishes ? FRAME_TOPIC_HEADER_BYTES + topic->count : FRAME_DATA_HEADER_BYTES;
+    uint8_t *header = msg_peer_append(peer, bytes, body, true);
+    if (MSG_UNLIKELY(!header))
+        return -SKEIN_ENOMEM;
+    if (publishes)
+        frame_copy(frame_put_topic(header, flags, topic->count, out->stamp_us, peer->sequence++,
+                                   body->count),
+                   topic->data, topic->count);
+    else
+        frame_put_data(header, FRAME_DATA, flags, out->id, body->count);
+    return 0;
+}
+
+static struct skein_bytes
+join_parts(struct msg_peer *peer, const struct skein_msg *message)
+{
+    size_t header_bytes = peer->extended ? PART_HEADER_BYTES : 0;
+    size_t bytes = msg_payload_bytes(message) + header_bytes * (1 + message->part_count);
+    struct skein_bytes joined = msg_buffer_alloc(peer->queue.buffers, bytes);
+    if (!joined.buf)
+        return joined;
+    uint8_t *at = msg_writable(joined);
+    for (uint32_t i = 0; i <= message->part_count; i++) {
+        const struct skein_bytes *part = i == 0 ? &message->body : &message->parts[i - 1];
+        if (peer->extended)
+            at = frame_store(at, part->count, PART_HEADER_BYTES);
+        at = frame_copy(at, part->data, part->count);
+    }
+    joined.count = bytes;
+    return joined;
+}
+
+static __attribute__((noinline)) int
+put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
+{
+    static const uint8_t snappy_ping[] = {4, 3 << 2, 'P', 'I', 'N', 'G'};
+    const struct skein_msg_options *options = &peer->socket->options;
+    const struct skein_msg *message = out->message;
+    unsigned flags = out->is_error && peer->extended ? FRAME_FLAG_ERROR : 0;
+    struct skein_bytes body = message->body, joined = {0};
+    if (message->part_count > 0) {
+        body = joined = join_parts(peer, message);
+        if (!joined.buf)
+            return -SKEIN_ENOMEM;
+        flags |= peer->extended ? FRAME_FLAG_PARTS : 0;
+        msg_unref(&out->compressed); /* it was made for another peer's way of joining */
+        out->compress_tried = false;
+    }
+    if (options->compression && body.count > options->compress_bytes_min && !out->compress_tried) {
+        out->compress_tried = true;
+        if (compress_encode(options->compression, options->compression_level, body.data, body.count,
+                            &out->compressed) < 0)
+            out->compressed = (struct skein_bytes){0};
+    }
+    if (out->compressed.buf) {
+        body = out->compressed;
+        flags |= options->compression;
+    } else if (peer->role == ROLE_ASK && !peer->extended && equals(body.data, body.count, "PING")) {
+        /* The server would take these four bytes for a health check, unless they are wrapped. */
+        body = skein_bytes_static(snappy_ping, sizeof(snappy_ping));
+        flags = COMPRESS_SNAPPY;
+    }
+    int rc = put_frame(peer, out, flags, &body);
+    msg_unref(&joined);
+    return rc;
+}
+
+int
+msg_native_put(struct msg_peer *peer, struct msg_outgoing *out)
+{
+    const struct skein_msg *message = out->message;
+    if (MSG_UNLIKELY(message->part_count > 0 || out->is_error ||
+                     peer->socket->options.compression ||
+                     (message->body.count == 4 && !peer->extended)))
+        return put_unusual(peer, out);
+    return put_frame(peer, out, 0, &message->body);
+}
+
+static void
+put_health_check(struct msg_peer *peer, uint32_t id, const char *text)
+{
+    uint8_t *frame = msg_peer_reserve(peer, FRAME_DATA_HEADER_BYTES + 4);
+    if (!frame)
+        return;
+    frame_put_data(frame, FRAME_DATA, 0, id, 4);
+    frame_copy(frame + FRAME_DATA_HEADER_BYTES, text, 4);
+}
+
+void
+msg_native_put_ping(struct msg_peer *peer)
+{
+    put_health_check(peer, 0, "PING");
+}
+
+void
+msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count)
+{
+    const char *verb = add ? SUBSCRIBE : UNSUBSCRIBE;
+    size_t topic_bytes = strlen(verb) + count;
+    uint8_t *frame = msg_peer_reserve(peer, FRAME_TOPIC_HEADER_BYTES + topic_bytes);
+    if (!frame)
+        return;
+    uint8_t *topic = frame_put_topic(frame, 0, topic_bytes, msg_stamp_us(peer->socket), 0, 0);
+    frame_copy(frame_copy(topic, verb, strlen(verb)), filter, count);
+}
+
+int
+msg_native_greet(struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    bool asks = socket->pattern == SKEIN_MSG_REQ;
+    if (!asks && socket->pattern != SKEIN_MSG_SUB) { /* msg-rs has no such listener */
+        msg_control_put_hello(peer);
+        msg_peer_wake_writer(peer);
+        return peer->error;
+    }
+    if (msg_peer_meet(peer, asks ? SKEIN_MSG_REP : SKEIN_MSG_PUB) < 0)
+        return peer->error;
+    if (peer->endpoint->options.no_extensions)
+        return msg_peer_ready(peer);
+    const char *filter = socket->options.prefix_topics ? OFFER_PREFIX_FILTER : OFFER_FILTER;
+    peer->control.offered = true;
+    if (asks)
+        put_health_check(peer, OFFER_ID, "PING");
+    else
+        msg_native_put_filter(peer, false, filter, strlen(filter));
+    msg_peer_wake_writer(peer);
+    /* A server recognizes a repeated request by the HELLO before it, so wait for its answer. */
+    return asks && socket->options.resend ? peer->error : msg_peer_ready(peer);
+}
+
+/* ---- receiving ---- */
+
+/* The first frame of a dialer that may be msg-rs. **Returns** whether it was an offer. */
+static bool
+on_first_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
+{
+    bool asks = frame->type == FRAME_DATA;
+    if (msg_peer_meet(peer, asks ? SKEIN_MSG_REQ : SKEIN_MSG_SUB) < 0)
+        return false;
+    bool prefixes =
+        !asks && equals(frame->topic, frame->topic_bytes, UNSUBSCRIBE OFFER_PREFIX_FILTER);
+    bool offer =
+        asks ? frame->id == OFFER_ID && equals(body, frame->body_bytes, "PING")
+             : prefixes || equals(frame->topic, frame->topic_bytes, UNSUBSCRIBE OFFER_FILTER);
+    if (offer && !peer->endpoint->options.no_extensions) {
+        peer->extended = true;
+        peer->control.prefixes = prefixes;
+        msg_control_put_hello(peer);
+        msg_peer_wake_writer(peer);
+    }
+    return msg_peer_ready(peer) == 0 && peer->extended;
+}
+
+static void
+on_filter(struct msg_peer *peer, const struct frame *frame)
+{
+    bool add = starts_with(frame->topic, frame->topic_bytes, SUBSCRIBE);
+    if (frame->body_bytes > 0 ||
+        (!add && !starts_with(frame->topic, frame->topic_bytes, UNSUBSCRIBE)))
+        return; /* as msg-rs does */
+    size_t skip = strlen(add ? SUBSCRIBE : UNSUBSCRIBE), count = frame->topic_bytes - skip;
+    enum topic_kind kind = peer->control.prefixes || count == 0 ? TOPIC_PREFIX : TOPIC_DOTTED;
+    msg_publisher_on_filter(peer, add, kind, frame->topic + skip, count);
+    peer->control.filter_count++;
+    msg_control_send_status(peer);
+}
+
+/* **Returns** whether the frame was a health check or its answer. */
+static bool
+on_health_check(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
+{
+    /* An idle REQ may send one before it has seen the HELLO. No request has the id 0 then. */
+    if (peer->role == ROLE_ANSWER && (!peer->extended || frame->id == 0) &&
+        equals(body, frame->body_bytes, "PING")) {
+        put_health_check(peer, 0, "PONG");
+        msg_peer_wake_writer(peer);
+        return true;
+    }
+    if (peer->role != ROLE_ASK || frame->id != 0 || !equals(body, frame->body_bytes, "PONG"))
+        return false;
+    msg_control_on_pong(peer);
+    if (peer->state == PEER_HANDSHAKE)
+        (void)!msg_peer_ready(peer);
+    return true;
+}
+
+/* **Returns** whether the frame is a message for the application. */
+static __attribute__((noinline)) bool
+on_unusual(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
+{
+    if (frame->type == FRAME_CONTROL) {
+        if (!peer->endpoint->place.listens || peer->state == PEER_HANDSHAKE || peer->extended)
+            msg_control_on_frame(peer, frame, body);
+        else
+            msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a control frame without an offer");
+        return false;
+    }
+    if (peer->state == PEER_HANDSHAKE && peer->endpoint->place.listens &&
+        on_first_frame(peer, frame, body))
+        return false;
+    if (peer->state == PEER_FAILED)
+        return false;
+    bool topical = peer->role == ROLE_PUBLISH || peer->role == ROLE_SUBSCRIBE;
+    if ((frame->type == FRAME_TOPIC) != topical || peer->socket->pattern == SKEIN_MSG_PUSH) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a frame of another pattern");
+        return false;
+    }
+    if (on_health_check(peer, frame, body))
+        return false;
+    if (peer->state == PEER_HANDSHAKE) {
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a message before its HELLO");
+        return false;
+    }
+    if (peer->role == ROLE_PUBLISH)
+        on_filter(peer, frame);
+    return peer->role != ROLE_PUBLISH;
+}
+
+static int
+split_parts(const struct skein_msg_socket *socket, struct skein_msg *message)
+{
+    const uint8_t *begin = message->body.data, *end = begin + message->body.count;
+    size_t count = 0;
+    for (const uint8_t *at = begin; at < end || count == 0; count++) {
+        size_t left = (size_t)(end - at);
+        if (left < PART_HEADER_BYTES || frame_load(at, 4) > left - PART_HEADER_BYTES)
+            return -SKEIN_ECORRUPT;
+        if (count == SKEIN_MSG_PART_COUNT_MAX)
+            return -SKEIN_ETOOBIG;
+        at += PART_HEADER_BYTES + frame_load(at, 4);
+    }
+    if (message->body.count - count * PART_HEADER_BYTES > socket->options.message_bytes_max)
+        return -SKEIN_ETOOBIG;
+    if (!msg_parts_open(message, count))
+        return -SKEIN_ENOMEM;
+    message->body.data = begin + PART_HEADER_BYTES;
+    message->body.count = frame_load(begin, 4);
+    for (const uint8_t *at = message->body.data + message->body.count; at < end;) {
+        size_t bytes = frame_load(at, 4);
+        msg_parts_add(message, at + PART_HEADER_BYTES, bytes);
+        at += PART_HEADER_BYTES + bytes;
+    }
+    return 0;
+}
+
+static size_t
+body_bytes_max(const struct msg_peer *peer, unsigned flags)
+{
+    return peer->socket->options.message_bytes_max +
+           (flags & FRAME_FLAG_PARTS ? PART_HEADER_BYTES * SKEIN_MSG_PART_COUNT_MAX : 0);
+}
+
+static int
+decode(struct msg_peer *peer, unsigned flags, struct skein_msg *message)
+{
+    unsigned kind = peer->extended ? flags & ~EXTENSION_FLAGS : flags;
+    if (kind != COMPRESS_NONE) {
+        struct skein_bytes plain;
+        int rc = compress_decode(kind, message->body.data, message->body.count,
+                                 body_bytes_max(peer, flags), &plain);
+        if (rc < 0)
+            return rc == -SKEIN_EFORMAT ? -SKEIN_ECORRUPT : rc;
+        msg_unref(&message->body);
+        message->body = plain;
+        message->internal.queued_bytes = (uint32_t)(sizeof(*message) + plain.count);
+    }
+    if ((flags & FRAME_FLAG_ERROR) && (peer->role == ROLE_ASK || peer->role == ROLE_PLAIN))
+        message->status = -EREMOTEIO;
+    return flags & FRAME_FLAG_PARTS ? split_parts(peer->socket, message) : 0;
+}
+
+/* A body that cannot be decoded costs only its message. **Returns** whether it could be. */
+static __attribute__((noinline)) bool
+decode_or_drop(struct msg_peer *peer, const struct frame *frame, struct skein_msg *message)
+{
+    int rc = decode(peer, frame->flags, message);
+    if (rc == 0)
+        return true;
+    msg_peer_refuse(peer, message,
+                    rc == -SKEIN_ECORRUPT ? SKEIN_MSG_DROP_MALFORMED : SKEIN_MSG_DROP_TOO_BIG);
+    if (peer->role == ROLE_ASK)
+        msg_requests_on_bad_reply(peer, frame->id, rc);
+    else if (peer->role == ROLE_ANSWER)
+        msg_replies_on_bad_request(peer, frame->id, rc);
+    return false;
+}
+
+/* Takes over the reference of @body. */
+static inline __attribute__((always_inline)) void
+on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes body,
+           uint64_t now_us)
+{
+    peer->control.read_count++;
+    if (peer->role == ROLE_SUBSCRIBE && peer->extended) {
+        if (MSG_UNLIKELY(frame->id != peer->sequence))
+            msg_subscriber_on_sequence(peer, frame->id);
+        peer->sequence++;
+    }
+    struct skein_msg *message = msg_inbox_begin(peer->socket, body);
+    if (MSG_UNLIKELY(frame->flags != 0)) {
+        struct frame copy = *frame; /* keeps the caller's in registers */
+        if (!decode_or_drop(peer, &copy, message))
+            return;
+    }
+    if (peer->role == ROLE_PLAIN) {
+        msg_peer_commit(peer, message);
+    } else if (peer->role == ROLE_SUBSCRIBE) {
+        message->topic = msg_view(peer->input.buffer.buf, frame->topic, frame->topic_bytes);
+        msg_stats_latency(peer, now_us > frame->stamp_us ? (now_us - frame->stamp_us) * 1000 : 0);
+        msg_subscriber_deliver(peer, message);
+    } else if (peer->role == ROLE_ASK) {
+        msg_requests_on_reply(peer, message, frame->id);
+    } else {
+        message->internal.route_bytes_or_id = frame->id;
+        if (MSG_UNLIKELY(peer->control.resends))
+            msg_replies_on_resendable(peer, message);
+        else
+            msg_peer_commit(peer, message);
+    }
+}
+
+static inline __attribute__((always_inline)) void
+on_frame(struct msg_peer *peer, const struct frame *frame, struct bytes_buf *buf,
+         const uint8_t *body, uint64_t now_us)
+{
+    bool usual = peer->state == PEER_READY && frame->body_bytes != 4 &&
+                 frame->type == (peer->role == ROLE_SUBSCRIBE ? FRAME_TOPIC : FRAME_DATA) &&
+                 peer->role != ROLE_PUBLISH && peer->socket->pattern != SKEIN_MSG_PUSH;
+    if (MSG_UNLIKELY(!usual)) {
+        struct frame copy = *frame;
+        if (!on_unusual(peer, &copy, body))
+            return;
+    }
+    on_message(peer, frame, msg_view(buf, body, frame->body_bytes), now_us);
+}
+
+static __attribute__((cold)) void
+on_bad_header(struct msg_peer *peer, uint8_t type, uint64_t body_bytes)
+{
+    if (type == FRAME_DATA || type == FRAME_TOPIC)
+        msg_peer_too_big(peer, body_bytes);
+    else if (type == FRAME_TOKEN)
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a token frame; it may require a token");
+    else if (type == 0x00 || type == 0xff)
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer seems to speak the %s dialect",
+                      type == 0 ? "sp" : "zmtp");
+    else
+        msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed frame of type 0x%02x", type);
+}
+
+void
+msg_native_consume(struct msg_peer *peer)
+{
+    struct msg_input *input = &peer->input;
+    uint64_t now_us = peer->role == ROLE_SUBSCRIBE ? msg_stamp_us(peer->socket) : 0;
+    input->need_bytes = 0;
+    while (peer->state != PEER_FAILED && msg_peer_may_read(peer)) {
+        struct frame frame = {0};
+        const uint8_t *at = input->at;
+        size_t count = (size_t)((uintptr_t)input->end - (uintptr_t)at);
+        enum frame_result result = frame_parse_msg(at, count, &frame);
+        if (MSG_UNLIKELY(result == FRAME_MALFORMED ||
+                         frame.body_bytes > (frame.type == FRAME_CONTROL
+                                                 ? CONTROL_BYTES_MAX
+                                                 : body_bytes_max(peer, frame.flags)))) {
+            on_bad_header(peer, frame.type, frame.body_bytes);
+            return;
+        }
+        size_t bytes = frame.header_bytes + frame.body_bytes;
+        if (count < bytes) {
+            input->need_bytes = bytes;
+            return;
+        }
+        input->at += bytes;
+        input->message_bytes = bytes;
+        on_frame(peer, &frame, input->buffer.buf, at + frame.header_bytes, now_us);
+    }
+}
+
+bool
+msg_native_consume_split(struct msg_peer *peer, struct skein_bytes body)
+{
+    struct msg_input *input = &peer->input;
+    struct frame frame = {0};
+    size_t count = (size_t)(input->end - input->at);
+    if (frame_parse_msg(input->at, count, &frame) != FRAME_PARSED || frame.header_bytes != count ||
+        frame.body_bytes != body.count)
+        return false;
+    input->at = input->end;
+    on_frame(peer, &frame, body.buf, body.data, msg_stamp_us(peer->socket));
+    msg_unref(&body);
+    return true;
+}
