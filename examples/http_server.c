@@ -9,6 +9,7 @@
  *     curl localhost:8080/echo -d anything      anything
  *     curl localhost:8080/hello/you             hello, you
  *     curl localhost:8080/metrics
+ *     ws://localhost:8080/ws                    a WebSocket echo
  */
 #include <stdio.h>
 #include <string.h>
@@ -16,6 +17,7 @@
 #include "skein/http.h"
 #include "skein/http_middleware.h"
 #include "skein/tls.h"
+#include "skein/websocket.h"
 
 static int
 hello(struct skein_http_exchange *x, void *arg)
@@ -41,12 +43,30 @@ echo(struct skein_http_exchange *x, void *arg)
     return rc < 0 ? rc : skein_http_reply(x, 200, "application/octet-stream", body, bytes);
 }
 
+static int
+echo_messages(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_ws_options options = SKEIN_WS_OPTIONS_INIT;
+    options.message_bytes_max = 16 << 20;
+    struct skein_ws *ws;
+    struct skein_ws_message m;
+    int rc = skein_ws_accept(x, &options, &ws);
+    if (rc < 0)
+        return rc;
+    while (skein_ws_recv(ws, &m, SKEIN_NEVER) == 0 &&
+           skein_ws_send(ws, m.type, m.data, m.count, SKEIN_NEVER) == 0)
+        continue;
+    skein_ws_close(ws, skein_deadline_in(1000000000));
+    return 0;
+}
+
 static bool
 add_routes(struct skein_http_router *router)
 {
     return skein_http_route(router, "GET", "/", hello, NULL) == 0 &&
            skein_http_route(router, "GET", "/hello/:name", greet, NULL) == 0 &&
            skein_http_route(router, "POST", "/echo", echo, NULL) == 0 &&
+           skein_http_route(router, "GET", "/ws", echo_messages, NULL) == 0 &&
            skein_http_route(router, "GET", "/metrics", skein_http_serve_metrics, NULL) == 0;
 }
 

@@ -21,7 +21,7 @@ foreach e : ['03_parallel_hash', '05_worker_pool']
 endforeach
 
 http_examples = {}
-foreach e : ['http_hello', 'http_server', 'http_proxy']
+foreach e : ['http_hello', 'http_server', 'http_proxy', 'websocket_chat']
   http_examples += {e: executable(e, e + '.c', include_directories: example_inc, dependencies: http)}
   install_data(e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
 endforeach
@@ -54,3 +54,7 @@ foreach e : ['tls_echo', 'tls_mutual']
   example_tls += executable(e, e + '.c', include_directories: example_inc, dependencies: tls)
   install_data(e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
 endforeach
+
+if have_http2
+  subdir('grpc')
+endif

@@ -21,6 +21,10 @@ if build_tests
     subdir('tls')
   endif
   subdir('packaging')
+  subdir('websocket')
+  if have_http2
+    subdir('rpc')
+  endif
 
   # Every option has a reader, and the check would notice one that has none.
   foreach name, flags : {'options': [], 'options_self_test': ['--self-test']}

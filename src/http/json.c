@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* JSON bodies, through jansson. */
+#include "http/json.h"
+
 #include <errno.h>
 
 #include "http/exchange.h"
@@ -27,9 +29,8 @@ tree_bytes(const char *text, size_t bytes)
     return values * EXPANSION + bytes;
 }
 
-/* jansson recurses for each level, and a fiber's stack is small. */
-static bool
-is_shallow(const char *text, size_t bytes)
+bool
+http_json_is_shallow(const char *text, size_t bytes)
 {
     const int depth_max = 128;
     int depth = 0;
@@ -61,7 +62,7 @@ skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64
     }
     if (tree_bytes(text, bytes) > x->budget->bytes_max - x->budget->used_bytes)
         return -SKEIN_ETOOBIG;
-    if (!is_shallow(text, bytes))
+    if (!http_json_is_shallow(text, bytes))
         return -SKEIN_EINVALID;
     *out_value = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
     return *out_value ? 0 : -SKEIN_EINVALID;

@@ -11,6 +11,8 @@ http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', '
   'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
   'server/server.c', 'server/auth.c', 'server/files.c', 'server/limiter.c', 'server/negotiate.c',
   'client/client.c', 'client/fetch.c', 'client/origin.c', 'client/resolve.c')
+http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension.c', 'ws/frame.c',
+  'ws/group.c', 'ws/handshake.c', 'ws/send.c', 'ws/stream.c')
 http_args = []
 if have_http2
   http_sources += files('h2/events.c', 'h2/session.c', 'h2/stream.c')

@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The life of a connection, and its receiving half. */
+#include "http/ws/conn.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/fiber/expire.h"
+
+/* fiber_expire needs a deadline, however distant. */
+#define WAIT_NS_MAX (UINT64_C(86400) * 1000000000)
+
+struct skein_ws *
+ws_open(struct skein_stream *stream, const struct skein_ws_options *options,
+        const struct ws_agreement *agreement)
+{
+    struct skein_ws *ws = mem_alloc(sizeof(*ws));
+    memset(ws, 0, offsetof(struct skein_ws, input));
+    ws->shard = skein_shard_current();
+    ws->stream = stream;
+    ws->options = *options;
+    ws->options.protocols = ws->options.origins = NULL;
+    ws->is_client = agreement->is_client;
+    ws->protocol = agreement->protocol ? mem_strdup(agreement->protocol) : NULL;
+    ws->decoder = (struct ws_decoder){.masked = !agreement->is_client,
+                                      .compression = agreement->compression,
+                                      .keeps_context = agreement->peer_keeps_context,
+                                      .message_bytes_max = options->message_bytes_max};
+    /* zlib cannot compress with a window of 8 bits. */
+    if (agreement->compression && agreement->window_bits != 8)
+        ws->window_bits = agreement->window_bits ? agreement->window_bits : 15;
+    ws->silent_since_ns = skein_now_ns();
+    list_init(&ws->memberships);
+    list_init(&ws->queue.frames);
+    list_init(&ws->held.frames);
+    skein_scope_init(&ws->writer);
+    skein_waitq_init(&ws->drained);
+    return ws;
+}
+
+void
+ws_fail(struct skein_ws *ws, int rc)
+{
+    skein_assert(rc < 0);
+    if (ws->failure == 0)
+        ws->failure = rc;
+    if (ws->reader)
+        fiber_expire(ws->reader);
+    skein_wake_all(&ws->drained);
+}
+
+int
+skein_ws_ping(struct skein_ws *ws)
+{
+    OWNER_CHECK(ws->shard);
+    if (ws->failure < 0 || ws->close_queued)
+        return ws->failure < 0 ? ws->failure : -SKEIN_ECLOSED;
+    uint64_t now_ns = skein_now_ns();
+    ws_queue_control(ws, WS_PING, &now_ns, sizeof(now_ns));
+    return ws->failure;
+}
+
+static void
+on_silence(struct skein_ws *ws)
+{
+    if (ws->probed)
+        ws_fail(ws, -ETIMEDOUT);
+    else
+        (void)!skein_ws_ping(ws);
+    ws->probed = true;
+    ws->silent_since_ns = skein_now_ns();
+}
+
+/* One read. Returns an error only if the caller's wait is over; the connection's is in `failure`.
+ */
+static int
+receive(struct skein_ws *ws, uint64_t deadline_ns)
+{
+    uint64_t ping_ns = ws->options.ping_ns;
+    bool pings = ping_ns > 0 && ping_ns <= WAIT_NS_MAX;
+    uint64_t own_ns = pings ? ws->silent_since_ns + ping_ns : skein_deadline_in(WAIT_NS_MAX);
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    struct skein_deadline own;
+    skein_deadline_push(&own, own_ns);
+    ws->reader = skein_fiber_self();
+    ssize_t n = skein_stream_read(ws->stream, ws->input, sizeof(ws->input),
+                                  own_ns < deadline_ns ? own_ns : deadline_ns);
+    ws->reader = NULL;
+    skein_deadline_pop(&own);
+    if (n > 0) {
+        ws->input_at = ws->input;
+        ws->input_count = (size_t)n;
+        ws->silent_since_ns = skein_now_ns();
+        ws->probed = false;
+    } else if (n == -SKEIN_ECANCELED) {
+        return -SKEIN_ECANCELED;
+    } else if (n != -SKEIN_ETIMEDOUT) {
+        ws_fail(ws, n < 0 ? (int)n : -SKEIN_EEOF);
+    } else if (ws->failure == 0 && deadline_ns < own_ns) {
+        return -SKEIN_ETIMEDOUT;
+    } else if (ws->failure == 0 && pings) {
+        on_silence(ws);
+    }
+    return 0;
+}
+
+static void
+on_control(struct skein_ws *ws, const struct ws_event *event)
+{
+    uint64_t sent_ns;
+    if (event->opcode == WS_PING) {
+        ws_queue_control(ws, WS_PONG, event->data, event->count);
+    } else if (event->opcode == WS_CLOSE) {
+        ws->close_code = event->count ? event->data[0] << 8 | event->data[1] : SKEIN_WS_NO_CODE;
+        if (event->count > 2)
+            memcpy(ws->close_reason, event->data + 2, event->count - 2);
+        if (!ws->half_close)
+            ws_queue_close(ws, event->count ? ws->close_code : SKEIN_WS_NORMAL, NULL);
+    } else if (event->count == sizeof(sent_ns)) {
+        memcpy(&sent_ns, event->data, sizeof(sent_ns));
+        if (sent_ns <= ws->silent_since_ns)
+            ws->round_trip_ns = ws->silent_since_ns - sent_ns;
+    }
+}
+
+int
+skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t deadline_ns)
+{
+    OWNER_CHECK(ws->shard);
+    skein_assert(ws->reader == NULL);
+    while (ws->close_code == 0 && ws->failure == 0) {
+        struct ws_event event;
+        int rc = ws_decoder_feed(&ws->decoder, &ws->input_at, &ws->input_count, &event);
+        if (rc < 0) {
+            ws_queue_close(ws, ws->decoder.close_code, NULL);
+            ws_fail(ws, rc);
+        } else if (rc == 0) {
+            if ((rc = receive(ws, deadline_ns)) < 0)
+                return rc;
+        } else if (event.opcode >= WS_CLOSE) {
+            on_control(ws, &event);
+        } else {
+            *out_message = (struct skein_ws_message){(enum skein_ws_type)event.opcode,
+                                                     (const char *)event.data, event.count};
+            return 0;
+        }
+    }
+    return ws->close_code ? -SKEIN_ECLOSED : ws->failure;
+}
+
+/* Closing a socket with unread bytes resets it, and the peer may then miss our close frame. */
+static void
+linger(struct skein_ws *ws, uint64_t deadline_ns)
+{
+    if (skein_stream_shutdown(ws->stream, deadline_ns) < 0)
+        return;
+    while (skein_now_ns() < deadline_ns &&
+           skein_stream_read(ws->stream, ws->input, sizeof(ws->input), deadline_ns) > 0)
+        continue;
+}
+
+void
+skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
+{
+    if (!ws)
+        return;
+    OWNER_CHECK(ws->shard);
+    struct skein_ws_message ignored;
+    ws_leave_groups(ws);
+    ws_queue_close(ws, skein_cancelled() ? SKEIN_WS_GOING_AWAY : SKEIN_WS_NORMAL, NULL);
+    skein_yield(); /* the writer gets one turn, also if the deadline has passed */
+    while (skein_now_ns() < deadline_ns && skein_ws_recv(ws, &ignored, deadline_ns) == 0)
+        continue;
+    bool peer_reads = ws->failure == 0 || ws->decoder.close_code != 0;
+    if (peer_reads && ws_queue_drain(ws, deadline_ns) == 0 && ws->decoder.close_code != 0)
+        linger(ws, deadline_ns);
+    skein_scope_cancel(&ws->writer);
+    skein_scope_join(&ws->writer);
+    skein_stream_close(ws->stream);
+    ws_queue_clear(&ws->queue);
+    ws_queue_clear(&ws->held);
+    ws_decoder_deinit(&ws->decoder);
+    mem_free(ws->protocol);
+    mem_free(ws);
+}
+
+void
+skein_ws_info(const struct skein_ws *ws, struct skein_ws_info *out_info)
+{
+    OWNER_CHECK(ws->shard);
+    *out_info = (struct skein_ws_info){.protocol = ws->protocol,
+                                       .compressed = ws->decoder.compression,
+                                       .close_code = ws->close_code,
+                                       .close_reason = ws->close_reason,
+                                       .queued_bytes = ws->queue.bytes + ws->held.bytes,
+                                       .round_trip_ns = ws->round_trip_ns};
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HTTP_WS_CONN_H
+#define HTTP_WS_CONN_H
+
+#include "base/list.h"
+#include "core/owner.h"
+#include "http/ws/decoder.h"
+#include "skein/fiber.h"
+#include "skein/websocket.h"
+
+/*
+ * An open connection. The user's fiber reads the stream. Senders only queue complete frames, which
+ * a fiber writes that exists while the queue is not empty. So a timeout never leaves half a frame
+ * on the wire, and answering a ping never blocks the reader.
+ */
+
+#define WS_INPUT_BYTES ((size_t)16 << 10)
+
+struct ws_queue {
+    struct skein_list frames; /* struct ws_queued */
+    size_t bytes;             /* including the records of the frames */
+};
+
+/* What the opening handshake settled. */
+struct ws_agreement {
+    bool is_client;
+    const char *protocol; /* borrowed; may be NULL */
+    bool compression, peer_keeps_context;
+    int window_bits; /* that the peer can decompress; 0 means 15 */
+};
+
+struct skein_ws {
+    struct skein_shard *shard;
+    struct skein_stream *stream;
+    struct skein_ws_options options; /* without the lists */
+    bool is_client;
+    bool half_close; /* the peer's close frame is not answered until we shut down */
+    char *protocol;
+    int failure;
+    struct skein_list memberships;
+
+    struct ws_decoder decoder;
+    struct skein_fiber *reader; /* while it waits for the stream */
+    uint8_t *input_at;
+    size_t input_count;
+    uint64_t silent_since_ns; /* when bytes last came, or a ping was sent for lack of them */
+    bool probed;              /* such a ping is unanswered */
+    uint64_t round_trip_ns;
+    int close_code;
+    char close_reason[WS_CONTROL_BYTES_MAX];
+
+    int window_bits; /* for compressing; 0: send uncompressed */
+    struct ws_queue queue;
+    struct ws_queue held;    /* messages that wait for the end of a fragmented one */
+    uint8_t fragment_opcode; /* of that message; 0: there is none */
+    struct utf8_state fragment_utf8;
+    bool close_queued, writing, write_failed;
+    struct skein_scope writer;
+    struct skein_waitq drained;
+
+    uint8_t input[WS_INPUT_BYTES];
+};
+
+/* ws_open - a connection that owns @stream. */
+struct skein_ws *ws_open(struct skein_stream *stream, const struct skein_ws_options *options,
+                         const struct ws_agreement *agreement);
+/* ws_fail - record the first failure, and wake every fiber that waits in a call. */
+void ws_fail(struct skein_ws *ws, int rc);
+
+/* ws_message_valid - whether a user may send this as a complete message. */
+bool ws_message_valid(enum skein_ws_type type, const void *data, size_t count);
+/* ws_encode - a frame as this connection sends it; without a buffer if memory ran out. */
+struct bytes ws_encode(const struct skein_ws *ws, uint8_t first, const void *data, size_t count,
+                       int window_bits);
+/* ws_has_room - whether a message of @count bytes may be queued now. */
+bool ws_has_room(const struct skein_ws *ws, size_t count);
+/* ws_queue_message - queue a complete message, taking the reference. Returns 0 or the failure. */
+int ws_queue_message(struct skein_ws *ws, struct bytes frame);
+/* ws_queue_control - queue a ping or a pong, unless the peer has stopped reading. */
+void ws_queue_control(struct skein_ws *ws, enum ws_opcode opcode, const void *data, size_t count);
+/* ws_queue_close - queue our close frame, unless that was done. */
+void ws_queue_close(struct skein_ws *ws, int code, const char *reason);
+/* ws_queue_drain - wait until the writer has ended. Returns 0 or an error of skein_wait. */
+int ws_queue_drain(struct skein_ws *ws, uint64_t deadline_ns);
+void ws_queue_clear(struct ws_queue *queue);
+
+/* ws_leave_groups - remove the connection from all its groups. */
+void ws_leave_groups(struct skein_ws *ws);
+
+#endif

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/ws/frame.h"
+
+#include <string.h>
+
+#include "http/ws/deflate.h"
+
+void
+ws_mask(uint8_t *to, const uint8_t *from, size_t count, const uint8_t mask[4], uint64_t offset)
+{
+    uint8_t turned[8];
+    uint64_t wide, word;
+    for (size_t i = 0; i < 8; i++)
+        turned[i] = mask[(offset + i) % 4];
+    memcpy(&wide, turned, 8);
+    size_t at = 0;
+    for (; at + 8 <= count; at += 8) {
+        memcpy(&word, from + at, 8);
+        word ^= wide;
+        memcpy(to + at, &word, 8);
+    }
+    for (; at < count; at++)
+        to[at] = from[at] ^ turned[at % 8];
+}
+
+struct bytes
+ws_frame_encode(uint8_t first, const void *data, size_t count, const uint8_t *mask, int window_bits)
+{
+    struct bytes_buf *buf = bytes_try_new(WS_HEADER_BYTES_MAX + count);
+    if (!buf)
+        return (struct bytes){0};
+    /* The payload goes in first, because the size of the header depends on its size. */
+    uint8_t *payload = buf->data + WS_HEADER_BYTES_MAX;
+    size_t packed = window_bits ? ws_deflate(data, count, window_bits, payload) : 0;
+    if (packed > 0) {
+        first |= WS_COMPRESSED;
+        data = payload;
+        count = packed;
+    }
+    if (mask)
+        ws_mask(payload, data, count, mask, 0);
+    else if (count > 0 && packed == 0)
+        memcpy(payload, data, count);
+    size_t length_bytes = count < 126 ? 0 : count <= UINT16_MAX ? 2 : 8;
+    uint8_t *header = payload - (mask ? 4 : 0) - length_bytes - 2;
+    header[0] = first;
+    header[1] = (uint8_t)((mask ? 0x80 : 0) | (length_bytes == 0   ? count
+                                               : length_bytes == 2 ? 126
+                                                                   : 127));
+    for (size_t i = 0; i < length_bytes; i++)
+        header[2 + i] = (uint8_t)((uint64_t)count >> (8 * (length_bytes - 1 - i)));
+    if (mask)
+        memcpy(payload - 4, mask, 4);
+    return (struct bytes){.buf = buf, .data = header, .count = (size_t)(payload - header) + count};
+}
+
+bool
+ws_close_code_valid(int code)
+{
+    return (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) ||
+           (code >= 3000 && code <= 4999);
+}

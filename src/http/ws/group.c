@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Broadcast to a group of connections. */
+#include <errno.h>
+
+#include "base/mem.h"
+#include "http/ws/conn.h"
+
+struct skein_ws_group {
+    struct skein_shard *shard;
+    struct skein_list members;
+    uint64_t dropped_count;
+};
+
+struct membership {
+    struct skein_list group_link, ws_link;
+    struct skein_ws_group *group;
+    struct skein_ws *ws;
+};
+
+static void
+end_membership(struct membership *membership)
+{
+    list_remove(&membership->group_link);
+    list_remove(&membership->ws_link);
+    mem_free(membership);
+}
+
+static struct membership *
+find(const struct skein_ws_group *group, struct skein_ws *ws)
+{
+    list_for_each (link, &ws->memberships)
+        if (LIST_ENTRY(link, struct membership, ws_link)->group == group)
+            return LIST_ENTRY(link, struct membership, ws_link);
+    return NULL;
+}
+
+struct skein_ws_group *
+skein_ws_group_open(void)
+{
+    struct skein_ws_group *group = mem_zalloc(sizeof(*group));
+    group->shard = skein_shard_current();
+    list_init(&group->members);
+    return group;
+}
+
+void
+skein_ws_group_close(struct skein_ws_group *group)
+{
+    if (!group)
+        return;
+    OWNER_CHECK(group->shard);
+    list_for_each_safe (link, &group->members)
+        end_membership(LIST_ENTRY(link, struct membership, group_link));
+    mem_free(group);
+}
+
+void
+skein_ws_group_join(struct skein_ws_group *group, struct skein_ws *ws)
+{
+    OWNER_CHECK(group->shard);
+    OWNER_CHECK(ws->shard);
+    if (find(group, ws))
+        return;
+    struct membership *membership = mem_alloc(sizeof(*membership));
+    *membership = (struct membership){.group = group, .ws = ws};
+    list_push_back(&group->members, &membership->group_link);
+    list_push_back(&ws->memberships, &membership->ws_link);
+}
+
+void
+skein_ws_group_leave(struct skein_ws_group *group, struct skein_ws *ws)
+{
+    OWNER_CHECK(group->shard);
+    struct membership *membership = find(group, ws);
+    if (membership)
+        end_membership(membership);
+}
+
+void
+ws_leave_groups(struct skein_ws *ws)
+{
+    list_for_each_safe (link, &ws->memberships)
+        end_membership(LIST_ENTRY(link, struct membership, ws_link));
+}
+
+ssize_t
+skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const void *data,
+                   size_t count)
+{
+    OWNER_CHECK(group->shard);
+    if (!ws_message_valid(type, data, count))
+        return -SKEIN_EINVALID;
+    struct bytes shared[16] = {0}; /* by the window that a member allows */
+    ssize_t reached_count = 0;
+    list_for_each (link, &group->members) {
+        struct skein_ws *ws = LIST_ENTRY(link, struct membership, group_link)->ws;
+        if (ws->failure < 0 || ws->close_queued)
+            continue;
+        if (!ws_has_room(ws, count)) {
+            group->dropped_count++;
+            ws_fail(ws, -ENOBUFS);
+            skein_scope_cancel(&ws->writer);
+            continue;
+        }
+        /* A client masks each frame with a key of its own. */
+        struct bytes *cached = ws->is_client ? NULL : &shared[ws->window_bits];
+        struct bytes frame = cached && cached->buf
+                                 ? bytes_ref(*cached)
+                                 : ws_encode(ws, WS_FINAL | type, data, count, ws->window_bits);
+        if (cached && !cached->buf)
+            *cached = bytes_ref(frame);
+        reached_count += ws_queue_message(ws, frame) == 0;
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(shared); i++)
+        bytes_unref(&shared[i]);
+    return reached_count;
+}
+
+uint64_t
+skein_ws_group_dropped_count(const struct skein_ws_group *group)
+{
+    return group->dropped_count;
+}

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The sending half of a connection: its queue of frames and the fiber that writes them. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "http/ws/conn.h"
+
+#define WRITE_FRAMES_MAX 64
+#define WRITE_BYTES_MAX ((size_t)256 << 10)
+/* Control frames may exceed the limit of the queue by this much. */
+#define CONTROL_SLACK_BYTES ((size_t)64 << 10)
+
+struct ws_queued {
+    struct skein_list link;
+    struct bytes frame; /* what is left of it */
+};
+
+/* Drops the first @count bytes. */
+static void
+consume(struct ws_queue *queue, size_t count)
+{
+    while (count > 0 && !list_is_empty(&queue->frames)) {
+        struct ws_queued *first = LIST_ENTRY(queue->frames.next, struct ws_queued, link);
+        size_t taken = count < first->frame.count ? count : first->frame.count;
+        first->frame.data += taken;
+        first->frame.count -= taken;
+        queue->bytes -= taken;
+        count -= taken;
+        if (first->frame.count > 0)
+            return;
+        queue->bytes -= sizeof(*first);
+        list_remove(&first->link);
+        bytes_unref(&first->frame);
+        mem_free(first);
+    }
+}
+
+void
+ws_queue_clear(struct ws_queue *queue)
+{
+    consume(queue, SIZE_MAX);
+    skein_assert(queue->bytes == 0);
+}
+
+static int
+write_some(struct skein_ws *ws)
+{
+    struct iovec iov[WRITE_FRAMES_MAX];
+    int count = 0;
+    size_t bytes = 0;
+    list_for_each (link, &ws->queue.frames) {
+        struct bytes frame = LIST_ENTRY(link, struct ws_queued, link)->frame;
+        size_t piece =
+            frame.count < WRITE_BYTES_MAX - bytes ? frame.count : WRITE_BYTES_MAX - bytes;
+        iov[count++] = (struct iovec){(void *)(uintptr_t)frame.data, piece};
+        bytes += piece;
+        if (count == WRITE_FRAMES_MAX || bytes == WRITE_BYTES_MAX)
+            break;
+    }
+    int rc = skein_stream_writev(ws->stream, iov, count, skein_deadline_in(ws->options.write_ns));
+    consume(&ws->queue, bytes);
+    return rc;
+}
+
+static void
+write_queue(void *arg)
+{
+    struct skein_ws *ws = arg;
+    int rc = 0;
+    while (rc == 0 && !list_is_empty(&ws->queue.frames)) {
+        rc = write_some(ws);
+        skein_wake_all(&ws->drained);
+    }
+    ws->writing = false;
+    if (rc == 0)
+        return;
+    ws->write_failed = true;
+    ws_queue_clear(&ws->queue);
+    /* The peer's last messages and its close frame may still be waiting to be read. */
+    if (rc != -EPIPE && rc != -ECONNRESET)
+        ws_fail(ws, rc == -SKEIN_ETIMEDOUT ? -ETIMEDOUT : rc);
+}
+
+static int
+push(struct skein_ws *ws, struct ws_queue *queue, struct bytes frame)
+{
+    if (!frame.buf) {
+        ws_fail(ws, -SKEIN_ENOMEM);
+        return ws->failure;
+    }
+    if (ws->write_failed) {
+        bytes_unref(&frame);
+        return -EPIPE;
+    }
+    struct ws_queued *queued = mem_zalloc(sizeof(*queued));
+    queued->frame = frame;
+    list_push_back(&queue->frames, &queued->link);
+    queue->bytes += sizeof(*queued) + frame.count;
+    if (ws->writing || queue != &ws->queue)
+        return 0;
+    int rc = skein_spawn(&ws->writer, "ws-write", write_queue, ws, SKEIN_STACK_SMALL);
+    ws->writing = rc == 0;
+    if (rc < 0)
+        ws_fail(ws, -SKEIN_ENOMEM);
+    return ws->failure;
+}
+
+struct bytes
+ws_encode(const struct skein_ws *ws, uint8_t first, const void *data, size_t count, int window_bits)
+{
+    uint8_t mask[4];
+    if (ws->is_client)
+        skein_entropy(mask, sizeof(mask));
+    return ws_frame_encode(first, data, count, ws->is_client ? mask : NULL, window_bits);
+}
+
+void
+ws_queue_control(struct skein_ws *ws, enum ws_opcode opcode, const void *data, size_t count)
+{
+    if (ws->close_queued)
+        return;
+    /* One large message may exceed the limit by itself, and must not silence our pongs. */
+    size_t behind = ws->queue.bytes;
+    if (!list_is_empty(&ws->queue.frames))
+        behind -= LIST_ENTRY(ws->queue.frames.next, struct ws_queued, link)->frame.count;
+    if (behind < CONTROL_SLACK_BYTES || behind - CONTROL_SLACK_BYTES < ws->options.queue_bytes_max)
+        push(ws, &ws->queue, ws_encode(ws, WS_FINAL | opcode, data, count, 0));
+}
+
+void
+ws_queue_close(struct skein_ws *ws, int code, const char *reason)
+{
+    uint8_t body[WS_CONTROL_BYTES_MAX + 1] = {(uint8_t)(code >> 8), (uint8_t)code};
+    size_t length = reason ? strlen(reason) : 0;
+    skein_assert(2 + length <= WS_CONTROL_BYTES_MAX);
+    if (ws->close_queued || ws->failure < 0)
+        return;
+    if (reason)
+        memcpy(body + 2, reason, length + 1);
+    push(ws, &ws->queue, ws_encode(ws, WS_FINAL | WS_CLOSE, body, 2 + length, 0));
+    ws->close_queued = true;
+    skein_wake_all(&ws->drained);
+}
+
+static bool
+fits(const struct skein_ws *ws, size_t queued_bytes, size_t count)
+{
+    size_t limit = ws->options.queue_bytes_max;
+    return queued_bytes == 0 || (queued_bytes <= limit && count <= limit - queued_bytes);
+}
+
+bool
+ws_has_room(const struct skein_ws *ws, size_t count)
+{
+    return fits(ws, ws->queue.bytes + ws->held.bytes, count);
+}
+
+int
+ws_queue_message(struct skein_ws *ws, struct bytes frame)
+{
+    return push(ws, ws->fragment_opcode ? &ws->held : &ws->queue, frame);
+}
+
+/* A fragment does not count the messages held behind it, because they wait for its end. */
+static int
+wait_for_room(struct skein_ws *ws, size_t count, bool is_fragment, uint64_t deadline_ns)
+{
+    for (;;) {
+        if (ws->failure < 0)
+            return ws->failure;
+        if (ws->close_queued || ws->write_failed)
+            return ws->close_queued ? -SKEIN_ECLOSED : -EPIPE;
+        if (is_fragment ? fits(ws, ws->queue.bytes, count) : ws_has_room(ws, count))
+            return 0;
+        int rc = deadline_ns == 0 ? -SKEIN_ETIMEDOUT : skein_wait(&ws->drained, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+}
+
+bool
+ws_message_valid(enum skein_ws_type type, const void *data, size_t count)
+{
+    return type == SKEIN_WS_BINARY || (type == SKEIN_WS_TEXT && utf8_valid(data, count));
+}
+
+int
+skein_ws_send(struct skein_ws *ws, enum skein_ws_type type, const void *data, size_t count,
+              uint64_t deadline_ns)
+{
+    OWNER_CHECK(ws->shard);
+    if (!ws_message_valid(type, data, count))
+        return -SKEIN_EINVALID;
+    int rc = wait_for_room(ws, count, false, deadline_ns);
+    return rc < 0
+               ? rc
+               : ws_queue_message(ws, ws_encode(ws, WS_FINAL | type, data, count, ws->window_bits));
+}
+
+int
+skein_ws_send_fragment(struct skein_ws *ws, enum skein_ws_type type, const void *data, size_t count,
+                       bool last, uint64_t deadline_ns)
+{
+    OWNER_CHECK(ws->shard);
+    int rc = wait_for_room(ws, count, true, deadline_ns);
+    if (rc < 0)
+        return rc;
+    struct utf8_state utf8 = ws->fragment_utf8;
+    bool valid =
+        type == SKEIN_WS_BINARY || (type == SKEIN_WS_TEXT && utf8_feed(&utf8, data, count) &&
+                                    !(last && utf8.missing_count > 0));
+    if (!valid || (ws->fragment_opcode && ws->fragment_opcode != type))
+        return -SKEIN_EINVALID;
+    uint8_t first = (last ? WS_FINAL : 0) | (ws->fragment_opcode ? WS_CONTINUATION : (uint8_t)type);
+    ws->fragment_utf8 = utf8;
+    ws->fragment_opcode = last ? 0 : (uint8_t)type;
+    rc = push(ws, &ws->queue, ws_encode(ws, first, data, count, 0));
+    if (rc < 0 || !last)
+        return rc;
+    while (!list_is_empty(&ws->held.frames))
+        list_push_back(&ws->queue.frames, list_pop_front(&ws->held.frames));
+    ws->queue.bytes += ws->held.bytes;
+    ws->held.bytes = 0;
+    return 0;
+}
+
+int
+ws_queue_drain(struct skein_ws *ws, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (ws->writing && rc == 0)
+        rc = skein_wait(&ws->drained, deadline_ns);
+    return rc;
+}
+
+int
+skein_ws_flush(struct skein_ws *ws, uint64_t deadline_ns)
+{
+    OWNER_CHECK(ws->shard);
+    int rc = 0;
+    while (ws->writing && ws->failure == 0 && rc == 0)
+        rc = skein_wait(&ws->drained, deadline_ns);
+    return ws->failure < 0 ? ws->failure : ws->write_failed ? -EPIPE : rc;
+}
+
+int
+skein_ws_shutdown(struct skein_ws *ws, int code, const char *reason)
+{
+    OWNER_CHECK(ws->shard);
+    size_t length = reason ? strlen(reason) : 0;
+    if (!ws_close_code_valid(code) || length > WS_CONTROL_BYTES_MAX - 2 ||
+        !utf8_valid(reason, length))
+        return -SKEIN_EINVALID;
+    ws_queue_close(ws, code, reason);
+    return ws->failure;
+}

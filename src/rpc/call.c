@@ -1,0 +1,418 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "rpc/call.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/base64.h"
+#include "base/mem.h"
+#include "rpc/gzip.h"
+
+#define TEXT_BYTES_MAX 1024
+#define READ_STEP_BYTES ((size_t)64 << 10)
+#define METADATA_BYTES_MAX ((size_t)1 << 20)
+
+/* ---- status ---- */
+
+__attribute__((format(printf, 2, 0))) static void
+set_text(struct skein_rpc_call *call, const char *format, va_list arguments)
+{
+    char text[TEXT_BYTES_MAX + 2];
+    if (vsnprintf(text, sizeof(text), format, arguments) > TEXT_BYTES_MAX) {
+        size_t length = TEXT_BYTES_MAX;
+        while (length > 0 && (text[length] & 0xc0) == 0x80) /* never inside a character */
+            length--;
+        text[length] = '\0';
+    }
+    mem_free(call->text);
+    call->text = text[0] ? mem_strdup(text) : NULL;
+}
+
+int
+rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
+{
+    if (call->code != RPC_UNDECIDED)
+        return -SKEIN_ECLOSED;
+    va_list arguments;
+    va_start(arguments, format);
+    set_text(call, format, arguments);
+    va_end(arguments);
+    call->code = code;
+    /* This wakes a client's other fiber. A server sends the status when its handler returns. */
+    if (call->channel && call->x && !call->receiving_ended)
+        skein_http_abort(call->x, SKEIN_HTTP_RESET_CANCEL);
+    return -SKEIN_ECLOSED;
+}
+
+int
+skein_rpc_fail(struct skein_rpc_call *call, int code, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    if (call->code == RPC_UNDECIDED)
+        set_text(call, format, arguments);
+    va_end(arguments);
+    return code;
+}
+
+static int
+code_of_reset(uint32_t reset_code)
+{
+    return reset_code == 0 || reset_code == SKEIN_HTTP_RESET_REFUSED_STREAM ? SKEIN_RPC_UNAVAILABLE
+           : reset_code == SKEIN_HTTP_RESET_CANCEL                          ? SKEIN_RPC_CANCELLED
+           : reset_code == SKEIN_HTTP_RESET_ENHANCE_YOUR_CALM ? SKEIN_RPC_RESOURCE_EXHAUSTED
+                                                              : SKEIN_RPC_INTERNAL;
+}
+
+int
+rpc_end_on(struct skein_rpc_call *call, int rc)
+{
+    int code = SKEIN_RPC_UNAVAILABLE;
+    if (skein_now_ns() >= skein_deadline_nearest(call->deadline_ns))
+        code =
+            SKEIN_RPC_DEADLINE_EXCEEDED; /* also if the peer noticed first and reset the stream */
+    else if (rc == -SKEIN_ECANCELED)
+        code = SKEIN_RPC_CANCELLED;
+    else if (rc == -SKEIN_ENOMEM || rc == -SKEIN_ETOOBIG)
+        code = SKEIN_RPC_RESOURCE_EXHAUSTED;
+    else if (rc == -SKEIN_EINVALID)
+        code = SKEIN_RPC_INTERNAL;
+    else if (rc == -ECONNRESET && call->x)
+        code = code_of_reset(skein_http_reset_code(call->x));
+    rpc_end(call, code, "%s", skein_error_text(rc));
+    return rc;
+}
+
+const char *
+skein_rpc_status_message(const struct skein_rpc_call *call)
+{
+    return call->text ? call->text : "";
+}
+
+/* ---- sending ---- */
+
+void *
+skein_rpc_buffer_append(struct skein_rpc_buffer *buffer, size_t count)
+{
+    if (count > UINT32_MAX - buffer->bytes.end ||
+        http_buffer_reserve(&buffer->bytes, buffer->budget, count) < 0)
+        return NULL;
+    buffer->bytes.end += count;
+    return buffer->bytes.data + buffer->bytes.end - count;
+}
+
+int
+rpc_encode(struct skein_rpc_call *call, const void *message)
+{
+    const struct skein_rpc_method *method = call->method;
+    struct http_buffer *out = &call->out.bytes;
+    out->end = 0;
+    int rc =
+        !skein_rpc_buffer_append(&call->out, RPC_PREFIX_BYTES)
+            ? -SKEIN_ENOMEM
+            : method->codec->encode(call->channel ? method->request_type : method->response_type,
+                                    message, &call->out);
+    if (rc < 0) {
+        out->end = 0;
+        return rc;
+    }
+    size_t count = out->end - RPC_PREFIX_BYTES, packed = 0;
+    if (call->compresses && http_buffer_reserve(out, call->out.budget, count) == 0)
+        packed = rpc_gzip(out->data + RPC_PREFIX_BYTES, count, out->data + out->end);
+    if (packed > 0) {
+        memcpy(out->data + RPC_PREFIX_BYTES, out->data + out->end, packed);
+        count = packed;
+        out->end = RPC_PREFIX_BYTES + packed;
+    }
+    out->data[0] = (char)(packed > 0);
+    for (size_t i = 0; i < 4; i++)
+        out->data[1 + i] = (char)(count >> (24 - 8 * i));
+    return 0;
+}
+
+int
+rpc_write(struct skein_rpc_call *call, bool last)
+{
+    const struct http_buffer *out = &call->out.bytes;
+    call->head_sent = true;
+    return (last ? skein_http_end : skein_http_write)(call->x, out->data, out->end,
+                                                      call->deadline_ns);
+}
+
+int
+rpc_add_head(struct skein_rpc_call *call)
+{
+    char type[96] = "application/grpc";
+    if (call->method && call->method->codec->name)
+        snprintf(type, sizeof(type), "application/grpc+%s", call->method->codec->name);
+    int rc = skein_http_add_header(call->x, "content-type", type);
+    if (rc == 0 && call->compresses)
+        rc = skein_http_add_header(call->x, "grpc-encoding", "gzip");
+    return rc;
+}
+
+int
+skein_rpc_send(struct skein_rpc_call *call, const void *message)
+{
+    OWNER_CHECK(call->shard);
+    bool streams = call->channel ? call->method->client_streams : call->method->server_streams;
+    if (!streams && call->sent_count > 0)
+        return -SKEIN_EINVALID;
+    if (call->code != RPC_UNDECIDED || call->sending_ended)
+        return -SKEIN_ECLOSED;
+    if (call->channel)
+        return rpc_client_send(call, message);
+    int rc = rpc_encode(call, message);
+    call->sent_count += rc == 0;
+    if (rc < 0 || !streams)
+        return rc;
+    rc = rpc_write(call, false);
+    call->out.bytes.end = 0;
+    return rc < 0 ? rpc_end_on(call, rc) : 0;
+}
+
+/* ---- receiving ---- */
+
+/* Appends @count bytes to call->in, which grows only as they arrive. Returns 0 at an early end. */
+static int
+read_bytes(struct skein_rpc_call *call, size_t count)
+{
+    while (count > 0) {
+        size_t step = count < READ_STEP_BYTES ? count : READ_STEP_BYTES;
+        ssize_t n = http_buffer_reserve(&call->in, call->out.budget, step);
+        if (n == 0)
+            n = skein_http_read(call->x, call->in.data + call->in.end, step, call->deadline_ns);
+        call->receiving_ended = n == 0;
+        if (n <= 0)
+            return n < 0 ? rpc_end_on(call, (int)n) : 0;
+        call->in.end += (size_t)n;
+        count -= (size_t)n;
+    }
+    return 1;
+}
+
+static int
+too_big(struct skein_rpc_call *call)
+{
+    return rpc_end(call, SKEIN_RPC_RESOURCE_EXHAUSTED,
+                   "a message exceeds the limit of %zu bytes (message_bytes_max)",
+                   call->message_bytes_max);
+}
+
+static int
+decompress(struct skein_rpc_call *call)
+{
+    const char *encoding = skein_http_header(call->x, "grpc-encoding");
+    if (!encoding || strcmp(encoding, "identity") == 0)
+        return rpc_end(call, SKEIN_RPC_INTERNAL, "a compressed message came without grpc-encoding");
+    if (!rpc_has_gzip || (strcmp(encoding, "gzip") != 0 && strcmp(encoding, "deflate") != 0))
+        return rpc_end(call, call->channel ? SKEIN_RPC_INTERNAL : SKEIN_RPC_UNIMPLEMENTED,
+                       "the compression \"%.32s\" is not supported", encoding);
+    struct http_buffer plain = {0};
+    int rc =
+        rpc_gunzip(call->in.data, call->in.end, call->message_bytes_max, &plain, call->out.budget);
+    http_buffer_deinit(&call->in, call->out.budget);
+    call->in = plain;
+    if (rc == -SKEIN_ECORRUPT)
+        return rpc_end(call, SKEIN_RPC_INTERNAL, "a compressed message is malformed");
+    return rc == -SKEIN_ETOOBIG ? too_big(call) : rc < 0 ? rpc_end_on(call, rc) : 0;
+}
+
+static const void *
+incoming_type(const struct skein_rpc_call *call)
+{
+    return call->channel ? call->method->response_type : call->method->request_type;
+}
+
+void
+rpc_release_message(struct skein_rpc_call *call)
+{
+    if (call->message)
+        call->method->codec->release(incoming_type(call), call->message);
+    call->message = NULL;
+    call->in.end = 0;
+}
+
+int
+rpc_read(struct skein_rpc_call *call)
+{
+    rpc_release_message(call);
+    int rc = read_bytes(call, RPC_PREFIX_BYTES);
+    if (rc < 0 || call->in.end == 0)
+        return rc;
+    const uint8_t *prefix = (const uint8_t *)call->in.data;
+    uint8_t flag = prefix[0];
+    if (rc == 1) {
+        size_t count =
+            (size_t)prefix[1] << 24 | (size_t)prefix[2] << 16 | (size_t)prefix[3] << 8 | prefix[4];
+        if (flag > 1)
+            return rpc_end(call, SKEIN_RPC_INTERNAL, "a message has unknown flags");
+        if (count > call->message_bytes_max)
+            return too_big(call);
+        call->in.end = 0;
+        rc = read_bytes(call, count);
+    }
+    if (rc <= 0)
+        return rc < 0 ? rc : rpc_end(call, SKEIN_RPC_INTERNAL, "the stream ended inside a message");
+    if (flag == 1 && (rc = decompress(call)) < 0)
+        return rc;
+    call->message = call->method->codec->decode(incoming_type(call), call->in.data, call->in.end);
+    return call->message ? 1
+                         : rpc_end(call, SKEIN_RPC_INTERNAL,
+                                   "a message is malformed, of another type, or nested too deeply");
+}
+
+int
+rpc_read_end(struct skein_rpc_call *call, bool strict)
+{
+    char waste[1024];
+    while (!call->receiving_ended) {
+        ssize_t n = skein_http_read(call->x, waste, sizeof(waste), call->deadline_ns);
+        if (n < 0)
+            return rpc_end_on(call, (int)n);
+        if (n > 0 && strict)
+            return rpc_end(call, SKEIN_RPC_INTERNAL,
+                           "a second message came where the method has one");
+        call->receiving_ended = n == 0;
+    }
+    return 0;
+}
+
+int
+skein_rpc_recv(struct skein_rpc_call *call, void **out_message)
+{
+    OWNER_CHECK(call->shard);
+    int rc = call->channel                 ? rpc_client_recv(call)
+             : call->code != RPC_UNDECIDED ? -SKEIN_ECLOSED
+             : call->receiving_ended       ? 0
+                                           : rpc_read(call);
+    *out_message = rc == 1 ? call->message : NULL;
+    return rc;
+}
+
+/* ---- metadata ---- */
+
+static bool
+is_binary(const char *key)
+{
+    size_t length = strlen(key);
+    return length > 4 && strcmp(key + length - 4, "-bin") == 0;
+}
+
+static bool
+key_valid(const char *key)
+{
+    static const char *const reserved[] = {
+        "content-type", "content-length", "te",
+        "host",         "connection",     "transfer-encoding",
+        "upgrade",      "grpc-status",    "grpc-message",
+        "grpc-timeout", "grpc-encoding",  "grpc-accept-encoding"};
+    for (size_t i = 0; i < BASE_COUNT_OF(reserved); i++)
+        if (strcmp(key, reserved[i]) == 0)
+            return false;
+    return key[0] && !key[strspn(key, "abcdefghijklmnopqrstuvwxyz0123456789_-.")];
+}
+
+/* Appends the key and the value as it is sent, each with a NUL. */
+static int
+put_entry(struct wire_writer *out, const char *key, const uint8_t *value, size_t count)
+{
+    if (!key_valid(key) || count > METADATA_BYTES_MAX)
+        return -SKEIN_EINVALID;
+    for (size_t i = 0; i < count && !is_binary(key); i++)
+        if (value[i] < ' ' || value[i] > '~' || (value[i] == ' ' && (i == 0 || i == count - 1)))
+            return -SKEIN_EINVALID;
+    wire_put_raw(out, key, strlen(key) + 1);
+    if (is_binary(key)) {
+        base64_encode(value, count, (char *)wire_put_space(out, BASE64_TEXT_BYTES(count)));
+    } else {
+        wire_put_raw(out, value, count);
+        wire_put_u8(out, 0);
+    }
+    return 0;
+}
+
+static int
+add_field(struct skein_rpc_call *call,
+          int (*add)(struct skein_http_exchange *, const char *, const char *), const char *key,
+          const void *value, size_t count)
+{
+    struct wire_writer entry = {0};
+    int rc = put_entry(&entry, key, value, count);
+    if (rc == 0)
+        rc = add(call->x, key, (const char *)entry.data + strlen(key) + 1);
+    wire_writer_deinit(&entry);
+    return rc;
+}
+
+int
+skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void *value,
+                       size_t count)
+{
+    OWNER_CHECK(call->shard);
+    if (!call->channel)
+        return add_field(call, skein_http_add_header, key, value, count);
+    return call->x ? -SKEIN_ECLOSED : put_entry(&call->metadata, key, value, count);
+}
+
+int
+skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const void *value, size_t count)
+{
+    OWNER_CHECK(call->shard);
+    call->has_trailers = true;
+    return call->channel ? -SKEIN_EINVALID
+                         : add_field(call, skein_http_add_trailer, key, value, count);
+}
+
+const char *
+skein_rpc_metadata(struct skein_rpc_call *call, const char *key, size_t *out_count)
+{
+    OWNER_CHECK(call->shard);
+    const char *text = call->x ? skein_http_header(call->x, key) : NULL;
+    if (!text && call->x)
+        text = skein_http_trailer(call->x, key);
+    if (!text)
+        return NULL;
+    ssize_t count = (ssize_t)strlen(text);
+    if (is_binary(key)) {
+        char *bytes = skein_http_alloc(call->x, (size_t)count + 1);
+        /* A proxy may have joined several values with commas. */
+        count = bytes ? base64_decode(text, strcspn(text, ", "), bytes, (size_t)count) : -1;
+        if (count < 0)
+            return NULL;
+        bytes[count] = '\0';
+        text = bytes;
+    }
+    if (out_count)
+        *out_count = (size_t)count;
+    return text;
+}
+
+const struct skein_rpc_method *
+skein_rpc_call_method(const struct skein_rpc_call *call)
+{
+    return call->method;
+}
+
+uint64_t
+skein_rpc_deadline_ns(const struct skein_rpc_call *call)
+{
+    return call->deadline_ns;
+}
+
+struct skein_http_exchange *
+skein_rpc_exchange(const struct skein_rpc_call *call)
+{
+    return call->x;
+}
+
+void
+rpc_call_deinit(struct skein_rpc_call *call)
+{
+    rpc_release_message(call);
+    http_buffer_deinit(&call->in, call->out.budget);
+    http_buffer_deinit(&call->out.bytes, call->out.budget);
+    wire_writer_deinit(&call->metadata);
+    mem_free(call->text);
+}

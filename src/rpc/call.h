@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef RPC_CALL_H
+#define RPC_CALL_H
+
+#include "base/wire.h"
+#include "core/owner.h"
+#include "http/buffer.h"
+#include "skein/rpc.h"
+#include "skein/sync.h"
+
+/*
+ * A call on either side. call.c has the framing and the metadata, serve.c the server's side and
+ * client.c the client's. On the wire a message follows one byte that says whether it is compressed
+ * and its length as a big-endian u32.
+ */
+
+#define RPC_PREFIX_BYTES 5
+#define RPC_UNDECIDED (-1)
+
+struct skein_rpc_buffer {
+    struct http_buffer bytes;
+    struct skein_budget *budget;
+};
+
+struct skein_rpc_call {
+    struct skein_shard *shard;
+    const struct skein_rpc_method *method;
+    struct skein_http_exchange *x;
+    uint64_t deadline_ns;
+    size_t message_bytes_max;
+    int code;   /* RPC_UNDECIDED while the call goes on */
+    char *text; /* the status message; may be NULL */
+
+    struct skein_rpc_buffer out; /* the message being sent, with its prefix */
+    bool compresses, head_sent, sending_ended;
+    uint64_t sent_count;
+
+    struct http_buffer in;
+    void *message;
+    bool receiving_ended;
+
+    /* On a server. */
+    const struct skein_rpc_server *server;
+    const struct rpc_route *route;
+    size_t next_interceptor;
+    bool has_trailers;
+
+    /* On a client. */
+    struct skein_rpc_channel *channel;
+    struct wire_writer metadata; /* key, NUL, value, NUL ... until the request begins */
+    struct skein_mutex beginning;
+    size_t intercepted_count;
+    bool head_received;
+    bool maybe_executed; /* a server may have seen the request */
+};
+
+/* rpc_end - end the call with this status, unless it has one. Returns -SKEIN_ECLOSED. */
+int rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* rpc_end_on - the same for @rc, an error of the HTTP layer. Returns @rc. */
+int rpc_end_on(struct skein_rpc_call *call, int rc);
+
+/* rpc_encode - put @message into call->out. Returns 0 or an error, which leaves it empty. */
+int rpc_encode(struct skein_rpc_call *call, const void *message);
+/* rpc_write - send call->out, and with @last end the HTTP message. */
+int rpc_write(struct skein_rpc_call *call, bool last);
+/* rpc_read - read and decode the next message. Returns as skein_rpc_recv. */
+int rpc_read(struct skein_rpc_call *call);
+/* rpc_read_end - read up to the end of the HTTP message. With @strict more bytes fail the call. */
+int rpc_read_end(struct skein_rpc_call *call, bool strict);
+/* rpc_add_head - add the headers that both sides send. */
+int rpc_add_head(struct skein_rpc_call *call);
+/* rpc_release_message - free the last message that was received. */
+void rpc_release_message(struct skein_rpc_call *call);
+void rpc_call_deinit(struct skein_rpc_call *call);
+
+/* The client's halves of skein_rpc_send and skein_rpc_recv. */
+int rpc_client_send(struct skein_rpc_call *call, const void *message);
+int rpc_client_recv(struct skein_rpc_call *call);
+
+#endif

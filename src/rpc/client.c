@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Channels, and one call on a client. */
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "rpc/call.h"
+#include "rpc/gzip.h"
+#include "rpc/text.h"
+
+#define URL_BYTES 1024
+#define TARGET_BYTES_MAX 300
+
+struct skein_rpc_channel {
+    struct skein_shard *shard;
+    struct skein_rpc_channel_options options;
+    struct skein_http_client *http;
+    struct skein_retry_budget retry;
+    struct skein_budget memory; /* only counts; the caller decides how many calls there are */
+    char origin[TARGET_BYTES_MAX + sizeof("https://")];
+};
+
+int
+skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
+                       const struct skein_rpc_channel_options *options)
+{
+    if (!target[0] || strlen(target) > TARGET_BYTES_MAX || strpbrk(target, "/?#@ \t\r\n"))
+        return -SKEIN_EINVALID;
+    struct skein_rpc_channel *channel = mem_zalloc(sizeof(*channel));
+    channel->shard = skein_shard_current();
+    channel->options =
+        options ? *options : (struct skein_rpc_channel_options)SKEIN_RPC_CHANNEL_OPTIONS_INIT;
+    struct skein_http_client_options *http = &channel->options.http;
+    http->protocol = SKEIN_HTTP_2;
+    http->decompress = false;
+    http->body_bytes_max = UINT64_MAX;
+    snprintf(channel->origin, sizeof(channel->origin), "http%s://%s", http->tls ? "s" : "", target);
+    skein_budget_init(&channel->memory, NULL, UINT64_MAX);
+    int rc = skein_retry_init(&channel->retry, &http->pool.retry);
+    if (rc == 0)
+        rc = skein_http_client_open(&channel->http, http);
+    if (rc < 0)
+        mem_free(channel);
+    else
+        *out_channel = channel;
+    return rc;
+}
+
+void
+skein_rpc_channel_close(struct skein_rpc_channel *channel)
+{
+    if (!channel)
+        return;
+    OWNER_CHECK(channel->shard);
+    skein_http_client_close(channel->http);
+    mem_free(channel);
+}
+
+struct skein_rpc_call *
+skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method *method,
+               uint64_t deadline_ns)
+{
+    OWNER_CHECK(channel->shard);
+    const struct skein_rpc_channel_options *options = &channel->options;
+    struct skein_rpc_call *call = mem_alloc(sizeof(*call));
+    *call = (struct skein_rpc_call){.shard = channel->shard,
+                                    .method = method,
+                                    .deadline_ns = skein_deadline_nearest(deadline_ns),
+                                    .message_bytes_max = options->message_bytes_max,
+                                    .code = RPC_UNDECIDED,
+                                    .out.budget = &channel->memory,
+                                    .compresses = options->compress && rpc_has_gzip,
+                                    .channel = channel};
+    skein_mutex_init(&call->beginning);
+    while (call->intercepted_count < options->interceptor_count && call->code == RPC_UNDECIDED) {
+        const struct skein_rpc_interceptor *next =
+            &options->interceptors[call->intercepted_count++];
+        int code = next->before ? next->before(call, next->arg) : SKEIN_RPC_OK;
+        if (code != SKEIN_RPC_OK)
+            call->code = code > 0 ? code : SKEIN_RPC_UNKNOWN;
+    }
+    return call;
+}
+
+/* ---- the request ---- */
+
+static int
+add_headers(struct skein_rpc_call *call)
+{
+    char timeout[RPC_TIMEOUT_TEXT_BYTES];
+    uint64_t now_ns = skein_now_ns();
+    int rc = now_ns < call->deadline_ns ? rpc_add_head(call) : -SKEIN_ETIMEDOUT;
+    if (rc == 0)
+        rc = skein_http_add_header(call->x, "te", "trailers");
+    if (rc == 0 && rpc_has_gzip)
+        rc = skein_http_add_header(call->x, "grpc-accept-encoding", "gzip");
+    if (rc == 0 && call->deadline_ns != SKEIN_NEVER) {
+        rpc_timeout_format(call->deadline_ns - now_ns, timeout);
+        rc = skein_http_add_header(call->x, "grpc-timeout", timeout);
+    }
+    for (size_t at = 0; at < call->metadata.count && rc == 0;) {
+        const char *key = (const char *)call->metadata.data + at, *value = key + strlen(key) + 1;
+        rc = skein_http_add_header(call->x, key, value);
+        at += strlen(key) + strlen(value) + 2;
+    }
+    return rc;
+}
+
+static void
+connect_call(struct skein_rpc_call *call)
+{
+    char url[URL_BYTES];
+    struct skein_http_exchange *x;
+    const struct skein_http_request request = {.method = "POST", .url = url};
+    int rc =
+        snprintf(url, sizeof(url), "%s%s", call->channel->origin, call->method->path) < URL_BYTES
+            ? skein_http_begin(call->channel->http, &request, &x, call->deadline_ns)
+            : -SKEIN_EINVALID;
+    if (rc == 0) {
+        call->x = x;
+        rc = add_headers(call);
+    }
+    /* A server may speak first on a stream, so it must learn of the call before any message. */
+    if (rc == 0 && call->method->client_streams && call->code == RPC_UNDECIDED) {
+        call->maybe_executed = true;
+        rc = skein_http_write(x, NULL, 0, call->deadline_ns);
+    }
+    if (rc < 0)
+        rpc_end_on(call, rc);
+}
+
+/* The sending and the receiving fiber may both be the first to need the exchange. */
+static int
+begin(struct skein_rpc_call *call)
+{
+    int rc = skein_mutex_lock(&call->beginning, call->deadline_ns);
+    if (rc < 0)
+        return rpc_end_on(call, rc);
+    if (!call->x && call->code == RPC_UNDECIDED)
+        connect_call(call);
+    skein_mutex_unlock(&call->beginning);
+    return call->code == RPC_UNDECIDED ? 0 : -SKEIN_ECLOSED;
+}
+
+/* If the server has ended the call, its status is still to be read, so the call stays undecided. */
+static int
+transmit(struct skein_rpc_call *call, bool last)
+{
+    int rc = begin(call);
+    if (rc < 0)
+        return rc;
+    call->maybe_executed = true;
+    rc = rpc_write(call, last);
+    call->sending_ended = last || rc < 0;
+    if (rc == -SKEIN_EAGAIN)
+        call->maybe_executed = false;
+    bool gave_up = rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED || rc == -SKEIN_EAGAIN ||
+                   rc == -SKEIN_ENOMEM;
+    return gave_up ? rpc_end_on(call, rc) : rc;
+}
+
+int
+rpc_client_send(struct skein_rpc_call *call, const void *message)
+{
+    int rc = rpc_encode(call, message);
+    if (rc < 0)
+        return rc;
+    call->sent_count++;
+    return transmit(call, !call->method->client_streams);
+}
+
+int
+skein_rpc_end_sending(struct skein_rpc_call *call)
+{
+    OWNER_CHECK(call->shard);
+    skein_assert(call->channel != NULL);
+    if (call->sending_ended)
+        return 0;
+    call->out.bytes.end = 0;
+    return transmit(call, true);
+}
+
+/* ---- the response ---- */
+
+/* For an answer that comes from a proxy or a web server instead of a gRPC server. */
+static int
+code_of_status(int status)
+{
+    switch (status) {
+    case 400:
+        return SKEIN_RPC_INTERNAL;
+    case 401:
+        return SKEIN_RPC_UNAUTHENTICATED;
+    case 403:
+        return SKEIN_RPC_PERMISSION_DENIED;
+    case 404:
+        return SKEIN_RPC_UNIMPLEMENTED;
+    case 429:
+    case 502:
+    case 503:
+    case 504:
+        return SKEIN_RPC_UNAVAILABLE;
+    default:
+        return SKEIN_RPC_UNKNOWN;
+    }
+}
+
+static int
+await_head(struct skein_rpc_call *call)
+{
+    int status = begin(call);
+    if (status < 0 || call->head_received)
+        return status;
+    if ((status = skein_http_await(call->x, call->deadline_ns)) < 0) {
+        call->maybe_executed &= status != -SKEIN_EAGAIN;
+        return rpc_end_on(call, status);
+    }
+    call->head_received = true;
+    if (skein_http_header(call->x, "grpc-status") ||
+        (status == 200 && rpc_content_type_valid(skein_http_header(call->x, "content-type"))))
+        return 0;
+    return rpc_end(call, code_of_status(status), "the answer is not gRPC: HTTP status %d", status);
+}
+
+static void
+take_status(struct skein_rpc_call *call)
+{
+    const char *code = skein_rpc_metadata(call, "grpc-status", NULL);
+    const char *text = skein_rpc_metadata(call, "grpc-message", NULL);
+    if (call->code != RPC_UNDECIDED)
+        return;
+    if (!code) {
+        rpc_end(call, SKEIN_RPC_INTERNAL, "the response ended without grpc-status");
+        return;
+    }
+    call->code = rpc_code_parse(code);
+    mem_free(call->text);
+    call->text = mem_strdup(text ? text : "");
+    rpc_message_decode(call->text);
+}
+
+int
+rpc_client_recv(struct skein_rpc_call *call)
+{
+    int rc = call->code == RPC_UNDECIDED ? await_head(call) : 0;
+    if (rc == 0 && call->code == RPC_UNDECIDED && (rc = rpc_read(call)) == 0)
+        take_status(call);
+    return rc != 0 ? rc : call->code == SKEIN_RPC_OK ? 0 : -SKEIN_ECLOSED;
+}
+
+int
+skein_rpc_finish(struct skein_rpc_call *call)
+{
+    (void)!skein_rpc_end_sending(call);
+    bool has_single = call->message && !call->method->server_streams;
+    if (call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read_end(call, has_single) == 0)
+        take_status(call);
+    skein_assert(call->code != RPC_UNDECIDED);
+    return call->code;
+}
+
+/* ---- unary calls ---- */
+
+static void
+attempt(struct skein_rpc_call *call)
+{
+    (void)transmit(call, true);
+    bool answered = call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read(call) == 1;
+    call->sending_ended = true;
+    if (skein_rpc_finish(call) == SKEIN_RPC_OK && !answered) {
+        call->code = RPC_UNDECIDED;
+        rpc_end(call, SKEIN_RPC_INTERNAL, "the response has no message");
+    }
+}
+
+/* Returns whether the call has been made ready for another attempt. */
+static bool
+back_off(struct skein_rpc_call *call, uint32_t attempt_index)
+{
+    uint64_t delay_ns;
+    if (call->code != SKEIN_RPC_UNAVAILABLE ||
+        (call->maybe_executed && !call->method->idempotent) ||
+        skein_retry_take(&call->channel->retry, attempt_index, skein_random(), &delay_ns) < 0 ||
+        skein_deadline_in(delay_ns) >= call->deadline_ns)
+        return false;
+    struct skein_http_exchange *x = call->x;
+    rpc_release_message(call);
+    call->x = NULL;
+    call->code = RPC_UNDECIDED;
+    call->sending_ended = call->receiving_ended = call->head_received = call->maybe_executed =
+        false;
+    skein_http_close(x);
+    int rc = skein_sleep(skein_deadline_in(delay_ns));
+    if (rc < 0)
+        rpc_end_on(call, rc);
+    return true;
+}
+
+int
+skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_response)
+{
+    OWNER_CHECK(call->shard);
+    skein_assert(call->channel && call->sent_count == 0);
+    int rc = rpc_encode(call, request);
+    if (call->method->client_streams || call->method->server_streams)
+        rpc_end(call, SKEIN_RPC_INTERNAL, "%s streams; use skein_rpc_send and skein_rpc_recv",
+                call->method->path);
+    else if (rc < 0)
+        rpc_end(call, SKEIN_RPC_INTERNAL, "the request cannot be encoded: %s",
+                skein_error_text(rc));
+    call->sent_count++;
+    skein_retry_call(&call->channel->retry);
+    for (uint32_t i = 0; call->code == RPC_UNDECIDED; i++) {
+        attempt(call);
+        if (!back_off(call, i))
+            break;
+    }
+    *out_response = call->code == SKEIN_RPC_OK ? call->message : NULL;
+    return call->code;
+}
+
+void
+skein_rpc_cancel(struct skein_rpc_call *call)
+{
+    OWNER_CHECK(call->shard);
+    skein_assert(call->channel != NULL);
+    rpc_end(call, SKEIN_RPC_CANCELLED, "the caller cancelled the call");
+}
+
+void
+skein_rpc_close(struct skein_rpc_call *call)
+{
+    if (!call)
+        return;
+    skein_rpc_cancel(call);
+    while (call->intercepted_count > 0) {
+        const struct skein_rpc_interceptor *last =
+            &call->channel->options.interceptors[--call->intercepted_count];
+        if (last->after)
+            last->after(call, call->code, last->arg);
+    }
+    skein_http_close(call->x);
+    rpc_call_deinit(call);
+    mem_free(call);
+}

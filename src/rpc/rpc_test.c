@@ -1,0 +1,375 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: bad requests get the right status; deadlines and cancellation reach the handler; only safe
+ * calls are repeated; streams, metadata and interceptors work. All in memory, in virtual time. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <cmocka.h>
+#ifdef HAVE_JANSSON
+#include <jansson.h>
+#endif
+
+#include "rpc/server.h"
+#include "rpc/text.h"
+#include "tests/support/check.h"
+#include "tests/support/clock_world.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define BYTES(literal)               \
+    &(struct skein_rpc_bytes)        \
+    {                                \
+        literal, sizeof(literal) - 1 \
+    }
+#define LIMIT_BYTES 100000
+
+static struct check check;
+
+static struct scene {
+    struct skein_rpc_server *server;
+    struct skein_http_server *http;
+    struct skein_rpc_channel *channel;
+    struct skein_scope serving;
+    int refusal_count; /* connections still to be refused */
+    int run_count, wait_result, last_code;
+} s;
+
+static const struct skein_rpc_method echo_method = {"/t.T/Echo", &skein_rpc_bytes_codec};
+static const struct skein_rpc_method safe_method = {"/t.T/Safe", &skein_rpc_bytes_codec,
+                                                    .idempotent = true};
+static const struct skein_rpc_method chat_method = {"/t.T/Chat", &skein_rpc_bytes_codec,
+                                                    .client_streams = true, .server_streams = true};
+
+static bool
+is(const void *message, const char *text)
+{
+    const struct skein_rpc_bytes *bytes = message;
+    return bytes && pb_equal((struct pb_bytes){bytes->data, bytes->count}, pb_text(text));
+}
+
+static int
+echo(struct skein_rpc_call *call, void *request, void *arg)
+{
+    s.run_count++;
+    if (is(request, "wait"))
+        return s.wait_result = skein_sleep(skein_deadline_in(1000 * SECOND_NS));
+    if (is(request, "flaky") && s.run_count < 3)
+        return -SKEIN_EBUSY;
+    if (is(request, "fail"))
+        return skein_rpc_fail(call, SKEIN_RPC_ABORTED, " 100%%\r\nx: \xc3\xa9 ");
+    return is(request, "mute") ? SKEIN_RPC_OK : skein_rpc_send(call, request);
+}
+
+static int
+chat(struct skein_rpc_call *call, void *request, void *arg)
+{
+    void *message;
+    int rc = skein_rpc_send(call, BYTES("hello"));
+    while (rc == 0 && (rc = skein_rpc_recv(call, &message)) == 1)
+        rc = skein_rpc_send(call, message);
+    return s.wait_result = rc;
+}
+
+static int
+authorize(struct skein_rpc_call *call, void *arg)
+{
+    size_t count;
+    const char *token = skein_rpc_metadata(call, "token-bin", &count);
+    if (token && count == 1)
+        return SKEIN_RPC_UNAUTHENTICATED;
+    if (token)
+        CHECK(&check, skein_rpc_add_trailer(call, "seen-bin", token, count) == 0);
+    return skein_rpc_next(call);
+}
+
+static void
+note_code(struct skein_rpc_call *call, int code, void *arg)
+{
+    s.last_code = code;
+}
+
+static int
+refuse_secrets(struct skein_rpc_call *call, void *arg)
+{
+    return strstr(skein_rpc_call_method(call)->path, "Secret") ? SKEIN_RPC_PERMISSION_DENIED : 0;
+}
+
+static void
+serve(void *stream)
+{
+    skein_http_server_serve(s.http, stream);
+}
+
+static int
+connect_pipe(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_stream *ends[2];
+    if (s.refusal_count > 0 && s.refusal_count--)
+        return -ECONNREFUSED;
+    skein_assert(skein_stream_pipe(ends, 0) == 0);
+    skein_assert(skein_spawn(&s.serving, "serve", serve, ends[1], SKEIN_STACK_SMALL) == 0);
+    *out_stream = ends[0];
+    return 0;
+}
+
+static int
+code_of(const struct skein_rpc_method *method, const struct skein_rpc_bytes *request,
+        uint64_t timeout_ns)
+{
+    void *response;
+    s.run_count = 0;
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, method, skein_deadline_in(timeout_ns));
+    int code = skein_rpc_unary(call, request, &response);
+    const struct skein_rpc_bytes *got = response;
+    CHECK(&check, code != SKEIN_RPC_OK ? !got
+                                       : got->count == request->count &&
+                                             !memcmp(got->data, request->data, got->count));
+    skein_rpc_close(call);
+    CHECK(&check, s.last_code == code);
+    return code;
+}
+
+static void
+statuses(void)
+{
+    static const struct skein_rpc_method absent = {"/t.T/Absent", &skein_rpc_bytes_codec};
+    static const struct skein_rpc_method secret = {"/t.T/Secret", &skein_rpc_bytes_codec};
+    static char large[LIMIT_BYTES + 1];
+    s.refusal_count = 1; /* a call that never left is repeated */
+    CHECK(&check, code_of(&echo_method, BYTES(""), SECOND_NS) == SKEIN_RPC_OK);
+    CHECK(&check,
+          code_of(&echo_method, &(struct skein_rpc_bytes){large, LIMIT_BYTES}, SECOND_NS) == 0);
+    CHECK(&check, code_of(&echo_method, &(struct skein_rpc_bytes){large, sizeof(large)},
+                          SECOND_NS) == SKEIN_RPC_RESOURCE_EXHAUSTED);
+    CHECK(&check, code_of(&absent, BYTES("x"), SECOND_NS) == SKEIN_RPC_UNIMPLEMENTED);
+    CHECK(&check, code_of(&secret, BYTES("x"), SECOND_NS) == SKEIN_RPC_PERMISSION_DENIED);
+    CHECK(&check, code_of(&echo_method, BYTES("mute"), SECOND_NS) == SKEIN_RPC_INTERNAL);
+    CHECK(&check, code_of(&echo_method, BYTES("flaky"), SECOND_NS) == SKEIN_RPC_UNAVAILABLE &&
+                      s.run_count == 1);
+    CHECK(&check,
+          code_of(&safe_method, BYTES("flaky"), SECOND_NS) == SKEIN_RPC_OK && s.run_count == 3);
+    CHECK(&check, code_of(&safe_method, BYTES("wait"), SECOND_NS) == SKEIN_RPC_DEADLINE_EXCEEDED);
+    skein_sleep(skein_deadline_in(SECOND_NS));
+    CHECK(&check, s.run_count == 1 && s.wait_result < 0);
+}
+
+static void
+metadata(void)
+{
+    void *response;
+    size_t count = 0;
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_add_metadata(call, "a", "b\r\nc: d", 7) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_add_metadata(call, "grpc-status", "0", 1) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_add_metadata(call, "token-bin", "\0\xff\n\1", 4) == 0);
+    CHECK(&check, skein_rpc_unary(call, BYTES("fail"), &response) == SKEIN_RPC_ABORTED);
+    CHECK(&check, strcmp(skein_rpc_status_message(call), " 100%\r\nx: \xc3\xa9 ") == 0);
+    const char *seen = skein_rpc_metadata(call, "seen-bin", &count);
+    CHECK(&check, seen && count == 4 && memcmp(seen, "\0\xff\n\1", 4) == 0);
+    skein_rpc_close(call);
+    call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_add_metadata(call, "token-bin", "!", 1) == 0);
+    CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == SKEIN_RPC_UNAUTHENTICATED);
+    skein_rpc_close(call);
+}
+
+static void
+send_many(void *call)
+{
+    static char text[3000];
+    for (int i = 0; i < 1000; i++)
+        CHECK(&check, skein_rpc_send(call, &(struct skein_rpc_bytes){text, (size_t)i * 3}) == 0);
+    CHECK(&check, skein_rpc_end_sending(call) == 0);
+}
+
+static void
+cancel_later(void *call)
+{
+    skein_sleep(skein_deadline_in(3600 * SECOND_NS));
+    skein_rpc_cancel(call);
+}
+
+static void
+streams(void)
+{
+    struct skein_scope scope;
+    void *message;
+    size_t count = 0;
+    skein_scope_init(&scope);
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, &chat_method, SKEIN_NEVER);
+    CHECK(&check, skein_spawn(&scope, "sender", send_many, call, SKEIN_STACK_SMALL) == 0);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "hello"));
+    while (skein_rpc_recv(call, &message) == 1)
+        CHECK(&check, ((struct skein_rpc_bytes *)message)->count == 3 * count++);
+    skein_scope_join(&scope);
+    CHECK(&check, count == 1000 && skein_rpc_finish(call) == SKEIN_RPC_OK);
+    skein_rpc_close(call);
+
+    /* An idle stream stays open, and a cancellation reaches both ends. */
+    call = skein_rpc_open(s.channel, &chat_method, SKEIN_NEVER);
+    CHECK(&check, skein_spawn(&scope, "canceller", cancel_later, call, SKEIN_STACK_SMALL) == 0);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && skein_rpc_recv(call, &message) < 0);
+    CHECK(&check, scope.live_count == 0 && skein_rpc_finish(call) == SKEIN_RPC_CANCELLED);
+    skein_scope_join(&scope);
+    skein_rpc_close(call);
+    skein_sleep(skein_deadline_in(SECOND_NS));
+    CHECK(&check, s.wait_result < 0);
+}
+
+static void
+malformed_requests(void)
+{
+    static const struct {
+        const char *body;
+        size_t count;
+        struct skein_http_field extra;
+        int code;
+    } rows[] = {
+        {"", 0, {"a", "b"}, SKEIN_RPC_INTERNAL},
+        {"\0\0\0", 3, {"a", "b"}, SKEIN_RPC_INTERNAL},
+        {"\0\0\0\0\2x", 6, {"a", "b"}, SKEIN_RPC_INTERNAL},
+        {"\2\0\0\0\0", 5, {"a", "b"}, SKEIN_RPC_INTERNAL},
+        {"\0\0\0\0\0\0\0\0\0\0", 10, {"a", "b"}, SKEIN_RPC_INTERNAL},
+        {"\0\xff\xff\xff\xff", 5, {"a", "b"}, SKEIN_RPC_RESOURCE_EXHAUSTED},
+        {"\1\0\0\0\1x", 6, {"a", "b"}, SKEIN_RPC_INTERNAL},
+        {"\1\0\0\0\1x", 6, {"grpc-encoding", "brotli"}, SKEIN_RPC_UNIMPLEMENTED},
+        {"\0\0\0\0\0", 5, {"grpc-timeout", "soon"}, SKEIN_RPC_INTERNAL},
+        {"\0\0\0\0\4wait", 9, {"grpc-timeout", "5m"}, SKEIN_RPC_DEADLINE_EXCEEDED},
+        {"\0\0\0\0\0", 5, {"grpc-timeout", "99999999H"}, SKEIN_RPC_OK},
+    };
+    struct skein_http_client *client;
+    struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    options.protocol = SKEIN_HTTP_2;
+    options.connect = connect_pipe;
+    skein_assert(skein_http_client_open(&client, &options) == 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        const struct skein_http_field headers[] = {{"content-type", "application/grpc"},
+                                                   rows[i].extra};
+        const struct skein_http_request request = {"POST", "http://t/t.T/Echo", headers,
+                                                   2,      rows[i].body,        rows[i].count};
+        struct skein_http_exchange *x;
+        const char *body;
+        skein_assert(skein_http_fetch(client, &request, &x, SKEIN_NEVER) == 0);
+        CHECK(&check, skein_http_body(x, &body, NULL, SKEIN_NEVER) == 0);
+        const char *code =
+            (rows[i].code ? skein_http_header : skein_http_trailer)(x, "grpc-status");
+        if (!CHECK(&check, code && rpc_code_parse(code) == rows[i].code))
+            fprintf(stderr, "row %zu: %s\n", i, code ? code : "no status");
+        skein_http_close(x);
+    }
+    skein_http_client_close(client);
+}
+
+static void
+health(void)
+{
+    static const struct skein_rpc_method watch = {"/grpc.health.v1.Health/Watch",
+                                                  &skein_rpc_bytes_codec, .server_streams = true};
+    void *message;
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, &watch, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_send(call, BYTES("\x0a\x03t.T")) == 0);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "\x08\x01"));
+    CHECK(&check, skein_rpc_server_set_serving(s.server, "t.U", false) == -SKEIN_ENOTFOUND);
+    CHECK(&check, skein_rpc_server_set_serving(s.server, "t.T", false) == 0);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "\x08\x02"));
+    skein_rpc_close(call);
+}
+
+#ifdef HAVE_JANSSON
+static int
+echo_json(struct skein_rpc_call *call, void *request, void *arg)
+{
+    return skein_rpc_send(call, request);
+}
+#endif
+
+static void
+json_codec(void)
+{
+#ifdef HAVE_JANSSON
+    static const struct skein_rpc_method method = {"/t.T/Json", &skein_rpc_json_codec};
+    static const struct skein_rpc_method raw = {"/t.T/Json", &skein_rpc_bytes_codec};
+    static char deep[2000];
+    memset(deep, '[', sizeof(deep));
+    void *response;
+    json_t *request = json_pack("{s:[i,s]}", "a", 1, "\"]");
+    CHECK(&check, skein_rpc_server_add(s.server, &method, echo_json, NULL) == 0);
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, &method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_unary(call, request, &response) == 0 && json_equal(request, response));
+    skein_rpc_close(call);
+    json_decref(request);
+    CHECK(&check, code_of(&raw, &(struct skein_rpc_bytes){deep, sizeof(deep)}, SECOND_NS) ==
+                      SKEIN_RPC_INTERNAL);
+#endif
+}
+
+static int
+all_cases(void *compress)
+{
+    static const struct skein_rpc_interceptor interceptor = {refuse_secrets, note_code};
+    struct skein_rpc_server_options server = {LIMIT_BYTES, *(bool *)compress, true, true};
+    struct skein_http_server_options http = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    struct skein_rpc_channel_options channel = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
+    s = (struct scene){.server = skein_rpc_server_open(&server)};
+    skein_scope_init(&s.serving);
+    skein_rpc_server_intercept(s.server, authorize, NULL);
+    CHECK(&check, skein_rpc_server_add(s.server, &echo_method, echo, NULL) == 0);
+    CHECK(&check, skein_rpc_server_add(s.server, &echo_method, echo, NULL) == -SKEIN_EEXIST);
+    CHECK(&check, skein_rpc_server_add(s.server, &safe_method, echo, NULL) == 0);
+    CHECK(&check, skein_rpc_server_add(s.server, &chat_method, chat, NULL) == 0);
+    http.handler = skein_rpc_dispatch;
+    http.arg = s.server;
+    http.all_shards = false;
+    channel.http.connect = connect_pipe;
+    channel.compress = server.compress;
+    channel.interceptors = &interceptor;
+    channel.interceptor_count = 1;
+    skein_assert(skein_http_server_start(&s.http, &http, NULL) == 0);
+    skein_assert(skein_rpc_channel_open(&s.channel, "t:1", &channel) == 0);
+    statuses();
+    metadata();
+    streams();
+    malformed_requests();
+    health();
+    json_codec();
+    skein_rpc_channel_close(s.channel);
+    skein_scope_join(&s.serving);
+    skein_http_server_stop(s.http, 0);
+    skein_rpc_server_close(s.server);
+    return 0;
+}
+
+static void
+calls(void **state)
+{
+    for (int i = 0; i < 2; i++) {
+        struct clock_world world;
+        clock_world_open(&world);
+        assert_int_equal(
+            clock_world_run(&world, (struct skein_shard_options){0}, all_cases, &(bool){i}), 0);
+        clock_world_close(&world);
+        assert_int_equal(check.failed_count, 0);
+    }
+}
+
+static void
+timeouts(void **state)
+{
+    static const char *const malformed[] = {"", "1", "S", "-1S", "1s", "1SS", "123456789S"};
+    char text[RPC_TIMEOUT_TEXT_BYTES];
+    uint64_t ns;
+    for (size_t i = 0; i < BASE_COUNT_OF(malformed); i++)
+        assert_false(rpc_timeout_parse(malformed[i], &ns));
+    for (uint64_t given = 1; given < UINT64_MAX / 7; given = given * 7 + 2) {
+        rpc_timeout_format(given, text);
+        assert_true(rpc_timeout_parse(text, &ns) && ns >= given && ns - given <= given / 10000);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(calls), cmocka_unit_test(timeouts)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

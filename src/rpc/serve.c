@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One call on a server, from its headers to its status. */
+#include <stdio.h>
+
+#include "http/exchange.h"
+#include "rpc/call.h"
+#include "rpc/gzip.h"
+#include "rpc/server.h"
+#include "rpc/text.h"
+
+static int
+code_of_error(int rc)
+{
+    switch (-rc) {
+    case SKEIN_EINVALID:
+        return SKEIN_RPC_INVALID_ARGUMENT;
+    case SKEIN_ENOTFOUND:
+        return SKEIN_RPC_NOT_FOUND;
+    case SKEIN_EEXIST:
+        return SKEIN_RPC_ALREADY_EXISTS;
+    case SKEIN_ECANCELED:
+        return SKEIN_RPC_CANCELLED;
+    case SKEIN_ETOOBIG:
+    case SKEIN_ENOMEM:
+        return SKEIN_RPC_RESOURCE_EXHAUSTED;
+    case SKEIN_EBUSY:
+    case SKEIN_EAGAIN:
+    case SKEIN_ENOLEADER:
+        return SKEIN_RPC_UNAVAILABLE;
+    case SKEIN_ETIMEDOUT:
+        return SKEIN_RPC_DEADLINE_EXCEEDED;
+    default:
+        return SKEIN_RPC_UNKNOWN;
+    }
+}
+
+static int
+run_handler(struct skein_rpc_call *call)
+{
+    const struct skein_rpc_method *method = call->method;
+    int rc = 0;
+    if (!method->client_streams && (rc = rpc_read(call)) == 0)
+        rc = rpc_end(call, SKEIN_RPC_INTERNAL, "the request has no message");
+    if (rc == 1)
+        rc = rpc_read_end(call, true);
+    if (rc == 0)
+        rc = call->route->handler(call, call->message, call->route->arg);
+    if (rc == SKEIN_RPC_OK && !method->server_streams && call->sent_count == 0)
+        rc = skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "the handler returned OK without a response");
+    return rc;
+}
+
+int
+skein_rpc_next(struct skein_rpc_call *call)
+{
+    OWNER_CHECK(call->shard);
+    const struct skein_rpc_server *server = call->server;
+    skein_assert(server && call->next_interceptor <= server->interceptor_count);
+    size_t at = call->next_interceptor++;
+    int rc = at < server->interceptor_count
+                 ? server->interceptors[at].run(call, server->interceptors[at].arg)
+                 : run_handler(call);
+    /* A failure of the call itself counts, whatever the handler made of it. */
+    if (call->code != RPC_UNDECIDED)
+        return call->code;
+    if (rc >= 0)
+        return rc <= SKEIN_RPC_UNAUTHENTICATED ? rc : SKEIN_RPC_UNKNOWN;
+    return call->text ? code_of_error(rc)
+                      : skein_rpc_fail(call, code_of_error(rc), "%s", skein_error_text(rc));
+}
+
+static int
+run(struct skein_rpc_call *call)
+{
+    const char *timeout = skein_http_header(call->x, "grpc-timeout");
+    uint64_t timeout_ns;
+    if (!call->route)
+        return skein_rpc_fail(call, SKEIN_RPC_UNIMPLEMENTED, "no such method: %.200s",
+                              skein_http_path(call->x));
+    if (!timeout)
+        return skein_rpc_next(call);
+    if (!rpc_timeout_parse(timeout, &timeout_ns))
+        return skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "grpc-timeout is malformed");
+    struct skein_deadline deadline;
+    call->deadline_ns = skein_deadline_in(timeout_ns);
+    skein_deadline_push(&deadline, call->deadline_ns);
+    int code = skein_rpc_next(call);
+    skein_deadline_pop(&deadline);
+    call->deadline_ns = SKEIN_NEVER; /* the status is sent even if it is late */
+    return code;
+}
+
+static int
+send_status(struct skein_rpc_call *call, int code)
+{
+    char number[3] = {(char)(code < 10 ? '0' + code : '1'),
+                      (char)(code < 10 ? 0 : '0' + code - 10)};
+    if (code != SKEIN_RPC_OK)
+        call->out.bytes.end = 0;
+    /* Without a message everything goes into the head, which gRPC calls trailers-only. */
+    bool in_head = !call->head_sent && call->out.bytes.end == 0 && !call->has_trailers;
+    int (*add)(struct skein_http_exchange *, const char *, const char *) =
+        in_head ? skein_http_add_header : skein_http_add_trailer;
+    int rc = add(call->x, "grpc-status", number);
+    char *text = call->text && code != SKEIN_RPC_OK
+                     ? skein_http_alloc(call->x, 3 * strlen(call->text) + 1)
+                     : NULL;
+    if (rc == 0 && text) {
+        rpc_message_encode(call->text, text);
+        rc = add(call->x, "grpc-message", text);
+    }
+    return rc < 0 ? rc : rpc_write(call, true);
+}
+
+int
+skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
+{
+    const struct skein_rpc_server *server = arg;
+    if (strcmp(skein_http_method(x), "POST") != 0 ||
+        !rpc_content_type_valid(skein_http_header(x, "content-type")))
+        return skein_http_reply_text(x, 415, "this is a gRPC service; POST application/grpc\n");
+    if (skein_http_version(x) != 20)
+        return skein_http_reply_text(x, 505, "gRPC needs HTTP/2\n");
+    struct skein_rpc_call call = {.shard = x->shard,
+                                  .x = x,
+                                  .deadline_ns = SKEIN_NEVER,
+                                  .message_bytes_max = server->options.message_bytes_max,
+                                  .code = RPC_UNDECIDED,
+                                  .out.budget = x->budget,
+                                  .compresses =
+                                      server->options.compress && rpc_has_gzip &&
+                                      skein_http_header_has(x, "grpc-accept-encoding", "gzip"),
+                                  .server = server,
+                                  .route = rpc_route_find(server, skein_http_path(x))};
+    call.method = call.route ? call.route->method : NULL;
+    /* A stream of requests may be long and idle. A single request keeps the HTTP server's timeout.
+     */
+    skein_http_limit_body(x, UINT64_MAX,
+                          call.method && call.method->client_streams ? SKEIN_NEVER
+                                                                     : x->in.credit_ns_max);
+    int rc = rpc_add_head(&call);
+    if (rc == 0 && skein_http_header(x, "grpc-encoding"))
+        rc = skein_http_add_header(x, "grpc-accept-encoding",
+                                   rpc_has_gzip ? "gzip,deflate,identity" : "identity");
+    if (rc == 0)
+        rc = send_status(&call, run(&call));
+    rpc_call_deinit(&call);
+    return rc;
+}

@@ -1,0 +1,38 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: two Chromium pages chat through the example, and markup stays text.
+
+    browser_test.py WEBSOCKET_CHAT [SCREENSHOT]
+
+It needs chromium on the PATH and the Python package playwright, and skips without them.
+"""
+import pathlib
+import shutil
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
+try:
+    from playwright.sync_api import sync_playwright
+    from serving import serving
+except ImportError:
+    sys.exit(77)
+if not shutil.which("chromium"):
+    sys.exit(77)
+
+MARKUP = "<b>héllo</b> <script>alert(1)</script>"
+with serving(sys.argv[1]) as address, sync_playwright() as playwright:
+    browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
+    first, second = browser.new_page(), browser.new_page()
+    for number, page in enumerate((first, second), 1):
+        page.goto(f"http://{address}/")
+        page.get_by_text(f"guest {number} joined").wait_for()
+    second.fill("#text", MARKUP)
+    second.press("#text", "Enter")
+    first.get_by_text(f"guest 2: {MARKUP}").wait_for()
+    second.close()
+    first.get_by_text("guest 2 left").wait_for()
+    if sys.argv[2:]:
+        first.screenshot(path=sys.argv[2])
+    browser.close()
+print("two pages chatted")

@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: an open connection stays bounded and responsive whatever its peer does, and is a conforming
+ * stream. Both ends run over in-memory pipes, in virtual time. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "http/ws/conn.h"
+#include "http/ws/deflate.h"
+#include "http/ws/stream.h"
+#include "tests/conformance/stream_suite.h"
+#include "tests/support/clock_world.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+
+static struct check check;
+
+struct pair {
+    struct skein_ws *server, *client;
+};
+
+static struct pair
+open_pair(void)
+{
+    struct skein_ws_options options = SKEIN_WS_OPTIONS_INIT;
+    options.queue_bytes_max = 8192;
+    struct skein_stream *ends[2];
+    skein_assert(skein_stream_pipe(ends, 4096) == 0);
+    struct ws_agreement server = {.compression = ws_deflate_available()}, client = server;
+    client.is_client = true;
+    return (struct pair){ws_open(ends[0], &options, &server), ws_open(ends[1], &options, &client)};
+}
+
+static void
+close_pair(struct pair pair)
+{
+    skein_ws_close(pair.server, 0);
+    skein_ws_close(pair.client, 0);
+}
+
+static bool
+receives(struct skein_ws *ws, const char *text)
+{
+    struct skein_ws_message m;
+    return skein_ws_recv(ws, &m, SKEIN_NEVER) == 0 && strcmp(m.data, text) == 0;
+}
+
+static int
+receive_all(void *ws)
+{
+    struct skein_ws_message m;
+    int rc;
+    while ((rc = skein_ws_recv(ws, &m, SKEIN_NEVER)) == 0)
+        continue;
+    return rc;
+}
+
+static void
+messages_wait_behind_fragments(void)
+{
+    struct pair p = open_pair();
+    CHECK(&check, skein_ws_send(p.client, SKEIN_WS_TEXT, "\xff", 1, 0) == -SKEIN_EINVALID);
+    CHECK(&check, skein_ws_send_fragment(p.client, SKEIN_WS_TEXT, "a\xc3", 2, false, 0) == 0);
+    CHECK(&check, skein_ws_send(p.client, SKEIN_WS_TEXT, "later", 5, 0) == 0);
+    CHECK(&check, skein_ws_ping(p.client) == 0);
+    CHECK(&check,
+          skein_ws_send_fragment(p.client, SKEIN_WS_TEXT, "", 0, true, 0) == -SKEIN_EINVALID);
+    CHECK(&check, skein_ws_send_fragment(p.client, SKEIN_WS_TEXT, "\xa9", 1, true, 0) == 0);
+    CHECK(&check, receives(p.server, "a\xc3\xa9") && receives(p.server, "later"));
+    close_pair(p);
+}
+
+static void
+closing_handshake(void)
+{
+    struct pair p = open_pair();
+    struct skein_ws_info info;
+    CHECK(&check, skein_ws_shutdown(p.client, SKEIN_WS_NO_CODE, NULL) == -SKEIN_EINVALID);
+    CHECK(&check, skein_ws_send(p.server, SKEIN_WS_TEXT, "crossed", 7, 0) == 0);
+    CHECK(&check, skein_ws_shutdown(p.client, 4000, "bye") == 0);
+    CHECK(&check, skein_ws_send(p.client, SKEIN_WS_TEXT, "x", 1, 0) == -SKEIN_ECLOSED);
+    CHECK(&check, receive_all(p.server) == -SKEIN_ECLOSED);
+    skein_ws_info(p.server, &info);
+    CHECK(&check, info.close_code == 4000 && strcmp(info.close_reason, "bye") == 0);
+    CHECK(&check, receives(p.client, "crossed") && receive_all(p.client) == -SKEIN_ECLOSED);
+    close_pair(p);
+}
+
+static void
+silent_peer(void)
+{
+    struct pair p = open_pair();
+    struct skein_ws_message m;
+    struct skein_scope scope;
+    struct skein_task task;
+    skein_scope_init(&scope);
+    CHECK(&check,
+          skein_task_spawn(&task, &scope, "peer", receive_all, p.client, SKEIN_STACK_SMALL) == 0);
+    CHECK(&check,
+          skein_ws_recv(p.server, &m, skein_deadline_in(1000 * SECOND_NS)) == -SKEIN_ETIMEDOUT);
+    CHECK(&check, p.server->failure == 0);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    uint64_t begun_ns = skein_now_ns();
+    CHECK(&check,
+          receive_all(p.server) == -ETIMEDOUT && skein_now_ns() - begun_ns <= 60 * SECOND_NS);
+    close_pair(p);
+}
+
+static void
+ping_flood_stays_bounded(void)
+{
+    struct pair p = open_pair();
+    struct skein_ws_message m;
+    for (int i = 0; i < 10000; i++) {
+        CHECK(&check, skein_ws_ping(p.client) == 0);
+        CHECK(&check, skein_ws_recv(p.server, &m, skein_deadline_in(1)) == -SKEIN_ETIMEDOUT);
+    }
+    CHECK(&check, p.server->queue.bytes > 8192 && p.server->queue.bytes < 80000);
+    close_pair(p);
+}
+
+static void
+broadcast_drops_the_slow_peer(void)
+{
+    struct pair fast = open_pair(), slow = open_pair();
+    struct skein_ws_group *group = skein_ws_group_open();
+    struct skein_scope scope;
+    struct skein_task task;
+    skein_scope_init(&scope);
+    CHECK(&check, skein_task_spawn(&task, &scope, "handler", receive_all, slow.server,
+                                   SKEIN_STACK_SMALL) == 0);
+    skein_ws_group_join(group, slow.server);
+    skein_ws_group_join(group, fast.server);
+    skein_ws_group_join(group, fast.server);
+    uint64_t begun_ns = skein_now_ns();
+    ssize_t reached = 0;
+    for (int i = 0; i < 1000; i++) {
+        char text[300];
+        int length = snprintf(text, sizeof(text), "%299d", i);
+        reached = skein_ws_broadcast(group, SKEIN_WS_TEXT, text, (size_t)length);
+        CHECK(&check, (i > 0 || reached == 2) && receives(fast.client, text));
+    }
+    skein_scope_join(&scope);
+    CHECK(&check, task.result == -ENOBUFS && skein_now_ns() - begun_ns < SECOND_NS);
+    CHECK(&check, reached == 1 && skein_ws_group_dropped_count(group) == 1);
+    close_pair(slow);
+    skein_ws_group_leave(group, fast.server);
+    CHECK(&check, skein_ws_broadcast(group, SKEIN_WS_BINARY, "", 0) == 0);
+    skein_ws_group_close(group);
+    close_pair(fast);
+}
+
+static void
+records_keep_boundaries(void)
+{
+    static const char records[] = "\0\0\0\0\0\0\0\3one\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1!";
+    for (size_t cut = 0; cut < sizeof(records); cut++) {
+        struct pair p = open_pair();
+        struct skein_stream *stream = ws_stream_of_records(p.client);
+        char got[11];
+        CHECK(&check, skein_stream_write(stream, records, cut, SKEIN_NEVER) == 0);
+        CHECK(&check, skein_stream_write(stream, records + cut, sizeof(records) - 1 - cut,
+                                         SKEIN_NEVER) == 0);
+        CHECK(&check,
+              receives(p.server, "one") && receives(p.server, "") && receives(p.server, "!"));
+        CHECK(&check, skein_ws_send(p.server, SKEIN_WS_BINARY, "one", 3, 0) == 0);
+        CHECK(&check, skein_stream_read_all(stream, got, cut % 11, SKEIN_NEVER) == 0);
+        CHECK(&check,
+              skein_stream_read_all(stream, got + cut % 11, 11 - cut % 11, SKEIN_NEVER) == 0);
+        CHECK(&check, memcmp(got, records, 11) == 0);
+        skein_stream_close(stream);
+        skein_ws_close(p.server, SKEIN_NEVER);
+    }
+}
+
+static int
+open_streams(void *arg, struct skein_stream *out_ends[2])
+{
+    struct pair p = open_pair();
+    p.server->window_bits = p.client->window_bits = 0; /* the suite floods with zeros */
+    out_ends[0] = skein_ws_stream(p.client);
+    out_ends[1] = skein_ws_stream(p.server);
+    return 0;
+}
+
+static int
+all_cases(void *arg)
+{
+    messages_wait_behind_fragments();
+    closing_handshake();
+    silent_peer();
+    ping_flood_stays_bounded();
+    broadcast_drops_the_slow_peer();
+    records_keep_boundaries();
+    stream_suite_run(&check, &(struct stream_subject){.name = "websocket", .open = open_streams});
+    return 0;
+}
+
+static void
+connections(void **state)
+{
+    struct clock_world world;
+    clock_world_open(&world);
+    assert_int_equal(clock_world_run(&world, (struct skein_shard_options){0}, all_cases, NULL), 0);
+    clock_world_close(&world);
+    assert_int_equal(check.failed_count, 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(connections)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
