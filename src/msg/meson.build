@@ -35,6 +35,7 @@ msg_sources = files(
   'transport/inproc.c',
   'transport/inproc_link.c',
   'transport/socket.c',
+  'transport/ws.c',
   'wire/compress.c',
   'wire/curve.c',
   'wire/curve_handshake.c',
@@ -47,7 +48,7 @@ msg_sources = files(
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
 msg = declare_dependency(link_with: msg_lib, include_directories: inc,
-  dependencies: [net, msg_libraries])
+  dependencies: [http, net, msg_libraries])
 libskein_parts += msg_lib
 libskein_deps += msg_libraries
 
