@@ -35,6 +35,7 @@ msg_sources = files(
   'transport/inproc.c',
   'transport/inproc_link.c',
   'transport/socket.c',
+  'transport/tls.c',
   'transport/ws.c',
   'wire/compress.c',
   'wire/curve.c',
@@ -68,4 +69,8 @@ if build_tests
         suite: 'unit', protocol: 'exitcode', timeout: 120)
     endforeach
   endforeach
+endif
+if build_tests and have_tls
+  test('msg/tls', executable('msg_tls_test', 'transport/tls_test.c', tls_fixture,
+    dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
 endif

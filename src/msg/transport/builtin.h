@@ -10,6 +10,7 @@ extern const struct skein_msg_transport msg_transport_ws, msg_transport_wss;
 extern const struct skein_msg_transport msg_transport_inproc;
 extern const struct skein_msg_transport msg_transport_ipc;
 extern const struct skein_msg_transport msg_transport_tcp;
+extern const struct skein_msg_transport msg_transport_tls, msg_transport_tls_tcp;
 
 /* msg_address_is_literal - whether @host is an IP address, "localhost" or "*", and which one. */
 bool msg_address_is_literal(const char *host, uint16_t port, struct skein_addr *out_addr);
