@@ -90,7 +90,7 @@ take(const struct flags_command *command, int argc, char **argv, int *at, bool *
     snprintf(source, sizeof(source), "--%.*s", (int)(name_bytes < 64 ? name_bytes : 64), name);
     if (!row)
         return usage(command, source, "no such flag");
-    if (given[row - command->rows])
+    if (given[row - command->rows] && !row->repeats)
         return usage(command, source, "given twice");
     given[row - command->rows] = true;
     if (!row->value && equals)

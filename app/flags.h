@@ -46,6 +46,7 @@ struct flags_row {
     bool required;       /* refused when neither given nor defaulted */
     const char *env;     /* the name whose variable it is, when that is not its own: another command
                             means something else by it; NULL: its own */
+    bool repeats;        /* may be given several times; the parser sees each value */
 };
 
 /* Where a row's value goes: its offset and size. */

@@ -26,6 +26,9 @@ static const struct command commands[] = {
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"snapshot", cmd_snapshot, "save, verify or restore a backup"},
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},
+#ifdef SKEIN_HAVE_MSG
+    {"msg", cmd_msg, "send and receive messages, also with msg-rs, nng and ZeroMQ"},
+#endif
     {"sim", cmd_sim, "simulate clusters deterministically from seeds"},
     {"check-history", cmd_check_history, "check a history of clients for linearizability"},
     {"version", cmd_version, "print the version, kernel and available backends"},

@@ -13,6 +13,12 @@ app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
 app_dependencies = [kv, replica, sim, linear]
 app_dependencies += quic
 
+if have_msg
+  app_sources += files('msg/bench.c', 'msg/cmd_msg.c', 'msg/connect.c', 'msg/modes.c',
+    'msg/options.c', 'msg/text.c')
+  app_args += '-DSKEIN_HAVE_MSG'
+  app_dependencies += msg
+endif
 
 # kv_node_options_init lies beside the whole node, so the test links what the program links.
 if build_tests

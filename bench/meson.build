@@ -37,3 +37,11 @@ executable('bench_wal_log', 'wal_log.c', include_directories: inc, dependencies:
 if have_tls
   executable('bench_tls', 'tls.c', dependencies: tls, build_by_default: false)
 endif
+if have_msg
+  foreach name, libraries : {'bare': [], 'skein': [msg],
+      'zmq': [dependency('libzmq', required: false, disabler: true)],
+      'nng': [cc.find_library('nng', required: false, disabler: true)]}
+    executable('bench_msg_' + name, 'messaging/peer.c', 'messaging' / name + '.c',
+      include_directories: inc, dependencies: libraries + [threads], build_by_default: false)
+  endforeach
+endif

@@ -58,3 +58,13 @@ endforeach
 if have_http2
   subdir('grpc')
 endif
+
+example_msg = []
+if have_msg
+  install_data('msg_example.h', install_dir: get_option('datadir') / 'doc/skein/examples')
+  foreach e : ['bus', 'client', 'pair', 'pipeline', 'publish', 'request', 'router', 'survey']
+    install_data('msg_' + e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
+    example_msg += executable('msg_' + e, 'msg_' + e + '.c', include_directories: example_inc,
+      dependencies: msg)
+  endforeach
+endif

@@ -10,6 +10,9 @@ if build_tests
   bash = find_program('bash')
   subdir('conformance')
   subdir('net')
+  if have_msg
+    subdir('msg')
+  endif
   if have_quic
     subdir('quic')
   endif

@@ -46,6 +46,8 @@ msg_sources = files(
   'wire/zmtp_greet.c',
   'wire/zmtp_handshake.c',
 )
+msg_sources += files('auth/challenge.c', 'auth/curve_keys.c', 'auth/token.c',
+  'thread/background.c', 'thread/calls.c', 'thread/handoff.c', 'thread/pump.c', 'thread/socket.c')
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
 msg = declare_dependency(link_with: msg_lib, include_directories: inc,

@@ -1,0 +1,275 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The tool's socket: its endpoints, its peers, and what to say when they fail. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "app/msg/tool.h"
+
+#define INTERRUPTED_LINGER_NS 500000000
+#define SUBSCRIPTION_NS 500000000
+#define BENCH_TOPIC "test"
+
+uint64_t
+tool_timeout_ns(const struct tool *tool)
+{
+    return tool->options.timeout_ns ? tool->options.timeout_ns : TOOL_TIMEOUT_NS;
+}
+
+struct skein_bytes
+tool_topic(const struct tool *tool)
+{
+    const struct tool_list *topics = &tool->options.topics;
+    const char *topic = topics->count ? topics->items[0] : tool->bench ? BENCH_TOPIC : "";
+    return skein_bytes_static(topic, strlen(topic));
+}
+
+static void
+on_event(void *arg, const struct skein_msg_event *event)
+{
+    struct tool *tool = arg;
+    if (event->kind == SKEIN_MSG_CONNECTED) {
+        tool->had_peer = true;
+        return;
+    }
+    if (event->kind == SKEIN_MSG_DISCONNECTED && event->error != -SKEIN_EPROTO &&
+        event->error != -SKEIN_ETOOBIG && event->error != -SKEIN_ETIMEDOUT)
+        return;
+    if (strncmp(tool->last_failure, event->text, sizeof(tool->last_failure) - 1) != 0)
+        fprintf(stderr, "skein msg: %s\n", event->text);
+    snprintf(tool->last_failure, sizeof(tool->last_failure), "%s", event->text);
+    /* The same credentials would be refused again. */
+    if (event->error == -EACCES && tool->options.listen.count == 0 &&
+        tool->options.connect.count == 1) {
+        tool->refused = true;
+        skein_task_cancel(&tool->task);
+    }
+}
+
+static struct skein_msg_endpoint_options
+endpoint_options(struct tool *tool)
+{
+    const struct tool_options *o = &tool->options;
+    struct skein_msg_endpoint_options options = SKEIN_MSG_ENDPOINT_OPTIONS_INIT;
+    if (o->dialect) {
+        options.dialect = o->dialect - 1;
+        options.dialect_mask = 1u << options.dialect;
+    }
+    tool->token.token = o->token;
+    tool->challenge.secret = o->secret;
+    if (o->token)
+        options.hook = skein_msg_token_hook(&tool->token);
+    if (o->secret)
+        options.hook = skein_msg_challenge_hook(&tool->challenge);
+    if (o->plain) {
+        size_t name_bytes = strcspn(o->plain, ":");
+        memcpy(tool->username, o->plain, name_bytes);
+        options.zmtp.mechanism = SKEIN_MSG_ZMTP_PLAIN;
+        options.zmtp.username = tool->username;
+        options.zmtp.password = o->plain + name_bytes + 1;
+    }
+    if (o->curve_secret_key || o->curve_server_key) {
+        options.zmtp.mechanism = SKEIN_MSG_ZMTP_CURVE;
+        options.zmtp.secret_key = o->curve_secret_key;
+        options.zmtp.server_key = o->curve_server_key;
+    }
+    if (options.zmtp.mechanism != SKEIN_MSG_ZMTP_NULL)
+        options.dialect = SKEIN_MSG_DIALECT_ZMTP;
+    return options;
+}
+
+static int
+subscribe(struct tool *tool, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    const struct tool_list *topics = &tool->options.topics;
+    for (size_t i = 0; i == 0 || i < topics->count; i++) {
+        const char *filter = topics->count ? topics->items[i] : (const char *)tool_topic(tool).data;
+        int rc = skein_msg_subscribe(tool->socket, filter, strlen(filter));
+        if (rc < 0) {
+            snprintf(out_why, SKEIN_MSG_WHY_BYTES,
+                     "--topic \"%.64s\": \">\" must be the last token, and a filter has at most "
+                     "65000 bytes and 32 wildcards",
+                     filter);
+            return rc;
+        }
+    }
+    return 0;
+}
+
+int
+tool_open(struct tool *tool)
+{
+    const struct tool_options *o = &tool->options;
+    struct skein_msg_options options = {
+        .profile = o->profile ? o->profile - 1 : SKEIN_MSG_BALANCED,
+        .overflow = o->overflow ? o->overflow - 1 : SKEIN_MSG_OVERFLOW_BLOCK,
+        .message_bytes_max = o->message_bytes_max,
+        .request_count_max = (uint32_t)o->outstanding,
+        .timeout_ns = o->timeout_ns,
+        .linger_ns = tool_timeout_ns(tool),
+        .compression = o->compress ? o->compress - 1 : SKEIN_MSG_COMPRESS_NONE,
+        .compress_bytes_min = o->compress_above,
+        .prefix_topics = o->prefix,
+        .on_event = on_event,
+        .arg = tool,
+    };
+    struct skein_msg_endpoint_options endpoint = endpoint_options(tool);
+    char why[SKEIN_MSG_WHY_BYTES] = "";
+    int rc = skein_msg_open(&tool->socket, tool->mode->pattern, &options, why);
+    if (rc >= 0 && tool->mode->pattern == SKEIN_MSG_SUB)
+        rc = subscribe(tool, why);
+    for (size_t i = 0; rc >= 0 && i < o->listen.count; i++) {
+        rc = skein_msg_listen(tool->socket, o->listen.items[i], &endpoint, why);
+        if (rc >= 0)
+            fprintf(stderr, "skein msg: listening on %s\n",
+                    skein_msg_endpoint_url(tool->socket, rc));
+    }
+    for (size_t i = 0; rc >= 0 && i < o->connect.count; i++)
+        rc = skein_msg_connect(tool->socket, o->connect.items[i], &endpoint, why);
+    if (rc >= 0 || rc == -SKEIN_ECANCELED)
+        return 0;
+    fprintf(stderr, "skein msg: %s\n", why[0] ? why : skein_error_text(rc));
+    return rc == -SKEIN_EINVALID ? FLAGS_EXIT_USAGE : 1;
+}
+
+int
+tool_fail(struct tool *tool, const char *action, int code)
+{
+    if (code == -SKEIN_ECANCELED)
+        return 0;
+    const char *cause = skein_msg_last_error(tool->socket);
+    if (code == -SKEIN_ETOOBIG)
+        cause = "see --max-message";
+    else if (code == -SKEIN_ETIMEDOUT && !cause[0])
+        cause = "check the peer's address, mode and --dialect, or raise --timeout-ms";
+    fprintf(stderr, "skein msg: %s: %s%s%s\n", action,
+            code == -SKEIN_ETIMEDOUT ? "timed out" : skein_error_text(code), cause[0] ? "; " : "",
+            cause);
+    return 1;
+}
+
+/* Whoever listens is a server, and waits for clients as long as it takes. */
+static bool
+is_patient(const struct tool *tool)
+{
+    return tool->options.listen.count > 0 && tool->options.timeout_ns == 0;
+}
+
+int
+tool_wait_peers(struct tool *tool)
+{
+    /* A publisher goes on without subscribers, as it does when they leave later. */
+    bool publishes = tool->mode->pattern == SKEIN_MSG_PUB;
+    bool optional = publishes && !tool->bench;
+    uint64_t deadline_ns =
+        is_patient(tool) && !optional ? SKEIN_NEVER : skein_deadline_in(tool_timeout_ns(tool));
+    struct skein_bytes topic = tool_topic(tool);
+    int rc = publishes && topic.count > 0
+                 ? skein_msg_wait_subscribers(tool->socket, topic.data, topic.count,
+                                              tool->options.peers, deadline_ns)
+                 : skein_msg_wait_peers(tool->socket, tool->options.peers, deadline_ns);
+    if (rc == 0 && publishes && topic.count == 0) {
+        /* ZeroMQ subscribers may filter on the body, so a match is not certain to come. */
+        rc = skein_msg_wait_subscribers(tool->socket, "", 0, tool->options.peers,
+                                        skein_deadline_in(SUBSCRIPTION_NS));
+    }
+    if (rc == -SKEIN_ETIMEDOUT && optional && (tool->had_peer || tool->options.listen.count > 0))
+        return 0;
+    return rc < 0 ? tool_fail(tool, "waiting for a peer", rc) : 0;
+}
+
+static void
+find_slowest(void *arg, const struct skein_msg_peer_info *info)
+{
+    struct skein_msg_peer_info *slowest = arg;
+    if (info->traffic.send_queue_bytes > slowest->traffic.send_queue_bytes)
+        *slowest = *info;
+}
+
+/* Sending made no progress for --timeout-ms. Returns whether to try again. */
+static bool
+handle_stall(struct tool *tool)
+{
+    enum skein_msg_pattern pattern = tool->mode->pattern;
+    struct skein_msg_peer_info slowest = {0};
+    skein_msg_peers_visit(tool->socket, find_slowest, &slowest);
+    if (slowest.peer == 0)
+        return is_patient(tool);
+    if (tool->options.overflow == 0 &&
+        (pattern == SKEIN_MSG_PUB || pattern == SKEIN_MSG_BUS || pattern == SKEIN_MSG_SURVEYOR)) {
+        fprintf(stderr, "skein msg: disconnecting %s, which has stopped reading; see --overflow\n",
+                slowest.address);
+        skein_msg_disconnect(tool->socket, slowest.peer);
+    }
+    return true;
+}
+
+int
+tool_send(struct tool *tool, const struct skein_msg *messages, size_t count)
+{
+    while (count > 0) {
+        int n = skein_msg_send_batch(tool->socket, messages, count,
+                                     skein_deadline_in(tool_timeout_ns(tool)));
+        if (n == -SKEIN_ETIMEDOUT && handle_stall(tool))
+            continue;
+        if (n < 0)
+            return n;
+        messages += n;
+        count -= (size_t)n;
+    }
+    return skein_cancelled() ? -SKEIN_ECANCELED : 0;
+}
+
+int
+tool_flush(struct tool *tool)
+{
+    struct skein_msg_stats before = {0}, now;
+    for (;; before = now) {
+        int rc = skein_msg_flush(tool->socket, skein_deadline_in(tool_timeout_ns(tool)));
+        skein_msg_stats_read(tool->socket, &now);
+        bool moved = now.traffic.send_queue_bytes != before.traffic.send_queue_bytes;
+        if (rc == -SKEIN_ETIMEDOUT && tool->options.overflow &&
+            tool->options.overflow - 1 != SKEIN_MSG_OVERFLOW_BLOCK)
+            return 0;
+        if (rc != -SKEIN_ETIMEDOUT || (!moved && !handle_stall(tool)))
+            return rc < 0 ? tool_fail(tool, "sending", rc) : 0;
+    }
+}
+
+bool
+tool_has_peer(struct tool *tool)
+{
+    struct skein_msg_stats stats;
+    skein_msg_stats_read(tool->socket, &stats);
+    return stats.peer_count > 0;
+}
+
+static void
+report_count(uint64_t count, const char *what, const char *reason)
+{
+    if (count > 0)
+        fprintf(stderr, "skein msg: %s%s: %" PRIu64 "\n", what, reason, count);
+}
+
+int
+tool_close(struct tool *tool, int status)
+{
+    if (!tool->socket)
+        return status;
+    bool hurried = status != 0 || tool->interrupted || tool->refused;
+    struct skein_msg_close_report report;
+    skein_msg_close(tool->socket, hurried ? skein_deadline_in(INTERRUPTED_LINGER_NS) : SKEIN_NEVER,
+                    &report);
+    const struct skein_msg_stats *stats = &report.stats;
+    for (int reason = 0; reason < SKEIN_MSG_DROP_COUNT; reason++) {
+        if (reason != SKEIN_MSG_DROP_FILTERED && reason != SKEIN_MSG_DROP_CLOSED)
+            report_count(stats->traffic.drop_counts[reason], "messages dropped as ",
+                         skein_msg_drop_name(reason));
+    }
+    report_count(stats->traffic.gap_count, "messages that the publisher dropped", "");
+    report_count(stats->unmatched_count, "messages that had no receiver", "");
+    report_count(report.unsent_count, "messages left unsent", "");
+    if (status == 0 && (tool->refused || (report.unsent_count > 0 && !tool->interrupted)))
+        return 1;
+    return status;
+}

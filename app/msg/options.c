@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <stdio.h>
+
+#include "app/msg/tool.h"
+
+static int
+parse_list(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    struct tool_list *list = field;
+    if (list->count == TOOL_LIST_COUNT_MAX) {
+        snprintf(out_why, 256, "at most %d values", TOOL_LIST_COUNT_MAX);
+        return -SKEIN_EINVALID;
+    }
+    list->items[list->count++] = text;
+    return 0;
+}
+
+/* The row's value lists the choices, "a|b|c", in the order of their enum. */
+static int
+parse_choice(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    unsigned number = 1;
+    for (const char *choice = row->value; *choice; number++) {
+        size_t count = strcspn(choice, "|");
+        if (count == strlen(text) && memcmp(choice, text, count) == 0) {
+            *(unsigned *)field = number;
+            return 0;
+        }
+        choice += count + (choice[count] == '|');
+    }
+    snprintf(out_why, 256, "one of %s", row->value);
+    return -SKEIN_EINVALID;
+}
+
+/* SKEIN_DATA, SKEIN_LISTEN and others mean something else to other commands. */
+#define ROW(flag, value, fallback, help, parse, member, ...)                          \
+    {                                                                                 \
+        flag, value, fallback, help, parse, FLAGS_FIELD(struct tool_options, member), \
+            .env = "msg-" flag, __VA_ARGS__                                           \
+    }
+
+static const struct flags_row rows[] = {
+    ROW("connect", "URL", NULL,
+        "Connect to this URL, such as tcp://HOST:PORT or ipc://PATH. May be repeated.", parse_list,
+        connect, .repeats = true),
+    ROW("listen", "URL", NULL,
+        "Accept peers at this URL. Port 0 picks a free port. May be repeated.", parse_list, listen,
+        .repeats = true),
+    ROW("dialect", "msg|sp|zmtp", NULL,
+        "The protocol of msg-rs, nng or ZeroMQ. Without it, --connect speaks msg and --listen "
+        "serves all three.",
+        parse_choice, dialect),
+    ROW("data", "TEXT", NULL,
+        "The body to send. Without it, each line of standard input is sent, and rep and respond "
+        "echo.",
+        flags_parse_text, data, .min = 1, .max = 1 << 30),
+    ROW("topic", "TOPIC", NULL,
+        "pub: the topic. sub: a filter such as prices.* or prices.>, which may be repeated; "
+        "without one, everything.",
+        parse_list, topics, .repeats = true),
+    ROW("prefix", NULL, NULL, "sub: filters are prefixes instead of dotted patterns.",
+        flags_parse_switch, prefix),
+    ROW("count", "N", NULL, "Stop after sending or receiving this many messages; 0 means never.",
+        flags_parse_number, count, .max = INT64_MAX),
+    ROW("interval-ms", "MS", NULL,
+        "The time between messages. With it, --data is repeated until --count or a signal.",
+        flags_parse_number, interval_ns, .max = 86400000, .scale = 1000000),
+    ROW("timeout-ms", "MS", NULL,
+        "How long to wait for a peer or a reply (5000), for a survey (1000), or for the next "
+        "message (no limit).",
+        flags_parse_number, timeout_ns, .min = 1, .max = 86400000, .scale = 1000000),
+    ROW("peers", "N", "1", "Wait for this many peers or subscribers before the first message.",
+        flags_parse_number, peers, .max = 16384),
+    ROW("overflow", "drop-oldest|drop-newest|block|conflate|disconnect", NULL,
+        "What pub, bus and survey do about a slow peer. Without it they wait, and disconnect a "
+        "peer that takes nothing for --timeout-ms.",
+        parse_choice, overflow),
+    ROW("token", "TEXT", NULL, "Present this token, or require it when listening, as msg-rs does.",
+        flags_parse_text, token, .min = 1, .max = SKEIN_MSG_TOKEN_BYTES_MAX),
+    ROW("secret", "TEXT", NULL, "Authenticate both sides with this secret, which is never sent.",
+        flags_parse_text, secret),
+    ROW("plain", "USER:PASSWORD", NULL, "Use ZeroMQ's PLAIN mechanism with these credentials.",
+        flags_parse_text, plain),
+    ROW("curve-secret-key", "KEY", NULL, "Use ZeroMQ's CURVE mechanism with this secret key.",
+        flags_parse_text, curve_secret_key),
+    ROW("curve-server-key", "KEY", NULL, "Connect to the CURVE server that has this public key.",
+        flags_parse_text, curve_server_key),
+    ROW("compress", "none|gzip|zstd|snappy|lz4", NULL,
+        "Compress what is sent in the msg dialect. Compressed messages are always accepted.",
+        parse_choice, compress),
+    ROW("compress-above", "BYTES", "64", "Compress only bodies that are larger than this.",
+        flags_parse_bytes, compress_above, .min = 1, .max = 1 << 30),
+    ROW("max-message", "BYTES", "16M", "The largest message to send or receive.", flags_parse_bytes,
+        message_bytes_max, .min = 1, .max = 1 << 30),
+    ROW("profile", "balanced|latency|throughput", NULL, "How much a busy sender batches.",
+        parse_choice, profile),
+    ROW("poll", NULL, NULL, "Poll instead of sleeping: lower latency, and one busy core.",
+        flags_parse_switch, poll),
+    ROW("json", NULL, NULL, "Print each message, or the result of bench, as a line of JSON.",
+        flags_parse_switch, json),
+    ROW("size", "BYTES", "64", "bench: the size of a body.", flags_parse_bytes, size,
+        .max = 1 << 30),
+    ROW("outstanding", "N", "1", "bench req: how many requests are in flight.", flags_parse_number,
+        outstanding, .min = 1, .max = 1 << 20),
+    ROW("warmup", "N", "0", "bench req: send this many requests before measuring.",
+        flags_parse_number, warmup, .max = INT64_MAX),
+};
+
+const struct flags_command tool_command = {
+    .name = "msg",
+    .usage = "[bench] MODE --connect URL | --listen URL [OPTION...]",
+    .summary = "send and receive messages, also with msg-rs, nng and ZeroMQ peers",
+    .details =
+        "Modes:\n"
+        "  req, rep          requests and their replies\n"
+        "  pub, sub          publications, by topic\n"
+        "  push, pull        work items, each to one receiver\n"
+        "  survey, respond   a question to all peers, and their responses\n"
+        "  pair, bus         both ways, with one peer or with all\n"
+        "  dealer, router    like pair and rep, for the ZeroMQ sockets of these names\n"
+        "  bench req|rep|pub|sub|push|pull   measure rate and latency\n"
+        "  keygen            print a new CURVE key pair\n"
+        "\n"
+        "Received bodies go to standard output, one per line. For example:\n"
+        "  skein msg rep --listen tcp://127.0.0.1:7000 &\n"
+        "  skein msg req --connect tcp://127.0.0.1:7000 --data hello\n"
+        "\n"
+        "Exit status: 0; 1 if a peer, a reply or a message did not arrive in time, or the peer\n"
+        "refused the connection; 64 if the command line is wrong.",
+    .rows = rows,
+    .row_count = BASE_COUNT_OF(rows),
+    .argument_min = 0,
+    .argument_max = 2,
+};
+
+static const char *
+conflict(const struct tool *tool)
+{
+    const struct tool_options *o = &tool->options;
+    enum skein_msg_pattern pattern = tool->mode->pattern;
+    bool curve = o->curve_secret_key || o->curve_server_key;
+    if (o->connect.count + o->listen.count == 0)
+        return "give --connect URL or --listen URL, such as tcp://127.0.0.1:7000";
+    if (o->topics.count > 0 && pattern != SKEIN_MSG_PUB && pattern != SKEIN_MSG_SUB)
+        return "--topic is only for pub and sub";
+    if (o->topics.count > 1 && pattern == SKEIN_MSG_PUB)
+        return "pub takes one --topic";
+    if (o->prefix && pattern != SKEIN_MSG_SUB)
+        return "--prefix is only for sub";
+    if (o->data && (pattern == SKEIN_MSG_SUB || pattern == SKEIN_MSG_PULL))
+        return "sub and pull send nothing; remove --data";
+    if (o->token && o->secret)
+        return "give --token or --secret, not both";
+    if (o->plain && curve)
+        return "give --plain or CURVE keys, not both";
+    if (o->plain && (!strchr(o->plain, ':') || strcspn(o->plain, ":") >= sizeof(tool->username)))
+        return "--plain takes USER:PASSWORD, each of at most 255 bytes";
+    if ((o->plain || curve) && o->dialect && o->dialect - 1 != SKEIN_MSG_DIALECT_ZMTP)
+        return "--plain and CURVE keys are only for --dialect zmtp";
+    if (o->compress > 1 && (o->plain || curve || o->dialect > 1))
+        return "--compress is only for --dialect msg";
+    if (tool->bench && o->size > o->message_bytes_max)
+        return "--size exceeds --max-message; raise that on both sides";
+    return NULL;
+}
+
+int
+tool_options_check(const struct tool *tool)
+{
+    const char *text = conflict(tool);
+    if (text)
+        fprintf(stderr, "skein msg: %s\n", text);
+    return text ? FLAGS_EXIT_USAGE : 0;
+}

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BENCH_MESSAGING_PEER_H
+#define BENCH_MESSAGING_PEER_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/*
+ * The programs that bench/msg compares. Each is peer.c and one file of modes:
+ *
+ *     bench_msg_zmq MODE URL SIZE COUNT OUTSTANDING POLL
+ *
+ * rep, push, pub and fanout-pub listen and print "ready" to standard error. req, pull, sub, inproc
+ * and fanout-pub print their result as JSON. Whatever listens runs until it is killed.
+ */
+
+#define PEER_WARMUP_COUNT 1000
+#define PEER_FANOUT_SUBSCRIBERS 1000
+#define PEER_FANOUT_TOPICS 100
+
+struct peer {
+    const char *url;
+    size_t size, count, outstanding;
+    bool poll;
+    char *body;
+};
+
+struct peer_mode {
+    const char *name;
+    void (*run)(const struct peer *peer);
+};
+
+/* Defined by each program; ends with a NULL name. */
+extern const struct peer_mode peer_modes[];
+
+/* peer_require - end the program with a message unless @condition holds. */
+#define peer_require(condition) ((condition) ? (void)0 : peer_fail(#condition))
+_Noreturn void peer_fail(const char *what);
+
+void peer_ready(void);
+_Noreturn void peer_wait_for_kill(void);
+
+/* peer_start, peer_report - measure the time and the process's CPU time for @count messages. */
+void peer_start(void);
+void peer_report(size_t count);
+
+/* peer_requests - the req mode for a library that answers in order. @send and @receive handle one
+ * message. */
+void peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *),
+                   void (*receive)(const struct peer *, void *), void *socket);
+
+/* peer_pin - move the calling thread to the @index-th processor that the program started with. */
+void peer_pin(int index);
+
+/* peer_fanout_topic - the topic of publication or subscriber @index: always 4 bytes. */
+const char *peer_fanout_topic(size_t index);
+
+#endif

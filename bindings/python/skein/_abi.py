@@ -1,0 +1,184 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The declarations of skein/msg.h, skein/msg_auth.h and skein/msg_thread.h, for ctypes."""
+
+import ctypes
+import os
+from ctypes import (
+    POINTER,
+    Structure,
+    c_bool,
+    c_char,
+    c_char_p,
+    c_int,
+    c_int32,
+    c_size_t,
+    c_uint,
+    c_uint8,
+    c_uint32,
+    c_uint64,
+    c_void_p,
+)
+from typing import Any
+
+TEXT_BYTES = 256
+ETIMEDOUT = 4098
+ECLOSED = 4101
+EEOF = 4102
+DROP_COUNT = 12
+
+
+def _fields(*groups: tuple[str, Any]) -> list[tuple[str, Any]]:
+    return [(name, kind) for names, kind in groups for name in names.split()]
+
+
+class skein_bytes(Structure):
+    _fields_ = _fields(("buf data", c_void_p), ("count", c_size_t))
+
+
+class skein_identity(Structure):
+    _fields_ = _fields(("kind", c_int), ("key", c_uint8 * 32), ("name", c_char * TEXT_BYTES))
+
+
+class skein_msg(Structure):
+    _fields_ = _fields(
+        ("body topic", skein_bytes),
+        ("parts", POINTER(skein_bytes)),
+        ("part_count", c_uint32),
+        ("status", c_int32),
+        ("peer tag deadline_ns", c_uint64),
+        ("identity", POINTER(skein_identity)),
+        ("gap_count flags", c_uint32),
+        ("internal", c_uint64 * 2),
+    )
+
+
+class skein_msg_options(Structure):
+    _fields_ = _fields(
+        ("name", c_char_p),
+        ("profile overflow", c_int),
+        ("message_bytes_max peer_send_bytes_max peer_recv_bytes_max", c_size_t),
+        ("send_bytes_max recv_bytes_max", c_size_t),
+        ("peer_count_max request_count_max", c_uint32),
+        ("timeout_ns handshake_ns reconnect_ns_min reconnect_ns_max", c_uint64),
+        ("heartbeat_ns heartbeat_timeout_ns linger_ns", c_uint64),
+        ("compression compression_level", c_int),
+        ("compress_bytes_min", c_size_t),
+        ("resend", c_bool),
+        ("dedup_bytes_max", c_size_t),
+        ("prefix_topics", c_bool),
+        ("last_value_bytes_max", c_size_t),
+        ("peer_metrics_count_max", c_uint32),
+        ("dns authorize on_event arg", c_void_p),
+    )
+
+
+class skein_msg_hook(Structure):
+    _fields_ = _fields(("run arg", c_void_p))
+
+
+class skein_msg_token(Structure):
+    _fields_ = _fields(("token", c_char_p), ("token_bytes", c_size_t), ("admit arg", c_void_p))
+
+
+class skein_msg_challenge(Structure):
+    _fields_ = _fields(
+        ("secret", c_char_p),
+        ("secret_bytes", c_size_t),
+        ("name", c_char_p),
+        ("lookup arg", c_void_p),
+    )
+
+
+class skein_msg_zmtp_options(Structure):
+    _fields_ = _fields(
+        ("mechanism", c_int),
+        ("reverse_roles", c_bool),
+        ("username password secret_key server_key", c_char_p),
+        ("admit arg", c_void_p),
+        ("routing_id", c_char_p),
+    )
+
+
+class skein_msg_endpoint_options(Structure):
+    _fields_ = _fields(
+        ("dialect", c_int),
+        ("dialect_mask", c_uint),
+        ("no_extensions", c_bool),
+        ("hook", skein_msg_hook),
+        ("zmtp", skein_msg_zmtp_options),
+        ("transport transport_options", c_void_p),
+    )
+
+
+class skein_msg_traffic(Structure):
+    _fields_ = _fields(
+        ("sent_count sent_bytes received_count received_bytes", c_uint64),
+        ("send_queue_bytes recv_queue_bytes", c_uint64),
+        ("drop_counts", c_uint64 * DROP_COUNT),
+        ("gap_count", c_uint64),
+    )
+
+
+class skein_msg_latency(Structure):
+    _fields_ = _fields(("count p50_ns p99_ns p999_ns max_ns", c_uint64))
+
+
+class skein_msg_stats(Structure):
+    _fields_ = _fields(
+        ("traffic", skein_msg_traffic),
+        ("latency", skein_msg_latency),
+        ("unconfirmed_count unmatched_count request_count timeout_count resend_count", c_uint64),
+        ("peer_count handshake_count connect_count reconnect_count dial_failure_count", c_uint64),
+        ("handshake_failure_count refused_count protocol_error_count", c_uint64),
+        ("heartbeat_failure_count denied_count", c_uint64),
+    )
+
+
+class skein_msg_close_report(Structure):
+    _fields_ = _fields(
+        ("unsent_count unconfirmed_count unread_count", c_uint64), ("stats", skein_msg_stats)
+    )
+
+
+_PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
+    "skein_error_text": [c_char_p, c_int],
+    "skein_msg_drop_name": [c_char_p, c_int],
+    "skein_msg_token_hook": [skein_msg_hook, c_void_p],
+    "skein_msg_challenge_hook": [skein_msg_hook, c_void_p],
+    "skein_msgt_open": [c_int, c_void_p, c_int, c_void_p, c_char_p],
+    "skein_msgt_listen": [c_int, c_void_p, c_char_p, c_void_p, c_char_p],
+    "skein_msgt_connect": [c_int, c_void_p, c_char_p, c_void_p, c_char_p],
+    "skein_msgt_endpoint_url": [c_int, c_void_p, c_int, c_char_p],
+    "skein_msgt_send": [c_int, c_void_p, c_void_p, c_int],
+    "skein_msgt_reply": [c_int, c_void_p, c_void_p, c_void_p, c_int],
+    "skein_msgt_recv": [c_int, c_void_p, c_void_p, c_int],
+    "skein_msgt_request": [c_int, c_void_p, c_void_p, c_void_p, c_int],
+    "skein_msgt_free": [None, c_void_p],
+    "skein_msgt_subscribe": [c_int, c_void_p, c_char_p, c_size_t],
+    "skein_msgt_unsubscribe": [c_int, c_void_p, c_char_p, c_size_t],
+    "skein_msgt_wait_subscribed": [c_int, c_void_p, c_int],
+    "skein_msgt_wait_subscribers": [c_int, c_void_p, c_char_p, c_size_t, c_size_t, c_int],
+    "skein_msgt_wait_peers": [c_int, c_void_p, c_size_t, c_int],
+    "skein_msgt_flush": [c_int, c_void_p, c_int],
+    "skein_msgt_stats_read": [c_int, c_void_p, c_void_p],
+    "skein_msgt_last_error": [c_char_p, c_void_p, c_char_p],
+    "skein_msgt_shutdown": [c_int, c_void_p, c_int, c_void_p],
+    "skein_msgt_close": [c_int, c_void_p],
+}
+
+
+def _load() -> ctypes.CDLL:
+    try:
+        library = ctypes.CDLL(os.environ.get("SKEIN_LIBRARY") or "libskein.so.0")
+        for name, (result, *arguments) in _PROTOTYPES.items():
+            function = getattr(library, name)
+            function.restype = result
+            function.argtypes = arguments
+    except (OSError, AttributeError) as error:
+        raise ImportError(
+            f"{error}; install Skein with its msg feature, or set SKEIN_LIBRARY to libskein.so"
+        ) from error
+    return library
+
+
+lib = _load()

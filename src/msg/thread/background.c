@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "msg/thread/background.h"
+
+#include <pthread.h>
+#include <sched.h>
+#include <semaphore.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "skein/fiber.h"
+
+/* Every thread that waits in a call occupies one. */
+#define CALL_COUNT_MAX 4096
+
+struct background {
+    pthread_t thread;
+    size_t ref_count;
+    bool inherited;
+    sem_t started; /* posted once `runtime`, or `failure` and `why`, are set */
+    struct skein_runtime *runtime;
+    int failure;
+    char why[SKEIN_WHY_BYTES];
+    struct skein_waitq stop;
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct background *current;
+
+static void
+before_fork(void)
+{
+    pthread_mutex_lock(&lock);
+}
+
+static void
+after_fork_in_parent(void)
+{
+    pthread_mutex_unlock(&lock);
+}
+
+static void
+after_fork_in_child(void)
+{
+    if (current)
+        current->inherited = true;
+    current = NULL;
+    pthread_mutex_unlock(&lock);
+}
+
+static void
+watch_forks(void)
+{
+    pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
+}
+
+static int
+shard_main(void *arg)
+{
+    struct background *background = arg;
+    skein_waitq_init(&background->stop);
+    background->runtime = skein_runtime_self();
+    sem_post(&background->started);
+    return skein_wait(&background->stop, SKEIN_NEVER);
+}
+
+static void *
+thread_main(void *arg)
+{
+    struct background *background = arg;
+    /* The processors belong to the program's own threads: no pinning and no polling. */
+    struct skein_runtime_options options = {.shard_count = 1,
+                                            .stall_ns = SKEIN_NEVER,
+                                            .fiber_count_max = 1 << 20,
+                                            .call_count_max = CALL_COUNT_MAX,
+                                            .inbox_count_max = 2 * CALL_COUNT_MAX};
+    int result;
+    pthread_setname_np(pthread_self(), "skein-msg");
+    int rc = skein_runtime_run(&options, shard_main, background, &result, background->why);
+    if (rc < 0) {
+        background->failure = rc;
+        sem_post(&background->started);
+    }
+    return NULL;
+}
+
+static int
+start(struct background *background, char out_why[SKEIN_WHY_BYTES])
+{
+    /* The program's signals are delivered to its own threads. */
+    sigset_t blocked, before;
+    sigfillset(&blocked);
+    sigdelset(&blocked, SIGSEGV);
+    sigdelset(&blocked, SIGBUS);
+    pthread_sigmask(SIG_BLOCK, &blocked, &before);
+    int rc = -pthread_create(&background->thread, NULL, thread_main, background);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (rc < 0) {
+        snprintf(out_why, SKEIN_WHY_BYTES, "cannot start a thread: %s", skein_error_text(rc));
+        return rc;
+    }
+    while (sem_wait(&background->started) < 0)
+        continue;
+    if (background->failure < 0) {
+        pthread_join(background->thread, NULL);
+        memcpy(out_why, background->why, SKEIN_WHY_BYTES);
+    }
+    return background->failure;
+}
+
+static void
+discard(void)
+{
+    sem_destroy(&current->started);
+    mem_free(current);
+    current = NULL;
+}
+
+int
+background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BYTES])
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, watch_forks);
+    int rc = 0;
+    pthread_mutex_lock(&lock);
+    if (!current) {
+        current = mem_zalloc(sizeof(*current));
+        sem_init(&current->started, 0, 0);
+        rc = start(current, out_why);
+    }
+    if (rc < 0)
+        discard();
+    else
+        current->ref_count++;
+    *out_background = current;
+    pthread_mutex_unlock(&lock);
+    return rc;
+}
+
+static void
+stop(void *arg)
+{
+    skein_wake_all(&((struct background *)arg)->stop);
+}
+
+void
+background_release(struct background *background)
+{
+    pthread_mutex_lock(&lock);
+    skein_assert(background == current);
+    if (--background->ref_count == 0) {
+        background_post(background, stop, background);
+        pthread_join(background->thread, NULL);
+        discard();
+    }
+    pthread_mutex_unlock(&lock);
+}
+
+bool
+background_inherited(const struct background *background)
+{
+    return background->inherited;
+}
+
+void
+background_post(struct background *background, void (*fn)(void *arg), void *arg)
+{
+    int rc;
+    while ((rc = skein_thread_post(background->runtime, 0, fn, arg)) == -SKEIN_EAGAIN)
+        sched_yield();
+    skein_assert(rc == 0);
+}
+
+int
+background_call(struct background *background, int64_t (*fn)(void *arg), void *arg)
+{
+    return (int)skein_thread_call(background->runtime, 0, fn, arg);
+}

@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_THREAD_BACKGROUND_H
+#define MSG_THREAD_BACKGROUND_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "skein/runtime.h"
+
+/* The one shard, on a thread of its own, that serves the sockets of skein/msg_thread.h. */
+struct background;
+
+/* background_acquire - take a reference, and start the thread if it is the first. */
+int background_acquire(struct background **out_background,
+                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* background_release - drop a reference. The last one stops and joins the thread. */
+void background_release(struct background *background);
+
+/* background_inherited - whether this process is a fork of the one that has the thread. */
+bool background_inherited(const struct background *background);
+
+/* background_post - run @fn on the shard, between two fibers. Posts and calls begin in order. */
+void background_post(struct background *background, void (*fn)(void *arg), void *arg);
+
+/* background_call - run @fn in a fiber and wait for it. **Returns** as skein_thread_call. */
+int background_call(struct background *background, int64_t (*fn)(void *arg), void *arg);
+
+#endif

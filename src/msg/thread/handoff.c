@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "msg/thread/handoff.h"
+
+#include <stdatomic.h>
+#include <string.h>
+
+#include "base/mem.h"
+
+#define CHUNK_BYTES_MIN 1024
+#define CHUNK_BYTES_MAX (64 << 10)
+/* An open chunk holds this many references in advance, so that a copy needs no atomic operation. */
+#define OPEN_REF_COUNT ((size_t)1 << 30)
+
+struct handoff_chunk {
+    atomic_size_t ref_count;
+    char padding[MEM_LINE_BYTES]; /* the consumer writes above, the producer below */
+    size_t record_count, used_bytes, capacity_bytes;
+    /* The latest identity, which messages of the same peer share. */
+    const struct skein_identity *identity;
+    uint64_t identity_peer;
+    _Alignas(8) uint8_t data[];
+};
+
+static void
+chunk_unref(struct handoff_chunk *chunk, size_t count)
+{
+    if (atomic_fetch_sub_explicit(&chunk->ref_count, count, memory_order_acq_rel) == count)
+        mem_free(chunk);
+}
+
+static void
+seal(struct handoff *queue)
+{
+    if (queue->open)
+        chunk_unref(queue->open, OPEN_REF_COUNT - queue->open->record_count);
+    queue->open = NULL;
+}
+
+/* Chunks grow with the traffic, so that a quiet socket stays small. */
+static struct handoff_chunk *
+chunk_with_room(struct handoff *queue, size_t bytes)
+{
+    struct handoff_chunk *chunk = queue->open;
+    if (chunk && chunk->capacity_bytes - chunk->used_bytes >= bytes)
+        return chunk;
+    size_t capacity = chunk ? chunk->capacity_bytes * 2 : CHUNK_BYTES_MIN;
+    if (capacity > CHUNK_BYTES_MAX)
+        capacity = CHUNK_BYTES_MAX;
+    if (capacity < bytes)
+        capacity = bytes;
+    chunk = mem_try_alloc(sizeof(*chunk) + capacity);
+    if (!chunk)
+        return NULL;
+    *chunk = (struct handoff_chunk){.ref_count = OPEN_REF_COUNT, .capacity_bytes = capacity};
+    seal(queue);
+    return queue->open = chunk;
+}
+
+static size_t
+padded(size_t bytes)
+{
+    return (bytes + 7) & ~(size_t)7;
+}
+
+static void *
+chunk_copy(struct handoff_chunk *chunk, const void *data, size_t count)
+{
+    void *to = chunk->data + chunk->used_bytes;
+    chunk->used_bytes += padded(count);
+    return count ? memcpy(to, data, count) : to;
+}
+
+static struct skein_bytes
+chunk_copy_view(struct handoff_chunk *chunk, struct skein_bytes view)
+{
+    return (struct skein_bytes){.data = chunk_copy(chunk, view.data, view.count),
+                                .count = view.count};
+}
+
+static size_t
+copy_bytes_max(const struct skein_msg *message)
+{
+    size_t bytes =
+        sizeof(struct handoff_record) + padded(message->body.count) + padded(message->topic.count);
+    for (uint32_t i = 0; i < message->part_count; i++)
+        bytes += sizeof(*message->parts) + padded(message->parts[i].count);
+    if (message->internal.route)
+        bytes += padded(message->internal.route_bytes_or_id);
+    return bytes + (message->identity ? padded(sizeof(*message->identity)) : 0);
+}
+
+static void
+copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
+{
+    copy->body = chunk_copy_view(chunk, copy->body);
+    copy->topic = chunk_copy_view(chunk, copy->topic);
+    if (copy->part_count > 0) {
+        struct skein_bytes *parts =
+            chunk_copy(chunk, copy->parts, copy->part_count * sizeof(*parts));
+        for (uint32_t i = 0; i < copy->part_count; i++)
+            parts[i] = chunk_copy_view(chunk, parts[i]);
+        copy->parts = parts;
+    }
+    if (copy->internal.route)
+        copy->internal.route =
+            chunk_copy(chunk, copy->internal.route, copy->internal.route_bytes_or_id);
+    if (copy->identity) {
+        if (!chunk->identity || chunk->identity_peer != copy->peer) {
+            chunk->identity = chunk_copy(chunk, copy->identity, sizeof(*copy->identity));
+            chunk->identity_peer = copy->peer;
+        }
+        copy->identity = chunk->identity;
+    }
+}
+
+struct handoff_record *
+handoff_push(struct handoff *queue, const struct skein_msg *message)
+{
+    struct handoff_chunk *chunk = chunk_with_room(queue, copy_bytes_max(message));
+    if (!chunk)
+        return NULL;
+    size_t start = chunk->used_bytes;
+    struct handoff_record *record = (struct handoff_record *)(chunk->data + start);
+    chunk->used_bytes += sizeof(*record);
+    chunk->record_count++;
+    record->message = *message;
+    record->chunk = chunk;
+    record->next = NULL;
+    record->is_reply = false;
+    record->receiver = NULL;
+    copy_contents(chunk, &record->message);
+    record->bytes = chunk->used_bytes - start;
+    *(queue->first ? &queue->last->next : &queue->first) = record;
+    queue->last = record;
+    queue->bytes += record->bytes;
+    if (chunk->capacity_bytes > CHUNK_BYTES_MAX)
+        seal(queue); /* or an idle queue would keep a huge message alive */
+    return record;
+}
+
+struct handoff_record *
+handoff_pop(struct handoff *queue)
+{
+    struct handoff_record *record = queue->first;
+    if (record) {
+        queue->first = record->next;
+        queue->bytes -= record->bytes;
+    }
+    return record;
+}
+
+void
+handoff_move(struct handoff *to, struct handoff *from)
+{
+    if (!from->first)
+        return;
+    *(to->first ? &to->last->next : &to->first) = from->first;
+    to->last = from->last;
+    to->bytes += from->bytes;
+    *from = (struct handoff){.open = from->open};
+}
+
+void
+handoff_ref(struct handoff_record *record)
+{
+    atomic_fetch_add_explicit(&record->chunk->ref_count, 1, memory_order_relaxed);
+}
+
+void
+handoff_release(void *record)
+{
+    chunk_unref(((struct handoff_record *)record)->chunk, 1);
+}
+
+size_t
+handoff_deinit(struct handoff *queue)
+{
+    size_t count = 0;
+    for (struct handoff_record *record; (record = handoff_pop(queue)); count++)
+        handoff_release(record);
+    seal(queue);
+    return count;
+}

@@ -1,0 +1,19 @@
+# SPDX-License-Identifier: Apache-2.0
+test('msg/thread', executable('msg_thread_test', 'thread_test.c', dependencies: [msg, cmocka]),
+  suite: 'unit', timeout: 120)
+msg_bad_input = executable('msg_bad_input_test', 'bad_input_test.c', dependencies: [msg, cmocka])
+test('msg/bad_input', msg_bad_input, suite: 'unit', timeout: 120)
+test('msg/bad_input_large', msg_bad_input, args: 'large', suite: ['unit', 'long'], timeout: 240)
+msg_sim = executable('msg_sim_test', 'sim_test.c', dependencies: [msg, sim_user])
+test('msg/sim', msg_sim, args: '8', suite: 'unit', timeout: 120)
+test('msg/sim_200', msg_sim, args: '200', suite: ['unit', 'long'], timeout: 600)
+test('msg/sim_5000', msg_sim, args: ['5000', '201'], suite: ['unit', 'soak'], timeout: 3600)
+
+msg_python = find_program('python3')
+foreach t : ['tool', 'nng', 'zmq', 'msgrs']
+  test('msg/' + t, msg_python, args: ['-B', files(t + '_test.py'), skein_exe], depends: example_msg,
+    suite: ['program'] + (t == 'msgrs' ? ['soak'] : []), timeout: 300)
+endforeach
+test('msg/python', msg_python, args: ['-B', files('../../bindings/python/skein_test.py')],
+  env: {'SKEIN_LIBRARY': libskein.full_path()}, depends: libskein,
+  suite: ['program', 'unsanitized'], timeout: 120)

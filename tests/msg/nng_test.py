@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Every pattern of nng, in both roles, with either side listening, over tcp and ipc; and one port
+that serves nng, libzmq and Skein at once. Usage: nng_test.py SKEIN [FUNCTION...]"""
+
+import itertools
+import shutil
+import sys
+
+import harness
+
+if not shutil.which("nngcat"):
+    sys.exit(harness.SKIP)
+
+# nngcat drops what it publishes before it has a peer, so these senders repeat until the case ends.
+REPEAT = ["--interval", "1"]
+OFTEN = ["--interval-ms", "50"]
+WAIT = ["--timeout-ms", "30000"]
+
+
+def link(case, transport, skein_listens, skein_words, nng_words):
+    url = case.url(transport)
+    if nng_words[0] not in ("--pub0", "--push0"):
+        nng_words = [*nng_words, "--quoted"]
+    if skein_listens:
+        skein, url = case.listen(*skein_words, url=url)
+        return skein, case.start("nngcat", *nng_words, "--dial", url)
+    nng = case.start("nngcat", *nng_words, "--listen", url)
+    return case.skein(*skein_words, "--connect", url, "--dialect", "sp"), nng
+
+
+def skein_asks(case, transport, listens, mode, flag):
+    words = [mode, "--data", "ping", *WAIT]
+    skein, nng = link(case, transport, listens, words, [flag, "--data", "pong"])
+    assert (nng.line(), skein.line()) == ('"ping"', "pong")
+    skein.stop()
+
+
+def skein_answers(case, transport, listens, mode, flag):
+    words = [flag, "--data", "ping", *(REPEAT if mode == "respond" else [])]
+    skein, nng = link(case, transport, listens, [mode, "--data", "pong"], words)
+    assert (skein.line(), nng.line()) == ("ping", '"pong"')
+    skein.stop()
+
+
+def skein_publishes(case, transport, listens):
+    words = ["pub", "--topic", "prices.", "--data", "4", *OFTEN, *WAIT]
+    skein, nng = link(case, transport, listens, words, ["--sub0", "--subscribe", "pri"])
+    assert nng.line() == '"prices.4"'
+    skein.stop()
+
+
+def skein_subscribes(case, transport, listens):
+    words = ["sub", "--topic", "prices", "--count", 1]
+    skein, _ = link(case, transport, listens, words, ["--pub0", "--data", "prices 4", *REPEAT])
+    assert skein.finish() == ["prices 4"]
+
+
+def skein_pushes(case, transport, listens):
+    words = ["push", "--data", "job", "--count", 100, *WAIT]
+    skein, nng = link(case, transport, listens, words, ["--pull0"])
+    assert [nng.line() for _ in range(100)] == ['"job"'] * 100
+    skein.finish()
+
+
+def skein_pulls(case, transport, listens):
+    words = ["--push0", "--data", "job", *REPEAT]
+    skein, _ = link(case, transport, listens, ["pull", "--count", 1], words)
+    assert skein.finish() == ["job"]
+
+
+def both_send(case, transport, listens, mode, flag):
+    nng_words = [flag, "--data", "from nng", *(REPEAT if mode == "bus" else [])]
+    skein, nng = link(case, transport, listens, [mode, "--data", "from skein", *WAIT], nng_words)
+    assert (skein.finish(), nng.line()) == (["from nng"], '"from skein"')
+
+
+def one_port(case, transport):
+    import libzmq
+
+    server, url = case.listen("rep", url=case.url(transport))
+    zmq = libzmq.Socket(case, "req")
+    zmq.connect(url)
+    nng = case.start("nngcat", "--req0", "--dial", url, "--data", "nng", "--quoted", *REPEAT)
+    skein = case.skein("req", "--connect", url, "--data", "skein", *OFTEN, *WAIT)
+    for _ in range(2):
+        zmq.send(b"zmq")
+        assert (zmq.recv(), nng.line(), skein.line()) == ([b"zmq"], '"nng"', "skein")
+    assert set(server.stop()) == {"zmq", "nng", "skein"}
+
+
+SHAPES = [
+    (skein_asks, "req", "--rep0"),
+    (skein_asks, "survey", "--respondent0"),
+    (skein_answers, "rep", "--req0"),
+    (skein_answers, "respond", "--surveyor0"),
+    (skein_publishes,),
+    (skein_subscribes,),
+    (skein_pushes,),
+    (skein_pulls,),
+    (both_send, "pair", "--pair0"),
+    (both_send, "pair", "--pair1"),
+    (both_send, "bus", "--bus0"),
+]
+harness.run(
+    [(one_port, "tcp"), (one_port, "ipc")]
+    + [
+        (shape[0], transport, listens, *shape[1:])
+        for shape, transport, listens in itertools.product(SHAPES, ["tcp", "ipc"], [True, False])
+    ],
+    at_once=24,
+)

@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sockets that threads share lose and reorder nothing, push back, and wake everybody at close. The
+ * built-in hooks give the application the peer's name. */
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "skein/msg_auth.h"
+#include "skein/msg_thread.h"
+#include "tests/support/net_fixture.h"
+
+#define WAIT_MS 60000
+enum { THREAD_COUNT = 4, MESSAGE_COUNT = 5000 };
+
+struct worker {
+    pthread_t thread;
+    struct skein_msgt *socket;
+    unsigned index;
+    int rc;
+};
+
+static struct skein_msgt *
+open_socket(enum skein_msg_pattern pattern)
+{
+    struct skein_msgt *socket;
+    assert_int_equal(skein_msgt_open(&socket, pattern, NULL, NULL), 0);
+    return socket;
+}
+
+static void
+link_sockets(struct skein_msgt *server, struct skein_msg_hook server_hook,
+             struct skein_msgt *client, struct skein_msg_endpoint_options options)
+{
+    char url[SKEIN_MSG_URL_BYTES];
+    int endpoint =
+        skein_msgt_listen(server, "tcp://127.0.0.1:0",
+                          &(struct skein_msg_endpoint_options){.hook = server_hook}, NULL);
+    assert_int_equal(skein_msgt_endpoint_url(server, endpoint, url), 0);
+    assert_true(skein_msgt_connect(client, url, &options, NULL) >= 0);
+}
+
+static void
+start(struct worker workers[THREAD_COUNT], struct skein_msgt *socket, void *(*fn)(void *))
+{
+    for (unsigned i = 0; i < THREAD_COUNT; i++) {
+        workers[i] = (struct worker){.socket = socket, .index = i};
+        assert_int_equal(pthread_create(&workers[i].thread, NULL, fn, &workers[i]), 0);
+    }
+}
+
+static void
+join(struct worker workers[THREAD_COUNT], int expected)
+{
+    for (unsigned i = 0; i < THREAD_COUNT; i++) {
+        pthread_join(workers[i].thread, NULL);
+        assert_int_equal(workers[i].rc, expected);
+    }
+}
+
+static void *
+push_numbers(void *arg)
+{
+    struct worker *worker = arg;
+    unsigned body[1000] = {worker->index};
+    for (; body[1] < MESSAGE_COUNT && worker->rc == 0; body[1]++) {
+        struct skein_msg message = skein_msg_of(body, body[1] % 50 ? 8 : sizeof(body));
+        worker->rc = skein_msgt_send(worker->socket, &message, WAIT_MS);
+    }
+    return NULL;
+}
+
+static void
+senders_keep_their_order(void **state)
+{
+    struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *push = open_socket(SKEIN_MSG_PUSH);
+    struct worker workers[THREAD_COUNT];
+    struct skein_msg *message = NULL;
+    unsigned next[THREAD_COUNT] = {0}, body[2];
+    start(workers, push, push_numbers);
+    link_sockets(pull, (struct skein_msg_hook){0}, push, (struct skein_msg_endpoint_options){0});
+    for (unsigned i = 0; i < THREAD_COUNT * MESSAGE_COUNT; i++) {
+        skein_msgt_free(message);
+        assert_int_equal(skein_msgt_recv(pull, &message, WAIT_MS), 0);
+        memcpy(body, message->body.data, sizeof(body));
+        assert_int_equal(body[1], next[body[0]]++);
+    }
+    join(workers, 0);
+    assert_int_equal(skein_msgt_close(push), 0);
+    assert_int_equal(skein_msgt_close(pull), 0);
+    assert_memory_equal(message->body.data, body, sizeof(body)); /* it outlives its socket */
+    skein_msgt_free(message);
+}
+
+static void *
+echo(void *arg)
+{
+    struct worker *worker = arg;
+    struct skein_msg *request;
+    while (worker->rc == 0 && (worker->rc = skein_msgt_recv(worker->socket, &request, -1)) == 0) {
+        worker->rc = skein_msgt_reply(worker->socket, request, request, -1);
+        skein_msgt_free(request);
+    }
+    return NULL;
+}
+
+static void *
+ask(void *arg)
+{
+    struct worker *worker = arg;
+    for (unsigned i = 0; i < 100 && worker->rc == 0; i++) {
+        unsigned body[2] = {worker->index, i};
+        struct skein_msg request = skein_msg_of(body, sizeof(body)), *reply;
+        worker->rc = skein_msgt_request(worker->socket, &request, &reply, WAIT_MS);
+        if (worker->rc == 0 && !skein_bytes_equal(reply->body, request.body))
+            worker->rc = -SKEIN_ECORRUPT;
+        skein_msgt_free(reply);
+    }
+    return NULL;
+}
+
+static void
+replies_find_their_thread(void **state)
+{
+    for (unsigned dialect = 0; dialect < SKEIN_MSG_DIALECT_COUNT; dialect++) {
+        struct skein_msgt *rep = open_socket(SKEIN_MSG_REP), *req = open_socket(SKEIN_MSG_REQ);
+        struct worker servers[THREAD_COUNT], clients[THREAD_COUNT];
+        link_sockets(rep, (struct skein_msg_hook){0}, req,
+                     (struct skein_msg_endpoint_options){.dialect = dialect});
+        start(servers, rep, echo);
+        start(clients, req, ask);
+        join(clients, 0);
+        skein_msgt_close(req);
+        skein_msgt_shutdown(rep, 0, NULL);
+        join(servers, -SKEIN_ECLOSED);
+        skein_msgt_close(rep);
+    }
+}
+
+static void
+a_full_socket_pushes_back_and_reports(void **state)
+{
+    static char large[(16 << 20) + 1];
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg message = skein_msg_of(large, sizeof(large)), *received;
+    struct skein_msg_close_report report;
+    assert_int_equal(skein_msgt_send(push, &message, 0), -SKEIN_ETOOBIG);
+    assert_int_equal(skein_msgt_recv(push, &received, 0), -EOPNOTSUPP);
+    message.body.count = 1000;
+    unsigned count = 0;
+    while (skein_msgt_send(push, &message, 10) == 0)
+        count++;
+    assert_in_range(count, 200, 600);
+    assert_int_equal(skein_msgt_flush(push, 0), -SKEIN_ETIMEDOUT);
+    assert_int_equal(skein_msgt_shutdown(push, 0, &report), -SKEIN_ETIMEDOUT);
+    assert_int_equal(report.unsent_count, count);
+    assert_int_equal(skein_msgt_send(push, &message, 0), -SKEIN_ECLOSED);
+    assert_int_equal(skein_msgt_close(push), 0);
+}
+
+static bool
+admit_token(void *arg, const void *token, size_t count, char out_name[SKEIN_IDENTITY_NAME_BYTES])
+{
+    strcpy(out_name, "ada");
+    return count == 3 && memcmp(token, "a\0b", 3) == 0;
+}
+
+static ssize_t
+look_up(void *arg, const char *name, char out_secret[SKEIN_MSG_SECRET_BYTES_MAX])
+{
+    strcpy(out_secret, "secret");
+    return strcmp(name, "ada") == 0 ? 6 : -1;
+}
+
+static void
+note_refusal(void *arg, const struct skein_msg_event *event)
+{
+    if (event->error == -EACCES)
+        __atomic_store_n((bool *)arg, true, __ATOMIC_SEQ_CST);
+}
+
+/* Whether a client with @client_hook is admitted, in which case it must be known as "ada". */
+static bool
+admitted(struct skein_msg_hook server_hook, struct skein_msg_hook client_hook)
+{
+    bool refused = false;
+    struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *push;
+    struct skein_msg_options options = {.on_event = note_refusal, .arg = &refused};
+    struct skein_msg message = skein_msg_of("x", 1), *received = NULL;
+    assert_int_equal(skein_msgt_open(&push, SKEIN_MSG_PUSH, &options, NULL), 0);
+    link_sockets(pull, server_hook, push, (struct skein_msg_endpoint_options){.hook = client_hook});
+    assert_int_equal(skein_msgt_send(push, &message, 0), 0);
+    while (skein_msgt_recv(pull, &received, 5) < 0 && !__atomic_load_n(&refused, __ATOMIC_SEQ_CST))
+        continue;
+    if (received)
+        assert_string_equal(received->identity->name, "ada");
+    skein_msgt_free(received);
+    skein_msgt_shutdown(push, 0, NULL);
+    skein_msgt_close(push);
+    skein_msgt_close(pull);
+    return !refused;
+}
+
+static void
+hooks_name_the_peer(void **state)
+{
+    struct skein_msg_token guard = {.admit = admit_token}, token = {"a\0b", 3};
+    assert_true(admitted(skein_msg_token_hook(&guard), skein_msg_token_hook(&token)));
+    token.token_bytes = 0;
+    assert_false(admitted(skein_msg_token_hook(&guard), skein_msg_token_hook(&token)));
+
+    struct skein_msg_challenge server = {.lookup = look_up};
+    struct skein_msg_challenge clients[] = {
+        {"secret", 0, "ada"}, {"secrets", 0, "ada"}, {"secret", 0, "bob"}, {"\0", 1, "bob"}};
+    for (size_t i = 0; i < 4; i++)
+        assert_int_equal(
+            admitted(skein_msg_challenge_hook(&server), skein_msg_challenge_hook(&clients[i])),
+            i == 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(senders_keep_their_order),
+                                       cmocka_unit_test(replies_find_their_thread),
+                                       cmocka_unit_test(a_full_socket_pushes_back_and_reports),
+                                       cmocka_unit_test(hooks_name_the_peer)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`skein msg` against itself, and the examples. Usage: tool_test.py SKEIN [FUNCTION...]"""
+
+import json
+import socket
+import struct
+import sys
+from pathlib import Path
+
+import harness
+
+WAIT = ["--timeout-ms", 30000]
+
+
+def refuses(case, hint, *words):
+    program = case.skein(*words)
+    assert program.finish(64) == [] and hint in program.errors, program.errors
+
+
+def nobody_listens(case, mode):
+    url = case.url("tcp")
+    program = case.skein(mode, "--connect", url, "--data", "x", "--timeout-ms", 100)
+    assert program.finish(1) == [] and "timed out" in program.errors, program.errors
+
+
+def lines_are_requests(case, dialect):
+    server, url = case.listen("rep")
+    text = b"\xef\xbb\xbfone\r\n\ntwo\xff\nlast"
+    client = case.skein("req", "--connect", url, "--dialect", dialect, *WAIT, stdin=text)
+    assert client.finish() == ["one", "", "two\udcff", "last"]
+    assert len(server.stop()) == 4
+
+
+def json_is_exact(case):
+    receiver, url = case.listen("sub", "--topic", "x", "--topic", "a.>", "--json", "--count", 2)
+    text = 'é "\\\x1b\n'.encode() + b"\xed\xa0\x80\n"
+    case.skein("pub", "--connect", url, "--topic", "a.b", *WAIT, stdin=text).finish()
+    first, second = map(json.loads, receiver.finish())
+    assert (first["topic"], first["body"], second["body_hex"]) == ("a.b", 'é "\\\x1b', "eda080")
+
+
+def nothing_is_lost(case, sending, receiving):
+    lines = [str(number) for number in range(20000)]
+    receiver, url = case.listen(receiving, "--count", len(lines))
+    sender = case.skein(sending, "--connect", url, *WAIT, stdin="\n".join(lines).encode())
+    with harness.ThreadPoolExecutor(1) as pool:
+        sent = pool.submit(sender.finish)
+        assert receiver.finish() == lines
+        sent.result()
+
+
+def survey(case):
+    surveyor, url = case.listen("survey", "--data", "who?", "--peers", 2, *WAIT)
+    for name in "ab":
+        case.skein("respond", "--connect", url, "--data", name)
+    assert {surveyor.line(), surveyor.line()} == {"a", "b"}
+    surveyor.stop()
+
+
+def both_ways(case, mode):
+    left, url = case.listen(mode, "--data", "left", "--count", 2, *WAIT)
+    right = case.skein(mode, "--connect", url, "--data", "right", "--count", 2, *WAIT)
+    assert (left.finish(), right.finish()) == (["right"] * 2, ["left"] * 2)
+
+
+def credentials(case, flag, right, wrong):
+    server, url = case.listen("rep", flag, right)
+    assert case.skein("req", "--connect", url, "--data", "x", flag, right, *WAIT).finish() == ["x"]
+    client = case.skein("req", "--connect", url, "--data", "y", flag, wrong, *WAIT)
+    assert client.finish(1) == [] and "refused" in client.errors, client.errors
+    case.skein("req", "--connect", url, "--data", "z", "--timeout-ms", 200).finish(1)
+    assert server.stop() == ["x"]
+
+
+def stalled_subscriber_is_dropped(case):
+    words = ["--topic", "t", "--data", "x" * 50000, "--timeout-ms", 500]
+    publisher, url = case.listen("pub", *words, "--peers", 0, "--interval-ms", 1, "--count", 0)
+    stalled = case.enter_context(socket.create_connection(("127.0.0.1", url.split(":")[-1])))
+    stalled.sendall(struct.pack(">BBH9sQII", 3, 0, 9, b"MSG.SUB.t", 0, 0, 0))
+    assert "stopped reading" in publisher.error_line()
+    publisher.stop()
+
+
+def bench_requests(case):
+    _, url = case.listen("bench", "rep")
+    shape = ["--size", 100, "--outstanding", 300, "--count", 2000, "--json", *WAIT]
+    result = json.loads(case.skein("bench", "req", "--connect", url, *shape).finish()[0])
+    assert (result["count"], result["size"]) == (2000, 100)
+    assert result["per_sec"] > 0 and 0 < result["p50_us"] <= result["p99_us"]
+
+
+def bench_one_way(case, sending, receiving):
+    sender, url = case.listen("bench", sending, "--count", 5000, "--size", "4K", *WAIT)
+    result = json.loads(case.skein("bench", receiving, "--connect", url, "--json").finish()[0])
+    assert (result["count"], result["size"], result["lost"]) == (5000, 4096, 0), result
+    assert "5000 messages" in sender.finish()[0]
+
+
+def example(case, name, *expected):
+    words = [case.listen("rep")[1]] if name == "client" else []
+    program = case.start(Path(sys.argv[1]).parent / "examples" / f"msg_{name}", *words)
+    lines = program.finish()
+    # On a busy machine, responses may come after the survey's second.
+    assert lines == list(expected) or (name == "survey" and lines[-1] == expected[-1]), lines
+
+
+harness.run(
+    [
+        (refuses, "one mode"),
+        (refuses, "one mode", "reqq", "--connect", "tcp://127.0.0.1:1"),
+        (refuses, "--connect URL or --listen URL", "req"),
+        (refuses, "tcp://", "req", "--connect", "127.0.0.1:1"),
+        (refuses, "msg|sp|zmtp", "req", "--dialect", "nng"),
+        (refuses, "only for pub and sub", "push", "--listen", "inproc://x", "--topic", "t"),
+        (refuses, "last token", "sub", "--listen", "inproc://x", "--topic", "a.>.b"),
+        *[(nobody_listens, mode) for mode in ["req", "push", "pub", "pair"]],
+        *[(lines_are_requests, dialect) for dialect in ["msg", "sp", "zmtp"]],
+        (json_is_exact,),
+        (nothing_is_lost, "push", "pull"),
+        (nothing_is_lost, "pub", "sub"),
+        (survey,),
+        (both_ways, "pair"),
+        (both_ways, "bus"),
+        (credentials, "--token", "right", "wrong"),
+        (credentials, "--secret", "right", "wrong"),
+        (credentials, "--plain", "ada:right", "ada:wrong"),
+        (stalled_subscriber_is_dropped,),
+        (bench_requests,),
+        (bench_one_way, "pub", "sub"),
+        (bench_one_way, "push", "pull"),
+        (example, "client", "hello"),
+        (example, "request", "request 3 succeeded: three", "request 2 failed: the request is empty",
+         "request 1 succeeded: one"),
+        (example, "publish", "prices.tea is 4", "prices.coffee is 5"),
+        (example, "pipeline", "the sum of the squares is 333833500"),
+        (example, "survey", "north is ready", "south is ready", "the survey is over"),
+        (example, "pair", "left heard from right", "right heard from left"),
+        (example, "bus", "member 1 got: hello from member 0", "member 2 got: hello from member 0"),
+        (example, "router", "order: build docs", "progress: started", "progress: finished"),
+    ]
+)  # fmt: skip
