@@ -21,3 +21,7 @@ test('quic/nat', find_program('bash'), args: [files('nat_test.sh'), skein_exe, q
   suite: ['program', 'long'], timeout: 300)
 test('quic/interop', find_program('bash'), args: [files('interop_test.sh'), example_quic_echo],
   suite: ['program', 'long'], timeout: 600)
+if have_msg
+  test('quic/msg', executable('quic_msg_test', 'msg_test.c', dependencies: [msg, cmocka]),
+    suite: 'unit', timeout: 300)
+endif

@@ -7,7 +7,7 @@
 
 static const struct skein_msg_transport *const transports[] = {
     &msg_transport_ws,  &msg_transport_wss, &msg_transport_inproc,  &msg_transport_ipc,
-    &msg_transport_tcp, &msg_transport_tls, &msg_transport_tls_tcp,
+    &msg_transport_tcp, &msg_transport_tls, &msg_transport_tls_tcp, &msg_transport_quic,
 };
 
 const struct skein_msg_transport *

@@ -9,6 +9,7 @@
 extern const struct skein_msg_transport msg_transport_ws, msg_transport_wss;
 extern const struct skein_msg_transport msg_transport_inproc;
 extern const struct skein_msg_transport msg_transport_ipc;
+extern const struct skein_msg_transport msg_transport_quic;
 extern const struct skein_msg_transport msg_transport_tcp;
 extern const struct skein_msg_transport msg_transport_tls, msg_transport_tls_tcp;
 

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_MSG_QUIC_H
+#define SKEIN_MSG_QUIC_H
+
+#include "skein/msg.h"
+#include "skein/quic.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * Messaging over QUIC: quic://HOST:PORT. As in msg-rs, the protocol (ALPN) is "msg" and a peer is
+ * one connection with one stream. Every pattern and dialect works as it does over tcp://, and each
+ * message's `identity` is the peer's verified certificate or key.
+ *
+ *     struct skein_msg_quic_options secure = {.quic.tls = tls, .server.key = &server_key};
+ *     struct skein_msg_endpoint_options options = {.transport_options = &secure};
+ *     rc = skein_msg_connect(socket, "quic://192.0.2.1:7000", &options, why);
+ *
+ * Without `tls`, a listener makes a throwaway certificate, and a dialer verifies HOST against the
+ * system's authorities. msg-rs always listens with a throwaway certificate, so dialing it needs a
+ * context with `insecure_skip_verify`, which encrypts but does not authenticate.
+ */
+
+/* The transport_options of quic://. They and what they point to are borrowed until the endpoint is
+ * closed. */
+struct skein_msg_quic_options {
+    struct skein_quic_options quic;
+    struct skein_tls_peer server; /* whom a dialer expects; a NULL name means HOST */
+    /* No kernel goes on sending for QUIC, so closing waits up to this long for the peer to
+     * acknowledge what was written. 0 means 5 s. */
+    uint64_t drain_ns;
+};
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,264 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* quic://: one connection with one stream, which the dialer opens. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "msg/transport/builtin.h"
+#include "net/addr.h"
+#include "skein/msg_quic.h"
+
+#define PROTOCOL "msg"
+#define DRAIN_NS_DEFAULT UINT64_C(5000000000)
+
+struct endpoint {
+    struct skein_quic *quic;
+    uint64_t drain_ns;
+};
+
+/* The connection as a stream. msg-rs opens its stream only with its first message, so an accepted
+ * connection gets `inner` in the first read or write. */
+struct session {
+    struct skein_stream base;
+    struct skein_quic_conn *conn;
+    struct skein_stream *inner;
+    bool accepting;
+    struct skein_waitq accepted;
+    struct endpoint own; /* a dialer's */
+};
+
+static struct session *
+session_of(struct skein_stream *stream)
+{
+    return BASE_CONTAINER_OF(stream, struct session, base);
+}
+
+static int
+await_inner(struct session *session, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (rc == 0 && session->accepting)
+        rc = skein_wait(&session->accepted, deadline_ns);
+    if (rc < 0 || session->inner)
+        return rc;
+    session->accepting = true;
+    rc = skein_quic_stream_accept(session->conn, &session->inner, deadline_ns);
+    session->accepting = false;
+    skein_wake_all(&session->accepted);
+    return rc;
+}
+
+static ssize_t
+session_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct session *session = session_of(stream);
+    int rc = await_inner(session, deadline_ns);
+    return rc < 0 ? rc : skein_stream_read(session->inner, data, count, deadline_ns);
+}
+
+static int
+session_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_t deadline_ns)
+{
+    struct session *session = session_of(stream);
+    int rc = await_inner(session, deadline_ns);
+    return rc < 0 ? rc : skein_stream_writev(session->inner, iov, iov_count, deadline_ns);
+}
+
+static int
+session_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
+{
+    struct session *session = session_of(stream);
+    if (session->inner)
+        return skein_stream_shutdown(session->inner, deadline_ns);
+    skein_quic_conn_abort(session->conn, 0);
+    return 0;
+}
+
+static void
+endpoint_close(struct endpoint *endpoint)
+{
+    skein_quic_close(endpoint->quic, skein_deadline_in(endpoint->drain_ns));
+}
+
+static void
+session_close(struct skein_stream *stream)
+{
+    struct session *session = session_of(stream);
+    skein_stream_close(session->inner);
+    skein_quic_conn_close(session->conn);
+    endpoint_close(&session->own);
+    mem_free(session);
+}
+
+static int
+session_peer(struct skein_stream *stream, struct skein_endpoint *out_endpoint)
+{
+    struct skein_quic_conn_info info;
+    skein_quic_conn_info(session_of(stream)->conn, &info);
+    *out_endpoint = (struct skein_endpoint){.addr = info.peer};
+    return 0;
+}
+
+static void
+session_identity(struct skein_stream *stream, struct skein_identity *out_identity)
+{
+    struct skein_quic_conn_info info;
+    skein_quic_conn_info(session_of(stream)->conn, &info);
+    *out_identity = *info.identity;
+}
+
+static const char *
+session_protocol(struct skein_stream *stream)
+{
+    return PROTOCOL;
+}
+
+static const struct skein_stream_ops session_ops = {
+    .read = session_read,
+    .writev = session_writev,
+    .shutdown = session_shutdown,
+    .close = session_close,
+    .peer = session_peer,
+    .identity = session_identity,
+    .protocol = session_protocol,
+};
+
+static struct session *
+session_new(struct skein_quic_conn *conn)
+{
+    struct session *session = mem_zalloc(sizeof(*session));
+    skein_stream_init(&session->base, &session_ops);
+    skein_waitq_init(&session->accepted);
+    session->conn = conn;
+    return session;
+}
+
+static struct skein_msg_quic_options
+options_of(const struct skein_msg_place *place)
+{
+    const struct skein_msg_quic_options *options = place->options;
+    return options ? *options : (struct skein_msg_quic_options){0};
+}
+
+static int
+explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    const char *text = error->failure != SKEIN_TLS_OK ? error->text
+                       : rc == -EOPNOTSUPP            ? "this build has no QUIC"
+                                                      : skein_error_text(rc);
+    snprintf(out_why, SKEIN_MSG_WHY_BYTES, "%.*s", SKEIN_MSG_WHY_BYTES - 1, text);
+    return rc;
+}
+
+static int
+endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
+              const struct skein_addr *local, struct skein_tls_error *out_error)
+{
+    struct skein_msg_quic_options options = options_of(place);
+    struct skein_tls_options fallback = {.self_signed_name = place->listens ? "localhost" : NULL};
+    struct skein_tls *own = NULL;
+    int rc = options.quic.tls ? 0 : skein_tls_open(&own, &fallback, out_error);
+    options.quic.tls = own ? own : options.quic.tls;
+    options.quic.stream_count_max = 1;
+    *endpoint =
+        (struct endpoint){.drain_ns = options.drain_ns ? options.drain_ns : DRAIN_NS_DEFAULT};
+    if (rc == 0)
+        rc = skein_quic_open(&endpoint->quic, local, &options.quic);
+    skein_tls_close(own);
+    return rc;
+}
+
+static int
+quic_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_msg_place tcp = *place;
+    tcp.options = NULL;
+    return msg_transport_tcp.check(&tcp, out_why);
+}
+
+/* The wildcard address of @remote's family. */
+static struct skein_addr
+any_like(const struct skein_addr *remote)
+{
+    struct skein_addr any_v4 = {.ip = {[10] = 0xff, [11] = 0xff}};
+    return memcmp(remote->ip, any_v4.ip, 12) == 0 ? any_v4 : (struct skein_addr){0};
+}
+
+static int
+quic_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
+             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+{
+    char host[SKEIN_MSG_URL_BYTES];
+    struct skein_addr remote;
+    uint16_t port;
+    int rc = skein_msg_address_split(place->address, host, &port, out_why);
+    if (rc < 0 || (rc = skein_msg_address_resolve(place, &remote, out_why, deadline_ns)) < 0)
+        return rc;
+    struct skein_tls_peer server = options_of(place).server;
+    struct skein_quic_peer peer = {server.key, server.name ? server.name : host, &remote, 1};
+    struct skein_addr local = any_like(&remote);
+    struct skein_tls_error error = {0};
+    struct session *session = session_new(NULL);
+    rc = endpoint_open(&session->own, place, &local, &error);
+    if (rc == 0)
+        rc = skein_quic_connect(session->own.quic, &peer, PROTOCOL, &session->conn, &error,
+                                deadline_ns);
+    if (rc == 0)
+        rc = skein_quic_stream_open(session->conn, &session->inner, deadline_ns);
+    if (rc < 0) {
+        skein_stream_close(&session->base);
+        return explain(rc, &error, out_why);
+    }
+    *out_stream = &session->base;
+    return 0;
+}
+
+static void
+quic_close(void *endpoint)
+{
+    endpoint_close(endpoint);
+    mem_free(endpoint);
+}
+
+static int
+quic_listen(const struct skein_msg_place *place, void **out_listener,
+            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_addr local;
+    struct skein_tls_error error = {0};
+    int rc = skein_msg_address_resolve(place, &local, out_why, SKEIN_NEVER);
+    if (rc < 0)
+        return rc;
+    struct endpoint *endpoint = mem_alloc(sizeof(*endpoint));
+    rc = endpoint_open(endpoint, place, &local, &error);
+    if (rc == 0)
+        rc = skein_quic_listen(endpoint->quic, PROTOCOL);
+    if (rc < 0) {
+        quic_close(endpoint);
+        return explain(rc, &error, out_why);
+    }
+    skein_quic_local(endpoint->quic, &local);
+    net_addr_format(&local, out_address);
+    *out_listener = endpoint;
+    return 0;
+}
+
+static int
+quic_accept(void *listener, struct skein_stream **out_stream)
+{
+    struct skein_quic_conn *conn;
+    int rc = skein_quic_accept(((struct endpoint *)listener)->quic, PROTOCOL, &conn, SKEIN_NEVER);
+    if (rc == 0)
+        *out_stream = &session_new(conn)->base;
+    return rc;
+}
+
+const struct skein_msg_transport msg_transport_quic = {
+    .scheme = "quic",
+    .check = quic_check,
+    .connect = quic_connect,
+    .listen = quic_listen,
+    .accept = quic_accept,
+    .close = quic_close,
+};
