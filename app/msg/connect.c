@@ -35,9 +35,14 @@ on_event(void *arg, const struct skein_msg_event *event)
     if (event->kind == SKEIN_MSG_DISCONNECTED && event->error != -SKEIN_EPROTO &&
         event->error != -SKEIN_ETOOBIG && event->error != -SKEIN_ETIMEDOUT)
         return;
-    if (strncmp(tool->last_failure, event->text, sizeof(tool->last_failure) - 1) != 0)
+    /* A peer that retries comes from another port each time, and must not flood the output. */
+    if (strncmp(tool->last_failure, event->text, sizeof(tool->last_failure) - 1) != 0 &&
+        (event->error != tool->last_error || skein_now_ns() >= tool->quiet_until_ns)) {
         fprintf(stderr, "skein msg: %s\n", event->text);
-    snprintf(tool->last_failure, sizeof(tool->last_failure), "%s", event->text);
+        snprintf(tool->last_failure, sizeof(tool->last_failure), "%s", event->text);
+        tool->last_error = event->error;
+        tool->quiet_until_ns = skein_deadline_in(TOOL_TIMEOUT_NS);
+    }
     /* The same credentials would be refused again. */
     if (event->error == -EACCES && tool->options.listen.count == 0 &&
         tool->options.connect.count == 1) {

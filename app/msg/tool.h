@@ -52,7 +52,9 @@ struct tool {
     char username[256];
     struct skein_task task; /* runs the mode */
     bool had_peer, refused, interrupted;
-    char last_failure[SKEIN_MSG_WHY_BYTES];
+    char last_failure[SKEIN_MSG_WHY_BYTES]; /* that was reported */
+    int last_error;
+    uint64_t quiet_until_ns;
 
     uint64_t next_count, next_ns; /* of tool_next_body */
     struct wire_writer input, output;

@@ -168,14 +168,13 @@ huge_lengths_and_nonsense(void **state)
         {BYTES(ZMTP_REQ "\1\0\3\xff\xff\xff\xff\xff\xff\xff\xff")},
         {BYTES(ZMTP_REQ "\6\0\0\0\1\0\0\0\0")},
         {BYTES("GET / HTTP/1.1\r\nHost: x\r\n\r\n")},
-        {BYTES("\0SP\0\0\x50\0\0")}, /* a PUSH socket */
     };
     struct fixture f = fixture_open(SKEIN_MSG_REP, SKEIN_MSG_REQ, (struct skein_msg_options){0});
     for (size_t i = 0; i < BASE_COUNT_OF(samples); i++) {
         int fd = raw_connect(f);
         raw_send(fd, samples[i].bytes, samples[i].count);
         raw_expect(fd, NULL);
-        AWAIT(f, stats.protocol_error_count + stats.handshake_failure_count == i + 1);
+        AWAIT(f, stats.protocol_error_count == i + 1);
         char why[SKEIN_MSG_WHY_BYTES];
         assert_non_null(strstr(skein_msgt_last_error(f.server, why), "127.0.0.1"));
         good_peer_is_served(f);

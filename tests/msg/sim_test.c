@@ -289,8 +289,10 @@ balance(struct flow *flow, const struct skein_msg_stats *stats)
     EXPECT(stats->traffic.send_queue_bytes == 0);
     EXPECT(known <= sent);
     EXPECT(flow->gap_count <= sent - flow->received_count);
-    /* A crash takes along what the receiver had confirmed and its application had not yet read. */
-    EXPECT(restarted || sent <= known + stats->unconfirmed_count);
+    /* A crash takes along what the receiver had confirmed and its application had not yet read. SP
+     * and ZMTP have no confirmations, so they balance only if no connection broke. */
+    if (!restarted && stats->reconnect_count == 0)
+        EXPECT(sent == known);
     if (!restarted && run.dialect == SKEIN_MSG_DIALECT_MSG) {
         EXPECT(sent == known && stats->unconfirmed_count == 0);
         totals.exact++;
@@ -329,9 +331,11 @@ open_and_close(void *arg)
         uint32_t first = flow->sent_count;
         attach(socket, flow->node, BRIEF, false);
         send_burst(flow, socket);
+        /* The simulator cannot cancel a connect whose answer is already on its slow way back. */
+        uint64_t slack_ns = check_memory(socket).peer_count > 0 ? 50 * MS : 5000 * MS;
         uint64_t start_ns = skein_now_ns();
         int rc = skein_msg_close(socket, SKEIN_NEVER, &report);
-        EXPECT(skein_now_ns() - start_ns <= LINGER_NS + 50 * MS);
+        EXPECT(skein_now_ns() - start_ns <= LINGER_NS + slack_ns);
         EXPECT(rc == 0 ? report.unsent_count + report.unconfirmed_count == 0
                        : rc == -SKEIN_ETIMEDOUT);
         if (rc == 0 && drop_count(&report.stats) == 0 && run.dialect == SKEIN_MSG_DIALECT_MSG)

@@ -13,7 +13,7 @@ try:
 except OSError:
     sys.exit(harness.SKIP)
 
-LONG = "x" * 70000  # needs a long frame
+LONG = "x" * 20000  # needs a long frame, and fits into a pipe
 
 
 def link(case, transport, skein_listens, peer, *words):

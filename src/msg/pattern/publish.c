@@ -27,8 +27,13 @@ offer(struct msg_peer *peer, struct msg_outgoing *out)
 static inline void
 offer_publication(struct msg_peer *peer, struct msg_outgoing *out)
 {
-    if (MSG_UNLIKELY(peer->state != PEER_READY))
+    if (MSG_UNLIKELY(peer->state != PEER_READY)) {
+        /* A failed peer keeps its subscriptions until its fiber has ended. */
+        msg_peer_count_sent(peer);
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
+        peer->socket->yield_due = true;
         return;
+    }
     if (MSG_UNLIKELY(!msg_authorized(peer, SKEIN_MSG_ACCESS_RECEIVE, out->message->topic))) {
         msg_peer_count_sent(peer);
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DENIED, 1);

@@ -38,6 +38,16 @@ read_exactly(struct zmtp_exchange *exchange, uint8_t *to, size_t count)
                                  exchange->deadline_ns);
 }
 
+/* When libzmq sees another mechanism, it closes before it has sent the rest of its greeting. */
+static int
+left_early(struct zmtp_exchange *exchange, int code)
+{
+    if (code != -SKEIN_EEOF && code != -ECONNRESET)
+        return code;
+    return zmtp_fail(exchange, code,
+                     "the peer left during the greeting; it may use another security mechanism");
+}
+
 static int
 exchange_greetings(struct zmtp_exchange *exchange)
 {
@@ -53,11 +63,12 @@ exchange_greetings(struct zmtp_exchange *exchange)
     if (theirs[0] != 0xff)
         return zmtp_fail(exchange, -SKEIN_EPROTO, "the peer does not speak ZMTP");
     if ((rc = read_exactly(exchange, theirs + 1, GREETING_MAJOR)) < 0)
-        return rc;
+        return left_early(exchange, rc);
     if (!(theirs[GREETING_MAJOR - 1] & 1) || theirs[GREETING_MAJOR] < 3)
         return zmtp_fail(exchange, -SKEIN_EPROTO, "the peer's ZMTP is older than version 3.0");
-    if ((rc = read_exactly(exchange, theirs + GREETING_MINOR, GREETING_BYTES - GREETING_MINOR)) < 0)
-        return rc;
+    rc = read_exactly(exchange, theirs + GREETING_MINOR, GREETING_BYTES - GREETING_MINOR);
+    if (rc < 0)
+        return left_early(exchange, rc);
     if (memcmp(theirs + GREETING_MECHANISM, ours + GREETING_MECHANISM, sizeof(*mechanism_names)))
         return zmtp_fail(exchange, -SKEIN_EPROTO, "the peer uses another ZMTP security mechanism");
     /* The peer's as-server byte is not checked, because libzmq always sends 0. */
