@@ -110,6 +110,7 @@ main_fiber(void *arg)
     if (rc < 0)
         fprintf(stderr, "skein msg: %s\n", skein_error_text(rc));
     status = tool_close(tool, status);
+    skein_tls_close(tool->secure.tls);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     return status;

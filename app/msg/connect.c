@@ -33,7 +33,8 @@ on_event(void *arg, const struct skein_msg_event *event)
         return;
     }
     if (event->kind == SKEIN_MSG_DISCONNECTED && event->error != -SKEIN_EPROTO &&
-        event->error != -SKEIN_ETOOBIG && event->error != -SKEIN_ETIMEDOUT)
+        event->error != -SKEIN_EIDENTITY && event->error != -SKEIN_ETOOBIG &&
+        event->error != -SKEIN_ETIMEDOUT)
         return;
     /* A peer that retries comes from another port each time, and must not flood the output. */
     if (strncmp(tool->last_failure, event->text, sizeof(tool->last_failure) - 1) != 0 &&
@@ -44,8 +45,8 @@ on_event(void *arg, const struct skein_msg_event *event)
         tool->quiet_until_ns = skein_deadline_in(TOOL_TIMEOUT_NS);
     }
     /* The same credentials would be refused again. */
-    if (event->error == -EACCES && tool->options.listen.count == 0 &&
-        tool->options.connect.count == 1) {
+    if ((event->error == -EACCES || event->error == -SKEIN_EIDENTITY) &&
+        tool->options.listen.count == 0 && tool->options.connect.count == 1) {
         tool->refused = true;
         skein_task_cancel(&tool->task);
     }
@@ -120,17 +121,23 @@ tool_open(struct tool *tool)
     };
     struct skein_msg_endpoint_options endpoint = endpoint_options(tool);
     char why[SKEIN_MSG_WHY_BYTES] = "";
+    int status = tool_secure(tool);
+    if (status != 0)
+        return status;
     int rc = skein_msg_open(&tool->socket, tool->mode->pattern, &options, why);
     if (rc >= 0 && tool->mode->pattern == SKEIN_MSG_SUB)
         rc = subscribe(tool, why);
     for (size_t i = 0; rc >= 0 && i < o->listen.count; i++) {
+        endpoint.transport_options = tool_transport_options(tool, o->listen.items[i]);
         rc = skein_msg_listen(tool->socket, o->listen.items[i], &endpoint, why);
         if (rc >= 0)
             fprintf(stderr, "skein msg: listening on %s\n",
                     skein_msg_endpoint_url(tool->socket, rc));
     }
-    for (size_t i = 0; rc >= 0 && i < o->connect.count; i++)
+    for (size_t i = 0; rc >= 0 && i < o->connect.count; i++) {
+        endpoint.transport_options = tool_transport_options(tool, o->connect.items[i]);
         rc = skein_msg_connect(tool->socket, o->connect.items[i], &endpoint, why);
+    }
     if (rc >= 0 || rc == -SKEIN_ECANCELED)
         return 0;
     fprintf(stderr, "skein msg: %s\n", why[0] ? why : skein_error_text(rc));

@@ -6,6 +6,7 @@
 #include "base/wire.h"
 #include "skein/fiber.h"
 #include "skein/msg_auth.h"
+#include "skein/msg_tls.h"
 
 /* `skein msg`: one socket, driven from the command line. */
 
@@ -20,7 +21,14 @@ struct tool_list {
     size_t count;
 };
 
+struct tool_tls_options {
+    const char *certificate_file, *key_file, *raw_key_file, *ca_file, *name;
+    struct tool_list pins;
+    bool insecure, allow_tls12;
+};
+
 struct tool_options {
+    struct tool_tls_options tls;
     struct tool_list connect, listen, topics;
     const char *data, *token, *secret;
     const char *plain, *curve_secret_key, *curve_server_key;
@@ -49,6 +57,7 @@ struct tool {
     struct skein_msg_socket *socket;
     struct skein_msg_token token;
     struct skein_msg_challenge challenge;
+    struct skein_msg_tls_options secure;
     char username[256];
     struct skein_task task; /* runs the mode */
     bool had_peer, refused, interrupted;
@@ -98,6 +107,14 @@ bool tool_has_peer(struct tool *tool);
 
 /* tool_topic - the topic to publish. */
 struct skein_bytes tool_topic(const struct tool *tool);
+
+/* ---- secure.c ---- */
+
+/* tool_secure - open the TLS context that the flags ask for. **Returns** 0 or an exit status. */
+int tool_secure(struct tool *tool);
+
+/* tool_transport_options - for an endpoint at @url; NULL if its transport does not encrypt. */
+const void *tool_transport_options(const struct tool *tool, const char *url);
 
 /* ---- text.c ---- */
 

@@ -52,7 +52,7 @@ msg_sources += files('auth/challenge.c', 'auth/curve_keys.c', 'auth/token.c',
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
 msg = declare_dependency(link_with: msg_lib, include_directories: inc,
-  dependencies: [http, net, quic, msg_libraries])
+  dependencies: [http, net, tls, quic, msg_libraries])
 libskein_parts += msg_lib
 libskein_deps += msg_libraries
 

@@ -8,7 +8,6 @@
 
 #include "base/assert.h"
 #include "base/wire.h"
-#include "base/wire.h"
 #include "resp/arg.h"
 
 /*

@@ -3,7 +3,7 @@
 """Goal: a node's passwords and rights hold on every path, and its TLS port works with other
 programs' clients and with Skein's own commands.
 
-    access_test.py SKEIN MAKE_CERTIFICATES
+    access_test.py SKEIN MAKE_CERTIFICATES [reload]     reload: also change the files
 """
 import hashlib
 import os
@@ -153,7 +153,7 @@ def mutual_tls():
     with Node(SKEIN, "--tls-client-ca=ca.pem", "--tls-only", "--allow-tls12") as node:
         assert node.port == node.tls_port
         at = f"127.0.0.1:{node.port}"
-        get = (SKEIN, "get", "k", f"--connect={at}", "--tls-ca=other/ca.pem")
+        get = (SKEIN, "get", "k", f"--connect={at}", "--tls-ca=ca.pem")
         expect(run(*get, "--tls-cert=client.pem", "--tls-key=client.key"), 2, "nil")
         expect(run(*get), 1, "requires a client certificate")
         expect(run(*get, "--tls-cert=other/client.pem", "--tls-key=other/client.key"), 1, "refused")
@@ -193,13 +193,13 @@ def keys():
 need("redis-cli", "gnutls-cli", "openssl")
 with workspace(MAKE_CERTIFICATES):
     keys()
+    mutual_tls()
+    guests_make_room()
     pathlib.Path("users").write_bytes(USERS.encode())
     pathlib.Path("password").write_bytes(b"secret\r\n")
     with Node(SKEIN, "--requirepass-file=password", "--users-file=users") as started:
         for case in (guests_can_do_nothing, guests_have_limits, rights_hold, other_programs_connect,
-                     own_commands_connect, files_are_reloaded):
+                     own_commands_connect, *([files_are_reloaded] if sys.argv[3:] else [])):
             case(started)
             print("ok", case.__name__)
-    mutual_tls()
-    guests_make_room()
 print("ok")

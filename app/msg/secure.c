@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The tool's credentials for the transports that encrypt. */
+#include <stdio.h>
+
+#include "app/msg/tool.h"
+
+static bool
+has_scheme(const char *url, const char *scheme)
+{
+    return strncmp(url, scheme, strlen(scheme)) == 0;
+}
+
+const void *
+tool_transport_options(const struct tool *tool, const char *url)
+{
+    if (has_scheme(url, "tls://") || has_scheme(url, "tls+tcp://") || has_scheme(url, "wss://"))
+        return &tool->secure;
+    return NULL;
+}
+
+static bool
+any_is_secure(const struct tool *tool, const struct tool_list *urls)
+{
+    for (size_t i = 0; i < urls->count; i++)
+        if (tool_transport_options(tool, urls->items[i]))
+            return true;
+    return false;
+}
+
+static int
+refuse(int status, const char *what, const char *why)
+{
+    fprintf(stderr, "skein msg: %s%s%s\n", what, why[0] ? ": " : "", why);
+    return status;
+}
+
+static int
+open_context(struct tool *tool, struct skein_tls_options *options)
+{
+    const struct tool_tls_options *o = &tool->options.tls;
+    struct skein_tls_pin pins[TOOL_LIST_COUNT_MAX];
+    struct skein_tls_error error;
+    struct skein_key key;
+    for (size_t i = 0; i < o->pins.count; i++) {
+        struct skein_public_key pin;
+        if (skein_public_key_parse(&pin, o->pins.items[i], strlen(o->pins.items[i])) < 0)
+            return refuse(FLAGS_EXIT_USAGE, "--pin takes 64 hexadecimal digits", "");
+        memcpy(pins[i].bytes, pin.bytes, sizeof(pin.bytes));
+    }
+    int rc = o->raw_key_file ? skein_key_load(&key, o->raw_key_file) : 0;
+    if (rc < 0)
+        return refuse(1, o->raw_key_file, skein_key_error_text(rc));
+    struct skein_tls_options complete = *options;
+    complete.key = o->raw_key_file ? &key : NULL;
+    complete.pins = pins;
+    complete.pin_count = o->pins.count;
+    rc = skein_tls_open(&tool->secure.tls, &complete, &error);
+    skein_key_wipe(&key);
+    return rc < 0 ? refuse(1, error.text, "") : 0;
+}
+
+int
+tool_secure(struct tool *tool)
+{
+    const struct tool_tls_options *o = &tool->options.tls;
+    struct skein_tls_options options = {
+        .certificate = {.chain_file = o->certificate_file, .key_file = o->key_file},
+        .ca_file = o->ca_file,
+        .insecure_skip_verify = o->insecure,
+        .allow_tls12 = o->allow_tls12,
+    };
+    bool wanted = o->certificate_file || o->key_file || o->raw_key_file || o->ca_file || o->name ||
+                  o->pins.count > 0 || o->insecure || o->allow_tls12;
+    bool listens = any_is_secure(tool, &tool->options.listen);
+    if (wanted && !listens && !any_is_secure(tool, &tool->options.connect))
+        return refuse(FLAGS_EXIT_USAGE, "the TLS flags need a URL that encrypts, such as tls://",
+                      "");
+    if (listens && !o->certificate_file && !o->raw_key_file)
+        return refuse(FLAGS_EXIT_USAGE,
+                      "listening with TLS needs --tls-cert and --tls-key, or --key", "");
+    tool->secure.server.name = o->name;
+    return wanted ? open_context(tool, &options) : 0;
+}
