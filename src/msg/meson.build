@@ -65,7 +65,11 @@ if build_tests
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach
-  foreach t : ['pattern/pattern']
+  test('msg/publish', executable('msg_publish_test', 'pattern/publish_test.c',
+    dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+  test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
+    dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
+  foreach t : ['pattern/pattern', 'socket', 'wire/native']
     msg_test = executable('msg_' + fs.name(t) + '_test', t + '_test.c', dependencies: [msg, cmocka])
     foreach backend : ['io_uring', 'epoll']
       test('msg/' + fs.name(t) + '_' + backend, msg_test, env: {'SKEIN_TEST_BACKEND': backend},

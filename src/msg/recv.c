@@ -59,6 +59,7 @@ skein_msg_release(struct skein_msg *messages, size_t count)
         if (message->identity)
             msg_peer_unref(msg_peer_of(message));
         message->identity = NULL;
+        message->internal.queued_bytes = 0; /* it cannot be replied to any more */
     }
 }
 

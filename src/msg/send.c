@@ -27,7 +27,8 @@ send_routed(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t 
         if (!peer)
             return -SKEIN_ENOTFOUND;
         if (peer->role == ROLE_ANSWER) /* only a received message has the envelope */
-            return message->identity == &peer->identity
+            return message->internal.queued_bytes > 0 &&
+                           (!message->identity || message->identity == &peer->identity)
                        ? msg_replies_send(socket, message, out, deadline_ns)
                        : -SKEIN_EINVALID;
         if (msg_peer_has_room(peer, out->queued_bytes))
@@ -99,6 +100,7 @@ send_one(struct skein_msg_socket *socket, struct skein_bytes topic, const void *
     message.flags = 0;
     message.peer = message.tag = message.deadline_ns = 0;
     message.identity = NULL;
+    message.internal.queued_bytes = 0;
     int rc = skein_msg_send_batch(socket, &message, 1, deadline_ns);
     return rc < 0 ? rc : 0;
 }

@@ -219,6 +219,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     skein_waitq_init(&socket->room);
     skein_waitq_init(&socket->changed);
     msg_requests_init(socket);
+    owner_hold_acquire(&socket->hold, "skein_msg_close");
     msg_stats_add_socket(socket);
     if (filled.profile == SKEIN_MSG_LATENCY)
         skein_hurry(true);
@@ -348,6 +349,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     mem_free(socket->peers.slots);
     mem_free(socket->ledgers);
     shared_release(socket->shard);
+    owner_hold_release(&socket->hold);
     mem_free(socket);
     return rc;
 }

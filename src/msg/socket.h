@@ -75,6 +75,7 @@ struct msg_requests {
 struct msg_ledger {
     uint64_t connection_id;
     uint64_t written_count, confirmed_count, read_count;
+    uint64_t peer_id, resender_id; /* the latter is 0 unless the peer repeats its requests */
 };
 
 struct skein_msg_socket {
@@ -110,6 +111,7 @@ struct skein_msg_socket {
     uint64_t id;   /* random; identifies this socket to peers across connections */
     uint64_t seed; /* of hash tables; secret */
     struct prng prng;
+    struct owner_hold hold;
     struct msg_shard *shared;
     struct skein_dns *own_dns;
     struct skein_histogram *latency;

@@ -69,3 +69,12 @@ foreach kind : ['io_uring', 'epoll']
   test('conformance/stream_' + kind, stream_test, env: {'SKEIN_TEST_BACKEND': kind},
     suite: 'conformance', timeout: 120)
 endforeach
+
+if have_msg
+  msg_transport_test = executable('conformance_msg_transport_test', 'msg_transport_test.c',
+    msg_transport_suite, dependencies: [msg, cmocka])
+  foreach kind : ['io_uring', 'epoll']
+    test('conformance/msg_transport_' + kind, msg_transport_test, env: {'SKEIN_TEST_BACKEND': kind},
+      suite: 'conformance', timeout: 120)
+  endforeach
+endif

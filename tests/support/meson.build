@@ -20,3 +20,5 @@ tls_fixture = files('tls_fixture.c')
 tls_pair = files('tls_pair.c')
 # QUIC endpoints and a lossy UDP proxy; needs the dependency `quic` and have_quic.
 quic_fixture = files('quic_fixture.c')
+# The cases that every implementation of skein/msg_transport.h passes.
+msg_transport_suite = files('../conformance/msg_transport_suite.c') + stream_suite

@@ -227,13 +227,23 @@ msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, c
     }
 }
 
+/* A peer that has failed stays in the index until its fiber has run. */
+static size_t
+count_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes)
+{
+    size_t match_count = topic_match(&socket->topics, topic, topic_bytes), count = 0;
+    for (size_t i = 0; i < match_count; i++)
+        count += peer_of(socket->topics.matches[i])->state == PEER_READY;
+    return count;
+}
+
 int
 skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes,
                            size_t count, uint64_t deadline_ns)
 {
     OWNER_CHECK(socket->shard);
     int rc = socket->pattern == SKEIN_MSG_PUB ? 0 : -EOPNOTSUPP;
-    while (rc == 0 && topic_match(&socket->topics, topic, topic_bytes) < count)
+    while (rc == 0 && count_subscribers(socket, topic, topic_bytes) < count)
         rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
     return rc;
 }

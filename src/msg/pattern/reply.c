@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "msg/pattern/pattern.h"
+#include "msg/peer/control.h"
 
 #define KEY_BYTES 12
 /* The status of a cache entry whose request the application still has. Its `peer` is the connection
@@ -12,9 +13,9 @@
 /* ---- repeated requests ---- */
 
 static struct skein_bytes
-key_of(const struct msg_peer *peer, uint32_t id, uint8_t key[KEY_BYTES])
+key_of(uint64_t asker_id, uint32_t id, uint8_t key[KEY_BYTES])
 {
-    frame_store(frame_store(key, peer->control.remote_id, 8), id, 4);
+    frame_store(frame_store(key, asker_id, 8), id, 4);
     return skein_bytes_static(key, KEY_BYTES);
 }
 
@@ -51,7 +52,8 @@ msg_replies_on_resendable(struct msg_peer *peer, struct skein_msg *message)
     struct skein_msg_socket *socket = peer->socket;
     uint8_t key[KEY_BYTES];
     uint32_t id = message->internal.route_bytes_or_id;
-    struct skein_msg pending = {.topic = key_of(peer, id, key), .status = STATUS_PENDING};
+    struct skein_msg pending = {.topic = key_of(peer->control.remote_id, id, key),
+                                .status = STATUS_PENDING};
     struct msg_entry *entry = msg_store_find(&socket->cache, pending.topic);
     if (!entry) {
         remember(socket, &pending, peer->id);
@@ -65,21 +67,22 @@ msg_replies_on_resendable(struct msg_peer *peer, struct skein_msg *message)
         answer_at_once(peer, id, &entry->message);
 }
 
-/* Keeps the reply for a repeat of its request. **Returns** the id of the peer that waits for it. */
-static uint64_t
-remember_reply(struct msg_peer *asker, const struct msg_outgoing *out)
+/* Keeps the reply for a repeat of its request. **Returns** the peer that waits for it, or NULL. */
+static struct msg_peer *
+remember_reply(struct skein_msg_socket *socket, uint64_t asker_id, uint64_t peer_id,
+               const struct msg_outgoing *out)
 {
-    struct skein_msg_socket *socket = asker->socket;
     uint8_t key[KEY_BYTES];
     struct skein_msg reply = *out->message;
-    reply.topic = key_of(asker, out->id, key);
+    reply.topic = key_of(asker_id, out->id, key);
     reply.status = out->is_error ? -EREMOTEIO : 0;
     struct msg_entry *entry = msg_store_find(&socket->cache, reply.topic);
-    uint64_t peer_id = entry ? entry->message.peer : asker->id;
-    if (entry)
+    if (entry) {
+        peer_id = entry->message.peer;
         msg_store_delete(&socket->cache, entry);
+    }
     remember(socket, &reply, peer_id);
-    return peer_id;
+    return msg_peer_find(socket, peer_id);
 }
 
 void
@@ -152,7 +155,7 @@ send_slowly(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_n
     if (rc < 0)
         return rc;
     if (peer->control.resends) {
-        struct msg_peer *latest = msg_peer_find(socket, remember_reply(peer, out));
+        struct msg_peer *latest = remember_reply(socket, peer->control.remote_id, peer->id, out);
         peer = latest ? latest : peer;
     }
     if (peer->state != PEER_READY) {
@@ -164,20 +167,39 @@ send_slowly(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_n
                                             : msg_peer_send(peer, out);
 }
 
+/* The request is a copy that holds no reference to its peer, and that connection has ended. */
+static int
+send_to_departed(struct skein_msg_socket *socket, uint64_t peer_id, struct msg_outgoing *out)
+{
+    uint64_t asker_id = msg_control_resender_of(socket, peer_id);
+    struct msg_peer *latest = asker_id ? remember_reply(socket, asker_id, peer_id, out) : NULL;
+    if (latest)
+        return msg_peer_send(latest, out);
+    socket->stats.traffic.sent_count++;
+    socket->stats.traffic.drop_counts[SKEIN_MSG_DROP_DISCONNECTED]++;
+    return 0;
+}
+
 int
 msg_replies_send(struct skein_msg_socket *socket, const struct skein_msg *request,
                  struct msg_outgoing *out, uint64_t deadline_ns)
 {
-    struct msg_peer *peer = msg_peer_of(request);
-    if (peer->role == ROLE_ANSWER) {
+    struct msg_peer *peer =
+        request->identity ? msg_peer_of(request) : msg_peer_find(socket, request->peer);
+    out->is_error = out->message->status < 0;
+    if (!peer || peer->role == ROLE_ANSWER) {
         out->id = request->internal.route_bytes_or_id;
         out->route = request->internal.route;
     }
-    out->is_error = out->message->status < 0;
-    if (MSG_UNLIKELY(peer->state != PEER_READY || peer->control.resends || out->is_error ||
-                     !has_room(peer, out->queued_bytes)))
-        return send_slowly(peer, out, deadline_ns);
-    return msg_peer_send(peer, out);
+    if (MSG_UNLIKELY(!peer))
+        return send_to_departed(socket, request->peer, out);
+    if (peer->state == PEER_READY && !peer->control.resends && !out->is_error &&
+        has_room(peer, out->queued_bytes))
+        return msg_peer_send(peer, out);
+    peer->refs++;
+    int rc = send_slowly(peer, out, deadline_ns);
+    msg_peer_unref(peer);
+    return rc;
 }
 
 int
@@ -188,7 +210,9 @@ skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *request
     if (socket->pattern != SKEIN_MSG_REP && socket->pattern != SKEIN_MSG_RESPONDENT &&
         socket->pattern != SKEIN_MSG_ROUTER)
         return -EOPNOTSUPP;
-    if (!request->identity || msg_peer_of(request)->socket_id != socket->id)
+    /* The API for threads replies to copies, which have no identity. */
+    if (request->identity ? msg_peer_of(request)->socket_id != socket->id
+                          : request->internal.queued_bytes == 0)
         return -SKEIN_EINVALID;
     struct msg_outgoing out;
     int rc = socket->closing ? -SKEIN_ECLOSED : msg_outgoing_init(&out, socket, reply);

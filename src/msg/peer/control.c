@@ -59,10 +59,23 @@ msg_control_on_end(struct msg_peer *peer)
     if (!socket->ledgers)
         socket->ledgers = mem_alloc(LEDGER_COUNT * sizeof(socket->ledgers[0]));
     socket->ledgers[socket->ledger_count++ % LEDGER_COUNT] =
-        (struct msg_ledger){control->connection_id, control->written_count,
-                            control->confirmed_count, control->read_count};
+        (struct msg_ledger){control->connection_id,
+                            control->written_count,
+                            control->confirmed_count,
+                            control->read_count,
+                            peer->id,
+                            control->resends ? control->remote_id : 0};
     if (!peer->endpoint->place.listens)
         peer->endpoint->previous_connection_id = control->connection_id;
+}
+
+uint64_t
+msg_control_resender_of(const struct skein_msg_socket *socket, uint64_t peer_id)
+{
+    for (size_t i = 0; i < msg_min(socket->ledger_count, LEDGER_COUNT); i++)
+        if (socket->ledgers[i].peer_id == peer_id)
+            return socket->ledgers[i].resender_id;
+    return 0;
 }
 
 /* The other side has read @read_count messages in all, so the rest was lost. */
@@ -147,7 +160,9 @@ on_hello(struct msg_peer *peer, const uint8_t *body)
     control->hello_received = peer->extended = true;
     control->resends = body[1] == SKEIN_MSG_REQ && (flags & HELLO_RESENDS);
     control->prefixes = flags & HELLO_PREFIXES;
-    control->remote_id = frame_load(body + 8, 8);
+    /* Mixed with the identity, so that nobody gets another client's replies by naming its id. */
+    struct skein_bytes name = skein_bytes_static(peer->identity.name, strlen(peer->identity.name));
+    control->remote_id = frame_load(body + 8, 8) ^ msg_store_hash(&peer->socket->cache, name);
     if (heartbeat_ms != UINT32_MAX) {
         uint64_t asked_ns = heartbeat_ms * MSG_MS;
         control->heartbeat_ns = msg_min(control->heartbeat_ns,

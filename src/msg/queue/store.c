@@ -51,8 +51,8 @@ msg_entry_close(struct msg_entry *entry)
     mem_free(entry);
 }
 
-static uint64_t
-hash_of(const struct msg_store *store, struct skein_bytes key)
+uint64_t
+msg_store_hash(const struct msg_store *store, struct skein_bytes key)
 {
     uint64_t hash = store->seed ^ key.count;
     for (size_t at = 0; at < key.count; at += 8) {
@@ -109,7 +109,7 @@ msg_store_push(struct msg_store *store, struct msg_entry *entry)
     if (store->keyed) {
         if (store->count == store->bucket_count)
             grow_index(store);
-        entry->hash = hash_of(store, entry->message.topic);
+        entry->hash = msg_store_hash(store, entry->message.topic);
         index_entry(store, entry);
     }
     list_push_back(&store->entries, &entry->link);
@@ -122,7 +122,7 @@ msg_store_find(const struct msg_store *store, struct skein_bytes topic)
 {
     if (store->bucket_count == 0)
         return NULL;
-    uint64_t hash = hash_of(store, topic);
+    uint64_t hash = msg_store_hash(store, topic);
     struct msg_entry *entry = *bucket_of(store, hash);
     while (entry && (entry->hash != hash || !skein_bytes_equal(entry->message.topic, topic)))
         entry = entry->next;

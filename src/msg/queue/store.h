@@ -38,6 +38,9 @@ void msg_store_init(struct msg_store *store, bool keyed, uint64_t seed);
 /* msg_store_clear - free every entry and the index. The store stays usable. */
 void msg_store_clear(struct msg_store *store);
 
+/* msg_store_hash - a hash of @key that depends on the store's seed. */
+uint64_t msg_store_hash(const struct msg_store *store, struct skein_bytes key);
+
 /* msg_store_push - append @entry. In a keyed store no other entry may have its topic. */
 void msg_store_push(struct msg_store *store, struct msg_entry *entry);
 /* msg_store_find - the entry of a keyed store with this topic, or NULL. */

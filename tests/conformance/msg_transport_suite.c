@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "tests/conformance/msg_transport_suite.h"
+
+#include <errno.h>
+
+#include "base/assert.h"
+#include "tests/conformance/stream_suite.h"
+#include "tests/support/msg_fixture.h"
+
+#define BULK_COUNT 40
+#define BULK_BYTES 50000
+
+static struct skein_msg_endpoint_options
+listening(const struct msg_transport_subject *subject)
+{
+    return (struct skein_msg_endpoint_options){.transport = subject->transport,
+                                               .transport_options = subject->listen_options};
+}
+
+static struct skein_msg_socket *
+dial(const struct msg_transport_subject *subject, enum skein_msg_pattern pattern, const char *url,
+     enum skein_msg_dialect dialect)
+{
+    struct skein_msg_socket *socket = msg_test_open(pattern, NULL);
+    struct skein_msg_endpoint_options options = {.dialect = dialect,
+                                                 .transport = subject->transport,
+                                                 .transport_options = subject->connect_options};
+    MUST(skein_msg_connect(socket, url, &options, NULL) >= 0);
+    return socket;
+}
+
+static enum skein_msg_dialect
+first_dialect(const struct msg_transport_subject *subject)
+{
+    return subject->dialect_mask ? __builtin_ctz(subject->dialect_mask) : SKEIN_MSG_DIALECT_MSG;
+}
+
+static void
+refuses_bad_addresses(const struct msg_transport_subject *subject)
+{
+    struct skein_msg_socket *socket = msg_test_open(SKEIN_MSG_PULL, NULL);
+    struct skein_msg_endpoint_options options = listening(subject);
+    char why[SKEIN_MSG_WHY_BYTES] = "";
+    MUST_BE(skein_msg_listen(socket, subject->bad_url, &options, why), -SKEIN_EINVALID);
+    MUST(strstr(why, subject->bad_url));
+    options.transport_options = subject->connect_options;
+    MUST_BE(skein_msg_connect(socket, subject->bad_url, &options, NULL), -SKEIN_EINVALID);
+    options = listening(subject);
+    const char *url = msg_test_listen(socket, subject->url, &options);
+    MUST_BE(skein_msg_listen(socket, url, &options, NULL), -EADDRINUSE);
+    msg_test_close(socket);
+}
+
+static void
+serves_all_dialects_at_once(const struct msg_transport_subject *subject)
+{
+    struct skein_msg_socket *server = msg_test_open(SKEIN_MSG_REP, NULL);
+    struct skein_msg_socket *clients[SKEIN_MSG_DIALECT_COUNT] = {0};
+    struct skein_msg_endpoint_options options = listening(subject);
+    const char *url = msg_test_listen(server, subject->url, &options);
+    for (unsigned i = 0; i < SKEIN_MSG_DIALECT_COUNT; i++) {
+        if (subject->dialect_mask && !(subject->dialect_mask & 1u << i))
+            continue;
+        clients[i] = dial(subject, SKEIN_MSG_REQ, url, i);
+        msg_test_send(clients[i], skein_msg_dialect_name(i));
+        struct skein_msg request = msg_test_recv(server);
+        MUST_BE(request.identity->kind, subject->identity);
+        MUST_BE(skein_msg_reply(server, &request, &request, msg_test_soon()), 0);
+        skein_msg_release(&request, 1);
+    }
+    for (unsigned i = 0; i < SKEIN_MSG_DIALECT_COUNT; i++) {
+        if (clients[i])
+            msg_test_expect_text(clients[i], skein_msg_dialect_name(i));
+        msg_test_close(clients[i]);
+    }
+    msg_test_close(server);
+}
+
+static void
+send_bulk(void *arg)
+{
+    static uint8_t data[BULK_BYTES];
+    for (unsigned i = 0; i < BULK_COUNT; i++) {
+        memset(data, (int)i, sizeof(data));
+        MUST_BE(skein_msg_send(arg, data, sizeof(data) - i, msg_test_soon()), 0);
+    }
+    msg_test_close(arg);
+}
+
+static void
+closing_delivers_everything(const struct msg_transport_subject *subject)
+{
+    struct skein_msg_socket *pull =
+        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.peer_recv_bytes_max = 1});
+    struct skein_msg_endpoint_options options = listening(subject);
+    const char *url = msg_test_listen(pull, subject->url, &options);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    MUST_BE(skein_spawn(&scope, "bulk", send_bulk,
+                        dial(subject, SKEIN_MSG_PUSH, url, first_dialect(subject)),
+                        SKEIN_STACK_LARGE),
+            0);
+    for (unsigned i = 0; i < BULK_COUNT; i++) {
+        struct skein_msg message = msg_test_recv(pull);
+        MUST_BE(message.body.count, BULK_BYTES - i);
+        MUST(message.body.data[0] == i && message.body.data[BULK_BYTES - i - 1] == i);
+        skein_msg_release(&message, 1);
+    }
+    skein_scope_join(&scope);
+    EVENTUALLY(msg_test_stats(pull).peer_count == 0);
+    msg_test_close(pull);
+}
+
+static void
+reconnects_to_the_same_address(const struct msg_transport_subject *subject)
+{
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, NULL);
+    struct skein_msg_endpoint_options options = listening(subject);
+    char url[SKEIN_MSG_URL_BYTES];
+    snprintf(url, sizeof(url), "%s", msg_test_listen(pull, subject->url, &options));
+    struct skein_msg_socket *push = dial(subject, SKEIN_MSG_PUSH, url, first_dialect(subject));
+    msg_test_send(push, "before");
+    msg_test_expect_text(pull, "before");
+    MUST_BE(skein_msg_endpoint_close(pull, 0), 0);
+    MUST(!skein_msg_endpoint_url(pull, 0));
+    EVENTUALLY(msg_test_stats(push).peer_count == 0);
+    /* Another program may briefly get the port for a connection of its own. */
+    EVENTUALLY(skein_msg_listen(pull, url, &options, NULL) >= 0);
+    msg_test_send(push, "after");
+    msg_test_expect_text(pull, "after");
+    MUST_BE(msg_test_stats(push).reconnect_count, 1);
+    msg_test_close(push);
+    msg_test_close(pull);
+}
+
+/* ---- the transport's streams by themselves ---- */
+
+struct streams {
+    const struct skein_msg_transport *transport;
+    struct skein_msg_place dialing;
+    void *listener;
+    struct skein_stream *dialed;
+};
+
+static void
+connect_stream(void *arg)
+{
+    struct streams *streams = arg;
+    char why[SKEIN_MSG_WHY_BYTES];
+    MUST_BE(streams->transport->connect(&streams->dialing, &streams->dialed, why, msg_test_soon()),
+            0);
+}
+
+static int
+open_streams(void *arg, struct skein_stream *out_ends[2])
+{
+    struct streams *streams = arg;
+    const struct skein_msg_transport *transport = streams->transport;
+    char why[SKEIN_MSG_WHY_BYTES];
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    MUST_BE(skein_spawn(&scope, "connect", connect_stream, streams, SKEIN_STACK_LARGE), 0);
+    MUST_BE(transport->accept(streams->listener, &out_ends[1]), 0);
+    if (transport->prepare)
+        MUST_BE(transport->prepare(streams->listener, &out_ends[1], why, msg_test_soon()), 0);
+    skein_scope_join(&scope);
+    out_ends[0] = streams->dialed;
+    return 0;
+}
+
+static void
+yields_proper_streams(struct check *check, const struct msg_transport_subject *subject)
+{
+    const char *separator = strstr(subject->url, "://");
+    char scheme[16], address[SKEIN_MSG_URL_BYTES], why[SKEIN_MSG_WHY_BYTES];
+    snprintf(scheme, sizeof(scheme), "%.*s", (int)(separator - subject->url), subject->url);
+    snprintf(address, sizeof(address), "%s", separator + 3);
+    struct skein_msg_place place = {.address = separator + 3,
+                                    .options = subject->listen_options,
+                                    .listens = true,
+                                    .dialect_mask = 1u << SKEIN_MSG_DIALECT_MSG,
+                                    .sp_protocol = "pair1.sp.nanomsg.org",
+                                    .socket = msg_test_open(SKEIN_MSG_PAIR, NULL)};
+    struct streams streams = {.transport = subject->transport ? subject->transport
+                                                              : skein_msg_transport_find(scheme),
+                              .dialing = place};
+    streams.dialing.address = address;
+    streams.dialing.options = subject->connect_options;
+    streams.dialing.listens = false;
+    MUST_BE(streams.transport->listen(&place, &streams.listener, address, why), 0);
+    stream_suite_run(check, &(struct stream_subject){subject->url, open_streams, &streams,
+                                                     subject->has_addresses, subject->identity});
+    streams.transport->close(streams.listener);
+    msg_test_close(place.socket);
+}
+
+void
+msg_transport_suite_run(struct check *check, const struct msg_transport_subject *subject)
+{
+    refuses_bad_addresses(subject);
+    serves_all_dialects_at_once(subject);
+    closing_delivers_everything(subject);
+    reconnects_to_the_same_address(subject);
+    if (!subject->sockets_only)
+        yields_proper_streams(check, subject);
+}
