@@ -85,6 +85,10 @@ static const struct flags_row rows[] = {
      flags_parse_number, FIELD(node.shutdown_timeout_ns), 1, 3600000, MS},
     {"clients-max", "N", "10000", "The most client connections; further ones get an error.",
      flags_parse_number, FIELD(node.client_count_max), 1, 1000000},
+    {"keepalive-ms", "MS", "60000",
+     "Close a client connection whose host has not answered TCP keepalive probes or data for this "
+     "long. Idle clients are not affected. 0 disables it.",
+     flags_parse_number, FIELD(node.keepalive_ns), 0, 3600000, MS},
     {"query-bytes-max", "BYTES", "32M",
      "The most unparsed input of one client; a client that exceeds it is disconnected.",
      flags_parse_bytes, FIELD(node.query_bytes_max), KIB, GIB},

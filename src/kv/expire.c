@@ -1,41 +1,57 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/expire.h"
 
+#include "base/mem.h"
 #include "kv/command/batch.h"
 #include "kv/machine/machine.h"
 #include "kv/route.h"
 #include "obs/log.h"
 #include "skein/error.h"
-#include "skein/group.h"
+#include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)
 
-/* An empty batch for each of @calls. The first failure. */
+/* Empty batches in one round, of all Raft groups together. Each removes up to 64 keys. */
+#define ROUND_BATCHES_MAX 256u
+
+/* Submits @each empty batches to every one of @groups, and returns the first failure. */
 static int
-submit_empty(const struct kv_expirer *expirer, struct replica_call *calls, uint32_t count)
+submit_empty(const struct kv_expirer *expirer, struct replica **groups, uint32_t group_count,
+             uint32_t each)
 {
     struct wire_writer out = {0};
     kv_batch_begin(&out, &expirer->limits);
     struct bytes command = bytes_copy(out.data, out.count);
+    uint32_t count = group_count * each;
+    struct replica_call *calls = mem_alloc(count * sizeof(*calls));
     int rc = 0;
     wire_writer_deinit(&out);
     for (uint32_t i = 0; i < count; i++)
-        calls[i].command = command;
+        calls[i] = (struct replica_call){
+            .replica = groups[i / each], .kind = REPLICA_WRITE, .command = command};
     replica_submit_all(calls, count, skein_deadline_in(expirer->command_timeout_ns));
     for (uint32_t i = 0; i < count; i++) {
         bytes_unref(&calls[i].reply);
         rc = rc < 0 ? rc : calls[i].status;
     }
+    mem_free(calls);
     bytes_unref(&command);
     return rc;
 }
 
-/* How long until it is worth looking again; expires what is due, in every group that is led here.
- */
+/* Keys that had expired before the last applied entry are still stored. */
+static bool
+is_behind(struct replica *replica)
+{
+    return replica_leads(replica) &&
+           kv_machine_next_expiry_ms(replica_machine(replica)) <= replica_log_time_ms(replica);
+}
+
+/* Expires what is due in every group that this node leads, and returns how long to wait. */
 static uint64_t
 expire_due(struct kv_expirer *expirer)
 {
-    struct replica_call calls[KV_GROUPS_MAX]; /* the first @due are set */
+    struct replica *groups[KV_GROUPS_MAX]; /* the first @due are set */
     uint64_t wait_ns = EXPIRE_CHECK_NS;
     uint32_t due = 0;
     for (uint32_t i = 0; i < expirer->group_count; i++) {
@@ -46,16 +62,27 @@ expire_due(struct kv_expirer *expirer)
         uint64_t next_ms = kv_machine_next_expiry_ms(replica_machine(replica));
         uint64_t log_ms = replica_stamp(replica);
         if (next_ms <= log_ms)
-            calls[due++] = (struct replica_call){.replica = replica, .kind = REPLICA_WRITE};
+            groups[due++] = replica;
         else if (next_ms - log_ms < wait_ns / MS_NS)
             wait_ns = (next_ms - log_ms) * MS_NS;
     }
     if (due == 0)
         return wait_ns;
-    int rc = submit_empty(expirer, calls, due);
-    if (rc < 0)
+    while (due << expirer->effort > ROUND_BATCHES_MAX)
+        expirer->effort--;
+    int rc = submit_empty(expirer, groups, due, 1u << expirer->effort);
+    if (rc < 0) {
         obs_log(OBS_DEBUG, "kv", "log time not moved", "error=%s", skein_error_name(rc));
-    return rc < 0 ? EXPIRE_CHECK_NS : EXPIRE_GAP_NS;
+        return EXPIRE_CHECK_NS;
+    }
+    for (uint32_t i = 0; i < due; i++) {
+        if (is_behind(groups[i])) {
+            expirer->effort++;
+            return 0;
+        }
+    }
+    expirer->effort -= expirer->effort > 0;
+    return EXPIRE_GAP_NS;
 }
 
 static void
@@ -69,6 +96,5 @@ expirer_main(void *arg)
 int
 kv_expirer_start(struct kv_expirer *expirer, struct skein_scope *scope)
 {
-    return skein_spawn_at(SKEIN_PRIORITY_LOW, scope, "expirer", expirer_main, expirer,
-                          SKEIN_STACK_SMALL);
+    return skein_spawn(scope, "expirer", expirer_main, expirer, SKEIN_STACK_SMALL);
 }

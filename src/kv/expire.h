@@ -11,8 +11,9 @@
  *
  * One fiber on each node. For each group that the node leads and whose earliest expiry its wall
  * clock has passed, an empty batch is submitted: it carries the new log time and makes every member
- * remove what has expired, a bounded number each time. At most one a group is under way; between
- * two there are at least EXPIRE_GAP_NS.
+ * remove what has expired, a bounded number each time. That number is part of the log's meaning, so
+ * the expirer keeps up by submitting more batches: while expired keys remain, it doubles the
+ * batches of a round and does not pause. Otherwise rounds are EXPIRE_GAP_NS apart.
  *
  * There is no way to be woken when a key with an expiry appears (it comes through the log, from any
  * node), so the fiber looks every EXPIRE_CHECK_NS: one flag on a follower, one cursor step on the
@@ -28,6 +29,7 @@ struct kv_expirer {
     uint32_t group_count;    /* 1: @replica's alone; else the groups 0 to that of its process */
     struct kv_limits limits; /* of the empty batch */
     uint64_t command_timeout_ns;
+    uint32_t effort; /* a round has 2^effort batches for each group; starts at 0 */
 };
 
 /* kv_expirer_start - the fiber in @scope, ended by cancelling it. @expirer outlives it. */

@@ -55,6 +55,7 @@ kv_node_options_init(struct kv_node_options *options)
         .command_timeout_ns = 5 * SECOND_NS,
         .client_count_max = 10000,
         .query_bytes_max = 32 * MIB,
+        .keepalive_ns = 60 * SECOND_NS,
         .shutdown_timeout_ns = 5 * SECOND_NS,
     };
 }
@@ -71,6 +72,7 @@ open_face(struct kv_node *node, char out_why[512])
                                    .limits = options->limits,
                                    .command_timeout_ns = options->command_timeout_ns,
                                    .send_timeout_ns = 60 * SECOND_NS,
+                                   .keepalive_ns = options->keepalive_ns,
                                    .client_count_max = options->client_count_max,
                                    .query_bytes_max = options->query_bytes_max,
                                    .advertised =

@@ -282,6 +282,16 @@ void replica_status(struct replica *replica, struct replica_status *out_status);
 /* replica_advertise - where this node's clients connect: the others are told, and tell theirs. */
 void replica_advertise(struct replica *replica, const struct skein_addr *client_addr);
 
+/* A node as its status messages describe it (replica/peer/card.h). */
+struct replica_node {
+    uint32_t node;
+    struct skein_addr client; /* port 0: it has not advertised one */
+    bool is_up;               /* it was heard within the last seconds */
+};
+/* replica_nodes - this node, followed by the other members. Returns their number. */
+uint32_t replica_nodes(struct replica *replica,
+                       struct replica_node out_nodes[REPLICA_NODES_MAX + 1]);
+
 /* replica_leads - this node leads and has applied an entry of its term. */
 bool replica_leads(const struct replica *replica);
 /* replica_edition - of the entries that may be written, as of the last applied one. It is never

@@ -332,6 +332,13 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     out_status->raft.applied = 11;
 }
 
+uint32_t
+replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NODES_MAX + 1])
+{
+    out_nodes[0] = (struct replica_node){.node = 3, .is_up = true};
+    return 1;
+}
+
 const char *
 replica_phase_name(enum replica_phase phase)
 {

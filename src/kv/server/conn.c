@@ -11,6 +11,8 @@
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"
+#include "net/addr.h"
+#include "obs/log.h"
 #include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -210,11 +212,34 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     return conn_buffer_pending(conn) > SEND_BYTES_SOON ? send_pending(conn) : 0;
 }
 
+/* A web page or a server-side request forgery can send an HTTP request here, and its body would be
+ * parsed as inline commands. One of these two lines always comes before the body. */
+static bool
+is_http(struct kv_arg name)
+{
+    struct kv_arg head = {name.data, name.count < 5 ? name.count : 5};
+    return kv_local_is(&name, "post") || kv_local_is(&head, "host:");
+}
+
+static void
+drop_http_client(struct kv_conn *conn)
+{
+    char text[NET_ADDR_TEXT_BYTES];
+    obs_log(OBS_WARN, "kv", "closing a connection that sent an HTTP request", "client=%s",
+            net_addr_format(&conn->peer, text));
+    conn->face->stats.protocol_errors++;
+    conn->closing = true;
+}
+
 static int
 handle_command(struct kv_conn *conn, struct kv_turn *turn)
 {
     const struct kv_resp *parser = &conn->parser;
     const struct kv_command *command = kv_command_find(parser->argv[0]);
+    if (!command && is_http(parser->argv[0])) {
+        drop_http_client(conn);
+        return 0;
+    }
     bool permitted = conn->user.rights == KV_RIGHTS_ADMIN || kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok)

@@ -110,6 +110,23 @@ draw_run_id(struct kv_face *face)
         snprintf(face->run_id + 2 * i, 3, "%02x", id[i]);
 }
 
+/* TCP keepalive finds clients whose host has vanished. Accepted sockets inherit the options. */
+static void
+enable_keepalive(int listener, uint64_t timeout_ns)
+{
+    int64_t timeout_s = (int64_t)(timeout_ns / SECOND_NS);
+    const struct skein_socket_option options[] = {
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, timeout_s / 2 > 1 ? timeout_s / 2 : 1},
+        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, timeout_s / 6 > 1 ? timeout_s / 6 : 1},
+        {SKEIN_SOCKET_USER_TIMEOUT_MS, (int64_t)(timeout_ns / MS_NS)},
+        {SKEIN_SOCKET_KEEPALIVE, 1}};
+    for (size_t i = 0; i < BASE_COUNT_OF(options) && timeout_ns; i++) {
+        int rc = skein_net_set(listener, options[i].name, options[i].value);
+        if (rc < 0)
+            obs_log(OBS_WARN, "kv", "cannot set TCP keepalive", "error=%s", skein_error_name(rc));
+    }
+}
+
 static int
 begin_listening(struct kv_face *face, bool tls, char out_why[512])
 {
@@ -125,6 +142,7 @@ begin_listening(struct kv_face *face, bool tls, char out_why[512])
                  skein_error_text(handle), handle == -EADDRINUSE ? fix : "");
         return handle;
     }
+    enable_keepalive(handle, face->options.keepalive_ns);
     skein_acceptor_init(kv_face_acceptor(face, tls), handle, UINT32_MAX);
     int rc = skein_socket_local_addr(handle, tls ? &face->tls_addr : &face->addr);
     if (rc < 0)

@@ -46,6 +46,7 @@ struct kv_face_options {
     struct kv_limits limits;  /* written into every batch of this node; kv_limits_ok */
     uint64_t command_timeout_ns;
     uint64_t send_timeout_ns; /* a client that does not read its replies for so long is closed */
+    uint64_t keepalive_ns;    /* a client whose host is silent for so long is closed; 0: never */
     uint32_t client_count_max;
     uint64_t query_bytes_max;
     bool advertised;      /* SKEIN LEADER names the leader: every key is its group's */

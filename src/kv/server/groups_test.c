@@ -237,17 +237,14 @@ transactions(void **state)
     assert_int_equal(fake_run_groups(transactions_body, GROUPS), 0);
 }
 
-/* Nobody has said where its clients connect, so this node, 3, stands for every leader. */
+/* Nobody has said where its clients connect, so this node, 3, is listed as the master. */
 static void
 cluster_body(struct fake *fake)
 {
-    char wanted[1024] = "*4\r\n";
-    size_t at = strlen(wanted);
-    for (uint32_t i = 0; i < GROUPS; i++)
-        at += (size_t)snprintf(
-            wanted + at, sizeof(wanted) - at,
-            "*3\r\n:%u\r\n:%u\r\n*4\r\n$9\r\n127.0.0.1\r\n:%u\r\n$40\r\n%040u\r\n*0\r\n", 4096 * i,
-            4096 * i + 4095, fake->face->addr.port, 3);
+    char wanted[256];
+    snprintf(wanted, sizeof(wanted),
+             "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$9\r\n127.0.0.1\r\n:%u\r\n$40\r\n%040u\r\n*0\r\n",
+             fake->face->addr.port, 3);
     fake_exchange(fake, "cluster slots\r\n", wanted);
     fake_exchange(fake, "cluster keyslot foo\r\ncluster slots x\r\ncluster x\r\n",
                   ":12182\r\n-ERR wrong number of arguments for 'cluster|slots' command\r\n"

@@ -10,19 +10,30 @@
 #include "net/addr.h"
 
 /*
- * A client that knows Redis Cluster asks where slots are and goes there; here each slot is where
- * its group's leader is, which saves the way over another node. Every node takes every command, so
- * an old answer costs a detour, and nobody is sent on by MOVED. Where the leader is not known, or
- * has not said where its clients connect, this node stands for it.
+ * Cluster-aware clients see one shard with all slots. Its master is the leader of Raft group 0, and
+ * the other nodes are its replicas, which a client asks for the new master after a failover.
+ *
+ * The leaders of the other Raft groups are not listed as masters. Every node answers DBSIZE, SCAN
+ * and KEYS for all keys, and clients add up the answers of all masters.
+ *
+ * Every node accepts every command, so a stale map costs one forwarding hop and MOVED is never
+ * sent. While the leader or its client address is unknown, this node is listed as the master.
  */
 
 #define ID_DIGITS 40
 
 struct place {
-    uint32_t first_slot, last_slot;
     char id[ID_DIGITS + 1];
     char host[NET_ADDR_TEXT_BYTES];
     uint16_t port;
+    bool is_self, is_up;
+};
+
+/* The master comes first. */
+struct shard {
+    struct place places[REPLICA_NODES_MAX + 1];
+    uint32_t count, up_count;
+    uint64_t term;
 };
 
 static void
@@ -47,20 +58,34 @@ put_host(char out[NET_ADDR_TEXT_BYTES], const struct skein_addr *addr)
         out[0] = 0;
 }
 
-static struct place
-place_of(const struct kv_face *face, uint32_t group)
+static void
+add_place(struct shard *shard, const struct replica_node *node, bool is_self)
+{
+    struct place *place = &shard->places[shard->count++];
+    *place = (struct place){.port = node->client.port, .is_self = is_self, .is_up = node->is_up};
+    put_id(place->id, node->node);
+    put_host(place->host, &node->client);
+    shard->up_count += node->is_up;
+}
+
+static void
+look(const struct kv_face *face, struct shard *shard)
 {
     struct replica_status status;
-    struct place place = {
-        .first_slot = (group * KV_SLOT_COUNT + face->group_count - 1) / face->group_count,
-        .last_slot = ((group + 1) * KV_SLOT_COUNT + face->group_count - 1) / face->group_count - 1};
-    replica_status(kv_face_group(face, group), &status);
-    bool known = status.leader_node && status.leader_client.port;
-    const struct skein_addr *addr = known ? &status.leader_client : &face->addr;
-    put_id(place.id, known ? status.leader_node : status.node);
-    put_host(place.host, addr);
-    place.port = addr->port;
-    return place;
+    struct replica_node nodes[REPLICA_NODES_MAX + 1];
+    replica_status(face->options.replica, &status);
+    uint32_t count = replica_nodes(face->options.replica, nodes), master = 0;
+    if (nodes[0].client.port == 0)
+        nodes[0].client = face->addr;
+    for (uint32_t i = 1; i < count; i++)
+        if (nodes[i].node == status.leader_node && nodes[i].client.port && nodes[i].is_up)
+            master = i;
+    shard->count = shard->up_count = 0;
+    shard->term = status.raft.hard_state.term;
+    add_place(shard, &nodes[master], master == 0);
+    for (uint32_t i = 0; i < count; i++)
+        if (i != master && nodes[i].client.port)
+            add_place(shard, &nodes[i], i == 0);
 }
 
 static void
@@ -69,79 +94,76 @@ put_text(struct kv_local *local, const char *text)
     kv_reply_bulk(local->out, text, strlen(text));
 }
 
+/* As in Redis, replicas that are down are left out. */
 static void
 cluster_slots(struct kv_local *local)
 {
-    kv_reply_array(local->out, local->face->group_count);
-    for (uint32_t group = 0; group < local->face->group_count; group++) {
-        struct place place = place_of(local->face, group);
-        kv_reply_array(local->out, 3);
-        kv_reply_integer(local->out, place.first_slot);
-        kv_reply_integer(local->out, place.last_slot);
+    struct shard shard;
+    look(local->face, &shard);
+    kv_reply_array(local->out, 1);
+    kv_reply_array(local->out, 2 + shard.up_count);
+    kv_reply_integer(local->out, 0);
+    kv_reply_integer(local->out, KV_SLOT_COUNT - 1);
+    for (uint32_t i = 0; i < shard.count; i++) {
+        const struct place *place = &shard.places[i];
+        if (!place->is_up)
+            continue;
         kv_reply_array(local->out, 4);
-        put_text(local, place.host);
-        kv_reply_integer(local->out, place.port);
-        put_text(local, place.id);
-        kv_reply_array(local->out, 0);
+        put_text(local, place->host);
+        kv_reply_integer(local->out, place->port);
+        put_text(local, place->id);
+        kv_local_map(local, 0);
     }
 }
 
 static void
 cluster_shards(struct kv_local *local)
 {
-    kv_reply_array(local->out, local->face->group_count);
-    for (uint32_t group = 0; group < local->face->group_count; group++) {
-        struct place place = place_of(local->face, group);
-        kv_local_map(local, 2);
-        put_text(local, "slots");
-        kv_reply_array(local->out, 2);
-        kv_reply_integer(local->out, place.first_slot);
-        kv_reply_integer(local->out, place.last_slot);
-        put_text(local, "nodes");
-        kv_reply_array(local->out, 1);
+    struct shard shard;
+    look(local->face, &shard);
+    kv_reply_array(local->out, 1);
+    kv_local_map(local, 2);
+    put_text(local, "slots");
+    kv_reply_array(local->out, 2);
+    kv_reply_integer(local->out, 0);
+    kv_reply_integer(local->out, KV_SLOT_COUNT - 1);
+    put_text(local, "nodes");
+    kv_reply_array(local->out, shard.count);
+    for (uint32_t i = 0; i < shard.count; i++) {
+        const struct place *place = &shard.places[i];
         kv_local_map(local, 7);
         put_text(local, "id");
-        put_text(local, place.id);
+        put_text(local, place->id);
         put_text(local, "port");
-        kv_reply_integer(local->out, place.port);
+        kv_reply_integer(local->out, place->port);
         put_text(local, "ip");
-        put_text(local, place.host);
+        put_text(local, place->host);
         put_text(local, "endpoint");
-        put_text(local, place.host);
+        put_text(local, place->host);
         put_text(local, "role");
-        put_text(local, "master");
+        put_text(local, i == 0 ? "master" : "replica");
         put_text(local, "replication-offset");
         kv_reply_integer(local->out, 0);
         put_text(local, "health");
-        put_text(local, "online");
+        put_text(local, place->is_up ? "online" : "fail");
     }
 }
 
-/* A line a node that leads, with the slots of all its groups. */
 static void
 cluster_nodes(struct kv_local *local)
 {
     struct wire_writer text = {0};
-    struct place places[KV_GROUPS_MAX];
-    uint32_t count = local->face->group_count;
-    char own[ID_DIGITS + 1];
-    struct replica_status status;
-    replica_status(local->face->options.replica, &status);
-    put_id(own, status.node);
-    for (uint32_t i = 0; i < count; i++)
-        places[i] = place_of(local->face, i);
-    for (uint32_t i = 0; i < count; i++) {
-        bool told = false;
-        for (uint32_t j = 0; j < i; j++)
-            told |= strcmp(places[j].id, places[i].id) == 0;
-        if (told)
-            continue;
-        kv_local_printf(&text, "%s %s:%u@%u %smaster - 0 0 1 connected", places[i].id,
-                        places[i].host, places[i].port, places[i].port,
-                        strcmp(places[i].id, own) == 0 ? "myself," : "");
-        for (uint32_t j = i; j < count; j++)
-            if (strcmp(places[j].id, places[i].id) == 0)
-                kv_local_printf(&text, " %u-%u", places[j].first_slot, places[j].last_slot);
+    struct shard shard;
+    look(local->face, &shard);
+    for (uint32_t i = 0; i < shard.count; i++) {
+        const struct place *place = &shard.places[i];
+        kv_local_printf(&text, "%s %s:%u@%u %s%s%s %s 0 0 %" PRIu64 " %s", place->id, place->host,
+                        place->port, place->port, place->is_self ? "myself," : "",
+                        i == 0 ? "master" : "slave", place->is_up ? "" : ",fail",
+                        i == 0 ? "-" : shard.places[0].id, shard.term,
+                        place->is_up ? "connected" : "disconnected");
+        if (i == 0)
+            kv_local_printf(&text, " 0-%u", KV_SLOT_COUNT - 1);
         kv_local_printf(&text, "\n");
     }
     kv_local_text(local, &text);
@@ -157,9 +179,9 @@ cluster_info(struct kv_local *local)
     kv_local_printf(&text,
                     "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n"
                     "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%u\r\n"
-                    "cluster_size:%u\r\n",
+                    "cluster_size:1\r\n",
                     status.leader_node ? "ok" : "fail", KV_SLOT_COUNT, KV_SLOT_COUNT,
-                    status.raft.config.count, local->face->group_count);
+                    status.raft.config.count);
     kv_local_text(local, &text);
     wire_writer_deinit(&text);
 }
@@ -183,9 +205,9 @@ static const char *const help[] = {
     "MYID",
     "    Return the node id.",
     "NODES",
-    "    Return the nodes that lead, and their slots.",
+    "    Return the nodes, their roles and their slots.",
     "SHARDS",
-    "    Return information about slot range mappings and the nodes that lead them.",
+    "    Return information about slot range mappings and the nodes that serve them.",
     "SLOTS",
     "    Return information about slots range mappings.",
     "HELP",

@@ -11,11 +11,12 @@
 /*
  * INFO: Redis' sections with the figures that exist here, and a section `skein` with everything
  * that replica_status knows. Every node takes reads and writes, so `role` is master everywhere; who
- * leads stands in `skein`.
+ * leads stands in `skein` as `raft_role`. That section also has it as `role`, but only in a reply
+ * without the section `replication`, because clients parse the reply into one map.
  *
  * With several groups a count is that of all of them; what only one group has (term, commit,
- * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. `role`
- * is leader then when the node leads any of them.
+ * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. The
+ * role is leader then when the node leads any of them.
  */
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -25,6 +26,7 @@ struct view {
     struct replica_status status;
     struct kv_machine_stats machine; /* of all groups */
     uint32_t led_count;
+    bool has_replication; /* the reply has that section */
     uint64_t now_ns;
 };
 
@@ -92,6 +94,12 @@ info_replication(struct wire_writer *text, const struct view *view)
 }
 
 static void
+info_cluster(struct wire_writer *text, const struct view *view)
+{
+    kv_local_printf(text, "cluster_enabled:1\r\n");
+}
+
+static void
 info_keyspace(struct wire_writer *text, const struct view *view)
 {
     if (view->machine.key_count)
@@ -112,8 +120,11 @@ skein_identity(struct wire_writer *text, const struct view *view)
         kv_local_printf(text, "%02x", status->cluster_id[i]);
     char addr[NET_ADDR_TEXT_BYTES];
     bool told = status->leader_client.port != 0;
-    kv_local_printf(text, "\r\nrole:%s\r\nleader:%u\r\nleader_addr:%s\r\nvoters:",
-                    raft_role_name(leads ? RAFT_LEADER : status->raft.role), status->leader_node,
+    const char *role = raft_role_name(leads ? RAFT_LEADER : status->raft.role);
+    kv_local_printf(text, "\r\nraft_role:%s", role);
+    if (!view->has_replication)
+        kv_local_printf(text, "\r\nrole:%s", role);
+    kv_local_printf(text, "\r\nleader:%u\r\nleader_addr:%s\r\nvoters:", status->leader_node,
                     told ? net_addr_format(&status->leader_client, addr) : "");
     const struct raft_config *config = &status->raft.config;
     const char *between = "";
@@ -218,10 +229,11 @@ static const struct section {
     const char *title;
     void (*put)(struct wire_writer *text, const struct view *view);
 } sections[] = {
-    {"server", "Server", info_server},       {"clients", "Clients", info_clients},
-    {"memory", "Memory", info_memory},       {"persistence", "Persistence", info_persistence},
-    {"stats", "Stats", info_stats},          {"replication", "Replication", info_replication},
-    {"keyspace", "Keyspace", info_keyspace}, {"skein", "Skein", info_skein},
+    {"server", "Server", info_server},    {"clients", "Clients", info_clients},
+    {"memory", "Memory", info_memory},    {"persistence", "Persistence", info_persistence},
+    {"stats", "Stats", info_stats},       {"replication", "Replication", info_replication},
+    {"cluster", "Cluster", info_cluster}, {"keyspace", "Keyspace", info_keyspace},
+    {"skein", "Skein", info_skein},
 };
 
 static bool
@@ -276,6 +288,7 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         if (!section_wanted(&sections[i], argv + 1, argc - 1))
             continue;
         kv_local_printf(&text, "%s# %s\r\n", text.count ? "\r\n" : "", sections[i].title);
+        view.has_replication |= sections[i].put == info_replication;
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);

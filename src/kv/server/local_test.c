@@ -302,7 +302,7 @@ info_body(struct fake *fake)
                                          "\r\n\r\n# Skein\r\nphase:running\r\n",
                                          "\r\nnode:3\r\n",
                                          "\r\nleader:2\r\n",
-                                         "\r\nrole:follower\r\n",
+                                         "\r\nraft_role:follower\r\n",
                                          "\r\nterm:7\r\n",
                                          "\r\napplied:11\r\n",
                                          "\r\nkeys:13\r\n"};

@@ -11,6 +11,8 @@
 #include "skein/shard.h"
 
 #define CARD_NS UINT64_C(1000000000)
+/* Without a status message for this long, a node is reported as down. */
+#define SILENT_NS (5 * CARD_NS)
 /* Election timeouts: of leading before it is yielded, and between two tries. */
 #define SETTLED_TIMEOUTS 2u
 #define YIELD_TIMEOUTS 10u
@@ -87,6 +89,25 @@ replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
 {
     replica->host->client_addr = *client_addr;
     replica->host->next_card_ns = 0;
+}
+
+uint32_t
+replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NODES_MAX + 1])
+{
+    const struct host *host = replica->host;
+    uint64_t now_ns = skein_now_ns();
+    uint32_t count = 0;
+    out_nodes[count++] = (struct replica_node){
+        .node = host->options.node, .client = host->client_addr, .is_up = true};
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = &host->peers[i];
+        if (peer->gone || !peer->has_card || members_find(replica, peer->node) < 0)
+            continue;
+        out_nodes[count++] = (struct replica_node){.node = peer->node,
+                                                   .client = peer->client_addr,
+                                                   .is_up = now_ns - peer->card_ns < SILENT_NS};
+    }
+    return count;
 }
 
 static bool
