@@ -263,7 +263,10 @@ msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns)
     if (deadline_ns == SKEIN_MSG_NOW)
         return;
     msg_socket_enter(socket);
-    skein_yield();
+    /* Writes to many peers complete two turns after they start. Waiting for that lets the next
+     * burst reuse their buffers. */
+    for (unsigned i = socket->peers.count > 16 ? 3 : 1; i > 0; i--)
+        skein_yield();
     msg_socket_leave(socket);
 }
 

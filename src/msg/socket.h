@@ -83,7 +83,7 @@ struct skein_msg_socket {
     enum skein_msg_pattern pattern;
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
-    size_t batch_bytes;
+    size_t batch_bytes, burst_bytes;
     size_t committed_bytes_max; /* of a send queue; what follows can still be dropped */
     size_t read_bytes_max;
     struct skein_msg_options options; /* with the defaults filled in */

@@ -225,14 +225,21 @@ msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
     return peer->traffic.send_queue_bytes == 0;
 }
 
+/* Of all peers together. A full batch for each of a thousand subscribers would not fit the cache of
+ * buffers, and fresh memory costs more than the additional writes. */
+#define MSG_BURST_BYTES_MAX ((size_t)14 << 20)
+
 /* msg_peer_count_burst - ask the sender to yield after each batch, even one that was dropped. */
 static inline void
 msg_peer_count_burst(struct msg_peer *peer, size_t bytes)
 {
+    struct skein_msg_socket *socket = peer->socket;
     peer->burst_bytes += bytes;
-    if (MSG_UNLIKELY(peer->burst_bytes >= peer->socket->batch_bytes)) {
-        peer->burst_bytes = 0;
-        peer->socket->yield_due = true;
+    socket->burst_bytes += bytes;
+    if (MSG_UNLIKELY(peer->burst_bytes >= socket->batch_bytes ||
+                     socket->burst_bytes >= MSG_BURST_BYTES_MAX)) {
+        peer->burst_bytes = socket->burst_bytes = 0;
+        socket->yield_due = true;
     }
 }
 
