@@ -1,16 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <strings.h>
 
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/world.h"
-#include "base/wire.h"
+#include "base/assert.h"
 #include "net/addr.h"
-#include "skein/fiber.h"
-#include "skein/file.h"
+#include "skein/http_client.h"
 #include "skein/metrics.h"
 #include "skein/socket.h"
 
@@ -56,79 +52,50 @@ static const struct flags_command metrics_command = {
     .row_count = BASE_COUNT_OF(rows),
 };
 
-/* The whole answer, up to the end of the stream. */
+/* Prints nothing unless the whole page has arrived. */
 static int
-fetch(const struct metrics_options *options, struct wire_writer *answer)
+print_metrics(struct skein_http_client *client, const char *url, uint64_t deadline_ns)
 {
-    char request[256];
-    uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
-    int bytes =
-        snprintf(request, sizeof(request), "GET /metrics?format=%s HTTP/1.1\r\nHost: skein\r\n\r\n",
-                 skein_format_name(options->format));
-    int handle = skein_socket_connect(&options->addr, deadline_ns);
-    if (handle < 0)
-        return handle;
-    ssize_t n = skein_socket_send(handle, request, (size_t)bytes, deadline_ns);
-    while (n >= 0) {
-        char piece[16 << 10];
-        n = skein_socket_recv(handle, piece, sizeof(piece), deadline_ns);
-        if (n == 0)
-            break;
-        if (n > 0 && answer->count + (size_t)n > ANSWER_BYTES_MAX)
-            n = -SKEIN_ETOOBIG;
-        else if (n > 0)
-            wire_put_raw(answer, piece, (size_t)n);
-    }
-    skein_close(handle);
-    return n < 0 ? (int)n : 0;
-}
-
-/* The value of a header, as a number; SIZE_MAX: it is not there. @head ends in a zero. */
-static size_t
-content_length(const char *head)
-{
-    static const char name[] = "\nContent-Length:";
-    for (const char *line = strchr(head, '\n'); line; line = strchr(line + 1, '\n'))
-        if (strncasecmp(line, name, strlen(name)) == 0)
-            return strtoul(line + strlen(name), NULL, 10);
-    return SIZE_MAX;
-}
-
-/* What follows the head of an answer that says 200, whole. */
-static int
-body_of(struct wire_writer *answer, const char **out_body, size_t *out_bytes)
-{
-    char *end = answer->count ? memmem(answer->data, answer->count, "\r\n\r\n", 4) : NULL;
-    if (!end || memchr(answer->data, '\0', (size_t)(end - (char *)answer->data)))
-        return -SKEIN_EPROTO;
-    *end = '\0';
-    const char *head = (const char *)answer->data;
-    *out_body = end + 4;
-    *out_bytes = answer->count - (size_t)(*out_body - head);
-    if (strncmp(head, "HTTP/1.1 200 ", 13) != 0)
-        return -SKEIN_EPROTO;
-    return content_length(head) == *out_bytes ? 0 : -SKEIN_EEOF;
+    struct skein_http_request request = {.url = url};
+    struct skein_http_exchange *x;
+    const char *body;
+    size_t bytes;
+    int rc = skein_http_fetch(client, &request, &x, deadline_ns);
+    if (rc < 0)
+        return rc == -SKEIN_EEOF ? -SKEIN_EPROTO : rc;
+    rc = skein_http_status(x) == 200 ? skein_http_body(x, &body, &bytes, deadline_ns)
+                                     : -SKEIN_EPROTO;
+    if (rc == 0)
+        fwrite(body, 1, bytes, stdout);
+    skein_http_close(x);
+    return rc;
 }
 
 static int
 metrics_main(void *arg)
 {
     const struct metrics_options *options = arg;
-    struct wire_writer answer = {0};
-    char text[NET_ADDR_TEXT_BYTES];
-    const char *body = NULL;
-    size_t bytes = 0;
-    int rc = fetch(options, &answer);
+    struct skein_http_client_options once = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    struct skein_http_client *client = NULL;
+    char text[NET_ADDR_TEXT_BYTES], url[64];
+    const char *address = net_addr_format(&options->addr, text);
+    once.backends = &address;
+    once.backend_count = 1;
+    once.redirect_count_max = 0;
+    once.body_bytes_max = ANSWER_BYTES_MAX;
+    once.pool.connect_ns_max = options->timeout_ns;
+    once.pool.retry.attempt_count_max = 1;
+    snprintf(url, sizeof(url), "http://skein/metrics?format=%s",
+             skein_format_name(options->format));
+    int rc = skein_http_client_open(&client, &once);
     if (rc == 0)
-        rc = body_of(&answer, &body, &bytes);
+        rc = print_metrics(client, url, skein_deadline_in(options->timeout_ns));
     if (rc < 0)
         fprintf(stderr,
                 "skein metrics: %s: %s; does a node serve its metrics there (skein serve "
                 "--metrics %s)?\n",
-                net_addr_format(&options->addr, text), skein_error_text(rc), text);
-    else
-        fwrite(body, 1, bytes, stdout);
-    wire_writer_deinit(&answer);
+                address, skein_error_text(rc), address);
+    skein_http_client_close(client);
     return rc < 0 ? 1 : 0;
 }
 

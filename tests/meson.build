@@ -16,6 +16,7 @@ if build_tests
   if have_quic
     subdir('quic')
   endif
+  subdir('http')
   subdir('drill')
   subdir('gdb')
   subdir('inject')

@@ -9,12 +9,12 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn.c', 
   'server/conn_groups.c', 'server/conn_multi.c', 'server/conn_session.c', 'server/conn_snapshot.c', 'server/conn_spread.c', 'server/conn_watch.c',
   'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local_client.c', 'server/local_cluster.c', 'server/local_command.c', 'server/local_config.c', 'server/local_info.c',
   'server/local_script.c', 'server/local_session.c', 'server/local_skein.c', 'node.c', 'node_metrics.c',
-  'route.c', 'server/scrape.c', 'server/scrape_request.c', 'script/script_cache.c')
+  'route.c', 'server/scrape.c', 'script/script_cache.c')
 kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
 
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc)
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, redis, replica, tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, tls])
 
 if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']

@@ -1,29 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fuzz target: small texts that come from outside: requests for metrics, disk properties, log
- * levels. The first byte chooses which. What is accepted must come back the same when it is written
- * and read again; a request that ended with fewer bytes does not go on with more.
+ * Fuzz target: small texts that come from outside: disk properties and log levels. The first byte
+ * chooses which. What is accepted must come back the same when it is written and read again.
  */
 #include <stdint.h>
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/server/scrape.h"
 #include "skein/io.h"
 #include "skein/log.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
-
-static void
-run_request(const char *text, size_t count)
-{
-    struct kv_scrape_request whole, part;
-    bool ended = kv_scrape_parse(text, count, &whole);
-    skein_assert(!ended || strcmp(kv_scrape_reason(whole.status), "Error") != 0);
-    for (size_t bytes = 0; bytes < count && bytes < 300; bytes++)
-        if (kv_scrape_parse(text, bytes, &part) && part.status == 200)
-            skein_assert(ended);
-}
 
 static void
 run_properties(const char *text, size_t count)
@@ -62,9 +49,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     /* A block of its own: nobody may look behind what was given. */
     char *copy = mem_alloc(count);
     memcpy(copy, data + 1, count - 1);
-    if (data[0] % 3 == 0)
-        run_request(copy, count - 1);
-    else if (data[0] % 3 == 1)
+    if (data[0] % 3 == 1)
         run_properties(copy, count - 1);
     else
         run_levels(copy, count - 1);

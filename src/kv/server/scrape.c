@@ -6,12 +6,13 @@
 #include <string.h>
 
 #include "base/list.h"
-#include "base/wire.h"
+#include "base/mem.h"
 #include "net/addr.h"
 #include "net/listen.h"
 #include "obs/log.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "skein/http_middleware.h"
 #include "skein/net.h"
 #include "skein/group.h"
 
@@ -19,11 +20,11 @@
 #define SECOND_NS UINT64_C(1000000000)
 #define READ_NS (5 * SECOND_NS)
 #define SEND_NS (10 * SECOND_NS)
-#define LINGER_NS SECOND_NS
 #define STATUS_VALUES_MAX 16
 
 struct kv_scrape {
     struct skein_addr addr;
+    struct skein_http_server *server;
     struct skein_acceptor acceptor; /* who is too many is closed */
     uint32_t conn_count;
     uint64_t refused; /* connections above the limit */
@@ -42,99 +43,72 @@ static const struct skein_metric refused_row = {
 static const struct skein_metric responses_row = {
     "skein_scrape_responses_total", "Answers to requests for metrics, by status.", SKEIN_COUNTER};
 
-/* Everything that came is kept: the other fibers run between two pieces. */
-static int
-put(void *owner, const char *text, size_t bytes)
-{
-    wire_put_raw(owner, text, bytes);
-    skein_yield();
-    return 0;
-}
-
-static int
-write_metrics(struct wire_writer *out, enum skein_metric_format format)
-{
-    struct skein_snapshot *snapshot = skein_snapshot_open();
-    int rc = skein_metrics_gather(snapshot, skein_deadline_in(SEND_NS));
-    if (rc == 0)
-        rc = skein_snapshot_write(snapshot, format, skein_wall_ns(), put, out);
-    skein_snapshot_close(snapshot);
-    return rc;
-}
-
-static int
-answer(int handle, const struct kv_scrape_request *request)
-{
-    struct wire_writer body = {0};
-    char head[512];
-    int rc = 0;
-    const char *content_type = "text/plain; charset=utf-8";
-    if (request->status == 200) {
-        content_type = skein_format_content_type(request->format);
-        rc = write_metrics(&body, request->format);
-    } else {
-        const char *reason = kv_scrape_reason(request->status);
-        wire_put_raw(&body, reason, strlen(reason));
-        wire_put_raw(&body, "\n", 1);
-    }
-    if (rc < 0) { /* another shard does not answer: better nothing than a part */
-        wire_writer_deinit(&body);
-        return rc;
-    }
-    int head_bytes = snprintf(head, sizeof(head),
-                              "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %zu\r\n"
-                              "%sCache-Control: no-store\r\nConnection: close\r\n\r\n",
-                              request->status, kv_scrape_reason(request->status), content_type,
-                              body.count, request->status == 405 ? "Allow: GET, HEAD\r\n" : "");
-    skein_assert(head_bytes > 0 && (size_t)head_bytes < sizeof(head));
-    struct iovec iov[2] = {{head, (size_t)head_bytes}, {body.data, body.count}};
-    rc = skein_socket_sendv(handle, iov, request->head || body.count == 0 ? 1 : 2,
-                            skein_deadline_in(SEND_NS));
-    wire_writer_deinit(&body);
-    return rc;
-}
-
-/* Closing with bytes unread resets the connection and takes the answer with it. */
+/* Every response is counted, and ends its connection. */
 static void
-linger(int handle)
+begin_response(struct kv_scrape *scrape, struct skein_http_exchange *x, int status)
 {
-    char waste[1024];
-    uint64_t deadline_ns = skein_deadline_in(LINGER_NS);
-    size_t left = 64 * sizeof(waste);
-    if (skein_socket_shutdown(handle) < 0)
-        return;
-    while (left > 0 && skein_socket_recv(handle, waste, sizeof(waste), deadline_ns) > 0)
-        left -= sizeof(waste);
+    char text[12];
+    snprintf(text, sizeof(text), "%d", status);
+    if (scrape->responses)
+        ++*skein_counter_set_at(scrape->responses, text);
+    skein_http_set_header(x, "Connection", "close");
 }
 
-static void
-serve(struct conn *conn)
+static int
+refuse(struct skein_http_exchange *x, int status, void *arg)
 {
-    char text[KV_SCRAPE_REQUEST_BYTES];
-    struct kv_scrape_request request;
-    uint64_t deadline_ns = skein_deadline_in(READ_NS);
-    size_t bytes = 0;
-    do {
-        ssize_t n =
-            skein_socket_recv(conn->handle, text + bytes, sizeof(text) - bytes, deadline_ns);
-        if (n <= 0)
-            return;
-        bytes += (size_t)n;
-    } while (!kv_scrape_parse(text, bytes, &request));
-    char status[8];
-    snprintf(status, sizeof(status), "%d", request.status);
-    if (conn->scrape->responses)
-        ++*skein_counter_set_at(conn->scrape->responses, status);
-    if (answer(conn->handle, &request) == 0)
-        linger(conn->handle);
+    /* A slow client gets no answer, and neither does one whose metrics a shard did not deliver. */
+    if (status == 408 || status == 500 || status == 503 || status == 504) {
+        skein_http_abort(x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
+        return 0;
+    }
+    status = status == 414 ? 431 : status;
+    begin_response(arg, x, status);
+    if (status == 405)
+        skein_http_set_header(x, "Allow", "GET, HEAD");
+    skein_http_set_header(x, "Cache-Control", "no-store");
+    return skein_http_reply_error(x, status);
+}
+
+static int
+answer(struct skein_http_exchange *x, void *arg)
+{
+    const char *method = skein_http_method(x), *authority = skein_http_authority(x);
+    const char *format = skein_http_query(x, "format");
+    /* An authority that is not the Host header comes from a URL, and such requests are for proxies.
+     */
+    bool for_proxy = authority[0] && authority != skein_http_header(x, "host");
+    if (for_proxy || strcmp(skein_http_path(x), "/metrics") != 0)
+        return skein_http_reply_error(x, 404);
+    if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
+        return skein_http_reply_error(x, 405);
+    if (format && skein_format_find(format) < 0)
+        return skein_http_reply_error(x, 400);
+    begin_response(arg, x, 200);
+    return skein_http_serve_metrics(x, NULL);
+}
+
+static int
+start_server(struct kv_scrape *scrape)
+{
+    struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    options.name = "metrics";
+    options.handler = answer;
+    options.on_error = refuse;
+    options.arg = scrape;
+    options.all_shards = options.http2 = false;
+    options.lenient = true;
+    options.head_bytes_max = KV_SCRAPE_REQUEST_BYTES;
+    options.head_ns = READ_NS;
+    options.write_ns = SEND_NS;
+    return skein_http_server_start(&scrape->server, &options, NULL);
 }
 
 static void
 conn_main(void *arg)
 {
     struct conn *conn = arg;
-    serve(conn);
-    skein_close(conn->handle);
+    skein_http_server_serve(conn->scrape->server, skein_stream_from_socket(conn->handle));
     conn->scrape->conn_count--;
     skein_acceptor_release(&conn->scrape->acceptor);
     mem_free(conn);
@@ -195,6 +169,8 @@ kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *listen, c
     metrics_open(scrape);
     int rc = skein_socket_local_addr(handle, &scrape->addr);
     if (rc == 0)
+        rc = start_server(scrape);
+    if (rc == 0)
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &scrape->scope, "scrapes", listener_main, scrape,
                             SKEIN_STACK_SMALL);
     if (rc < 0) {
@@ -221,6 +197,7 @@ kv_scrape_stop(struct kv_scrape *scrape)
     skein_scope_cancel(&scrape->scope);
     skein_scope_join(&scrape->scope);
     skein_shield(false);
+    skein_http_server_stop(scrape->server, 0);
     skein_close(scrape->acceptor.listener);
     skein_metrics_remove(skein_shard_metrics(), scrape);
     skein_counter_set_close(scrape->responses);

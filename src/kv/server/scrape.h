@@ -2,7 +2,6 @@
 #ifndef KV_SCRAPE_H
 #define KV_SCRAPE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -32,19 +31,5 @@ int kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *liste
 struct skein_addr kv_scrape_addr(const struct kv_scrape *scrape);
 /* kv_scrape_stop - end every connection, free. @scrape may be NULL. Suspends. */
 void kv_scrape_stop(struct kv_scrape *scrape);
-
-/* ---- scrape_request.c: one request, without its connection ---- */
-
-struct kv_scrape_request {
-    int status; /* 200: answer it; else the refusal */
-    bool head;
-    enum skein_metric_format format;
-};
-
-/* kv_scrape_parse - @text: what was received so far. **Returns** false: the request goes on. */
-bool kv_scrape_parse(const char *text, size_t bytes,
-                     struct kv_scrape_request *out_request) SKEIN_MUST_CHECK;
-/* kv_scrape_reason - "Not Found" and so on. */
-const char *kv_scrape_reason(int status);
 
 #endif

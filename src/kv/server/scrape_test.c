@@ -14,7 +14,6 @@
 
 #include <cmocka.h>
 
-#include "base/prng.h"
 #include "base/wire.h"
 #include "tests/support/check.h"
 #include "core/backend/uring.h"
@@ -25,91 +24,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define GET "GET /metrics HTTP/1.1\r\n"
-
-/* ---- requests without a connection ---- */
-
-static void
-requests_are_understood_or_refused(void **state)
-{
-    static const struct {
-        const char *text;
-        int status;
-        enum skein_metric_format format;
-    } cases[] = {
-        {GET "Host: x\r\n\r\n", 200, SKEIN_FORMAT_PROMETHEUS},
-        {"GET /metrics HTTP/1.0\n\n", 200, SKEIN_FORMAT_PROMETHEUS},
-        {"HEAD /metrics HTTP/1.1\r\n\r\n", 200, SKEIN_FORMAT_PROMETHEUS},
-        {GET "Accept: application/openmetrics-text;version=1.0.0,*/*;q=0.1\r\n\r\n", 200,
-         SKEIN_FORMAT_OPENMETRICS},
-        {GET "aCCEPT:text/plain, Application/OpenMetrics-Text\r\n\r\n", 200,
-         SKEIN_FORMAT_OPENMETRICS},
-        {"GET /metrics?format=json HTTP/1.1\r\nAccept: application/openmetrics-text\r\n\r\n", 200,
-         SKEIN_FORMAT_JSON},
-        {"GET /metrics?a=b&format=csv&c HTTP/1.1\r\n\r\n", 200, SKEIN_FORMAT_CSV},
-        {"GET /metrics? HTTP/1.1\r\n\r\n", 200, SKEIN_FORMAT_PROMETHEUS},
-        {"GET /metrics?format=xml HTTP/1.1\r\n\r\n", 400, 0},
-        {"GET /metrics?format=aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa HTTP/1.1\r\n\r\n", 400, 0},
-        {"GET / HTTP/1.1\r\n\r\n", 404, 0},
-        {"GET /metrics/ HTTP/1.1\r\n\r\n", 404, 0},
-        {"GET http://x/metrics HTTP/1.1\r\n\r\n", 404, 0},
-        {"POST /metrics HTTP/1.1\r\n\r\n", 405, 0},
-        {"get /metrics HTTP/1.1\r\n\r\n", 405, 0},
-        {"GET /metrics HTTP/2.0\r\n\r\n", 505, 0},
-        {"GET /metrics HTTP/1.10\r\n\r\n", 505, 0},
-        {"GET /metrics\r\n\r\n", 400, 0},
-        {"GET  /metrics HTTP/1.1\r\n\r\n", 400, 0},
-        {" /metrics HTTP/1.1\r\n\r\n", 400, 0},
-        {"\r\n\r\n", 400, 0},
-        {GET "no colon\r\n\r\n", 400, 0},
-        {GET ": x\r\n\r\n", 400, 0},
-        {GET " folded: x\r\n\r\n", 400, 0},
-        {"\x16\x03\x01\x02\n\n", 400, 0}, /* a TLS hello */
-    };
-    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
-        struct kv_scrape_request request;
-        size_t bytes = strlen(cases[i].text);
-        assert_true(kv_scrape_parse(cases[i].text, bytes, &request));
-        if (request.status != cases[i].status)
-            fail_msg("%s: %d", cases[i].text, request.status);
-        if (request.status == 200)
-            assert_int_equal(request.format, cases[i].format);
-        assert_string_not_equal(kv_scrape_reason(request.status), "Error");
-        /* What has not come whole is waited for. */
-        for (size_t part = 0; part + 1 < bytes; part++) {
-            bool ended = kv_scrape_parse(cases[i].text, part, &request);
-            if (ended && memmem(cases[i].text, part, "\n\r\n", 3) == NULL &&
-                memmem(cases[i].text, part, "\n\n", 2) == NULL)
-                fail_msg("ended after %zu bytes: %s", part, cases[i].text);
-        }
-    }
-}
-
-static void
-long_and_random_requests_end(void **state)
-{
-    char text[KV_SCRAPE_REQUEST_BYTES];
-    struct kv_scrape_request request;
-    struct prng random;
-    memset(text, 'a', sizeof(text));
-    assert_false(kv_scrape_parse(text, sizeof(text) - 1, &request));
-    assert_true(kv_scrape_parse(text, sizeof(text), &request));
-    assert_int_equal(request.status, 431);
-    memcpy(text, GET, strlen(GET));
-    assert_true(kv_scrape_parse(text, sizeof(text), &request));
-    assert_int_equal(request.status, 431);
-    prng_init(&random, 5);
-    for (int i = 0; i < 20000; i++) {
-        static const char pieces[] = "GET /metrics?format=json HTTP/1.1\r\n:,&\n\n";
-        size_t bytes = (size_t)prng_range(&random, 0, 80);
-        for (size_t k = 0; k < bytes; k++)
-            text[k] = prng_chance(&random, 1, 10) ? (char)prng_next(&random)
-                                                  : pieces[(k + i) % (sizeof(pieces) - 1)];
-        if (kv_scrape_parse(text, bytes, &request))
-            assert_true(request.status >= 200 && request.status <= 505);
-    }
-}
-
-/* ---- with connections ---- */
 
 struct fixture {
     struct check check;
@@ -177,6 +91,58 @@ exchange(struct fixture *f, const char *request, size_t bytes, size_t *out_bytes
     wire_put_u8(&answer, 0);
     *out_bytes = answer.count - 1;
     return (char *)answer.data;
+}
+
+static void
+try_requests(struct fixture *f)
+{
+    static const struct {
+        const char *text;
+        int status;
+        enum skein_metric_format format;
+    } cases[] = {
+        {GET "Host: x\r\n\r\n", 200, SKEIN_FORMAT_PROMETHEUS},
+        {"GET /metrics HTTP/1.0\n\n", 200, SKEIN_FORMAT_PROMETHEUS},
+        {"HEAD /metrics HTTP/1.1\r\n\r\n", 200, SKEIN_FORMAT_PROMETHEUS},
+        {GET "Accept: application/openmetrics-text;version=1.0.0,*/*;q=0.1\r\n\r\n", 200,
+         SKEIN_FORMAT_OPENMETRICS},
+        {GET "aCCEPT:text/plain, Application/OpenMetrics-Text\r\n\r\n", 200,
+         SKEIN_FORMAT_OPENMETRICS},
+        {"GET /metrics?format=json HTTP/1.1\r\nAccept: application/openmetrics-text\r\n\r\n", 200,
+         SKEIN_FORMAT_JSON},
+        {"GET /metrics?a=b&format=csv&c HTTP/1.1\r\n\r\n", 200, SKEIN_FORMAT_CSV},
+        {"GET /metrics? HTTP/1.1\r\n\r\n", 200, SKEIN_FORMAT_PROMETHEUS},
+        {"GET /metrics?format=xml HTTP/1.1\r\n\r\n", 400, 0},
+        {"GET /metrics?format=aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa HTTP/1.1\r\n\r\n", 400, 0},
+        {"GET / HTTP/1.1\r\n\r\n", 404, 0},
+        {"GET /metrics/ HTTP/1.1\r\n\r\n", 404, 0},
+        {"GET http://x/metrics HTTP/1.1\r\n\r\n", 404, 0},
+        {"POST /metrics HTTP/1.1\r\n\r\n", 405, 0},
+        {"get /metrics HTTP/1.1\r\n\r\n", 405, 0},
+        {"GET /metrics HTTP/2.0\r\n\r\n", 505, 0},
+        {"GET /metrics HTTP/1.10\r\n\r\n", 505, 0},
+        {"GET /metrics\r\n\r\n", 400, 0},
+        {"GET  /metrics HTTP/1.1\r\n\r\n", 400, 0},
+        {" /metrics HTTP/1.1\r\n\r\n", 400, 0},
+        {"\r\n\r\n", 400, 0},
+        {GET "no colon\r\n\r\n", 400, 0},
+        {GET ": x\r\n\r\n", 400, 0},
+        {GET " folded: x\r\n\r\n", 400, 0},
+        {"\x16\x03\x01\x02\n\n", 400, 0}, /* a TLS hello */
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        char status[32];
+        size_t bytes;
+        char *answer = exchange(f, cases[i].text, strlen(cases[i].text), &bytes);
+        snprintf(status, sizeof(status), "HTTP/1.1 %d ", cases[i].status);
+        if (!CHECK(&f->check, strncmp(answer, status, strlen(status)) == 0))
+            fprintf(stderr, "%s: %.40s\n", cases[i].text, answer);
+        CHECK(&f->check, strstr(answer, "\r\nCache-Control: no-store\r\n") != NULL);
+        CHECK(&f->check, strstr(answer, "\r\nConnection: close\r\n") != NULL);
+        if (cases[i].status == 200)
+            CHECK(&f->check, strstr(answer, skein_format_content_type(cases[i].format)) != NULL);
+        mem_free(answer);
+    }
 }
 
 static void
@@ -271,6 +237,12 @@ crowd(struct fixture *f)
 }
 
 static void
+requests_are_understood_or_refused(void **state)
+{
+    run(try_requests);
+}
+
+static void
 every_format_is_served(void **state)
 {
     run(read_all_formats);
@@ -293,7 +265,6 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(requests_are_understood_or_refused),
-        cmocka_unit_test(long_and_random_requests_end),
         cmocka_unit_test(every_format_is_served),
         cmocka_unit_test(strangers_are_refused),
         cmocka_unit_test(a_crowd_is_bounded),

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the client pools, redirects, retries and balances, and survives servers that misbehave. */
+#include "http/url.h"
+#include "skein/dns.h"
+#include "tests/http/fixture.h"
+
+static int
+show_port(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_endpoint peer;
+    EXPECT(skein_http_peer(x, &peer) == 0);
+    rig.count += peer.addr.port != rig.done_count;
+    rig.done_count = peer.addr.port;
+    return skein_http_reply_text(x, 200, "ignored");
+}
+
+static void
+connections_are_reused(void)
+{
+    rig_route("GET", "/port", show_port);
+    rig.server_options.idle_ns = 20 * SECOND;
+    rig_start();
+    for (int i = 0; i < 5; i++)
+        FINISH(rig_fetch("GET", "/port", NULL, NULL), 200, NULL);
+    EXPECT(rig.count == 1);
+    EXPECT(skein_sleep(skein_deadline_in(27 * SECOND)) == 0);
+    FINISH(rig_fetch("POST", "/echo", NULL, "a"), 200, "a");
+    FINISH(rig_fetch("GET", "/port", NULL, NULL), 200, NULL);
+    EXPECT(rig.count == 2);
+}
+
+static int
+redirect(struct skein_http_exchange *x, void *arg)
+{
+    const char *to = skein_http_query(x, "to"), *status = skein_http_param(x, "status");
+    skein_http_set_header(x, "Location", to ? to : skein_http_target(x));
+    return skein_http_reply_text(x, 300 + status[2] - '0', "moved");
+}
+
+static int
+show_credentials(struct skein_http_exchange *x, void *arg)
+{
+    const char *value = skein_http_header(x, "authorization");
+    return skein_http_reply_text(x, 200, value ? value : "none");
+}
+
+static void
+redirects(void)
+{
+    char target[128];
+    struct skein_dns *dns;
+    struct skein_dns_options dns_options = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns_entry entry = {"other.test",
+                                    {.ip = {[10] = 255, [11] = 255, [12] = 10, [15] = 1}}};
+    dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
+    dns_options.entries = &entry;
+    dns_options.entry_count = 1;
+    REQUIRE(skein_dns_open(&dns, &dns_options) == 0);
+    rig.client_options.dns = dns;
+    rig.client_options.origin_count_max = 1;
+    rig_route(NULL, "/r/:status", redirect);
+    rig_route(NULL, "/who", show_credentials);
+    rig_start();
+    FINISH(rig_fetch("POST", "/r/307?to=../echo", NULL, "kept"), 200, "kept");
+    FINISH(rig_fetch("POST", "/r/303?to=/echo", HEADERS("Content-Length", "4"), "lost"), 200, "");
+    FINISH(rig_fetch("POST", "/r/302?to=/", NULL, "lost"), 200, "hello");
+    FINISH(rig_fetch("GET", "/r/301", NULL, NULL), -ELOOP, NULL);
+    FINISH(rig_fetch("GET", "/r/301?to=file:///etc/passwd", NULL, NULL), -SKEIN_EPROTO, NULL);
+    FINISH(rig_fetch("GET", "/r/302?to=/who", HEADERS("Authorization", "a"), NULL), 200, "a");
+    snprintf(target, sizeof(target), "/r/302?to=//other.test:%u/who", rig.endpoint.addr.port);
+    FINISH(rig_fetch("GET", target, HEADERS("Authorization", "a"), NULL), 200, "none");
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    skein_http_client_close(rig.client);
+    rig.client = NULL;
+    skein_dns_close(dns);
+}
+
+static void
+urls(void)
+{
+    static const char *const references[][2] = {
+        {"g", "http://a/b/c/g"},
+        {"./g/", "http://a/b/c/g/"},
+        {"/g?x/../y", "http://a/g?x/../y"},
+        {"?y", "http://a/b/c/d?y"},
+        {"", "http://a/b/c/d?q"},
+        {"..", "http://a/b/"},
+        {"../../../g", "http://a/g"},
+        {"//h/i", "http://h/i"},
+        {"https://h", "https://h"},
+    };
+    static const char *const bad[] = {"",
+                                      "a/b",
+                                      "ftp://a",
+                                      "http://",
+                                      "http://a:0",
+                                      "http://a:65536",
+                                      "http://u:p@a/",
+                                      "http://a/b c",
+                                      "http://[::1",
+                                      "http://a/\r\nX: y"};
+    struct http_url url;
+    for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
+        EXPECT(!http_url_parse(bad[i], &url));
+    EXPECT(http_url_parse("HTTPS://[::1]?a", &url) && url.port == 443);
+    EXPECT_TEXT(url.host, "::1");
+    REQUIRE(http_url_parse("http://a/b/c/d?q#f", &url));
+    for (size_t i = 0; i < BASE_COUNT_OF(references); i++) {
+        char *text = http_url_resolve(&url, references[i][0]);
+        EXPECT_TEXT(text, references[i][1]);
+        mem_free(text);
+    }
+}
+
+static int
+fail_twice(struct skein_http_exchange *x, void *arg)
+{
+    if (++rig.count % 3 == 0)
+        return skein_http_reply_text(x, 200, "third");
+    skein_http_abort(x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
+    return 0;
+}
+
+static void
+retries(void)
+{
+    struct skein_http_exchange *x = NULL;
+    rig_route(NULL, "/flaky", fail_twice);
+    rig_start();
+    FINISH(rig_fetch("PUT", "/flaky", NULL, "body"), 200, "third");
+    EXPECT(!rig_fetch("POST", "/flaky", NULL, "body") && rig.count == 4);
+    struct skein_http_request request = {"POST", rig_url("/flaky"), .idempotent = true};
+    EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == 0 && rig.count == 6);
+    skein_http_close(x);
+}
+
+static int
+count_request(struct skein_http_exchange *x, void *counter)
+{
+    ++*(unsigned *)counter;
+    return 0;
+}
+
+static void
+balancing(void)
+{
+    struct skein_http_server *servers[2];
+    unsigned counts[2] = {0};
+    const char *backends[] = {"10.0.0.1:8001", "10.0.0.1:8002", "10.0.0.1:8003"};
+    for (size_t i = 0; i < 2; i++) {
+        struct skein_http_server_options options = rig.server_options;
+        options.listen = backends[i];
+        options.handler = count_request;
+        options.arg = &counts[i];
+        REQUIRE(skein_http_server_start(&servers[i], &options, NULL) == 0);
+    }
+    rig.client_options.backends = backends;
+    rig.client_options.backend_count = 3;
+    rig_start();
+    for (int i = 0; i < 40; i++) {
+        FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
+        (void)skein_sleep(skein_deadline_in(200 * MS));
+    }
+    EXPECT(counts[0] >= 10 && counts[1] >= 10);
+    skein_http_server_stop(servers[0], soon());
+    for (int i = 0; i < 10; i++)
+        FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
+    skein_http_server_stop(servers[1], soon());
+    for (int i = 0; i < 200 && rig.result != -SKEIN_EBUSY && rig.result != -SKEIN_ENOTFOUND; i++)
+        EXPECT(!rig_fetch("GET", "/", NULL, NULL));
+    EXPECT(rig.result == -SKEIN_EBUSY || rig.result == -SKEIN_ENOTFOUND);
+}
+
+/* Hands the far end of the connection to the case, which plays the server. */
+static int
+connect_canned(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_stream *ends[2];
+    struct skein_stream **far = arg;
+    REQUIRE(skein_stream_pipe(ends, 0) == 0);
+    *out_stream = ends[0];
+    *far = ends[1];
+    return 0;
+}
+
+static void
+responses(void)
+{
+    static const struct {
+        const char *text;
+        int result;
+        const char *body;
+    } cases[] = {
+        {"HTTP/1.0 200 OK\r\n\r\nuntil close", 0, "until close"},
+        {"HTTP/1.1 200\nContent-Length: 1\n\nab", 0, "a"},
+        {"HTTP/1.1 103 A\r\nLink: b\r\n\r\nHTTP/1.1 304 B\r\nContent-Length: 9\r\n\r\nx", 0, ""},
+        {"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nab", -SKEIN_EEOF},
+        {"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n", -SKEIN_ETOOBIG},
+        {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n", -SKEIN_EEOF},
+        {"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n",
+         -SKEIN_EPROTO},
+        {"HTTP/1.1 2000 OK\r\n\r\n", -SKEIN_EPROTO},
+        {"-ERR unknown command\r\n\r\n", -SKEIN_EPROTO},
+        {"HTTP/1.1 200 OK\r\n", -SKEIN_EEOF},
+    };
+    struct skein_stream *far;
+    rig.client_options.connect = connect_canned;
+    rig.client_options.arg = (void *)&far;
+    rig.client_options.body_bytes_max = 50;
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        const char *body = NULL;
+        struct skein_http_exchange *x = rig_begin("GET", "/");
+        EXPECT(skein_http_end(x, NULL, 0, soon()) == 0);
+        EXPECT(skein_stream_write(far, cases[i].text, strlen(cases[i].text), soon()) == 0);
+        EXPECT(skein_stream_shutdown(far, soon()) == 0);
+        if (!EXPECT(skein_http_body(x, &body, NULL, soon()) == cases[i].result))
+            fprintf(stderr, "    for: %s\n", cases[i].text);
+        EXPECT_TEXT(body, cases[i].body);
+        skein_http_close(x);
+        skein_stream_close(far);
+    }
+}
+
+static void
+silent_server(void)
+{
+    struct skein_stream *far;
+    struct skein_http_exchange *x;
+    rig.client_options.connect = connect_canned;
+    rig.client_options.arg = (void *)&far;
+    rig_start();
+    struct skein_http_request request = {.url = rig_url("/")};
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(skein_http_fetch(rig.client, &request, &x, begun_ns + SECOND) == -SKEIN_ETIMEDOUT);
+    /* The client gives the connection up, on HTTP/2 after an unanswered ping. */
+    (void)rig_read_all(far);
+    EXPECT(skein_now_ns() - begun_ns < 9 * SECOND);
+}
+
+int
+main(int argc, char **argv)
+{
+    static const struct rig_case cases[] = {
+        {"connections_are_reused", connections_are_reused, IN_SIMULATOR},
+        {"redirects", redirects, IN_SIMULATOR},
+        {"urls", urls, ON_KERNEL | ONLY_H1},
+        {"retries", retries, 0},
+        {"balancing", balancing, IN_SIMULATOR},
+        {"responses", responses, ONLY_H1},
+        {"silent_server", silent_server, IN_SIMULATOR},
+    };
+    return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
+}

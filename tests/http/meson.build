@@ -1,0 +1,12 @@
+# SPDX-License-Identifier: Apache-2.0
+http_fixture = static_library('http_fixture', 'fixture.c', have_tls ? tls_fixture : [],
+  c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [http, sim])
+foreach t : ['exchange', 'wire', 'middleware', 'client']
+  test('http/' + t, executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
+    link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)
+endforeach
+
+if have_http2
+  test('http/h2spec', bash, args: [files('h2spec_test.sh'), http_examples['http_server']],
+    suite: ['program', 'soak'], timeout: 1200)
+endif

@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the router, the helpers, the middleware and static files do what their headers say. */
+#include <stdlib.h>
+
+#include "skein/file.h"
+#include "skein/log.h"
+#include "tests/http/fixture.h"
+#ifdef HAVE_JANSSON
+#include <jansson.h>
+#endif
+#ifdef HAVE_ZLIB
+#include <zlib.h>
+#endif
+
+#define GET(target, headers) rig_fetch("GET", target, headers, NULL)
+
+static void
+use(const char *prefix, skein_http_handler *middleware, void *arg)
+{
+    REQUIRE(skein_http_use(rig.router, prefix, middleware, arg) == 0);
+}
+
+static int
+show(struct skein_http_exchange *x, void *arg)
+{
+    char text[256];
+    const char *id = skein_http_param(x, "id"), *rest = skein_http_param(x, "rest");
+    snprintf(text, sizeof(text), "id=%s rest=%s", id ? id : "-", rest ? rest : "-");
+    return skein_http_reply_text(x, 200, text);
+}
+
+static void
+routes(void)
+{
+    rig_route("GET", "/users/:id", show);
+    rig_route("DELETE", "/users/:id", show);
+    rig_route("GET", "/users/me", show);
+    rig_route("GET", "/users/:id/files/*rest", show);
+    EXPECT(skein_http_route(rig.router, "GET", "/users/:name", show, NULL) == -SKEIN_EEXIST);
+    EXPECT(skein_http_route(rig.router, "GET", "users", show, NULL) == -SKEIN_EINVALID);
+    EXPECT(skein_http_route(rig.router, "GET", "/*/a", show, NULL) == -SKEIN_EINVALID);
+    EXPECT(skein_http_use(rig.router, "/users/*", show, NULL) == -SKEIN_EINVALID);
+    rig_start();
+    FINISH(GET("/users/%C3%A9?id=2", NULL), 200, "id=\xc3\xa9 rest=-");
+    FINISH(GET("/users/me", NULL), 200, "id=- rest=-");
+    FINISH(rig_fetch("DELETE", "/users/me", NULL, NULL), 200, "id=me rest=-");
+    FINISH(GET("/users/me/files/a/b.c", NULL), 200, "id=me rest=a/b.c");
+    FINISH(GET("/users/7/files/", NULL), 200, "id=7 rest=");
+    FINISH(GET("/users/", NULL), 404, NULL);
+    struct skein_http_exchange *x = rig_fetch("PUT", "/users/7", NULL, NULL);
+    EXPECT_TEXT(skein_http_header(x, "allow"), "GET, DELETE, HEAD");
+    FINISH(x, 405, NULL);
+}
+
+static int
+show_form(struct skein_http_exchange *x, void *arg)
+{
+    const char *value;
+    int rc = skein_http_form(x, "a b", &value, SKEIN_NEVER);
+    return rc < 0 ? rc : skein_http_reply_text(x, 200, value ? value : "none");
+}
+
+static void
+forms(void)
+{
+    const char *const *type = HEADERS("Content-Type", "application/x-www-form-urlencoded; a=b");
+    rig_route("POST", "/form", show_form);
+    rig_start();
+    FINISH(rig_fetch("POST", "/form", type, "a=1&&a+bc=2&a%20b=x%3D+%00%z&a+b=3"), 200, "x= %00%z");
+    FINISH(rig_fetch("POST", "/form", type, "a+b"), 200, "");
+    FINISH(rig_fetch("POST", "/form", type, ""), 200, "none");
+    FINISH(rig_fetch("POST", "/form", NULL, "a+b=1"), 415, NULL);
+}
+
+#ifdef HAVE_JANSSON
+static int
+wrap_json(struct skein_http_exchange *x, void *arg)
+{
+    json_t *value;
+    int rc = skein_http_json(x, &value, SKEIN_NEVER);
+    return rc < 0 ? rc : skein_http_reply_json(x, 200, json_pack("{s:o}", "got", value));
+}
+
+static void
+json(void)
+{
+    const char *const *type = HEADERS("Content-Type", "application/json; charset=utf-8");
+    char deep[4001] = "";
+    memset(deep, '[', 2000);
+    memset(deep + 2000, ']', 2000);
+    rig_route("POST", "/json", wrap_json);
+    rig_start();
+    FINISH(rig_fetch("POST", "/json", type, "\xef\xbb\xbf[1, \"[\\\"\"]\r\n"), 200,
+           "{\"got\":[1,\"[\\\"\"]}");
+    FINISH(rig_fetch("POST", "/json", HEADERS("Content-Type", "a/b+json"), "1"), 200, NULL);
+    FINISH(rig_fetch("POST", "/json", type, "{\"a\":1,\"a\":2}"), 400, NULL);
+    FINISH(rig_fetch("POST", "/json", type, deep), 400, NULL);
+    deep[2128] = '\0';
+    FINISH(rig_fetch("POST", "/json", type, deep + 2000 - 128), 200, NULL);
+    FINISH(rig_fetch("POST", "/json", NULL, "1"), 415, NULL);
+}
+#endif
+
+static void
+authentication(void)
+{
+    static struct skein_http_auth_options auth = {"a \"realm\"", "s3cret", "ann", "pass:word"};
+    static struct skein_http_auth_options unset = {.token = ""};
+    use("/api", skein_http_bearer_auth, &auth);
+    use("/site/", skein_http_basic_auth, &auth);
+    use("/unset", skein_http_bearer_auth, &unset);
+    rig_route("GET", "/*rest", show);
+    rig_start();
+    FINISH(GET("/api/x", HEADERS("Authorization", "bearer s3cret")), 200, NULL);
+    FINISH(GET("/api/x", HEADERS("Authorization", "Bearer s3cre")), 401, NULL);
+    FINISH(GET("/api/x", HEADERS("Authorization", "Bearer s3crets3cret")), 401, NULL);
+    FINISH(GET("/unset", HEADERS("Authorization", "Bearer ")), 401, NULL);
+    FINISH(GET("//./%61pi%2Fx", NULL), 401, NULL);
+    FINISH(GET("/apiary", NULL), 200, NULL);
+    FINISH(GET("/site", HEADERS("Authorization", "Basic YW5uOnBhc3M6d29yZA==")), 200, NULL);
+    FINISH(GET("/site", HEADERS("Authorization", "Basic Ym9iOnBhc3M6d29yZA==")), 401, NULL);
+    struct skein_http_exchange *x = GET("/site", HEADERS("Authorization", "Basic !"));
+    EXPECT_TEXT(skein_http_header(x, "www-authenticate"),
+                "Basic realm=\"a \\\"realm\\\"\", charset=\"UTF-8\"");
+    FINISH(x, 401, NULL);
+}
+
+static void
+cors(void)
+{
+    static struct skein_http_cors_options options = {
+        .origins = "https://a.test, https://b.test", .credentials = true, .max_age_s = 60};
+    use("/", skein_http_cors, &options);
+    rig_start();
+    struct skein_http_exchange *x = rig_fetch(
+        "OPTIONS", "/", HEADERS("Origin", "https://b.test", "Access-Control-Request-Method", "PUT"),
+        NULL);
+    EXPECT_TEXT(skein_http_header(x, "access-control-allow-methods"), "PUT");
+    EXPECT_TEXT(skein_http_header(x, "access-control-allow-credentials"), "true");
+    EXPECT_TEXT(skein_http_header(x, "access-control-max-age"), "60");
+    FINISH(x, 204, "");
+    x = GET("/missing", HEADERS("Origin", "https://a.test"));
+    EXPECT_TEXT(skein_http_header(x, "access-control-allow-origin"), "https://a.test");
+    FINISH(x, 404, NULL);
+    x = GET("/", HEADERS("Origin", "https://a.tes"));
+    EXPECT_TEXT(skein_http_header(x, "access-control-allow-origin"), NULL);
+    EXPECT_TEXT(skein_http_header(x, "vary"), "Origin");
+    FINISH(x, 200, "hello");
+}
+
+static void
+rate_limit(void)
+{
+    struct skein_http_limiter_options options = {0.1, 2, "X-Client"};
+    struct skein_http_limiter *limiter;
+    REQUIRE(skein_http_limiter_open(&limiter, &options) == 0);
+    use("/", skein_http_rate_limit, limiter);
+    rig_start();
+    FINISH(GET("/", NULL), 200, NULL);
+    FINISH(GET("/", NULL), 200, NULL);
+    struct skein_http_exchange *x = GET("/", NULL);
+    EXPECT_TEXT(skein_http_header(x, "retry-after"), "10");
+    FINISH(x, 429, NULL);
+    FINISH(GET("/", HEADERS("X-Client", "other")), 200, NULL);
+    EXPECT(skein_sleep(skein_deadline_in(10 * SECOND)) == 0);
+    FINISH(GET("/", NULL), 200, NULL);
+    FINISH(GET("/", NULL), 429, NULL);
+    skein_http_limiter_close(limiter);
+}
+
+#ifdef HAVE_ZLIB
+/* Returns the gzip of @count zero bytes. */
+static size_t
+compress_zeros(size_t count, Bytef *out, uInt out_bytes)
+{
+    z_stream z = {.next_in = mem_zalloc(count), .avail_in = (uInt)count};
+    void *zeros = z.next_in;
+    z.next_out = out;
+    z.avail_out = out_bytes;
+    REQUIRE(deflateInit2(&z, 1, Z_DEFLATED, 31, 8, Z_RLE) == Z_OK);
+    REQUIRE(deflate(&z, Z_FINISH) == Z_STREAM_END && deflateEnd(&z) == Z_OK);
+    mem_free(zeros);
+    return z.total_out;
+}
+
+static void
+post_gzip(const void *data, size_t bytes, int status)
+{
+    struct skein_http_exchange *x = rig_begin("POST", "/echo");
+    skein_http_add_header(x, "Content-Encoding", "gzip");
+    EXPECT(skein_http_end(x, data, bytes, soon()) == 0);
+    FINISH(x, status, NULL);
+}
+
+static void
+gzip(void)
+{
+    static char text[150001];
+    Bytef packed[8192];
+    for (size_t i = 0; i + 1 < sizeof(text); i++)
+        text[i] = (char)('a' + (i * i >> 7) % 26);
+    use("/", skein_http_gzip, NULL);
+    rig.client_options.decompress = true;
+    rig.server_options.body_bytes_max = 200000;
+    rig_start();
+    FINISH(rig_fetch("POST", "/echo", NULL, text), 200, text);
+    static const char *const accepts[][2] = {
+        {"br, gzip;q=0.5", "gzip"}, {"gzip; q=0.0, *", NULL}, {"br", NULL}};
+    for (size_t i = 0; i < BASE_COUNT_OF(accepts); i++) {
+        struct skein_http_exchange *x =
+            rig_fetch("POST", "/echo", HEADERS("Accept-Encoding", accepts[i][0]), text + 149000);
+        EXPECT_TEXT(skein_http_header(x, "content-encoding"), accepts[i][1]);
+        FINISH(x, 200, NULL);
+    }
+    size_t bytes = compress_zeros(200000, packed, sizeof(packed));
+    post_gzip(packed, bytes, 200);
+    post_gzip(packed, bytes - 1, 400);
+    post_gzip("not gzip", 8, 400);
+    post_gzip(packed, compress_zeros(2 << 20, packed, sizeof(packed)), 413);
+    FINISH(rig_fetch("POST", "/echo", HEADERS("Content-Encoding", "br"), "x"), 415, NULL);
+}
+#endif
+
+static char log_line[1024];
+
+static void
+keep_line(void *owner, const char *line, uint64_t bytes)
+{
+    if (memmem(line, bytes, " http ", 6))
+        snprintf(log_line, sizeof(log_line), "%.*s", (int)bytes, line);
+}
+
+static void
+log_and_metrics(void)
+{
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
+    const char *page = "";
+    sink.write = keep_line;
+    struct skein_log_sink *before = skein_log_set_sink(&sink);
+    use("/users", skein_http_access_log, NULL);
+    use("/", skein_http_measure, NULL);
+    rig_route("GET", "/users/:id", show);
+    rig_route("GET", "/metrics", skein_http_serve_metrics);
+    rig_start();
+    log_line[0] = '\0';
+    FINISH(GET("/users/\"7?secret", NULL), 200, NULL);
+    WAIT_UNTIL(log_line[0]);
+    EXPECT(strstr(log_line, "method=GET path=\"/users/\\\"7\" version="));
+    EXPECT(strstr(log_line, " status=200 bytes=12 ") && !strstr(log_line, "secret"));
+    struct skein_http_exchange *x = GET("/metrics", NULL);
+    EXPECT(skein_http_body(x, &page, NULL, soon()) == 0);
+    EXPECT(strstr(page, "route=\"/users/:id\"") && strstr(page, "skein_http_route_duration"));
+    EXPECT(strstr(page, "skein_http_responses_total{server=\"http\",status=\"2xx\"} 1\n"));
+    skein_http_close(x);
+    skein_log_set_sink(before);
+}
+
+static void
+store(const char *root, const char *name, const char *text)
+{
+    char path[512];
+    snprintf(path, sizeof(path), "%s/%s", root, name);
+    REQUIRE(text ? skein_file_store(path, text, strlen(text), 0600) == 0
+                 : skein_file_mkdir(path, 0700) == 0);
+}
+
+static void
+ranges_and_conditions(void)
+{
+    char tag[64], date[64];
+    struct skein_http_exchange *x = GET("/s/a.txt", NULL);
+    REQUIRE(x && skein_http_status(x) == 200);
+    EXPECT_TEXT(skein_http_header(x, "content-type"), "text/plain; charset=utf-8");
+    snprintf(tag, sizeof(tag), "%s", skein_http_header(x, "etag"));
+    snprintf(date, sizeof(date), "%s", skein_http_header(x, "last-modified"));
+    FINISH(x, 200, "0123456789");
+    FINISH(GET("/s/a.txt", HEADERS("If-None-Match", tag)), 304, "");
+    FINISH(GET("/s/a.txt", HEADERS("If-Modified-Since", date)), 304, "");
+    FINISH(GET("/s/a.txt", HEADERS("If-None-Match", "\"x\"", "If-Modified-Since", date)), 200,
+           NULL);
+    FINISH(GET("/s/a.txt", HEADERS("If-Match", "\"x\"")), 412, NULL);
+    x = GET("/s/a.txt", HEADERS("Range", "bytes=2-4", "If-Range", tag));
+    EXPECT_TEXT(skein_http_header(x, "content-range"), "bytes 2-4/10");
+    FINISH(x, 206, "234");
+    FINISH(GET("/s/a.txt", HEADERS("Range", "bytes=7-")), 206, "789");
+    FINISH(GET("/s/a.txt", HEADERS("Range", "bytes=-2")), 206, "89");
+    FINISH(GET("/s/a.txt", HEADERS("Range", "bytes=8-99")), 206, "89");
+    FINISH(GET("/s/a.txt", HEADERS("Range", "bytes=10-")), 416, NULL);
+    FINISH(GET("/s/a.txt", HEADERS("Range", "bytes=0-1,3-4")), 200, "0123456789");
+    FINISH(GET("/s/a.txt", HEADERS("Range", "bytes=0-1", "If-Range", "\"x\"")), 200, NULL);
+}
+
+static void
+files(void)
+{
+    static char large[200001];
+    char root[] = "/tmp/skein-http-XXXXXX";
+    struct skein_http_files_options options = {.root = root};
+    REQUIRE(mkdtemp(root));
+    for (size_t i = 0; i + 1 < sizeof(large); i++)
+        large[i] = (char)('a' + i % 23);
+    store(root, "a.txt", "0123456789");
+    store(root, "large", large);
+    store(root, "empty", "");
+    store(root, ".env", "secret");
+    store(root, "sub", NULL);
+    store(root, "sub/index.html", "index");
+    REQUIRE(skein_http_route(rig.router, "GET", "/s/*", skein_http_serve_files, &options) == 0);
+    rig_start();
+    ranges_and_conditions();
+    FINISH(GET("/s/large", NULL), 200, large);
+    FINISH(GET("/s/empty", NULL), 200, "");
+    FINISH(rig_fetch("HEAD", "/s/large", NULL, NULL), 200, "");
+    FINISH(GET("/s/sub?a", NULL), 200, "index");
+    FINISH(GET("/s/", NULL), 404, NULL);
+    FINISH(GET("/s/.env", NULL), 404, NULL);
+    FINISH(GET("/s/a.txt/b", NULL), 404, NULL);
+    FINISH(GET("/s/sub/../a.txt", NULL), 400, NULL);
+    FINISH(GET("/s/sub/%2e%2e%2fa.txt", NULL), 400, NULL);
+    skein_http_server_stop(rig.server, 0);
+    rig.server = NULL;
+    EXPECT(skein_file_remove_tree(root) == 0);
+}
+
+int
+main(int argc, char **argv)
+{
+    static const struct rig_case cases[] = {
+        {"routes", routes, 0},
+        {"forms", forms, 0},
+#ifdef HAVE_JANSSON
+        {"json", json, ON_KERNEL},
+#endif
+        {"authentication", authentication, 0},
+        {"cors", cors, 0},
+        {"rate_limit", rate_limit, IN_SIMULATOR},
+#ifdef HAVE_ZLIB
+        {"gzip", gzip, 0},
+#endif
+        {"log_and_metrics", log_and_metrics, ON_KERNEL},
+        {"files", files, ON_KERNEL},
+    };
+    return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
+}

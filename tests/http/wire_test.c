@@ -1,0 +1,280 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: bytes that our own client would never send get the right status or a closed connection. */
+#include "tests/http/fixture.h"
+
+#define HOST "Host: a\r\n"
+#define GET "GET / HTTP/1.1\r\n" HOST
+#define POST "POST /echo HTTP/1.1\r\n" HOST
+#define CHUNKED POST "Transfer-Encoding: chunked\r\n\r\n"
+#define LAST GET "Connection: close\r\n\r\n"
+
+/* The statuses of all responses in @text, such as "200 400". */
+static const char *
+statuses_of(const char *text)
+{
+    static char list[4096];
+    char *at = list;
+    for (; (text = strstr(text, "HTTP/1.1 ")); text += 9)
+        at = mempcpy(at, text + 8, 4);
+    *at = '\0';
+    return list + (at > list);
+}
+
+static void
+requests(void)
+{
+    /* Each is followed by a good request, which must be answered only if the framing was clear. */
+    static const char *const cases[][2] = {
+        {GET "\r\n", "200 200"},
+        {"\r\n" GET "\r\n", "200 200"},
+        {"GET http://b HTTP/1.1\r\n" HOST "\r\n", "200 200"},
+        {"OPTIONS * HTTP/1.1\r\n" HOST "\r\n", "404 200"},
+        {"GET / HTTP/1.0\r\n\r\n", "200"},
+        {"GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", "200 200"},
+        {GET "Content-Length: 3\r\n\r\nGET", "200 200"},
+        {GET "Transfer-Encoding: Chunked\r\n\r\n3\r\nGET\r\n0\r\n\r\n", "200 200"},
+        {CHUNKED "01;a=\"b\"\r\nx\r\n0 ;c\r\nA: b\r\n\r\n", "200 200"},
+        {"GET /../etc/passwd HTTP/1.1\r\n" HOST "\r\n", "400 200"},
+        {"GET /a/..%2fb HTTP/1.1\r\n" HOST "\r\n", "400 200"},
+        {"GET /a%00 HTTP/1.1\r\n" HOST "\r\n", "400 200"},
+        {"GET /a%f HTTP/1.1\r\n" HOST "\r\n", "400 200"},
+        {POST "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "400"},
+        {POST "Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n", "400"},
+        {POST "Content-Length: 0\r\nContent-Length: 1\r\n\r\n", "400"},
+        {POST "Content-Length: 1, 1\r\n\r\nx", "400"},
+        {POST "Content-Length: +1\r\n\r\nx", "400"},
+        {POST "Content-Length:\r\n\r\n", "400"},
+        {POST "Content-Length: 18446744073709551616\r\n\r\n", "400"},
+        {POST "Content-Length : 0\r\n\r\n", "400"},
+        {POST "Content-Length: 99999999999\r\n\r\n", "413"},
+        {POST "Transfer-Encoding: xchunked\r\n\r\n0\r\n\r\n", "400"},
+        {POST "Transfer-Encoding: chunked, identity\r\n\r\n0\r\n\r\n", "400"},
+        {POST "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "400"},
+        {POST "Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", "501"},
+        {"POST /echo HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", "400"},
+        {CHUNKED "1\nx\r\n0\r\n\r\n", "400"},
+        {CHUNKED "1;a\nx\r\n0\r\n\r\n", "400"},
+        {CHUNKED "1\r\nxy\r\n0\r\n\r\n", "400"},
+        {CHUNKED "0x1\r\nx\r\n0\r\n\r\n", "400"},
+        {CHUNKED "10000000000000001\r\nx\r\n0\r\n\r\n", "400"},
+        {CHUNKED "0\r\n\n", "400"},
+        {CHUNKED "0\r\nA: b\n\r\n", "400"},
+        {GET "A: b\r\n folded\r\n\r\n", "400"},
+        {GET "A: b\rc\r\n\r\n", "400"},
+        {GET "A: b\n\r\n", "400"},
+        {GET "A: 0123456789\x7f\r\n\r\n", "400"},
+        {GET HOST "\r\n", "400"},
+        {"GET / HTTP/1.1\r\n\r\n", "400"},
+        {"GET / HTTP/1.1\r\nHost: a/b\r\n\r\n", "400"},
+        {"GET  / HTTP/1.1\r\n" HOST "\r\n", "400"},
+        {"GET a HTTP/1.1\r\n" HOST "\r\n", "400"},
+        {"GET / HTTP/3.0\r\n" HOST "\r\n", "505"},
+        {"CONNECT a:1 HTTP/1.1\r\n" HOST "\r\n", "501"},
+        {GET "Expect: miracle\r\n\r\n", "417"},
+        {GET "Expect: 100-continue\r\nContent-Length: 9\r\n\r\n", "200"},
+    };
+    char text[512];
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        snprintf(text, sizeof(text), "%s" LAST, cases[i][0]);
+        unsigned failed_count = rig.check.failed_count;
+        EXPECT_TEXT(statuses_of(rig_read_all(rig_connect(text))), cases[i][1]);
+        if (rig.check.failed_count > failed_count)
+            fprintf(stderr, "    for: %s\n", cases[i][0]);
+    }
+}
+
+/* Checks the responses to @head, @count times @piece, and @tail. */
+static void
+repeat(const char *head, const char *piece, size_t count, const char *tail, const char *expected)
+{
+    char *text = mem_alloc(strlen(head) + count * strlen(piece) + strlen(tail) + 1);
+    char *at = stpcpy(text, head);
+    while (count-- > 0)
+        at = stpcpy(at, piece);
+    stpcpy(at, tail);
+    const char *statuses = statuses_of(rig_read_all(rig_connect(text)));
+    if (expected)
+        EXPECT_TEXT(statuses, expected);
+    else
+        EXPECT(strlen(statuses) == 4 * 301 - 1 && strspn(statuses, "20 ") == strlen(statuses));
+    mem_free(text);
+}
+
+static void
+sizes(void)
+{
+    rig_start();
+    repeat(GET "A: ", "a", 32000, "\r\n\r\n" LAST, "200 200");
+    repeat(GET "A: ", "a", 33000, "\r\n\r\n" LAST, "431");
+    repeat("GET /", "a", 33000, " HTTP/1.1\r\n\r\n", "414");
+    repeat(GET, "A: b\r\n", 200, "\r\n" LAST, "431");
+    repeat(CHUNKED "1;", "a", 20000, "\r\nx\r\n0\r\n\r\n" LAST, "400");
+    repeat(CHUNKED "0\r\nA: ", "a", 33000, "\r\n\r\n" LAST, "413");
+    repeat(CHUNKED, "1\r\nx\r\n", 10000, "0\r\n\r\n" LAST, "200 200");
+    repeat("", CHUNKED "3\r\nabc\r\n0\r\nA: b\r\n\r\n", 300, LAST, NULL);
+    repeat("", POST "Content-Length: 3\r\n\r\nabc", 300, LAST, NULL);
+}
+
+static void
+byte_by_byte(void)
+{
+    static const char text[] = CHUNKED "2;x\r\nab\r\n1\r\nc\r\n0\r\nA: b\r\n\r\n" LAST;
+    rig_start();
+    struct skein_stream *stream = rig_connect("");
+    for (const char *at = text; *at; at++)
+        EXPECT(skein_stream_write(stream, at, 1, soon()) == 0 &&
+               skein_sleep(skein_deadline_in(10 * MS)) == 0);
+    const char *answer = rig_read_all(stream);
+    EXPECT_TEXT(statuses_of(answer), "200 200");
+    EXPECT(strstr(answer, "\r\n\r\nabcHTTP/1.1"));
+}
+
+static void
+continue_is_sent_on_demand(void)
+{
+    char text[26] = "";
+    rig_start();
+    struct skein_stream *stream =
+        rig_connect(POST "Expect: 100-continue\r\nContent-Length: 1\r\n\r\n");
+    EXPECT(skein_stream_read_all(stream, text, 25, soon()) == 0);
+    EXPECT_TEXT(text, "HTTP/1.1 100 Continue\r\n\r\n");
+    EXPECT(skein_stream_write(stream, "x" LAST, sizeof(LAST), soon()) == 0);
+    EXPECT_TEXT(statuses_of(rig_read_all(stream)), "200 200");
+}
+
+static void
+expect_end_after(struct skein_stream *stream, uint64_t seconds_min, uint64_t seconds_max,
+                 const char *statuses)
+{
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT_TEXT(statuses_of(rig_read_all(stream)), statuses);
+    uint64_t seconds = (skein_now_ns() - begun_ns + SECOND / 2) / SECOND;
+    EXPECT(seconds >= seconds_min && seconds <= seconds_max);
+}
+
+static void
+slow_senders(void)
+{
+    rig_start();
+    expect_end_after(rig_connect(""), 10, 10, "");
+    expect_end_after(rig_connect(GET "\r\n"), 75, 75, "200");
+    expect_end_after(rig_connect(POST "Content-Length: 2\r\n\r\nx"), 30, 30, "408");
+    struct skein_stream *stream = rig_connect(GET "\r\n" GET);
+    for (int i = 0; i < 3; i++) {
+        EXPECT(skein_sleep(skein_deadline_in(3 * SECOND)) == 0);
+        EXPECT(skein_stream_write(stream, "A: b\r\n", 6, soon()) == 0);
+        FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    }
+    expect_end_after(stream, 0, 1, "200 408");
+}
+
+/* ---- HTTP/2 frames ---- */
+
+enum { HEAD = 1, RST_STREAM = 3, SETTINGS = 4 };
+#define END_STREAM 1
+#define END_HEADERS 4
+/* GET http://a/wait in HPACK. */
+#define BLOCK "\x82\x86\x04\x05/wait\x01\x01\x61"
+
+static int
+send_frame(struct skein_stream *stream, uint8_t type, uint8_t flags, uint32_t id, const void *data,
+           size_t count)
+{
+    uint8_t head[9] = {0, (uint8_t)(count >> 8), (uint8_t)count,     type,       flags,
+                       0, (uint8_t)(id >> 16),   (uint8_t)(id >> 8), (uint8_t)id};
+    struct iovec iov[2] = {{head, sizeof(head)}, {(void *)(uintptr_t)data, count}};
+    return skein_stream_writev(stream, iov, 2, soon());
+}
+
+static struct skein_stream *
+connect_h2(void)
+{
+    struct skein_stream *stream = rig_connect("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    EXPECT(send_frame(stream, SETTINGS, 0, 0, "", 0) == 0);
+    return stream;
+}
+
+/* Ignores cancellation for a while, as one that waits for a disk does. */
+static int
+stubborn(struct skein_http_exchange *x, void *arg)
+{
+    rig.count++;
+    skein_shield(true);
+    (void)skein_sleep(skein_deadline_in(5 * SECOND));
+    skein_shield(false);
+    return 0;
+}
+
+static void
+reset_flood(void)
+{
+    rig_route("GET", "/wait", stubborn);
+    rig_route("GET", "/metrics", skein_http_serve_metrics);
+    rig_start();
+    struct skein_stream *stream = connect_h2();
+    int rc = 0;
+    for (uint32_t id = 1; id < 5000 && rc == 0; id += 2) {
+        rc = send_frame(stream, HEAD, END_STREAM | END_HEADERS, id, BLOCK, sizeof(BLOCK) - 1);
+        (void)skein_sleep(skein_deadline_in(MS / 4));
+        if (rc == 0)
+            rc = send_frame(stream, RST_STREAM, 0, id, "\0\0\0\x08", 4);
+    }
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    expect_end_after(stream, 0, 6, "");
+    EXPECT(rig.count > 0 && rig.count <= 2 * rig.server_options.stream_count_max);
+    struct skein_http_exchange *x = rig_fetch("GET", "/metrics", NULL, NULL);
+    const char *page = "";
+    EXPECT(x && skein_http_body(x, &page, NULL, soon()) == 0);
+    EXPECT(strstr(page, "skein_http_reset_floods_total{server=\"http\"} 1\n"));
+    skein_http_close(x);
+}
+
+static void
+header_bomb(void)
+{
+    /* One table entry of 4,000 bytes, and 12,000 references to it. */
+    static const char entry[] = BLOCK "\x40\x01x\x7f\xa1\x1e";
+    char block[16384];
+    rig_route("GET", "/wait", stubborn);
+    rig.server_options.memory_bytes_max = 100000;
+    rig_start();
+    memset(block, 0xbe, sizeof(block));
+    memset(mempcpy(block, entry, sizeof(entry) - 1), 'a', 4000);
+    struct skein_stream *stream = connect_h2();
+    EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, 1, block, sizeof(block)) == 0);
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    expect_end_after(stream, 74, 80, "");
+    EXPECT(rig.count == 0);
+}
+
+static void
+stalled_frames(void)
+{
+    rig_start();
+    expect_end_after(connect_h2(), 75, 80, "");
+    struct skein_stream *stream = connect_h2();
+    EXPECT(send_frame(stream, HEAD, END_STREAM, 1, BLOCK, sizeof(BLOCK) - 1) == 0);
+    expect_end_after(stream, 10, 13, "");
+    /* A window of 0 keeps the response from leaving. */
+    stream = connect_h2();
+    EXPECT(send_frame(stream, SETTINGS, 0, 0, "\0\x04\0\0\0\0", 6) == 0);
+    EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, 1, BLOCK, sizeof(BLOCK) - 1) == 0);
+    expect_end_after(stream, 60, 140, "");
+}
+
+int
+main(int argc, char **argv)
+{
+    static const struct rig_case cases[] = {
+        {"requests", requests, ONLY_H1},
+        {"sizes", sizes, ONLY_H1},
+        {"byte_by_byte", byte_by_byte, ONLY_H1 | IN_SIMULATOR},
+        {"continue_is_sent_on_demand", continue_is_sent_on_demand, ONLY_H1},
+        {"slow_senders", slow_senders, ONLY_H1 | IN_SIMULATOR},
+        {"reset_flood", reset_flood, ONLY_H2 | IN_SIMULATOR},
+        {"header_bomb", header_bomb, ONLY_H2 | IN_SIMULATOR},
+        {"stalled_frames", stalled_frames, ONLY_H2 | IN_SIMULATOR},
+    };
+    return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
+}
