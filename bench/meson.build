@@ -45,3 +45,4 @@ if have_msg
       include_directories: inc, dependencies: libraries + [threads], build_by_default: false)
   endforeach
 endif
+executable('bench_http_bare', 'http_bare.c', build_by_default: false)

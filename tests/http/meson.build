@@ -10,3 +10,13 @@ if have_http2
   test('http/h2spec', bash, args: [files('h2spec_test.sh'), http_examples['http_server']],
     suite: ['program', 'soak'], timeout: 1200)
 endif
+
+if have_http2 and have_tls
+  http_fetch = executable('http_fetch', 'fetch.c', dependencies: http)
+  foreach part, suites : {'curl': [], 'nginx': [], 'idle': ['unsanitized']}
+    test('http/' + part, find_program('peers_test.py'),
+      args: [part, meson.project_build_root() / 'examples', http_fetch, make_certificates],
+      depends: [http_examples['http_hello'], http_examples['http_server'], http_examples['http_proxy']],
+      suite: ['program'] + suites, timeout: 300)
+  endforeach
+endif

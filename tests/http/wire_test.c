@@ -249,6 +249,20 @@ header_bomb(void)
 }
 
 static void
+frames_for_closed_streams(void)
+{
+    rig_start();
+    EXPECT_TEXT(rig_read_all(rig_connect("NOT A PREFACE\r\n\r\n")), "");
+    struct skein_stream *stream = connect_h2();
+    for (int i = 0; i < 2; i++) {
+        EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, 1, BLOCK, sizeof(BLOCK) - 1) ==
+               0);
+        EXPECT(skein_sleep(skein_deadline_in(SECOND)) == 0);
+    }
+    expect_end_after(stream, 0, 0, "");
+}
+
+static void
 stalled_frames(void)
 {
     rig_start();
@@ -274,6 +288,7 @@ main(int argc, char **argv)
         {"slow_senders", slow_senders, ONLY_H1 | IN_SIMULATOR},
         {"reset_flood", reset_flood, ONLY_H2 | IN_SIMULATOR},
         {"header_bomb", header_bomb, ONLY_H2 | IN_SIMULATOR},
+        {"frames_for_closed_streams", frames_for_closed_streams, ONLY_H2 | IN_SIMULATOR},
         {"stalled_frames", stalled_frames, ONLY_H2 | IN_SIMULATOR},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);

@@ -306,6 +306,20 @@ is_h2_preface(const struct h1_conn *wire, ssize_t bytes)
     return bytes == sizeof(start) - 1 && memcmp(wire->data, start, sizeof(start) - 1) == 0;
 }
 
+/* Three words without a path or a version are a damaged preface rather than a request, and an
+ * HTTP/2 client would take our 400 for a frame (RFC 9113, section 3.4). */
+static bool
+is_bad_preface(const struct h1_conn *wire, ssize_t bytes)
+{
+    size_t space_count = 0;
+    for (ssize_t i = 0; i < bytes && wire->data[i] != '/'; i++) {
+        if (wire->data[i] == '\n')
+            return space_count == 2;
+        space_count += wire->data[i] == ' ';
+    }
+    return false;
+}
+
 void
 h1_serve(struct http_conn *conn)
 {
@@ -324,6 +338,8 @@ h1_serve(struct http_conn *conn)
             h1_conn_deinit(wire);
             return;
         }
+        if (first && serving.options->http2 && is_bad_preface(wire, bytes))
+            bytes = -SKEIN_ECLOSED;
         int refusal = bytes < 0 ? refusal_of(wire, bytes) : 0;
         next = bytes < 0 && refusal == 0 ? NEXT_CLOSE
                                          : serve_request(&serving, (size_t)bytes, refusal);

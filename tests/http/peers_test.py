@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: curl works with our servers, our client works with nginx, and idle connections are cheap.
+
+peers_test.py curl|nginx|idle EXAMPLES HTTP_FETCH MAKE_CERTIFICATES
+"""
+import contextlib
+import os
+import pathlib
+import re
+import resource
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+
+part, examples, http_fetch, make_certificates = sys.argv[1:]
+os.environ["PATH"] += ":/usr/sbin"
+BODY = os.urandom(300_000).hex().encode()
+NGINX = """daemon off; master_process off; pid {0}/nginx.pid; error_log stderr;
+events {{}}
+http {{
+  access_log off; gzip on; gzip_types *; absolute_redirect off;
+  client_body_temp_path {0}; proxy_temp_path {0}; fastcgi_temp_path {0};
+  uwsgi_temp_path {0}; scgi_temp_path {0};
+  server {{
+    listen 127.0.0.1:{1}; listen 127.0.0.1:{2} http2; listen 127.0.0.1:{3} ssl http2;
+    ssl_certificate {0}/server.pem; ssl_certificate_key {0}/server.key;
+    root {0}; dav_methods PUT; keepalive_requests 2;
+    location /moved {{ return 302 /file; }}
+  }}
+}}
+"""
+
+
+def expect(got, wanted, what):
+    assert got == wanted, f"{what}: got {got[:200]!r}, not {wanted[:200]!r}"
+    print("ok:", what)
+
+
+@contextlib.contextmanager
+def example(name, *arguments):
+    command = [f"{examples}/{name}", *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            yield server, re.search(r"[^ ]*$", server.stdout.readline().strip())[0]
+        finally:
+            server.terminate()
+    assert server.returncode == 0, f"{name} ended with {server.returncode}"
+
+
+def curl(*arguments, body=None):
+    command = ["curl", "-q", "-sS", "--noproxy", "*", "-w", " %{http_version} %{http_code}"]
+    if body is not None:
+        command += ["--data-binary", "@-"]
+    return subprocess.check_output([*command, *arguments], input=body)
+
+
+def try_server(what, url, version, *options):
+    tail = f" {version} 200".encode()
+    expect(curl(*options, url + "/"), b"hello" + tail, f"{what}: GET")
+    expect(curl(*options, url + "/echo", "-H", "Expect: 100-continue", body=BODY), BODY + tail,
+           f"{what}: POST")
+    expect(curl(*options, url + "/echo", "-H", "Transfer-Encoding: chunked", body=BODY),
+           BODY + tail, f"{what}: POST of unknown length")
+
+
+def test_curl(folder):
+    with example("http_server", "0") as (_, plain):
+        try_server("HTTP/1.1", f"http://{plain}", "1.1", "--http1.1")
+        try_server("HTTP/2", f"http://{plain}", "2", "--http2-prior-knowledge")
+        with example("http_server", f"unix:{folder}/socket"):
+            try_server("Unix", "http://x", "1.1", "--unix-socket", f"{folder}/socket")
+            with example("http_proxy", "127.0.0.1:0", plain, f"unix:{folder}/socket") as (_, port):
+                try_server("proxy", f"http://127.0.0.1:{port}", "1.1", "--http1.1")
+                try_server("proxy, HTTP/2", f"http://127.0.0.1:{port}", "2",
+                           "--http2-prior-knowledge")
+        assert not (folder / "socket").exists()
+    with example("http_proxy", "127.0.0.1:0", f"unix:{folder}/socket") as (_, port):
+        expect(curl(f"http://127.0.0.1:{port}/"), b"Bad Gateway\n 1.1 502", "no backend")
+    with example("http_server", "0", folder / "server.pem", folder / "server.key") as (_, secure):
+        try_server("TLS, HTTP/1.1", f"https://{secure}", "1.1", "--http1.1", "--cacert",
+                   folder / "ca.pem")
+        try_server("TLS, HTTP/2", f"https://{secure}", "2", "--cacert", folder / "ca.pem")
+    with example("http_hello", "127.0.0.1:0") as (_, address):
+        expect(curl(f"http://{address}/any"), b"hello 1.1 200", "hello world")
+
+
+def fetch(*arguments, body=b""):
+    return subprocess.check_output([http_fetch, *arguments], input=body)
+
+
+def test_nginx(folder):
+    # nginx inherits its listening sockets, so no other program can take the ports meanwhile.
+    listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
+    h1, h2, secure = (listener.getsockname()[1] for listener in listeners)
+    for listener in listeners:
+        listener.setblocking(False)
+    handles = [listener.fileno() for listener in listeners]
+    (folder / "nginx.conf").write_text(NGINX.format(folder, h1, h2, secure))
+    environment = {**os.environ, "NGINX": "".join(f"{handle};" for handle in handles)}
+    command = ["nginx", "-e", "stderr", "-c", folder / "nginx.conf"]
+    with subprocess.Popen(command, env=environment, pass_fds=handles) as nginx:
+        try:
+            for protocol, url, version in [
+                    ("auto", f"http://localhost:{h1}", 11), ("2", f"http://127.0.0.1:{h2}", 20),
+                    ("1", f"https://localhost:{secure}", 11),
+                    ("auto", f"https://localhost:{secure}", 20)]:
+                what = f"nginx, {url.split(':')[0]}, version {version}"
+                trust = [folder / "ca.pem"]
+                (folder / "file").unlink(missing_ok=True)
+                expect(fetch(protocol, "PUT", url + "/file", *trust, body=BODY),
+                       b"%d 204\n" % version, f"{what}: PUT")
+                expect(fetch(protocol, "GET", url + "/moved", *trust),
+                       b"%d 200\n" % version + BODY, f"{what}: redirect, gzip")
+                expect(fetch(protocol, "HEAD", url + "/file", *trust), b"%d 200\n" % version,
+                       f"{what}: HEAD")
+            expect(fetch("auto", "GET", f"https://localhost:{secure}/", folder / "client.pem"),
+                   b"EIDENTITY\n", "an untrusted certificate")
+        finally:
+            nginx.kill()
+
+
+def resident_bytes(pid):
+    text = pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text()
+    return 1024 * int(re.search(r"Rss:\s*(\d+)", text)[1])
+
+
+def test_idle(_):
+    count = 400
+    request = b"POST /echo HTTP/1.1\r\nHost: a\r\nA: %s\r\nContent-Length: 9000\r\n\r\n%s" % (
+        BODY[:6000], BODY[:8997] + b"end")
+    with example("http_server", "0") as (server, address), contextlib.ExitStack() as stack:
+        sizes = []
+        # The first round also pays for what all connections share.
+        for _ in range(2):
+            for _ in range(count):
+                connection = socket.create_connection(("127.0.0.1", int(address.split(":")[1])))
+                stack.enter_context(connection).sendall(request)
+                answer = b""
+                while not answer.endswith(b"end"):
+                    piece = connection.recv(65536)
+                    assert piece
+                    answer += piece
+            sizes.append(resident_bytes(server.pid))
+        each = (sizes[1] - sizes[0]) / count / 1024
+        print(f"an idle connection takes {each:.1f} KiB")
+        assert each <= 16 or resource.getpagesize() > 4096
+
+
+if part != "idle" and not shutil.which(part):
+    print(f"SKIP: {part} is missing")
+    sys.exit(77)
+with tempfile.TemporaryDirectory() as name:
+    subprocess.run([make_certificates, name], check=True)
+    globals()[f"test_{part}"](pathlib.Path(name))
