@@ -29,9 +29,11 @@ expect_none "no manual page" "$(comm -23 <(comm -12 <(echo "$declared") <(echo "
     <(basename -s .3 "$build"/packaging/man3/*.3 | sort))"
 # A build without a feature may lack that layer's functions.
 if ! meson introspect "$build" --buildoptions | grep '"value": "disabled"' >/dev/null; then
-    inline=$(grep -Pzo 'static inline[^(]*\K\bskein_\w+' <<<"$headers" | tr '\0' '\n' | sort -u)
+    # These look like declarations of functions, but have no symbol.
+    others=$(grep -Pzo '(static inline|typedef|#define)[^(;#]*\K\bskein_\w+(?=\()' <<<"$headers" |
+        tr '\0' '\n' | sort -u)
     expect_none "declared but not exported" \
-        "$(comm -23 <(echo "$declared") <(echo "$shared") | comm -23 - <(echo "$inline"))"
+        "$(comm -23 <(echo "$declared") <(echo "$shared") | comm -23 - <(echo "$others"))"
 fi
 
 loaded=$(python3 - "$build/libskein.so" <<'PYTHON'
