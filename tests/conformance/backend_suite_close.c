@@ -17,12 +17,13 @@ static const struct skein_endpoint loopback = {
 struct waiter {
     int handle;
     int result;
+    uint64_t send_count;
 };
 
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(5000 * MILLISECOND_NS);
+    return skein_deadline_in(60000 * MILLISECOND_NS);
 }
 
 static void
@@ -34,6 +35,7 @@ send_much(void *arg)
     uint64_t deadline_ns = soon();
     do {
         waiter->result = skein_socket_send(waiter->handle, data, sizeof(data), deadline_ns);
+        waiter->send_count++;
     } while (waiter->result == 0);
 }
 
@@ -70,7 +72,12 @@ close_under(struct check *check, void (*wait)(void *arg), int handle)
     struct skein_scope scope;
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "waiter", wait, &waiter, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(20 * MILLISECOND_NS)) == 0);
+    /* A sender waits only once it has filled the buffers, which takes long on a busy machine. */
+    uint64_t send_count;
+    do {
+        send_count = waiter.send_count;
+        CHECK(check, skein_sleep(skein_deadline_in(20 * MILLISECOND_NS)) == 0);
+    } while (waiter.send_count != send_count);
     CHECK(check, skein_close(handle) == 0);
     skein_scope_join(&scope);
     return waiter.result;
