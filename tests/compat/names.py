@@ -49,7 +49,8 @@ for flags in ([], ["--store", "lmdb", "--groups", "2"]):
         c = cluster.client(1)
         c("SET", "a", "1", "EX", 1000), c("GET", "a")
         commands += [row[0].decode().upper() for row in c("COMMAND")]
-        for row in c("INFO", "everything").decode().splitlines():
+        # The section skein has `role` only in a reply without the section replication.
+        for row in (c("INFO", "everything") + c("INFO", "skein")).decode().splitlines():
             if row.startswith("#"):
                 section = row[1:].strip().lower()
             elif row:
