@@ -59,6 +59,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/http
 	@bench/hosts
 	@bench/msg
+	@bench/quic
 
 fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)
 	@tools/fuzz

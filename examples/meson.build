@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Programs of at most 120 lines that use nothing but include/skein; each is run by a test, and
+# Short programs that use nothing but include/skein; each is run by a test, and
 # installed as source. tests/packaging/install_test.sh compiles them from what is installed.
 example_inc = include_directories('../include')
 example_load_balancer = executable('04_load_balancer', '04_load_balancer.c',

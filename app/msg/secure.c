@@ -15,7 +15,7 @@ tool_transport_options(const struct tool *tool, const char *url)
 {
     if (has_scheme(url, "tls://") || has_scheme(url, "tls+tcp://") || has_scheme(url, "wss://"))
         return &tool->secure;
-    return NULL;
+    return has_scheme(url, "quic://") ? &tool->quic : NULL;
 }
 
 static bool
@@ -24,6 +24,18 @@ any_is_secure(const struct tool *tool, const struct tool_list *urls)
     for (size_t i = 0; i < urls->count; i++)
         if (tool_transport_options(tool, urls->items[i]))
             return true;
+    return false;
+}
+
+/* A QUIC listener without credentials makes a throwaway certificate, as msg-rs does. */
+static bool
+needs_credentials(const struct tool *tool, bool has_tls_flags)
+{
+    for (size_t i = 0; i < tool->options.listen.count; i++) {
+        const void *options = tool_transport_options(tool, tool->options.listen.items[i]);
+        if (options == &tool->secure || (options && has_tls_flags))
+            return true;
+    }
     return false;
 }
 
@@ -75,9 +87,13 @@ tool_secure(struct tool *tool)
     if (wanted && !listens && !any_is_secure(tool, &tool->options.connect))
         return refuse(FLAGS_EXIT_USAGE, "the TLS flags need a URL that encrypts, such as tls://",
                       "");
-    if (listens && !o->certificate_file && !o->raw_key_file)
+    if (needs_credentials(tool, wanted) && !o->certificate_file && !o->raw_key_file)
         return refuse(FLAGS_EXIT_USAGE,
                       "listening with TLS needs --tls-cert and --tls-key, or --key", "");
     tool->secure.server.name = o->name;
-    return wanted ? open_context(tool, &options) : 0;
+    int status = wanted ? open_context(tool, &options) : 0;
+    tool->quic = (struct skein_msg_quic_options){
+        .quic = {.tls = tool->secure.tls, .packet_bytes = tool->options.quic_packet_bytes},
+        .server = tool->secure.server};
+    return status;
 }

@@ -6,6 +6,7 @@
 #include "base/wire.h"
 #include "skein/fiber.h"
 #include "skein/msg_auth.h"
+#include "skein/msg_quic.h"
 #include "skein/msg_tls.h"
 
 /* `skein msg`: one socket, driven from the command line. */
@@ -29,6 +30,7 @@ struct tool_tls_options {
 
 struct tool_options {
     struct tool_tls_options tls;
+    uint32_t quic_packet_bytes;
     struct tool_list connect, listen, topics;
     const char *data, *token, *secret;
     const char *plain, *curve_secret_key, *curve_server_key;
@@ -58,6 +60,7 @@ struct tool {
     struct skein_msg_token token;
     struct skein_msg_challenge challenge;
     struct skein_msg_tls_options secure;
+    struct skein_msg_quic_options quic;
     char username[256];
     struct skein_task task; /* runs the mode */
     bool had_peer, refused, interrupted;

@@ -123,8 +123,9 @@ void skein_quic_local(struct skein_quic *quic, struct skein_addr *out_addr);
 
 /*
  * skein_quic_rebind - move the endpoint to another address, for example after a change of network.
- * Connections that it dialed migrate and lose nothing. QUIC does not let accepted connections
- * follow, so those time out unless they are relayed. **Runs on** a fiber, suspends.
+ * Connections that it dialed migrate and lose nothing; dials in progress fail. QUIC does not let
+ * accepted connections follow, so those time out unless they are relayed. **Runs on** a fiber,
+ * suspends.
  * **Returns** 0; -SKEIN_EINVALID if the port is shared; -SKEIN_EBUSY during another rebind; an
  * error of skein_datagram_open, after which the old address stays in use.
  */
@@ -146,7 +147,8 @@ struct skein_quic_stats {
     uint64_t established_count;
     uint64_t handshake_failure_counts[SKEIN_TLS_FAILURE_COUNT]; /* of incoming handshakes */
     uint64_t retry_count;                                       /* clients asked for proof */
-    uint64_t refused_count; /* connections refused at a limit or for a bad Retry token */
+    uint64_t refused_count;     /* connections refused at a limit or for a bad Retry token */
+    uint64_t over_budget_count; /* connections ended because their peer inflated their state */
     uint64_t sent_packet_count, received_packet_count;
     uint64_t send_call_count, receive_call_count; /* system calls */
     uint64_t forwarded_packet_count;              /* to another shard */

@@ -82,9 +82,10 @@ class Case(contextlib.ExitStack):
         if transport == "ipc":
             return f"ipc://{self.enter_context(tempfile.TemporaryDirectory())}/socket"
         host = "127." + ".".join(str(random.randint(1, 254)) for _ in range(3))
-        with socket.socket() as probe:
+        kind = socket.SOCK_DGRAM if transport == "quic" else socket.SOCK_STREAM
+        with socket.socket(type=kind) as probe:
             probe.bind((host, 0))
-            return f"tcp://{host}:{probe.getsockname()[1]}"
+            return f"{transport}://{host}:{probe.getsockname()[1]}"
 
 
 def run(cases, at_once=8):

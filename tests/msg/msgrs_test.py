@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Both patterns of msg-rs, in both roles, over tcp and ipc, with and without a token and with each
-compressor; and one port that serves msg-rs, nng and libzmq at once. It skips until
+"""Both patterns of msg-rs, in both roles, over tcp, ipc and quic, with and without a token and with
+each compressor; and one port that serves msg-rs, nng and libzmq at once. It skips until
 tests/msg/build-msgpeer has built the peer. Usage: msgrs_test.py SKEIN [FUNCTION...]"""
 
 import itertools
@@ -25,9 +25,14 @@ def peer_listens(case, mode, transport, *words):
     return peer, url
 
 
+def dial(url):
+    """Over QUIC, msg-rs listens with a throwaway certificate."""
+    return ["--connect", url] + (["--tls-insecure"] if url.startswith("quic:") else [])
+
+
 def skein_requests(case, transport, *flags):
     peer, url = peer_listens(case, "rep", transport, *flags)
-    skein = case.skein("req", "--connect", url, "--data", BODY, "--count", 3, *flags)
+    skein = case.skein("req", *dial(url), "--data", BODY, "--count", 3, *flags)
     assert skein.finish() == [BODY] * 3
     assert [peer.line() for _ in range(3)] == [BODY] * 3  # and no frame of our extensions
 
@@ -50,7 +55,7 @@ def skein_publishes(case, transport, *flags):
 def skein_subscribes(case, transport, *flags):
     words = ["--topic", "a.b", "--data", BODY, "--count", 10000, "--wait-ms", 0]
     _, url = peer_listens(case, "pub", transport, *words, *flags)
-    skein = case.skein("sub", "--connect", url, "--topic", "a.*", "--count", 3, *flags)
+    skein = case.skein("sub", *dial(url), "--topic", "a.*", "--count", 3, *flags)
     assert skein.finish() == [BODY] * 3
 
 
@@ -80,7 +85,7 @@ def one_port(case, transport):
 ROLES = [skein_requests, skein_replies, skein_publishes, skein_subscribes]
 TOKENS = [[], ["--token", "open sesame"]]
 COMPRESSORS = [[]] + [["--compress", name] for name in ["gzip", "zstd", "snappy", "lz4"]]
-MATRIX = itertools.product(ROLES, ["tcp", "ipc"], TOKENS, COMPRESSORS)
+MATRIX = itertools.product(ROLES, ["tcp", "ipc", "quic"], TOKENS, COMPRESSORS)
 harness.run(
     [(role, transport, *token, *compress) for role, transport, token, compress in MATRIX]
     + [(wrong_tokens,), (one_port, "tcp"), (one_port, "ipc")]

@@ -194,6 +194,28 @@ the_budget_bounds_all_connections(struct check *check)
     skein_quic_close(server.quic, 0);
 }
 
+/* Open streams cost memory even without data, here more than the budget. */
+static void
+inflated_state_ends_a_connection(struct check *check)
+{
+    static struct skein_stream *streams[5000];
+    struct quic_pair pair;
+    quic_node_open(&pair.nodes[0], DEFAULTS);
+    quic_node_open(&pair.nodes[1], (struct skein_quic_options){.budget_bytes = 512 * KIB,
+                                                               .stream_count_max = 5000});
+    quic_pair_connect(&pair, &pair.nodes[1].addr);
+    for (size_t i = 0; i < 5000; i++)
+        skein_assert(skein_quic_stream_open(pair.conns[0], &streams[i], 0) == 0);
+    CHECK(check, skein_quic_conn_wait(pair.conns[1], PATIENT) == -SKEIN_ENOMEM);
+    CHECK(check, quic_node_stats(&pair.nodes[1]).over_budget_count == 1);
+    for (size_t i = 0; i < 5000; i++)
+        skein_stream_close(streams[i]);
+    skein_quic_conn_close(pair.conns[1]);
+    pair.conns[1] = NULL;
+    CHECK(check, is_served(&pair.nodes[1]));
+    quic_pair_close(&pair);
+}
+
 static void
 connections_are_limited(struct check *check)
 {
@@ -244,6 +266,7 @@ const struct quic_case limit_cases[] = {
     QUIC_CASE(ten_thousand_stalled_handshakes, 0), /* runs only by name */
     QUIC_CASE(a_thousand_unread_streams, IN_SIMULATOR),
     QUIC_CASE(the_budget_bounds_all_connections, IN_SIMULATOR),
+    QUIC_CASE(inflated_state_ends_a_connection, IN_SIMULATOR),
     QUIC_CASE(connections_are_limited, IN_SIMULATOR),
     QUIC_CASE(strangers_get_short_answers, IN_SIMULATOR),
     {0},

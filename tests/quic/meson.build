@@ -22,6 +22,8 @@ test('quic/nat', find_program('bash'), args: [files('nat_test.sh'), skein_exe, q
 test('quic/interop', find_program('bash'), args: [files('interop_test.sh'), example_quic_echo],
   suite: ['program', 'long'], timeout: 600)
 if have_msg
-  test('quic/msg', executable('quic_msg_test', 'msg_test.c', dependencies: [msg, cmocka]),
-    suite: 'unit', timeout: 300)
+  test('quic/msg', executable('quic_msg_test', 'msg_test.c', msg_transport_suite,
+    dependencies: [msg, cmocka]), suite: 'unit', timeout: 300)
 endif
+test('quic/mtu', find_program('bash'), args: [files('mtu_test.sh'), quic_test],
+  suite: ['program', 'long'], timeout: 300)

@@ -2,6 +2,7 @@
 /* Goal: messaging works over quic:// in every dialect, names its peers by their keys, and trusts no
  * certificate by default. */
 #include "skein/msg_quic.h"
+#include "tests/conformance/msg_transport_suite.h"
 #include "tests/support/msg_fixture.h"
 #include "tests/support/net_fixture.h"
 
@@ -27,6 +28,28 @@ dial(enum skein_msg_pattern pattern, const char *url, const struct side *side)
     struct skein_msg_socket *socket = msg_test_open(pattern, NULL);
     MUST(skein_msg_connect(socket, url, side ? &side->endpoint : NULL, NULL) >= 0);
     return socket;
+}
+
+static int
+transport_contract(void *check)
+{
+    struct side server, client;
+    side_open(&server);
+    side_open(&client);
+    client.secure.server.key = &server.key.public_key;
+    /* Some cases close while the peer does not read. */
+    server.secure.drain_ns = client.secure.drain_ns = 200 * MSG_TEST_MS;
+    msg_transport_suite_run(check, &(struct msg_transport_subject){
+                                       .url = "quic://127.0.0.1:0",
+                                       .bad_url = "quic://127.0.0.1",
+                                       .listen_options = &server.secure,
+                                       .connect_options = &client.secure,
+                                       .has_addresses = true,
+                                       .identity = SKEIN_IDENTITY_KEY,
+                                   });
+    skein_tls_close(server.secure.quic.tls);
+    skein_tls_close(client.secure.quic.tls);
+    return 0;
 }
 
 static int
@@ -88,6 +111,7 @@ throwaway_certificates(void *arg)
 int
 main(void)
 {
+    net_test_run(transport_contract);
     net_test_run(keys_and_dialects);
     net_test_run(throwaway_certificates);
     return 0;

@@ -66,6 +66,38 @@ loss_and_reordering_of_large_packets(struct check *check)
     over_bad_wire(check, 0, 600 * KIB);
 }
 
+/* Loss makes ngtcp2 keep state for every stream, which must not count as an attack. */
+static void
+a_thousand_streams_under_loss(struct check *check)
+{
+    static struct flow flows[1000];
+    struct skein_quic_options options = {.packet_bytes = 1200,
+                                         .connection_window_bytes = 256 * KIB};
+    struct quic_pair pair;
+    struct quic_wire wire;
+    quic_node_open(&pair.nodes[0], options);
+    quic_node_open(&pair.nodes[1], options);
+    quic_wire_open(&wire, &pair.nodes[1].addr);
+    quic_pair_connect(&pair, &wire.addr);
+    for (size_t i = 0; i < 1000; i++) {
+        struct skein_stream *ends[2];
+        skein_assert(quic_pair_streams(&pair, ends) == 0);
+        flows[i] = (struct flow){ends[0], ends[1], 6000};
+    }
+    wire.loss_percent = 10;
+    wire.reorder_percent = 20;
+    CHECK(check, skein_for_each(1000, 100, run_flow, flows) == 0);
+    for (size_t i = 0; i < 2; i++)
+        fprintf(stderr, "  %zu KiB in use\n",
+                (size_t)quic_node_stats(&pair.nodes[i]).memory_bytes / KIB);
+    for (size_t i = 0; i < 1000; i++) {
+        skein_stream_close(flows[i].from);
+        skein_stream_close(flows[i].to);
+    }
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
 static void
 migration_loses_nothing(struct check *check)
 {
@@ -153,6 +185,7 @@ wildcard_replies_from_the_dialed_address(struct check *check)
 const struct quic_case network_cases[] = {
     QUIC_CASE(loss_and_reordering, ANYWHERE),
     QUIC_CASE(loss_and_reordering_of_large_packets, IN_SIMULATOR),
+    QUIC_CASE(a_thousand_streams_under_loss, IN_SIMULATOR),
     QUIC_CASE(migration_loses_nothing, ANYWHERE),
     QUIC_CASE(a_nat_changes_the_port, IN_SIMULATOR),
     QUIC_CASE(wildcard_replies_from_the_dialed_address, ON_KERNEL),

@@ -111,11 +111,34 @@ closing_everything_still_delivers(struct check *check)
 }
 
 static void
+a_released_connection_refuses_new_streams(struct check *check)
+{
+    struct quic_pair pair;
+    struct skein_stream *ends[2], *late;
+    char byte;
+    quic_pair_open(&pair, (struct skein_quic_options){.stream_count_max = 2});
+    CHECK(check, quic_pair_streams(&pair, ends) == 0);
+    skein_quic_conn_close(pair.conns[1]);
+    pair.conns[1] = NULL;
+    for (size_t i = 0; i < 6; i++) {
+        skein_assert(skein_quic_stream_open(pair.conns[0], &late, PATIENT) == 0);
+        CHECK(check, skein_stream_write(late, "x", i % 2, PATIENT) == 0);
+        CHECK(check, i % 3 > 0 || skein_stream_shutdown(late, PATIENT) == 0);
+        CHECK(check, skein_stream_read(late, &byte, 1, PATIENT) == -ECONNRESET);
+        skein_stream_close(late);
+    }
+    CHECK(check, quic_test_transfer(ends[0], ends[1], 10));
+    close_ends(ends);
+    CHECK(check, skein_quic_conn_wait(pair.conns[0], PATIENT) == -ECONNRESET);
+    quic_pair_close(&pair);
+}
+
+static void
 urgent_overtakes_bulk(struct check *check)
 {
     static char data[900 * KIB];
     struct quic_pair pair;
-    struct skein_stream *bulk[2], *urgent[2];
+    struct skein_stream *bulk[2] = {0}, *urgent[2] = {0};
     quic_pair_open(&pair, (struct skein_quic_options){.packet_bytes = 1200});
     CHECK(check, quic_pair_streams(&pair, bulk) == 0 && quic_pair_streams(&pair, urgent) == 0);
     skein_quic_stream_set_priority(bulk[0], SKEIN_QUIC_BULK);
@@ -135,7 +158,7 @@ unread_bulk_cannot_block_urgent(struct check *check)
 {
     static const char data[MIB];
     struct quic_pair pair;
-    struct skein_stream *bulk[2], *urgent[2];
+    struct skein_stream *bulk[2] = {0}, *urgent[2] = {0};
     quic_pair_open(&pair, (struct skein_quic_options){.connection_window_bytes = 64 * KIB});
     CHECK(check, quic_pair_streams(&pair, bulk) == 0 && quic_pair_streams(&pair, urgent) == 0);
     skein_quic_stream_set_priority(urgent[0], SKEIN_QUIC_URGENT);
@@ -197,6 +220,7 @@ const struct quic_case stream_cases[] = {
     QUIC_CASE(a_reset_is_not_an_end, IN_SIMULATOR),
     QUIC_CASE(streams_are_recycled, ANYWHERE),
     QUIC_CASE(closing_everything_still_delivers, ANYWHERE),
+    QUIC_CASE(a_released_connection_refuses_new_streams, IN_SIMULATOR),
     QUIC_CASE(urgent_overtakes_bulk, IN_SIMULATOR),
     QUIC_CASE(unread_bulk_cannot_block_urgent, IN_SIMULATOR),
     QUIC_CASE(acknowledgements_ride_on_replies, IN_SIMULATOR),

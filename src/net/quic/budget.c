@@ -8,7 +8,7 @@
 
 #define DATAGRAM_QUEUE_BYTES_MAX ((size_t)512 << 10)
 #define LIBRARY_BYTES_BASE ((size_t)512 << 10)
-#define ALLOCATION_HEADER_BYTES 16
+#define LIBRARY_BYTES_PER_STREAM ((size_t)64 << 10)
 
 static size_t
 datagram_bytes(size_t window_bytes)
@@ -92,33 +92,53 @@ quic_budget_datagram_bytes(const struct skein_quic_conn *conn)
 }
 
 /*
- * ngtcp2 allocates for reordered data and for every control frame that it owes the peer. A peer
- * could drive that without bound, for example by never acknowledging, so it has a limit too.
+ * ngtcp2 allocates for reordered data and for every control frame that it owes the peer, so a peer
+ * could drive that without bound. The limit is checked between packets rather than in the
+ * allocator, which keeps peers away from the library's rarely used paths for failed allocations.
  */
-static void *
-library_realloc(void *old, size_t bytes, void *arg)
+bool
+quic_budget_is_exceeded(const struct skein_quic_conn *conn)
+{
+    const struct skein_quic *quic = conn->quic;
+    if (conn->library_bytes <= LIBRARY_BYTES_BASE)
+        return false;
+    return quic->stats.memory_bytes > quic->options.budget_bytes ||
+           conn->library_bytes > LIBRARY_BYTES_BASE + 2 * conn->window_bytes +
+                                     conn->stream_count_peak * LIBRARY_BYTES_PER_STREAM;
+}
+
+struct allocation {
+    struct skein_list link;
+    size_t bytes;
+    _Alignas(16) uint8_t data[];
+};
+
+static void
+library_free(void *memory, void *arg)
 {
     struct skein_quic_conn *conn = arg;
-    size_t *header = old ? (size_t *)(void *)((char *)old - ALLOCATION_HEADER_BYTES) : NULL;
-    size_t old_bytes = header ? *header : 0;
-    size_t limit = LIBRARY_BYTES_BASE + 2 * conn->window_bytes;
-    if (conn->established)
-        limit += (size_t)conn->quic->options.stream_count_max * 2048;
-    if (bytes > limit || conn->library_bytes - old_bytes > limit - bytes)
-        return NULL;
-    header = mem_try_realloc(header, ALLOCATION_HEADER_BYTES + bytes);
-    if (!header)
-        return NULL;
-    *header = bytes;
-    conn->library_bytes += bytes - old_bytes;
-    conn->quic->stats.memory_bytes += bytes - old_bytes;
-    return (char *)header + ALLOCATION_HEADER_BYTES;
+    if (!memory)
+        return;
+    struct allocation *allocation = BASE_CONTAINER_OF(memory, struct allocation, data);
+    conn->library_bytes -= allocation->bytes;
+    conn->quic->stats.memory_bytes -= allocation->bytes;
+    list_remove(&allocation->link);
+    mem_free(allocation);
 }
 
 static void *
 library_malloc(size_t bytes, void *arg)
 {
-    return library_realloc(NULL, bytes, arg);
+    struct skein_quic_conn *conn = arg;
+    struct allocation *allocation =
+        bytes < SIZE_MAX / 2 ? mem_try_alloc(sizeof(*allocation) + bytes) : NULL;
+    if (!allocation)
+        return NULL;
+    *allocation = (struct allocation){.bytes = bytes};
+    list_push_back(&conn->allocations, &allocation->link);
+    conn->library_bytes += bytes;
+    conn->quic->stats.memory_bytes += bytes;
+    return allocation->data;
 }
 
 static void *
@@ -131,21 +151,28 @@ library_calloc(size_t count, size_t each_bytes, void *arg)
     return memory ? memset(memory, 0, bytes) : NULL;
 }
 
-static void
-library_free(void *memory, void *arg)
+static void *
+library_realloc(void *old, size_t bytes, void *arg)
 {
-    struct skein_quic_conn *conn = arg;
-    if (!memory)
-        return;
-    size_t *header = (size_t *)(void *)((char *)memory - ALLOCATION_HEADER_BYTES);
-    conn->library_bytes -= *header;
-    conn->quic->stats.memory_bytes -= *header;
-    mem_free(header);
+    void *memory = library_malloc(bytes, arg);
+    if (memory && old) {
+        memcpy(memory, old, MIN(bytes, BASE_CONTAINER_OF(old, struct allocation, data)->bytes));
+        library_free(old, arg);
+    }
+    return memory;
 }
 
 void
 quic_budget_init_allocator(struct skein_quic_conn *conn)
 {
+    list_init(&conn->allocations);
     conn->allocator =
         (ngtcp2_mem){conn, library_malloc, library_free, library_calloc, library_realloc};
+}
+
+void
+quic_budget_deinit_allocator(struct skein_quic_conn *conn)
+{
+    list_for_each_safe (link, &conn->allocations)
+        library_free(LIST_ENTRY(link, struct allocation, link)->data, conn);
 }

@@ -155,7 +155,7 @@ quic_dial(struct skein_quic *quic, const struct quic_dial *dial, struct skein_qu
         conn->dialer = NULL;
         conn->out_error = NULL;
         if ((int)i != winner)
-            quic_conn_unref(conn);
+            skein_quic_conn_close(conn);
     }
     quic_unref(quic);
     return rc;

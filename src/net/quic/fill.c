@@ -10,6 +10,11 @@ quic_conn_packet_bytes(struct skein_quic_conn *conn)
 {
     if (!conn->established || conn->route.relayed)
         return QUIC_PACKET_BYTES_MIN;
+    if (conn->exceeded_mtu) {
+        bool carries_packets = conn->quic->serves_relay || quic_relay_owns(conn->quic, conn);
+        return carries_packets && conn->fixed_packet_bytes ? QUIC_PACKET_BYTES_RELAY
+                                                           : QUIC_PACKET_BYTES_MIN;
+    }
     if (!conn->fixed_packet_bytes)
         return ngtcp2_conn_get_path_max_tx_udp_payload_size(conn->ng);
     size_t bytes = MIN(conn->fixed_packet_bytes,

@@ -137,6 +137,7 @@ struct skein_quic_conn {
     bool finishing; /* ends as soon as everything is acknowledged */
     struct quic_route route;
     uint32_t fixed_packet_bytes; /* 0 if ngtcp2 discovers the size */
+    bool exceeded_mtu;           /* on this route */
     struct skein_list link;      /* in conns, and then in farewells */
     struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
     struct skein_list ids;
@@ -155,13 +156,14 @@ struct skein_quic_conn {
     size_t unread_bytes, unreturned_bytes, unacked_bytes;
     uint64_t largest_credit_bytes;
     ngtcp2_mem allocator;
+    struct skein_list allocations;
     size_t library_bytes;
 
     struct skein_list streams;
     struct skein_list sendable[SKEIN_QUIC_PRIORITY_COUNT];
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
-    size_t held_stream_count, urgent_stream_count;
+    size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
     uint64_t last_used_ns;      /* when a stream was last closed */
     struct skein_waitq changed; /* incoming streams, the stream limit, the end */
     struct skein_waitq roomier; /* writers that wait for the connection's buffer space */
@@ -334,7 +336,10 @@ void quic_budget_release(struct skein_quic_conn *conn);
 void quic_budget_return(struct skein_quic_conn *conn, size_t count);
 size_t quic_budget_write_room(const struct quic_stream *stream);
 size_t quic_budget_datagram_bytes(const struct skein_quic_conn *conn);
+bool quic_budget_is_exceeded(const struct skein_quic_conn *conn);
 void quic_budget_init_allocator(struct skein_quic_conn *conn);
+/* Frees whatever ngtcp2 has left behind, so that no error path of it can leak. */
+void quic_budget_deinit_allocator(struct skein_quic_conn *conn);
 
 /* ---- stream.c, stream_events.c ---- */
 struct quic_stream *quic_stream_new(struct skein_quic_conn *conn);

@@ -74,6 +74,14 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
         quic_conn_fail(conn, rc);
         return;
     }
+    if (quic_budget_is_exceeded(conn)) {
+        ngtcp2_ccerr reason;
+        ngtcp2_ccerr_default(&reason);
+        ngtcp2_ccerr_set_transport_error(&reason, NGTCP2_INTERNAL_ERROR, NULL, 0);
+        quic->stats.over_budget_count++;
+        quic_conn_end(conn, -SKEIN_ENOMEM, &reason);
+        return;
+    }
     bool same_route = quic_route_equal(&route, &conn->route);
     if (conn->punch && same_route)
         conn->punch->unanswered_count = 0;

@@ -96,6 +96,17 @@ send_segments_singly(struct skein_quic *quic, const struct skein_datagram *joine
     }
 }
 
+/* The kernel fragments a lone packet that exceeds the route's MTU, so a probe can succeed wrongly.
+ * It refuses to do that for GSO, which reveals the mistake. */
+static void
+shrink_packets(struct skein_quic *quic, const struct skein_addr *remote)
+{
+    list_for_each (link, &quic->conns) {
+        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
+        conn->exceeded_mtu |= quic_addr_equal(&conn->route.remote, remote);
+    }
+}
+
 /* A packet that cannot be sent is treated like one that the network lost. */
 static void
 batch_send(struct batch *batch)
@@ -107,6 +118,8 @@ batch_send(struct batch *batch)
         at += MAX(rc, 1);
         if (first->segment_bytes && (rc == -EIO || rc == -EINVAL || rc == -EMSGSIZE)) {
             quic->without_gso |= rc == -EIO; /* the device cannot compute checksums */
+            if (rc != -EIO && first->segment_bytes > QUIC_PACKET_BYTES_RELAY)
+                shrink_packets(quic, &first->addr);
             send_segments_singly(quic, first);
         } else if (rc < 0) {
             quic->stats.send_error_count++;
@@ -151,6 +164,7 @@ note_path(struct skein_quic_conn *conn)
     if (quic_route_equal(&route, &conn->route))
         return;
     conn->route = route;
+    conn->exceeded_mtu = false;
     conn->quic->stats.migration_count++;
 }
 
@@ -160,7 +174,8 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
 {
     size_t path_bytes = quic_conn_packet_bytes(conn), total = 0;
     /* ngtcp2 keeps to the path's size by itself, and needs the extra room for its probes. */
-    bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed;
+    bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed &&
+                  !conn->exceeded_mtu;
     size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
     struct quic_route route = conn->route;
     ngtcp2_path_storage path;

@@ -24,6 +24,8 @@ quic_stream_new(struct skein_quic_conn *conn)
     list_push_back(&conn->streams, &stream->link);
     conn->ref_count++;
     conn->held_stream_count++;
+    conn->stream_count++;
+    conn->stream_count_peak = MAX(conn->stream_count_peak, conn->stream_count);
     conn->quic->stats.memory_bytes += sizeof(*stream);
     return stream;
 }
@@ -41,6 +43,7 @@ quic_stream_check_unused(struct quic_stream *stream)
     }
     conn->urgent_stream_count -= stream->priority == SKEIN_QUIC_URGENT;
     conn->quic->stats.memory_bytes -= sizeof(*stream);
+    conn->stream_count--;
     list_remove(&stream->link);
     mem_free(stream);
     quic_conn_unref(conn);
