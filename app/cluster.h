@@ -14,6 +14,8 @@ struct cluster_options {
     bool wait, force, json;
     const char *data_dir; /* recover */
     bool accept_loss;
+    uint64_t valid_s; /* invite */
+    bool learner;
 };
 
 struct cluster {
@@ -44,13 +46,19 @@ int cluster_refused(struct cluster *cluster, const struct kv_reply *reply);
 bool cluster_text_begins(struct bytes text, const char *word);
 /* cluster_transfer - transfer and stepdown, in all groups. The exit status. */
 int cluster_transfer(struct cluster *cluster);
+/* cluster_ask_leader - like cluster_ask, but every node is asked until one leads. */
+int cluster_ask_leader(struct cluster *cluster, uint32_t argc, const char *const *argv,
+                       struct kv_reply *out_reply) SKEIN_MUST_CHECK;
+/* cluster_invite - print a ticket. Returns the exit status. */
+int cluster_invite(struct cluster *cluster);
 /* cluster_recover - a cluster that lost its quorum goes on from one directory. The exit status. */
 int cluster_recover(const struct cluster *cluster);
 /* One "member:" line of SKEIN MEMBERS, in its parts. */
 struct cluster_member {
     unsigned node;
-    char role[24], addr[72], id[24], state[16];
-    unsigned leads; /* groups */
+    char role[24], addr[REPLICA_PLACE_BYTES], id[24], state[16];
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES]; /* empty: it has none */
+    unsigned leads;                        /* groups */
     int answers;
     uint64_t match;
 };

@@ -31,15 +31,17 @@ cluster_print_result(const struct cluster *cluster, const char *result, const ch
 bool
 cluster_member_parse(const struct nodes_line *line, struct cluster_member *out)
 {
-    char text[256];
+    char text[512];
     size_t count = line->value_bytes < sizeof(text) ? line->value_bytes : sizeof(text) - 1;
     if (line->key_bytes != 6 || memcmp(line->key, "member", 6) != 0)
         return false;
     memcpy(text, line->value, count);
     text[count] = '\0';
-    return sscanf(text, "%u %23s %71s %23s leads=%u answers=%d match=%" SCNu64 " state=%15s",
+    out->key[0] = '\0';
+    return sscanf(text,
+                  "%u %23s %135s %23s leads=%u answers=%d match=%" SCNu64 " state=%15s key=%64s",
                   &out->node, out->role, out->addr, out->id, &out->leads, &out->answers,
-                  &out->match, out->state) == 8;
+                  &out->match, out->state, out->key) >= 8;
 }
 
 static void
@@ -50,7 +52,7 @@ print_table(struct bytes text, bool from_leader)
     char state[16], note[256], leads[32];
     uint64_t groups = nodes_number(text, "groups");
     printf("%-5s %-12s %-22s %-6s %-7s %-10s %s\n", "NODE", "ROLE", "ADDRESS", "LEADS", "ANSWERS",
-           "MATCH", "STATE");
+           "MATCH", memmem(text.data, text.count, " key=", 5) ? "STATE     KEY" : "STATE");
     for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
         if (!cluster_member_parse(&line, &m))
             continue;
@@ -58,11 +60,11 @@ print_table(struct bytes text, bool from_leader)
             snprintf(leads, sizeof(leads), "%u/%" PRIu64, m.leads, groups);
         else
             snprintf(leads, sizeof(leads), "%s", m.leads ? "yes" : "no");
-        printf("%-5u %-12s %-22s %-6s %-7s %-10" PRIu64 " %s\n", m.node, m.role, m.addr, leads,
+        printf("%-5u %-12s %-22s %-6s %-7s %-10" PRIu64 " %-*s%s\n", m.node, m.role, m.addr, leads,
                !from_leader ? "?"
                : m.answers  ? "yes"
                             : "no",
-               m.match, from_leader ? m.state : "?");
+               m.match, m.key[0] ? 10 : 0, from_leader ? m.state : "?", m.key);
     }
     if (strcmp(nodes_text(text, "change", state, sizeof(state)), "none") != 0)
         printf("\nlast change: %s: %s\n", state,
@@ -89,6 +91,8 @@ print_json(struct bytes text, bool from_leader)
         printf("%s\n  {\"node\": %u, \"role\": \"%s\", \"address\": \"%s\", \"raft_id\": \"%s\", "
                "\"leads\": %s, \"groups_led\": %u",
                between, m.node, m.role, m.addr, m.id, m.node == leader ? "true" : "false", m.leads);
+        if (m.key[0])
+            printf(", \"key\": \"%s\"", m.key);
         if (from_leader)
             printf(", \"answers\": %s, \"match\": %" PRIu64 ", \"state\": \"%s\"",
                    m.answers ? "true" : "false", m.match, m.state);

@@ -8,6 +8,7 @@
 #include "app/cluster.h"
 #include "app/commands.h"
 #include "net/addr.h"
+#include "replica/keys/admission.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -35,6 +36,11 @@ static const struct flags_row rows[] = {
      "recover: proceed although acknowledged writes may be lost. Without this flag, nothing is "
      "changed.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, accept_loss)},
+    {"valid-seconds", "N", "3600", "invite: the ticket expires after this time.",
+     flags_parse_number, FLAGS_FIELD(struct cluster_options, valid_s), 1,
+     REPLICA_TICKET_VALID_S_MAX},
+    {"learner", NULL, NULL, "invite: the new node stays a learner and does not vote.",
+     flags_parse_switch, FLAGS_FIELD(struct cluster_options, learner)},
     {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
     NODES_ACCESS_ROWS(struct cluster_options),
@@ -52,6 +58,7 @@ static const struct flags_command cluster_command = {
                "demote NODE...               turn voters into learners\n"
                "replace NODE NODE=ADDR:PORT  replace a member with a new node\n"
                "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n"
+               "invite [NODE[=ADDR:PORT]]    print a ticket with which one new node can join\n"
                "transfer NODE                make this node the leader of every Raft group\n"
                "stepdown [NODE]              move leadership off this node (default: the leader)\n"
                "recover --data DIR           after permanently losing a majority, create a new\n"
@@ -87,9 +94,9 @@ cluster_ask(struct cluster *cluster, uint32_t at, uint32_t argc, const char *con
 }
 
 /* The leader's answer: each node is asked, again and again, until one leads. */
-static int
-ask_leader(struct cluster *cluster, uint32_t argc, const char *const *argv,
-           struct kv_reply *out_reply)
+int
+cluster_ask_leader(struct cluster *cluster, uint32_t argc, const char *const *argv,
+                   struct kv_reply *out_reply)
 {
     int rc = -SKEIN_ENOLEADER;
     for (;;) {
@@ -212,7 +219,7 @@ cluster_refused(struct cluster *cluster, const struct kv_reply *reply)
 static bool
 ask_to_begin(struct cluster *cluster, bool again, struct kv_reply *reply, int *status)
 {
-    int rc = ask_leader(cluster, cluster->argc, cluster->argv, reply);
+    int rc = cluster_ask_leader(cluster, cluster->argc, cluster->argv, reply);
     if (rc < 0) {
         fprintf(stderr, "skein cluster: no leader answers at --connect (%s)\n",
                 skein_error_text(rc));
@@ -272,6 +279,8 @@ cluster_main(void *arg)
     cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
     if (strcmp(cluster->action, "recover") == 0)
         return cluster_recover(cluster);
+    if (strcmp(cluster->action, "invite") == 0)
+        return cluster_invite(cluster);
     if (cluster->argc == 0)
         return cluster_show(cluster);
     return strcmp(cluster->argv[1], "TRANSFER") == 0 ? cluster_transfer(cluster)
@@ -305,6 +314,7 @@ translate(struct cluster *cluster, char **arguments, int count)
                    {"demote", "DEMOTE", 1, REPLICA_NODES_MAX},
                    {"replace", "REPLACE", 2, 2},
                    {"set", "SET", 1, REPLICA_NODES_MAX},
+                   {"invite", "INVITE", 0, 1},
                    {"transfer", "TRANSFER", 1, 1},
                    {"stepdown", "TRANSFER", 0, 1},
                    {"recover", NULL, 0, 0}};

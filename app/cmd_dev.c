@@ -35,6 +35,9 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct dev_options, store)},
     {"groups", "N", "1", "The number of Raft groups (see skein serve --help).", flags_parse_number,
      FLAGS_FIELD(struct dev_options, groups), 1, KV_GROUPS_MAX},
+    {"plaintext", NULL, NULL,
+     "Let the nodes talk plain TCP. By default they talk QUIC, each with a key in DIR/node-N.key.",
+     flags_parse_switch, FLAGS_FIELD(struct dev_options, plaintext)},
     {"no-restart", NULL, NULL, "Do not restart a node that exits.", flags_parse_switch,
      FLAGS_FIELD(struct dev_options, no_restart)},
 };
@@ -71,6 +74,30 @@ check_port(uint32_t port)
     return skein_close(handle);
 }
 
+/* The key lies beside the node's directory, so that an emptied node comes back as itself. */
+static int
+prepare_key(struct dev_node *node)
+{
+    struct skein_key key;
+    int rc = skein_key_load(&key, node->key_path);
+    if (rc == -ENOENT) {
+        rc = skein_key_generate(&key);
+        if (rc == 0)
+            rc = skein_key_store(&key, node->key_path);
+    }
+    if (rc == -EOPNOTSUPP) { /* a build without TLS */
+        node->dev->options.plaintext = true;
+        return 0;
+    }
+    if (rc < 0) {
+        fprintf(stderr, "skein dev: %s: %s\n", node->key_path, skein_key_error_text(rc));
+        return rc;
+    }
+    skein_public_key_format(&key.public_key, node->key);
+    skein_key_wipe(&key);
+    return 0;
+}
+
 static int
 prepare(struct dev *dev)
 {
@@ -105,6 +132,9 @@ prepare(struct dev *dev)
                     dev->nodes[i].log_path, skein_error_text(rc));
             return rc;
         }
+        rc = dev->options.plaintext ? 0 : prepare_key(&dev->nodes[i]);
+        if (rc < 0)
+            return rc;
     }
     return 0;
 }

@@ -182,6 +182,7 @@ open_node(struct serve *serve)
                                     .peers = options->replica.peers,
                                     .peer_count = options->replica.peer_count,
                                     .queue_bytes_max = options->replica.pending_bytes_max};
+    serve_keys_apply(serve->config, &link);
     int rc = link_tcp_open(&options->replica.link, &link);
     if (rc < 0)
         return rc;
@@ -299,6 +300,8 @@ serve_main(void *arg)
     int rc = skein_spawn(&scope, "signals", watch_signals, serve, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = limit_disk(serve);
+    if (rc == 0)
+        rc = serve_keys_load(serve->config, serve->why);
     if (rc == 0 && serve->config->names.count > 0)
         rc = await_names(serve);
     if (rc == 0 && !serve->signal)
@@ -325,6 +328,7 @@ serve_main(void *arg)
     skein_scope_join(&watch);
     stop_node(serve);
 end:
+    serve_keys_deinit(&serve->config->keys);
     if (rc < 0)
         status = fail(serve, rc);
     else

@@ -371,6 +371,11 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
            " leaders moved, the busiest node led %" PRIu32 " %%; %" PRIu64 " nodes upgraded\n",
            result.group_count, result.slept, result.leaders_moved, result.busiest_per_mille / 10,
            result.upgrades);
+    if (result.impostors_refused)
+        printf("  %" PRIu64 " keys rotated, %" PRIu64 " tickets redeemed, %" PRIu64
+               " tickets and %" PRIu64 " impostors refused\n",
+               result.rotations, result.tickets_redeemed, result.tickets_refused,
+               result.impostors_refused);
     printf("  reads: %" PRIu64 " linearizable, %" PRIu64 " lease, %" PRIu64 " follower, %" PRIu64
            " stale; %" PRIu64 " writes in sessions, sent %" PRIu64 " times\n",
            result.reads[REPLICA_LINEARIZABLE], result.reads[REPLICA_LEASE],

@@ -42,6 +42,7 @@ struct dev_options {
     bool no_restart;
     enum kv_store store;
     uint32_t groups;
+    bool plaintext;
 };
 
 struct dev;
@@ -60,6 +61,8 @@ struct dev_node {
     struct skein_waitq changed; /* it ended, or dev is stopping */
     char data_dir[4096];
     char log_path[4096 + 8];
+    char key_path[4096 + 8];
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES]; /* the public one; empty with --plaintext */
 
     /* As of the last INFO. */
     bool answers;

@@ -31,12 +31,13 @@ dev_node_init(struct dev_node *node, struct dev *dev, uint32_t number)
     if (bytes < 0 || (size_t)bytes >= sizeof(node->data_dir))
         return -ENAMETOOLONG;
     snprintf(node->log_path, sizeof(node->log_path), "%s.log", node->data_dir);
+    snprintf(node->key_path, sizeof(node->key_path), "%s.key", node->data_dir);
     return 0;
 }
 
 /* What the child is started with; made before the fork, which allows no allocation behind it. */
 struct arguments {
-    char number[16], peers[DEV_NODES_MAX * 32], listen[32], metrics[32], groups[16];
+    char number[16], peers[DEV_NODES_MAX * 100], listen[32], metrics[32], groups[16];
     const char *argv[24];
 };
 
@@ -53,15 +54,19 @@ arguments_init(struct arguments *a, const struct dev_node *node)
     snprintf(a->groups, sizeof(a->groups), "%" PRIu32, options->groups);
     for (uint32_t i = 1; i <= options->nodes; i++)
         at += (size_t)snprintf(a->peers + at, sizeof(a->peers) - at,
-                               "%s%" PRIu32 "=127.0.0.1:%" PRIu32, i > 1 ? "," : "", i,
+                               "%s%" PRIu32 "=%s%s127.0.0.1:%" PRIu32, i > 1 ? "," : "", i,
+                               node->dev->nodes[i - 1].key, options->plaintext ? "" : "@",
                                options->base_port + DEV_PEER_PORT_OFFSET + i - 1);
-    const char *const argv[] = {
-        "skein",     "serve",        "--node",    a->number,
-        "--peers",   a->peers,       "--listen",  a->listen,
-        "--data",    node->data_dir, "--store",   kv_store_name(options->store),
-        "--cluster", "dev",          "--metrics", a->metrics,
-        "--groups",  a->groups,      NULL};
+    const char *const argv[] = {"skein",        "serve",        "--node",
+                                a->number,      "--peers",      a->peers,
+                                "--listen",     a->listen,      "--data",
+                                node->data_dir, "--store",      kv_store_name(options->store),
+                                "--cluster",    "dev",          "--metrics",
+                                a->metrics,     "--groups",     a->groups,
+                                "--key",        node->key_path, NULL};
     memcpy(a->argv, argv, sizeof(argv));
+    if (options->plaintext)
+        a->argv[BASE_COUNT_OF(argv) - 3] = NULL;
 }
 
 static void

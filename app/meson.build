@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program. The executable itself is made in the root, so that it lands in build/skein.
-app_flag_sources = files('flags.c', 'flags_value.c', 'serve_access.c', 'serve_config.c', 'serve_names.c')
+app_flag_sources = files('flags.c', 'flags_value.c', 'serve_access.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
 app_sources = app_flag_sources + files(
   'cmd_check_history.c',
+  'cluster_invite.c',
   'cluster_recover.c', 'cluster_show.c', 'cluster_transfer.c', 'cmd_client.c', 'cmd_cluster.c', 'cmd_dev.c', 'cmd_iotune.c', 'cmd_log.c', 'cmd_metrics.c', 'cmd_serve.c', 'cmd_sim.c', 'cmd_snapshot.c', 'cmd_status.c', 'cmd_version.c', 'dev_log.c', 'json.c',
   'dev_node.c', 'dev_screen.c', 'dev_status.c', 'main.c', 'nodes.c', 'output.c', 'tell.c', 'world.c')
 app_sources += files('cmd_key.c', 'nodes_access.c')

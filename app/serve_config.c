@@ -19,21 +19,44 @@
 
 static const struct flags_row rows[] = {
     {"node", "N", NULL, "This node's number, as listed in --peers.", flags_parse_number,
-     FIELD(node.replica.node), 1, 65535, .required = true},
+     FIELD(node.replica.node), 1, 65535},
     {"peers", "LIST", NULL,
      "All nodes of the cluster, including this one, as number=address:port separated by commas. "
      "Use the same list on every node. This node listens for peers at its own entry. Host names "
      "are resolved at startup, with retries. A node that is added later (skein cluster add) lists "
      "itself and the current members; after a membership change, the cluster's own list overrides "
      "this one.",
-     serve_parse_peers, FIELD(peers), .required = true},
+     serve_parse_peers, FIELD(peers)},
     {"join", NULL, NULL,
      "With an empty data directory, wait to be admitted (skein cluster add) and never bootstrap a "
      "new cluster. Use it for nodes that are added later.",
      flags_parse_switch, FIELD(node.replica.join)},
     {"data", "DIR", NULL,
      "The data directory, used by one process at a time. It is created if its parent exists.",
-     flags_parse_text, FIELD(node.replica.data_dir), .required = true},
+     flags_parse_text, FIELD(node.replica.data_dir)},
+    {"key", "FILE", NULL,
+     "This node's private key (skein key new). With it, traffic between nodes is encrypted and "
+     "authenticated, and --peers names each node's public key: number=KEY@address:port.",
+     flags_parse_text, FIELD(keys.key_path), .max = 4096},
+    {"previous-key", "FILE", NULL,
+     "The key that --key replaces. Give it until skein cluster members shows the new key.",
+     flags_parse_text, FIELD(keys.previous_path), .max = 4096},
+    {"peer-transport", "NAME", NULL,
+     "How a node with a key dials its peers: quic (the default), or tls over TCP for networks that "
+     "block UDP. It accepts both.",
+     serve_parse_transport, FIELD(keys.transport)},
+    {"migrate-to-keys", NULL, NULL,
+     "Also talk plaintext, until every member has been restarted with its key. For moving a "
+     "running cluster to keys without an outage.",
+     flags_parse_switch, FIELD(keys.migrate)},
+    {"ticket", "TICKET", NULL,
+     "Join a cluster with a ticket from skein cluster invite, and give it again at every start. It "
+     "replaces --node, --peers, --cluster, --groups and --join. The defaults become --data "
+     "skein-node-N, a key in that directory, and port 7000+N for clients.",
+     flags_parse_text, FIELD(keys.ticket_text)},
+    {"ticket-file", "FILE", NULL,
+     "Read the ticket from a file, which keeps it out of the process list.", flags_parse_text,
+     FIELD(keys.ticket_path), .max = 4096},
     {"refuse-damaged", NULL, NULL,
      "Refuse to start if the data directory has corruption that peers cannot repair in place. By "
      "default, if there are other voters, the node quarantines its state as *.damaged (delete "
@@ -49,7 +72,7 @@ static const struct flags_row rows[] = {
      "the data directory is created.",
      flags_parse_number, FIELD(node.replica.group_count), 1, KV_GROUPS_MAX},
     {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",
-     flags_parse_address, FIELD(node.listen)},
+     serve_parse_listen, FIELD(node.listen)},
     {"advertise", "ADDR:PORT", NULL,
      "The address reported to clients when this node leads (SKEIN LEADER, and leader_addr in "
      "INFO), if it differs from --listen.",
@@ -263,7 +286,8 @@ check_plaintext(const struct serve_config *config, char out_why[256])
 {
     char text[NET_ADDR_TEXT_BYTES];
     const struct skein_addr *open_addr = NULL;
-    if (config->allow_plaintext)
+    bool keyed = (config->keys.key_path || config->keys.ticket.count) && !config->keys.migrate;
+    if (config->allow_plaintext || keyed)
         return 0;
     for (uint32_t i = 0; i < config->peers.count && !open_addr; i++)
         if (!net_addr_is_loopback(&config->peers.list[i].addr))
@@ -273,7 +297,7 @@ check_plaintext(const struct serve_config *config, char out_why[256])
     snprintf(
         out_why, 256,
         "--peers: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
-        "you trust give --allow-plaintext",
+        "you trust give --allow-plaintext, or use keys (--key)",
         net_addr_format(open_addr, text));
     return -SKEIN_EINVALID;
 }
@@ -284,6 +308,9 @@ serve_config_check(struct serve_config *config, char out_why[256])
     struct kv_node_options *node = &config->node;
     const struct replica_peers *peers = &config->peers;
     uint32_t self = 0;
+    int rc = serve_keys_check(config, out_why);
+    if (rc < 0 || peers->count == 0) /* with a ticket, this is called again once that is read */
+        return rc;
     while (self < peers->count && peers->list[self].node != node->replica.node)
         self++;
     if (self == peers->count) {
@@ -311,6 +338,6 @@ serve_config_check(struct serve_config *config, char out_why[256])
     node->metrics_listen = config->metrics.addr;
     node->replica.peers = peers->list;
     node->replica.peer_count = peers->count;
-    int rc = serve_access_check(config, out_why);
+    rc = serve_access_check(config, out_why);
     return rc < 0 ? rc : check_plaintext(config, out_why);
 }

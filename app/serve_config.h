@@ -3,6 +3,7 @@
 #define APP_SERVE_CONFIG_H
 
 #include "app/flags.h"
+#include "app/serve_keys.h"
 #include "app/serve_names.h"
 #include "kv/node.h"
 #include "replica/membership/peers.h"
@@ -23,6 +24,7 @@ struct serve_config {
     struct kv_node_options node;
     struct replica_peers peers;
     struct serve_names names; /* of peers that were given by name */
+    struct serve_keys keys;
     struct skein_log_levels log_levels;
     struct serve_metrics metrics;
     const char *io_properties; /* a file of skein iotune; NULL: none */

@@ -9,20 +9,25 @@
 #include "skein/shard.h"
 
 #define LOOKUP_NS UINT64_C(5000000000)
-/* "65535=" and an address with a port. */
-#define ENTRY_BYTES_MAX 128u
+/* "65535=", a key and an address with a port. */
+#define ENTRY_BYTES_MAX 192u
 #define NUMBER_BYTES_MAX 5u
 
 /* The host of "7=db-1:7101"; false: what stands there is no name. */
 static bool
-take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **out_port)
+take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **out_host,
+          const char **out_port)
 {
     const char *host = strchr(entry, '=');
     const char *colon = strrchr(entry, ':');
     struct skein_addr addr;
     char reason[128];
-    if (!host || (size_t)(host - entry) > NUMBER_BYTES_MAX || !colon || colon < ++host ||
-        (size_t)(colon - host) >= SKEIN_DNS_NAME_BYTES || net_addr_parse(host, &addr, reason) == 0)
+    if (!host || (size_t)(host - entry) > NUMBER_BYTES_MAX)
+        return false;
+    if (strlen(host) > SKEIN_PUBLIC_KEY_TEXT_BYTES && host[SKEIN_PUBLIC_KEY_TEXT_BYTES] == '@')
+        host += SKEIN_PUBLIC_KEY_TEXT_BYTES;
+    if (!colon || colon < ++host || (size_t)(colon - host) >= SKEIN_DNS_NAME_BYTES ||
+        net_addr_parse(host, &addr, reason) == 0)
         return false;
     size_t count = (size_t)(colon - host);
     bool letters = false;
@@ -35,6 +40,7 @@ take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **o
     }
     memcpy(out_name, host, count);
     out_name[count] = '\0';
+    *out_host = host;
     *out_port = colon;
     return letters;
 }
@@ -48,19 +54,19 @@ serve_names_parse(const char *text, struct replica_peers *out_peers, struct serv
     struct serve_names names = {.count = 0};
     size_t used = 0;
     int plain = replica_peers_parse(text, out_peers, out_why);
-    for (uint32_t i = 0; plain < 0 && i < REPLICA_NODES_MAX; i++) {
-        char entry[SKEIN_DNS_NAME_BYTES + 32];
-        const char *port;
+    for (uint32_t i = 0; i < REPLICA_NODES_MAX; i++) {
+        char entry[SKEIN_DNS_NAME_BYTES + 96];
+        const char *host, *port;
         size_t bytes = strcspn(text, ",");
         snprintf(entry, sizeof(entry), "%.*s", (int)(bytes < sizeof(entry) ? bytes : sizeof(entry)),
                  text);
-        if (take_name(entry, names.of[i], &port)) {
+        if (take_name(entry, names.of[i], &host, &port)) {
             names.count++;
-            used += (size_t)snprintf(list + used, sizeof(list) - used, "%.*s=127.1.0.%u%.6s",
-                                     (int)strcspn(entry, "="), entry, i + 1, port);
+            used += (size_t)snprintf(list + used, sizeof(list) - used, "%.*s127.1.0.%u%.6s",
+                                     (int)(host - entry), entry, i + 1, port);
         } else {
             names.of[i][0] = '\0';
-            used += (size_t)snprintf(list + used, sizeof(list) - used, "%.100s", entry);
+            used += (size_t)snprintf(list + used, sizeof(list) - used, "%.170s", entry);
         }
         text += bytes;
         if (*text == '\0')

@@ -66,6 +66,7 @@ struct sim_plan {
     uint32_t quiesce_ticks; /* a group that was idle for so long sleeps; 0: none does */
     bool link_tcp;          /* the real link over simulated sockets */
     bool upgrade;           /* it begins with nodes of the former build (upgrade.c) */
+    bool keys;              /* members have keys, rotate them and join with tickets (keys.c) */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;
@@ -108,6 +109,25 @@ struct sim_node {
     uint64_t exits, crashes, refusals;
     char data_dir[16];
     struct replica_peer peers[REPLICA_NODES_MAX];
+    struct skein_public_key key, previous_key;
+    bool rotates; /* at its next start */
+    uint8_t ticket[SIM_CREDENTIAL_BYTES_MAX];
+    size_t ticket_bytes;
+};
+
+#define SIM_TICKETS_MAX 256
+
+struct sim_keys {
+    struct sim_event event;
+    uint32_t made_count;
+    uint64_t next_rotation_ns;
+    uint64_t rotations, tickets_refused;
+    uint64_t looked_index; /* of the last roster in which the tickets were looked for */
+    struct {
+        uint64_t id;
+        bool left; /* its holder has been removed */
+    } redeemed[SIM_TICKETS_MAX];
+    uint32_t redeemed_count;
 };
 
 struct sim_client;
@@ -139,6 +159,7 @@ struct sim_cluster {
 
     struct sim_members *members; /* NULL: they stay */
     uint64_t member_changes;
+    struct sim_keys keys;
     struct sim_event upgrade_event;
     struct prng upgrade_random;
     uint32_t born; /* nodes that have been members, a bit each */
@@ -172,6 +193,18 @@ bool sim_node_up(const struct sim_node *node);
 struct replica *sim_node_group(const struct sim_node *node, uint32_t group);
 /* sim_node_repairing - its log was damaged and its peers are making it whole, in any group. */
 bool sim_node_repairing(const struct sim_node *node);
+
+/* ---- keys.c ---- */
+/* sim_keys_open - after the nodes are initialized, and before they start. */
+void sim_keys_open(struct sim_cluster *cluster);
+void sim_keys_close(struct sim_cluster *cluster);
+/* sim_keys_on_start - complete @options and their link for a process of @node. */
+void sim_keys_on_start(struct sim_node *node, struct replica_options *options);
+/* sim_keys_invite - ask @leader for a ticket for the spare @node. False if it gives none. */
+bool sim_keys_invite(struct sim_node *leader, struct sim_node *node, bool learner);
+/* sim_keys_on_emptied - @node has left and is set up anew. Returns whether it is to start at once,
+ * to try its ticket again with another key. */
+bool sim_keys_on_emptied(struct sim_node *node, bool awaited);
 
 /* ---- groups.c ---- */
 /* sim_groups_serve - the clients' ports of the groups behind the first, each as kv_node_open makes

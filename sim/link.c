@@ -18,6 +18,8 @@ struct mail {
     bool notice;               /* not a message: tell @to that @from may have missed something */
     bool refusal;              /* nor this: @from does not know @to */
     uint64_t id;               /* of the message, for the trace; a copy has the same */
+    enum link_verdict verdict; /* of a refusal */
+    struct sim_proof *proof;   /* NULL without keys */
     size_t bytes;
     uint8_t data[];
 };
@@ -27,6 +29,8 @@ struct arrived {
     struct skein_list link;
     uint32_t from;
     bool notice, refusal;
+    enum link_verdict verdict;
+    struct sim_proof *proof;
     struct bytes message;
 };
 
@@ -37,8 +41,9 @@ struct sim_link {
     const struct replica_link_handler *handler;
     struct skein_scope scope;
     struct skein_waitq waiting;
-    struct skein_list inbox; /* struct arrived */
-    uint32_t strangers;      /* bits of the nodes that are no peers: they are refused */
+    struct skein_list inbox;    /* struct arrived */
+    uint32_t strangers;         /* bits of the nodes that are no peers: they are refused */
+    struct sim_link_keys *keys; /* NULL: nodes are believed to be who they say */
     struct replica_link_stats stats;
 };
 
@@ -57,6 +62,7 @@ mail_free(struct mail *mail)
     links->under_way_bytes[mail->claims][mail->to] -= mail->bytes;
     sim_event_cancel(links->world, &mail->event);
     list_remove(&mail->link);
+    mem_free(mail->proof);
     mem_free(mail);
 }
 
@@ -67,6 +73,20 @@ sim_links_deinit(struct sim_links *links)
         mail_free(LIST_ENTRY(links->mails.next, struct mail, link));
 }
 
+static struct sim_proof *
+copy_proof(const struct sim_proof *proof)
+{
+    return proof ? memcpy(mem_alloc(sizeof *proof), proof, sizeof *proof) : NULL;
+}
+
+static void
+free_arrived(struct arrived *arrived)
+{
+    bytes_unref(&arrived->message);
+    mem_free(arrived->proof);
+    mem_free(arrived);
+}
+
 static void
 arrive(struct sim_link *link, const struct mail *mail)
 {
@@ -74,6 +94,8 @@ arrive(struct sim_link *link, const struct mail *mail)
     arrived->from = mail->from;
     arrived->notice = mail->notice;
     arrived->refusal = mail->refusal;
+    arrived->verdict = mail->verdict;
+    arrived->proof = copy_proof(mail->proof);
     arrived->message = bytes_copy(mail->data, mail->bytes);
     list_push_back(&link->inbox, &arrived->link);
     skein_wake_one(&link->waiting);
@@ -84,10 +106,11 @@ static struct mail *post(struct sim_links *links, uint32_t claims, uint32_t from
 
 /* Who is no peer is told so. */
 static void
-refuse(struct sim_links *links, const struct mail *mail)
+refuse(struct sim_links *links, uint32_t by, uint32_t node, enum link_verdict verdict)
 {
-    if (mail->claims == mail->from)
-        post(links, mail->to, mail->to, mail->from, (struct bytes){0}, SIM_MS)->refusal = true;
+    struct mail *mail = post(links, by, by, node, (struct bytes){0}, SIM_MS);
+    mail->refusal = true;
+    mail->verdict = verdict;
 }
 
 static void
@@ -102,8 +125,10 @@ on_mail(struct sim_event *event)
         return;
     }
     bool there = host->state == SIM_HOST_UP && host->link && !host->dying;
-    if (there && !mail->notice && !mail->refusal && (host->link->strangers >> mail->from & 1)) {
-        refuse(links, mail);
+    if (there && !mail->notice && !mail->refusal && !mail->proof &&
+        (host->link->strangers >> mail->from & 1)) {
+        if (mail->claims == mail->from)
+            refuse(links, mail->to, mail->from, LINK_WRONG_NODE);
         mail_free(mail);
         return;
     }
@@ -179,10 +204,25 @@ forge(struct sim_links *links, uint32_t claims, uint32_t to, struct bytes messag
     post(links, claims, from, to, message, sim_draw(links->world, 0, SIM_SECOND));
 }
 
+/* The same message and credential once more, from somebody with a key of its own. A ticket is left
+ * out, because it admits whoever shows it first. */
+static void
+impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes message,
+            const struct sim_proof *proof)
+{
+    if (proof->credential_bytes > 1 + SKEIN_SIGNATURE_BYTES ||
+        !sim_chance(links->world, links->forge_per_mille))
+        return;
+    struct mail *mail = post(links, from, from, to, message, sim_draw(links->world, 0, SIM_SECOND));
+    mail->proof = copy_proof(proof);
+    mail->proof->key.bytes[SKEIN_PUBLIC_KEY_BYTES - 1] ^= 0xff;
+    mail->proof->impostor = true;
+}
+
 /* What a message is, for the trace. */
-static const char *const kinds[] = {"?",          "raft",     "forward", "forward-reply",
-                                    "snap-chunk", "snap-ack", "genesis", "beat",
-                                    "recovered",  "card",     "wish",    "roster"};
+static const char *const kinds[] = {
+    "?",    "raft",      "forward", "forward-reply", "snap-chunk", "snap-ack", "genesis",
+    "beat", "recovered", "card",    "wish",          "roster",     "roster-at"};
 static const char *const raft_types[] = {"raft.?",
                                          "raft.append",
                                          "raft.append-response",
@@ -199,7 +239,7 @@ static const char *const raft_types[] = {"raft.?",
                                          "raft.read-index",
                                          "raft.read-index-response",
                                          "raft.transfer-leader"};
-_Static_assert(BASE_COUNT_OF(kinds) == ENVELOPE_ROSTER + 1, "each kind of message has a name");
+_Static_assert(BASE_COUNT_OF(kinds) == ENVELOPE_ROSTER_AT + 1, "each kind of message has a name");
 
 static const char *
 name_of(struct bytes message)
@@ -238,6 +278,9 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
         link->stats.dropped_queue_full++;
         return -SKEIN_EAGAIN;
     }
+    struct sim_proof made, *proof = link->keys ? &made : NULL;
+    if (proof)
+        sim_link_keys_prove(link->keys, link->handler, node, proof);
     struct mem_arena *previous = mem_arena_set_current(NULL);
     link->stats.sent++;
     link->stats.sent_bytes += message.count;
@@ -248,17 +291,40 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
         sim_chance(links->world, links->loss_per_mille)) {
         lose(links, from, node);
     } else {
-        post(links, from, from, node, message, delay_of(links, from, node));
+        post(links, from, from, node, message, delay_of(links, from, node))->proof =
+            copy_proof(proof);
+        if (proof)
+            impersonate(links, from, node, message, proof);
         forge(links, from, node, message);
         if (sim_chance(links->world, links->repeat_per_mille)) {
             links->repeated++;
-            post(links, from, from, node, message, sim_draw(links->world, 0, links->delay_ns_max));
+            post(links, from, from, node, message, sim_draw(links->world, 0, links->delay_ns_max))
+                ->proof = copy_proof(proof);
         }
     }
     if (links->on_sent)
         links->on_sent(links->owner, from, node, message);
     mem_arena_set_current(previous);
     return 0;
+}
+
+static bool
+admits(struct sim_link *link, const struct arrived *arrived)
+{
+    struct sim_links *links = link->links;
+    enum link_verdict verdict =
+        sim_link_keys_judge(link->keys, link->handler, arrived->from, arrived->proof);
+    if (verdict == LINK_VERDICT_END)
+        return false;
+    if (arrived->proof->impostor) {
+        links->impostors_admitted += verdict == LINK_WELCOME;
+        links->impostors_refused += verdict != LINK_WELCOME;
+    } else if (verdict != LINK_WELCOME) {
+        struct mem_arena *previous = mem_arena_set_current(NULL);
+        refuse(links, link->host->number, arrived->from, verdict);
+        mem_arena_set_current(previous);
+    }
+    return verdict == LINK_WELCOME;
 }
 
 static void
@@ -268,17 +334,19 @@ deliver_all(struct sim_link *link)
     while ((first = list_pop_front(&link->inbox))) {
         struct arrived *arrived = LIST_ENTRY(first, struct arrived, link);
         if (arrived->refusal) {
-            if (link->handler->on_refused)
+            if (arrived->verdict == LINK_WRONG_NODE && link->handler->on_refused)
                 link->handler->on_refused(link->handler->owner, arrived->from);
+            if (arrived->verdict >= LINK_TICKET_INVALID)
+                link->handler->on_ticket_refused(link->handler->owner, arrived->from,
+                                                 arrived->verdict);
         } else if (arrived->notice) {
             link->handler->on_lost(link->handler->owner, arrived->from);
-        } else {
+        } else if (!arrived->proof || admits(link, arrived)) {
             link->stats.received++;
             link->stats.received_bytes += arrived->message.count;
             link->handler->on_message(link->handler->owner, arrived->from, arrived->message);
         }
-        bytes_unref(&arrived->message);
-        mem_free(arrived);
+        free_arrived(arrived);
     }
 }
 
@@ -330,11 +398,9 @@ stop(struct replica_link *base)
         skein_scope_join(&link->scope);
     }
     struct skein_list *first;
-    while ((first = list_pop_front(&link->inbox))) {
-        struct arrived *arrived = LIST_ENTRY(first, struct arrived, link);
-        bytes_unref(&arrived->message);
-        mem_free(arrived);
-    }
+    while ((first = list_pop_front(&link->inbox)))
+        free_arrived(LIST_ENTRY(first, struct arrived, link));
+    mem_free(link->keys);
     mem_free(link);
 }
 
@@ -344,6 +410,8 @@ set_peer(struct replica_link *base, const struct replica_peer *peer)
 {
     struct sim_link *link = (struct sim_link *)base;
     link->strangers &= ~(1u << peer->node);
+    if (link->keys)
+        sim_link_keys_list(link->keys, peer->node, &peer->key);
     return peer->node >= 1 && peer->node <= link->links->node_count ? 0 : -SKEIN_EINVALID;
 }
 
@@ -352,6 +420,15 @@ drop_peer(struct replica_link *base, uint32_t node)
 {
     struct sim_link *link = (struct sim_link *)base;
     link->strangers |= 1u << node;
+    if (link->keys)
+        sim_link_keys_list(link->keys, node, &(struct skein_public_key){{0}});
+}
+
+static bool
+peer_key(struct replica_link *base, uint32_t node, struct skein_public_key *out_key)
+{
+    *out_key = ((struct sim_link *)base)->keys->proved[node];
+    return replica_key_is_set(out_key);
 }
 
 static const struct replica_link_ops ops = {.name = "sim",
@@ -362,7 +439,8 @@ static const struct replica_link_ops ops = {.name = "sim",
                                             .set_peer = set_peer,
                                             .drop_peer = drop_peer,
                                             .stats = stats,
-                                            .stop = stop};
+                                            .stop = stop,
+                                            .peer_key = peer_key};
 
 struct replica_link *
 sim_link_open(struct sim_links *links, struct sim_host *host, uint32_t peer_count)
@@ -375,4 +453,17 @@ sim_link_open(struct sim_links *links, struct sim_host *host, uint32_t peer_coun
     list_init(&link->inbox);
     skein_waitq_init(&link->waiting);
     return &link->base;
+}
+
+void
+sim_link_use_keys(struct replica_link *base, const struct skein_public_key *key,
+                  const struct skein_public_key *previous, const struct replica_peer *peers,
+                  uint32_t peer_count)
+{
+    struct sim_link *link = (struct sim_link *)base;
+    link->keys = mem_alloc(sizeof *link->keys);
+    sim_link_keys_init(link->keys, key, previous);
+    base->keys = &link->keys->own;
+    for (uint32_t i = 0; i < peer_count; i++)
+        sim_link_keys_list(link->keys, peers[i].node, &peers[i].key);
 }

@@ -3,6 +3,7 @@
 #define SIM_LINK_H
 
 #include "replica/link.h"
+#include "sim/link_keys.h"
 #include "sim/world.h"
 
 /*
@@ -22,6 +23,7 @@ struct sim_links {
     uint64_t delay_ns_max;    /* of those that are delayed much, and of repeated ones */
     uint64_t queue_bytes_max; /* on the way to one peer */
     uint64_t sent, lost, repeated, forged;
+    uint64_t impostors_refused, impostors_admitted;
     uint64_t under_way_bytes[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
     uint32_t node_count;
     struct skein_list mails;
@@ -39,6 +41,11 @@ void sim_links_deinit(struct sim_links *links);
  */
 struct replica_link *sim_link_open(struct sim_links *links, struct sim_host *host,
                                    uint32_t peer_count);
+
+/* sim_link_use_keys - give @link a key, and the keys of its @peers. @previous may be all zero. */
+void sim_link_use_keys(struct replica_link *link, const struct skein_public_key *key,
+                       const struct skein_public_key *previous, const struct replica_peer *peers,
+                       uint32_t peer_count);
 
 /* sim_link_is_message - whether the trace calls a message so when it is sent. */
 bool sim_link_is_message(const char *name);

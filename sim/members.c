@@ -111,6 +111,8 @@ draw_change(struct sim_cluster *cluster, const struct replica *replica)
     uint32_t present = draw_number(cluster, replica, true);
     uint32_t absent = draw_number(cluster, replica, false);
     bool adds = change->kind == REPLICA_ADD || change->kind == REPLICA_ADD_LEARNER;
+    bool by_ticket = cluster->plan.keys && adds && absent && cluster->nodes[absent - 1].spare &&
+                     sim_chance(&cluster->world, 700);
     if (!absent && (adds || change->kind == REPLICA_REPLACE))
         change->kind = REPLICA_PROMOTE;
     if (change->kind == REPLICA_SET)
@@ -122,6 +124,11 @@ draw_change(struct sim_cluster *cluster, const struct replica *replica)
         name_node(cluster, change, adds && absent ? absent : present);
     }
     members->active = change->peer_count > 0;
+    if (by_ticket && sim_keys_invite(leader_of(cluster), &cluster->nodes[absent - 1],
+                                     change->kind == REPLICA_ADD_LEARNER)) {
+        members->active = false;
+        members->next_ns = cluster->world.now_ns + sim_draw(&cluster->world, 0, 3 * SIM_SECOND);
+    }
     members->begun = false;
     members->leader = NULL;
     members->wanted_ns = cluster->world.now_ns;
@@ -147,7 +154,7 @@ ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
     static const char *const verbs[] = {"ADD",    "LEARNER", "REMOVE", "PROMOTE",
                                         "DEMOTE", "REPLACE", "SET"};
     const struct replica_change *change = &cluster->members->change;
-    char words[REPLICA_NODES_MAX][96], addr[NET_ADDR_TEXT_BYTES];
+    char words[REPLICA_NODES_MAX][160], addr[NET_ADDR_TEXT_BYTES];
     const char *argv[2 + REPLICA_NODES_MAX] = {"SKEIN", verbs[change->kind]};
     uint64_t deadline_ns = skein_deadline_in(ANSWER_NS);
     struct skein_addr to = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
@@ -155,8 +162,11 @@ ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
     struct kv_reply reply = {0};
     out[0] = '\0';
     for (uint32_t i = 0; i < change->peer_count; i++) {
-        snprintf(words[i], sizeof(words[i]), "%u=%s", change->peers[i].node,
-                 net_addr_format(&change->peers[i].addr, addr));
+        char key[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "";
+        if (cluster->plan.keys)
+            skein_public_key_format(&cluster->nodes[change->peers[i].node - 1].key, key);
+        snprintf(words[i], sizeof(words[i]), "%u=%s%s%s", change->peers[i].node, key,
+                 key[0] ? "@" : "", net_addr_format(&change->peers[i].addr, addr));
         argv[2 + i] = words[i];
     }
     if (kv_client_connect(&client, &to, deadline_ns) < 0)
@@ -315,6 +325,8 @@ sim_members_removed(struct sim_node *node)
     struct sim_cluster *cluster = node->cluster;
     bool awaited = is_awaited(cluster, node->host->number);
     sim_oracle_removed(node);
+    if (cluster->plan.keys && sim_keys_on_emptied(node, awaited))
+        awaited = true;
     sim_disk_wipe(node->host->disk);
     node->host->state = SIM_HOST_DOWN;
     node->late = true;

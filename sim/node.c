@@ -158,6 +158,8 @@ node_main(void *arg)
     struct sim_groups *groups = NULL;
     fill_options(node, &options);
     int rc = open_link(node, &options.replica.link);
+    if (rc == 0 && node->cluster->plan.keys)
+        sim_keys_on_start(node, &options.replica);
     if (rc == 0)
         rc = kv_node_open(&kv, &options, node->why);
     if (rc == 0)
@@ -207,7 +209,8 @@ process_ended(struct sim_node *node, int code)
     node->exits++;
     sim_trace_text(&cluster->world.trace, node->host->number, "node.exit", "%s %s",
                    skein_error_name(code), code ? node->why : "in order");
-    if (code == -SKEIN_EREMOVED && cluster->members) {
+    cluster->keys.tickets_refused += code == -SKEIN_EREFUSED;
+    if ((code == -SKEIN_EREMOVED || code == -SKEIN_EREFUSED) && cluster->members) {
         sim_members_removed(node);
         return;
     }
@@ -263,7 +266,8 @@ sim_node_init(struct sim_cluster *cluster, uint32_t number)
     node->exit_event = (struct sim_event){.fire = on_exit_event, .owner = node};
     snprintf(node->data_dir, sizeof(node->data_dir), "/data");
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
-        node->peers[i] = (struct replica_peer){i + 1, sim_host_addr(i + 1, SIM_PEER_PORT)};
+        node->peers[i] =
+            (struct replica_peer){.node = i + 1, .addr = sim_host_addr(i + 1, SIM_PEER_PORT)};
 }
 
 void

@@ -198,6 +198,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     for (uint32_t i = 1; i <= cluster->plan.node_count; i++)
         sim_node_init(cluster, i);
     sim_upgrade_open(cluster);
+    sim_keys_open(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
         node->spare = node->late = node->held_down = i >= cluster->plan.founder_count;
@@ -300,6 +301,10 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
     result->elections = cluster->elections;
     result->joins = cluster->joins;
     result->upgrades = cluster->upgrades;
+    result->rotations = cluster->keys.rotations;
+    result->tickets_redeemed = cluster->keys.redeemed_count;
+    result->tickets_refused = cluster->keys.tickets_refused;
+    result->impostors_refused = cluster->links.impostors_refused;
     result->cas_ops = cluster->cas_count;
     result->group_count = cluster->plan.group_count;
     result->slept = cluster->slept;
@@ -358,6 +363,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     if (options->history)
         skein_linear_write(cluster.history, options->history);
     sim_upgrade_close(&cluster);
+    sim_keys_close(&cluster);
     sim_members_close(&cluster);
     sim_oracle_close(&cluster);
     sim_links_deinit(&cluster.links);

@@ -52,6 +52,7 @@ struct sim_run_result {
     uint64_t memory_bytes_max;
     uint64_t cas_ops;  /* commands that only they know, answered */
     uint64_t upgrades; /* nodes that were replaced by newer ones */
+    uint64_t rotations, tickets_redeemed, tickets_refused, impostors_refused; /* with keys */
     uint32_t group_count;
     uint64_t leaders_moved;     /* for balance, by the processes of the end */
     uint32_t busiest_per_mille; /* of the leaders' work, while faults may happen */

@@ -408,6 +408,26 @@ a_failure_is_shrunk(void **state)
 #endif
 }
 
+/* Keys are rotated, tickets are redeemed and tried again, and impostors knock, amid the faults. */
+static void
+members_have_keys(void **state)
+{
+    struct sim_run_options options = {.seconds = 20, .members = true, .client_count = 3};
+    struct sim_run_result result, sum = {0};
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_settings_take(&options.settings, "keys=on", why), 0);
+    for (options.seed = 1; options.seed <= 6; options.seed++) {
+        sim_run(&options, &result);
+        assert_int_equal(result.verdict, SIM_PASSED);
+        sum.rotations += result.rotations;
+        sum.tickets_redeemed += result.tickets_redeemed;
+        sum.tickets_refused += result.tickets_refused;
+        sum.impostors_refused += result.impostors_refused;
+    }
+    assert_true(sum.rotations > 0 && sum.tickets_redeemed > 0);
+    assert_true(sum.tickets_refused > 0 && sum.impostors_refused > 0);
+}
+
 /* Three of the former build become three of this one while clients write. */
 static void
 a_cluster_is_upgraded(void **state)
@@ -458,6 +478,7 @@ main(void)
         cmocka_unit_test(leaders_go_where_there_is_least_to_do),
         cmocka_unit_test(a_hundred_changes_of_members),
         cmocka_unit_test(a_cluster_is_upgraded),
+        cmocka_unit_test(members_have_keys),
         cmocka_unit_test(a_log_is_not_cut_at_a_name_that_can_vanish),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),

@@ -57,6 +57,8 @@ static const struct row rows[] = {
      "nodes talk over simulated connections, not whole messages"},
     {"upgrade", KIND_SWITCH, IN_PLAN(upgrade), 0, 1, 1,
      "nodes of the former build are replaced one by one; tcp goes with it"},
+    {"keys", KIND_SWITCH, IN_PLAN(keys), 0, 1, 1,
+     "members have keys, rotate them and join with tickets; ends tcp and upgrade"},
     {"balance", KIND_NUMBER, IN_PLAN(balance_load), 0, 1000000, 1,
      "requests a second for which a group's leader moves; 0: never"},
     {"tick-ms", KIND_NUMBER, IN_PLAN(tick_ns), 5, 1000, SIM_MS, "a heartbeat"},
@@ -216,6 +218,8 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
             store(plan, &rows[item->row], item->value);
     }
     plan->link_tcp = plan->link_tcp || plan->upgrade; /* only connections have versions */
+    if (plan->keys)
+        plan->link_tcp = plan->upgrade = false;
     if (plan->latency_ns_max < plan->latency_ns_min)
         plan->latency_ns_max = plan->latency_ns_min;
 }

@@ -109,6 +109,25 @@ uint32_t skein_members_list(struct skein_replica *replica,
 int skein_members_transfer(struct skein_replica *replica, uint32_t node,
                            char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+#define SKEIN_TICKET_TEXT_BYTES 4608
+
+/*
+ * skein_members_invite - make a ticket with which one new node can join, within @valid_s seconds
+ * (at most 30 days). Whoever holds it can become a member, so treat it as a secret.
+ * @node is NULL for the next free number, or "4", or "4=db-4:7101" to choose its address too.
+ * The node becomes a voter once it has caught up, unless @learner is set.
+ * **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EINVALID if the cluster has no keys or is full, or an
+ * argument is wrong; each with a line in @out_why.
+ */
+int skein_members_invite(struct skein_replica *replica, const char *node, bool learner,
+                         uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
+                         char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* skein_members_key - get the public key that the member list has for @node.
+ * **Returns** 0; -SKEIN_ENOTFOUND if @node is no member or has no key. */
+int skein_members_key(struct skein_replica *replica, uint32_t node,
+                      struct skein_public_key *out_key) SKEIN_MUST_CHECK;
+
 #ifdef __cplusplus
 }
 #endif

@@ -8,6 +8,7 @@
 #include <sys/types.h>
 
 #include "skein/error.h"
+#include "skein/key.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -95,6 +96,14 @@ struct skein_machine_ops {
 #define SKEIN_REPLICA_NODES_MAX 15
 #define SKEIN_REPLICA_WHY_BYTES 512
 
+/* How a node with a key dials its peers. It accepts both, on the UDP and TCP port of its address.
+ */
+enum skein_peer_transport {
+    SKEIN_PEER_DEFAULT, /* QUIC, or with a ticket what its issuer uses */
+    SKEIN_PEER_QUIC,
+    SKEIN_PEER_TLS /* TLS over TCP, for networks that block UDP */
+};
+
 /* In these options, 0 selects the default. */
 struct skein_replica_options {
     const char *cluster_name; /* 1 to 64 bytes; a directory or peer with another name is refused */
@@ -137,6 +146,21 @@ struct skein_replica_options {
     bool join;
     /* 0 to 4. An available node with the lowest rank becomes leader. */
     uint32_t election_rank;
+
+    /* This node's key. With it, traffic between nodes is encrypted and authenticated, and `peers`
+     * names each node's public key: "1=KEY@db-1:7101,2=KEY@10.0.0.2:7101". NULL means plaintext. */
+    const struct skein_key *key;
+    /* To rotate a key, restart the node with the new one and with the old one here, until
+     * skein_members_key reports the new one. */
+    const struct skein_key *previous_key;
+    enum skein_peer_transport peer_transport;
+    /* To move a plaintext cluster to keys, restart one node after the other with its key, all
+     * public keys and this flag. Plaintext ends by itself once every member has a key. */
+    bool migrate_to_keys;
+    /* Join with a ticket of skein_members_invite, and give it again at every start. It needs `key`,
+     * and replaces cluster_name, node, peers, group_count and join. If the leader refuses it,
+     * skein_replica_failure returns -SKEIN_EREFUSED. */
+    const char *ticket;
 };
 
 struct skein_replica;

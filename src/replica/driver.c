@@ -148,6 +148,7 @@ tick(struct host *host, uint64_t now_ns)
     card_tick(host, now_ns);
     wish_tick(host, now_ns);
     hint_tick(host, now_ns);
+    keys_tick(host, now_ns);
     watch_clock(host, now_ns);
 }
 

@@ -62,12 +62,24 @@ smaller(uint16_t a, uint16_t b)
     return a < b ? a : b;
 }
 
+/* A cluster without keys and host names stays readable by builds that know neither. */
+static struct replica_edition
+wanted(const struct replica *replica)
+{
+    struct replica_edition edition = edition_known(replica->host);
+    bool changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
+    if (!replica->host->keys.own && replica->edition.log < REPLICA_EDITION_KEYS &&
+        !(changing && !roster_is_plain(&replica->change.target)))
+        edition.log = smaller(edition.log, REPLICA_EDITION_KEYS - 1);
+    return edition;
+}
+
 /* What every node reads, also one whose new disk is yet to be let in; 0.0 while one has not said it
  * since it was last connected. */
 static struct replica_edition
 common(const struct replica *replica)
 {
-    struct replica_edition all = edition_known(replica->host);
+    struct replica_edition all = wanted(replica);
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
         uint32_t node = roster->peers[i].node;
@@ -104,7 +116,7 @@ edition_heard(struct host *host)
 {
     for (uint32_t i = 0; i < host->group_count; i++) {
         struct replica *replica = host->groups[i];
-        if (!replica_is_leader(replica) || edition_covers(replica->edition, edition_known(host)))
+        if (!replica_is_leader(replica) || edition_covers(replica->edition, wanted(replica)))
             continue;
         replica->next_edition_ns = 0;
         if (replica->awake)

@@ -15,6 +15,7 @@
 #include "disk/explain.h"
 #include "disk/wal/wal_group.h"
 #include "obs/log.h"
+#include "replica/keys/admission.h"
 #include "replica/recovery/aside.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/peer/former.h"
@@ -97,7 +98,10 @@ host_create(const struct replica_options *options)
     host->handler = (struct replica_link_handler){.owner = host,
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
-                                                  .on_refused = members_on_refused};
+                                                  .on_refused = members_on_refused,
+                                                  .credential = admission_credential,
+                                                  .admit = admission_judge,
+                                                  .on_ticket_refused = admission_on_ticket_refused};
     skein_scope_init(&host->scope);
     skein_scope_init(&host->wal_scope);
     skein_waitq_init(&host->driver_wake);
@@ -115,6 +119,7 @@ host_create(const struct replica_options *options)
         if (options->peers[i].node != options->node)
             host->peers[host->peer_count++].node = options->peers[i].node;
     }
+    keys_init(host);
     host->options.peers = NULL;
     host->options.cluster_name = NULL;
     host->options.data_dir = host->data_dir;
@@ -405,6 +410,7 @@ host_free(struct host *host)
     for (uint32_t i = 0; i < host->peer_count; i++)
         host_peer_deinit(&host->peers[i]);
     wire_writer_deinit(&host->reply);
+    keys_deinit(host);
     mem_free(host->ahead.list);
     mem_free(host->groups);
     mem_free(host->wal_dir);

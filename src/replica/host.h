@@ -7,6 +7,7 @@
 #include "replica/wire/envelope.h"
 #include "replica/membership/genesis.h"
 #include "replica/membership/identity.h"
+#include "replica/keys/keys.h"
 #include "replica/replica.h"
 #include "replica/membership/roster.h"
 #include "replica/snapshot/throttle.h"
@@ -116,6 +117,7 @@ struct host {
     struct roster left_behind; /* former.h */
     struct roster hinted;      /* hint.h */
     uint64_t hinted_until_ns;
+    struct host_keys keys;
     uint64_t next_warning_ns;
     struct skein_addr client_addr; /* where this node's clients connect; port 0: not told */
     uint64_t next_card_ns;

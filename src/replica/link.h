@@ -9,6 +9,8 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "core/backend.h"
+#include "replica/link/link_frame.h"
+#include "skein/key.h"
 
 /*
  * The seam between replicas: delivers *authenticated peer, message*.
@@ -27,12 +29,41 @@
 /* The largest message; larger frames end the connection. */
 #define REPLICA_MESSAGE_BYTES_MAX (64u << 20)
 
+/* With its NUL. The longest member list must fit into a checkpoint's header. */
+#define REPLICA_HOST_BYTES 128
+
 struct replica_peer {
-    uint32_t node; /* 1 to 65535 */
-    struct skein_addr addr;
+    uint32_t node;                 /* 1 to 65535 */
+    struct skein_addr addr;        /* with a host name: the port, and maybe a fallback address */
+    char host[REPLICA_HOST_BYTES]; /* resolved before each connection attempt; or empty */
+    struct skein_public_key key;   /* all zero: the node talks plaintext */
+    uint64_t ticket;               /* the ticket that it joined with; 0: none */
+    bool to_promote;               /* a learner that the leader makes a voter without being asked */
+    bool key_unrecorded;           /* local: the key is from the options, not from the log */
+};
+
+static inline bool
+replica_key_is_set(const struct skein_public_key *key)
+{
+    return !skein_public_key_equal(key, &(const struct skein_public_key){{0}});
+}
+
+/* This node's keys. The signatures are behind functions, so that the simulator can bring its own.
+ */
+struct replica_keys {
+    struct skein_public_key key;
+    struct skein_public_key previous; /* during a rotation; otherwise all zero */
+    /* Plaintext is allowed with any peer until the log has recorded that peer's key. */
+    bool migrating;
+    bool over_tcp; /* this node dials with TLS over TCP instead of QUIC */
+    void (*sign)(const struct replica_keys *keys, bool with_previous, const void *data,
+                 size_t count, uint8_t out_signature[SKEIN_SIGNATURE_BYTES]);
+    bool (*verify)(const struct skein_public_key *key, const void *data, size_t count,
+                   const uint8_t signature[SKEIN_SIGNATURE_BYTES]);
 };
 
 struct replica_link;
+struct wire_writer;
 
 struct replica_link_handler {
     void *owner;
@@ -43,6 +74,16 @@ struct replica_link_handler {
     void (*on_lost)(void *owner, uint32_t node);
     /* @node was reached and answers that it does not know this node. NULL: nobody asks. */
     void (*on_refused)(void *owner, uint32_t node);
+
+    /* Only a link with keys calls the rest (replica/keys/admission.h). None may suspend. */
+    /* Append what this node shows to a peer that does not know its key. */
+    void (*credential)(void *owner, struct wire_writer *out);
+    /* The holder of @key claims to be @node, but set_peer has not named that key for that node.
+     * Before it returns LINK_WELCOME, the owner makes sure that @node is a peer. */
+    enum link_verdict (*admit)(void *owner, uint32_t node, const struct skein_public_key *key,
+                               struct bytes credential);
+    /* @node refuses this node's ticket. */
+    void (*on_ticket_refused)(void *owner, uint32_t node, enum link_verdict verdict);
 };
 
 struct replica_link_stats {
@@ -52,6 +93,7 @@ struct replica_link_stats {
         refused; /* refused: handshakes and frames that broke the protocol */
     /* Connections accepted from nodes that speak an older version of the protocol than this one. */
     uint64_t welcomed_older;
+    uint64_t verdicts[LINK_VERDICT_END]; /* answers to the hellos of other nodes */
 };
 
 struct replica_link_ops {
@@ -76,11 +118,15 @@ struct replica_link_ops {
     void (*stats)(struct replica_link *link, struct replica_link_stats *out_stats);
     /* stop - deliver nothing more, end every fiber of the link, free it. Suspends. */
     void (*stop)(struct replica_link *link);
+    /* peer_key - the key that @node has proved on the connection in use. False if that connection
+     * is plaintext or there is none. Only a link with keys needs this. */
+    bool (*peer_key)(struct replica_link *link, uint32_t node, struct skein_public_key *out_key);
 };
 
 /* Every implementation begins with this. */
 struct replica_link {
     const struct replica_link_ops *ops;
+    const struct replica_keys *keys; /* NULL: the link is plaintext only */
 };
 
 #endif

@@ -208,6 +208,41 @@ static const struct {
 #undef DROP
 };
 
+#define VERDICT_READER(NAME, VERDICT)                   \
+    static int64_t read_##NAME(const void *object)      \
+    {                                                   \
+        const struct host *host = object;               \
+        struct replica_link_stats stats = {0};          \
+        if (host->link_started)                         \
+            host->link->ops->stats(host->link, &stats); \
+        return (int64_t)stats.verdicts[VERDICT];        \
+    }
+
+VERDICT_READER(unknown_node, LINK_WRONG_NODE)
+VERDICT_READER(wrong_key, LINK_WRONG_KEY)
+VERDICT_READER(plaintext, LINK_NEEDS_KEY)
+VERDICT_READER(ticket_invalid, LINK_TICKET_INVALID)
+VERDICT_READER(ticket_expired, LINK_TICKET_EXPIRED)
+VERDICT_READER(ticket_used, LINK_TICKET_USED)
+VERDICT_READER(ticket_conflict, LINK_TICKET_CONFLICT)
+
+static const struct {
+    const char *reason;
+    struct skein_metric row;
+} denials[] = {
+#define DENIAL(NAME)                                                                              \
+    {                                                                                             \
+#NAME,                                                                                    \
+        {                                                                                         \
+            "skein_link_denied_total", "Connections of nodes that were not admitted, by reason.", \
+                SKEIN_COUNTER, .read = read_##NAME                                                \
+        }                                                                                         \
+    }
+    DENIAL(unknown_node),   DENIAL(wrong_key),   DENIAL(plaintext),       DENIAL(ticket_invalid),
+    DENIAL(ticket_expired), DENIAL(ticket_used), DENIAL(ticket_conflict),
+#undef DENIAL
+};
+
 void
 host_metrics_open(struct host *host)
 {
@@ -217,6 +252,10 @@ host_metrics_open(struct host *host)
     for (size_t i = 0; i < BASE_COUNT_OF(drops); i++) {
         struct skein_label label = {"reason", drops[i].reason};
         (void)!skein_metrics_add(metrics, host, &drops[i].row, 1, &label, 1);
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(denials); i++) {
+        struct skein_label label = {"reason", denials[i].reason};
+        (void)!skein_metrics_add(metrics, host, &denials[i].row, 1, &label, 1);
     }
 }
 

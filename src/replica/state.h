@@ -494,6 +494,9 @@ bool members_answers(const struct replica *replica, uint32_t node);
 /* members_explain_silent - too few voters of @config's @half answer for a majority; says so. */
 bool members_explain_silent(const struct replica *replica, const struct raft_config *config,
                             enum raft_member half, char out_why[512]);
+/* members_begin - on the leader, start the change to @target and @roles. Returns its id. */
+uint64_t members_begin(struct replica *replica, const struct roster *target,
+                       const uint8_t roles[REPLICA_NODES_MAX], bool force);
 /* members_turn - the next step of the change under way. */
 void members_turn(struct replica *replica, uint64_t now_ns);
 /* members_on_applicant - a disk asks to be let in. True: that is the change's business, or the node

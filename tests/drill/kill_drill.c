@@ -27,6 +27,7 @@
 
 struct drill {
     const char *skein, *history; /* history: where to leave it; NULL: nowhere */
+    const char *transport;       /* between nodes with keys; NULL: plaintext */
     const char *store, *groups;  /* of every node */
     uint32_t rounds;
     uint64_t seed;
@@ -272,6 +273,8 @@ drill_main(void *arg)
     struct load *load = &drill->load;
     prng_init(&drill->prng, drill->seed);
     int rc = procs_init(&drill->procs, drill->skein, 3);
+    if (rc == 0 && drill->transport)
+        rc = procs_use_keys(&drill->procs, drill->transport);
     if (rc < 0) {
         fprintf(stderr, "drill: no folder or ports: %s\n", strerror(-rc));
         return 1;
@@ -328,7 +331,9 @@ usage(int code)
     fprintf(
         code ? stderr : stdout,
         "usage: kill_drill --skein PROGRAM [--rounds N] [--seed N] [--serve-within-ms MS] "
-        "[--wipe] [--damage N] [--store memory|lmdb] [--groups N] [--keep] [--history FILE]\n"
+        "[--wipe] [--damage N] [--store memory|lmdb] [--groups N] [--keep] [--history FILE] "
+        "[--transport quic|tls]\n"
+        "  --transport  give the nodes keys and let them talk this; without it, plain TCP\n"
         "  --history  leave what the clients saw in FILE, for skein check-history\n"
         "  --damage  N times, damage one in a hundred blocks of a node's log and wait until its "
         "peers have repaired it\n"
@@ -343,13 +348,19 @@ usage(int code)
 int
 main(int argc, char **argv)
 {
-    static const struct option options[] = {
-        {"skein", required_argument, NULL, 's'}, {"rounds", required_argument, NULL, 'r'},
-        {"seed", required_argument, NULL, 'e'},  {"serve-within-ms", required_argument, NULL, 'w'},
-        {"wipe", no_argument, NULL, 'W'},        {"damage", required_argument, NULL, 'd'},
-        {"keep", no_argument, NULL, 'k'},        {"history", required_argument, NULL, 'H'},
-        {"store", required_argument, NULL, 'S'}, {"groups", required_argument, NULL, 'g'},
-        {"help", no_argument, NULL, 'h'},        {0}};
+    static const struct option options[] = {{"skein", required_argument, NULL, 's'},
+                                            {"rounds", required_argument, NULL, 'r'},
+                                            {"seed", required_argument, NULL, 'e'},
+                                            {"serve-within-ms", required_argument, NULL, 'w'},
+                                            {"wipe", no_argument, NULL, 'W'},
+                                            {"damage", required_argument, NULL, 'd'},
+                                            {"keep", no_argument, NULL, 'k'},
+                                            {"history", required_argument, NULL, 'H'},
+                                            {"store", required_argument, NULL, 'S'},
+                                            {"groups", required_argument, NULL, 'g'},
+                                            {"transport", required_argument, NULL, 't'},
+                                            {"help", no_argument, NULL, 'h'},
+                                            {0}};
     struct drill drill = {
         .store = "memory", .groups = "1", .rounds = 50, .seed = 1, .serve_within_ms = 2000};
     for (int c; (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
@@ -380,6 +391,9 @@ main(int argc, char **argv)
             break;
         case 'g':
             drill.groups = optarg;
+            break;
+        case 't':
+            drill.transport = optarg;
             break;
         case 'H':
             drill.history = optarg;

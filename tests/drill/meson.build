@@ -20,3 +20,11 @@ foreach name, flags : {
   test(name, kill_drill, args: ['--skein', skein_exe, '--wipe', '--serve-within-ms', '20000'] + flags,
     suite: ['program', 'long'], timeout: 300)
 endforeach
+if have_quic
+  test('kill_drill_quic', kill_drill, suite: ['program', 'long'], timeout: 300,
+    args: ['--skein', skein_exe, '--wipe', '--serve-within-ms', '20000', '--rounds', '4', '--transport', 'quic'])
+  foreach t : ['capture', 'migrate', 'names', 'refusals', 'rotate']
+    test('keys_' + t, find_program('keys_test.py'), args: [skein_exe, t],
+      suite: ['program'] + (t == 'migrate' ? [] : ['long']), timeout: 300)
+  endforeach
+endif

@@ -16,6 +16,7 @@
 
 #include "app/nodes.h"
 #include "base/wire.h"
+#include "skein/key.h"
 #include "skein/shard.h"
 
 static bool
@@ -76,10 +77,31 @@ procs_init(struct procs *procs, const char *skein, uint32_t count)
 }
 
 int
+procs_use_keys(struct procs *procs, const char *transport)
+{
+    size_t at = 0;
+    procs->transport = transport;
+    for (uint32_t n = 1; n <= procs->count; n++) {
+        struct skein_key key;
+        char path[300], text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+        snprintf(path, sizeof(path), "%s/node-%u.key", procs->folder, n);
+        int rc = skein_key_generate(&key);
+        if (rc == 0)
+            rc = skein_key_store(&key, path);
+        if (rc < 0)
+            return rc;
+        at += (size_t)snprintf(procs->peers + at, sizeof(procs->peers) - at, "%s%u=%s@127.0.0.1:%u",
+                               n > 1 ? "," : "", n, skein_public_key_format(&key.public_key, text),
+                               procs->base_port + 100 + n);
+    }
+    return 0;
+}
+
+int
 procs_start(struct procs *procs, uint32_t n)
 {
     skein_assert(procs->pid[n] == 0);
-    char node[16], listen[32], data[300], log[300];
+    char node[16], listen[32], data[300], log[300], key[300];
     snprintf(node, sizeof(node), "%u", n);
     snprintf(listen, sizeof(listen), "127.0.0.1:%u", procs->base_port + n);
     snprintf(data, sizeof(data), "%s/node-%u", procs->folder, n);
@@ -87,6 +109,10 @@ procs_start(struct procs *procs, uint32_t n)
     const char *argv[40] = {procs->skein, "serve", "--node",   node,   "--peers",   procs->peers,
                             "--data",     data,    "--listen", listen, "--cluster", "drill"};
     size_t argc = 12;
+    snprintf(key, sizeof(key), "%s/node-%u.key", procs->folder, n);
+    const char *const keyed[] = {"--key", key, "--peer-transport", procs->transport};
+    for (size_t i = 0; procs->transport && i < BASE_COUNT_OF(keyed); i++)
+        argv[argc++] = keyed[i];
     for (size_t i = 0; procs->extra[i]; i++)
         argv[argc++] = procs->extra[i];
     pid_t pid = fork();

@@ -21,6 +21,7 @@ struct procs {
     const char *skein; /* the program */
     char folder[256];
     char peers[512];
+    const char *transport; /* NULL: plaintext */
     const char *extra[16]; /* more arguments of serve, NULL at the end */
     uint32_t count;
     uint16_t base_port; /* clients: base + n; peers: base + 100 + n; n from 1 */
@@ -29,6 +30,9 @@ struct procs {
 
 /* procs_init - choose free ports and a folder. Returns 0 or -errno. */
 int procs_init(struct procs *procs, const char *skein, uint32_t count);
+/* procs_use_keys - give each node a key, and let it dial by @transport, quic or tls. Suspends.
+ * Returns 0 or a negative code. */
+int procs_use_keys(struct procs *procs, const char *transport);
 /* procs_start - start node @n; its log is appended to <folder>/node-<n>.log. Returns 0 or -errno.
  */
 int procs_start(struct procs *procs, uint32_t n);

@@ -18,6 +18,7 @@ try_payload(const uint8_t *data, size_t count)
     struct bytes payload = bytes_copy(data, count);
     struct link_hello hello;
     (void)!link_hello_decode(payload, &hello);
+    (void)!link_keyed_hello_decode(payload, &hello, &(enum link_channel){0}, &(struct bytes){0});
     (void)!envelope_check(payload);
     bytes_unref(&payload);
 }

@@ -53,7 +53,8 @@ static int
 slow_reader(void *arg)
 {
     (void)arg;
-    const struct replica_peer peers[] = {{1, sim_host_addr(1, 1)}, {2, sim_host_addr(1, 2)}};
+    const struct replica_peer peers[] = {{.node = 1, .addr = sim_host_addr(1, 1)},
+                                         {.node = 2, .addr = sim_host_addr(1, 2)}};
     const struct replica_link_handler handler = {.on_message = on_message, .on_lost = on_lost};
     const struct link_tcp_options options = {.cluster_name = "test",
                                              .node = 1,

@@ -12,6 +12,7 @@
 #include "kv/machine/machine.h"
 #include "resp/resp.h"
 #include "replica/snapshot/backup.h"
+#include "replica/keys/admission.h"
 #include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -297,6 +298,20 @@ replica_transfer(struct replica *replica, uint32_t node, char out_why[512])
     return the_fake->rc;
 }
 
+bool
+replica_has_key(const struct replica *replica)
+{
+    return false;
+}
+
+int
+replica_invite(struct replica *replica, const struct replica_invitation *invitation,
+               struct wire_writer *out_ticket, char out_why[512])
+{
+    snprintf(out_why, 512, "no keys");
+    return -SKEIN_EINVALID;
+}
+
 void
 replica_change_status(const struct replica *replica, struct replica_change_status *out_status)
 {
@@ -318,6 +333,7 @@ replica_members(const struct replica *replica, struct replica_member out_members
         .raft_id = (UINT64_C(4) << 48) + 1,
         .roles = RAFT_LEARNER,
         .addr = {.ip = {[10] = 0xff, [11] = 0xff, 127, 0, 0, 1}, .port = 7104},
+        .place = "127.0.0.1:7104",
         .match = 9,
         .state = RAFT_SNAPSHOTTING};
     return 1;

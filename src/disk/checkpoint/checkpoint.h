@@ -20,7 +20,7 @@
  * it is what is sent to a follower that is too far behind, byte for byte.
  */
 
-#define CHECKPOINT_NOTE_BYTES_MAX 1024u
+#define CHECKPOINT_NOTE_BYTES_MAX 3072u
 
 struct checkpoint_info {
     uint8_t cluster[16]; /* not the node: checkpoints travel */

@@ -12,7 +12,11 @@ static const char header_magic[8] = {'S', 'K', 'E', 'I', 'N', 'C', 'K', 'P'};
 #define HEADER_IDS_AT 64u
 #define HEADER_ROLES_AT (HEADER_IDS_AT + 8u * RAFT_MEMBERS_MAX)
 #define HEADER_NOTE_AT 512u
-#define HEADER_EDITION_AT (HEADER_NOTE_AT + CHECKPOINT_NOTE_BYTES_MAX)
+/* A longer note continues after the edition. */
+#define HEADER_NOTE_BYTES 1024u
+#define HEADER_EDITION_AT (HEADER_NOTE_AT + HEADER_NOTE_BYTES)
+#define HEADER_NOTE_REST_AT (HEADER_EDITION_AT + 4u)
+_Static_assert(CHECKPOINT_NOTE_BYTES_MAX + HEADER_NOTE_AT + 4u <= CHECKPOINT_UNIT_BYTES, "fits");
 
 uint32_t
 checkpoint_header_seed(const uint8_t unit[CHECKPOINT_UNIT_BYTES])
@@ -21,10 +25,18 @@ checkpoint_header_seed(const uint8_t unit[CHECKPOINT_UNIT_BYTES])
 }
 
 static uint32_t
+note_rest_bytes(const struct checkpoint_info *info)
+{
+    return info->note_bytes > HEADER_NOTE_BYTES ? info->note_bytes - HEADER_NOTE_BYTES : 0;
+}
+
+static uint32_t
 version_of(const struct checkpoint_info *info, bool plain)
 {
-    if (info->edition)
+    if (note_rest_bytes(info))
         return CHECKPOINT_FORMAT_VERSION;
+    if (info->edition)
+        return CHECKPOINT_FORMAT_VERSION_EDITION;
     return plain ? CHECKPOINT_FORMAT_VERSION_PLAIN : CHECKPOINT_FORMAT_VERSION_ROLES;
 }
 
@@ -51,7 +63,8 @@ checkpoint_header_encode(uint8_t unit[CHECKPOINT_UNIT_BYTES], const struct check
         unit[60] = config->auto_leave;
         wire_store(unit + 62, info->note_bytes, 2);
         memcpy(unit + HEADER_ROLES_AT, config->roles, config->count);
-        memcpy(unit + HEADER_NOTE_AT, info->note, info->note_bytes);
+        memcpy(unit + HEADER_NOTE_AT, info->note, info->note_bytes - note_rest_bytes(info));
+        memcpy(unit + HEADER_NOTE_REST_AT, info->note + HEADER_NOTE_BYTES, note_rest_bytes(info));
         wire_store(unit + HEADER_EDITION_AT, info->edition, 4);
     }
     wire_store(unit, crc32c(0, unit + 4, CHECKPOINT_UNIT_BYTES - 4), 4);
@@ -83,10 +96,12 @@ checkpoint_header_decode(const uint8_t unit[CHECKPOINT_UNIT_BYTES],
         config->roles[i] = plain ? RAFT_VOTER : unit[HEADER_ROLES_AT + i];
     }
     info.note_bytes = plain ? 0 : (uint32_t)wire_load(unit + 62, 2);
-    if (!raft_config_valid(config) || info.note_bytes > CHECKPOINT_NOTE_BYTES_MAX)
+    if (!raft_config_valid(config) || info.note_bytes > CHECKPOINT_NOTE_BYTES_MAX ||
+        (note_rest_bytes(&info) && *out_version < CHECKPOINT_FORMAT_VERSION))
         return -SKEIN_ECORRUPT;
-    memcpy(info.note, unit + HEADER_NOTE_AT, info.note_bytes);
-    if (*out_version == CHECKPOINT_FORMAT_VERSION)
+    memcpy(info.note, unit + HEADER_NOTE_AT, info.note_bytes - note_rest_bytes(&info));
+    memcpy(info.note + HEADER_NOTE_BYTES, unit + HEADER_NOTE_REST_AT, note_rest_bytes(&info));
+    if (*out_version >= CHECKPOINT_FORMAT_VERSION_EDITION)
         info.edition = (uint32_t)wire_load(unit + HEADER_EDITION_AT, 4);
     *out_info = info;
     *out_seed = checkpoint_header_seed(unit);

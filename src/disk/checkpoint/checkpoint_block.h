@@ -22,7 +22,8 @@
 #define CHECKPOINT_CONTENT_BYTES (CHECKPOINT_BLOCK_BYTES - CHECKPOINT_BLOCK_HEAD_BYTES)
 /* The newest version, which is written of a state that has an edition; the one before it; and the
  * first one, which is still written where all members are plain voters. */
-#define CHECKPOINT_FORMAT_VERSION 3u
+#define CHECKPOINT_FORMAT_VERSION 4u /* only for a note of more than 1,024 bytes */
+#define CHECKPOINT_FORMAT_VERSION_EDITION 3u
 #define CHECKPOINT_FORMAT_VERSION_ROLES 2u
 #define CHECKPOINT_FORMAT_VERSION_PLAIN 1u
 

@@ -81,6 +81,26 @@ checkpoint_try(const char *path, size_t bytes, char why[512])
     return rc;
 }
 
+/* A stored header of version 4, whose note of 1,026 bytes continues after the edition. */
+static void
+test_long_note(void **state)
+{
+    static const uint8_t
+        stored[CHECKPOINT_UNIT_BYTES] = {0x55, 0xda,      0xd9,        0x7b,         'S',      'K',
+                                         'E',  'I',       'N',         'C',          'K',      'P',
+                                         4,    [32] = 9,  [40] = 2,    [56] = 1,     [62] = 2, 4,
+                                         1,    [320] = 1, [512] = 'a', [1535] = 'b', 2,        0,
+                                         3,    0,         'c',         'd'};
+    uint8_t unit[CHECKPOINT_UNIT_BYTES];
+    struct checkpoint_info found;
+    uint32_t seed, version;
+    assert_int_equal(checkpoint_header_decode(stored, &found, &seed, &version), 0);
+    assert_true(version == 4 && found.edition == 0x30002 && found.note_bytes == 1026);
+    assert_memory_equal(found.note + 1023, "bcd", 3);
+    checkpoint_header_encode(unit, &found);
+    assert_memory_equal(unit, stored, sizeof unit);
+}
+
 /* The header of a configuration that is more than voters, and of one that is not. */
 static void
 test_header(void **state)
@@ -107,7 +127,7 @@ test_header(void **state)
     checkpoint_header_encode(newer_unit, &newer);
     struct checkpoint_info newer_found;
     assert_int_equal(checkpoint_header_decode(newer_unit, &newer_found, &seed, &version), 0);
-    assert_int_equal(version, CHECKPOINT_FORMAT_VERSION);
+    assert_int_equal(version, CHECKPOINT_FORMAT_VERSION_EDITION);
     assert_int_equal(newer_found.edition, 0x10002);
     assert_true(raft_config_equal(&found.snapshot.config, &joint.snapshot.config));
     assert_int_equal(found.note_bytes, 5);
@@ -450,6 +470,7 @@ main(void)
     cmocka_unit_test_prestate_setup_teardown(name, disk_test_begin, disk_test_end, dir)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_header),
+        cmocka_unit_test(test_long_note),
         TEST(test_refused),
         TEST(test_flips),
         TEST(test_sizes),

@@ -8,6 +8,7 @@
 #include "kv/server/local.h"
 #include "resp/resp.h"
 #include "net/addr.h"
+#include "replica/keys/admission.h"
 #include "replica/membership/member_change.h"
 #include "skein/error.h"
 
@@ -30,6 +31,8 @@ static const char *const help[] = {
     "    Let the second node take the place of the first one.",
     "SET [FORCE] <node> [<node> ...]",
     "    Make these the voters, and remove everybody else.",
+    "INVITE <seconds> [LEARNER] [<node>]",
+    "    Return a ticket with which one new node can join within that time.",
     "TRANSFER [<node>]",
     "    Hand over what this node leads, to the voter that is best up to date or to this one.",
     "LEADER",
@@ -68,30 +71,29 @@ static bool
 parse_node(const struct kv_local *local, const struct kv_arg *arg, struct replica_peer *out_peer,
            char why[256])
 {
-    char text[128], reason[128], formatted[NET_ADDR_TEXT_BYTES];
-    snprintf(text, sizeof(text), "%.*s", (int)(arg->count < 120 ? arg->count : 120),
+    char text[256], reason[256], place[REPLICA_PLACE_BYTES];
+    snprintf(text, sizeof(text), "%.*s", (int)(arg->count < 250 ? arg->count : 250),
              (const char *)arg->data);
-    char *equals = strchr(text, '=');
-    char *end = text;
-    unsigned long number = text[0] >= '1' && text[0] <= '9' ? strtoul(text, &end, 10) : 0;
-    *out_peer = (struct replica_peer){.node = (uint32_t)number};
-    if (number == 0 || number > UINT16_MAX || (*end && end != equals)) {
+    size_t number_bytes = strcspn(text, "=");
+    if (replica_peer_parse(text, number_bytes, true, out_peer, reason) < 0) {
         snprintf(why, 256, "a node is a number from 1 to 65535 or like 4=127.0.0.1:7104: \"%.40s\"",
                  text);
         return false;
     }
-    if (!equals)
-        return true;
-    if (net_addr_parse(equals + 1, &out_peer->addr, reason) < 0 || out_peer->addr.port == 0) {
-        snprintf(why, 256, "\"%.40s\" is no address with a port", equals + 1);
+    if (replica_peer_parse(text, strlen(text), true, out_peer, reason) < 0) {
+        snprintf(why, 256, "\"%.100s\" is no %saddress with a port", text + number_bytes + 1,
+                 strchr(text, '@') ? "public key of 64 hexadecimal digits, then @ and an " : "");
         return false;
     }
-    if (net_addr_is_loopback(&out_peer->addr) || local->face->options.allow_plaintext)
+    bool local_only = !out_peer->host[0] && net_addr_is_loopback(&out_peer->addr);
+    if (out_peer->addr.port == 0 || local_only || local->face->options.allow_plaintext ||
+        replica_has_key(local->face->options.replica))
         return true;
-    snprintf(why, 256,
-             "%s is not loopback, and nothing is encrypted or authenticated; on a network that you "
-             "trust start the nodes with --allow-plaintext",
-             net_addr_format(&out_peer->addr, formatted));
+    snprintf(
+        why, 256,
+        "%.100s is not loopback, and nothing is encrypted or authenticated; on a network that you "
+        "trust start the nodes with --allow-plaintext",
+        replica_place_format(out_peer, place));
     return false;
 }
 
@@ -146,6 +148,32 @@ skein_transfer(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_simple(local->out, "STARTED");
 }
 
+static void
+skein_invite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct replica_invitation invitation = {.learner =
+                                                argc > 1 && kv_local_is(&argv[1], "learner")};
+    struct wire_writer ticket = {0};
+    uint32_t node_at = 1u + invitation.learner;
+    char why[512] = "INVITE takes <seconds> [LEARNER] [<node>]";
+    int64_t seconds = 0;
+    int rc = -SKEIN_EINVALID;
+    if (argc >= 1 && argc <= node_at + 1 &&
+        kv_resp_integer(argv[0].data, argv[0].count, &seconds) &&
+        (argc == node_at || parse_node(local, &argv[node_at], &invitation.invited, why))) {
+        invitation.valid_s = (uint64_t)seconds;
+        rc = replica_invite(local->face->options.replica, &invitation, &ticket, why);
+    }
+    if (rc < 0) {
+        reply_failure(local, rc, why);
+        return;
+    }
+    char text[TICKET_TEXT_BYTES];
+    ticket_format(bytes_borrow(ticket.data, ticket.count), text);
+    kv_reply_bulk(local->out, text, strlen(text));
+    wire_writer_deinit(&ticket);
+}
+
 static const char *
 role_name(uint8_t roles)
 {
@@ -191,7 +219,7 @@ skein_members(struct kv_local *local)
     struct replica_member members[RAFT_MEMBERS_MAX];
     struct replica_status status;
     struct wire_writer text = {0};
-    char addr[NET_ADDR_TEXT_BYTES];
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     replica_status(replica, &status);
     replica_change_status(replica, &change);
     uint32_t count = replica_members(replica, members);
@@ -204,11 +232,13 @@ skein_members(struct kv_local *local)
     kv_local_printf(&text, "change_note:%.255s\r\n", change.note);
     for (uint32_t i = 0; i < count; i++) {
         const struct replica_member *m = &members[i];
+        bool keyed = replica_key_is_set(&m->key);
         kv_local_printf(
             &text,
-            "member:%u %s %s %016" PRIx64 " leads=%u answers=%d match=%" PRIu64 " state=%s\r\n",
-            m->node, role_name(m->roles), net_addr_format(&m->addr, addr), m->raft_id,
-            led_by(local->face, m->node), m->answers, m->match, kv_local_progress_name(m->state));
+            "member:%u %s %s %016" PRIx64 " leads=%u answers=%d match=%" PRIu64 " state=%s%s%s\r\n",
+            m->node, role_name(m->roles), m->place, m->raft_id, led_by(local->face, m->node),
+            m->answers, m->match, kv_local_progress_name(m->state), keyed ? " key=" : "",
+            keyed ? skein_public_key_format(&m->key, key) : "");
     }
     kv_reply_bulk(local->out, text.data, text.count);
     wire_writer_deinit(&text);
@@ -287,6 +317,8 @@ kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         }
     if (kv_local_is(&argv[1], "read"))
         skein_read(local, argv + 2, argc - 2);
+    else if (kv_local_is(&argv[1], "invite"))
+        skein_invite(local, argv + 2, argc - 2);
     else if (kv_local_is(&argv[1], "transfer"))
         skein_transfer(local, argv + 2, argc - 2);
     else if (kv_local_is(&argv[1], "slot") && argc > 2)

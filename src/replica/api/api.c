@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
+#include "replica/keys/join.h"
 #include "replica/link/link_tcp.h"
 #include "replica/membership/peers.h"
 #include "replica/recovery/quorum_rescue.h"
@@ -202,21 +203,34 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
     else if (options->segment_bytes % 4096 != 0 || options->segment_bytes > 1024 * MIB ||
              (options->segment_bytes && options->segment_bytes < 64 << 10))
         what = "a segment has 64 KiB to 1 GiB, in whole 4 KiB";
+    else if (!options->key && (options->previous_key || options->peer_transport ||
+                               options->migrate_to_keys || options->ticket))
+        what = "previous_key, peer_transport, migrate_to_keys and ticket need a key";
+    else if ((unsigned)options->peer_transport > SKEIN_PEER_TLS)
+        what = "there is no such peer_transport";
     if (!what)
-        return 0;
+        return options->ticket
+                   ? 0
+                   : replica_peers_check_keys(peers, options->node, options->key != NULL,
+                                              options->migrate_to_keys, out_why);
     snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", what);
     return -SKEIN_EINVALID;
 }
 
 static int
 open_inner(struct skein_replica *replica, const struct skein_replica_options *options,
-           const struct replica_peers *peers, char out_why[SKEIN_REPLICA_WHY_BYTES])
+           const struct replica_peers *peers, struct bytes ticket,
+           char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct link_tcp_options link = {.cluster_name = options->cluster_name,
                                     .node = options->node,
                                     .peers = peers->list,
                                     .peer_count = peers->count,
-                                    .queue_bytes_max = 64 * MIB};
+                                    .queue_bytes_max = 64 * MIB,
+                                    .key = options->key,
+                                    .previous_key = options->previous_key,
+                                    .migrating = options->migrate_to_keys,
+                                    .over_tcp = options->peer_transport == SKEIN_PEER_TLS};
     struct replica_options inner = {
         .cluster_name = options->cluster_name,
         .node = options->node,
@@ -231,6 +245,7 @@ open_inner(struct skein_replica *replica, const struct skein_replica_options *op
         .election_ticks = options->election_ticks ? options->election_ticks : 10,
         .election_rank = options->election_rank,
         .join = options->join,
+        .ticket = ticket,
         .segment_bytes = or_default(options->segment_bytes, 64 * MIB),
         .scrub_period_ns = UINT64_C(86400000000000), /* a day */
         .checkpoint_log_bytes = or_default(options->checkpoint_log_bytes, 64 * MIB),
@@ -268,18 +283,12 @@ with_groups(struct skein_replica *replica)
     return replica;
 }
 
-int
-skein_replica_open(struct skein_replica **out_replica, const struct skein_replica_options *options,
-                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+static int
+open_checked(struct skein_replica **out_replica, const struct skein_replica_options *options,
+             const struct replica_peers *peers, struct bytes ticket,
+             char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    struct replica_peers peers = {.count = 0};
-    char reason[256] = "";
-    int rc = replica_peers_parse(options->peers ? options->peers : "", &peers, reason);
-    if (rc < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the peers are not %s", reason);
-        return rc;
-    }
-    rc = check(options, &peers, out_why);
+    int rc = check(options, peers, out_why);
     if (rc < 0)
         return rc;
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
@@ -288,12 +297,52 @@ skein_replica_open(struct skein_replica **out_replica, const struct skein_replic
     replica->inner_ops.name = options->machine->name;
     replica->inner_ops.edition = options->machine->edition;
     replica->config = options->machine_config;
-    rc = open_inner(replica, options, &peers, out_why);
+    rc = open_inner(replica, options, peers, ticket, out_why);
     if (rc < 0)
         mem_free(replica);
     else
         *out_replica = with_groups(replica);
     return rc;
+}
+
+static int
+open_invited(struct skein_replica **out_replica, const struct skein_replica_options *given,
+             struct replica_peers *peers, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct skein_replica_options options = *given;
+    struct ticket *ticket = mem_alloc(sizeof *ticket);
+    struct bytes data = {0};
+    int rc = -SKEIN_EINVALID;
+    if (ticket_parse(given->ticket, strlen(given->ticket), ticket, &data, out_why) == 0)
+        rc = join_peers(ticket, peers, out_why);
+    if (rc == 0) {
+        options.cluster_name = ticket->name;
+        options.node = ticket->invited.node;
+        options.group_count = ticket->group_count;
+        options.join = true;
+        if (options.peer_transport == SKEIN_PEER_DEFAULT && ticket->over_tcp)
+            options.peer_transport = SKEIN_PEER_TLS;
+        rc = open_checked(out_replica, &options, peers, data, out_why);
+    }
+    bytes_unref(&data);
+    mem_free(ticket);
+    return rc;
+}
+
+int
+skein_replica_open(struct skein_replica **out_replica, const struct skein_replica_options *options,
+                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct replica_peers peers = {.count = 0};
+    char reason[256] = "";
+    if (options->ticket)
+        return open_invited(out_replica, options, &peers, out_why);
+    int rc = replica_peers_parse(options->peers ? options->peers : "", &peers, reason);
+    if (rc < 0) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the peers are not %s", reason);
+        return rc;
+    }
+    return open_checked(out_replica, options, &peers, (struct bytes){0}, out_why);
 }
 
 struct replica *

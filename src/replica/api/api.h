@@ -46,6 +46,8 @@ enum api_function {
     API_BACKUP,
     API_MEMBERS_CHANGE,
     API_MEMBERS_TRANSFER,
+    API_MEMBERS_INVITE,
+    API_MEMBERS_KEY,
     /* From here on they cannot report that the call failed. */
     API_STATUS,
     API_EDITION,

@@ -7,6 +7,7 @@
 
 #include "net/addr.h"
 #include "replica/api/api.h"
+#include "replica/keys/admission.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/peers.h"
 
@@ -17,6 +18,7 @@ _Static_assert((int)SKEIN_MEMBERS_ADD == (int)REPLICA_ADD &&
                "the kinds have the same numbers");
 _Static_assert((int)SKEIN_MEMBERS_FAILED == (int)REPLICA_CHANGE_FAILED, "so have the states");
 _Static_assert(NET_ADDR_TEXT_BYTES <= sizeof((struct skein_member *)0)->addr, "addresses");
+_Static_assert(TICKET_TEXT_BYTES <= SKEIN_TICKET_TEXT_BYTES, "tickets");
 
 int
 skein_members_change(struct skein_replica *replica, enum skein_members_kind kind, const char *nodes,
@@ -81,7 +83,7 @@ skein_members_list(struct skein_replica *replica,
                                                .votes = from->roles & (RAFT_VOTER | RAFT_OUTGOING),
                                                .answers = from->answers,
                                                .match_index = from->match};
-        net_addr_format(&from->addr, out_members[i].addr);
+        snprintf(out_members[i].addr, sizeof out_members[i].addr, "%.63s", from->place);
     }
     return count;
 }
@@ -96,4 +98,47 @@ skein_members_transfer(struct skein_replica *replica, uint32_t node,
                                                   .number = node,
                                                   .out_why = out_why});
     return replica_transfer(api_replica(replica), node, out_why);
+}
+
+int
+skein_members_invite(struct skein_replica *replica, const char *node, bool learner,
+                     uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
+                     char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_MEMBERS_INVITE,
+                                                  .replica = replica,
+                                                  .data = node,
+                                                  .force = learner,
+                                                  .number = valid_s,
+                                                  .out = out_ticket,
+                                                  .out_why = out_why});
+    struct replica_invitation invitation = {.learner = learner, .valid_s = valid_s};
+    char reason[256];
+    if (node && replica_peer_parse(node, strlen(node), true, &invitation.invited, reason) < 0) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the node is not from %s", reason);
+        return -SKEIN_EINVALID;
+    }
+    struct wire_writer ticket = {0};
+    int rc = replica_invite(api_replica(replica), &invitation, &ticket, out_why);
+    if (rc == 0)
+        ticket_format(bytes_borrow(ticket.data, ticket.count), out_ticket);
+    wire_writer_deinit(&ticket);
+    return rc;
+}
+
+int
+skein_members_key(struct skein_replica *replica, uint32_t node, struct skein_public_key *out_key)
+{
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){
+            .function = API_MEMBERS_KEY, .replica = replica, .number = node, .out = out_key});
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(replica_group(api_replica(replica), 0), members);
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node == node && replica_key_is_set(&members[i].key)) {
+            *out_key = members[i].key;
+            return 0;
+        }
+    return -SKEIN_ENOTFOUND;
 }

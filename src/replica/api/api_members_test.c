@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: whoever has nothing but include/skein can change the members of a cluster that serves, and
  * is told what is wrong. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -272,11 +273,82 @@ lost_majority(struct test_cluster *cluster)
 }
 CASE(lost_majority, 3)
 
+static void
+open_keyed(struct test_cluster *cluster, uint32_t node, struct skein_replica_options options)
+{
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    options.data_dir = cluster->nodes[node - 1].dir;
+    options.machine = &count_ops;
+    options.tick_ns = SECOND_NS / 50;
+    int rc = skein_replica_open(&nodes[node], &options, why);
+    skein_assert(rc == 0);
+}
+
+static void
+stop_node(uint32_t node)
+{
+    skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
+    nodes[node] = NULL;
+}
+
+static void
+await_voter(uint32_t node, const struct skein_key *key)
+{
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    struct skein_public_key listed;
+    uint64_t until = skein_deadline_in(60 * SECOND_NS);
+    while (skein_members_list(leader(), members) < node || !members[node - 1].votes ||
+           skein_members_key(leader(), node, &listed) < 0 ||
+           !skein_public_key_equal(&listed, &key->public_key)) {
+        skein_assert(skein_now_ns() < until);
+        (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
+    }
+}
+
+/* One node founds a cluster, a second joins with a ticket over TLS, and the first rotates. */
+static void
+keys_by_the_api(struct test_cluster *cluster)
+{
+    struct skein_key keys[3];
+    char peers[64], second[64], why[SKEIN_REPLICA_WHY_BYTES], ticket[SKEIN_TICKET_TEXT_BYTES];
+    for (size_t i = 0; i < 3; i++)
+        if (skein_key_generate(&keys[i]) == -EOPNOTSUPP)
+            return;
+    written = 0;
+    snprintf(peers, sizeof peers, "1=127.0.0.1:%u", port_of(cluster, 1));
+    snprintf(second, sizeof second, "2=127.0.0.1:%u", port_of(cluster, 2));
+    struct skein_replica_options first = {
+        .cluster_name = "keys", .node = 1, .peers = peers, .group_count = 2, .key = &keys[0]};
+    open_keyed(cluster, 1, first);
+    write_one();
+    uint64_t id;
+    int rc = skein_members_change(leader(), SKEIN_MEMBERS_ADD, "2=192.0.2.1:1", false, &id, why);
+    skein_assert(rc == -SKEIN_EINVALID && strstr(why, "needs a key"));
+    rc = skein_members_invite(leader(), "1", false, 60, ticket, why);
+    skein_assert(rc == -SKEIN_EINVALID);
+    rc = skein_members_invite(leader(), second, false, 600, ticket, why);
+    skein_assert(rc == 0);
+    open_keyed(cluster, 2,
+               (struct skein_replica_options){
+                   .ticket = ticket, .key = &keys[1], .peer_transport = SKEIN_PEER_TLS});
+    await_voter(2, &keys[1]);
+    stop_node(1);
+    first.previous_key = &keys[0];
+    first.key = &keys[2];
+    open_keyed(cluster, 1, first);
+    await_voter(1, &keys[2]);
+    write_one();
+    stop_node(1);
+    stop_node(2);
+}
+CASE(keys_by_the_api, 2)
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_members_by_the_api),
-                                       cmocka_unit_test(test_lost_majority)};
+                                       cmocka_unit_test(test_lost_majority),
+                                       cmocka_unit_test(test_keys_by_the_api)};
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

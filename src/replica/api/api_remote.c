@@ -38,6 +38,10 @@ dispatch(const struct api_call *c)
         return skein_members_change(r, c->kind, c->data, c->force, c->out, c->out_why);
     case API_MEMBERS_TRANSFER:
         return skein_members_transfer(r, (uint32_t)c->number, c->out_why);
+    case API_MEMBERS_INVITE:
+        return skein_members_invite(r, c->data, c->force, c->number, c->out, c->out_why);
+    case API_MEMBERS_KEY:
+        return skein_members_key(r, (uint32_t)c->number, c->out);
     case API_STATUS:
         skein_replica_status(r, c->out);
         return 0;
@@ -104,7 +108,7 @@ static int64_t
 call_once(struct api_call *call, unsigned shard)
 {
     enum api_function function = call->function;
-    bool has_deadline = function != API_MEMBERS_CHANGE && function != API_MEMBERS_TRANSFER;
+    bool has_deadline = function < API_MEMBERS_CHANGE;
     bool reads = function == API_READ || function == API_READ_AT;
     call->deadline_ns = has_deadline ? skein_deadline_nearest(call->deadline_ns) : SKEIN_NEVER;
     uint64_t wait_ns =

@@ -31,7 +31,7 @@ make_room(struct link_frame_parser *parser, size_t want)
     if (parser->buf && parser->count < capacity)
         return 0;
     size_t next = capacity ? capacity * 2 : GROW_FROM_BYTES;
-    struct bytes_buf *buf = bytes_try_new(min_size(next, want));
+    struct bytes_buf *buf = bytes_try_new(parser->trusted ? want : min_size(next, want));
     if (!buf)
         return -SKEIN_ENOMEM;
     if (parser->buf) {
@@ -146,6 +146,31 @@ link_hello_decode(struct bytes payload, struct link_hello *out_hello)
     return 0;
 }
 
+void
+link_keyed_hello_encode(struct wire_writer *out, const struct link_hello *hello,
+                        enum link_channel channel)
+{
+    wire_put_u8(out, (uint8_t)channel);
+    wire_put_u8(out, 0);
+    size_t begin = out->count;
+    link_hello_encode(out, hello);
+    out->data[begin - 1] = (uint8_t)(out->count - begin);
+}
+
+int
+link_keyed_hello_decode(struct bytes payload, struct link_hello *out_hello,
+                        enum link_channel *out_channel, struct bytes *out_credential)
+{
+    struct wire_reader in = wire_reader_of(payload.data, payload.count);
+    uint8_t channel = wire_get_u8(&in), count = wire_get_u8(&in);
+    const uint8_t *hello = wire_get_raw(&in, count);
+    if (in.failed || channel == LINK_PLAIN || channel >= LINK_CHANNEL_END)
+        return -SKEIN_EPROTO;
+    *out_channel = (enum link_channel)channel;
+    *out_credential = bytes_borrow(in.at, wire_left(&in));
+    return link_hello_decode(bytes_borrow(hello, count), out_hello);
+}
+
 size_t
 link_answer_encode(uint8_t out[LINK_ANSWER_BYTES_MAX], const struct link_answer *answer)
 {
@@ -189,6 +214,22 @@ link_verdict_text(enum link_verdict verdict)
     case LINK_WRONG_NODE:
         return "one of the two does not know the other: it was removed from the cluster, or is not "
                "in it yet (skein cluster members), or --node or --peers is wrong";
+    case LINK_WRONG_KEY:
+        return "the member list has another key for that node: start it with the listed key "
+               "(skein cluster members), or name that key as --previous-key";
+    case LINK_NEEDS_KEY:
+        return "plaintext is not accepted from that node: start it with its --key, and with the "
+               "keys of the others in --peers";
+    case LINK_NOT_YET:
+        return "the ticket waits for the leader";
+    case LINK_TICKET_INVALID:
+        return "the ticket is not for this cluster, or not signed by a current member";
+    case LINK_TICKET_EXPIRED:
+        return "the ticket has expired";
+    case LINK_TICKET_USED:
+        return "the ticket has been used, or is older than that of a removed member";
+    case LINK_TICKET_CONFLICT:
+        return "the ticket's node number or the node's address is taken, or the cluster is full";
     case LINK_VERDICT_END:
         break;
     }

@@ -22,6 +22,7 @@
 /* Zeroed with a limit set is a parser at the start of a stream. */
 struct link_frame_parser {
     uint32_t limit_bytes;
+    bool trusted; /* the sender is authenticated: allocate once, and never copy to grow */
     uint8_t header[LINK_FRAME_HEADER_BYTES];
     uint32_t header_count;
     struct bytes_buf *buf;
@@ -79,6 +80,30 @@ void link_hello_encode(struct wire_writer *out, const struct link_hello *hello);
  * LINK_VERSION_MIN. */
 int link_hello_decode(struct bytes payload, struct link_hello *out_hello) SKEIN_MUST_CHECK;
 
+/*
+ * The connections of a pair of nodes. Plaintext has one for everything. With keys, each kind of
+ * traffic has a stream of its own, so that no kind waits behind another.
+ */
+enum link_channel {
+    LINK_PLAIN,
+    LINK_CONTROL, /* votes, heartbeats, acknowledgements and other short messages */
+    LINK_APPENDS,
+    LINK_SNAPSHOTS,
+    LINK_FORWARDS,
+    LINK_CHANNEL_END
+};
+
+/* The first frame on an authenticated stream.
+ * u8 channel | u8 bytes | the hello above | a credential, possibly empty, up to the end */
+#define LINK_KEYED_HELLO_BYTES_MAX 4096u
+/* link_keyed_hello_encode - everything but the credential, which the caller appends. */
+void link_keyed_hello_encode(struct wire_writer *out, const struct link_hello *hello,
+                             enum link_channel channel);
+/* link_keyed_hello_decode - @out_credential is borrowed from @payload. As link_hello_decode. */
+int link_keyed_hello_decode(struct bytes payload, struct link_hello *out_hello,
+                            enum link_channel *out_channel,
+                            struct bytes *out_credential) SKEIN_MUST_CHECK;
+
 /* The answer. u8 verdict | to a hello of version 4 or later: u16 lowest | u16 highest version: of a
  * welcome both are the one that is used, else what the answering side speaks */
 #define LINK_ANSWER_BYTES_MAX 5u
@@ -87,6 +112,14 @@ enum link_verdict {
     LINK_WRONG_VERSION,
     LINK_WRONG_CLUSTER,
     LINK_WRONG_NODE,
+    /* Only nodes with keys give the following answers. */
+    LINK_WRONG_KEY,
+    LINK_NEEDS_KEY,
+    LINK_NOT_YET, /* to a ticket: only the leader redeems it, one at a time */
+    LINK_TICKET_INVALID,
+    LINK_TICKET_EXPIRED,
+    LINK_TICKET_USED,
+    LINK_TICKET_CONFLICT,
     LINK_VERDICT_END
 };
 const char *link_verdict_text(enum link_verdict verdict);

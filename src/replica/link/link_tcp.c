@@ -4,7 +4,10 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "net/addr.h"
 #include "net/listen.h"
+#include "replica/membership/roster.h"
+#include "replica/wire/envelope.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/error.h"
@@ -17,28 +20,35 @@ of_link(struct replica_link *link)
 }
 
 struct link_tcp_outbound *
-link_tcp_find(struct link_tcp *tcp, uint32_t node)
+link_tcp_find(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 {
     list_for_each (link, &tcp->outbounds) {
         struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (out->node == node && !out->gone)
+        if (out->peer.node == node && out->channel == channel && !out->gone)
             return out;
     }
     return NULL;
+}
+
+enum skein_stack_class
+link_tcp_stack(const struct link_tcp *tcp)
+{
+    return tcp->secure ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL;
 }
 
 static int
 start_dialler(struct link_tcp_outbound *out)
 {
     int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &out->scope, "link-dial", link_tcp_dial, out,
-                            SKEIN_STACK_SMALL);
+                            link_tcp_stack(out->tcp));
     if (rc < 0)
         return rc;
     out->live_count++;
     struct link_tcp_lane *lanes[] = {&out->main, &out->ahead};
-    for (size_t i = 0; i < BASE_COUNT_OF(lanes) && rc == 0; i++) {
+    size_t lane_count = out->channel == LINK_PLAIN ? 2 : 1;
+    for (size_t i = 0; i < lane_count && rc == 0; i++) {
         rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &out->scope, "link-write", link_tcp_write,
-                            lanes[i], SKEIN_STACK_SMALL);
+                            lanes[i], link_tcp_stack(out->tcp));
         out->live_count += rc == 0;
     }
     if (rc < 0)
@@ -63,12 +73,17 @@ tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
     struct link_tcp *tcp = of_link(link);
     skein_assert(!tcp->started);
     tcp->handler = handler;
-    int rc = net_listen(&tcp->listen_addr, 64);
+    struct skein_dns_addresses own;
+    int rc = link_tcp_resolve(tcp, &tcp->self, &own, skein_deadline_in(LINK_TCP_HELLO_NS));
+    if (rc == 0)
+        rc = net_listen(&own.list[0], 64);
     if (rc < 0)
         return rc;
     skein_acceptor_init(&tcp->acceptor, rc, UINT32_MAX);
+    const struct link_secure_handler secure = {tcp, link_tcp_on_stream, link_tcp_knows_key};
+    rc = tcp->secure ? link_secure_start(tcp->secure, &own.list[0], &secure) : 0;
     tcp->started = true;
-    return start_fibers(tcp);
+    return rc < 0 ? rc : start_fibers(tcp);
 }
 
 static int
@@ -95,10 +110,43 @@ put(struct link_tcp_lane *lane, struct bytes message)
     return 0;
 }
 
+static enum link_channel
+channel_of(struct bytes message)
+{
+    switch (message.data[0]) {
+    case ENVELOPE_RAFT:
+        return LINK_APPENDS; /* everything else of Raft is sent ahead */
+    case ENVELOPE_SNAP_CHUNK:
+        return LINK_SNAPSHOTS;
+    case ENVELOPE_FORWARD:
+    case ENVELOPE_FORWARD_REPLY:
+        return LINK_FORWARDS;
+    default:
+        return LINK_CONTROL;
+    }
+}
+
+/* The first that is up of @channel, the control channel and plaintext; if none is, any of them. */
+static struct link_tcp_outbound *
+choose(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
+{
+    const enum link_channel order[] = {channel, LINK_CONTROL, LINK_PLAIN};
+    struct link_tcp_outbound *down = NULL;
+    if (!tcp->secure)
+        return link_tcp_find(tcp, node, LINK_PLAIN);
+    for (size_t i = 0; i < BASE_COUNT_OF(order); i++) {
+        struct link_tcp_outbound *out = link_tcp_find(tcp, node, order[i]);
+        if (out && link_tcp_carrier(out))
+            return out;
+        down = out ? out : down;
+    }
+    return down;
+}
+
 static int
 tcp_send(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    struct link_tcp_outbound *out = link_tcp_find(of_link(link), node);
+    struct link_tcp_outbound *out = choose(of_link(link), node, channel_of(message));
     return out ? put(&out->main, message) : -SKEIN_ENOTFOUND;
 }
 
@@ -107,18 +155,32 @@ tcp_send(struct replica_link *link, uint32_t node, struct bytes message)
 static int
 tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    struct link_tcp_outbound *out = link_tcp_find(of_link(link), node);
+    struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
     if (!out)
         return -SKEIN_ENOTFOUND;
-    bool busy = out->main.bytes > LINK_TCP_UNSENT_BYTES && link_tcp_standby(out);
+    bool busy = out->channel == LINK_PLAIN && out->main.bytes > LINK_TCP_UNSENT_BYTES &&
+                link_tcp_standby(out);
     return put(busy ? &out->ahead : &out->main, message);
 }
 
 static bool
 tcp_connected(struct replica_link *link, uint32_t node)
 {
-    struct link_tcp_outbound *out = link_tcp_find(of_link(link), node);
+    struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
     return out && link_tcp_carrier(out);
+}
+
+static bool
+tcp_peer_key(struct replica_link *link, uint32_t node, struct skein_public_key *out_key)
+{
+    for (enum link_channel channel = LINK_CONTROL; channel < LINK_CHANNEL_END; channel++) {
+        const struct link_tcp_outbound *out = link_tcp_find(of_link(link), node, channel);
+        const struct link_tcp_conn *conn = out ? link_tcp_carrier(out) : NULL;
+        if (!conn)
+            return false;
+        *out_key = conn->key;
+    }
+    return true;
 }
 
 static void
@@ -157,12 +219,13 @@ link_tcp_reap_outbounds(struct link_tcp *tcp)
 }
 
 static struct link_tcp_outbound *
-add_outbound(struct link_tcp *tcp, const struct replica_peer *peer)
+add_outbound(struct link_tcp *tcp, const struct replica_peer *peer, enum link_channel channel)
 {
     struct link_tcp_outbound *out = mem_zalloc(sizeof *out);
     out->tcp = tcp;
-    out->node = peer->node;
-    out->addr = peer->addr;
+    out->peer = *peer;
+    out->channel = channel;
+    skein_waitq_init(&out->control_up);
     skein_scope_init(&out->scope);
     out->main.out = out->ahead.out = out;
     skein_waitq_init(&out->main.wake);
@@ -173,34 +236,82 @@ add_outbound(struct link_tcp *tcp, const struct replica_peer *peer)
 }
 
 static void
-tcp_drop_peer(struct replica_link *link, uint32_t node)
+drop_outbound(struct link_tcp_outbound *out)
 {
-    struct link_tcp *tcp = of_link(link);
-    struct link_tcp_outbound *out = link_tcp_find(tcp, node);
-    if (!out)
-        return;
     out->gone = true;
     out->accepted = NULL;
     skein_scope_cancel(&out->scope);
-    link_tcp_cancel_inbound(tcp, node, NULL);
-    link_tcp_reap_outbounds(tcp);
+    link_tcp_cancel_inbound(out, NULL);
+    link_tcp_reap_outbounds(out->tcp);
+}
+
+static void
+tcp_drop_peer(struct replica_link *link, uint32_t node)
+{
+    for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END; channel++) {
+        struct link_tcp_outbound *out = link_tcp_find(of_link(link), node, channel);
+        if (out)
+            drop_outbound(out);
+    }
+}
+
+static bool
+is_allowed(const struct link_tcp *tcp, const struct replica_peer *peer, enum link_channel channel)
+{
+    const struct replica_keys *keys = tcp->base.keys;
+    bool has_key = replica_key_is_set(&peer->key);
+    if (channel != LINK_PLAIN)
+        return keys && has_key;
+    if (!keys)
+        return true;
+    if (has_key)
+        return keys->migrating && peer->key_unrecorded;
+    return keys->migrating ||
+           (net_addr_is_loopback(&peer->addr) && net_addr_is_loopback(&tcp->self.addr));
+}
+
+/* A connection that was admitted by an endorsement of the new key goes on. */
+static void
+change_key(struct link_tcp_outbound *out, const struct skein_public_key *key)
+{
+    struct link_tcp_conn *conns[] = {out->dialled, out->accepted};
+    if (out->channel == LINK_PLAIN || skein_public_key_equal(&out->peer.key, key))
+        return;
+    for (size_t i = 0; i < BASE_COUNT_OF(conns); i++)
+        if (conns[i] && !skein_public_key_equal(&conns[i]->key, key))
+            skein_scope_cancel(conns[i]->scope);
+}
+
+static int
+set_channel(struct link_tcp *tcp, const struct replica_peer *peer, enum link_channel channel)
+{
+    struct link_tcp_outbound *out = link_tcp_find(tcp, peer->node, channel);
+    bool allowed = is_allowed(tcp, peer, channel);
+    if (out && allowed && roster_same_place(&out->peer, peer)) {
+        change_key(out, &peer->key);
+        out->peer = *peer;
+        return 0;
+    }
+    if (out)
+        drop_outbound(out);
+    if (!allowed)
+        return 0;
+    out = add_outbound(tcp, peer, channel);
+    int rc = tcp->started ? start_dialler(out) : 0;
+    out->gone = rc < 0;
+    return rc;
 }
 
 static int
 tcp_set_peer(struct replica_link *link, const struct replica_peer *peer)
 {
     struct link_tcp *tcp = of_link(link);
-    struct link_tcp_outbound *out = link_tcp_find(tcp, peer->node);
-    bool same = out && memcmp(out->addr.ip, peer->addr.ip, sizeof out->addr.ip) == 0 &&
-                out->addr.port == peer->addr.port;
-    if (same || peer->node == tcp->node)
+    int rc = 0;
+    if (peer->node == tcp->node)
         return 0;
-    if (out)
-        tcp_drop_peer(link, peer->node);
-    out = add_outbound(tcp, peer);
-    int rc = tcp->started ? start_dialler(out) : 0;
-    out->gone = rc < 0;
-    return rc;
+    for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END && rc == 0; channel++)
+        rc = set_channel(tcp, peer, channel);
+    return rc == 0 && !choose(tcp, peer->node, LINK_CONTROL) ? -SKEIN_EIDENTITY : rc;
 }
 
 static void
@@ -209,6 +320,7 @@ tcp_stop(struct replica_link *link)
     struct link_tcp *tcp = of_link(link);
     skein_shield(true);
     skein_scope_cancel(&tcp->scope);
+    link_secure_stop_accepting(tcp->secure);
     list_for_each (out, &tcp->outbounds)
         skein_scope_cancel(&LIST_ENTRY(out, struct link_tcp_outbound, link)->scope);
     skein_scope_join(&tcp->scope);
@@ -217,6 +329,8 @@ tcp_stop(struct replica_link *link)
         free_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
     if (tcp->started)
         skein_close(tcp->acceptor.listener);
+    link_secure_close(tcp->secure);
+    skein_dns_close(tcp->dns);
     skein_shield(false);
     mem_free(tcp->cluster_name);
     mem_free(tcp);
@@ -230,7 +344,8 @@ static const struct replica_link_ops tcp_ops = {.name = "tcp",
                                                 .set_peer = tcp_set_peer,
                                                 .drop_peer = tcp_drop_peer,
                                                 .stats = tcp_stats,
-                                                .stop = tcp_stop};
+                                                .stop = tcp_stop,
+                                                .peer_key = tcp_peer_key};
 
 int
 link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *options)
@@ -254,13 +369,19 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     tcp->cluster_name = mem_strdup(options->cluster_name);
     tcp->node = options->node;
     tcp->queue_bytes_max = options->queue_bytes_max;
-    tcp->listen_addr = self->addr;
+    tcp->self = options->listen ? (struct replica_peer){.addr = *options->listen} : *self;
+    if (options->key) {
+        tcp->secure = link_secure_open(options);
+        tcp->base.keys = link_secure_keys(tcp->secure);
+    }
     skein_scope_init(&tcp->scope);
     list_init(&tcp->inbounds);
     list_init(&tcp->outbounds);
-    for (uint32_t i = 0; i < options->peer_count; i++)
-        if (&options->peers[i] != self)
-            (void)add_outbound(tcp, &options->peers[i]);
+    for (uint32_t i = 0; i < options->peer_count; i++) {
+        struct replica_peer peer = options->peers[i];
+        peer.key_unrecorded = true;
+        (void)tcp_set_peer(&tcp->base, &peer); /* reported when the replica sets it again */
+    }
     *out_link = &tcp->base;
     return 0;
 }

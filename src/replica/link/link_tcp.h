@@ -6,7 +6,7 @@
 #include "replica/link/link_frame.h"
 
 /*
- * The link over plain TCP.
+ * The link over byte streams: plain TCP, and with a key QUIC or TLS over TCP.
  *
  *   node 1                                   node 2
  *   dialler of 2 <--- connection ----> accepted      carries, both ways
@@ -22,8 +22,13 @@
  * else can connect. Two nodes of different builds use the newest version of the protocol that both
  * speak, or refuse each other and say why.
  *
- * Limits: queue_bytes_max a peer; 64 connections that are accepted at a time, of which the oldest
- * that has not said who it is gives way to a new one; a hello in 5 s; a frame of
+ * A node with a key accepts QUIC and TLS on the UDP and TCP port of its address, and dials with one
+ * of them. Each pair then has one such pair of streams for each enum link_channel, and a peer must
+ * prove the key that is listed for the number in its hello. Plaintext remains possible only with a
+ * peer that has no key, on loopback, and during a migration (docs/design/0034-keyed-members.md).
+ *
+ * Limits: queue_bytes_max a peer and channel; 64 connections that are accepted at a time, of which
+ * the oldest that has not said who it is gives way to a new one; a hello in 5 s; a frame of
  * REPLICA_MESSAGE_BYTES_MAX. A peer that takes nothing, or answers nothing, for 10 s is
  * disconnected.
  */
@@ -35,6 +40,10 @@ struct link_tcp_options {
     uint64_t queue_bytes_max; /* 64 MiB */
     /* Of the protocol (link_frame.h); {0, 0}: all that this build speaks. */
     struct link_versions versions;
+    const struct skein_addr *listen; /* NULL: at this node's address or host name among the peers */
+    const struct skein_key *key;     /* NULL: plaintext only */
+    const struct skein_key *previous_key; /* during a rotation, or NULL */
+    bool migrating, over_tcp;             /* as in struct replica_keys */
 };
 
 /* link_tcp_open - everything is copied; nothing happens before start (which gives -EADDRINUSE).

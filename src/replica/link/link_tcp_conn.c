@@ -34,27 +34,33 @@ watch(int handle)
         {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, 2},
         {SKEIN_SOCKET_KEEPALIVE, 1},
         {SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES}};
-    for (size_t i = 0; i < BASE_COUNT_OF(options); i++)
+    for (size_t i = 0; handle >= 0 && i < BASE_COUNT_OF(options); i++)
         (void)!skein_net_set(handle, options[i].name, options[i].value);
 }
 
 void
 link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled)
 {
-    conn->node = out->node;
+    conn->node = out->peer.node;
+    conn->channel = out->channel;
+    conn->parser.trusted = out->channel != LINK_PLAIN;
     conn->parser.limit_bytes = REPLICA_MESSAGE_BYTES_MAX;
+    link_secure_prioritize(conn->stream, out->channel);
     if (dialled)
         out->dialled = conn;
     else
         out->accepted = conn;
     skein_wake_all(&out->main.wake);
+    if (dialled && out->channel == LINK_CONTROL)
+        list_for_each (link, &out->tcp->outbounds)
+            skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);
     watch(skein_stream_socket(conn->stream)); /* may suspend: @out may be gone afterwards */
 }
 
 struct link_tcp_conn *
 link_tcp_carrier(const struct link_tcp_outbound *out)
 {
-    bool lower = out->tcp->node < out->node;
+    bool lower = out->tcp->node < out->peer.node;
     struct link_tcp_conn *first = lower ? out->dialled : out->accepted;
     struct link_tcp_conn *second = lower ? out->accepted : out->dialled;
     return first ? first : second;
@@ -93,6 +99,8 @@ link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count
             return rc;
         if (conn->node == 0) {
             rc = on_hello(conn, payload);
+        } else if (conn->channel != LINK_PLAIN && skein_cancelled()) {
+            rc = -SKEIN_ECANCELED; /* its key was revoked, and buffered data does not suspend */
         } else {
             tcp->stats.received++;
             tcp->stats.received_bytes += payload.count + LINK_FRAME_HEADER_BYTES;
@@ -131,7 +139,8 @@ forget(const struct link_tcp_conn *conn)
 void
 link_tcp_conn_close(struct link_tcp_conn *conn)
 {
-    struct link_tcp_outbound *out = conn->node ? link_tcp_find(conn->tcp, conn->node) : NULL;
+    struct link_tcp_outbound *out =
+        conn->node ? link_tcp_find(conn->tcp, conn->node, conn->channel) : NULL;
     bool carried = out && link_tcp_carrier(out) == conn;
     skein_shield(true);
     forget(conn);

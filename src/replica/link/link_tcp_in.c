@@ -13,49 +13,94 @@
 #include "skein/error.h"
 
 void
-link_tcp_cancel_inbound(struct link_tcp *tcp, uint32_t node, const struct link_tcp_conn *except)
+link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct link_tcp_conn *except)
 {
-    list_for_each (link, &tcp->inbounds) {
+    list_for_each (link, &out->tcp->inbounds) {
         struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
-        if (&in->conn != except && in->conn.node == node)
+        if (&in->conn != except && in->conn.node == out->peer.node &&
+            in->conn.channel == out->channel)
             skein_scope_cancel(&in->scope);
     }
 }
 
+bool
+link_tcp_knows_key(void *owner, const struct skein_public_key *key)
+{
+    const struct link_tcp *tcp = owner;
+    list_for_each (link, &tcp->outbounds) {
+        const struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
+        if (!out->gone && (skein_public_key_equal(&out->peer.key, key) ||
+                           (out->accepted && skein_public_key_equal(&out->accepted->key, key))))
+            return true;
+    }
+    return false;
+}
+
+/* Whether the other end of @conn may speak as @node. */
+static enum link_verdict
+authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credential)
+{
+    const struct replica_link_handler *handler = conn->tcp->handler;
+    const struct link_tcp_outbound *out = link_tcp_find(conn->tcp, node, conn->channel);
+    if (conn->channel == LINK_PLAIN && out)
+        return LINK_WELCOME;
+    if (conn->channel == LINK_PLAIN)
+        return link_tcp_find(conn->tcp, node, LINK_CONTROL) ? LINK_NEEDS_KEY : LINK_WRONG_NODE;
+    if (out && skein_public_key_equal(&out->peer.key, &conn->key))
+        return LINK_WELCOME;
+    return handler->admit(handler->owner, node, &conn->key, credential);
+}
+
 /* @out_answer: versions as the sender of the hello can read them. */
 static void
-judge(const struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_answer,
+judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_answer,
       uint32_t *out_node, uint16_t *out_version)
 {
     const struct link_tcp *tcp = conn->tcp;
     struct link_hello hello;
-    int rc = link_hello_decode(payload, &hello);
+    struct bytes credential = {0};
+    int rc = replica_key_is_set(&conn->key)
+                 ? link_keyed_hello_decode(payload, &hello, &conn->channel, &credential)
+                 : link_hello_decode(payload, &hello);
     *out_answer =
         (struct link_answer){rc == -SKEIN_EFORMAT ? LINK_WRONG_VERSION : LINK_VERDICT_END, {0, 0}};
     if (rc < 0)
         return;
     bool has_ranges = tcp->versions.max >= LINK_VERSION_RANGES;
+    *out_node = hello.from;
     *out_version = link_versions_choose(tcp->versions, hello.versions);
     if (has_ranges && hello.versions.max >= LINK_VERSION_RANGES)
         out_answer->versions = tcp->versions;
-    if (*out_version == 0 || (!has_ranges && hello.versions.max != tcp->versions.max)) {
+    if (*out_version == 0 || (!has_ranges && hello.versions.max != tcp->versions.max))
         out_answer->verdict = LINK_WRONG_VERSION;
-    } else if (strcmp(hello.name, tcp->cluster_name) != 0) {
+    else if (strcmp(hello.name, tcp->cluster_name) != 0)
         out_answer->verdict = LINK_WRONG_CLUSTER;
-    } else if (hello.to != tcp->node || !link_tcp_find(conn->tcp, hello.from)) {
+    else if (hello.to != tcp->node)
         out_answer->verdict = LINK_WRONG_NODE;
-    } else {
-        out_answer->verdict = LINK_WELCOME;
-        *out_node = hello.from;
-        if (out_answer->versions.max)
-            out_answer->versions = (struct link_versions){*out_version, *out_version};
-    }
+    else
+        out_answer->verdict = authorize(conn, hello.from, credential);
+    if (out_answer->verdict == LINK_WELCOME && out_answer->versions.max)
+        out_answer->versions = (struct link_versions){*out_version, *out_version};
+}
+
+static void
+deny(struct link_tcp_conn *conn, uint32_t node, enum link_verdict verdict)
+{
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "none";
+    if (verdict == LINK_NOT_YET)
+        return;
+    if (replica_key_is_set(&conn->key))
+        skein_public_key_format(&conn->key, key);
+    conn->tcp->stats.refused++;
+    obs_log(OBS_WARN, "link", "connection refused", "node=%u from=%u key=%s why=\"%s\"",
+            conn->tcp->node, node, key, link_verdict_text(verdict));
 }
 
 /* The verdict goes back as one frame; a hello that is none gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
 {
+    struct link_tcp *tcp = conn->tcp;
     uint32_t node = 0;
     uint16_t version = 0;
     struct link_answer answer;
@@ -64,6 +109,9 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
         link_tcp_refuse(conn, "not a hello");
         return -SKEIN_EPROTO;
     }
+    tcp->stats.verdicts[answer.verdict]++;
+    struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
+    const struct skein_public_key listed = out ? out->peer.key : conn->key;
     uint8_t frame[LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX];
     size_t count = link_answer_encode(frame + LINK_FRAME_HEADER_BYTES, &answer);
     link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, count);
@@ -72,18 +120,43 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     if (rc < 0)
         return rc;
     if (answer.verdict != LINK_WELCOME) {
-        link_tcp_refuse(conn, link_verdict_text(answer.verdict));
+        deny(conn, node, answer.verdict);
         return -SKEIN_EPROTO;
     }
-    struct link_tcp_outbound *out = link_tcp_find(conn->tcp, node);
-    if (!out)
-        return -SKEIN_ECLOSED; /* dropped meanwhile */
+    /* The write has suspended: the peer may have been dropped, or its key replaced. */
+    out = link_tcp_find(tcp, node, conn->channel);
+    if (!out || (conn->channel != LINK_PLAIN && !skein_public_key_equal(&out->peer.key, &listed)))
+        return -SKEIN_ECLOSED;
     /* A dialler that connects again has given its older connection up. */
-    link_tcp_cancel_inbound(conn->tcp, node, conn);
+    link_tcp_cancel_inbound(out, conn);
     link_tcp_conn_up(conn, out, false);
-    conn->tcp->stats.welcomed_older += version < conn->tcp->versions.max;
-    obs_log(OBS_INFO, "link", "peer connected", "node=%u from=%u version=%u", conn->tcp->node, node,
-            version);
+    if (conn->channel > LINK_CONTROL)
+        return 0;
+    tcp->stats.welcomed_older += version < tcp->versions.max;
+    obs_log(OBS_INFO, "link", "peer connected", "node=%u from=%u version=%u encrypted=%d",
+            tcp->node, node, version, conn->channel != LINK_PLAIN);
+    return 0;
+}
+
+/* On the TCP port of a node with a key, the first bytes distinguish TLS from plaintext. */
+static int
+authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
+{
+    struct link_tcp_conn *conn = &in->conn;
+    struct skein_identity identity;
+    if (!conn->tcp->secure)
+        return 0;
+    int rc = in->is_socket ? link_secure_accept(conn->tcp->secure, &conn->stream, deadline_ns) : 0;
+    if (rc < 0) {
+        if (rc != -SKEIN_ECANCELED && rc != -SKEIN_EEOF)
+            link_tcp_refuse(conn, "no TLS handshake with a raw public key");
+        return rc;
+    }
+    skein_stream_identity(conn->stream, &identity);
+    if (identity.kind == SKEIN_IDENTITY_KEY) {
+        memcpy(conn->key.bytes, identity.key, sizeof conn->key.bytes);
+        conn->parser.limit_bytes = LINK_KEYED_HELLO_BYTES_MAX;
+    }
     return 0;
 }
 
@@ -93,25 +166,26 @@ read_inbound(void *arg)
     struct link_tcp_inbound *in = arg;
     struct link_tcp_conn *conn = &in->conn;
     uint64_t hello_deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
-    for (;;) {
+    int rc = authenticate(in, hello_deadline_ns);
+    while (rc == 0) {
         uint64_t deadline_ns = conn->node ? SKEIN_NEVER : hello_deadline_ns;
         ssize_t n =
             skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, deadline_ns);
         if (n == -SKEIN_ETIMEDOUT)
             link_tcp_refuse(conn, "no hello in time");
-        if (n <= 0 || link_tcp_conn_take(conn, conn->buffer, (size_t)n, answer_hello) < 0)
-            break;
+        rc = n <= 0 ? -SKEIN_EEOF : link_tcp_conn_take(conn, conn->buffer, (size_t)n, answer_hello);
     }
     link_tcp_conn_close(conn);
-    skein_acceptor_release(&conn->tcp->acceptor);
+    if (in->is_socket)
+        skein_acceptor_release(&conn->tcp->acceptor);
     in->done = true;
 }
 
 static void
 free_inbound(struct link_tcp *tcp, struct link_tcp_inbound *in)
 {
+    list_remove(&in->link); /* first: the join suspends, and several fibers accept */
     skein_scope_join(&in->scope);
-    list_remove(&in->link);
     tcp->inbound_count--;
     link_tcp_conn_deinit(&in->conn);
     mem_free(in);
@@ -122,23 +196,25 @@ reap(struct link_tcp *tcp)
 {
     list_for_each_safe (link, &tcp->inbounds) {
         struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
-        if (in->done)
+        if (in->done) /* its fiber has returned, so this does not suspend */
             free_inbound(tcp, in);
     }
 }
 
 static void
-begin_inbound(struct link_tcp *tcp, int handle)
+begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket)
 {
     struct link_tcp_inbound *in = mem_zalloc(sizeof *in);
     skein_scope_init(&in->scope);
-    link_tcp_conn_init(&in->conn, tcp, &in->scope, skein_stream_from_socket(handle));
+    link_tcp_conn_init(&in->conn, tcp, &in->scope, stream);
+    in->is_socket = is_socket;
     list_push_back(&tcp->inbounds, &in->link);
     tcp->inbound_count++;
-    int rc = skein_spawn(&in->scope, "link-read", read_inbound, in, SKEIN_STACK_SMALL);
+    int rc = skein_spawn(&in->scope, "link-read", read_inbound, in, link_tcp_stack(tcp));
     if (rc < 0) {
         skein_stream_close(in->conn.stream);
-        skein_acceptor_release(&tcp->acceptor);
+        if (is_socket)
+            skein_acceptor_release(&tcp->acceptor);
         in->done = true;
     }
 }
@@ -147,7 +223,7 @@ begin_inbound(struct link_tcp *tcp, int handle)
 static bool
 has_room(struct link_tcp *tcp)
 {
-    if (tcp->inbound_count < LINK_TCP_INBOUND_MAX)
+    if (tcp->inbound_count < LINK_TCP_INBOUND_MAX + (tcp->secure ? LINK_TCP_INBOUND_KEYED : 0))
         return true;
     list_for_each (link, &tcp->inbounds) {
         struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
@@ -161,19 +237,36 @@ has_room(struct link_tcp *tcp)
     return false;
 }
 
+static bool
+make_room(struct link_tcp *tcp)
+{
+    reap(tcp);
+    link_tcp_reap_outbounds(tcp);
+    if (!skein_cancelled() && has_room(tcp))
+        return true;
+    tcp->stats.refused++;
+    return false;
+}
+
+void
+link_tcp_on_stream(void *owner, struct skein_stream *stream)
+{
+    if (make_room(owner))
+        begin_inbound(owner, stream, false);
+    else
+        skein_stream_close(stream);
+}
+
 void
 link_tcp_accept(void *arg)
 {
     struct link_tcp *tcp = arg;
     int handle;
     while ((handle = skein_acceptor_accept(&tcp->acceptor, NULL, SKEIN_NEVER)) >= 0) {
-        reap(tcp);
-        link_tcp_reap_outbounds(tcp);
-        if (!skein_cancelled() && has_room(tcp)) {
-            begin_inbound(tcp, handle);
+        if (make_room(tcp)) {
+            begin_inbound(tcp, skein_stream_from_socket(handle), true);
             continue;
         }
-        tcp->stats.refused++;
         skein_acceptor_release(&tcp->acceptor);
         skein_close(handle);
     }

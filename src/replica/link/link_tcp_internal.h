@@ -3,12 +3,16 @@
 #define REPLICA_LINK_TCP_INTERNAL_H
 
 #include "base/list.h"
+#include "skein/dns.h"
 #include "skein/fiber.h"
 #include "skein/stream.h"
 #include "replica/link/link_frame.h"
+#include "replica/link/link_secure.h"
 #include "replica/link/link_tcp.h"
 
 #define LINK_TCP_INBOUND_MAX 64u
+/* In addition, on a link with keys. */
+#define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_CHANNEL_END - 1u))
 #define LINK_TCP_RECEIVE_BYTES ((size_t)128 << 10)
 #define LINK_TCP_HELLO_NS (5 * UINT64_C(1000000000))
 #define LINK_TCP_SEND_NS (10 * UINT64_C(1000000000))
@@ -32,6 +36,8 @@ struct link_tcp_conn {
     struct skein_scope *scope; /* the reader's: to cancel it alone */
     struct skein_stream *stream;
     uint32_t node; /* 0 before the hello */
+    enum link_channel channel;
+    struct skein_public_key key; /* that the peer has proved; all zero on plaintext */
     struct link_frame_parser parser;
     uint8_t *buffer;
 };
@@ -47,15 +53,16 @@ struct link_tcp_lane {
     struct skein_waitq wake;
 };
 
-/* The way to one peer: two lanes, and a fiber that dials it. */
+/* One channel to one peer: a fiber that dials it, and a lane; plaintext has a second lane. */
 struct link_tcp_outbound {
     struct skein_list link;
     struct link_tcp *tcp;
     struct skein_scope scope; /* of its fibers */
     bool gone;                /* dropped: is no peer any more and ends */
     uint32_t live_count;      /* fibers */
-    uint32_t node;
-    struct skein_addr addr;
+    struct replica_peer peer;
+    enum link_channel channel;
+    struct skein_waitq control_up;            /* the peer's control channel has been dialled */
     struct link_tcp_conn *dialled, *accepted; /* that are up; NULL: none */
     struct link_tcp_lane main;                /* by the connection that carries */
     struct link_tcp_lane ahead;               /* past it, by the one that stands by */
@@ -69,6 +76,7 @@ struct link_tcp_inbound {
     struct skein_list link;
     struct skein_scope scope;
     struct link_tcp_conn conn;
+    bool is_socket; /* from the TCP port, and not a QUIC stream */
     bool done;
 };
 
@@ -78,7 +86,9 @@ struct link_tcp {
     uint32_t node;
     uint64_t queue_bytes_max;
     struct link_versions versions;
-    struct skein_addr listen_addr;
+    struct replica_peer self;   /* where to listen */
+    struct link_secure *secure; /* NULL: plaintext only */
+    struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
     struct skein_scope scope;
     struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
@@ -119,12 +129,22 @@ void link_tcp_dial(void *arg);
 void link_tcp_accept(void *arg);
 /* link_tcp_end_inbounds - cancel, join and free every accepted connection. */
 void link_tcp_end_inbounds(struct link_tcp *tcp);
-/* link_tcp_find - the way to @node, or NULL. */
-struct link_tcp_outbound *link_tcp_find(struct link_tcp *tcp, uint32_t node);
+/* link_tcp_find - @channel to @node; NULL if that is no peer, or not one on this channel. */
+struct link_tcp_outbound *link_tcp_find(struct link_tcp *tcp, uint32_t node,
+                                        enum link_channel channel);
+/* link_tcp_stack - for the link's fibers: cryptography needs more than plaintext. */
+enum skein_stack_class link_tcp_stack(const struct link_tcp *tcp);
+/* link_tcp_resolve - the addresses to try for @peer, at least one, IPv4 first. Suspends.
+ * **Returns** 0, or an error of skein_dns_lookup. */
+int link_tcp_resolve(struct link_tcp *tcp, const struct replica_peer *peer,
+                     struct skein_dns_addresses *out_addresses, uint64_t deadline_ns);
+/* link_tcp_on_stream, link_tcp_knows_key - for struct link_secure_handler. */
+void link_tcp_on_stream(void *owner, struct skein_stream *stream);
+bool link_tcp_knows_key(void *owner, const struct skein_public_key *key);
 /* link_tcp_reap_outbounds - free those that are dropped and done. */
 void link_tcp_reap_outbounds(struct link_tcp *tcp);
-/* link_tcp_cancel_inbound - end the connections that @node dialled, but @except. */
-void link_tcp_cancel_inbound(struct link_tcp *tcp, uint32_t node,
+/* link_tcp_cancel_inbound - end the connections of @out that its peer dialled, but @except. */
+void link_tcp_cancel_inbound(const struct link_tcp_outbound *out,
                              const struct link_tcp_conn *except);
 
 #endif

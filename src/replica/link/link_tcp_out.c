@@ -3,21 +3,33 @@
 #include "replica/link/link_tcp_internal.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/mem.h"
 #include "base/wire.h"
+#include "net/addr.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
 #include "skein/error.h"
 
+static const char *
+transport_name(const struct link_tcp_outbound *out)
+{
+    return out->channel == LINK_PLAIN ? "tcp" : out->tcp->base.keys->over_tcp ? "tls" : "quic";
+}
+
+/* The other channels come and go with the control channel. */
 static void
 report(struct link_tcp_outbound *out, int rc, const char *what)
 {
-    if (out->last_error == rc)
+    if (out->last_error == rc || rc == -SKEIN_EAGAIN || out->channel > LINK_CONTROL)
         return;
     out->last_error = rc;
-    obs_log(OBS_WARN, "link", what, "node=%u to=%u error=%s", out->tcp->node, out->node,
-            skein_error_name(rc));
+    obs_log(OBS_WARN, "link", what, "node=%u to=%u over=%s error=%s%s", out->tcp->node,
+            out->peer.node, transport_name(out), skein_error_name(rc),
+            rc == -SKEIN_EIDENTITY
+                ? " why=\"the node at that address does not have the listed key\""
+                : "");
 }
 
 /* Messages may follow at once: so not a byte more than the answer. */
@@ -54,8 +66,9 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
         return;
     out->last_error = -SKEIN_EIDENTITY;
     obs_log(OBS_ERROR, "link", "peer refuses this node",
-            "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u", out->tcp->node, out->node,
-            link_verdict_text(answer->verdict), ours->min, ours->max, theirs->min, theirs->max);
+            "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u", out->tcp->node,
+            out->peer.node, link_verdict_text(answer->verdict), ours->min, ours->max, theirs->min,
+            theirs->max);
 }
 
 /* -SKEIN_EFORMAT: it is of a build that knows no ranges: to be asked again in its own way. */
@@ -72,10 +85,15 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
     if (answer.verdict == LINK_WRONG_VERSION && answer.versions.max == 0 &&
         said->max >= LINK_VERSION_RANGES && said->min < LINK_VERSION_RANGES)
         return -SKEIN_EFORMAT;
+    if (answer.verdict == LINK_NOT_YET)
+        return -SKEIN_EAGAIN;
     report_refusal(out, &answer);
     const struct replica_link_handler *handler = out->tcp->handler;
+    if (answer.verdict >= LINK_TICKET_INVALID && answer.verdict <= LINK_TICKET_CONFLICT &&
+        out->channel != LINK_PLAIN)
+        handler->on_ticket_refused(handler->owner, out->peer.node, answer.verdict);
     if (answer.verdict == LINK_WRONG_NODE && handler->on_refused)
-        handler->on_refused(handler->owner, out->node);
+        handler->on_refused(handler->owner, out->peer.node);
     return -SKEIN_EIDENTITY;
 }
 
@@ -83,13 +101,18 @@ static int
 say_hello(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
 {
     struct link_hello hello = {
-        .from = out->tcp->node, .to = out->node, .versions = out->tcp->versions};
+        .from = out->tcp->node, .to = out->peer.node, .versions = out->tcp->versions};
     if (out->knows_no_ranges)
         hello.versions.max = LINK_VERSION_RANGES - 1;
     snprintf(hello.name, sizeof hello.name, "%s", out->tcp->cluster_name);
     struct wire_writer frame = {0};
     wire_put_space(&frame, LINK_FRAME_HEADER_BYTES);
-    link_hello_encode(&frame, &hello);
+    if (out->channel == LINK_PLAIN) {
+        link_hello_encode(&frame, &hello);
+    } else {
+        link_keyed_hello_encode(&frame, &hello, out->channel);
+        out->tcp->handler->credential(out->tcp->handler->owner, &frame);
+    }
     link_frame_header(frame.data, frame.data + LINK_FRAME_HEADER_BYTES,
                       frame.count - LINK_FRAME_HEADER_BYTES);
     int rc = skein_stream_write(stream, frame.data, frame.count, deadline_ns);
@@ -131,19 +154,23 @@ read_dialled(void *arg)
 }
 
 static int
-serve(struct link_tcp_outbound *out, struct skein_stream *stream)
+serve(struct link_tcp_outbound *out, struct skein_stream *stream,
+      const struct skein_public_key *key)
 {
     struct skein_scope scope;
     struct dialled dialled = {0};
     skein_scope_init(&scope);
     skein_waitq_init(&dialled.over);
     link_tcp_conn_init(&dialled.conn, out->tcp, &scope, stream);
+    if (out->channel != LINK_PLAIN)
+        dialled.conn.key = *key;
     link_tcp_conn_up(&dialled.conn, out, true);
-    int rc = skein_spawn(&scope, "link-read", read_dialled, &dialled, SKEIN_STACK_SMALL);
-    if (rc == 0) {
+    int rc = skein_spawn(&scope, "link-read", read_dialled, &dialled, link_tcp_stack(out->tcp));
+    if (rc == 0)
         out->last_error = 0;
-        obs_log(OBS_INFO, "link", "connected", "node=%u to=%u", out->tcp->node, out->node);
-    }
+    if (rc == 0 && out->channel <= LINK_CONTROL)
+        obs_log(OBS_INFO, "link", "connected", "node=%u to=%u over=%s", out->tcp->node,
+                out->peer.node, transport_name(out));
     while (rc == 0 && !dialled.done)
         rc = skein_wait(&dialled.over, SKEIN_NEVER);
     skein_scope_cancel(&scope);
@@ -153,20 +180,105 @@ serve(struct link_tcp_outbound *out, struct skein_stream *stream)
     return rc < 0 ? rc : dialled.rc;
 }
 
+static int
+open_resolver(struct link_tcp *tcp)
+{
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns *dns;
+    /* A name is looked up only after a connection has failed, so the node may well have moved. */
+    options.ttl_ns_max = options.negative_ns_max = LINK_TCP_BACKOFF_MAX_NS;
+    int rc = skein_dns_open(&dns, &options);
+    if (rc == 0 && tcp->dns) /* another dialler was faster */
+        skein_dns_close(dns);
+    else if (rc == 0)
+        tcp->dns = dns;
+    return rc;
+}
+
+int
+link_tcp_resolve(struct link_tcp *tcp, const struct replica_peer *peer,
+                 struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
+{
+    struct skein_dns_addresses found = {.count = 0};
+    *out_addresses = (struct skein_dns_addresses){.count = 1, .list = {peer->addr}};
+    if (!peer->host[0])
+        return 0;
+    int rc = tcp->dns ? 0 : open_resolver(tcp);
+    if (rc == 0)
+        rc = skein_dns_lookup(tcp->dns, peer->host, SKEIN_DNS_ANY, &found, deadline_ns);
+    if (rc < 0)
+        return net_addr_is_unspecified(&peer->addr) ? rc : 0;
+    /* The resolver puts IPv6 first, but more networks carry IPv4 between all nodes. */
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    uint32_t first = 0;
+    while (first < found.count && memcmp(found.list[first].ip, mapped, sizeof mapped) != 0)
+        first++;
+    for (uint32_t i = 0; i < found.count; i++) {
+        out_addresses->list[i] = found.list[(first + i) % found.count];
+        out_addresses->list[i].port = peer->addr.port;
+    }
+    out_addresses->count = found.count;
+    return 0;
+}
+
+/* Over TCP, each failed attempt moves on to the next of a name's addresses. */
+static int
+open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint32_t attempt,
+            struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct link_tcp *tcp = out->tcp;
+    struct skein_dns_addresses addresses;
+    int rc = link_tcp_resolve(tcp, peer, &addresses, skein_deadline_in(LINK_TCP_HELLO_NS / 2));
+    if (rc < 0)
+        return rc;
+    skein_assert(addresses.count > 0);
+    if (out->channel != LINK_PLAIN && !tcp->base.keys->over_tcp)
+        return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
+                                out_stream, deadline_ns);
+    const struct skein_endpoint endpoint = {.addr = addresses.list[attempt % addresses.count]};
+    rc = skein_stream_connect(out_stream, &endpoint, NULL, deadline_ns);
+    if (rc < 0 || out->channel == LINK_PLAIN)
+        return rc;
+    rc = link_secure_connect(tcp->secure, &peer->key, out_stream, deadline_ns);
+    if (rc < 0)
+        skein_stream_close(*out_stream);
+    return rc;
+}
+
+/* Only the control channel knocks at a peer that is down or refuses this node. */
+static int
+wait_for_control(struct link_tcp_outbound *out)
+{
+    int rc = 0;
+    while (rc == 0 && out->channel > LINK_CONTROL) {
+        const struct link_tcp_outbound *control =
+            link_tcp_find(out->tcp, out->peer.node, LINK_CONTROL);
+        if (control && control->dialled)
+            break;
+        rc = skein_wait(&out->control_up, SKEIN_NEVER);
+    }
+    return rc;
+}
+
 static void
 dial_again_and_again(struct link_tcp_outbound *out)
 {
     uint64_t backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
-    while (!skein_cancelled()) {
+    uint32_t attempt = 0;
+    while (!skein_cancelled() && wait_for_control(out) == 0) {
+        const struct replica_peer peer = out->peer; /* set_peer may change it meanwhile */
         uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
         struct skein_stream *stream;
-        int rc = skein_stream_connect(&stream, &(struct skein_endpoint){.addr = out->addr}, NULL,
-                                      deadline_ns);
+        int rc = open_stream(out, &peer, attempt++, &stream, deadline_ns);
         if (rc == 0) {
             rc = say_hello(out, stream, deadline_ns);
+            if (rc == 0 && out->channel != LINK_PLAIN &&
+                !skein_public_key_equal(&peer.key, &out->peer.key))
+                rc = -SKEIN_EAGAIN;
             if (rc == 0) {
                 backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
-                rc = serve(out, stream);
+                attempt = 0;
+                rc = serve(out, stream, &peer.key);
                 if (rc != -SKEIN_ECANCELED || !skein_cancelled())
                     report(out, rc, "connection lost");
             } else {

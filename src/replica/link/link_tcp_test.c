@@ -316,7 +316,7 @@ notices_silence(struct fixture *f)
 {
     skein_assert(start(f, 1) == 0 && start(f, 2) == 0);
     struct link_tcp *tcp = BASE_CONTAINER_OF(f->ends[0].link, struct link_tcp, base);
-    const struct link_tcp_outbound *out = link_tcp_find(tcp, 2);
+    const struct link_tcp_outbound *out = link_tcp_find(tcp, 2, LINK_PLAIN);
     WAIT(out->dialled && out->accepted);
     const int handles[] = {skein_stream_socket(out->dialled->stream),
                            skein_stream_socket(out->accepted->stream)};

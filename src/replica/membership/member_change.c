@@ -175,6 +175,11 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     }
     struct roster all = *roster;
     put_leaving(replica, &next.config, &all);
+    if (!roster_is_plain(&all) && replica->edition.log < REPLICA_EDITION_KEYS) {
+        note(change, "waits until every member is up and runs a version that knows keys and host "
+                     "names");
+        return 0;
+    }
     roster_encode(&out, &all);
     conf.context = bytes_borrow(out.data, out.count);
     int rc = raft_propose_config(replica->raft, &conf, &index, &term);
@@ -344,7 +349,7 @@ hands_over(struct replica *replica, const struct raft_change *changes, uint32_t 
     struct member_change *change = &replica->change;
     bool goes = false, waits;
     for (uint32_t i = 0; i < count; i++)
-        goes |= changes[i].node == replica->host->raft_id;
+        goes |= changes[i].node == replica->host->raft_id && changes[i].type != RAFT_CHANGE_UPDATE;
     if (!goes)
         return false;
     uint64_t heir = find_heir(replica, &waits);
@@ -384,7 +389,7 @@ finish(struct replica *replica, uint64_t now_ns)
         end(replica, 0);
         return 0;
     }
-    if (count == 0) /* nobody comes or goes; somebody has another address */
+    if (count == 0) /* nobody comes or goes; somebody has another address or key */
         changes[count++] = (struct raft_change){RAFT_CHANGE_UPDATE, replica->host->raft_id};
     if (hands_over(replica, changes, count))
         return 0;

@@ -4,6 +4,7 @@
 
 #include "raft/raft.h"
 #include "replica/link.h"
+#include "replica/membership/peers.h"
 
 /*
  * Members at run time (docs/design/0008-members-at-run-time.md).
@@ -76,7 +77,9 @@ struct replica_member {
     uint64_t raft_id; /* 0: in the roster, and no disk of it is a member now */
     uint8_t roles;    /* of enum raft_member */
     struct skein_addr addr;
-    bool answers; /* heard within an election timeout; on the leader */
+    char place[REPLICA_PLACE_BYTES]; /* as text: the host name if it has one, else the address */
+    struct skein_public_key key;     /* all zero: none is recorded */
+    bool answers;                    /* heard within an election timeout; on the leader */
     uint64_t match;
     enum raft_progress_state state; /* on the leader */
 };

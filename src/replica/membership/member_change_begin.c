@@ -64,18 +64,31 @@ members_present(const struct replica *replica, struct roster *out_roster,
 }
 
 static int
-want_added(struct wanted *wanted, const struct replica_peer *peer, uint8_t role)
+want_added(struct wanted *wanted, const struct replica_peer *given, uint8_t role)
 {
+    /* A member that moves keeps its key, and its ticket stays used. */
+    struct replica_peer merged = *given;
+    const struct replica_peer *peer = &merged;
+    const struct replica_peer *known = roster_find(members_roster(wanted->replica), peer->node);
+    if (known && !replica_key_is_set(&peer->key))
+        merged.key = known->key;
+    if (known)
+        merged.ticket = known->ticket;
     if (peer->addr.port == 0)
         return complain(wanted, -SKEIN_EINVALID, "node %u needs an address to be added",
                         peer->node);
     for (uint32_t i = 0; i < wanted->roster.count; i++) {
         const struct replica_peer *other = &wanted->roster.peers[i];
-        if (other->node != peer->node && other->addr.port == peer->addr.port &&
-            memcmp(other->addr.ip, peer->addr.ip, sizeof peer->addr.ip) == 0)
+        if (other->node != peer->node && roster_same_place(other, peer))
             return complain(wanted, -SKEIN_EINVALID, "node %u has that address already",
                             other->node);
+        if (other->node != peer->node && replica_key_is_set(&peer->key) &&
+            skein_public_key_equal(&other->key, &peer->key))
+            return complain(wanted, -SKEIN_EINVALID, "node %u has that key already", other->node);
     }
+    const char *objection = keys_object(wanted->replica->host, peer, known != NULL);
+    if (objection)
+        return complain(wanted, -SKEIN_EINVALID, objection, peer->node);
     if (!roster_find(&wanted->roster, peer->node) && wanted->roster.count == REPLICA_NODES_MAX)
         return complain(wanted, -SKEIN_EINVALID, "there would be more than %u nodes",
                         REPLICA_NODES_MAX);
@@ -89,7 +102,8 @@ want_role(struct wanted *wanted, uint32_t node, uint8_t role)
     const struct replica_peer *known = roster_find(&wanted->roster, node);
     if (!known)
         return complain(wanted, -SKEIN_ENOTFOUND, "node %u is no member", node);
-    const struct replica_peer peer = *known;
+    struct replica_peer peer = *known;
+    peer.to_promote = false;
     want(wanted, &peer, role);
     return 0;
 }
@@ -277,23 +291,29 @@ replica_change_begin(struct replica *replica, const struct replica_change *chang
     rc = want_change(&wanted, change);
     if (rc == 0)
         rc = check_wanted(&wanted, change->force);
-    if (rc < 0)
-        return rc;
+    if (rc == 0)
+        *out_id = members_begin(replica, &wanted.roster, wanted.roles, change->force);
+    return rc;
+}
+
+uint64_t
+members_begin(struct replica *replica, const struct roster *target,
+              const uint8_t roles[REPLICA_NODES_MAX], bool force)
+{
     struct member_change *begun = &replica->change;
     *begun = (struct member_change){.term = raft_term(replica->raft),
-                                    .force = change->force,
-                                    .target = wanted.roster,
+                                    .force = force,
+                                    .target = *target,
                                     .moved_ns = skein_now_ns()};
-    memcpy(begun->target_roles, wanted.roles, sizeof wanted.roles);
+    memcpy(begun->target_roles, roles, sizeof begun->target_roles);
     begun->status.id = skein_random() | 1;
     begun->status.state = REPLICA_CHANGE_RUNNING;
     snprintf(begun->status.note, sizeof begun->status.note, "has begun");
-    *out_id = begun->status.id;
     obs_log(OBS_INFO, "replica", "change of members begun", "node=%u nodes=%u force=%d",
-            replica->host->options.node, wanted.roster.count, change->force);
+            replica->host->options.node, target->count, force);
     members_sync_peers(replica->host);
     replica_signal(replica);
-    return 0;
+    return begun->status.id;
 }
 
 int
@@ -333,8 +353,10 @@ replica_members(const struct replica *replica, struct replica_member out_members
     for (uint32_t i = 0; i < roster->count; i++) {
         struct replica_member *member = &out_members[count++];
         int at = members_find(replica, roster->peers[i].node);
-        *member =
-            (struct replica_member){.node = roster->peers[i].node, .addr = roster->peers[i].addr};
+        *member = (struct replica_member){.node = roster->peers[i].node,
+                                          .addr = roster->peers[i].addr,
+                                          .key = roster->peers[i].key};
+        replica_place_format(&roster->peers[i], member->place);
         if (at < 0)
             continue;
         member->raft_id = replica->config.ids[at];

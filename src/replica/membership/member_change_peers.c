@@ -106,6 +106,7 @@ members_sync_peers(struct host *host)
             roster_put_missing(&all, &replica->change.target);
     }
     roster_put_missing(&all, &host->hinted);
+    keys_complete(host, &all);
     host->known = all;
     while (all.count + host->left_behind.count > REPLICA_NODES_MAX)
         drop_left_behind(host);
@@ -117,8 +118,13 @@ members_sync_peers(struct host *host)
     genesis_set_nodes(&host->genesis, nodes, all.count);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = &host->peers[i];
-        if (!peer->gone && !roster_find(&all, peer->node) && !peer->leaving_ns &&
-            !roster_find(&host->left_behind, peer->node))
+        if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
+            roster_find(&host->left_behind, peer->node))
+            continue;
+        /* A removed member that the options still name must not get in at every restart. */
+        if (host->keys.own && !host->started_ns)
+            forget_peer(host, peer);
+        else
             peer->leaving_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
     }
 }
@@ -131,8 +137,10 @@ drop_gone(struct replica *replica, const struct raft_config *before)
         return;
     for (uint32_t i = 0; i < before->count; i++) {
         uint32_t node = replica_raft_node(before->ids[i]);
-        if (members_find(replica, node) < 0)
+        if (members_find(replica, node) < 0) {
             roster_drop(&replica->roster, node);
+            keys_on_revoked(replica);
+        }
     }
 }
 
@@ -151,7 +159,9 @@ members_apply_roster(struct replica *replica, const struct raft_entry *entry,
                 entry->index);
         return;
     }
-    replica->roster = roster;
+    if (keys_revokes(members_roster(replica), &roster))
+        keys_on_revoked(replica);
+    roster_succeed(&replica->roster, &roster);
 }
 
 /* Of several groups any may say so: none drops a node before the first one has (members_groups.h),

@@ -6,40 +6,103 @@
 #include <string.h>
 
 #include "net/addr.h"
+#include "replica/membership/roster.h"
 #include "skein/error.h"
 
-/* One "7=127.0.0.1:7101" of the list; @bare: or "7". */
+bool
+replica_host_is_valid(const char *name, size_t bytes)
+{
+    bool letters = false;
+    for (size_t i = 0; i < bytes; i++) {
+        char c = name[i];
+        bool letter = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+        if (!letter && !(c >= '0' && c <= '9') && c != '-' && c != '_' && c != '.')
+            return false;
+        letters |= letter;
+    }
+    return letters && bytes < REPLICA_HOST_BYTES;
+}
+
+int
+replica_place_parse(const char *text, struct replica_peer *peer, char out_reason[128])
+{
+    char with_port[32];
+    const char *colon = strrchr(text, ':');
+    size_t host_bytes = colon ? (size_t)(colon - text) : 0;
+    int rc = net_addr_parse(text, &peer->addr, out_reason);
+    memset(peer->host, 0, sizeof peer->host);
+    if (rc < 0 && host_bytes >= REPLICA_HOST_BYTES) {
+        snprintf(out_reason, 128, "a host name has at most %d bytes", REPLICA_HOST_BYTES - 1);
+    } else if (rc < 0 && colon && replica_host_is_valid(text, host_bytes)) {
+        snprintf(with_port, sizeof with_port, "[::]%.20s", colon);
+        rc = net_addr_parse(with_port, &peer->addr, out_reason);
+        memcpy(peer->host, text, host_bytes);
+    }
+    if (rc < 0 || peer->addr.port != 0)
+        return rc;
+    snprintf(out_reason, 128, "the port is 1 to 65535");
+    return -SKEIN_EINVALID;
+}
+
+const char *
+replica_place_format(const struct replica_peer *peer, char out[REPLICA_PLACE_BYTES])
+{
+    if (!peer->host[0])
+        return net_addr_format(&peer->addr, out);
+    snprintf(out, REPLICA_PLACE_BYTES, "%s:%u", peer->host, peer->addr.port);
+    return out;
+}
+
+int
+replica_peer_parse(const char *text, size_t bytes, bool bare, struct replica_peer *out_peer,
+                   char out_why[256])
+{
+    char one[384], reason[128], *end = one;
+    snprintf(one, sizeof one, "%.*s", (int)(bytes < sizeof one ? bytes : sizeof one), text);
+    unsigned long number = one[0] >= '1' && one[0] <= '9' ? strtoul(one, &end, 10) : 0;
+    if (number == 0 || number > 65535 || (*end != '=' && !(bare && *end == '\0'))) {
+        snprintf(out_why, 256, "a list like 1=127.0.0.1:7101,2=127.0.0.1:7102: at \"%.40s\"", one);
+        return -SKEIN_EINVALID;
+    }
+    *out_peer = (struct replica_peer){.node = (uint32_t)number};
+    if (*end++ == '\0')
+        return 0;
+    const char *at = strchr(end, '@');
+    if (at && (skein_public_key_parse(&out_peer->key, end, (size_t)(at - end)) < 0 ||
+               !replica_key_is_set(&out_peer->key))) {
+        snprintf(
+            out_why, 256,
+            "a list with a public key before each @, as skein key show prints it: at \"%.40s\"",
+            one);
+        return -SKEIN_EINVALID;
+    }
+    if (replica_place_parse(at ? at + 1 : end, out_peer, reason) == 0)
+        return 0;
+    snprintf(out_why, 256, "a list of addresses with ports: at \"%.40s\": %s", at ? at + 1 : one,
+             reason);
+    return -SKEIN_EINVALID;
+}
+
 static int
 parse_peer(const char *text, size_t bytes, bool bare, struct replica_peers *peers,
            char out_why[256])
 {
-    char one[128], reason[128], *equals, *end;
-    struct replica_peer *peer = &peers->list[peers->count];
-    if (bytes >= sizeof(one) || peers->count == REPLICA_NODES_MAX) {
+    if (peers->count == REPLICA_NODES_MAX) {
         snprintf(out_why, 256, "a list of at most %d nodes", REPLICA_NODES_MAX);
         return -SKEIN_EINVALID;
     }
-    memcpy(one, text, bytes);
-    one[bytes] = '\0';
-    equals = strchr(one, '=');
-    unsigned long number = one[0] >= '1' && one[0] <= '9' ? strtoul(one, &end, 10) : 0;
-    bare = bare && !equals;
-    if (number == 0 || number > 65535 || (bare ? *end != '\0' : end != equals)) {
-        snprintf(out_why, 256, "a list like 1=127.0.0.1:7101,2=127.0.0.1:7102: at \"%.40s\"", one);
-        return -SKEIN_EINVALID;
-    }
-    *peer = (struct replica_peer){.node = (uint32_t)number};
-    int rc = bare ? 0 : net_addr_parse(equals + 1, &peer->addr, reason);
-    if (rc < 0 || (!bare && peer->addr.port == 0)) {
-        snprintf(out_why, 256, "a list of addresses with ports: at \"%.40s\": %s", one,
-                 rc < 0 ? reason : "the port is 1 to 65535");
-        return -SKEIN_EINVALID;
-    }
+    struct replica_peer *peer = &peers->list[peers->count];
+    int rc = replica_peer_parse(text, bytes, bare, peer, out_why);
+    if (rc < 0)
+        return rc;
     for (uint32_t i = 0; i < peers->count; i++) {
-        bool same_addr = !bare && memcmp(&peers->list[i].addr.ip, &peer->addr.ip, 16) == 0 &&
-                         peers->list[i].addr.port == peer->addr.port;
-        if (peers->list[i].node == peer->node || same_addr) {
-            snprintf(out_why, 256, "a list with each node and address once: at \"%.40s\"", one);
+        const struct replica_peer *other = &peers->list[i];
+        bool same_key =
+            replica_key_is_set(&peer->key) && skein_public_key_equal(&peer->key, &other->key);
+        if (other->node == peer->node || (peer->addr.port && roster_same_place(other, peer)) ||
+            same_key) {
+            snprintf(out_why, 256, "a list with each %s once: at \"%.*s\"",
+                     same_key ? "key" : "node and address", (int)(bytes < 40 ? bytes : 40), text);
             return -SKEIN_EINVALID;
         }
     }
@@ -74,4 +137,26 @@ int
 replica_peers_parse_some(const char *text, struct replica_peers *out_peers, char out_why[256])
 {
     return parse_list(text, true, out_peers, out_why);
+}
+
+int
+replica_peers_check_keys(const struct replica_peers *peers, uint32_t node, bool has_key,
+                         bool migrating, char out_why[256])
+{
+    for (uint32_t i = 0; i < peers->count; i++) {
+        const struct replica_peer *peer = &peers->list[i];
+        bool listed = replica_key_is_set(&peer->key);
+        bool local = !peer->host[0] && net_addr_is_loopback(&peer->addr);
+        if (listed && !has_key)
+            snprintf(out_why, 256, "node %u has a key, so this node needs one too", peer->node);
+        else if (!listed && has_key && peer->node != node && (migrating || !local))
+            snprintf(out_why, 256,
+                     "node %u has no key: write it as %u=KEY@ADDR:PORT, with the key that skein "
+                     "key show prints",
+                     peer->node, peer->node);
+        else
+            continue;
+        return -SKEIN_EINVALID;
+    }
+    return 0;
 }

@@ -17,10 +17,13 @@
 struct roster {
     struct replica_peer peers[REPLICA_NODES_MAX]; /* by number, ascending */
     uint32_t count;
+    /* Tickets up to this id are void: a member that had one of them has left. With the tickets of
+     * the present members, this makes a ticket single-use in constant space. */
+    uint64_t ticket_floor;
 };
 
 /* The bytes of the largest one. */
-#define ROSTER_BYTES_MAX (2u + 22u * REPLICA_NODES_MAX)
+#define ROSTER_BYTES_MAX (10u + (63u + REPLICA_HOST_BYTES) * REPLICA_NODES_MAX)
 
 /* roster_put - @peer is in it, with that address. False: no room. */
 bool roster_put(struct roster *roster, const struct replica_peer *peer);
@@ -29,9 +32,26 @@ void roster_put_missing(struct roster *roster, const struct roster *more);
 void roster_drop(struct roster *roster, uint32_t node);
 /* roster_find - or NULL. */
 const struct replica_peer *roster_find(const struct roster *roster, uint32_t node);
+/* roster_equal - the same members; the ticket floors may differ. */
 bool roster_equal(const struct roster *a, const struct roster *b);
+/* roster_same_place - both are reached at the same host name, or without one the same address. */
+bool roster_same_place(const struct replica_peer *a, const struct replica_peer *b);
+/* roster_succeed - @next replaces @roster, and the tickets of those who leave stay used. */
+void roster_succeed(struct roster *roster, const struct roster *next);
+bool roster_ticket_is_used(const struct roster *roster, uint64_t ticket);
+/* roster_is_plain - it has no keys, names or tickets, so every edition of the log can hold it. */
+bool roster_is_plain(const struct roster *roster);
 
-/* u8 version 1 | u8 count | count x (u32 node, 16 bytes address, u16 port) */
+/*
+ * A plain roster is written as version 1, any other as version 2.
+ *
+ *   u8 1 | u8 count | count x (u32 node | 16 bytes address | u16 port)
+ *   u8 2 | u8 count | count x (u32 node | 16 bytes address | u16 port | u8 flags
+ *                              | [32 bytes key] | [u64 ticket] | u8 bytes | host name)
+ *        | u64 ticket floor
+ *
+ * Flags: 1 has a key, 2 has a ticket, 4 is to be promoted.
+ */
 void roster_encode(struct wire_writer *out, const struct roster *roster);
 /* roster_decode - any bytes, all of them. **Returns** 0; -SKEIN_EPROTO: no roster (nodes not
  * ascending, none at all, 0 or above 65535). */

@@ -77,12 +77,56 @@ test_put_and_drop(void **state)
     assert_int_equal(roster_find(&roster, 1)->addr.port, 9);
 }
 
+static const uint8_t version_2[] = {
+    2, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,   0,  0,  0,  255, 255, 10, 0, 0,   1,  189, 27, 0, 0,
+    4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,   0,  0,  0,  0,   0,   0,  0, 192, 27, 7,   4,  4, 4,
+    4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4,   4,  4,  4,  4,   4,   4,  4, 4,   4,  4,   4,  4, 4,
+    4, 4, 4, 9, 0, 0, 0, 0, 0, 0, 0, 4, 100, 98, 45, 52, 5,   0,   0,  0, 0,   0,  0,   0};
+
+static void
+test_stored_version_2(void **state)
+{
+    struct roster roster;
+    struct wire_writer out = {0};
+    for (size_t cut = 0; cut < sizeof version_2; cut++)
+        assert_int_equal(roster_decode(bytes_borrow(version_2, cut), &roster), -SKEIN_EPROTO);
+    assert_int_equal(roster_decode(bytes_borrow(version_2, sizeof version_2), &roster), 0);
+    const struct replica_peer *keyed = roster_find(&roster, 4);
+    assert_false(replica_key_is_set(&roster_find(&roster, 1)->key));
+    assert_string_equal(keyed->host, "db-4");
+    assert_true(keyed->key.bytes[31] == 4 && keyed->addr.port == 7104 && keyed->to_promote);
+    assert_true(keyed->ticket == 9 && roster.ticket_floor == 5);
+    roster_encode(&out, &roster);
+    assert_int_equal(out.count, sizeof version_2);
+    assert_memory_equal(out.data, version_2, sizeof version_2);
+    wire_writer_deinit(&out);
+}
+
+static void
+test_a_ticket_stays_used(void **state)
+{
+    struct roster roster = make(3), next = make(2);
+    assert_true(roster_is_plain(&roster));
+    roster.peers[1].ticket = next.peers[1].ticket = 30;
+    roster.peers[2].ticket = 20;
+    assert_true(roster_ticket_is_used(&roster, 20) && !roster_ticket_is_used(&roster, 10));
+    roster_succeed(&roster, &next);
+    assert_true(roster_ticket_is_used(&roster, 20) && !roster_ticket_is_used(&roster, 21));
+    roster_drop(&roster, roster.peers[1].node);
+    next = make(3);
+    roster_succeed(&roster, &next);
+    assert_true(roster_ticket_is_used(&roster, 30) && !roster_ticket_is_used(&roster, 31));
+    assert_false(roster_is_plain(&roster));
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_bad_bytes),
         cmocka_unit_test(test_put_and_drop),
+        cmocka_unit_test(test_stored_version_2),
+        cmocka_unit_test(test_a_ticket_stays_used),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

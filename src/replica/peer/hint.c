@@ -21,7 +21,14 @@ void
 hint_answer(struct host *host, uint32_t to)
 {
     struct wire_writer out = {0};
-    envelope_put_roster(&out, host->identity.map.cluster, members_roster(host->groups[0]));
+    const struct replica *first = host->groups[0];
+    if (roster_is_plain(members_roster(first)))
+        envelope_put_roster(&out, host->identity.map.cluster, members_roster(first));
+    else if (first->roster.count)
+        envelope_put_roster_at(&out, host->identity.map.cluster, first->applied_index,
+                               &first->roster);
+    else
+        return; /* the members have never changed */
     (void)!inbox_send_writer(host, to, &out);
     wire_writer_deinit(&out);
 }

@@ -310,6 +310,9 @@ dispatch(struct host *host, uint32_t from, struct bytes data)
     case ENVELOPE_ROSTER:
         hint_on_message(host, from, data);
         return;
+    case ENVELOPE_ROSTER_AT:
+        keys_on_roster(host, data);
+        return;
     }
     host->counters.undecodable_dropped++;
 }

@@ -385,7 +385,7 @@ taken(struct test_cluster *cluster)
 static bool
 has_edition(struct test_cluster *cluster, uint64_t node)
 {
-    return test_status(cluster, (uint32_t)node).edition.log == REPLICA_EDITION_LOG;
+    return test_status(cluster, (uint32_t)node).edition.log == REPLICA_EDITION_COMPARES;
 }
 
 static void

@@ -276,6 +276,30 @@ envelope_get_roster(struct bytes frame, uint8_t out_cluster[16], struct roster *
 }
 
 void
+envelope_put_roster_at(struct wire_writer *out, const uint8_t cluster[16], uint64_t index,
+                       const struct roster *roster)
+{
+    wire_put_u8(out, ENVELOPE_ROSTER_AT);
+    wire_put_raw(out, cluster, 16);
+    wire_put_u64(out, index);
+    roster_encode(out, roster);
+}
+
+int
+envelope_get_roster_at(struct bytes frame, uint8_t out_cluster[16], uint64_t *out_index,
+                       struct roster *out_roster)
+{
+    struct wire_reader in = wire_reader_of(frame.data, frame.count);
+    wire_get_u8(&in);
+    const uint8_t *cluster = wire_get_raw(&in, 16);
+    *out_index = wire_get_u64(&in);
+    if (in.failed)
+        return -SKEIN_EPROTO;
+    memcpy(out_cluster, cluster, 16);
+    return roster_decode(bytes_borrow(in.at, wire_left(&in)), out_roster);
+}
+
+void
 envelope_put_card(struct wire_writer *out, const struct envelope_card *card)
 {
     wire_put_u8(out, ENVELOPE_CARD);
@@ -430,6 +454,8 @@ envelope_check(struct bytes frame)
         return envelope_get_wish(frame, &wish);
     case ENVELOPE_ROSTER:
         return envelope_get_roster(frame, cluster, &roster);
+    case ENVELOPE_ROSTER_AT:
+        return envelope_get_roster_at(frame, cluster, &(uint64_t){0}, &roster);
     }
     return -SKEIN_EPROTO;
 }

@@ -30,7 +30,8 @@ enum envelope_kind {
     ENVELOPE_RECOVERED, /* to those who were left behind (replica/peer/former.h) */
     ENVELOPE_CARD,      /* replica/peer/card.h */
     ENVELOPE_WISH,      /* replica/membership/wish.h */
-    ENVELOPE_ROSTER     /* replica/peer/hint.h */
+    ENVELOPE_ROSTER,    /* replica/peer/hint.h */
+    ENVELOPE_ROSTER_AT  /* replica/keys/keys.h */
 };
 
 /*
@@ -198,6 +199,12 @@ void envelope_put_roster(struct wire_writer *out, const uint8_t cluster[16],
                          const struct roster *roster);
 int envelope_get_roster(struct bytes frame, uint8_t out_cluster[16],
                         struct roster *out_roster) SKEIN_MUST_CHECK;
+
+/* u8 kind | 16 cluster | u64 index | the roster that is in force once that entry is applied */
+void envelope_put_roster_at(struct wire_writer *out, const uint8_t cluster[16], uint64_t index,
+                            const struct roster *roster);
+int envelope_get_roster_at(struct bytes frame, uint8_t out_cluster[16], uint64_t *out_index,
+                           struct roster *out_roster) SKEIN_MUST_CHECK;
 
 /* envelope_check - decode whatever @frame is and drop it, as the inbox would; for the fuzzer. */
 int envelope_check(struct bytes frame);

@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "app/serve_keys.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "app/serve_config.h"
+#include "obs/log.h"
+#include "replica/keys/join.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+
+#define TICKET_FILE_BYTES_MAX (4 * TICKET_TEXT_BYTES)
+
+int
+serve_parse_transport(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    bool tls = strcmp(text, "tls") == 0;
+    *(enum skein_peer_transport *)field = tls ? SKEIN_PEER_TLS : SKEIN_PEER_QUIC;
+    if (tls || strcmp(text, "quic") == 0)
+        return 0;
+    snprintf(out_why, 256, "one of quic, tls");
+    return -SKEIN_EINVALID;
+}
+
+int
+serve_parse_listen(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    BASE_CONTAINER_OF(field, struct serve_config, node.listen)->keys.listen_given =
+        text != row->fallback;
+    return flags_parse_address(row, text, field, out_why);
+}
+
+bool
+serve_keys_has_ticket(const struct serve_keys *keys)
+{
+    return keys->ticket_text || keys->ticket_path;
+}
+
+static const char *
+object(const struct serve_config *config)
+{
+    const struct serve_keys *keys = &config->keys;
+    const struct replica_options *replica = &config->node.replica;
+    if (keys->ticket_text && keys->ticket_path)
+        return "give --ticket or --ticket-file, not both";
+    if (serve_keys_has_ticket(keys))
+        return replica->node || config->peers.count
+                   ? "a ticket names the node and its peers: leave out --node and --peers"
+                   : NULL;
+    if (!replica->node)
+        return "--node N is required; see: skein serve --help";
+    if (!config->peers.count)
+        return "--peers LIST is required; see: skein serve --help";
+    if (!replica->data_dir)
+        return "--data DIR is required; see: skein serve --help";
+    if (!keys->key_path && (keys->previous_path || keys->transport || keys->migrate))
+        return "--previous-key, --peer-transport and --migrate-to-keys need --key FILE";
+    return NULL;
+}
+
+int
+serve_keys_check(const struct serve_config *config, char out_why[256])
+{
+    const struct serve_keys *keys = &config->keys;
+    struct replica_peers peers = config->peers;
+    char why[256];
+    if (keys->ticket.count)
+        return 0; /* loaded: the rest is from the ticket */
+    const char *objection = object(config);
+    if (objection) {
+        snprintf(out_why, 256, "%s", objection);
+        return -SKEIN_EINVALID;
+    }
+    for (uint32_t i = 0; keys->key_path && i < peers.count; i++) {
+        size_t bytes = strlen(config->names.of[i]);
+        if (bytes >= REPLICA_HOST_BYTES) {
+            snprintf(out_why, 256, "--peers: with keys, a host name has at most %d bytes",
+                     REPLICA_HOST_BYTES - 1);
+            return -SKEIN_EINVALID;
+        }
+        memcpy(peers.list[i].host, config->names.of[i], bytes + 1);
+    }
+    int rc = replica_peers_check_keys(&peers, config->node.replica.node, keys->key_path != NULL,
+                                      keys->migrate, why);
+    if (rc < 0)
+        snprintf(out_why, 256, "--peers: %.200s%s", why, keys->key_path ? "" : " (--key FILE)");
+    return rc;
+}
+
+static int
+load_key(const char *flag, const char *path, struct skein_key *out_key, char out_why[512])
+{
+    int rc = skein_key_load(out_key, path);
+    if (rc < 0)
+        snprintf(out_why, 512, "%s %.300s: %s%s", flag, path, skein_key_error_text(rc),
+                 rc == -ENOENT ? "; skein key new makes one" : "");
+    return rc;
+}
+
+static int
+load_or_make_key(const char *dir, struct skein_key *out_key, char out_why[512])
+{
+    char path[4200];
+    snprintf(path, sizeof path, "%s/node.key", dir);
+    int rc = skein_key_load(out_key, path);
+    if (rc == -ENOENT) {
+        rc = skein_file_mkdir(dir, 0755);
+        if (rc == 0 || rc == -EEXIST)
+            rc = skein_key_generate(out_key);
+        if (rc == 0)
+            rc = skein_key_store(out_key, path);
+    }
+    if (rc < 0)
+        snprintf(out_why, 512, "%.300s: %s; give another --data directory, or a --key", path,
+                 skein_key_error_text(rc));
+    return rc;
+}
+
+static int
+read_ticket(struct serve_keys *keys, struct ticket *out_ticket, char out_why[512])
+{
+    void *text;
+    size_t bytes;
+    if (keys->ticket_text)
+        return ticket_parse(keys->ticket_text, strlen(keys->ticket_text), out_ticket, &keys->ticket,
+                            out_why);
+    int rc = skein_file_load(keys->ticket_path, TICKET_FILE_BYTES_MAX, &text, &bytes);
+    if (rc < 0) {
+        snprintf(out_why, 512, "--ticket-file %.300s: %s", keys->ticket_path, skein_error_text(rc));
+        return rc;
+    }
+    rc = ticket_parse(text, bytes, out_ticket, &keys->ticket, out_why);
+    skein_free(text);
+    return rc;
+}
+
+static int
+follow_ticket(struct serve_config *config, char out_why[512])
+{
+    struct serve_keys *keys = &config->keys;
+    struct replica_options *replica = &config->node.replica;
+    struct ticket ticket;
+    int rc = read_ticket(keys, &ticket, out_why);
+    if (rc == 0)
+        rc = join_peers(&ticket, &config->peers, out_why);
+    if (rc < 0)
+        return rc;
+    memcpy(keys->cluster_name, ticket.name, sizeof keys->cluster_name);
+    snprintf(keys->data_dir, sizeof keys->data_dir, "skein-node-%u", ticket.invited.node);
+    replica->cluster_name = keys->cluster_name;
+    replica->node = ticket.invited.node;
+    replica->group_count = ticket.group_count;
+    replica->join = true;
+    replica->ticket = keys->ticket;
+    if (!replica->data_dir)
+        replica->data_dir = keys->data_dir;
+    if (keys->transport == SKEIN_PEER_DEFAULT && ticket.over_tcp)
+        keys->transport = SKEIN_PEER_TLS;
+    /* As in skein dev, so that it works beside other nodes: node 4 serves on port 7004. */
+    if (!keys->listen_given && replica->node - 1 <= UINT16_MAX - (uint32_t)config->node.listen.port)
+        config->node.listen.port += (uint16_t)(replica->node - 1);
+    return serve_config_check(config, out_why);
+}
+
+/* The link resolves the others' names at every attempt, so only this node's own must exist now. */
+static void
+take_names(struct serve_config *config)
+{
+    for (uint32_t i = 0; i < config->peers.count; i++) {
+        struct replica_peer *peer = &config->peers.list[i];
+        char *name = config->names.of[i];
+        if (!name[0])
+            continue;
+        memcpy(peer->host, name, strlen(name) + 1);
+        if (config->keys.migrate || peer->node == config->node.replica.node)
+            continue;
+        name[0] = '\0';
+        config->names.count--;
+    }
+}
+
+int
+serve_keys_load(struct serve_config *config, char out_why[512])
+{
+    struct serve_keys *keys = &config->keys;
+    char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    if (!keys->key_path && !serve_keys_has_ticket(keys))
+        return 0;
+    int rc = serve_keys_has_ticket(keys) ? follow_ticket(config, out_why) : 0;
+    if (rc == 0)
+        rc = keys->key_path ? load_key("--key", keys->key_path, &keys->key, out_why)
+                            : load_or_make_key(config->node.replica.data_dir, &keys->key, out_why);
+    if (rc == 0 && keys->previous_path)
+        rc = load_key("--previous-key", keys->previous_path, &keys->previous, out_why);
+    if (rc < 0)
+        return rc;
+    take_names(config);
+    obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", config->node.replica.node,
+            skein_public_key_format(&keys->key.public_key, text), config->node.replica.data_dir);
+    return 0;
+}
+
+void
+serve_keys_apply(struct serve_config *config, struct link_tcp_options *link)
+{
+    struct serve_keys *keys = &config->keys;
+    if (!replica_key_is_set(&keys->key.public_key))
+        return;
+    link->key = &keys->key;
+    link->previous_key = keys->previous_path ? &keys->previous : NULL;
+    link->migrating = keys->migrate;
+    link->over_tcp = keys->transport == SKEIN_PEER_TLS;
+    /* A migration keeps the addresses, because a member list without keys holds no names. */
+    for (uint32_t i = 0; i < config->peers.count && !keys->migrate && !keys->ticket.count; i++) {
+        struct replica_peer *peer = &config->peers.list[i];
+        if (peer->node == link->node) {
+            keys->listen = peer->addr;
+            link->listen = &keys->listen;
+        }
+        if (peer->host[0])
+            peer->addr = (struct skein_addr){.port = peer->addr.port};
+    }
+}
+
+void
+serve_keys_deinit(struct serve_keys *keys)
+{
+    skein_key_wipe(&keys->key);
+    skein_key_wipe(&keys->previous);
+    bytes_unref(&keys->ticket);
+}

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_ADMISSION_H
+#define REPLICA_ADMISSION_H
+
+#include "replica/keys/ticket.h"
+
+/*
+ * How a key that the member list does not have gets in (docs/design/0034-keyed-members.md). Its
+ * holder shows one of two credentials in its hello:
+ *
+ *   u8 1 | 64 bytes      an endorsement: the member's listed key has signed its successor
+ *   u8 2 | u8 bytes | the node's address as text | a ticket
+ */
+
+struct replica;
+
+struct replica_invitation {
+    struct replica_peer invited; /* number 0: the next free one; port 0: the node chooses */
+    bool learner;                /* it is not promoted once it has caught up */
+    uint64_t valid_s;            /* 1 to REPLICA_TICKET_VALID_S_MAX */
+};
+
+#define REPLICA_TICKET_VALID_S_MAX (UINT64_C(30) * 86400)
+
+/*
+ * replica_invite - on the leader, make a ticket. Nothing is written until a node redeems it.
+ * **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EINVALID; each with a line in @out_why.
+ */
+int replica_invite(struct replica *replica, const struct replica_invitation *invitation,
+                   struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* replica_has_key - whether this node authenticates its peers. */
+bool replica_has_key(const struct replica *replica);
+
+/* The entries of struct replica_link_handler; @owner is the host. */
+void admission_credential(void *owner, struct wire_writer *out);
+enum link_verdict admission_judge(void *owner, uint32_t node, const struct skein_public_key *key,
+                                  struct bytes credential);
+void admission_on_ticket_refused(void *owner, uint32_t node, enum link_verdict verdict);
+
+#endif

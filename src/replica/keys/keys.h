@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_KEYS_H
+#define REPLICA_KEYS_H
+
+#include "replica/membership/roster.h"
+
+/*
+ * Which key belongs to which member (docs/design/0034-keyed-members.md).
+ *
+ * The roster is the authority. The keys in the options count until there is a roster, and fill its
+ * gaps. The leader changes the roster without being asked in three cases: to record the keys of a
+ * cluster that began in plaintext, to record a rotated key, and to promote a node that has joined
+ * with a ticket. Each is an ordinary membership change.
+ */
+
+struct host;
+struct replica;
+
+struct host_keys {
+    const struct replica_keys *own; /* the link's; NULL: this node has no key */
+    struct roster given;            /* the peers in the options, with their keys */
+    /* Another member's roster as of an index that this node may not have applied yet. A node that
+     * missed a change of keys needs it to reach the leader that can send it that change. */
+    struct roster newer;
+    uint64_t newer_index;
+    bool catching_up;      /* when the peers were last computed, this disk was no member yet */
+    uint64_t next_look_ns; /* of the leader, for something to change */
+    struct bytes ticket;   /* that this node joins with */
+    uint64_t last_ticket;  /* the id and the node number that this process last issued */
+    uint32_t last_invited;
+};
+
+/* keys_init - after host.configured is filled. */
+void keys_init(struct host *host);
+void keys_deinit(struct host *host);
+/* keys_complete - make @peers, the nodes of the rosters, into what the link needs to know. */
+void keys_complete(struct host *host, struct roster *peers);
+/* keys_tick - on the leader, begin a change that is due. */
+void keys_tick(struct host *host, uint64_t now_ns);
+/* keys_may_change - this node leads and no other membership change has run lately. */
+bool keys_may_change(const struct host *host);
+/* keys_on_roster - an ENVELOPE_ROSTER_AT. */
+void keys_on_roster(struct host *host, struct bytes message);
+/* keys_revokes - a key of @before is not in @after. */
+bool keys_revokes(const struct roster *before, const struct roster *after);
+/* keys_on_revoked - ask for a checkpoint. Until there is one, each restart would accept the revoked
+ * key again while it replays the log. */
+void keys_on_revoked(struct replica *replica);
+/* keys_object - why @peer cannot be added, as a format with one %u for its number; or NULL. */
+const char *keys_object(const struct host *host, const struct replica_peer *peer, bool is_member);
+
+#endif

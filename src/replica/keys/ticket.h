@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_TICKET_H
+#define REPLICA_TICKET_H
+
+#include "replica/membership/genesis.h"
+#include "replica/membership/roster.h"
+
+/*
+ * An invitation into a cluster: everything that a new node needs, signed by a member.
+ *
+ *   u8 version 1 | u8 flags (1 stays a learner, 2 TLS over TCP) | 16 bytes cluster id | u64 id
+ *   | u64 expiry in seconds since 1970 | u32 groups | u16 issuer | u16 node | u8 bytes | cluster
+ * name | u8 bytes | the node's address as text, or nothing | a roster of the members | 64 bytes
+ * signature of "skein ticket" and all that precedes it
+ *
+ * Its text is "skein-" and those bytes in base64url without padding (RFC 4648).
+ */
+
+#define TICKET_BYTES_MAX (42u + GENESIS_NAME_BYTES_MAX + 1u + 256u + ROSTER_BYTES_MAX + 64u)
+#define TICKET_TEXT_BYTES (sizeof "skein-" + (TICKET_BYTES_MAX + 2) / 3 * 4)
+
+struct ticket {
+    uint8_t cluster[16];
+    char name[GENESIS_NAME_BYTES_MAX + 1];
+    uint32_t group_count;
+    uint64_t id; /* not 0, and higher than that of any ticket that its issuer knew of */
+    uint64_t expiry_s;
+    bool learner;
+    bool over_tcp;
+    uint32_t issuer;             /* one of the members */
+    struct replica_peer invited; /* its number; and its address, unless the port is 0 */
+    struct roster members;
+};
+
+/* ticket_encode - append the bytes of @ticket, signed with the current key of @keys. */
+void ticket_encode(struct wire_writer *out, const struct ticket *ticket,
+                   const struct replica_keys *keys);
+/* ticket_decode - takes any bytes and does not check the signature.
+ * **Returns** 0; -SKEIN_EFORMAT if it is of a later version; -SKEIN_EPROTO if it is malformed. */
+int ticket_decode(struct bytes data, struct ticket *out_ticket) SKEIN_MUST_CHECK;
+/* ticket_is_signed_by - @data, which has decoded, bears the signature of @key. */
+bool ticket_is_signed_by(struct bytes data, const struct skein_public_key *key,
+                         bool (*verify)(const struct skein_public_key *key, const void *data,
+                                        size_t count,
+                                        const uint8_t signature[SKEIN_SIGNATURE_BYTES]));
+
+/* ticket_format - the text of at most TICKET_BYTES_MAX bytes. */
+void ticket_format(struct bytes data, char out_text[TICKET_TEXT_BYTES]);
+/*
+ * ticket_parse - read @count bytes of text, and check that its issuer has signed it. A byte order
+ * mark and white space anywhere are ignored, because mail and terminals wrap long lines.
+ * **Ownership**: bytes_unref @out_data. **Returns** 0; as ticket_decode, with a line in @out_why.
+ */
+int ticket_parse(const char *text, size_t count, struct ticket *out_ticket, struct bytes *out_data,
+                 char out_why[256]) SKEIN_MUST_CHECK;
+
+#endif

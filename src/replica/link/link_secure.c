@@ -1,0 +1,296 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/link/link_secure.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "obs/log.h"
+#include "skein/error.h"
+#include "skein/group.h"
+#include "skein/quic.h"
+#include "skein/shard.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define IDLE_NS (5 * SECOND_NS)
+/* A connection whose key is no peer's ends after so long, or when so many newer ones have come. */
+#define UNKNOWN_NS (5 * SECOND_NS)
+#define UNKNOWN_COUNT_MAX 32u
+/* How long a node that stops waits for its last messages to be acknowledged. */
+#define LINGER_NS (SECOND_NS / 10)
+
+struct link_secure {
+    struct replica_keys keys;
+    struct skein_key key, previous;
+    struct link_secure_handler handler;
+    struct skein_tls *tls;
+    struct skein_quic *quic;
+    struct skein_quic_pool *pool;
+    struct skein_scope scope;
+    struct skein_list accepted; /* oldest first */
+};
+
+struct accepted {
+    struct skein_list link;
+    struct link_secure *secure;
+    struct skein_quic_conn *conn;
+    struct skein_public_key key;
+};
+
+static void
+sign(const struct replica_keys *keys, bool with_previous, const void *data, size_t count,
+     uint8_t out_signature[SKEIN_SIGNATURE_BYTES])
+{
+    const struct link_secure *secure = (const struct link_secure *)keys;
+    skein_key_sign(with_previous ? &secure->previous : &secure->key, data, count, out_signature);
+}
+
+struct link_secure *
+link_secure_open(const struct link_tcp_options *options)
+{
+    struct link_secure *secure = mem_zalloc(sizeof *secure);
+    secure->key = *options->key;
+    if (options->previous_key)
+        secure->previous = *options->previous_key;
+    secure->keys = (struct replica_keys){.key = secure->key.public_key,
+                                         .previous = secure->previous.public_key,
+                                         .migrating = options->migrating,
+                                         .over_tcp = options->over_tcp,
+                                         .sign = sign,
+                                         .verify = skein_public_key_verify};
+    skein_scope_init(&secure->scope);
+    list_init(&secure->accepted);
+    return secure;
+}
+
+const struct replica_keys *
+link_secure_keys(struct link_secure *secure)
+{
+    return &secure->keys;
+}
+
+/* ---- QUIC ---- */
+
+static bool
+is_known(const struct accepted *accepted)
+{
+    const struct link_secure_handler *handler = &accepted->secure->handler;
+    return handler->knows_key(handler->owner, &accepted->key);
+}
+
+static void
+accept_streams(void *arg)
+{
+    struct accepted *accepted = arg;
+    const struct link_secure_handler *handler = &accepted->secure->handler;
+    uint64_t check_ns = skein_deadline_in(UNKNOWN_NS);
+    int rc = 0;
+    while (rc == 0 || rc == -SKEIN_ETIMEDOUT) {
+        struct skein_stream *stream;
+        if (skein_now_ns() >= check_ns) {
+            if (!is_known(accepted))
+                skein_quic_conn_abort(accepted->conn, 0);
+            check_ns = skein_deadline_in(UNKNOWN_NS);
+        }
+        rc = skein_quic_stream_accept(accepted->conn, &stream, check_ns);
+        if (rc == 0)
+            handler->on_stream(handler->owner, stream);
+    }
+    list_remove(&accepted->link);
+    skein_quic_conn_close(accepted->conn);
+    mem_free(accepted);
+}
+
+static void
+limit_unknown(struct link_secure *secure)
+{
+    uint32_t count = 0;
+    for (struct skein_list *link = secure->accepted.prev; link != &secure->accepted;
+         link = link->prev) {
+        struct accepted *accepted = LIST_ENTRY(link, struct accepted, link);
+        if (!is_known(accepted) && ++count > UNKNOWN_COUNT_MAX)
+            skein_quic_conn_abort(accepted->conn, 0);
+    }
+}
+
+static void
+accept_connections(void *arg)
+{
+    struct link_secure *secure = arg;
+    struct skein_quic_conn *conn;
+    while (skein_quic_accept(secure->quic, LINK_PROTOCOL, &conn, SKEIN_NEVER) == 0) {
+        struct skein_quic_conn_info info;
+        struct accepted *accepted = mem_zalloc(sizeof *accepted);
+        *accepted = (struct accepted){.secure = secure, .conn = conn};
+        skein_quic_conn_info(conn, &info);
+        memcpy(accepted->key.bytes, info.identity->key, sizeof accepted->key.bytes);
+        if (skein_spawn(&secure->scope, "link-streams", accept_streams, accepted,
+                        SKEIN_STACK_SMALL) < 0) {
+            skein_quic_conn_close(conn);
+            mem_free(accepted);
+            continue;
+        }
+        list_push_back(&secure->accepted, &accepted->link);
+        limit_unknown(secure);
+    }
+}
+
+int
+link_secure_start(struct link_secure *secure, const struct skein_addr *local,
+                  const struct link_secure_handler *handler)
+{
+    static const char *const protocols[] = {LINK_PROTOCOL};
+    const struct skein_tls_options tls = {
+        .key = &secure->key, .protocols = protocols, .protocol_count = 1};
+    secure->handler = *handler;
+    int rc = skein_tls_open(&secure->tls, &tls, NULL);
+    if (rc < 0)
+        return rc;
+    const struct skein_quic_options quic = {.tls = secure->tls,
+                                            .reset_key = &secure->key,
+                                            .handshake_timeout_ns = IDLE_NS,
+                                            .idle_timeout_ns = IDLE_NS,
+                                            .stream_count_max = 4 * LINK_CHANNEL_END,
+                                            .connection_count_max = 256};
+    rc = skein_quic_open(&secure->quic, local, &quic);
+    if (rc == -EOPNOTSUPP) {
+        if (!secure->keys.over_tcp)
+            obs_log(OBS_WARN, "link", "this build has no QUIC and dials with TLS over TCP", NULL);
+        secure->keys.over_tcp = true;
+        return 0;
+    }
+    if (rc == 0)
+        rc = skein_quic_listen(secure->quic, LINK_PROTOCOL);
+    if (rc < 0)
+        return rc;
+    secure->pool = skein_quic_pool_open(secure->quic, NULL);
+    return skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &secure->scope, "link-accept-quic",
+                          accept_connections, secure, SKEIN_STACK_SMALL);
+}
+
+void
+link_secure_stop_accepting(struct link_secure *secure)
+{
+    if (!secure)
+        return;
+    skein_scope_cancel(&secure->scope);
+    skein_scope_join(&secure->scope);
+}
+
+void
+link_secure_close(struct link_secure *secure)
+{
+    if (!secure)
+        return;
+    if (secure->pool)
+        skein_quic_pool_close(secure->pool);
+    skein_quic_close(secure->quic, skein_deadline_in(LINGER_NS));
+    skein_tls_close(secure->tls);
+    skein_key_wipe(&secure->key);
+    skein_key_wipe(&secure->previous);
+    mem_free(secure);
+}
+
+int
+link_secure_dial(struct link_secure *secure, const struct skein_public_key *key,
+                 const struct skein_addr *addrs, size_t addr_count,
+                 struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    const struct skein_quic_peer peer = {.key = key,
+                                         .addrs = addrs,
+                                         .addr_count = addr_count < SKEIN_QUIC_ADDR_COUNT_MAX
+                                                           ? addr_count
+                                                           : SKEIN_QUIC_ADDR_COUNT_MAX};
+    return skein_quic_pool_stream(secure->pool, &peer, LINK_PROTOCOL, out_stream, NULL,
+                                  deadline_ns);
+}
+
+void
+link_secure_prioritize(struct skein_stream *stream, enum link_channel channel)
+{
+    struct skein_tls_info info;
+    if (channel == LINK_PLAIN || skein_tls_info(stream, &info) == 0)
+        return;
+    /* Snapshots take turns with the rest: a follower must catch up under any load. */
+    if (channel == LINK_CONTROL)
+        skein_quic_stream_set_priority(stream, SKEIN_QUIC_URGENT);
+}
+
+/* ---- TLS, on the same TCP port as plaintext ---- */
+
+int
+link_secure_connect(struct link_secure *secure, const struct skein_public_key *key,
+                    struct skein_stream **stream, uint64_t deadline_ns)
+{
+    const struct skein_tls_peer peer = {.key = key};
+    return skein_tls_connect(secure->tls, stream, &peer, NULL, deadline_ns);
+}
+
+/* A stream whose first bytes have been read already, and are delivered again. */
+struct peeked {
+    struct skein_stream base;
+    struct skein_stream *inner;
+    uint8_t head[2];
+    size_t at;
+};
+
+static struct skein_stream *
+inner_of(struct skein_stream *stream)
+{
+    return ((struct peeked *)stream)->inner;
+}
+
+static ssize_t
+peeked_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
+{
+    struct peeked *peeked = (struct peeked *)stream;
+    if (peeked->at == sizeof peeked->head)
+        return skein_stream_read(peeked->inner, data, count, deadline_ns);
+    *(uint8_t *)data = peeked->head[peeked->at++];
+    return 1;
+}
+
+static int
+peeked_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_t deadline_ns)
+{
+    return skein_stream_writev(inner_of(stream), iov, iov_count, deadline_ns);
+}
+
+static int
+peeked_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
+{
+    return skein_stream_shutdown(inner_of(stream), deadline_ns);
+}
+
+static void
+peeked_close(struct skein_stream *stream)
+{
+    skein_stream_close(inner_of(stream));
+    mem_free(stream);
+}
+
+static int
+peeked_socket(struct skein_stream *stream)
+{
+    return skein_stream_socket(inner_of(stream));
+}
+
+int
+link_secure_accept(struct link_secure *secure, struct skein_stream **stream, uint64_t deadline_ns)
+{
+    static const struct skein_stream_ops ops = {.read = peeked_read,
+                                                .writev = peeked_writev,
+                                                .shutdown = peeked_shutdown,
+                                                .close = peeked_close,
+                                                .socket = peeked_socket};
+    struct peeked *peeked = mem_zalloc(sizeof *peeked);
+    skein_stream_init(&peeked->base, &ops);
+    peeked->inner = *stream;
+    *stream = &peeked->base;
+    int rc = skein_stream_read_all(peeked->inner, peeked->head, sizeof peeked->head, deadline_ns);
+    /* A TLS record begins 22, 3. A plaintext hello begins with its length, which is below 256. */
+    if (rc < 0 || peeked->head[0] != 22 || peeked->head[1] != 3)
+        return rc;
+    return skein_tls_accept(secure->tls, stream, NULL, deadline_ns);
+}
