@@ -14,6 +14,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 
 part, examples, http_fetch, make_certificates = sys.argv[1:]
 os.environ["PATH"] += ":/usr/sbin"
@@ -54,7 +55,7 @@ def curl(*arguments, body=None):
     command = ["curl", "-q", "-sS", "--noproxy", "*", "-w", " %{http_version} %{http_code}"]
     if body is not None:
         command += ["--data-binary", "@-"]
-    return subprocess.check_output([*command, *arguments], input=body)
+    return subprocess.check_output([*command, *arguments], input=body, timeout=60)
 
 
 def try_server(what, url, version, *options):
@@ -88,21 +89,22 @@ def test_curl(folder):
 
 
 def fetch(*arguments, body=b""):
-    return subprocess.check_output([http_fetch, *arguments], input=body)
+    return subprocess.check_output([http_fetch, *arguments], input=body, timeout=60)
 
 
 def test_nginx(folder):
-    # nginx inherits its listening sockets, so no other program can take the ports meanwhile.
-    listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
-    h1, h2, secure = (listener.getsockname()[1] for listener in listeners)
-    for listener in listeners:
-        listener.setblocking(False)
-    handles = [listener.fileno() for listener in listeners]
+    # Bound sockets that do not listen keep other programs off the ports, but let nginx bind them.
+    holders = [socket.socket() for _ in range(3)]
+    for holder in holders:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+    h1, h2, secure = (holder.getsockname()[1] for holder in holders)
     (folder / "nginx.conf").write_text(NGINX.format(folder, h1, h2, secure))
-    environment = {**os.environ, "NGINX": "".join(f"{handle};" for handle in handles)}
-    command = ["nginx", "-e", "stderr", "-c", folder / "nginx.conf"]
-    with subprocess.Popen(command, env=environment, pass_fds=handles) as nginx:
+    with subprocess.Popen(["nginx", "-e", "stderr", "-c", folder / "nginx.conf"]) as nginx:
         try:
+            while not (folder / "nginx.pid").exists():
+                assert nginx.poll() is None, f"nginx ended with {nginx.returncode}"
+                time.sleep(0.01)
             for protocol, url, version in [
                     ("auto", f"http://localhost:{h1}", 11), ("2", f"http://127.0.0.1:{h2}", 20),
                     ("1", f"https://localhost:{secure}", 11),

@@ -22,38 +22,6 @@ stream_of(nghttp2_session *ng, int32_t id)
     return nghttp2_session_get_stream_user_data(ng, id);
 }
 
-/*
- * nghttp2 keeps no closed streams for us, which is faster, and so ignores frames for them. That is
- * right for a stream that we reset. On any other, the peer knew that it was closed (RFC 9113, 5.1).
- */
-static int
-on_begin_frame(nghttp2_session *ng, const nghttp2_frame_hd *head, void *arg)
-{
-    struct h2_session *session = arg;
-    int32_t id = head->stream_id;
-    if ((head->type != NGHTTP2_DATA && head->type != NGHTTP2_HEADERS) || id % 2 == 0 ||
-        id > session->begun_id || id <= session->reset_id || nghttp2_session_find_stream(ng, id))
-        return 0;
-    if (head->type == NGHTTP2_HEADERS)
-        return nghttp2_session_terminate_session(ng, NGHTTP2_STREAM_CLOSED);
-    session->reset_id = id;
-    return nghttp2_submit_rst_stream(ng, NGHTTP2_FLAG_NONE, id, NGHTTP2_STREAM_CLOSED);
-}
-
-static void
-note_reset(struct h2_session *session, int32_t id)
-{
-    if (id > session->reset_id)
-        session->reset_id = id;
-}
-
-static int
-on_invalid_frame(nghttp2_session *ng, const nghttp2_frame *frame, int error, void *arg)
-{
-    note_reset(arg, frame->hd.stream_id);
-    return 0;
-}
-
 static int
 on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
@@ -65,7 +33,6 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
             stream->head_bytes = 0;
         return 0;
     }
-    session->begun_id = id;
     /* Handlers can outlast their reset streams, which nghttp2 no longer counts. */
     bool room = session->held_count / 2 < session->limits.stream_count_max;
     struct h2_stream *stream = room ? h2_stream_open(session) : NULL;
@@ -301,8 +268,6 @@ on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, siz
 static int
 on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
-    if (frame->hd.type == NGHTTP2_RST_STREAM)
-        note_reset(arg, frame->hd.stream_id);
     if ((frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) ||
         !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         return 0;
@@ -327,8 +292,6 @@ on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, vo
 void
 h2_set_callbacks(nghttp2_session_callbacks *callbacks)
 {
-    nghttp2_session_callbacks_set_on_begin_frame_callback(callbacks, on_begin_frame);
-    nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(callbacks, on_invalid_frame);
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);

@@ -54,7 +54,6 @@ open_nghttp2(struct h2_session *session)
         mem_exhausted("no memory for an HTTP/2 connection");
     h2_set_callbacks(callbacks);
     nghttp2_option_set_no_auto_window_update(option, 1);
-    nghttp2_option_set_no_closed_streams(option, 1);
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
 #ifdef HAVE_NGHTTP2_RESET_RATE_LIMIT
     /* That limit reads the real clock and punishes busy clients; events.c has its own. */

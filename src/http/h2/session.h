@@ -48,7 +48,6 @@ struct h2_session {
     uint64_t active_ns; /* when a stream last began or ended */
     uint64_t pinged_ns; /* of an unanswered ping; else 0 */
     uint64_t read_count;
-    int32_t begun_id, reset_id; /* the highest that a client has begun, and that we have reset */
     uint32_t reset_credit;
     uint64_t credited_ns;
 };
