@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "skein/memory.h"
 
 /* A growing queue of bytes whose capacity counts against a budget. Zeroed is empty. */
@@ -35,8 +36,10 @@ http_buffer_reserve(struct http_buffer *buffer, struct skein_budget *budget, siz
 static inline void
 http_buffer_put(struct http_buffer *buffer, const void *data, size_t count)
 {
-    if (count > 0)
-        memcpy(buffer->data + buffer->end, data, count);
+    if (count == 0)
+        return;
+    skein_assert(buffer->data != NULL);
+    memcpy(buffer->data + buffer->end, data, count);
     buffer->end += count;
 }
 

@@ -84,7 +84,7 @@ look_up(struct skein_http_client *client, const struct http_backend *backend, st
     int rc = skein_once_run(&client->dns_opened, open_dns, client, deadline_ns);
     if (rc == 0)
         rc = skein_dns_lookup(client->dns, backend->host, SKEIN_DNS_ANY, &addresses, deadline_ns);
-    found->ttl_ns = rc < 0 ? 0 : http_min(found->ttl_ns, addresses.ttl_ns);
+    found->ttl_ns = rc != 0 ? 0 : http_min(found->ttl_ns, addresses.ttl_ns);
     for (uint32_t i = 0; rc == 0 && i < addresses.count; i++) {
         struct skein_endpoint endpoint = {.addr = addresses.list[i]};
         endpoint.addr.port = backend->endpoint.addr.port;
