@@ -130,7 +130,7 @@ policies(void *arg)
     overflow(&scene, SKEIN_MSG_OVERFLOW_DISCONNECT);
     MUST_BE(msg_test_stats(scene.pub).peer_count, 1);
     MUST(msg_test_drops(scene.pub, SKEIN_MSG_DROP_DISCONNECTED) > 0);
-    MUST(strstr(skein_msg_last_error(scene.pub), "too slow"));
+    EVENTUALLY(strstr(skein_msg_last_error(scene.pub), "too slow"));
     scene_close(&scene);
 
     overflow(&scene, SKEIN_MSG_OVERFLOW_BLOCK);

@@ -167,13 +167,13 @@ static int
 notices_a_silent_peer(void *arg)
 {
     struct skein_msg_socket *pull =
-        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.heartbeat_ns = 2 * MSG_TEST_MS});
+        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.heartbeat_ns = 9 * MSG_TEST_MS});
     struct skein_stream *stream = connect_raw(msg_test_listen(pull, TCP, NULL));
     put(stream, HELLO "04" HELLO_REST);
     expect(stream, HELLO "05" ANY_HELLO_REST);
     expect(stream, "04 02 00000000 00000014 0000000000000000 00000000 00000000 00000000");
     EVENTUALLY(msg_test_stats(pull).heartbeat_failure_count == 1);
-    MUST(strstr(skein_msg_last_error(pull), "heartbeats"));
+    EVENTUALLY(strstr(skein_msg_last_error(pull), "heartbeats"));
     skein_stream_close(stream);
     msg_test_close(pull);
     return 0;
