@@ -60,6 +60,8 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/hosts
 	@bench/msg
 	@bench/quic
+	@bench/peer-transport
+	@bench/rpc
 
 fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)
 	@tools/fuzz

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Every pattern of nng, in both roles, with either side listening, over tcp and ipc; and one port
-that serves nng, libzmq and Skein at once. Usage: nng_test.py SKEIN [FUNCTION...]"""
+"""Every pattern of nng, in both roles, with either side listening, over tcp, ipc and ws;
+and one port that serves nng, libzmq and Skein at once.
+
+Usage: nng_test.py SKEIN [FUNCTION...]"""
 
 import itertools
 import shutil
@@ -18,7 +20,8 @@ WAIT = ["--timeout-ms", "30000"]
 
 
 def link(case, transport, skein_listens, skein_words, nng_words):
-    url = case.url(transport)
+    # Given no path, nng sends a WebSocket request that is not valid HTTP.
+    url = case.url(transport) + ("/feed" if transport == "ws" else "")
     if nng_words[0] not in ("--pub0", "--push0"):
         nng_words = [*nng_words, "--quoted"]
     if skein_listens:
@@ -106,6 +109,11 @@ harness.run(
     + [
         (shape[0], transport, listens, *shape[1:])
         for shape, transport, listens in itertools.product(SHAPES, ["tcp", "ipc"], [True, False])
+    ]
+    + [
+        (shape[0], "ws", listens, *shape[1:])
+        for shape, listens in itertools.product(SHAPES, [True, False])
+        if "--pair0" not in shape
     ],
     at_once=24,
 )
