@@ -88,7 +88,7 @@ static int
 reserve(struct ws_decoder *d, size_t count)
 {
     size_t wanted = d->message_count + count + 1;
-    if (wanted <= d->message_capacity)
+    if (d->message && wanted <= d->message_capacity)
         return 0;
     size_t doubled = d->message_capacity * 2;
     if (wanted < doubled && wanted <= d->message_bytes_max)
