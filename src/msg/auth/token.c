@@ -36,7 +36,7 @@ present(const struct skein_msg_token *config, struct skein_msg_handshake *handsh
 {
     if (!config->token || token_bytes(config) > SKEIN_MSG_TOKEN_BYTES_MAX)
         return fail(handshake, -SKEIN_EINVALID, "the token is missing or longer than 8192 bytes");
-    uint8_t head[HEAD_BYTES] = {WIRE_ID}, verdict[2];
+    uint8_t head[HEAD_BYTES] = {WIRE_ID}, verdict[2] = {0};
     wire_store(head + 1, htobe32((uint32_t)token_bytes(config)), 4);
     /* One write, because msg-rs 0.1.6 panics on a token that arrives in pieces. */
     struct iovec iov[] = {{head, sizeof(head)}, {(void *)config->token, token_bytes(config)}};
