@@ -209,7 +209,8 @@ streams(void)
     /* An idle stream stays open, and a cancellation reaches both ends. */
     call = skein_rpc_open(s.channel, &chat_method, SKEIN_NEVER);
     CHECK(&check, skein_spawn(&scope, "canceller", cancel_later, call, SKEIN_STACK_SMALL) == 0);
-    CHECK(&check, skein_rpc_recv(call, &message) == 1 && skein_rpc_recv(call, &message) < 0);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1);
+    CHECK(&check, skein_rpc_recv(call, &message) < 0);
     CHECK(&check, scope.live_count == 0 && skein_rpc_finish(call) == SKEIN_RPC_CANCELLED);
     skein_scope_join(&scope);
     skein_rpc_close(call);

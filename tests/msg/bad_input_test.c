@@ -189,7 +189,7 @@ decompression_bombs(void **state)
     struct fixture f = fixture_open(SKEIN_MSG_REP, SKEIN_MSG_REQ,
                                     (struct skein_msg_options){.message_bytes_max = 1 << 20});
     int fd = raw_connect(f);
-    for (uint8_t kind = COMPRESS_GZIP; kind <= COMPRESS_LZ4; kind++) {
+    for (uint8_t kind = COMPRESS_GZIP; kind <= (uint8_t)COMPRESS_LZ4; kind++) {
         struct skein_bytes bomb;
         assert_int_equal(compress_encode(kind, 0, zeros, sizeof(zeros), &bomb), 0);
         raw_send(fd, (uint8_t[]){2, kind, 0, 0, 0, kind}, 6);

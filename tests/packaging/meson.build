@@ -8,7 +8,7 @@ test('symbols', bash, args: [files('symbols_test.sh'), build_root, meson.project
 test('install', bash, args: [files('install_test.sh'), build_root],
   depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('wrap', bash, args: files('wrap_test.sh'),
-  suite: ['program', 'long', 'unsanitized'], timeout: 1200, priority: 1)
+  suite: ['program', 'soak', 'unsanitized'], timeout: 1200)
 # What was written against release 0.1.0, and what it stored.
 foreach check : ['api', 'data']
   test('compat_' + check, bash, args: [files('../compat/run.sh'), build_root, check],
