@@ -49,8 +49,7 @@ for flags in ([], ["--store", "lmdb", "--groups", "2"]):
         c = cluster.client(1)
         c("SET", "a", "1", "EX", 1000), c("GET", "a")
         commands += [row[0].decode().upper() for row in c("COMMAND")]
-        # The section skein has `role` only in a reply without the section replication.
-        for row in (c("INFO", "everything") + c("INFO", "skein")).decode().splitlines():
+        for row in c("INFO", "everything").decode().splitlines():
             if row.startswith("#"):
                 section = row[1:].strip().lower()
             elif row:

@@ -11,8 +11,8 @@
 /*
  * INFO: Redis' sections with the figures that exist here, and a section `skein` with everything
  * that replica_status knows. Every node takes reads and writes, so `role` is master everywhere; who
- * leads stands in `skein` as `raft_role`. That section also has it as `role`, but only in a reply
- * without the section `replication`, because clients parse the reply into one map.
+ * leads stands in `skein` as `raft_role`. That section also has it as `role`, except in the reply
+ * to INFO without arguments, which client libraries parse into one map.
  *
  * With several groups a count is that of all of them; what only one group has (term, commit,
  * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. The
@@ -26,7 +26,7 @@ struct view {
     struct replica_status status;
     struct kv_machine_stats machine; /* of all groups */
     uint32_t led_count;
-    bool has_replication; /* the reply has that section */
+    bool plain; /* no section was named */
     uint64_t now_ns;
 };
 
@@ -122,7 +122,7 @@ skein_identity(struct wire_writer *text, const struct view *view)
     bool told = status->leader_client.port != 0;
     const char *role = raft_role_name(leads ? RAFT_LEADER : status->raft.role);
     kv_local_printf(text, "\r\nraft_role:%s", role);
-    if (!view->has_replication)
+    if (!view->plain)
         kv_local_printf(text, "\r\nrole:%s", role);
     kv_local_printf(text, "\r\nleader:%u\r\nleader_addr:%s\r\nvoters:", status->leader_node,
                     told ? net_addr_format(&status->leader_client, addr) : "");
@@ -281,14 +281,13 @@ look(struct view *view)
 void
 kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct view view = {.face = local->face, .now_ns = skein_now_ns()};
+    struct view view = {.face = local->face, .plain = argc == 1, .now_ns = skein_now_ns()};
     struct wire_writer text = {0};
     look(&view);
     for (size_t i = 0; i < BASE_COUNT_OF(sections); i++) {
         if (!section_wanted(&sections[i], argv + 1, argc - 1))
             continue;
         kv_local_printf(&text, "%s# %s\r\n", text.count ? "\r\n" : "", sections[i].title);
-        view.has_replication |= sections[i].put == info_replication;
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);
