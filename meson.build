@@ -58,7 +58,7 @@ subdir('tests/support')
 subdir('src')
 subdir('sim')
 libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, store_lib, replica_lib]
-libskein_deps += [threads, liburing, libdw, cares, cc.find_library('m')]
+libskein_deps += [threads, liburing, libdw, cc.find_library('m')]
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.

@@ -218,7 +218,7 @@ resolve(struct nodes *nodes)
                                   skein_deadline_in(LOOKUP_NS));
         if (rc < 0) {
             fprintf(stderr, "skein %s: cannot resolve %s: %s\n", run.command, nodes->hosts[i],
-                    rc == -SKEIN_EAGAIN ? "no name server answers" : skein_error_text(rc));
+                    skein_dns_error_text(rc));
             continue;
         }
         if (nodes->unresolved[i])

@@ -115,7 +115,7 @@ serve_names_lookup(struct skein_dns *dns, const struct serve_names *names,
         int rc = skein_dns_lookup(dns, names->of[i], SKEIN_DNS_ANY, &addresses,
                                   skein_deadline_in(LOOKUP_NS));
         if (rc < 0) {
-            snprintf(out_why, 256, "%.150s: %s", names->of[i], skein_error_text(rc));
+            snprintf(out_why, 256, "%.150s: %s", names->of[i], skein_dns_error_text(rc));
             return rc;
         }
         memcpy(found.list[i].addr.ip, choose(&addresses)->ip, 16);

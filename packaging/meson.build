@@ -44,7 +44,7 @@ pkgconfig.generate(name: 'skein', extra_cflags: consumer_args,
 pkgconfig.generate(name: 'skein-sim', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-sim'],
   description: 'Deterministic simulator and linearizability checker for programs on Skein')
-runtime_libraries = ['-luring', '-lcares', '-lm'] + (libdw.found() ? ['-ldw'] : [])
+runtime_libraries = ['-luring', '-lm'] + (libdw.found() ? ['-ldw'] : [])
 pkgconfig.generate(name: 'skein-runtime', extra_cflags: consumer_args,
   libraries: ['-L${libdir}', '-l:libskein.a', '-pthread'] + runtime_libraries,
   description: 'Skein linked statically, for programs that use no layer with outside libraries')

@@ -40,8 +40,8 @@ extern "C" {
  * The cache holds cache_count_max answers and evicts the least recently used. An answer is cut to
  * SKEIN_DNS_ADDRESSES_MAX addresses or SKEIN_DNS_SERVICES_MAX services.
  *
- * The resolver follows RFC 1035, 2181, 2308, 2782, 5452, 6761 and 6891. It uses c-ares only to
- * encode messages and decode names, because c-ares channels have their own clock and sockets.
+ * The resolver follows RFC 1035, 2181, 2308, 2782, 5452, 6761 and 6891. It does not use a resolver
+ * library, because those have their own clock and sockets and so cannot run in the simulator.
  */
 
 struct skein_dns;
@@ -156,6 +156,9 @@ struct skein_dns_stats {
 };
 /* skein_dns_stats_read - get the resolver's statistics. */
 void skein_dns_stats_read(const struct skein_dns *dns, struct skein_dns_stats *out_stats);
+
+/* skein_dns_error_text - like skein_error_text, but it says what @code means for a lookup. */
+const char *skein_dns_error_text(int code);
 
 #ifdef __cplusplus
 }

@@ -261,9 +261,11 @@ lie(struct dns_fake *fake, const struct query *q, const struct skein_addr *to)
 {
     struct message m;
     struct query other = *q;
-    if (first_label_is(q, "silent") || (first_label_is(q, "late6") && q->type == AAAA))
+    if (fake->is_silent || first_label_is(q, "silent") ||
+        (first_label_is(q, "late6") && q->type == AAAA))
         return false;
-    if (first_label_is(q, "refused") || first_label_is(q, "servfail")) {
+    if (first_label_is(q, "refused") || first_label_is(q, "servfail") ||
+        strstr(q->name, ".broken.test")) {
         begin(&m, q, first_label_is(q, "refused") ? 5 : 2, false);
         send_to(fake, &m, to);
         return false;

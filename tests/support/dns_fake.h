@@ -28,12 +28,15 @@
  *   88            (PTR) NXDOMAIN       99             (PTR) the root
  *   no4, no6      no A, no AAAA               late6: no answer to AAAA
  *   twin          no AAAA in missing.test, no A elsewhere
+ *
+ * Every name in broken.test gets SERVFAIL.
  */
 struct dns_fake {
     struct check *check;
     int udp, tcp;
     struct skein_addr addr;
     struct skein_scope scope;
+    bool is_silent;       /* answers nothing by UDP */
     unsigned query_count; /* by UDP */
     unsigned tcp_count;
     char last_name[256];

@@ -267,13 +267,18 @@ lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family, bo
     dns_files_follow(dns);
     look_at_home(dns, checked, family, &found, &known);
     rc = found.count > 0 ? 0 : -SKEIN_ENOTFOUND;
+    bool failed = false;
     for (uint32_t i = 0;
-         !known && rc == -SKEIN_ENOTFOUND && candidate(dns, checked, absolute, i, full); i++)
+         !known && rc == -SKEIN_ENOTFOUND && candidate(dns, checked, absolute, i, full); i++) {
         rc = side ? ask_side(dns, full, family, &found, &known, deadline_ns)
                   : ask_name(dns, full, family, &found, deadline_ns);
+        /* A server's failure in one domain does not end the search, as in the C library. */
+        failed |= rc == -SKEIN_EAGAIN;
+        rc = rc == -SKEIN_EAGAIN ? -SKEIN_ENOTFOUND : rc;
+    }
     if (rc == 0)
         *out_addresses = found;
-    return rc;
+    return rc == -SKEIN_ENOTFOUND && failed && !known ? -SKEIN_EAGAIN : rc;
 }
 
 int
@@ -282,6 +287,25 @@ skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family 
 {
     OWNER_CHECK(dns->shard);
     return lookup(dns, name, family, false, out_addresses, deadline_ns);
+}
+
+const char *
+skein_dns_error_text(int code)
+{
+    switch (-code) {
+    case SKEIN_ENOTFOUND:
+        return "the name does not exist or has no address";
+    case SKEIN_ETIMEDOUT:
+        return "no name server answered in time; check /etc/resolv.conf";
+    case SKEIN_EAGAIN:
+        return "the name servers failed or refused the query, or cannot be reached";
+    case SKEIN_EPROTO:
+        return "a name server's answer is malformed";
+    case SKEIN_EINVALID:
+        return "this is not a valid host name";
+    default:
+        return skein_error_text(code);
+    }
 }
 
 int

@@ -84,7 +84,9 @@ read_options(struct dns_config *config, struct text *text)
     char word[WORD_BYTES];
     uint32_t value;
     while (next_word(text, word)) {
-        if (number_after(word, "ndots:", 15, &value))
+        if (strcmp(word, "rotate") == 0)
+            config->rotate = true;
+        else if (number_after(word, "ndots:", 15, &value))
             config->dot_count_min = value;
         else if (number_after(word, "timeout:", 30, &value) && value > 0)
             config->timeout_ns = value * UINT64_C(1000000000);

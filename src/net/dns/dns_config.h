@@ -10,7 +10,7 @@
  */
 
 #define DNS_SERVERS_MAX 8
-#define DNS_SEARCH_MAX 6
+#define DNS_SEARCH_MAX 16
 
 struct dns_host {
     char *name;
@@ -25,6 +25,7 @@ struct dns_config {
     uint32_t dot_count_min; /* ndots: fewer dots than these, and the search list comes first */
     uint64_t timeout_ns;
     uint32_t attempt_count;
+    bool rotate; /* take the servers in turn */
     struct dns_host *hosts;
     size_t host_count, host_capacity;
 };

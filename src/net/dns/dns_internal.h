@@ -20,6 +20,7 @@ struct dns_stamp {
 
 struct skein_dns {
     struct skein_shard *shard;
+    uint32_t first_server; /* the one to ask first; it moves on when that one is silent */
     struct skein_dns_options options;
     struct skein_addr servers[DNS_SERVERS_MAX]; /* the options' */
     /* Another one after any call that suspends. */

@@ -138,6 +138,15 @@ weightier(int old, int new)
     return -SKEIN_EAGAIN;
 }
 
+/* A silent server must leave time for the @left_count - 1 that have not been asked. */
+static uint64_t
+try_deadline(uint64_t timeout_ns, uint32_t left_count, uint64_t deadline_ns)
+{
+    uint64_t now_ns = skein_now_ns();
+    uint64_t share_ns = deadline_ns > now_ns ? (deadline_ns - now_ns) / left_count : 0;
+    return now_ns + (timeout_ns < share_ns ? timeout_ns : share_ns);
+}
+
 int
 dns_ask(struct skein_dns *dns, const char *name, enum dns_type type, struct dns_answer *out_answer,
         uint64_t deadline_ns)
@@ -150,12 +159,16 @@ dns_ask(struct skein_dns *dns, const char *name, enum dns_type type, struct dns_
     memcpy(servers, dns->config.servers, sizeof(servers));
     deadline_ns = skein_deadline_nearest(deadline_ns);
     dns->stats.query_count++;
+    uint32_t first = dns->config.rotate ? (uint32_t)dns->stats.query_count : dns->first_server;
     for (uint32_t round = 0; round < attempt_count; round++) {
         for (uint32_t i = 0; i < server_count; i++) {
-            uint64_t until_ns = skein_deadline_in(timeout_ns);
-            q.server = &servers[i];
-            q.deadline_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
+            uint32_t index = (first + i) % server_count;
+            q.server = &servers[index];
+            q.deadline_ns = try_deadline(timeout_ns, server_count - i, deadline_ns);
             int rc = ask_one(&q, out_answer);
+            /* Or every name of the search list would wait for the same dead server. */
+            if (rc == -SKEIN_ETIMEDOUT && dns->first_server % server_count == index)
+                dns->first_server = index + 1;
             if (rc == 0 || rc == -SKEIN_ECANCELED || rc == -SKEIN_EINVALID || rc == -EMFILE)
                 return rc;
             if (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= deadline_ns)

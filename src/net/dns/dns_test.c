@@ -146,6 +146,46 @@ files_are_used(void *arg)
     return 0;
 }
 
+/* A silent first server and a search domain that fails do not end a lookup. */
+static int
+failures_are_passed_over(void *arg)
+{
+    struct check *check = arg;
+    char dir[] = "/tmp/skein-dns-XXXXXX", resolv[128];
+    struct dns_fake fake, silent;
+    struct skein_dns *dns;
+    struct skein_dns_addresses out;
+    struct skein_dns_stats stats;
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    if (!CHECK(check, mkdtemp(dir) != NULL) || !dns_fake_open(&fake, check) ||
+        !dns_fake_open(&silent, check))
+        return 0;
+    silent.is_silent = true;
+    CHECK(check, write_file(dir, "resolv.conf", "search broken.test found.test\n", resolv));
+    options.resolv_conf_path = resolv;
+    options.servers = (const struct skein_addr[]){silent.addr, fake.addr};
+    options.server_count = 2;
+    options.timeout_ns = 3600 * UINT64_C(1000000000);
+    if (!CHECK(check, skein_dns_open(&dns, &options) == 0))
+        return 0;
+    CHECK(check,
+          skein_dns_lookup(dns, "w", SKEIN_DNS_V4, &out, skein_deadline_in(3000000000)) == 0);
+    CHECK(check, strcmp(fake.last_name, "w.found.test") == 0);
+    skein_dns_stats_read(dns, &stats);
+    CHECK(check, stats.query_count == 2);
+    skein_dns_close(dns);
+    dns_fake_close(&silent);
+    dns_fake_close(&fake);
+    CHECK(check, unlink(resolv) == 0 && rmdir(dir) == 0);
+    return 0;
+}
+
+static void
+run_failures_are_passed_over(void **state)
+{
+    net_test_run(failures_are_passed_over);
+}
+
 static void
 run_files_are_used(void **state)
 {
@@ -239,7 +279,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(config_is_read),         cmocka_unit_test(any_bytes_are_survived),
         cmocka_unit_test(any_names_are_survived), cmocka_unit_test(run_cases),
-        cmocka_unit_test(run_files_are_used),
+        cmocka_unit_test(run_files_are_used),     cmocka_unit_test(run_failures_are_passed_over),
     };
     return cmocka_run_group_tests_name("dns", tests, NULL, NULL);
 }

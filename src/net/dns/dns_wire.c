@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/dns/dns_wire.h"
 
-#include <ares.h>
-#include <limits.h>
 #include <string.h>
 #include <strings.h>
 
@@ -10,6 +8,8 @@
 
 #define HEADER_BYTES 12
 #define CLASS_IN 1
+#define TYPE_OPT 41
+#define LABEL_BYTES_MAX 63
 #define ALIASES_MAX 8
 /* Of one message; what stands behind them is not looked at. */
 #define RECORDS_SEEN_MAX 256
@@ -54,19 +54,39 @@ dns_name_check(const char *name, char out[SKEIN_DNS_NAME_BYTES])
     return 0;
 }
 
+static uint8_t *
+put_u16(uint8_t *at, unsigned value)
+{
+    at[0] = (uint8_t)(value >> 8);
+    at[1] = (uint8_t)value;
+    return at + 2;
+}
+
 int
 dns_encode(const char *name, enum dns_type type, uint16_t id, uint8_t out[DNS_QUERY_BYTES])
 {
-    unsigned char *message = NULL;
-    int bytes = 0;
-    int rc = ares_create_query(name, CLASS_IN, type, id, 1, &message, &bytes, DNS_UDP_BYTES);
-    if (rc != ARES_SUCCESS || bytes > DNS_QUERY_BYTES) {
-        ares_free_string(message);
+    /* Recursion is desired; there is one question, and one additional record for EDNS. */
+    static const uint8_t header[HEADER_BYTES] = {[2] = 1, [5] = 1, [11] = 1};
+    _Static_assert(DNS_QUERY_BYTES >= HEADER_BYTES + 255 + 4 + 11, "the longest query fits");
+    char checked[SKEIN_DNS_NAME_BYTES];
+    if (dns_name_check(name, checked) < 0)
         return -SKEIN_EINVALID;
+    memcpy(out, header, sizeof(header));
+    put_u16(out, id);
+    uint8_t *at = out + HEADER_BYTES;
+    for (const char *label = checked; *label; label += *label == '.') {
+        size_t length = strcspn(label, ".");
+        *at++ = (uint8_t)length;
+        memcpy(at, label, length);
+        at += length;
+        label += length;
     }
-    memcpy(out, message, (size_t)bytes);
-    ares_free_string(message);
-    return bytes;
+    *at++ = 0;
+    at = put_u16(put_u16(at, type), CLASS_IN);
+    *at++ = 0;
+    at = put_u16(put_u16(at, TYPE_OPT), DNS_UDP_BYTES);
+    memset(at, 0, 6);
+    return (int)(at + 6 - out);
 }
 
 static uint16_t
@@ -85,19 +105,38 @@ u32_at(const uint8_t *p)
 static bool
 read_name(const struct reader *r, size_t *at, char out[SKEIN_DNS_NAME_BYTES])
 {
-    char *text = NULL;
-    long bytes = 0;
-    if (*at >= r->count || r->count > INT_MAX)
+    char text[SKEIN_DNS_NAME_BYTES] = "";
+    size_t length = 0, next = *at, limit = *at, end = 0;
+    bool valid = true;
+    while (next < r->count && r->data[next] != 0) {
+        size_t bytes = r->data[next];
+        if (bytes >= 0xc0 && next + 1 < r->count) {
+            /* A pointer (RFC 1035, section 4.1.4). Each must lead further back, so none can loop.
+             */
+            end = end ? end : next + 2;
+            next = u16_at(r->data + next) & 0x3fff;
+            if (next >= limit)
+                return false;
+            limit = next;
+            continue;
+        }
+        if (bytes > LABEL_BYTES_MAX || bytes >= r->count - next || length + bytes + 1 > 254)
+            return false;
+        const uint8_t *label = r->data + next + 1;
+        valid &= !memchr(label, '.', bytes) && !memchr(label, '\0', bytes);
+        memcpy(text + length, label, bytes);
+        length += bytes;
+        text[length++] = '.';
+        next += 1 + bytes;
+    }
+    if (next >= r->count)
         return false;
-    if (ares_expand_name(r->data + *at, r->data, (int)r->count, &text, &bytes) != ARES_SUCCESS)
-        return false;
-    if (text[0] == '\0')
+    if (length == 0)
         out[0] = '\0';
-    else if (dns_name_check(text, out) < 0)
+    else if (!valid || dns_name_check(text, out) < 0)
         memcpy(out, "?", 2);
-    ares_free_string(text);
-    *at += (size_t)bytes;
-    return *at <= r->count;
+    *at = end ? end : next + 1;
+    return true;
 }
 
 static bool
