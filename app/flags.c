@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/mem.h"
+#include "base/utf8.h"
 #include "skein/error.h"
 
 #define ROWS_MAX 128
@@ -42,12 +44,49 @@ usage(const struct flags_command *command, const char *what, const char *why)
     return FLAGS_USAGE;
 }
 
+/* A copy without a byte order mark, without white space at its ends or around commas, and without a
+ * trailing comma. Parsers may keep their text, so copies live as long as the process. */
+static char *
+tidy(const char *text)
+{
+    static struct copy {
+        struct copy *next;
+        char text[];
+    } * copies;
+    struct copy *copy = mem_alloc(sizeof(*copy) + strlen(text) + 1);
+    copy->next = copies;
+    copies = copy;
+    size_t length = 0;
+    for (text += utf8_mark_bytes(text, strlen(text)); *text; text++) {
+        const char *next = text + strspn(text, " \t\r\n");
+        bool at_edge = length == 0 || copy->text[length - 1] == ',' || *next == ',' || !*next;
+        if (next == text || !at_edge)
+            copy->text[length++] = *text;
+    }
+    copy->text[length - (length > 1 && copy->text[length - 1] == ',')] = '\0';
+    return copy->text;
+}
+
+/* A value is taken as it is if it can be. Only a refused one is tidied, and then lower-cased. */
+static int
+parse_leniently(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    if (row->parse(row, text, field, out_why) == 0)
+        return 0;
+    char *copy = tidy(text), ignored[256];
+    if (row->parse(row, copy, field, out_why) == 0)
+        return 0;
+    for (char *c = copy; *c; c++)
+        *c = (char)tolower((unsigned char)*c);
+    return row->parse(row, copy, field, ignored);
+}
+
 static enum flags_outcome
 set(const struct flags_command *command, const struct flags_row *row, const char *source,
     const char *text, void *options)
 {
     char why[256] = "", line[384];
-    if (row->parse(row, text, (char *)options + row->field_offset, why) == 0)
+    if (parse_leniently(row, text, (char *)options + row->field_offset, why) == 0)
         return FLAGS_RUN;
     snprintf(line, sizeof(line), "\"%.64s\" is not %s", text, why);
     return usage(command, source, line);
@@ -64,7 +103,7 @@ fill(const struct flags_command *command, const bool *given, void *options)
         enum flags_outcome outcome = FLAGS_RUN;
         if (given[i])
             continue;
-        if (text)
+        if (text && *text) /* templates and Compose files leave variables empty */
             outcome = set(command, row, env_name, text, options);
         else if (row->fallback)
             outcome = set(command, row, row->name, row->fallback, options);
@@ -93,9 +132,9 @@ take(const struct flags_command *command, int argc, char **argv, int *at, bool *
     if (given[row - command->rows] && !row->repeats)
         return usage(command, source, "given twice");
     given[row - command->rows] = true;
-    if (!row->value && equals)
+    if (!row->value && equals && row->parse != flags_parse_switch)
         return usage(command, source, "takes no value");
-    if (!row->value)
+    if (!row->value && !equals)
         return set(command, row, source, "1", options);
     if (equals)
         return set(command, row, source, equals + 1, options);

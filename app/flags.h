@@ -20,7 +20,8 @@
  * The command line beats the environment, the environment beats the default. What is wrong (an
  * unknown flag, one given twice, an empty value, one out of range, an argument too many) is refused
  * with one line that names the flag or the variable and what it accepts. "--" ends the flags; a
- * single dash begins an argument ("skein set balance -5"), except in -h.
+ * single dash begins an argument ("skein set balance -5"), except in -h. An empty variable counts
+ * as unset, and stray white space, a trailing comma and capital letters are forgiven.
  */
 
 struct flags_row;
@@ -93,11 +94,12 @@ void flags_print_help(const struct flags_command *command);
 /* flags_env_name - "tick-ms" -> "SKEIN_TICK_MS": the row's variable. Returns @out. */
 const char *flags_env_name(const struct flags_row *row, char out[64]);
 
-/* Parsers. Numbers are plain decimal; bytes may end in K, M or G (1024). */
+/* Parsers. Numbers are decimal. Bytes may have a unit (64M, 64MB, 1.5GiB; all powers of 1024), and
+ * so may the value of a flag that is named after a unit of time (5s). */
 flags_parse_fn flags_parse_number;
 flags_parse_fn flags_parse_bytes;
 flags_parse_fn flags_parse_text;    /* const char *; not empty; min to max bytes when max is set */
-flags_parse_fn flags_parse_switch;  /* bool; in the environment 1, 0, true, false, yes, no */
+flags_parse_fn flags_parse_switch;  /* bool; 1, 0, true, false, yes, no, on, off */
 flags_parse_fn flags_parse_address; /* struct skein_addr */
 
 #endif

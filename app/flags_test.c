@@ -74,19 +74,20 @@ wrong_lines_are_refused(void **state)
         "--text a --nope 1",                      /* unknown */
         "--text a --bi 1",                        /* no abbreviations */
         "--text a --text b",                      /* twice */
-        "--text a --on=1",                        /* a switch takes no value */
+        "--text a --on=2",                        /* neither true nor false */
         "--text a x y",                           /* an argument too many */
         "--text a --big-ms 1",                    /* below */
         "--text a --big-ms 101",                  /* above */
         "--text a --big-ms -5",                   /* signs */
         "--text a --big-ms +5",                   /**/
         "--text a --big-ms 0x10",                 /* other bases */
-        "--text a --big-ms 5.0",                  /**/
-        "--text a --big-ms 5ms",                  /**/
+        "--text a --big-ms 5.5",                  /**/
+        "--text a --big-ms 5s",                   /* above */
+        "--text a --big-ms 5M",                   /* minutes, and so above */
         "--text a --big-ms ~",                    /**/
         "--text a --big-ms 18446744073709551617", /* wraps to 1 */
-        "--text a --small 1k",                    /* lower case */
-        "--text a --small 1KB",                   /**/
+        "--text a --small 1x",                    /* no unit */
+        "--text a --small 1.5",                   /**/
         "--text a --small K",                     /**/
         "--text a --small 2G",                    /* above */
         "--text a --small 18014398509481985K",    /* wraps to 1024 */
@@ -124,6 +125,39 @@ right_lines_fill_the_options(void **state)
 }
 
 static void
+values_are_taken_as_typed(void **state)
+{
+    static const struct {
+        const char *flag;
+        uint64_t big_ms, small;
+        bool on;
+    } cases[] = {
+        {"--small 64MB", 5, 64 << 20, false},
+        {"--small 64MiB", 5, 64 << 20, false},
+        {"--small 1g", 5, 1 << 30, false},
+        {"--small 1.5k", 5, 1536, false},
+        {"--small 10B", 5, 10, false},
+        {"--big-ms 20ms", 20, 1024, false},
+        {"--big-ms 0.05s", 50, 1024, false},
+        {"--big-ms 7000us", 7, 1024, false},
+        {"--big-ms \xef\xbb\xbf"
+         "9\r",
+         9, 1024, false},
+        {"--on=True", 5, 1024, true},
+        {"--on=OFF", 5, 1024, false},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct options options = {0};
+        char line[64];
+        snprintf(line, sizeof(line), "--text a %s", cases[i].flag);
+        assert_int_equal(parse(&command, line, &options, NULL), FLAGS_RUN);
+        assert_int_equal(options.big, cases[i].big_ms * 1000000);
+        assert_int_equal(options.small, cases[i].small);
+        assert_int_equal(options.on, cases[i].on);
+    }
+}
+
+static void
 the_environment_lies_between(void **state)
 {
     struct options options = {0};
@@ -136,7 +170,8 @@ the_environment_lies_between(void **state)
     assert_int_equal(parse(&command, "--big-ms 8", &options, NULL), FLAGS_RUN);
     assert_int_equal(options.big, 8000000);
     setenv("SKEIN_BIG_MS", "", 1);
-    assert_int_equal(parse(&command, "", &options, NULL), FLAGS_USAGE);
+    assert_int_equal(parse(&command, "", &options, NULL), FLAGS_RUN);
+    assert_int_equal(options.big, 5000000);
     setenv("SKEIN_BIG_MS", "1000", 1);
     assert_int_equal(parse(&command, "", &options, NULL), FLAGS_USAGE);
     unsetenv("SKEIN_BIG_MS");
@@ -316,7 +351,8 @@ serve_refuses_what_does_not_fit_together(void **state)
         {"--ticket t", true},
         {SERVE_LEAST " --metrics 0.0.0.0:7201", false},
         {SERVE_LEAST " --metrics 127.0.0.1:7201", true},
-        {SERVE_LEAST " --value-bytes-max 16M", false},
+        {SERVE_LEAST " --value-bytes-max 62M", true},
+        {SERVE_LEAST " --value-bytes-max 16M --command-bytes-max 15M", false},
         {SERVE_LEAST " --value-bytes-max 16M --command-bytes-max 17M", true},
         {SERVE_LEAST " --query-bytes-max 1M", false},
     };
@@ -361,6 +397,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(wrong_lines_are_refused),
         cmocka_unit_test(right_lines_fill_the_options),
+        cmocka_unit_test(values_are_taken_as_typed),
         cmocka_unit_test(the_environment_lies_between),
         cmocka_unit_test(every_row_of_serve_is_read),
         cmocka_unit_test(leaders_are_named_and_ranked),

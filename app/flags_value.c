@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "app/flags.h"
 #include "net/addr.h"
@@ -40,29 +42,87 @@ store(const struct flags_row *row, uint64_t value, void *field)
     return 0;
 }
 
+/* "1.5 GiB" is the fraction 15/10 and the unit "GiB". Returns the unit; NULL if there is no number.
+ */
+static const char *
+quantity(const char *text, uint64_t *out_numerator, uint64_t *out_denominator)
+{
+    const char *at = digits(text, out_numerator);
+    *out_denominator = 1;
+    if (at && at[0] == '.' && isdigit((unsigned char)at[1])) {
+        for (at++; isdigit((unsigned char)*at); at++, *out_denominator *= 10) {
+            if (*out_numerator > UINT32_MAX || *out_denominator > UINT32_MAX)
+                return NULL;
+            *out_numerator = *out_numerator * 10 + (uint64_t)(*at - '0');
+        }
+    }
+    return at && at[0] == ' ' && at[1] ? at + 1 : at;
+}
+
+/* Microseconds in a unit of time; 0 if @name is none. */
+static uint64_t
+unit_us(const char *name)
+{
+    static const struct {
+        const char *name;
+        uint64_t us;
+    } units[] = {{"us", 1},
+                 {"ms", 1000},
+                 {"s", 1000000},
+                 {"sec", 1000000},
+                 {"seconds", 1000000},
+                 {"m", 60000000},
+                 {"min", 60000000},
+                 {"minutes", 60000000},
+                 {"h", 3600000000},
+                 {"hours", 3600000000},
+                 {"d", 86400000000},
+                 {"days", 86400000000}};
+    for (size_t i = 0; i < BASE_COUNT_OF(units); i++)
+        if (strcmp(name, units[i].name) == 0)
+            return units[i].us;
+    return 0;
+}
+
 int
 flags_parse_number(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
-    uint64_t value;
-    const char *end = digits(text, &value);
-    if (end && *end == '\0' && store(row, value, field) == 0)
+    /* A flag whose name ends in a unit of time, as in --tick-ms, also takes the other units. */
+    const char *last_word = strrchr(row->name, '-');
+    uint64_t own_us = last_word ? unit_us(last_word + 1) : 0, value, divisor;
+    const char *unit = quantity(text, &value, &divisor);
+    bool valid = unit && (*unit ? own_us && unit_us(unit) : divisor == 1 || own_us);
+    if (valid && *unit)
+        valid = !__builtin_mul_overflow(value, unit_us(unit), &value) &&
+                !__builtin_mul_overflow(divisor, own_us, &divisor);
+    if (valid && value % divisor == 0 && store(row, value / divisor, field) == 0)
         return 0;
-    snprintf(out_why, 256, "a whole number from %" PRIu64 " to %" PRIu64, row->min, row->max);
+    snprintf(out_why, 256, "a whole number from %" PRIu64 " to %" PRIu64 "%s", row->min, row->max,
+             own_us ? " (or a duration like 250ms, 5s, 2m or 1h in that range)" : "");
     return -SKEIN_EINVALID;
+}
+
+/* K, KB, Ki and KiB, in any case, all mean 1024. Returns 0 if @unit is no unit of bytes. */
+static uint64_t
+unit_bytes(const char *unit)
+{
+    static const char prefixes[] = "kmgt";
+    const char *prefix = *unit ? strchr(prefixes, tolower((unsigned char)*unit)) : NULL;
+    if (prefix)
+        unit += tolower((unsigned char)unit[1]) == 'i' ? 2 : 1;
+    if (*unit && strcasecmp(unit, "b") != 0)
+        return 0;
+    return prefix ? (uint64_t)1024 << (10 * (prefix - prefixes)) : 1;
 }
 
 int
 flags_parse_bytes(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
-    static const char units[] = "KMG";
-    uint64_t value;
-    const char *end = digits(text, &value);
-    const char *unit = end && *end ? strchr(units, *end) : NULL;
-    if (unit) {
-        uint64_t factor = (uint64_t)1024 << (10 * (unit - units));
-        end = __builtin_mul_overflow(value, factor, &value) ? NULL : end + 1;
-    }
-    if (end && *end == '\0' && store(row, value, field) == 0)
+    uint64_t value, divisor;
+    const char *unit = quantity(text, &value, &divisor);
+    uint64_t factor = unit ? unit_bytes(unit) : 0;
+    if (factor >= divisor && !__builtin_mul_overflow(value, factor, &value) &&
+        store(row, value / divisor, field) == 0)
         return 0;
     snprintf(out_why, 256, "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)",
              row->min, row->max);
@@ -85,14 +145,14 @@ flags_parse_text(const struct flags_row *row, const char *text, void *field, cha
 int
 flags_parse_switch(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
-    static const char *const words[] = {"0", "1", "no", "yes", "false", "true"};
+    static const char *const words[] = {"0", "1", "no", "yes", "false", "true", "off", "on"};
     for (size_t i = 0; i < BASE_COUNT_OF(words); i++) {
         if (strcmp(text, words[i]) == 0) {
             *(bool *)field = i % 2 == 1;
             return 0;
         }
     }
-    snprintf(out_why, 256, "1 or 0 (or yes, no, true, false)");
+    snprintf(out_why, 256, "1 or 0 (or yes, no, true, false, on, off)");
     return -SKEIN_EINVALID;
 }
 

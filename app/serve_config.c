@@ -95,8 +95,10 @@ static const struct flags_row rows[] = {
     SERVE_ACCESS_ROWS,
     {"key-bytes-max", "BYTES", "64K", "The longest key that this node's clients may use.",
      flags_parse_bytes, FIELD(node.limits.key_bytes_max), 1, 64 * KIB},
-    {"value-bytes-max", "BYTES", "1M", "The longest value that this node's clients may write.",
-     flags_parse_bytes, FIELD(node.limits.value_bytes_max), 1, 64 * MIB},
+    {"value-bytes-max", "BYTES", "1M",
+     "The longest value that this node's clients may write. Raising it also raises "
+     "--command-bytes-max and --query-bytes-max, unless they are set.",
+     flags_parse_bytes, FIELD(node.limits.value_bytes_max), 1, 62 * MIB},
     {"reply-bytes-max", "BYTES", "64M",
      "The longest reply to this node's clients; a longer one becomes an error.", flags_parse_bytes,
      FIELD(node.limits.reply_bytes_max), KIB, GIB},
@@ -319,6 +321,13 @@ serve_config_check(struct serve_config *config, char out_why[256])
     }
     /* What one SET needs beside its key and its value is far below 1 KiB. */
     uint64_t largest = node->limits.key_bytes_max + node->limits.value_bytes_max + KIB;
+    struct kv_node_options defaults;
+    kv_node_options_init(&defaults);
+    if (node->replica.command_bytes_max == defaults.replica.command_bytes_max &&
+        largest > defaults.replica.command_bytes_max)
+        node->replica.command_bytes_max = largest;
+    if (node->query_bytes_max == defaults.query_bytes_max && largest > defaults.query_bytes_max)
+        node->query_bytes_max = largest;
     if (largest > node->replica.command_bytes_max) {
         snprintf(out_why, 256,
                  "--command-bytes-max: %" PRIu64 " has no room for a key and a value of the "

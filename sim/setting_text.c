@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/utf8.h"
+
 #define LINE_BYTES 256
 
 int
@@ -64,6 +66,12 @@ setting_lines(FILE *file, setting_take_fn *take, void *owner, char out_why[SETTI
     char line[LINE_BYTES], why[SETTING_WHY_BYTES];
     for (unsigned number = 1; fgets(line, sizeof(line), file); number++) {
         bool whole = strchr(line, '\n') || feof(file);
+        if (number == 1 && utf16_marked(line, strlen(line))) {
+            snprintf(out_why, SETTING_WHY_BYTES, UTF16_ADVICE);
+            return -SKEIN_EINVALID;
+        }
+        size_t mark = number == 1 ? utf8_mark_bytes(line, strlen(line)) : 0;
+        memmove(line, line + mark, strlen(line + mark) + 1);
         line[strcspn(line, "#\n")] = '\0';
         if (whole && line[strspn(line, " \t\r")] == '\0')
             continue;

@@ -5,6 +5,8 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/utf8.h"
+
 #define OWN_HEADER "; skein history 1"
 
 struct read_open {
@@ -305,7 +307,10 @@ skein_linear_read(struct skein_linear_history *history, const void *data, size_t
 {
     struct reader reader = {.history = history, .model = model, .out_why = out_why};
     skein_assert(history->op_count == 0);
-    int rc = read_all(&reader, data, count);
+    size_t mark = utf8_mark_bytes(data, count);
+    int rc = utf16_marked(data, count)
+                 ? reader_fails(&reader, UTF16_ADVICE)
+                 : read_all(&reader, mark ? (const char *)data + mark : data, count - mark);
     mem_free(reader.open);
     if (rc == 0 && out_model)
         *out_model = reader.model;

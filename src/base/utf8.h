@@ -16,6 +16,24 @@ struct utf8_state {
  * `missing_count` is 0. */
 bool utf8_feed(struct utf8_state *state, const void *data, size_t count);
 
+/* utf8_mark_bytes - the length of the byte order mark at the start of @data: 3 or 0. */
+static inline size_t
+utf8_mark_bytes(const void *data, size_t count)
+{
+    const uint8_t *bytes = data;
+    return count >= 3 && bytes[0] == 0xef && bytes[1] == 0xbb && bytes[2] == 0xbf ? 3 : 0;
+}
+
+/* utf16_marked - whether @data begins with the byte order mark of UTF-16, which no reader takes. */
+static inline bool
+utf16_marked(const void *data, size_t count)
+{
+    const uint8_t *bytes = data;
+    return count >= 2 && bytes[0] + bytes[1] == 0xff + 0xfe;
+}
+
+#define UTF16_ADVICE "it begins with the byte order mark of UTF-16; save it as UTF-8"
+
 /* utf8_valid - whether @data is complete, valid UTF-8. */
 bool utf8_valid(const void *data, size_t count);
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/utf8.h"
 #include "skein/io.h"
 
 static const struct {
@@ -88,6 +89,11 @@ skein_io_properties_parse(const char *text, size_t bytes,
         snprintf(out_why, 256, "longer than %d bytes", SKEIN_IO_TEXT_BYTES_MAX);
         return -SKEIN_EFORMAT;
     }
+    if (utf16_marked(text, bytes)) {
+        snprintf(out_why, 256, UTF16_ADVICE);
+        return -SKEIN_EFORMAT;
+    }
+    text += utf8_mark_bytes(text, bytes);
     for (int line = 1; text < end; line++) {
         const char *stop = memchr(text, '\n', (size_t)(end - text));
         stop = stop ? stop : end;

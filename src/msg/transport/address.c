@@ -83,7 +83,8 @@ skein_msg_address_resolve(const struct skein_msg_place *place, struct skein_addr
     if (rc == 0)
         rc = skein_dns_lookup(dns, host, SKEIN_DNS_ANY, &found, deadline_ns);
     if (rc < 0)
-        return msg_explain(rc, out_why, "cannot resolve the host name: %s", skein_error_text(rc));
+        return msg_explain(rc, out_why, "cannot resolve the host name: %s",
+                           skein_dns_error_text(rc));
     *out_addr = found.list[0];
     out_addr->port = port;
     return 0;
