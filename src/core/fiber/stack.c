@@ -14,7 +14,6 @@
 
 #define STACK_POOL_MAGIC 0x736b706f6f6c3031ull
 #define FREE_COUNT_MAX_DEFAULT 1024
-#define PAGE_BYTES 4096
 #define PAGE_COUNT_MAX 256 /* of the largest class */
 
 struct skein_stack_pool *
@@ -34,8 +33,8 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
     if (pool->options.free_count_max == 0)
         pool->options.free_count_max = FREE_COUNT_MAX_DEFAULT;
     for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
-        skein_assert(slab_class_bytes((enum skein_stack_class)i) / PAGE_BYTES <=
-                     PAGE_COUNT_MAX + STACK_GUARD_BYTES / PAGE_BYTES);
+        skein_assert(slab_class_bytes((enum skein_stack_class)i) / page_bytes() <=
+                     PAGE_COUNT_MAX + STACK_GUARD_BYTES / page_bytes());
         pool->classes[i].class = (enum skein_stack_class)i;
         list_init(&pool->classes[i].free);
         list_init(&pool->classes[i].slabs);
@@ -150,16 +149,16 @@ stack_used_bytes(const struct core_stack *stack)
 {
     unsigned char resident[PAGE_COUNT_MAX];
     const char *high = stack->low + stack->usable_bytes;
-    size_t page_count = (stack->usable_bytes + PAGE_BYTES - 1) / PAGE_BYTES;
+    size_t page_count = (stack->usable_bytes + page_bytes() - 1) / page_bytes();
 #ifdef SKEIN_VALGRIND
     if (RUNNING_ON_VALGRIND)
         return 0;
 #endif
-    if (mincore(stack->low, page_count * PAGE_BYTES, resident) < 0)
+    if (mincore(stack->low, page_count * page_bytes(), resident) < 0)
         return 0;
     for (size_t i = 0; i < page_count; i++) {
-        const char *low = stack->low + i * PAGE_BYTES;
-        const char *end = low + PAGE_BYTES < high ? low + PAGE_BYTES : high;
+        const char *low = stack->low + i * page_bytes();
+        const char *end = low + page_bytes() < high ? low + page_bytes() : high;
         const char *found = resident[i] & 1 ? first_not_zero(low, end) : end;
         if (found < end)
             return (size_t)(high - found);

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/list.h"
+#include "base/page.h"
 #include "core/fiber/context.h"
 #include "skein/shard.h"
 
@@ -33,7 +34,7 @@
  * Else it is mprotect, which splits the mapping; a pool then has at most STACK_SPLIT_COUNT_MAX.
  */
 
-#define STACK_GUARD_BYTES ((size_t)16384)
+#define STACK_GUARD_BYTES page_round_up(16384)
 /* Bytes above the usable stack, for the fiber's own record. */
 #ifdef CONTEXT_UCONTEXT
 #define STACK_ROOM_BYTES ((size_t)2048)

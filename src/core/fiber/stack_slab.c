@@ -32,7 +32,7 @@ static const struct {
 size_t
 slab_class_bytes(enum skein_stack_class stack_class)
 {
-    return STACK_GUARD_BYTES + classes[stack_class].bytes;
+    return STACK_GUARD_BYTES + page_round_up(classes[stack_class].bytes);
 }
 
 static void
@@ -44,7 +44,8 @@ tool_register(struct stack_slab *slab)
     slab->tool_id = mem_zalloc(slab->count * sizeof(uint32_t));
     for (uint32_t i = 0; i < slab->count; i++) {
         char *low = slab->base + i * slab_class_bytes(slab->class) + STACK_GUARD_BYTES;
-        slab->tool_id[i] = VALGRIND_STACK_REGISTER(low, low + classes[slab->class].bytes);
+        slab->tool_id[i] =
+            VALGRIND_STACK_REGISTER(low, low + page_round_up(classes[slab->class].bytes));
     }
 #else
     (void)slab;

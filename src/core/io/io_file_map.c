@@ -10,6 +10,7 @@
 #include "core/io/await.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "base/page.h"
 #include "skein/shard.h"
 
 #define ALIGN_BYTES 4096u
@@ -51,16 +52,18 @@ skein_map_open(struct skein_map **out_map, int handle, uint64_t offset, uint64_t
     skein_assert(flags == SKEIN_FILE_RDONLY || flags == SKEIN_FILE_RDWR);
     struct skein_map *map = mem_zalloc(sizeof(*map));
     *map = (struct skein_map){.handle = handle, .flags = flags, .offset = offset, .bytes = bytes};
+    /* The offset is aligned to 4 KiB, but pages may be larger. */
+    size_t before = (size_t)(offset % page_bytes());
     struct iovec iov = {0};
     struct backend_op op = {.kind = BACKEND_MAP,
                             .handle = handle,
                             .flags = flags,
                             .iov = &iov,
                             .iov_count = 1,
-                            .offset = offset,
-                            .bytes = bytes};
+                            .offset = offset - before,
+                            .bytes = bytes + before};
     int rc = (int)await_op_to_end(&op);
-    map->data = iov.iov_base;
+    map->data = rc < 0 ? NULL : (char *)iov.iov_base + before;
     if (rc == -EOPNOTSUPP)
         rc = open_copy(map);
     if (rc < 0) {
@@ -116,8 +119,8 @@ is_inside(const struct skein_map *map, uint64_t offset, uint64_t bytes)
 static struct range_call
 pages_of(const struct skein_map *map, uint64_t offset, uint64_t bytes, int advice)
 {
-    uint64_t before = offset % ALIGN_BYTES;
-    return (struct range_call){map->data + (offset - before), (size_t)(bytes + before), advice};
+    uint64_t before = (map->offset + offset) % page_bytes();
+    return (struct range_call){map->data + offset - before, (size_t)(bytes + before), advice};
 }
 
 void
@@ -125,11 +128,12 @@ skein_map_close(struct skein_map *map)
 {
     if (!map)
         return;
-    struct range_call call = {map->data, (size_t)map->bytes, 0};
-    if (map->is_copy)
+    if (map->is_copy) {
         mem_free(map->data);
-    else
+    } else {
+        struct range_call call = pages_of(map, 0, map->bytes, 0);
         skein_assert(skein_work(run_unmap, &call) == 0);
+    }
     mem_free(map);
 }
 

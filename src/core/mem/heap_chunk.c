@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "base/mem.h"
+#include "base/page.h"
 #include "core/mem/heap.h"
 
 #define CHUNK_MAGIC 0x736b6368756e6b31ull
@@ -23,8 +24,9 @@ bind(void *p, size_t bytes, int node)
 void *
 pool_map(size_t bytes, int node, bool reserved)
 {
-    if (bytes > SIZE_MAX - POOL_CHUNK_BYTES)
+    if (bytes > SIZE_MAX / 2)
         return NULL;
+    bytes = page_round_up(bytes);
     int flags = MAP_PRIVATE | MAP_ANONYMOUS;
     if (reserved)
         flags |= MAP_HUGETLB | 21 << MAP_HUGE_SHIFT;

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -253,4 +254,49 @@ int
 placement_memory_node(const struct placement *placement, struct placement_cpu cpu)
 {
     return placement->node_count > 1 ? (int)cpu.node : -1;
+}
+
+/* A cgroup's quota in processors, rounded up; UINT_MAX if it has none. */
+static unsigned
+quota_of(const char *root, const char *cgroup, bool unified)
+{
+    char path[400], text[64], *end;
+    snprintf(path, sizeof(path),
+             unified ? "/sys/fs/cgroup%.300s/cpu.max" : "/sys/fs/cgroup/cpu%.300s/cpu.cfs_quota_us",
+             cgroup);
+    if (read_text(root, path, text, sizeof(text)) <= 0)
+        return UINT_MAX;
+    long long quota_us = strtoll(text, &end, 10), period_us = strtoll(end, NULL, 10);
+    snprintf(path, sizeof(path), "/sys/fs/cgroup/cpu%.300s/cpu.cfs_period_us", cgroup);
+    if (!unified && read_text(root, path, text, sizeof(text)) > 0)
+        period_us = strtoll(text, NULL, 10);
+    if (quota_us <= 0 || period_us <= 0 || quota_us / period_us >= PLACEMENT_CPU_MAX)
+        return UINT_MAX;
+    return (unsigned)((quota_us - 1) / period_us + 1);
+}
+
+unsigned
+placement_quota(const char *root)
+{
+    char text[TEXT_BYTES], *rest;
+    unsigned least = UINT_MAX;
+    if (read_text(root, "/proc/self/cgroup", text, sizeof(text)) <= 0)
+        return least;
+    /* Each line is ID:CONTROLLERS:PATH, and cgroup v2 names no controllers. */
+    for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
+        char *controllers = strchr(line, ':'),
+             *cgroup = controllers ? strchr(controllers + 1, ':') : NULL;
+        if (!cgroup)
+            continue;
+        bool unified = cgroup++ == controllers + 1;
+        if (!unified && !strstr(line, "cpu:") && !strstr(line, "cpu,"))
+            continue;
+        /* A parent's quota applies too, and a container may see only the root as its own. */
+        for (char *end = cgroup + strlen(cgroup); end; end = strrchr(cgroup, '/')) {
+            *end = '\0';
+            unsigned quota = quota_of(root, cgroup, unified);
+            least = quota < least ? quota : least;
+        }
+    }
+    return least;
 }

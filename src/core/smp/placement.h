@@ -48,6 +48,10 @@ int placement_list_parse(const char *text, bool *out_set, unsigned count_max) SK
 int placement_read(struct placement *out_placement, const char *root, const char *cpus,
                    char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+/* placement_quota - how many processors' worth of time the process's cgroup allows, rounded up;
+ * UINT_MAX if there is no quota or it cannot be read. */
+unsigned placement_quota(const char *root);
+
 /* placement_order - sort: first threads of cores before second ones, then by node (@spread: nodes
  * in turn), then by number. Shard i gets cpus[i % cpu_count]. */
 void placement_order(struct placement *placement, bool spread);

@@ -4,6 +4,7 @@
  * the processor it should: whole cores first, node by node or in turn, inside the cpuset only.
  */
 #include <errno.h>
+#include <limits.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -196,6 +197,29 @@ a_node_without_processors_is_memory_only(void **state)
     remove_fake(&fake);
 }
 
+static void
+the_smallest_quota_counts(void **state)
+{
+    struct fake fake;
+    two_nodes(&fake, "0-7");
+    assert_int_equal(placement_quota(fake.root), UINT_MAX);
+    put(&fake, "/proc/self/cgroup", "0::/pods/one\n");
+    put(&fake, "/sys/fs/cgroup/pods/one/cpu.max", "max 100000\n");
+    assert_int_equal(placement_quota(fake.root), UINT_MAX);
+    put(&fake, "/sys/fs/cgroup/pods/cpu.max", "250000 100000\n");
+    assert_int_equal(placement_quota(fake.root), 3);
+    put(&fake, "/sys/fs/cgroup/pods/one/cpu.max", "5000 100000\n");
+    assert_int_equal(placement_quota(fake.root), 1);
+    /* Version 1, in a container that sees its own group as the root. */
+    put(&fake, "/proc/self/cgroup", "5:cpuset:/x\n4:cpu,cpuacct:/docker/abc\n");
+    put(&fake, "/sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
+    put(&fake, "/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
+    assert_int_equal(placement_quota(fake.root), UINT_MAX);
+    put(&fake, "/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "200000\n");
+    assert_int_equal(placement_quota(fake.root), 2);
+    remove_fake(&fake);
+}
+
 int
 main(void)
 {
@@ -205,6 +229,7 @@ main(void)
         cmocka_unit_test(only_the_cpuset_is_used),
         cmocka_unit_test(a_machine_without_the_files_has_one_node),
         cmocka_unit_test(nonsense_names_its_file),
+        cmocka_unit_test(the_smallest_quota_counts),
         cmocka_unit_test(a_node_without_processors_is_memory_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

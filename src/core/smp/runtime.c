@@ -55,7 +55,7 @@ open_shard(struct launch_shard *mine)
 {
     const struct skein_runtime_options *options = mine->launch->options;
     unsigned helper_count = options->helper_count ? options->helper_count : HELPER_COUNT_DEFAULT;
-    int rc = options->pin ? launch_pin(mine->cpu, mine->memory_node) : 0;
+    int rc = mine->launch->pin ? launch_pin(mine->cpu, mine->memory_node) : 0;
     if (rc < 0) {
         say(mine->launch, mine->index, "cannot be pinned to its processor", rc,
             "run with pin = false");
@@ -162,6 +162,14 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
     }
     placement_order(placement, options->spread);
     unsigned count = options->shard_count ? options->shard_count : placement->cpu_count;
+    launch->pin = options->pin;
+    unsigned quota = options->shard_count || options->cpus
+                         ? count
+                         : placement_quota(options->root ? options->root : "");
+    if (quota < count) {
+        count = quota;
+        launch->pin = false; /* or every container of the machine would pick the same processors */
+    }
     launch->count = count < SHARD_COUNT_MAX ? count : SHARD_COUNT_MAX;
     launch->shards = mem_zalloc(launch->count * sizeof(launch->shards[0]));
     for (unsigned i = 0; i < launch->count; i++)
@@ -169,8 +177,8 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
             .launch = launch, .index = i, .cpu = placement->cpus[i % placement->cpu_count]};
     for (unsigned i = 0; i < launch->count; i++)
         launch->shards[i].memory_node =
-            options->pin ? placement_memory_node(placement, launch->shards[i].cpu) : -1;
-    bool alone = options->pin && launch->count <= placement->cpu_count;
+            launch->pin ? placement_memory_node(placement, launch->shards[i].cpu) : -1;
+    bool alone = launch->pin && launch->count <= placement->cpu_count;
     launch->idle_poll_ns = options->idle_poll_ns;
     if (options->idle_poll_ns == SKEIN_IDLE_POLL_AUTO)
         launch->idle_poll_ns = alone ? launch_idle_poll_ns() : 0;

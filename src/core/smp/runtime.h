@@ -45,6 +45,7 @@ struct launch {
     unsigned count;
     struct launch_shard *shards;
     struct skein_runtime *runtime;
+    bool pin;
     uint64_t idle_poll_ns;
     unsigned quiet_count; /* shard 0's */
     pthread_mutex_t lock; /* of the rest */
