@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "app/commands.h"
+#include "app/notify.h"
 #include "app/serve_config.h"
 #include "app/world.h"
 #include "net/addr.h"
@@ -40,6 +41,10 @@ watch_signals(void *arg)
     struct serve *serve = arg;
     struct skein_signal signal;
     while (skein_signals_next(serve->signals, &signal, SKEIN_NEVER) == 0) {
+        if (signal.number == SIGHUP) {
+            obs_log(OBS_INFO, "serve", "ignoring SIGHUP", "from=%d", (int)signal.sender);
+            continue;
+        }
         if (serve->signal) {
             /* Crash-safe: what is acknowledged is on disk. */
             obs_log(OBS_WARN, "serve", "second signal, ending at once", "signal=%d", signal.number);
@@ -319,6 +324,8 @@ serve_main(void *arg)
         addr = kv_node_metrics_addr(serve->node);
         obs_log(OBS_INFO, "serve", "metrics", "addr=%s", net_addr_format(&addr, text));
     }
+    /* Not only once there is a leader: a cluster's first node must be able to start alone. */
+    notify_manager("READY=1");
     rc = skein_spawn(&watch, "node", watch_node, serve, SKEIN_STACK_SMALL);
     while (rc == 0 && !serve->signal && !serve->failure)
         rc = skein_wait(&serve->ended, SKEIN_NEVER);
@@ -326,6 +333,7 @@ serve_main(void *arg)
         rc = serve->failure;
     skein_scope_cancel(&watch);
     skein_scope_join(&watch);
+    notify_manager("STOPPING=1");
     stop_node(serve);
 end:
     serve_keys_deinit(&serve->config->keys);
@@ -341,7 +349,7 @@ end:
 int
 cmd_serve(int argc, char **argv)
 {
-    static const int signals[] = {SIGTERM, SIGINT};
+    static const int signals[] = {SIGTERM, SIGINT, SIGHUP};
     struct serve_config config = {.log_levels.fallback = SKEIN_LOG_INFO};
     struct serve serve = {.config = &config};
     char **arguments, why[256];

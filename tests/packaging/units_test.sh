@@ -25,6 +25,8 @@ fail() {
 
 # The units as they would be installed, with this program.
 mkdir "$dir/units" "$dir/state"
+# With DynamicUser, the state directory is a symbolic link.
+ln -s state "$dir/link"
 for unit in 'skein@.service' skein-snapshot.service; do
     [ -s "$units/$unit" ] || fail "$units/$unit is not there"
     sed -E "s|(=\|'\| )/[^ ]*/skein |\1$skein |" "$units/$unit" >"$dir/units/$unit"
@@ -61,7 +63,7 @@ run_service() {
     while IFS= read -r line; do
         line=${line#ExecStart=}
         line=${line//\$\$/\$}
-        STATE_DIRECTORY=$dir/state KEEP_DAYS=14 SKEIN_CONNECT=$1 bash -c "${line//%%/%}" \
+        STATE_DIRECTORY=$dir/link KEEP_DAYS=14 SKEIN_CONNECT=$1 bash -c "${line//%%/%}" \
             >>"$dir/out" 2>&1 || return 1
     done < <(grep '^ExecStart=' "$dir/units/skein-snapshot.service")
 }
