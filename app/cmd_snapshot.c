@@ -21,6 +21,7 @@
 #include "skein/file.h"
 #include "skein/process.h"
 #include "skein/shard.h"
+#include "kv/machine/machine.h"
 #include "skein/socket.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
@@ -36,7 +37,7 @@ struct snapshot_options {
     uint64_t timeout_ns;
     const char *data_dir, *cluster_name;
     uint32_t node;
-    bool json;
+    bool json, reset_clock;
     const char *path;
     int (*action)(const struct snapshot_options *options);
 };
@@ -47,12 +48,16 @@ static const struct flags_row rows[] = {
      nodes_parse, FLAGS_FIELD(struct snapshot_options, nodes)},
     {"timeout-ms", "MS", "60000", "save: give up after receiving nothing for this long.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
-    {"data", "DIR", NULL, "restore: the new node's data directory, which must be absent or empty.",
-     flags_parse_text, FLAGS_FIELD(struct snapshot_options, data_dir)},
+    {"data", "DIR", NULL,
+     "restore: the new node's data directory, which must hold no node's state.", flags_parse_text,
+     FLAGS_FIELD(struct snapshot_options, data_dir)},
     {"node", "N", "1", "restore: the new node's number.", flags_parse_number,
      FLAGS_FIELD(struct snapshot_options, node), 1, 65535},
     {"cluster", "NAME", "skein", "restore: the new cluster's name, as in skein serve --cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
+    {"reset-clock", NULL, NULL,
+     "restore: if a wrong clock has left the backup's log time in the future, set it back to now.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reset_clock)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, json)},
     NODES_ACCESS_ROWS(struct snapshot_options),
@@ -375,8 +380,12 @@ restore(const struct snapshot_options *options)
     struct progress progress = progress_begin();
     struct backup_progress report = {show_progress, &progress};
     char groups[32] = "";
-    struct backup_restore target = {options->path, options->data_dir, options->cluster_name,
-                                    options->node, &report};
+    struct backup_restore target = {options->path,
+                                    options->data_dir,
+                                    options->cluster_name,
+                                    options->node,
+                                    &report,
+                                    options->reset_clock ? kv_machine_set_snapshot_time : NULL};
     int rc = backup_restore(&target, &info, &group_count, why);
     progress_end(&progress);
     if (rc < 0)

@@ -20,6 +20,8 @@ struct status {
     struct status_options options;
     bool first;
     bool has_leader;
+    char cluster[40], cluster_addr[NET_ADDR_TEXT_BYTES]; /* of the first node that has one */
+    bool split;
     char waiting[192]; /* what a node says it waits for */
 };
 
@@ -37,7 +39,8 @@ static const struct flags_command status_command = {
     .name = "status",
     .usage = "[--json] [OPTION...]",
     .summary = "show the state of each node",
-    .details = "Exit status: 0 a node leads; 1 no node leads or none answers.",
+    .details = "Exit status: 0 a node leads; 1 no node leads, none answers, or the nodes belong "
+               "to\ndifferent clusters.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -103,6 +106,25 @@ note_waiting(struct status *status, struct bytes text)
                  nodes_number(text, "node"), waiting_for);
 }
 
+static void
+note_cluster(struct status *status, const char *addr, struct bytes text)
+{
+    char id[sizeof(status->cluster)];
+    nodes_text(text, "cluster_id", id, sizeof(id));
+    if (id[strspn(id, "0")] == '\0') /* unreachable, or not yet a member */
+        return;
+    if (!status->cluster[0]) {
+        memcpy(status->cluster, id, sizeof(id));
+        snprintf(status->cluster_addr, sizeof(status->cluster_addr), "%s", addr);
+    } else if (strcmp(id, status->cluster) != 0) {
+        status->split = true;
+        fprintf(stderr,
+                "skein status: %s and %s belong to different clusters and do not share data; "
+                "correct --connect, or stop the node that does not belong\n",
+                status->cluster_addr, addr);
+    }
+}
+
 static int
 status_main(void *arg)
 {
@@ -121,6 +143,7 @@ status_main(void *arg)
         else
             print_row(status, addr, rc, text);
         note_waiting(status, text);
+        note_cluster(status, addr, text);
         if (strcmp(nodes_text(text, "role", role, sizeof(role)), "leader") == 0)
             status->has_leader = true;
         bytes_unref(&text);
@@ -130,7 +153,7 @@ status_main(void *arg)
         printf("\n]}\n");
     else if (status->waiting[0])
         printf("\n%s\n", status->waiting);
-    return status->has_leader ? 0 : 1;
+    return status->has_leader && !status->split ? 0 : 1;
 }
 
 int

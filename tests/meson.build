@@ -21,6 +21,7 @@ if build_tests
   subdir('gdb')
   subdir('inject')
   subdir('misuse')
+  subdir('operations')
   if have_tls
     subdir('tls')
   endif

@@ -127,7 +127,8 @@ watch_clock(struct host *host, uint64_t now_ns)
             OBS_WARN, "replica", "log time is ahead of this node's clock",
             "node=%u ahead_s=%" PRIu64 " why=\"the clock of a leader was wrong, or this node's is: "
             "keys that are to expire at a given time do so too early\" remedy=\"set the clocks of "
-            "all nodes right; log time then falls back by a second in 64\"",
+            "all nodes right; log time then falls back by a second in 64, or at once with skein "
+            "snapshot restore --reset-clock\"",
             host->options.node, (log_ms - wall_ms) / 1000);
 }
 

@@ -12,6 +12,8 @@
 #include "replica/membership/roster.h"
 #include "replica/snapshot/throttle.h"
 #include "replica/request/window.h"
+#include "replica/peer/rival.h"
+#include "replica/peer/trusted_time.h"
 #include "skein/fiber.h"
 
 /*
@@ -51,9 +53,10 @@ struct peer {
     uint64_t heard_ns;   /* its last message; 0: none */
     uint64_t refused_ns; /* it said last that it does not know this node; 0: never */
     bool lost;
-    bool silent;      /* not heard for an election timeout: the groups it led were woken */
-    uint64_t sent_ns; /* the last message to it */
-    bool has_card;    /* card.h */
+    bool silent;             /* not heard for an election timeout: the groups it led were woken */
+    uint64_t sent_ns;        /* the last message to it */
+    int64_t clock_offset_ms; /* replica/peer/trusted_time.h; 0: it has reported none */
+    bool has_card;           /* card.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * card was for; 0: none */
     uint64_t process, process_before, named;
@@ -121,6 +124,8 @@ struct host {
     uint64_t next_warning_ns;
     struct skein_addr client_addr; /* where this node's clients connect; port 0: not told */
     uint64_t next_card_ns;
+    struct rival_watch rival;
+    struct steady_clock steady_clock;
     uint64_t load; /* balance.h: of all groups led here, or BALANCE_UNKNOWN */
     uint64_t next_balance_ns, leaders_moved;
     bool had_leader;        /* a group of this process knew one */

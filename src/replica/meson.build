@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 replica_lib = static_library('skein_replica',
   'api/api.c', 'api/api_members.c', 'api/api_remote.c', 'recovery/machine_name.c', 'apply.c', 'recovery/aside.c', 'backlog.c', 'snapshot/backup.c', 'snapshot/backup_save.c', 'peer/balance.c', 'peer/beat.c', 'peer/card.c', 'snapshot/checkpoint.c', 'snapshot/checkpoint_policy.c', 'driver.c', 'edition.c', 'wire/entry.c', 'wire/envelope.c', 'peer/former.c', 'request/forward.c', 'request/forward_serve.c',
-  'request/gather.c', 'membership/genesis.c', 'membership/genesis_codec.c', 'peer/hint.c', 'host.c', 'membership/identity.c', 'peer/inbox.c', 'link/link_frame.c', 'link/link_tcp.c',
+  'request/gather.c', 'membership/genesis.c', 'membership/genesis_codec.c', 'peer/hint.c', 'peer/rival.c', 'peer/trusted_time.c', 'host.c', 'membership/identity.c', 'peer/inbox.c', 'link/link_frame.c', 'link/link_tcp.c',
   'link/link_tcp_conn.c', 'link/link_tcp_in.c', 'link/link_tcp_out.c', 'link/link_tcp_write.c', 'snapshot/load.c', 'log_clock.c', 'recovery/lost_quorum.c', 'membership/member_change.c',
   'membership/member_change_begin.c', 'membership/member_change_groups.c', 'membership/member_change_peers.c', 'membership/genesis_driver.c', 'metrics.c', 'membership/peers.c', 'snapshot/persist.c', 'request/propose.c', 'request/read_round.c',
   'request/reads.c',
@@ -13,7 +13,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, net, store, disk, core, obs, raft, base])
 
 if build_tests
-  foreach t : ['wire/envelope', 'request/gather', 'membership/genesis', 'link/link_tcp', 'log_clock', 'request/read_round', 'membership/roster', 'session/sessions', 'peer/thrift', 'snapshot/throttle', 'peer/twin']
+  foreach t : ['wire/envelope', 'request/gather', 'membership/genesis', 'link/link_tcp', 'log_clock', 'request/read_round', 'membership/roster', 'session/sessions', 'peer/thrift', 'snapshot/throttle', 'peer/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

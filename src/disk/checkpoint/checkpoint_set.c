@@ -9,6 +9,7 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
 #include "skein/error.h"
+#include "disk/foreign.h"
 #include "skein/file.h"
 
 #define SET_VERSION 1u
@@ -74,6 +75,7 @@ checkpoint_set_open(const char *path, struct checkpoint_set *out_set, char out_w
 {
     struct checkpoint_set set = {.count = 1};
     uint64_t file_bytes = 0;
+    const char *kind;
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
         return disk_explain(handle, "cannot open the checkpoint", path, out_why);
@@ -84,6 +86,10 @@ checkpoint_set_open(const char *path, struct checkpoint_set *out_set, char out_w
         rc = disk_explain((int)got, "cannot read the checkpoint", path, out_why);
     else if (memcmp(head + 4, set_magic, sizeof set_magic) == 0)
         rc = decode(head, file_bytes, path, &set, out_why);
+    else if ((kind = foreign_file_kind(head, (size_t)got))) {
+        snprintf(out_why, 512, "%.300s: is not a Skein backup: it is %s", path, kind);
+        rc = -SKEIN_EFORMAT;
+    }
     mem_free(head);
     (void)skein_close(handle);
     if (rc == 0)

@@ -151,6 +151,12 @@ write_to_sink(void *context, const void *data, size_t count)
     return sink->write(sink, data, count);
 }
 
+void
+kv_machine_set_snapshot_time(uint8_t *head, uint64_t time_ms)
+{
+    wire_store(head + 1, time_ms, 8);
+}
+
 int
 kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
 {

@@ -67,4 +67,7 @@ uint64_t kv_machine_next_expiry_ms(void *machine);
  */
 uint32_t kv_machine_checksum(void *machine);
 
+/* kv_machine_set_snapshot_time - replace the log time in the first 9 bytes of a snapshot. */
+void kv_machine_set_snapshot_time(uint8_t *head, uint64_t time_ms);
+
 #endif

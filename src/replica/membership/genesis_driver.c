@@ -128,13 +128,15 @@ membership_turn(struct host *host, uint64_t now_ns)
     bool unborn = host->genesis.state == GENESIS_UNBORN;
     bool joining =
         host->genesis.state == GENESIS_JOINING && waits_for_a_group(host) && !replica->removed_ns;
-    if (!unborn && !joining && !members_lonely(replica, now_ns)) {
+    if (!unborn && !joining && !members_lonely(replica, now_ns) && !rival_is_possible(host)) {
         host->next_gossip_ns = SKEIN_NEVER;
         return;
     }
     if (host->next_gossip_ns != SKEIN_NEVER && now_ns < host->next_gossip_ns)
         return;
-    host->next_gossip_ns = now_ns + (unborn ? GOSSIP_UNBORN_NS : GOSSIP_JOINING_NS);
+    host->next_gossip_ns =
+        now_ns +
+        (unborn || rival_holds_requests(host, now_ns) ? GOSSIP_UNBORN_NS : GOSSIP_JOINING_NS);
     tell_all(host, joining);
 }
 
@@ -194,6 +196,7 @@ membership_on_message(struct host *host, uint32_t from, struct bytes data)
                 "node=%u from=%u why=\"its cluster name, its list of nodes or its number of groups "
                 "is another one\"",
                 host->options.node, from);
+    rival_on_message(host, from, &message);
     if (outcome.adopt)
         be_born(host, GENESIS_MEMBER, &outcome.map);
     else if (outcome.join)

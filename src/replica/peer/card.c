@@ -26,7 +26,8 @@ tell(struct host *host, const struct peer *peer)
     struct envelope_card card = {.rank = (uint8_t)host->options.election_rank,
                                  .client = host->client_addr,
                                  .load = balance_told(host),
-                                 .edition = edition_known(host)};
+                                 .edition = edition_known(host),
+                                 .wall_ms = trusted_own_ms(&host->steady_clock)};
     twin_tell(host, peer, &card);
     envelope_put_card(&out, &card);
     (void)!inbox_send_writer(host, peer->node, &out);
@@ -39,6 +40,7 @@ card_tick(struct host *host, uint64_t now_ns)
     if (now_ns < host->next_card_ns || host->genesis.state == GENESIS_UNBORN)
         return;
     host->next_card_ns = now_ns + CARD_NS;
+    (void)trusted_own_ms(&host->steady_clock); /* an idle node must notice jumps too */
     balance_measure(host, now_ns);
     balance_turn(host, now_ns);
     for (uint32_t i = 0; i < host->peer_count; i++) {
@@ -65,6 +67,7 @@ card_on_message(struct host *host, uint32_t from, struct bytes message)
     if (is_asked && host->genesis.state != GENESIS_UNBORN)
         tell(host, peer);
     peer->has_card = true;
+    peer->clock_offset_ms = trusted_offset_ms(card.wall_ms);
     peer->rank = card.rank;
     bool news = !edition_covers(peer->edition, card.edition);
     peer->edition = card.edition;

@@ -15,7 +15,7 @@
 uint64_t
 replica_stamp(struct replica *replica)
 {
-    return log_clock_stamp(&replica->clock, skein_wall_ns() / 1000000, skein_now_ns());
+    return log_clock_stamp(&replica->clock, trusted_time_ms(replica), skein_now_ns());
 }
 
 /* The writes at the front that share an entry. They stay in the queue. */
@@ -154,6 +154,8 @@ propose_queue(struct replica *replica)
     if (!replica->raft || list_is_empty(&replica->queue))
         return;
     uint64_t now_ns = skein_now_ns();
+    if (rival_holds_requests(replica->host, now_ns))
+        return;
     reads_take(replica, now_ns);
     if (!replica_is_leader(replica)) {
         uint64_t leader = raft_leader(replica->raft);

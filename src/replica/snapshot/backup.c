@@ -137,7 +137,22 @@ backup_verify(const char *path, const struct backup_progress *progress,
     return rc;
 }
 
-/* An empty directory, or one that is made now. */
+/* Anything else may stay, as it may for a new node: a volume's lost+found, a key file, a backup. */
+static bool
+is_state(const char *name)
+{
+    static const char *const prefixes[] = {"identity", "wal",      "groups",  "checkpoint-",
+                                           "repair",   "recovery", "machine", "table"};
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++) {
+        size_t length = strlen(prefixes[i]);
+        if (strncmp(name, prefixes[i], length) == 0 &&
+            (!name[length] || name[length] == '.' || name[length - 1] == '-'))
+            return true;
+    }
+    return false;
+}
+
+/* A directory without a node's state, or one that is made now. */
 static int
 target_make(const char *dir, char out_why[512])
 {
@@ -148,27 +163,81 @@ target_make(const char *dir, char out_why[512])
     rc = skein_file_list(dir, &names);
     if (rc < 0)
         return disk_explain(rc, "cannot list the data directory", dir, out_why);
-    size_t count = names.count;
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        if (!is_state(names.names[i]))
+            continue;
+        snprintf(out_why, 512,
+                 "%.300s is not empty: it has a node's \"%.40s\"; give the new cluster a directory "
+                 "of its own",
+                 dir, names.names[i]);
+        rc = -SKEIN_EEXIST;
+    }
     skein_names_deinit(&names);
-    if (count == 0)
-        return 0;
-    snprintf(out_why, 512, "%.400s is not empty: give the new cluster a directory of its own", dir);
-    return -SKEIN_EEXIST;
+    return rc;
+}
+
+/* Copies the start of a checkpoint's content while it is parsed. */
+struct rewind {
+    struct replica_source base;
+    struct checkpoint_reader *reader;
+    struct checkpoint_writer *writer;
+    const struct backup_restore *restore;
+    uint64_t time_ms;
+};
+
+static int
+copy_through(struct replica_source *source, void *data, size_t count)
+{
+    struct rewind *rewind = BASE_CONTAINER_OF(source, struct rewind, base);
+    int rc = checkpoint_read(rewind->reader, data, count);
+    return rc < 0 ? rc : checkpoint_write(rewind->writer, data, count);
 }
 
 static int
-write_group(struct walk *walk, struct checkpoint_reader *reader, struct checkpoint_info info,
-            const char *dir, const struct identity *identity)
+rewind_machine(void *arg, struct replica_source *source)
+{
+    struct rewind *rewind = arg;
+    uint8_t head[BACKUP_HEAD_BYTES];
+    int rc = checkpoint_read(rewind->reader, head, sizeof head);
+    if (rc == 0)
+        rewind->restore->set_time(head, rewind->time_ms);
+    return rc < 0 ? rc : checkpoint_write(rewind->writer, head, sizeof head);
+}
+
+/* The sessions come first, and only their parser knows where they end. */
+static int
+rewind_time(struct rewind *rewind)
+{
+    static const struct replica_machine_ops ops = {.snapshot_load = rewind_machine};
+    struct sessions *sessions = NULL;
+    int rc = sessions_open(&sessions);
+    if (rc == 0)
+        rc = sessions_load(sessions, &ops, rewind, &rewind->base);
+    sessions_close(sessions);
+    return rc;
+}
+
+static int
+write_group(const struct backup_restore *restore, struct walk *walk,
+            struct checkpoint_reader *reader, struct checkpoint_info info, const char *dir,
+            const struct identity *identity)
 {
     uint64_t id = genesis_raft_id(identity->node, identity->incarnation);
     struct checkpoint_writer *writer;
     info.snapshot.config = raft_config_of(&id, 1);
     info.note_bytes = 0; /* the roster was the old cluster's */
     memcpy(info.cluster, identity->map.cluster, 16);
+    uint64_t now_ms = skein_wall_ns() / 1000000;
+    bool rewinds = restore->set_time && info.time_ms > now_ms;
+    if (rewinds)
+        info.time_ms = now_ms;
     int rc = checkpoint_create(&writer, dir, &info);
     if (rc < 0)
         return rc;
-    rc = walk_content(walk, reader, writer);
+    if (rewinds)
+        rc = rewind_time(&(struct rewind){{copy_through}, reader, writer, restore, now_ms});
+    if (rc == 0)
+        rc = walk_content(walk, reader, writer);
     if (rc < 0) {
         checkpoint_abort(writer);
         return rc;
@@ -205,7 +274,7 @@ write_all(const struct backup_restore *restore, const struct identity *identity,
         rc = checkpoint_open_part(&reader, restore->path, set->parts[i], NULL, &info, out_why);
         if (rc < 0)
             break;
-        rc = write_group(walk, reader, info, dir, identity);
+        rc = write_group(restore, walk, reader, info, dir, identity);
         if (rc == -SKEIN_ECORRUPT)
             snprintf(out_why, 512, "%s", checkpoint_reader_why(reader));
         checkpoint_close(reader);

@@ -62,11 +62,15 @@ int backup_verify(const char *path, const struct backup_progress *progress,
 
 struct backup_restore {
     const char *path;     /* the backup */
-    const char *data_dir; /* absent, or empty */
+    const char *data_dir; /* absent, or without a node's state */
     const char *cluster_name;
     uint32_t node; /* the first node of the new cluster; the others join it */
     const struct backup_progress *progress; /* NULL: nobody asks */
+    /* If set, log time that is ahead of this machine's clock is set back to it. The function does
+     * the same to the first BACKUP_HEAD_BYTES of the state machine's snapshot. */
+    void (*set_time)(uint8_t *head, uint64_t time_ms);
 };
+#define BACKUP_HEAD_BYTES 9
 
 /*
  * backup_restore - a data directory of a new cluster: a new cluster id, a new disk, one member

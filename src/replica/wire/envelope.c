@@ -7,7 +7,8 @@
 #include "replica/membership/genesis.h"
 #include "skein/error.h"
 
-#define CARD_VERSION 4
+#define CARD_VERSION 5
+#define CARD_VERSION_PROCESS 4
 #define CARD_VERSION_EDITION 3
 #define CARD_VERSION_LOAD 2
 #define WISH_VERSION 1
@@ -314,6 +315,8 @@ envelope_put_card(struct wire_writer *out, const struct envelope_card *card)
     wire_put_u64(out, card->named);
     wire_put_u64(out, card->addressee);
     wire_put_u64(out, card->first);
+    wire_put_u64(out, card->wall_ms);
+    wire_put_u8(out, card->shortage);
 }
 
 int
@@ -332,11 +335,15 @@ envelope_get_card(struct bytes frame, struct envelope_card *out_card)
         card.edition.log = wire_get_u16(&in);
         card.edition.machine = wire_get_u16(&in);
     }
-    if (version >= CARD_VERSION) {
+    if (version >= CARD_VERSION_PROCESS) {
         card.process = wire_get_u64(&in);
         card.named = wire_get_u64(&in);
         card.addressee = wire_get_u64(&in);
         card.first = wire_get_u64(&in);
+    }
+    if (version >= CARD_VERSION) {
+        card.wall_ms = wire_get_u64(&in);
+        card.shortage = wire_get_u8(&in);
     }
     bool whole = version > CARD_VERSION ? !in.failed : wire_done(&in);
     if (!whole || version == 0 || card.rank > RAFT_RANK_MAX || card.edition.log == 0 ||

@@ -158,11 +158,11 @@ test_card(void **state)
     assert_int_equal(back.first, 78);
     assert_memory_equal(back.client.ip, card.client.ip, sizeof card.client.ip);
     check_whole(&out);
-    out.data[1] = 5; /* a later one has something behind it, which is skipped */
+    out.data[1] = 6; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.data[1] = 1; /* the first one ends with the port */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 33; /* the third one with the edition */
+    out.count -= 42; /* the third one with the edition */
     out.data[1] = 3;
     assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);

@@ -1,0 +1,102 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Real nodes for a test script whose first argument is the program and whose others name cases."""
+
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+SKEIN = os.path.abspath(sys.argv[1])
+ENV = {k: v for k, v in os.environ.items() if not k.startswith("SKEIN_")}
+
+
+def until(what, condition, seconds=90):
+    end = time.monotonic() + seconds
+    while not (result := condition()):
+        assert time.monotonic() < end, f"never happened: {what}"
+        time.sleep(0.05)
+    return result
+
+
+def skein(*words, status=0):
+    done = subprocess.run([SKEIN, *map(str, words)], env=ENV, capture_output=True, text=True, check=False)
+    assert done.returncode == status, done
+    return done.stdout + done.stderr
+
+
+class Nodes:
+    """Up to nine nodes, on a loopback address of their own so that the ports are free."""
+
+    def __init__(self):
+        self.host = "127." + ".".join(str(random.randint(1, 254)) for _ in range(3))
+        self.base = random.randrange(10000, 19000)
+        self.peers = self.list_of(1)
+        self.running = {}
+
+    def list_of(self, *numbers):
+        return ",".join(f"{n}={self.host}:{self.base + 10 + n}" for n in numbers)
+
+    def address(self, *numbers):
+        return ",".join(f"{self.host}:{self.base + n}" for n in numbers)
+
+    def start(self, n, *flags, env=None):
+        words = ["--node", n, "--peers", self.peers, "--data", f"data-{n}", "--listen", self.address(n), *flags]
+        with open(f"{n}.log", "ab") as log:
+            self.running[n] = subprocess.Popen(
+                [SKEIN, "serve", *map(str, words)], env=ENV | (env or {}), stdout=log, stderr=log
+            )
+        return self.running[n]
+
+    def stop(self, n):
+        self.running[n].terminate()
+        assert self.running.pop(n).wait(60) == 0
+
+    def log(self, n):
+        with open(f"{n}.log") as file:
+            return file.read()
+
+    def ask(self, n, *words):
+        """The reply's text, or None for nil and for a node that is not there."""
+        parts = [str(word).encode() for word in words]
+        request = b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(p), p) for p in parts)
+        try:
+            with socket.create_connection((self.host, self.base + n), 60) as peer, peer.makefile("rb") as replies:
+                peer.sendall(request)
+                line = replies.readline().decode().strip()
+                if line in ("", "$-1"):
+                    return None
+                return replies.read(int(line[1:])).decode() if line[0] == "$" else line[1:]
+        except OSError:
+            return None
+
+    def info(self, n, field):
+        lines = (self.ask(n, "info") or "").splitlines()
+        return dict(line.split(":", 1) for line in lines if ":" in line).get(field)
+
+    def serving(self, *numbers):
+        for n in numbers:
+            until(f"node {n} serves", lambda n=n: self.ask(n, "set", "probe", 1) == "OK")
+
+
+def run(*cases):
+    for case in cases:
+        if case.__name__ not in (sys.argv[2:] or [case.__name__]):
+            continue
+        with tempfile.TemporaryDirectory() as folder:
+            os.chdir(folder)
+            nodes = Nodes()
+            try:
+                case(nodes)
+            except BaseException:
+                for name in sorted(name for name in os.listdir() if name.endswith(".log")):
+                    print(name, nodes.log(name[:-4])[-3000:], sep="\n")
+                raise
+            finally:
+                for process in nodes.running.values():
+                    process.kill()
+                    process.wait()
+                os.chdir("/")
+        print("ok", case.__name__, flush=True)
