@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_CONFIG_H
+#define SKEIN_CONFIG_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+#include "skein/error.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * Configuration from one table of options.
+ *
+ * Each row names an option, its default, its range and the field of your struct that it fills. The
+ * flag (--tick-ms 50), the variable (APP_TICK_MS=50), the key in a TOML, YAML or JSON file
+ * (tick-ms = 50), the help text and the manual all come from that row.
+ *
+ *     struct settings { const char *file; uint32_t workers; };
+ *     static const struct skein_option options[] = {
+ *         {"config", "FILE", NULL, "A configuration file.", skein_option_file,
+ *          SKEIN_OPTION_FIELD(struct settings, file)},
+ *         {"workers", "N", "4", "The number of workers.", skein_option_number,
+ *          SKEIN_OPTION_FIELD(struct settings, workers), 1, 64, .live = true},
+ *     };
+ *     static const struct skein_config_schema schema = {
+ *         .env_prefix = "APP_", .options = options, .option_count = 2,
+ *         .settings_bytes = sizeof(struct settings)};
+ *
+ *     struct settings settings = {0};
+ *     struct skein_config *config = skein_config_open(&schema);
+ *     if (skein_config_load(config, argc - 1, argv + 1, &settings, NULL) < 0)
+ *         for (size_t i = 0; skein_config_problem(config, i); i++)
+ *             fprintf(stderr, "%s\n", skein_config_problem(config, i));
+ *
+ * A flag beats the environment, which beats the file, the preset and the default, in that order. A
+ * configuration is used by one thread at a time, and can be loaded before any shard exists.
+ */
+
+struct skein_option;
+struct skein_config;
+
+/*
+ * A parser checks @text and fills @field. It may keep @text, which lives as long as the settings.
+ * **Returns** 0, or -SKEIN_EINVALID with what it accepts in @out_why ("a number from 1 to 9").
+ */
+typedef int skein_option_parse_fn(const struct skein_option *option, const char *text, void *field,
+                                  char out_why[256]);
+
+struct skein_option {
+    const char *name;     /* "tick-ms" */
+    const char *value;    /* the value's name in the help, such as "N"; NULL for a switch */
+    const char *fallback; /* the default, as it would be typed, or NULL */
+    const char *help;
+    skein_option_parse_fn *parse;
+    size_t field_offset; /* into the settings */
+    size_t field_bytes;  /* 4 or 8 for a number */
+    uint64_t min, max;   /* of a number, in the option's own unit */
+    uint64_t scale;      /* a number is stored times this, such as 1000000 for ms to ns; 0 is 1 */
+    bool required;       /* loading fails if the option has no value */
+    const char *env;     /* the name from which the variable is derived, if not `name` */
+    bool repeats;        /* may be given several times; the parser sees each value */
+    bool secret;         /* the value is masked in listings, messages and logs */
+    bool live;           /* may change at run time (skein_config_set, skein_config_reload) */
+    const char *notes;   /* further sentences for the manual, or NULL */
+};
+
+/* Expands to the field_offset and field_bytes of a positional row initializer. */
+#define SKEIN_OPTION_FIELD(type, member) offsetof(type, member), sizeof(((type *)0)->member)
+
+/*
+ * skein_option_number - parse a decimal number from `min` to `max` into a uint32_t or uint64_t. An
+ * option whose name ends in a unit of time, as tick-ms does, also accepts durations such as 5s.
+ */
+int skein_option_number(const struct skein_option *option, const char *text, void *field,
+                        char out_why[256]);
+
+/* skein_option_bytes - parse a size such as 4096, 64M, 64MB or 1.5GiB. Units are powers of 1024. */
+int skein_option_bytes(const struct skein_option *option, const char *text, void *field,
+                       char out_why[256]);
+
+/* skein_option_text - store a `const char *` of 1 to `max` bytes; a `max` of 0 means 4096. */
+int skein_option_text(const struct skein_option *option, const char *text, void *field,
+                      char out_why[256]);
+
+/* skein_option_switch - parse 1, 0, true, false, yes, no, on or off into a bool. */
+int skein_option_switch(const struct skein_option *option, const char *text, void *field,
+                        char out_why[256]);
+
+/* skein_option_address - parse an address and port into a struct skein_addr. */
+int skein_option_address(const struct skein_option *option, const char *text, void *field,
+                         char out_why[256]);
+
+/* skein_option_file - like skein_option_text, and marks the option that names the file to load. */
+int skein_option_file(const struct skein_option *option, const char *text, void *field,
+                      char out_why[256]);
+
+/* skein_option_preset - like skein_option_text, and marks the option that names the preset. */
+int skein_option_preset(const struct skein_option *option, const char *text, void *field,
+                        char out_why[256]);
+
+/* An option's name and a value for it, as it would be typed. */
+struct skein_setting {
+    const char *name;
+    const char *value;
+};
+
+/* A named set of defaults. */
+struct skein_preset {
+    const char *name;
+    const struct skein_setting *settings;
+    size_t setting_count;
+};
+
+struct skein_config_schema {
+    const char *env_prefix; /* "APP_" makes APP_TICK_MS; NULL ignores the environment */
+    const struct skein_option *options;
+    size_t option_count;
+    const struct skein_preset *presets;
+    size_t preset_count;
+    /* The size of the settings. Files and changes at run time are tried on scratch settings, which
+     * are zeroed and then passed to `init`, if there is one. */
+    size_t settings_bytes;
+    void (*init)(void *settings);
+    /* Checks relations between options, and calls skein_config_complain for each problem. It may
+     * also derive fields from others. It may be NULL. */
+    void (*check)(struct skein_config *config, void *settings);
+};
+
+/* skein_config_open - create a configuration. @schema is copied, and its tables are borrowed. */
+struct skein_config *skein_config_open(const struct skein_config_schema *schema);
+
+/* skein_config_close - free a configuration, and the texts in its settings. @config may be NULL. */
+void skein_config_close(struct skein_config *config);
+
+/*
+ * skein_config_load - fill @settings from flags, environment, file, preset and defaults. Call it
+ * once. It looks for every problem, not only the first.
+ * @argc, @argv: the command line without the program's name; its strings are borrowed. "--" ends
+ * the flags.
+ * @out_argument_count: receives the number of arguments that are not flags, which are moved to the
+ * front of @argv. If it is NULL, such an argument is a problem.
+ * **Returns** 0; -SKEIN_EINVALID if there are problems (skein_config_problem).
+ */
+int skein_config_load(struct skein_config *config, int argc, char **argv, void *settings,
+                      int *out_argument_count) SKEIN_MUST_CHECK;
+
+/*
+ * skein_config_problem - get a problem of the last load or reload, as one line with its place, its
+ * cause and the fix. At most 100 are kept.
+ * **Returns** the line, or NULL if @index is past the last problem.
+ */
+const char *skein_config_problem(const struct skein_config *config, size_t index);
+
+/*
+ * skein_config_complain - report a problem from a schema's `check`. Name options in the message as
+ * flags ("--low must be below --high"): the problem gets the file and line of the first one that
+ * was set in the file, and is dropped if one of them already has an invalid value.
+ */
+void skein_config_complain(struct skein_config *config, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* ---- inspecting ---- */
+
+/* Where a value comes from, weakest first. */
+enum skein_config_source {
+    SKEIN_CONFIG_UNSET,
+    SKEIN_CONFIG_DEFAULT,
+    SKEIN_CONFIG_PRESET,
+    SKEIN_CONFIG_FILE,
+    SKEIN_CONFIG_ENVIRONMENT,
+    SKEIN_CONFIG_FLAG,
+    SKEIN_CONFIG_RUNTIME
+};
+
+/* skein_config_source_name - get a source's name, such as "default", "file" or "runtime". */
+const char *skein_config_source_name(enum skein_config_source source);
+
+/* What stands in for the value of a secret. */
+#define SKEIN_CONFIG_MASK "(hidden)"
+
+/* An option and its value. The strings are valid until the configuration next changes. */
+struct skein_config_entry {
+    const struct skein_option *option;
+    const char *value; /* as it was typed; SKEIN_CONFIG_MASK for a secret; NULL if unset */
+    enum skein_config_source source;
+    const char *file; /* with `line`, where a value from the file stands; otherwise NULL */
+    uint32_t line;
+    bool needs_restart; /* the reloaded file has another value, which cannot be applied */
+};
+
+/* skein_config_at - get the option at @index in the table. **Returns** false past the last one. */
+bool skein_config_at(const struct skein_config *config, size_t index,
+                     struct skein_config_entry *out_entry);
+
+/*
+ * skein_config_get - get an option by name. Case does not matter, and "_" or "." may replace "-".
+ * **Returns** 0; -SKEIN_ENOTFOUND.
+ */
+int skein_config_get(const struct skein_config *config, const char *name,
+                     struct skein_config_entry *out_entry) SKEIN_MUST_CHECK;
+
+/* ---- changing at run time ---- */
+
+/*
+ * skein_config_on_change - have @apply called after each change, with complete, checked settings in
+ * which only `live` options differ. They are valid until the next change. @apply must not suspend.
+ */
+void skein_config_on_change(struct skein_config *config,
+                            void (*apply)(void *owner, const void *settings), void *owner);
+
+/*
+ * skein_config_set - change `live` options, either all of them or none, and log each change. A
+ * value lasts until the process ends or a reload finds a new one in the file; a NULL value ends it
+ * at once. The strings are copied. It does not suspend.
+ * **Returns** 0, or one of these with a line in @out_why: -SKEIN_ENOTFOUND for an unknown option;
+ * -SKEIN_EREFUSED for an option that is not `live`; -SKEIN_EINVALID for a bad value or relation.
+ */
+int skein_config_set(struct skein_config *config, const struct skein_setting *changes, size_t count,
+                     char out_why[512]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_config_reload - read the file again, and apply the `live` options that have changed in it.
+ * It logs each change, and each option that needs a restart. In a fiber it suspends, and needs a
+ * stack of 256 KiB.
+ * **Returns** the number of options changed; -SKEIN_ENOTFOUND if no file was given;
+ * -SKEIN_EINVALID if there are problems (skein_config_problem), in which case nothing changes.
+ */
+int skein_config_reload(struct skein_config *config) SKEIN_MUST_CHECK;
+
+/* ---- describing ---- */
+
+/* skein_config_print_help - print each option with its variable, default and help, for --help. */
+void skein_config_print_help(const struct skein_config_schema *schema, FILE *to);
+
+/* skein_config_print_manual - print the options as roff, for a manual page's OPTIONS section. */
+void skein_config_print_manual(const struct skein_config_schema *schema, FILE *to);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
