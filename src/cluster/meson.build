@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: Apache-2.0
+# One folder and one static library for each topic.
