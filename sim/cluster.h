@@ -130,6 +130,22 @@ struct sim_keys {
     uint32_t redeemed_count;
 };
 
+/* The fault of several stages that is in progress (faults_staged.c). */
+struct sim_staged {
+    struct sim_event event;
+    bool (*poll)(struct sim_cluster *cluster);
+    uint32_t stage;
+    uint32_t leader, group; /* its target */
+    uint64_t term;
+    uint64_t not_before_ns, end_ns;
+};
+
+/* Transfers of one Raft group (workload_bank.c). */
+struct sim_bank {
+    uint64_t acknowledged;
+    uint64_t possible; /* sent, and not known to have failed */
+};
+
 struct sim_client;
 
 struct sim_cluster {
@@ -148,10 +164,12 @@ struct sim_cluster {
     uint64_t *event_times;              /* of the history's events */
     size_t event_count, event_capacity;
     uint32_t stale_process;
+    struct sim_bank banks[SIM_GROUPS_MAX];
     uint32_t epoch; /* of the keys (workload.h) */
     uint64_t epoch_began_ns, epoch_unknown_count;
 
     struct sim_event fault_event, aimed_event, sample_event;
+    struct sim_staged staged;
     uint32_t aimed_node;
     bool faults_on;
     uint64_t fault_counts[SIM_FAULTS_MAX];
@@ -232,7 +250,14 @@ void sim_faults_mend(struct sim_cluster *cluster, uint32_t per_mille);
 /* sim_faults_restart_ns - how long a node stays down. */
 uint64_t sim_faults_restart_ns(struct sim_cluster *cluster);
 
+/* ---- faults_staged.c ---- */
+/* sim_faults_begin_staged - aim @fault at @leader of @group. False if this run cannot have it. */
+bool sim_faults_begin_staged(struct sim_node *leader, uint32_t group, enum sim_fault fault);
+bool sim_faults_staged_running(const struct sim_cluster *cluster);
+
 /* ---- faults.c ---- */
+/* sim_faults_isolate - block the traffic to node @number, from it, or both. */
+void sim_faults_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound);
 void sim_faults_start(struct sim_cluster *cluster);
 /* sim_faults_stop - from now on nothing new breaks; what is broken stays so. */
 void sim_faults_stop(struct sim_cluster *cluster);

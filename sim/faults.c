@@ -12,9 +12,10 @@
 #define MS SIM_MS
 
 static const char *const names[SIM_FAULT_COUNT] = {
-    "crash",     "crash-all",   "stop",      "pause",     "split", "one-way", "isolate-leader",
-    "link",      "disk-errors", "disk-full", "disk-slow", "flip",  "wipe",    "clock",
-    "misdirect", "clog",        "transfer",  "rot",       "memory"};
+    "crash",          "crash-all",    "stop",         "pause",          "split",     "one-way",
+    "isolate-leader", "link",         "disk-errors",  "disk-full",      "disk-slow", "flip",
+    "wipe",           "clock",        "misdirect",    "clog",           "transfer",  "rot",
+    "memory",         "late-replies", "stale-suffix", "repair-election"};
 _Static_assert(SIM_FAULT_COUNT <= SIM_FAULTS_MAX, "a plan has room for the weights");
 
 const char *
@@ -91,8 +92,8 @@ split(struct sim_cluster *cluster)
     return true;
 }
 
-static void
-isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound)
+void
+sim_faults_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound)
 {
     for (uint32_t other = 1; other <= cluster->plan.node_count; other++) {
         if (other == number)
@@ -163,7 +164,7 @@ transfer(struct sim_cluster *cluster, struct sim_node *leader, uint32_t group)
     bool deaf = sim_chance(&cluster->world, 500);
     sim_host_turn(leader->host);
     if (begun && deaf)
-        isolate(cluster, leader->host->number, true, false);
+        sim_faults_isolate(cluster, leader->host->number, true, false);
     return begun;
 }
 
@@ -214,11 +215,11 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
         if (sim_chance(world, 500))
             cut(cluster, number, 1 + number % cluster->plan.node_count, false);
         else
-            isolate(cluster, number, sim_chance(world, 500), true);
+            sim_faults_isolate(cluster, number, sim_chance(world, 500), true);
         return true;
     case SIM_FAULT_ISOLATE_LEADER:
         if (leader)
-            isolate(cluster, leader->host->number, sim_chance(world, 700), true);
+            sim_faults_isolate(cluster, leader->host->number, sim_chance(world, 700), true);
         return leader != NULL;
     case SIM_FAULT_LINK:
         link_trouble(cluster);
@@ -241,6 +242,10 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
         return clog_paths(cluster, number);
     case SIM_FAULT_TRANSFER:
         return leader && transfer(cluster, leader, group);
+    case SIM_FAULT_LATE_REPLIES:
+    case SIM_FAULT_STALE_SUFFIX:
+    case SIM_FAULT_REPAIR_ELECTION:
+        return leader && sim_faults_begin_staged(leader, group, fault);
     case SIM_FAULT_COUNT:
         break;
     }
@@ -267,6 +272,10 @@ on_step(struct sim_event *event)
     struct sim_world *world = &cluster->world;
     if (!cluster->faults_on)
         return;
+    if (sim_faults_staged_running(cluster)) {
+        sim_event_at(world, event, world->now_ns + 20 * MS);
+        return;
+    }
     if (sim_chance(world, 500))
         sim_net_heal(world->net);
     if (sim_chance(world, 400))
@@ -320,6 +329,8 @@ trouble(struct sim_cluster *cluster, uint32_t from, uint32_t to, uint8_t type)
         sim_trace_text(&world->trace, from, "fault", "not heard by %u", to);
         cut(cluster, from, to, false);
     }
+    if (type == RAFT_VOTE && cluster->plan.weights[SIM_FAULT_LATE_REPLIES] && aims(cluster))
+        sim_links_repeat_replies(&cluster->links, from);
     bool response =
         type == RAFT_VOTE_RESPONSE || (type == RAFT_APPEND_RESPONSE && sim_chance(world, 10));
     if (!response || cluster->aimed_event.slot != 0 || !aims(cluster))
@@ -327,7 +338,7 @@ trouble(struct sim_cluster *cluster, uint32_t from, uint32_t to, uint8_t type)
     cluster->aimed_node = from;
     sim_event_at(world, &cluster->aimed_event, world->now_ns + sim_draw(world, 0, 150000));
     if (type == RAFT_VOTE_RESPONSE && sim_chance(world, 500))
-        isolate(cluster, to, false, true);
+        sim_faults_isolate(cluster, to, false, true);
 }
 
 /* Nor is a write as often on its way as a crash needs to tear it. */
@@ -373,6 +384,7 @@ sim_faults_start(struct sim_cluster *cluster)
     cluster->aimed_event = (struct sim_event){.fire = on_aimed, .owner = cluster};
     cluster->links.on_sent = on_sent;
     cluster->links.owner = cluster;
+    cluster->links.keeps_replies = cluster->plan.weights[SIM_FAULT_LATE_REPLIES] > 0;
     cluster->world.on_write = on_write;
     cluster->faults_on = true;
     link_calm(cluster);
@@ -389,6 +401,7 @@ sim_faults_stop(struct sim_cluster *cluster)
     cluster->plan.always = (struct sim_rates){0};
     sim_event_cancel(&cluster->world, &cluster->fault_event);
     sim_event_cancel(&cluster->world, &cluster->aimed_event);
+    sim_event_cancel(&cluster->world, &cluster->staged.event);
 }
 
 static void

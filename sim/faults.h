@@ -34,6 +34,10 @@ enum sim_fault {
     SIM_FAULT_TRANSFER,  /* leadership is handed over, and the old leader may not hear of it */
     SIM_FAULT_ROT,       /* one sector in a hundred of the log holds noise */
     SIM_FAULT_MEMORY,    /* allocations fail, those that are asked whether they may */
+    /* These have several stages (faults_staged.c). */
+    SIM_FAULT_LATE_REPLIES,
+    SIM_FAULT_STALE_SUFFIX,
+    SIM_FAULT_REPAIR_ELECTION,
     SIM_FAULT_COUNT
 };
 

@@ -17,6 +17,7 @@ struct mail {
     uint32_t from, to, claims; /* @from: what the link will say */
     bool notice;               /* not a message: tell @to that @from may have missed something */
     bool refusal;              /* nor this: @from does not know @to */
+    bool late;                 /* sent before any partition that exists now */
     uint64_t id;               /* of the message, for the trace; a copy has the same */
     enum link_verdict verdict; /* of a refusal */
     struct sim_proof *proof;   /* NULL without keys */
@@ -66,11 +67,22 @@ mail_free(struct mail *mail)
     mem_free(mail);
 }
 
+static void
+forget_reply(struct mail *kept)
+{
+    if (kept)
+        mem_free(kept->proof);
+    mem_free(kept);
+}
+
 void
 sim_links_deinit(struct sim_links *links)
 {
     while (!list_is_empty(&links->mails))
         mail_free(LIST_ENTRY(links->mails.next, struct mail, link));
+    for (uint32_t to = 1; to <= links->node_count; to++)
+        for (uint32_t i = 0; i < 2 * SIM_KEPT_REPLIES; i++)
+            forget_reply(links->kept[to][i % 2].mails[i / 2]);
 }
 
 static struct sim_proof *
@@ -132,7 +144,8 @@ on_mail(struct sim_event *event)
         mail_free(mail);
         return;
     }
-    if (there && (mail->notice || !sim_net_blocked(world->net, mail->claims, mail->to))) {
+    if (there &&
+        (mail->notice || mail->late || !sim_net_blocked(world->net, mail->claims, mail->to))) {
         if (mail->claims != mail->from && links->on_forged)
             links->on_forged(links->owner, mail->to, bytes_borrow(mail->data, mail->bytes));
         struct sim_context context = sim_host_enter(host);
@@ -165,6 +178,39 @@ post(struct sim_links *links, uint32_t claims, uint32_t from, uint32_t to, struc
     list_push_back(&links->mails, &mail->link);
     sim_event_at(links->world, &mail->event, links->world->now_ns + delay_ns);
     return mail;
+}
+
+static void
+keep_if_reply(struct sim_links *links, const struct mail *mail)
+{
+    if (mail->bytes <= ENVELOPE_RAFT_FIRST_BYTES || mail->data[0] != ENVELOPE_RAFT)
+        return;
+    uint8_t type = mail->data[ENVELOPE_RAFT_FIRST_BYTES];
+    if (type != RAFT_VOTE_RESPONSE && type != RAFT_HEARTBEAT_RESPONSE &&
+        type != RAFT_APPEND_RESPONSE)
+        return;
+    struct sim_kept_replies *kept = &links->kept[mail->to][type == RAFT_VOTE_RESPONSE];
+    struct mail **slot = &kept->mails[kept->count++ % SIM_KEPT_REPLIES];
+    size_t bytes = sizeof(*mail) + mail->bytes;
+    forget_reply(*slot);
+    *slot = memcpy(mem_alloc(bytes), mail, bytes);
+    (*slot)->proof = copy_proof(mail->proof);
+}
+
+void
+sim_links_repeat_replies(struct sim_links *links, uint32_t to)
+{
+    for (uint32_t i = 0; i < 2 * SIM_KEPT_REPLIES; i++) {
+        const struct mail *kept = links->kept[to][i % 2].mails[i / 2];
+        if (!kept || !sim_chance(links->world, 500))
+            continue;
+        uint64_t delay_ns = sim_draw(links->world, 0, links->delay_ns_max / 10);
+        struct mail *mail = post(links, kept->from, kept->from, to,
+                                 bytes_borrow(kept->data, kept->bytes), delay_ns);
+        mail->late = true;
+        mail->proof = copy_proof(kept->proof);
+        links->repeated++;
+    }
 }
 
 /* The sender of something lost hears of it half of the time. */
@@ -291,8 +337,10 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
         sim_chance(links->world, links->loss_per_mille)) {
         lose(links, from, node);
     } else {
-        post(links, from, from, node, message, delay_of(links, from, node))->proof =
-            copy_proof(proof);
+        struct mail *mail = post(links, from, from, node, message, delay_of(links, from, node));
+        mail->proof = copy_proof(proof);
+        if (links->keeps_replies)
+            keep_if_reply(links, mail);
         if (proof)
             impersonate(links, from, node, message, proof);
         forge(links, from, node, message);

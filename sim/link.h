@@ -17,6 +17,14 @@
  * Node 3 has to drop what comes in that way, and to count it (replica_status, forged_dropped).
  */
 
+/* Of each kind (votes, others), so many replies to a node are kept to be delivered again. */
+#define SIM_KEPT_REPLIES 8u
+
+struct sim_kept_replies {
+    struct mail *mails[SIM_KEPT_REPLIES];
+    uint64_t count;
+};
+
 struct sim_links {
     struct sim_world *world;
     uint32_t loss_per_mille, repeat_per_mille, delay_per_mille, forge_per_mille;
@@ -27,6 +35,8 @@ struct sim_links {
     uint64_t under_way_bytes[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
     uint32_t node_count;
     struct skein_list mails;
+    bool keeps_replies;
+    struct sim_kept_replies kept[SIM_HOST_MAX + 1][2];
     /* Called after a message was taken to be sent (for faults that aim); may be NULL. */
     void (*on_sent)(void *owner, uint32_t from, uint32_t to, struct bytes message);
     /* Called before a forged message is delivered; may be NULL. */
@@ -36,6 +46,9 @@ struct sim_links {
 
 void sim_links_init(struct sim_links *links, struct sim_world *world, uint32_t node_count);
 void sim_links_deinit(struct sim_links *links);
+/* sim_links_repeat_replies - deliver the latest replies to node @to once more, even through a
+ * partition, like packets that were sent before it began. */
+void sim_links_repeat_replies(struct sim_links *links, uint32_t to);
 
 /* sim_link_open - the link of @host, in its arena; stop frees it. It knows nodes 1 to @peer_count.
  */

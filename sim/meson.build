@@ -20,10 +20,11 @@ libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_page.c',
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 sim_lib = static_library('skein_sim', draw_page,
-  'draw.c', 'faults.c', 'faults_disk.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle.c', 'oracle_append_only.c', 'oracle_commit.c',
+  'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle.c', 'oracle_append_only.c', 'oracle_commit.c',
   'oracle_completeness.c', 'oracle_durability.c', 'oracle_election.c', 'oracle_forgery.c',
   'oracle_history.c', 'oracle_lease.c', 'oracle_log_matching.c', 'oracle_memory.c', 'oracle_progress.c', 'oracle_removal.c',
   'oracle_state.c', 'oracle_state_machine.c', 'oracle_vote.c', 'run.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
+  'workload_bank.c', 'workload_call.c',
   include_directories: inc)
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_world, linear, kv, replica, base])

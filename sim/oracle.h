@@ -10,7 +10,7 @@
 /*
  * What must hold at every instant, looked at often, from outside the nodes; one file for each:
  *
- *   oracle_election.c      one leader a term (Raft section 5.2)
+ *   oracle_election.c      one leader a term, elected by a majority (Raft section 5.2)
  *   oracle_vote.c          one vote a term, for ever (section 5.2)
  *   oracle_lease.c         no lease beside a newer leader (thesis section 6.4.1)
  *   oracle_append_only.c   a leader adds to its log and changes nothing in it (section 5.3)
@@ -141,5 +141,8 @@ void oracle_vote(struct sim_cluster *cluster, uint32_t from, uint32_t group,
 void oracle_forgery_note(void *owner, uint32_t to, struct bytes message);
 /* oracle_seen_at - what is known of an index, growing the table. */
 struct seen *oracle_seen_at(struct oracle_group *known, uint64_t index);
+/* oracle_can_count - whether votes and acknowledgements can be counted: the founders are still the
+ * voters, and the simulated link reports what is sent. */
+bool oracle_can_count(const struct sim_cluster *cluster);
 
 #endif

@@ -22,9 +22,8 @@ durable_count(const struct oracle_view *view, uint64_t commit)
     return count;
 }
 
-/* The first voters are still those that decide; and real links do not say what is sent. */
-static bool
-is_countable(const struct sim_cluster *cluster)
+bool
+oracle_can_count(const struct sim_cluster *cluster)
 {
     bool same = !cluster->members && !cluster->plan.link_tcp && cluster->joins == 0;
     for (uint32_t i = 0; i < cluster->plan.node_count && same; i++)
@@ -47,7 +46,7 @@ oracle_commit(const struct oracle_view *view)
                          " of term %" PRIu64 " by counting",
                          view->number, term, commit, entry_term);
     uint32_t majority = view->cluster->plan.node_count / 2 + 1;
-    if (is_countable(view->cluster) && durable_count(view, commit) < majority)
+    if (oracle_can_count(view->cluster) && durable_count(view, commit) < majority)
         oracle_violation(view,
                          "node %u leads in term %" PRIu64 " and committed index %" PRIu64
                          ", which is durable on no majority",

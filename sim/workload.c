@@ -235,8 +235,8 @@ take_reply(struct sim_client *client, uint32_t slot, const struct kv_reply *repl
     return false;
 }
 
-static void
-leave_node(struct sim_client *client)
+void
+workload_disconnect(struct sim_client *client)
 {
     if (client->connection)
         kv_client_close(client->connection);
@@ -282,7 +282,7 @@ ensure_connected(struct sim_client *client)
     if (rc < 0)
         return rc == -SKEIN_ECANCELED ? rc : skein_sleep(skein_deadline_in(20 * SIM_MS));
     if (!draw_level(client))
-        leave_node(client);
+        workload_disconnect(client);
     return 0;
 }
 
@@ -329,7 +329,7 @@ carry_out(struct sim_client *client, uint32_t count)
     for (leave = leave || slot < count; slot < count; slot++)
         end_op(client, slot, ENDED_UNKNOWN, false, SKEIN_LINEAR_ABSENT);
     if (leave || skein_random() % 50 == 0)
-        leave_node(client);
+        workload_disconnect(client);
 }
 
 /* One write in a session, from node to node until it is answered: unknown only when its time is
@@ -360,6 +360,17 @@ carry_out_once(struct sim_client *client)
 }
 
 static void
+recorded_turn(struct sim_client *client)
+{
+    uint32_t count = skein_random() % 5 == 0 ? 2 + (uint32_t)(skein_random() % 4) : 1;
+    workload_draw(client, count);
+    if (count == 1 && client->ops[0].kind != SKEIN_LINEAR_READ && skein_random() % 2 == 0)
+        carry_out_once(client);
+    else
+        carry_out(client, count);
+}
+
+static void
 work(struct sim_client *client)
 {
     struct sim_cluster *cluster = client->cluster;
@@ -369,12 +380,10 @@ work(struct sim_client *client)
             return;
         if (!client->connection)
             continue;
-        uint32_t count = skein_random() % 5 == 0 ? 2 + (uint32_t)(skein_random() % 4) : 1;
-        workload_draw(client, count);
-        if (count == 1 && client->ops[0].kind != SKEIN_LINEAR_READ && skein_random() % 2 == 0)
-            carry_out_once(client);
+        if (skein_random() % 8 == 0)
+            workload_bank_turn(client);
         else
-            carry_out(client, count);
+            recorded_turn(client);
         if (skein_sleep(skein_deadline_in(skein_random() % cluster->plan.think_ns_max)) < 0)
             return;
     }
@@ -388,7 +397,7 @@ read_group(struct sim_client *client, uint32_t group)
     uint32_t place = (client->number - 1) % SIM_TEAM_CLIENTS;
     uint32_t rest = client->cluster->plan.client_count - (client->number - 1 - place);
     uint32_t team_count = rest < SIM_TEAM_CLIENTS ? rest : SIM_TEAM_CLIENTS;
-    leave_node(client);
+    workload_disconnect(client);
     client->group = group;
     for (uint32_t key = place; key < key_count; key += team_count) {
         uint64_t before = client->done_count;
@@ -401,6 +410,8 @@ read_group(struct sim_client *client, uint32_t group)
             carry_out(client, 1);
         }
     }
+    for (bool audited = client->number > 1; !audited && ensure_connected(client) == 0;)
+        audited = client->connection && workload_bank_audit(client);
 }
 
 static void
@@ -428,7 +439,7 @@ client_fiber(void *arg)
     client->last_reads = true;
     for (uint32_t group = 0; group < group_count; group++)
         read_group(client, group);
-    leave_node(client);
+    workload_disconnect(client);
     client->cluster->clients_done++;
 }
 

@@ -56,5 +56,31 @@ void workload_draw(struct sim_client *client, uint32_t count);
  * ever used in a group). */
 void workload_read(struct sim_client *client, uint32_t key);
 uint32_t workload_key_count(const struct sim_cluster *cluster);
+/* workload_disconnect - the client's next command goes to another node. */
+void workload_disconnect(struct sim_client *client);
+
+/* ---- workload_call.c ---- */
+enum workload_outcome { WORKLOAD_DONE, WORKLOAD_REFUSED, WORKLOAD_UNKNOWN };
+
+struct workload_call {
+    struct sim_client *client;
+    uint32_t unanswered;
+    bool broken;           /* nothing more can be sent, and deinit disconnects */
+    struct kv_reply reply; /* the latest */
+};
+
+void workload_call_init(struct workload_call *call, struct sim_client *client);
+void workload_call_deinit(struct workload_call *call);
+/* workload_send - queue one command; NULL ends @words. */
+void workload_send(struct workload_call *call, const char *const *words);
+#define WORKLOAD_SEND(call, ...) workload_send(call, (const char *const[]){__VA_ARGS__, NULL})
+/* workload_receive - wait for the replies to all queued commands, and judge the last. */
+enum workload_outcome workload_receive(struct workload_call *call);
+
+/* ---- workload_bank.c ---- */
+/* workload_bank_turn - one transfer or audit on the client's connection. */
+void workload_bank_turn(struct sim_client *client);
+/* workload_bank_audit - false if it was not answered. */
+bool workload_bank_audit(struct sim_client *client);
 
 #endif

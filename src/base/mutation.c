@@ -45,6 +45,12 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_LEASE_FROM_ANSWER] = "lease-from-answer",
     [MUTATION_REMOVED_TOO_SOON] = "removed-too-soon",
     [MUTATION_REPAIR_UNSYNCED] = "repair-unsynced",
+    [MUTATION_REPLY_OF_OLD_TERM] = "reply-of-old-term",
+    [MUTATION_REPLY_OF_OLD_ROUND] = "reply-of-old-round",
+    [MUTATION_VOTE_FOR_LONGER] = "vote-for-longer",
+    [MUTATION_REPLACED_WRITE_COUNTS] = "replaced-write-counts",
+    [MUTATION_VOTE_DURING_REPAIR] = "vote-during-repair",
+    [MUTATION_WATCH_UNCHECKED] = "watch-unchecked",
 };
 
 const char *

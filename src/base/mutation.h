@@ -48,9 +48,16 @@ enum mutation {
     MUTATION_REPLY_TO_NEXT,   /* who waits next gets the reply of a command that nobody waits for */
     MUTATION_LOG_CUT_EARLY,   /* the log is cut before the checkpoint behind it is there */
     MUTATION_EDITION_UNASKED, /* newer entries are written though a member cannot read them */
-    MUTATION_LEASE_FROM_ANSWER, /* a lease counts from the answers to heartbeats */
-    MUTATION_REMOVED_TOO_SOON,  /* a node leaves and stops while other groups count on its vote */
-    MUTATION_REPAIR_UNSYNCED,   /* a repair ends before what it has brought is durable */
+    MUTATION_LEASE_FROM_ANSWER,  /* a lease counts from the answers to heartbeats */
+    MUTATION_REMOVED_TOO_SOON,   /* a node leaves and stops while other groups count on its vote */
+    MUTATION_REPAIR_UNSYNCED,    /* a repair ends before what it has brought is durable */
+    MUTATION_REPLY_OF_OLD_TERM,  /* a response from an earlier term counts in this one */
+    MUTATION_REPLY_OF_OLD_ROUND, /* any heartbeat response confirms all waiting reads */
+    MUTATION_VOTE_FOR_LONGER,    /* a longer log wins a vote, whatever its last term is */
+    MUTATION_REPLACED_WRITE_COUNTS, /* a completed write makes its replacement count as durable */
+    MUTATION_VOTE_DURING_REPAIR, /* a node votes by its damaged log, not by what it had acknowledged
+                                  */
+    MUTATION_WATCH_UNCHECKED,    /* a transaction is applied although a watched key has changed */
     MUTATION_COUNT
 };
 

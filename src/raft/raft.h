@@ -500,6 +500,8 @@ struct raft_figures {
     uint64_t log_bytes, dropped; /* as in struct raft_status */
 };
 struct raft_figures raft_figures(const struct raft *raft);
+/* raft_entry_is_durable - whether the log holds an entry at @index whose write has completed. */
+bool raft_entry_is_durable(const struct raft *raft, uint64_t index);
 /* raft_prefetch, raft_prefetch_rest - hints to the processor that a tick or a beat is near. The
  * second reads what the first has fetched, and follows it by the time of a cache miss. */
 void raft_prefetch(const struct raft *raft);

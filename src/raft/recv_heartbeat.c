@@ -57,8 +57,9 @@ raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m)
      */
     if (p->match < raft_log_last(&raft->log) || p->state == RAFT_PROBE)
         raft_send_append(raft, p);
-    if (m->context > p->read_seq) {
-        p->read_seq = m->context;
+    uint64_t round = mutation_on(MUTATION_REPLY_OF_OLD_ROUND) ? raft->read_seq_last : m->context;
+    if (round > p->read_seq) {
+        p->read_seq = round;
         raft_reads_settle(raft);
     }
     return 0;

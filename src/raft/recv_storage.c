@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <skein/error.h>
 
+#include "base/mutation.h"
 #include "raft/internal.h"
 
 /* A log write is durable. Whether its entries count: raft.h, the ABA guard. */
@@ -11,6 +12,9 @@ raft_on_storage_appended(struct raft *raft, const struct raft_message *m)
         return -SKEIN_EPROTO;
     if (m->context > raft->durable_seq)
         raft->durable_seq = m->context;
+    if (mutation_on(MUTATION_REPLACED_WRITE_COUNTS) && m->term < raft->term &&
+        m->index > raft->log.stable)
+        raft->log.stable = m->index < raft->log.taken ? m->index : raft->log.taken;
     if (m->term < raft->term || m->index <= raft->log.stable)
         return 0;
     if (m->index > raft->log.taken || raft_log_term(&raft->log, m->index) != m->log_term)
@@ -26,4 +30,10 @@ raft_on_storage_appended(struct raft *raft, const struct raft_message *m)
         raft_send_appends(raft); /* witnesses wait for it */
     }
     return 0;
+}
+
+bool
+raft_entry_is_durable(const struct raft *raft, uint64_t index)
+{
+    return index > raft->log.base_index && index <= raft->log.stable;
 }

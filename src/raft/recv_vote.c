@@ -7,9 +7,11 @@ static bool
 up_to_date(const struct raft *raft, const struct raft_message *m)
 {
     uint64_t last_term = raft_log_last_term(&raft->log);
-    if (raft_repair_refuses(raft, m->log_term, m->index))
+    if (raft_repair_refuses(raft, m->log_term, m->index) &&
+        !mutation_on(MUTATION_VOTE_DURING_REPAIR))
         return false;
-    if (mutation_on(MUTATION_VOTE_FOR_SHORTER))
+    if (mutation_on(MUTATION_VOTE_FOR_SHORTER) ||
+        (mutation_on(MUTATION_VOTE_FOR_LONGER) && m->index > raft_log_last(&raft->log)))
         return true;
     if (m->log_term != last_term)
         return m->log_term > last_term;

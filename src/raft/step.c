@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <skein/error.h>
 
+#include "base/mutation.h"
 #include "raft/internal.h"
 
 static bool
@@ -213,7 +214,8 @@ step(struct raft *raft, struct raft_message *m)
     if (m->term > raft->term) {
         if (!on_higher_term(raft, m))
             return 0;
-    } else if (m->term < raft->term) {
+    } else if (m->term < raft->term &&
+               !(mutation_on(MUTATION_REPLY_OF_OLD_TERM) && is_response(m))) {
         on_lower_term(raft, m);
         return 0;
     }

@@ -21,6 +21,7 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
 {
     while (!list_is_empty(&proposal->requests)) {
         struct request *request = LIST_ENTRY(proposal->requests.next, struct request, link);
+        skein_assert(request->state == REQUEST_PROPOSED);
         if (request->in_session && request->origin == 0)
             request_repeat(replica, request);
         else
@@ -44,6 +45,7 @@ claim(struct replica *replica, const struct raft_entry *entry)
             break;
         if (proposal->index != entry->index)
             continue;
+        skein_assert(!found || proposal->term != entry->term);
         if (proposal->term == entry->term)
             found = proposal;
         else
@@ -166,6 +168,7 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         if (replica->phase == REPLICA_FAILED)
             return;
         skein_assert(entry->index == replica->applied_index + 1);
+        skein_assert(entry->term >= replica->applied_term);
         struct proposal *proposal = claim(replica, entry);
         if (raft_entry_is_config(entry->type))
             apply_config(replica, entry);
@@ -223,6 +226,7 @@ apply_alone(struct replica *replica, const struct raft_entry *entry)
 static void
 answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
 {
+    skein_assert(batch->index != 0 && batch->index <= replica->applied_index);
     if (batch->begun_boot_ns > replica->fresh_ns)
         replica->fresh_ns = batch->begun_boot_ns;
     struct wire_writer *out = &replica->host->reply;
@@ -231,6 +235,7 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
         if (*bytes >= TURN_REPLY_BYTES)
             return;
         struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
+        skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
         struct replica_command command = {.index = replica->applied_index,
                                           .time_ms = replica->log_time_ms,
                                           .data = request->command};

@@ -46,6 +46,8 @@ backlog_takes(struct replica *replica, const struct raft_entry *entries, size_t 
     if (backlog->count == 0 && !full && now_ns < turn_end_ns)
         return false;
     for (size_t i = 0; i < count; i++) {
+        skein_assert(backlog->count == 0 ||
+                     entries[i].index == backlog->entries[backlog->count - 1].index + 1);
         mem_grow(&backlog->entries, &backlog->capacity, backlog->count, sizeof(entries[0]));
         backlog->entries[backlog->count] = entries[i];
         backlog->entries[backlog->count++].data = bytes_ref(entries[i].data);

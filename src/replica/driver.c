@@ -29,6 +29,7 @@ driver_signal(struct host *host)
 void
 driver_note_awaiting(struct replica *replica)
 {
+    skein_assert(replica->host->awaiting_count >= replica->awaits);
     replica->host->awaiting_count -= replica->awaits;
     replica->awaits = !list_is_empty(&replica->proposals) || !list_is_empty(&replica->reads) ||
                       !list_is_empty(&replica->forwarded);

@@ -42,6 +42,8 @@ free_write(struct durable_write *write)
 static void
 submit(struct replica *replica, struct durable_write *write)
 {
+    /* Writes reach the log in order, so none may overtake one that waits for room. */
+    skein_assert(!replica->held || replica->held == write);
     int rc = wal_submit(replica->host->wal, &write->write);
     if (rc == -SKEIN_EAGAIN) {
         replica->held = write;
@@ -65,6 +67,9 @@ finish_write(struct replica *replica, struct durable_write *write)
 {
     struct raft_ready *ready = &write->ready;
     if (ready->entry_count > 0) {
+        /* Only this completion can make these entries, or those that replaced them, durable. */
+        skein_assert(!raft_entry_is_durable(replica->raft, ready->entries[0].index));
+        skein_assert(replica->entry_writes_ahead > 0);
         replica->entry_writes_ahead--;
         replica->log_moved_ns = skein_now_ns();
     }
@@ -125,6 +130,8 @@ begin_write(struct replica *replica, struct raft_ready *ready)
     /* The arrays are the write's now; messages and applied entries are done with. */
     *ready = (struct raft_ready){0};
     struct raft_ready *own = &write->ready;
+    /* Responses promise durability. */
+    skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
     write->write =
         (struct wal_write){.group = replica->group,
                            .hard_state = own->hard_state_changed ? &own->hard_state : NULL,

@@ -3,6 +3,7 @@
  * (docs/design/0006-kv-commands.md, "Transactions"). Clients cannot name it. */
 #include <string.h>
 
+#include "base/mutation.h"
 #include "kv/machine/exec.h"
 
 #define LANES 2
@@ -59,6 +60,7 @@ kv_exec_cmd_guard(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc
         digest(exec->keys, argv[i], now);
         same = argv[i + 1].count == sizeof(now) && memcmp(argv[i + 1].data, now, sizeof(now)) == 0;
     }
+    same = same || mutation_on(MUTATION_WATCH_UNCHECKED);
     kv_exec_integer(exec, same);
     exec->stopped = !same && mode == KV_GUARD_STOP;
 }

@@ -53,8 +53,8 @@ identity_write_aside(const char *dir, const struct identity *identity)
     return write_as(dir, IDENTITY_NAME ".damaged", identity);
 }
 
-static int
-decode(struct wire_reader *in, struct identity *out_identity)
+int
+identity_decode(struct wire_reader *in, struct identity *out_identity)
 {
     struct identity id = {0};
     uint8_t name_bytes = wire_get_u8(in);
@@ -98,7 +98,7 @@ identity_read(const char *dir, struct identity *out_identity, char out_why[512])
     if (rc < 0)
         return rc;
     struct wire_reader in = wire_reader_of(data.data, data.count);
-    rc = decode(&in, out_identity);
+    rc = identity_decode(&in, out_identity);
     if (rc < 0)
         snprintf(out_why, 512,
                  "%.300s/" IDENTITY_NAME ": its content contradicts itself at byte %zu", dir,

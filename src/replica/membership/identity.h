@@ -41,6 +41,8 @@ int identity_write_aside(const char *dir, const struct identity *identity) SKEIN
  * 512 bytes. */
 int identity_read(const char *dir, struct identity *out_identity,
                   char out_why[512]) SKEIN_MUST_CHECK;
+/* identity_decode - the content of the file. **Returns** 0 or -SKEIN_ECORRUPT. */
+int identity_decode(struct wire_reader *in, struct identity *out_identity) SKEIN_MUST_CHECK;
 /* identity_draw - a new unborn disk. Draws entropy. */
 void identity_draw(struct identity *identity, const char *name, uint32_t node);
 

@@ -100,6 +100,9 @@ repair_on_damage(void *owner, const struct wal_damage *damage)
             "node=%u term=%" PRIu64 " last_index=%" PRIu64 " why=\"%.300s\"",
             replica->host->options.node, replica->promise.hard_state.term,
             replica->promise.last_index, damage->why);
+    /* Further damage never takes back a promise. */
+    skein_assert(!again || !is_longer(&before, &replica->promise));
+    skein_assert(!again || replica->promise.hard_state.term >= before.hard_state.term);
     int rc = promise_write(replica);
     if (rc < 0)
         return rc;

@@ -46,6 +46,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     struct peer *peer = host_peer(host, leader);
     if (!peer || !host->link->ops->connected(host->link, leader))
         return false;
+    skein_assert(request->state == REQUEST_QUEUED && request->replica == replica);
     uint64_t now_ns = skein_now_ns();
     struct envelope_forward item = {.group = replica->group,
                                     .id = ++host->next_attempt,
@@ -115,6 +116,7 @@ static void
 take_reply(struct request *request, const struct envelope_reply *reply)
 {
     struct replica *replica = request->replica;
+    skein_assert(request->state == REQUEST_FORWARDED && request->attempt == reply->id);
     switch (reply->outcome) {
     case ENVELOPE_DONE:
         request_finish(replica, request, 0, reply->reply.data, reply->reply.count);

@@ -61,6 +61,7 @@ void
 forward_answer(struct host *host, struct request *request, int status, const void *reply,
                size_t reply_bytes)
 {
+    skein_assert(request->origin != 0);
     struct peer *peer = host_peer(host, request->origin);
     if (!peer)
         return; /* it was removed from the cluster since */

@@ -64,11 +64,13 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
             continue;
         if (ordinal == count)
             break;
+        skein_assert(request->state == REQUEST_QUEUED);
         list_remove(&request->link);
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
         list_push_back(&proposal->requests, &request->link);
     }
+    skein_assert(ordinal == count);
 }
 
 /* Behind an entry that is under way, the next one gathers; and after it, until most of those who
@@ -117,6 +119,8 @@ propose_entry(struct replica *replica, uint64_t now_ns)
         mem_free(proposal);
         return rc;
     }
+    skein_assert(proposal->index > replica->applied_index &&
+                 proposal->term >= replica->applied_term);
     proposal->begun_ns = now_ns;
     proposal->write_count = count;
     list_init(&proposal->requests);

@@ -28,6 +28,7 @@ batch_new(struct replica *replica)
 static void
 batch_drop(struct replica *replica, struct read_batch *batch)
 {
+    skein_assert(batch->index == 0);
     while (!list_is_empty(&batch->requests))
         request_requeue(replica, LIST_ENTRY(batch->requests.next, struct request, link));
     list_remove(&batch->link);
@@ -50,6 +51,7 @@ put_back(struct replica *replica, struct read_batch *batch)
 static void
 join(struct read_batch *batch, struct request *request)
 {
+    skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_QUEUED);
     list_remove(&request->link);
     request->state = REQUEST_READING;
     list_push_back(&batch->requests, &request->link);
@@ -152,6 +154,7 @@ read_by_lease(struct replica *replica)
         join(batch, request);
         replica->counters.lease_reads++;
     }
+    skein_assert(batch && index != 0);
     batch->index = index;
     apply_reads(replica);
 }

@@ -3,9 +3,12 @@
 
 #include <string.h>
 
+#include "base/assert.h"
+
 static void
 advance(struct window *window, uint64_t id)
 {
+    skein_assert(id > window->highest);
     if (id - window->highest >= WINDOW_IDS) {
         memset(window->bits, 0, sizeof window->bits);
     } else {

@@ -36,6 +36,7 @@ checkpoint_is_time(const struct replica *replica)
     uint64_t from = replica->checkpoint_index;
     if (from < replica->persisted_index)
         from = replica->persisted_index;
+    skein_assert(from <= replica->applied_index);
     uint64_t entries = replica->applied_index - from;
     if (options->checkpoint_entries && entries >= options->checkpoint_entries)
         return true;
@@ -100,6 +101,7 @@ checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
     if (replica->mark_count == 0 || replica->log_bytes - last >= step) {
         if (replica->mark_count == REPLICA_MARKS)
             checkpoint_forget_marks(replica, replica->marks[1].index);
+        skein_assert(replica->mark_count < REPLICA_MARKS);
         replica->marks[replica->mark_count++] =
             (struct log_mark){.index = index, .bytes = replica->log_bytes};
     }

@@ -69,6 +69,7 @@ persist_take(struct replica *replica, const struct checkpoint_info *info)
 {
     struct note_sink note = {.base.write = write_note};
     uint8_t unit[CHECKPOINT_UNIT_BYTES];
+    skein_assert(persist_is_machines(replica) && info->snapshot.index == replica->applied_index);
     replica->persist_wanted = false;
     replica->checkpoint_log_bytes = replica->log_bytes;
     replica->persisted_index = info->snapshot.index;

@@ -156,6 +156,7 @@ snapshot_throttle(struct host *host, uint64_t count)
 static ssize_t
 send_chunk(struct snapshot_send *send, int handle, uint8_t *buffer)
 {
+    skein_assert(send->acked <= send->sent && send->sent < send->file.file_bytes);
     uint64_t left = send->file.file_bytes - send->sent, most = chunk_bytes(send->replica);
     size_t count = left < most ? (size_t)left : (size_t)most;
     uint64_t at = send->sent;
@@ -262,6 +263,7 @@ static void
 hand_over(struct snapshot_send *send)
 {
     struct replica *replica = send->replica;
+    skein_assert(send->state == ENVELOPE_ACK_WHOLE);
     inbox_send_raft(replica, &send->message);
     replica->counters.snapshots_sent++;
 }
@@ -346,6 +348,7 @@ run(void *arg)
         check_own_file(send);
     note_outcome(send, rc);
     set_silent(send, false);
+    skein_assert(replica->host->sends_active > replica->host->sends_silent);
     replica->host->sends_active--;
     if (rc == 0 && still_wanted(send) && !core_goes_on(send))
         rc = snapshot_tail_send(replica, &send->message);
