@@ -52,7 +52,7 @@ struct sim_end {
     size_t out_bytes;
     uint64_t stalled_since_ns; /* 0: not */
     uint64_t last_at_ns;
-    struct sim_event arrival;
+    struct sim_event arrival, keepalive;
     struct skein_list accept_link;
 };
 

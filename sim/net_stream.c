@@ -5,6 +5,7 @@
 #include "sim/net_internal.h"
 
 static void on_arrival(struct sim_event *event);
+static void on_keepalive(struct sim_event *event);
 
 struct sim_conn *
 conn_new(struct sim_net *net, struct sim_host *client, struct sim_host *server)
@@ -17,6 +18,7 @@ conn_new(struct sim_net *net, struct sim_host *client, struct sim_host *server)
         end->host = i == 0 ? client : server;
         end->peer = &conn->ends[1 - i];
         end->arrival = (struct sim_event){.fire = on_arrival, .owner = end};
+        end->keepalive = (struct sim_event){.fire = on_keepalive, .owner = end};
         list_init(&end->out);
     }
     list_push_back(&net->conns, &conn->link);
@@ -30,6 +32,7 @@ conn_free(struct sim_conn *conn)
         struct sim_end *end = &conn->ends[i];
         struct skein_list *link;
         sim_event_cancel(conn->net->world, &end->arrival);
+        sim_event_cancel(conn->net->world, &end->keepalive);
         list_remove(&end->accept_link);
         while ((link = list_pop_front(&end->out)))
             mem_free(LIST_ENTRY(link, struct segment, link));
@@ -60,6 +63,33 @@ push_segment(struct sim_end *end, enum segment_kind kind, struct segment *segmen
     list_push_back(&end->out, &segment->link);
     if (end->arrival.slot == 0)
         sim_event_at(net->world, &end->arrival, segment->at_ns);
+}
+
+/* An empty segment, like TCP's window and keepalive probes. Only a peer that has vanished is
+ * probed, because only then does the probe change anything. */
+static void
+probe(struct sim_end *end)
+{
+    if (end->peer->gone && !end->gone && !end->reset && list_is_empty(&end->out))
+        push_segment(end, SEGMENT_DATA, NULL);
+}
+
+static void
+on_keepalive(struct sim_event *event)
+{
+    probe(event->owner);
+}
+
+/* The peer of @end is gone without a word. */
+static void
+discover_later(struct sim_end *end)
+{
+    struct sim_world *world = end->conn->net->world;
+    uint64_t idle_ns = (uint64_t)end->options.values[SKEIN_SOCKET_KEEPALIVE_IDLE_S] * SIM_SECOND;
+    if (end->send_op)
+        probe(end);
+    else if (end->options.values[SKEIN_SOCKET_KEEPALIVE])
+        sim_event_at(world, &end->keepalive, world->now_ns + idle_ns);
 }
 
 static void
@@ -272,6 +302,8 @@ end_send(struct sim_end *end, struct sim_op *sop)
     sop->slot = &end->send_op;
     end->send_op = sop;
     finish_send(end);
+    if (end->send_op)
+        probe(end);
 }
 
 bool
@@ -319,4 +351,6 @@ end_leave(struct sim_end *end, bool silent)
     list_remove(&end->accept_link);
     if (end->peer->gone)
         conn_free(end->conn);
+    else if (silent || end->reset)
+        discover_later(end->peer);
 }

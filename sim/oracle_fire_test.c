@@ -97,11 +97,22 @@ static void
 two_leaders_in_a_term(void **state)
 {
     struct scene *scene = scene_open();
+    scene->view.known->votes[2][TERM] = (struct vote){ID(3), TERM, ID(1)};
     oracle_election(look(scene, 1, RAFT_LEADER, "12"));
     oracle_election(look(scene, 2, RAFT_FOLLOWER, "12"));
     oracle_election(look(scene, 1, RAFT_LEADER, "12"));
     assert_int_equal(found(scene), SIM_PASSED);
     oracle_election(look(scene, 2, RAFT_LEADER, "12"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_leader_without_votes(void **state)
+{
+    struct scene *scene = scene_open();
+    scene->view.known->votes[2][TERM] = (struct vote){ID(3), TERM, ID(2)};
+    oracle_election(look(scene, 1, RAFT_LEADER, "12"));
     assert_int_equal(found(scene), SIM_SAFETY);
     scene_close(scene);
 }
@@ -266,6 +277,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_leaders_in_a_term),
+        cmocka_unit_test(a_leader_without_votes),
         cmocka_unit_test(a_leader_changes_its_log),
         cmocka_unit_test(logs_differ_before_an_equal_entry),
         cmocka_unit_test(a_commit_counts_what_it_must_not),
