@@ -256,7 +256,12 @@ request(void *arg)
     done += take_outcomes(socket, skein_deadline_in(10000 * MS));
     EXPECT(done == sent);
     struct skein_msg message = make_message(sent, buffer), reply;
-    EXPECT(skein_msg_request(socket, &message, &reply, SKEIN_NEVER) == 0);
+    /* Without heartbeats, a connection to a node that lost power may still look open. */
+    int rc = -ECONNRESET;
+    for (int tries = run.dialect == SKEIN_MSG_DIALECT_SP ? 1 + NODE_COUNT : 1;
+         tries > 0 && rc == -ECONNRESET; tries--)
+        rc = skein_msg_request(socket, &message, &reply, SKEIN_NEVER);
+    EXPECT(rc == 0);
     skein_msg_release(&reply, 1);
     EXPECT(skein_msg_close(socket, SKEIN_NEVER, NULL) == 0);
 }

@@ -89,6 +89,33 @@ settle(struct skein_msg_socket *socket, struct msg_ledger *ledger, uint64_t read
     ledger->written_count = ledger->confirmed_count = read_count;
 }
 
+static void
+settle_previous(struct msg_peer *peer)
+{
+    const struct msg_control *control = &peer->control;
+    struct msg_ledger *ledger = find_ledger(peer->socket, control->previous_id);
+    if (!ledger)
+        return;
+    settle(peer->socket, ledger, control->previous_read_count);
+    uint8_t *body = put_control(peer, CONTROL_SETTLE, 0, SETTLE_BYTES);
+    if (body)
+        frame_store(frame_store(body, control->previous_id, 8), ledger->read_count, 8);
+}
+
+void
+msg_control_settle_late(struct msg_peer *ended)
+{
+    const struct msg_peers *peers = &ended->socket->peers;
+    for (size_t i = 0; ended->control.connection_id != 0 && i < peers->count; i++) {
+        struct msg_peer *peer = peers->ready[i];
+        if (peer->control.previous_id == ended->control.connection_id) {
+            settle_previous(peer);
+            msg_peer_wake_writer(peer);
+            return;
+        }
+    }
+}
+
 /* The dialer has given up its previous connection, which this side may not have noticed yet. */
 static void
 on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
@@ -102,13 +129,9 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
             break;
         }
     }
-    struct msg_ledger *ledger = find_ledger(socket, previous_id);
-    if (!ledger)
-        return;
-    settle(socket, ledger, read_count);
-    uint8_t *body = put_control(peer, CONTROL_SETTLE, 0, SETTLE_BYTES);
-    if (body)
-        frame_store(frame_store(body, previous_id, 8), ledger->read_count, 8);
+    peer->control.previous_id = previous_id;
+    peer->control.previous_read_count = read_count;
+    settle_previous(peer);
 }
 
 /* ---- HELLO ---- */

@@ -33,6 +33,8 @@ void msg_control_on_timer(void *arg);
 
 /* msg_control_on_end - count what the peer has not confirmed, and remember the connection. */
 void msg_control_on_end(struct msg_peer *peer);
+/* A broken connection has delivered its last message. Its dialer may have reconnected meanwhile. */
+void msg_control_settle_late(struct msg_peer *ended);
 
 /* msg_control_resender_of - the remote_id of a recently ended peer that resends, or else 0. */
 uint64_t msg_control_resender_of(const struct skein_msg_socket *socket, uint64_t peer_id);

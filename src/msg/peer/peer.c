@@ -212,6 +212,7 @@ msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
         peer->why = mem_strdup(why);
     }
     count_failure(peer);
+    bool was_draining = peer->state == PEER_DRAINING;
     if (peer->state == PEER_HANDSHAKE) {
         leave_handshake(peer);
         skein_timer_cancel(&peer->timer);
@@ -221,6 +222,8 @@ msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
     }
     peer->state = PEER_FAILED;
     msg_control_on_end(peer);
+    if (was_draining)
+        msg_control_settle_late(peer);
     skein_scope_cancel(&peer->writer);
     if (peer->reader)
         fiber_cancel(peer->reader);

@@ -47,6 +47,8 @@ struct msg_latency_run {
 
 /* The state of Skein's extensions and of heartbeats (peer/control.c). */
 struct msg_control {
+    /* The dialer's previous connection, and how many messages it has read from that. */
+    uint64_t previous_id, previous_read_count;
     bool offered, hello_sent, hello_received;
     bool resends;       /* the peer repeats requests after a reconnect */
     bool prefixes;      /* the peer's filters are prefixes */
