@@ -149,7 +149,7 @@ limit_disk(struct serve *serve)
     return skein_io_limit(&properties);
 }
 
-/* Until every name in --peers has an address, or a signal comes. */
+/* Until this node knows the address to listen on, or a signal comes. */
 static int
 await_names(struct serve *serve)
 {
@@ -157,12 +157,13 @@ await_names(struct serve *serve)
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns *dns;
     char why[256] = "", before[256] = "", quoted[600];
+    uint32_t own_node = config->peer_listen.port ? 0 : config->node.replica.node;
     options.negative_ns_max = NAMES_NS;
     int rc = skein_dns_open(&dns, &options);
     if (rc < 0)
         return rc;
     while (!serve->signal &&
-           (rc = serve_names_lookup(dns, &config->names, &config->peers, why)) < 0 &&
+           (rc = serve_names_lookup(dns, &config->names, own_node, &config->peers, why)) < 0 &&
            rc != -SKEIN_EINVALID) {
         if (strcmp(why, before) != 0)
             obs_log(OBS_WARN, "serve", "waits for a name in --peers", "why=%s",
@@ -187,6 +188,8 @@ open_node(struct serve *serve)
                                     .peers = options->replica.peers,
                                     .peer_count = options->replica.peer_count,
                                     .queue_bytes_max = options->replica.pending_bytes_max};
+    link.listen = serve->config->peer_listen.port ? &serve->config->peer_listen : NULL;
+    link.loopback_only = !serve->config->allow_plaintext;
     serve_keys_apply(serve->config, &link);
     int rc = link_tcp_open(&options->replica.link, &link);
     if (rc < 0)

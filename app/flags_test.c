@@ -92,7 +92,7 @@ wrong_lines_are_refused(void **state)
         "--text a --small 2G",                    /* above */
         "--text a --small 18014398509481985K",    /* wraps to 1024 */
         "--text a --addr 127.0.0.1",              /* no port */
-        "--text a --addr nowhere:1",              /* names */
+        "--text a --addr no/name:1",              /* neither a name nor an address */
     };
     for (size_t i = 0; i < BASE_COUNT_OF(lines); i++) {
         struct options options = {0};
@@ -299,7 +299,7 @@ serve_refuses_wrong_peers(void **state)
         "1x=127.0.0.1:1",
         "1=127.0.0.1",
         "1=127.0.0.1:0",
-        "1=127.0.0.1:1,",
+        "1=127.0.0.1:1,,",
         ",1=127.0.0.1:1",
         "1=127.0.0.1:1,1=127.0.0.1:2",
         "1=127.0.0.1:1,2=127.0.0.1:1",

@@ -6,7 +6,7 @@
 #include <strings.h>
 
 #include "app/flags.h"
-#include "net/addr.h"
+#include "net/addr_name.h"
 #include "skein/error.h"
 
 /* Decimal digits only: no sign, no space, no overflow. Returns what follows them, NULL: no number.
@@ -160,7 +160,7 @@ int
 flags_parse_address(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
     char reason[128];
-    if (net_addr_parse(text, field, reason) == 0)
+    if (net_addr_parse_name(text, field, reason) == 0)
         return 0;
     snprintf(out_why, 256, "an address and port like 127.0.0.1:7001 (%s)", reason);
     return -SKEIN_EINVALID;

@@ -22,11 +22,16 @@ static const struct flags_row rows[] = {
      FIELD(node.replica.node), 1, 65535},
     {"peers", "LIST", NULL,
      "All nodes of the cluster, including this one, as number=address:port separated by commas. "
-     "Use the same list on every node. This node listens for peers at its own entry. Host names "
-     "are resolved at startup, with retries. A node that is added later (skein cluster add) lists "
+     "Use the same list on every node. This node listens for peers at its own entry. A host name "
+     "is resolved again for every connection attempt. A node that is added later (skein cluster "
+     "add) lists "
      "itself and the current members; after a membership change, the cluster's own list overrides "
      "this one.",
      serve_parse_peers, FIELD(peers)},
+    {"peer-listen", "ADDR:PORT", NULL,
+     "The address on which this node listens for peers, if it differs from its entry in --peers, "
+     "as behind NAT or in a container.",
+     serve_parse_peer_listen, FIELD(peer_listen)},
     {"join", NULL, NULL,
      "With an empty data directory, wait to be admitted (skein cluster add) and never bootstrap a "
      "new cluster. Use it for nodes that are added later.",
@@ -74,7 +79,8 @@ static const struct flags_row rows[] = {
     {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",
      serve_parse_listen, FIELD(node.listen)},
     {"advertise", "ADDR:PORT", NULL,
-     "The address reported to clients when this node leads (SKEIN LEADER, and leader_addr in "
+     "The address or host name reported to clients when this node leads (SKEIN LEADER, and "
+     "leader_addr in "
      "INFO), if it differs from --listen.",
      serve_parse_advertise, FIELD(node.advertise)},
     {"priority", "N", "4",
@@ -240,11 +246,27 @@ serve_parse_gather(const struct flags_row *row, const char *text, void *field, c
 int
 serve_parse_advertise(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
-    const struct skein_addr *addr = field;
+    struct kv_node_options *node = BASE_CONTAINER_OF(field, struct kv_node_options, advertise);
+    struct replica_peer place = {0};
+    char reason[128];
+    if (replica_place_parse(text, &place, reason) < 0 ||
+        (!place.host[0] && net_addr_is_unspecified(&place.addr))) {
+        snprintf(out_why, 256, "an address or host name and a port that clients can connect to");
+        return -SKEIN_EINVALID;
+    }
+    node->advertise = place.addr;
+    memcpy(node->advertise_host, place.host, sizeof place.host);
+    return 0;
+}
+
+int
+serve_parse_peer_listen(const struct flags_row *row, const char *text, void *field,
+                        char out_why[256])
+{
     int rc = flags_parse_address(row, text, field, out_why);
-    if (rc < 0 || (addr->port != 0 && !net_addr_is_unspecified(addr)))
+    if (rc < 0 || ((const struct skein_addr *)field)->port != 0)
         return rc;
-    snprintf(out_why, 256, "an address and a port that clients can connect to");
+    snprintf(out_why, 256, "an address with a port from 1 to 65535");
     return -SKEIN_EINVALID;
 }
 
@@ -291,16 +313,23 @@ check_plaintext(const struct serve_config *config, char out_why[256])
     bool keyed = (config->keys.key_path || config->keys.ticket.count) && !config->keys.migrate;
     if (config->allow_plaintext || keyed)
         return 0;
-    for (uint32_t i = 0; i < config->peers.count && !open_addr; i++)
-        if (!net_addr_is_loopback(&config->peers.list[i].addr))
-            open_addr = &config->peers.list[i].addr;
+    for (uint32_t i = 0; i < config->peers.count && !open_addr; i++) {
+        const struct replica_peer *peer = &config->peers.list[i];
+        /* The link checks a name whenever it resolves it. */
+        bool unresolved = peer->host[0] && net_addr_is_unspecified(&peer->addr);
+        if (!unresolved && !net_addr_is_loopback(&peer->addr))
+            open_addr = &peer->addr;
+    }
+    bool is_listen =
+        !open_addr && config->peer_listen.port && !net_addr_is_loopback(&config->peer_listen);
+    if (is_listen)
+        open_addr = &config->peer_listen;
     if (!open_addr)
         return 0;
-    snprintf(
-        out_why, 256,
-        "--peers: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
-        "you trust give --allow-plaintext, or use keys (--key)",
-        net_addr_format(open_addr, text));
+    snprintf(out_why, 256,
+             "%s: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
+             "you trust give --allow-plaintext, or use keys (--key)",
+             is_listen ? "--peer-listen" : "--peers", net_addr_format(open_addr, text));
     return -SKEIN_EINVALID;
 }
 

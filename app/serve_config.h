@@ -23,7 +23,8 @@ struct serve_metrics {
 struct serve_config {
     struct kv_node_options node;
     struct replica_peers peers;
-    struct serve_names names; /* of peers that were given by name */
+    struct serve_names names;      /* of peers that were given by name */
+    struct skein_addr peer_listen; /* port 0: at this node's entry in peers */
     struct serve_keys keys;
     struct skein_log_levels log_levels;
     struct serve_metrics metrics;
@@ -45,6 +46,7 @@ flags_parse_fn serve_parse_store;
 flags_parse_fn serve_parse_gather;
 /* serve_parse_advertise - an address with a port that somebody else can connect to. */
 flags_parse_fn serve_parse_advertise;
+flags_parse_fn serve_parse_peer_listen;
 /* serve_parse_priority - 0 to REPLICA_RANK_MAX, into a rank: the other way round. */
 flags_parse_fn serve_parse_priority;
 

@@ -74,13 +74,11 @@ serve_keys_check(const struct serve_config *config, char out_why[256])
         return -SKEIN_EINVALID;
     }
     for (uint32_t i = 0; keys->key_path && i < peers.count; i++) {
-        size_t bytes = strlen(config->names.of[i]);
-        if (bytes >= REPLICA_HOST_BYTES) {
+        if (strlen(config->names.of[i]) >= REPLICA_HOST_BYTES) {
             snprintf(out_why, 256, "--peers: with keys, a host name has at most %d bytes",
                      REPLICA_HOST_BYTES - 1);
             return -SKEIN_EINVALID;
         }
-        memcpy(peers.list[i].host, config->names.of[i], bytes + 1);
     }
     int rc = replica_peers_check_keys(&peers, config->node.replica.node, keys->key_path != NULL,
                                       keys->migrate, why);
@@ -164,23 +162,6 @@ follow_ticket(struct serve_config *config, char out_why[512])
     return serve_config_check(config, out_why);
 }
 
-/* The link resolves the others' names at every attempt, so only this node's own must exist now. */
-static void
-take_names(struct serve_config *config)
-{
-    for (uint32_t i = 0; i < config->peers.count; i++) {
-        struct replica_peer *peer = &config->peers.list[i];
-        char *name = config->names.of[i];
-        if (!name[0])
-            continue;
-        memcpy(peer->host, name, strlen(name) + 1);
-        if (config->keys.migrate || peer->node == config->node.replica.node)
-            continue;
-        name[0] = '\0';
-        config->names.count--;
-    }
-}
-
 int
 serve_keys_load(struct serve_config *config, char out_why[512])
 {
@@ -196,7 +177,6 @@ serve_keys_load(struct serve_config *config, char out_why[512])
         rc = load_key("--previous-key", keys->previous_path, &keys->previous, out_why);
     if (rc < 0)
         return rc;
-    take_names(config);
     obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", config->node.replica.node,
             skein_public_key_format(&keys->key.public_key, text), config->node.replica.data_dir);
     return 0;
@@ -212,10 +192,10 @@ serve_keys_apply(struct serve_config *config, struct link_tcp_options *link)
     link->previous_key = keys->previous_path ? &keys->previous : NULL;
     link->migrating = keys->migrate;
     link->over_tcp = keys->transport == SKEIN_PEER_TLS;
-    /* A migration keeps the addresses, because a member list without keys holds no names. */
+    /* A migration keeps the addresses, because the member list may be from before names. */
     for (uint32_t i = 0; i < config->peers.count && !keys->migrate && !keys->ticket.count; i++) {
         struct replica_peer *peer = &config->peers.list[i];
-        if (peer->node == link->node) {
+        if (peer->node == link->node && !link->listen) {
             keys->listen = peer->addr;
             link->listen = &keys->listen;
         }

@@ -5,10 +5,13 @@
 #include <string.h>
 
 #include "net/addr.h"
+#include "replica/membership/roster.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define LOOKUP_NS UINT64_C(5000000000)
+/* For all names together that the node can start without. */
+#define OPTIONAL_NS UINT64_C(2000000000)
 /* "65535=", a key and an address with a port. */
 #define ENTRY_BYTES_MAX 192u
 #define NUMBER_BYTES_MAX 5u
@@ -45,7 +48,27 @@ take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **o
     return letters;
 }
 
-/* Each name gives way to a loopback address that no other peer has: 127.1.0.1 and up. */
+static int
+put_names(const struct serve_names *names, struct replica_peers *peers, char out_why[256])
+{
+    for (uint32_t i = 0; i < peers->count; i++) {
+        struct replica_peer *peer = &peers->list[i];
+        size_t bytes = strlen(names->of[i]);
+        if (bytes == 0 || bytes >= sizeof peer->host)
+            continue;
+        memcpy(peer->host, names->of[i], bytes + 1);
+        peer->addr = (struct skein_addr){.port = peer->addr.port};
+        for (uint32_t before = 0; before < i; before++) {
+            if (!roster_same_place(&peers->list[before], peer))
+                continue;
+            snprintf(out_why, 256, "a list with each node and address once: at \"%s\"", peer->host);
+            return -SKEIN_EINVALID;
+        }
+    }
+    return 0;
+}
+
+/* For parsing, each name is replaced by a loopback address of its own: 127.1.0.1 and up. */
 int
 serve_names_parse(const char *text, struct replica_peers *out_peers, struct serve_names *out_names,
                   char out_why[256])
@@ -77,6 +100,8 @@ serve_names_parse(const char *text, struct replica_peers *out_peers, struct serv
     /* Without a name what was said first is right. */
     int rc =
         names.count > 0 && *text == '\0' ? replica_peers_parse(list, out_peers, out_why) : plain;
+    if (rc == 0 && names.count > 0)
+        rc = put_names(&names, out_peers, out_why);
     if (rc == 0)
         *out_names = names;
     return rc;
@@ -93,39 +118,27 @@ choose(const struct skein_dns_addresses *addresses)
     return &addresses->list[0];
 }
 
-static bool
-is_taken(const struct replica_peers *peers, uint32_t at)
-{
-    for (uint32_t i = 0; i < peers->count; i++)
-        if (i != at && peers->list[i].addr.port == peers->list[at].addr.port &&
-            memcmp(peers->list[i].addr.ip, peers->list[at].addr.ip, 16) == 0)
-            return true;
-    return false;
-}
-
 int
-serve_names_lookup(struct skein_dns *dns, const struct serve_names *names,
+serve_names_lookup(struct skein_dns *dns, const struct serve_names *names, uint32_t own_node,
                    struct replica_peers *peers, char out_why[256])
 {
     struct replica_peers found = *peers;
+    uint64_t optional_deadline_ns = skein_deadline_in(OPTIONAL_NS);
     for (uint32_t i = 0; i < found.count; i++) {
+        struct replica_peer *peer = &found.list[i];
         struct skein_dns_addresses addresses;
         if (!names->of[i][0])
             continue;
+        bool required = peer->node == own_node || !peer->host[0];
         int rc = skein_dns_lookup(dns, names->of[i], SKEIN_DNS_ANY, &addresses,
-                                  skein_deadline_in(LOOKUP_NS));
-        if (rc < 0) {
+                                  required ? skein_deadline_in(LOOKUP_NS) : optional_deadline_ns);
+        if (rc < 0 && required) {
             snprintf(out_why, 256, "%.150s: %s", names->of[i], skein_dns_error_text(rc));
             return rc;
         }
-        memcpy(found.list[i].addr.ip, choose(&addresses)->ip, 16);
+        if (rc == 0)
+            memcpy(peer->addr.ip, choose(&addresses)->ip, 16);
     }
-    for (uint32_t i = 0; i < found.count; i++)
-        if (is_taken(&found, i)) {
-            snprintf(out_why, 256, "--peers: node %u has the address of another one",
-                     found.list[i].node);
-            return -SKEIN_EINVALID;
-        }
     *peers = found;
     return 0;
 }

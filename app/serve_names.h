@@ -6,10 +6,9 @@
 #include "skein/dns.h"
 
 /*
- * Host names in --peers: "1=db-1.internal:7101". They are looked up when the node starts, again and
- * again until all of them resolve: machines that start together may be there before their names
- * are. From then on the addresses count. A node that moves is restarted with the others, or given
- * its new address by `skein cluster add`.
+ * Host names in --peers: "1=db-1.internal:7101". A peer keeps its name, and the link resolves it
+ * before every connection attempt. The address that a name has at startup is only a fallback. A
+ * name that is too long for the member list is replaced by that address.
  */
 struct serve_names {
     char of[REPLICA_NODES_MAX]
@@ -17,17 +16,16 @@ struct serve_names {
     uint32_t count;                /* that are not "" */
 };
 
-/* serve_names_parse - as replica_peers_parse, with names; their peers have a loopback address of
- * their own until they are looked up. */
+/* serve_names_parse - as replica_peers_parse, with names of any valid length. */
 int serve_names_parse(const char *text, struct replica_peers *out_peers,
                       struct serve_names *out_names, char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
- * serve_names_lookup - once, all that are there. @out_why: which name does not resolve, and why.
- * **Returns** 0: all have their address; -SKEIN_EINVALID: two nodes have the same; else as
- * skein_dns_lookup, of the first that fails. **Runs on** a fiber, suspends.
+ * serve_names_lookup - resolve each name once. Only the name of @own_node (0: none) and names that
+ * are too long to keep must resolve. @out_why: which of those does not, and why.
+ * **Returns** 0, or as skein_dns_lookup. **Runs on** a fiber, suspends.
  */
-int serve_names_lookup(struct skein_dns *dns, const struct serve_names *names,
+int serve_names_lookup(struct skein_dns *dns, const struct serve_names *names, uint32_t own_node,
                        struct replica_peers *peers, char out_why[256]) SKEIN_MUST_CHECK;
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: names and addresses stand side by side in --peers, what is neither is refused as before,
- * and addresses count only when every name has one. */
+ * and only the node's own name must resolve. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -34,9 +34,16 @@ test_parse(void **state)
     assert_string_equal(names.of[1], "");
     assert_string_equal(names.of[2], "DB_3.example.org.");
     assert_int_equal(peers.list[2].addr.port, 7101);
-    static const char *const wrong[] = {
-        "1=db/1:7101", "1=db-1",           "1=db-1:0",     "0=db-1:7101", "1=db-1:7101,1=db-2:7101",
-        "1=:7101",     "1=300.0.0.1:7101", "1=db-1:7101,", "db-1:7101"};
+    static const char *const wrong[] = {"1=db/1:7101",
+                                        "1=db-1",
+                                        "1=db-1:0",
+                                        "0=db-1:7101",
+                                        "1=db-1:7101,1=db-2:7101",
+                                        "1=:7101",
+                                        "1=300.0.0.1:7101",
+                                        "1=db-1:7101,",
+                                        "1=db-1:7101,2=db-1:7101",
+                                        "db-1:7101"};
     for (size_t i = 0; i < BASE_COUNT_OF(wrong); i++)
         if (serve_names_parse(wrong[i], &peers, &names, why) == 0)
             fail_msg("accepted: %s", wrong[i]);
@@ -68,7 +75,7 @@ look_up(void *arg)
     skein_assert(rc == 0);
     rc = serve_names_parse("1=db-1:7101,2=127.0.0.9:7101,3=db-2:7101", &peers, &names, why);
     skein_assert(rc == 0);
-    rc = serve_names_lookup(dns, &names, &peers, why);
+    rc = serve_names_lookup(dns, &names, 2, &peers, why);
     skein_assert(rc == 0);
     skein_assert(strcmp(net_addr_format(&peers.list[0].addr, text), "10.0.0.1:7101") == 0);
     skein_assert(strcmp(net_addr_format(&peers.list[1].addr, text), "127.0.0.9:7101") == 0);
@@ -76,14 +83,18 @@ look_up(void *arg)
     rc = serve_names_parse("1=db-1:7101,2=later:7101", &peers, &names, why);
     skein_assert(rc == 0);
     struct skein_addr before = peers.list[0].addr;
-    rc = serve_names_lookup(dns, &names, &peers, why);
+    rc = serve_names_lookup(dns, &names, 2, &peers, why);
     skein_assert(rc < 0 && rc != -SKEIN_EINVALID);
     skein_assert(strstr(why, "later"));
     skein_assert(memcmp(&before, &peers.list[0].addr, sizeof(before)) == 0);
+    rc = serve_names_lookup(dns, &names, 1, &peers, why);
+    skein_assert(rc == 0 && strcmp(peers.list[1].host, "later") == 0);
+    skein_assert(net_addr_is_unspecified(&peers.list[1].addr));
+    /* A stale cache may give two nodes one address for a while. */
     rc = serve_names_parse("1=db-1:7101,2=same:7101", &peers, &names, why);
     skein_assert(rc == 0);
-    rc = serve_names_lookup(dns, &names, &peers, why);
-    skein_assert(rc == -SKEIN_EINVALID);
+    rc = serve_names_lookup(dns, &names, 2, &peers, why);
+    skein_assert(rc == 0);
     skein_dns_close(dns);
     return 0;
 }

@@ -161,6 +161,9 @@ struct skein_replica_options {
      * and replaces cluster_name, node, peers, group_count and join. If the leader refuses it,
      * skein_replica_failure returns -SKEIN_EREFUSED. */
     const char *ticket;
+    /* Where to listen for peers, as "address:port" or "name:port", if that differs from this node's
+     * entry in peers, as behind NAT or in a container. NULL: at that entry. */
+    const char *peer_listen;
 };
 
 struct skein_replica;

@@ -101,7 +101,12 @@ advertise(struct kv_node *node)
                !net_addr_is_loopback(&face->tls_addr);
     if (addr.port == 0)
         addr = tls ? face->tls_addr : face->addr;
-    if (!net_addr_is_unspecified(&addr))
+    if (node->options.advertise_host[0]) {
+        /* Nodes of the first release report only addresses. */
+        memcpy(addr.ip, face->addr.ip, sizeof addr.ip);
+        replica_advertise_host(node->replica, node->options.advertise_host);
+    }
+    if (node->options.advertise_host[0] || !net_addr_is_unspecified(&addr))
         replica_advertise(node->replica, &addr);
 }
 

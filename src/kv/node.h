@@ -27,6 +27,7 @@ struct kv_node_options {
     /* Where they are told to connect when this node leads. Port 0: at listen, unless that is every
      * address of the machine. */
     struct skein_addr advertise;
+    char advertise_host[REPLICA_HOST_BYTES]; /* replaces the address of advertise; or empty */
     struct kv_limits limits;      /* of the commands that come in by this node, on every member */
     uint64_t command_timeout_ns;  /* 5 s: how long a client's command may wait for a leader and its
                                      outcome */

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'pool/balancer.c', 'pool/balancer_pick.c', 'pool/breaker.c',
+net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'addr_name.c', 'pool/balancer.c', 'pool/balancer_pick.c', 'pool/breaker.c',
   'dial.c', 'dns/dns.c', 'dns/dns_cache.c', 'dns/dns_config.c', 'dns/dns_files.c', 'dns/dns_query.c', 'dns/dns_wire.c',
   'listen.c', 'listener.c', 'metrics.c', 'pool/pool.c', 'pool/pool_conn.c', 'pool/pool_keeper.c', 'pool/retry.c', 'socket.c',
   'socket_stream.c',

@@ -69,6 +69,7 @@ wanted(const struct replica *replica)
     struct replica_edition edition = edition_known(replica->host);
     bool changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
     if (!replica->host->keys.own && replica->edition.log < REPLICA_EDITION_KEYS &&
+        roster_is_plain(members_roster(replica)) &&
         !(changing && !roster_is_plain(&replica->change.target)))
         edition.log = smaller(edition.log, REPLICA_EDITION_KEYS - 1);
     return edition;
@@ -92,6 +93,13 @@ common(const struct replica *replica)
         all.machine = smaller(all.machine, peer->edition.machine);
     }
     return all;
+}
+
+bool
+edition_bars_names(const struct replica *replica)
+{
+    return replica->edition.log < REPLICA_EDITION_KEYS &&
+           common(replica).log < REPLICA_EDITION_KEYS;
 }
 
 bool

@@ -45,6 +45,9 @@ struct replica_edition edition_known(const struct host *host);
 /* edition_explain - why a state or an entry of @edition cannot be taken; -SKEIN_EFORMAT. */
 int edition_explain(const struct host *host, struct replica_edition edition, char out_why[512]);
 
+/* edition_bars_names - the log cannot hold host names, and a member that is down or old keeps it
+ * so. */
+bool edition_bars_names(const struct replica *replica);
 /* edition_admits - may a disk of @node be let in: has it said that it reads what is in the log? One
  * from before editions would not notice that it does not. */
 bool edition_admits(const struct replica *replica, uint32_t node);

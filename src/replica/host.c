@@ -21,6 +21,7 @@
 #include "replica/peer/former.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/state.h"
+#include "skein/dns.h"
 #include "skein/error.h"
 #include "skein/group.h"
 
@@ -422,14 +423,14 @@ host_free(struct host *host)
 static void
 explain_listen(const struct replica_options *options, int rc, char out_why[512])
 {
-    unsigned port = 0;
-    for (uint32_t i = 0; i < options->peer_count; i++)
-        if (options->peers[i].node == options->node)
-            port = options->peers[i].addr.port;
+    unsigned port = options->link->listen_port;
+    bool is_name = rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EAGAIN || rc == -SKEIN_ETIMEDOUT;
     snprintf(out_why, 512, "cannot listen for peers on port %u (node %u): %s%s", port,
-             options->node, skein_error_text(rc),
+             options->node, is_name ? skein_dns_error_text(rc) : skein_error_text(rc),
              rc == -EADDRINUSE ? "; stop the program that has it, or give the node another address"
-                               : "");
+             : rc == -EADDRNOTAVAIL
+                 ? "; if peers reach this node through NAT, name a local address in --peer-listen"
+                 : "");
 }
 
 int

@@ -66,6 +66,8 @@ struct peer {
     struct replica_edition edition; /* reads up to; 0.0: it has not said since it was connected */
     uint8_t rank;
     struct skein_addr client_addr;
+    char client_host[REPLICA_HOST_BYTES];
+    uint8_t shortage;            /* as it last reported: replica_report_shortage */
     uint64_t load, card_ns;      /* balance.h: what it leads, and when it said so */
     uint64_t token;              /* as an origin: what its process gave us; 0: none */
     struct wire_writer appends;  /* the cores' appends to it, under construction */
@@ -122,7 +124,9 @@ struct host {
     uint64_t hinted_until_ns;
     struct host_keys keys;
     uint64_t next_warning_ns;
-    struct skein_addr client_addr; /* where this node's clients connect; port 0: not told */
+    struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
+    char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
+    uint8_t shortage;
     uint64_t next_card_ns;
     struct rival_watch rival;
     struct steady_clock steady_clock;

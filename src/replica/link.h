@@ -127,6 +127,7 @@ struct replica_link_ops {
 struct replica_link {
     const struct replica_link_ops *ops;
     const struct replica_keys *keys; /* NULL: the link is plaintext only */
+    uint16_t listen_port;            /* for messages */
 };
 
 #endif

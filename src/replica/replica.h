@@ -284,6 +284,21 @@ void replica_status(struct replica *replica, struct replica_status *out_status);
 
 /* replica_advertise - where this node's clients connect: the others are told, and tell theirs. */
 void replica_advertise(struct replica *replica, const struct skein_addr *client_addr);
+/* replica_advertise_host - a host name that clients use instead of that address. */
+void replica_advertise_host(struct replica *replica, const char *name);
+/* replica_client_host - the name that @node advertises, or "". Valid until the fiber suspends. */
+const char *replica_client_host(struct replica *replica, uint32_t node);
+/* replica_client_format - "name:port" or "address:port" for the clients of @node; "" if it has
+ * advertised neither. Returns @out. */
+const char *replica_client_format(struct replica *replica, uint32_t node,
+                                  char out[REPLICA_HOST_BYTES + 8]);
+
+/* replica_report_shortage - tell the peers which resources this node is short of. The bits mean
+ * nothing to the replica. */
+void replica_report_shortage(struct replica *replica, uint8_t shortage);
+/* replica_peer_shortage - what the first other voter that is up and short of something reports,
+ * and its number; 0 if there is none. */
+uint8_t replica_peer_shortage(struct replica *replica, uint32_t *out_node);
 
 /* A node as its status messages describe it (replica/peer/card.h). */
 struct replica_node {

@@ -13,6 +13,7 @@
 #include "resp/resp.h"
 #include "replica/snapshot/backup.h"
 #include "replica/keys/admission.h"
+#include "net/addr.h"
 #include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -353,6 +354,21 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
 {
     out_nodes[0] = (struct replica_node){.node = 3, .is_up = true};
     return 1;
+}
+
+const char *
+replica_client_host(struct replica *replica, uint32_t node)
+{
+    return "";
+}
+
+const char *
+replica_client_format(struct replica *replica, uint32_t node, char out[REPLICA_HOST_BYTES + 8])
+{
+    struct replica_status status;
+    replica_status(replica, &status);
+    out[0] = '\0';
+    return status.leader_client.port ? net_addr_format(&status.leader_client, out) : out;
 }
 
 const char *

@@ -24,7 +24,7 @@
 
 struct place {
     char id[ID_DIGITS + 1];
-    char host[NET_ADDR_TEXT_BYTES];
+    char host[REPLICA_HOST_BYTES];
     uint16_t port;
     bool is_self, is_up;
 };
@@ -59,12 +59,16 @@ put_host(char out[NET_ADDR_TEXT_BYTES], const struct skein_addr *addr)
 }
 
 static void
-add_place(struct shard *shard, const struct replica_node *node, bool is_self)
+add_place(const struct kv_face *face, struct shard *shard, const struct replica_node *node,
+          bool is_self)
 {
     struct place *place = &shard->places[shard->count++];
     *place = (struct place){.port = node->client.port, .is_self = is_self, .is_up = node->is_up};
     put_id(place->id, node->node);
-    put_host(place->host, &node->client);
+    snprintf(place->host, sizeof place->host, "%s",
+             replica_client_host(face->options.replica, node->node));
+    if (!place->host[0])
+        put_host(place->host, &node->client);
     shard->up_count += node->is_up;
 }
 
@@ -82,10 +86,10 @@ look(const struct kv_face *face, struct shard *shard)
             master = i;
     shard->count = shard->up_count = 0;
     shard->term = status.raft.hard_state.term;
-    add_place(shard, &nodes[master], master == 0);
+    add_place(face, shard, &nodes[master], master == 0);
     for (uint32_t i = 0; i < count; i++)
         if (i != master && nodes[i].client.port)
-            add_place(shard, &nodes[i], i == 0);
+            add_place(face, shard, &nodes[i], i == 0);
 }
 
 static void

@@ -118,14 +118,13 @@ skein_identity(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "cluster_id:");
     for (size_t i = 0; i < sizeof(status->cluster_id); i++)
         kv_local_printf(text, "%02x", status->cluster_id[i]);
-    char addr[NET_ADDR_TEXT_BYTES];
-    bool told = status->leader_client.port != 0;
+    char addr[REPLICA_HOST_BYTES + 8];
     const char *role = raft_role_name(leads ? RAFT_LEADER : status->raft.role);
     kv_local_printf(text, "\r\nraft_role:%s", role);
     if (!view->plain)
         kv_local_printf(text, "\r\nrole:%s", role);
     kv_local_printf(text, "\r\nleader:%u\r\nleader_addr:%s\r\nvoters:", status->leader_node,
-                    told ? net_addr_format(&status->leader_client, addr) : "");
+                    replica_client_format(view->face->options.replica, status->leader_node, addr));
     const struct raft_config *config = &status->raft.config;
     const char *between = "";
     for (uint32_t i = 0; i < config->count; i++) {

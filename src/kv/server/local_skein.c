@@ -85,7 +85,8 @@ parse_node(const struct kv_local *local, const struct kv_arg *arg, struct replic
                  strchr(text, '@') ? "public key of 64 hexadecimal digits, then @ and an " : "");
         return false;
     }
-    bool local_only = !out_peer->host[0] && net_addr_is_loopback(&out_peer->addr);
+    /* The link checks a name whenever it resolves it. */
+    bool local_only = out_peer->host[0] || net_addr_is_loopback(&out_peer->addr);
     if (out_peer->addr.port == 0 || local_only || local->face->options.allow_plaintext ||
         replica_has_key(local->face->options.replica))
         return true;
@@ -248,13 +249,13 @@ static void
 skein_leader(struct kv_local *local)
 {
     struct replica_status status;
-    char addr[NET_ADDR_TEXT_BYTES];
+    char addr[REPLICA_PLACE_BYTES];
     replica_status(local->face->options.replica, &status);
     if (status.leader_client.port == 0 || !local->face->options.advertised) {
         kv_reply_null(local->out);
         return;
     }
-    net_addr_format(&status.leader_client, addr);
+    replica_client_format(local->face->options.replica, status.leader_node, addr);
     kv_reply_bulk(local->out, addr, strlen(addr));
 }
 

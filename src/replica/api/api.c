@@ -259,6 +259,14 @@ open_inner(struct skein_replica *replica, const struct skein_replica_options *op
         .pending_bytes_max = or_default(options->pending_bytes_max, 64 * MIB),
         .command_bytes_max = or_default(options->command_bytes_max, 16 * MIB),
         .lease_drift_ppm = options->lease_drift_ppm};
+    struct replica_peer listen = {0};
+    char reason[128];
+    if (options->peer_listen && replica_place_parse(options->peer_listen, &listen, reason) < 0) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "peer_listen: %s", reason);
+        return -SKEIN_EINVALID;
+    }
+    link.listen = options->peer_listen ? &listen.addr : NULL;
+    link.listen_host = listen.host;
     int rc = link_tcp_open(&inner.link, &link);
     if (rc < 0) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the list of peers cannot be used");

@@ -34,7 +34,7 @@ keys_init(struct host *host)
         /* Some members may still run without their key. A membership change, which copies this
          * list into the log, must not lock them out. */
         if (keys->own->migrating)
-            *listed = (struct replica_peer){.node = given->node, .addr = given->addr};
+            listed->key = (struct skein_public_key){{0}};
     }
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/link/link_tcp_internal.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -370,6 +371,10 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     tcp->node = options->node;
     tcp->queue_bytes_max = options->queue_bytes_max;
     tcp->self = options->listen ? (struct replica_peer){.addr = *options->listen} : *self;
+    if (options->listen && options->listen_host)
+        snprintf(tcp->self.host, sizeof tcp->self.host, "%s", options->listen_host);
+    tcp->base.listen_port = tcp->self.addr.port;
+    tcp->loopback_only = options->loopback_only;
     if (options->key) {
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);

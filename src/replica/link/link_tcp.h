@@ -41,7 +41,9 @@ struct link_tcp_options {
     /* Of the protocol (link_frame.h); {0, 0}: all that this build speaks. */
     struct link_versions versions;
     const struct skein_addr *listen; /* NULL: at this node's address or host name among the peers */
-    const struct skein_key *key;     /* NULL: plaintext only */
+    const char *listen_host;         /* with listen: a name that replaces its address; or NULL */
+    bool loopback_only; /* never dial in plaintext a name that resolves to another machine */
+    const struct skein_key *key;          /* NULL: plaintext only */
     const struct skein_key *previous_key; /* during a rotation, or NULL */
     bool migrating, over_tcp;             /* as in struct replica_keys */
 };

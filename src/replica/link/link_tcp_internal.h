@@ -68,6 +68,7 @@ struct link_tcp_outbound {
     struct link_tcp_lane ahead;               /* past it, by the one that stands by */
     struct skein_waitq idle;                  /* a writer has stopped writing on a connection */
     int last_error;                           /* logged when it changes */
+    int lookup_error;                         /* of its name; logged when it changes */
     bool knows_no_ranges; /* it refused our hello: the next one is of the oldest version */
 };
 
@@ -92,7 +93,7 @@ struct link_tcp {
     const struct replica_link_handler *handler;
     struct skein_scope scope;
     struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
-    bool started;
+    bool started, loopback_only;
     struct skein_list outbounds;
     struct skein_list inbounds;
     uint32_t inbound_count;

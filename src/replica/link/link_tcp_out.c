@@ -221,6 +221,20 @@ link_tcp_resolve(struct link_tcp *tcp, const struct replica_peer *peer,
     return 0;
 }
 
+static void
+report_lookup(struct link_tcp_outbound *out, int rc)
+{
+    bool is_new = out->lookup_error != rc;
+    out->lookup_error = rc;
+    if (!is_new || rc == 0 || rc == -SKEIN_ECANCELED || out->channel > LINK_CONTROL)
+        return;
+    obs_log(OBS_WARN, "link", "cannot use a peer's name", "node=%u to=%u name=%s why=\"%s\"",
+            out->tcp->node, out->peer.node, out->peer.host,
+            rc == -SKEIN_EREFUSED ? "it is not loopback, and nothing is encrypted; use keys, or "
+                                    "--allow-plaintext on a trusted network"
+                                  : skein_dns_error_text(rc));
+}
+
 /* Over TCP, each failed attempt moves on to the next of a name's addresses. */
 static int
 open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint32_t attempt,
@@ -229,8 +243,12 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     struct link_tcp *tcp = out->tcp;
     struct skein_dns_addresses addresses;
     int rc = link_tcp_resolve(tcp, peer, &addresses, skein_deadline_in(LINK_TCP_HELLO_NS / 2));
+    if (rc == 0 && peer->host[0] && out->channel == LINK_PLAIN && tcp->loopback_only &&
+        !net_addr_is_loopback(&addresses.list[attempt % addresses.count]))
+        rc = -SKEIN_EREFUSED;
+    report_lookup(out, rc);
     if (rc < 0)
-        return rc;
+        return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EAGAIN; /* reported already */
     skein_assert(addresses.count > 0);
     if (out->channel != LINK_PLAIN && !tcp->base.keys->over_tcp)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "net/addr.h"
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
@@ -123,6 +124,14 @@ roster_is_plain(const struct roster *roster)
         if (flags_of(&roster->peers[i]) || roster->peers[i].host[0])
             return false;
     return roster->ticket_floor == 0;
+}
+
+void
+roster_drop_names(struct roster *roster)
+{
+    for (uint32_t i = 0; i < roster->count; i++)
+        if (!net_addr_is_unspecified(&roster->peers[i].addr))
+            memset(roster->peers[i].host, 0, sizeof roster->peers[i].host);
 }
 
 static void

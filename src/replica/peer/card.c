@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/peer/card.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "obs/log.h"
+#include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
 #include "replica/state.h"
 #include "replica/peer/twin.h"
@@ -28,6 +30,8 @@ tell(struct host *host, const struct peer *peer)
                                  .load = balance_told(host),
                                  .edition = edition_known(host),
                                  .wall_ms = trusted_own_ms(&host->steady_clock)};
+    card.shortage = host->shortage;
+    memcpy(card.client_host, host->client_host, sizeof card.client_host);
     twin_tell(host, peer, &card);
     envelope_put_card(&out, &card);
     (void)!inbox_send_writer(host, peer->node, &out);
@@ -74,6 +78,8 @@ card_on_message(struct host *host, uint32_t from, struct bytes message)
     if (news)
         edition_heard(host);
     peer->client_addr = card.client;
+    memcpy(peer->client_host, card.client_host, sizeof peer->client_host);
+    peer->shortage = card.shortage;
     peer->load = card.load;
     peer->card_ns = skein_now_ns();
 }
@@ -92,6 +98,60 @@ replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
 {
     replica->host->client_addr = *client_addr;
     replica->host->next_card_ns = 0;
+}
+
+void
+replica_advertise_host(struct replica *replica, const char *name)
+{
+    snprintf(replica->host->client_host, sizeof replica->host->client_host, "%s", name);
+    replica->host->next_card_ns = 0;
+}
+
+const char *
+replica_client_host(struct replica *replica, uint32_t node)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    if (node == replica->host->options.node)
+        return replica->host->client_host;
+    return peer ? peer->client_host : "";
+}
+
+const char *
+replica_client_format(struct replica *replica, uint32_t node, char out[REPLICA_PLACE_BYTES])
+{
+    struct replica_peer place = {.addr = card_client(replica->host, node)};
+    snprintf(place.host, sizeof place.host, "%s", replica_client_host(replica, node));
+    out[0] = '\0';
+    return place.addr.port ? replica_place_format(&place, out) : out;
+}
+
+void
+replica_report_shortage(struct replica *replica, uint8_t shortage)
+{
+    struct host *host = replica->host;
+    if (host->shortage == shortage)
+        return;
+    host->shortage = shortage;
+    host->next_card_ns = 0;
+    driver_signal(host);
+}
+
+uint8_t
+replica_peer_shortage(struct replica *replica, uint32_t *out_node)
+{
+    const struct host *host = replica->host;
+    uint64_t now_ns = skein_now_ns();
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = &host->peers[i];
+        if (!peer->shortage || peer->gone || now_ns - peer->card_ns >= SILENT_NS)
+            continue;
+        int at = members_find(host->groups[0], peer->node);
+        if (at < 0 || (host->groups[0]->config.roles[at] & RAFT_LEARNER))
+            continue;
+        *out_node = peer->node;
+        return peer->shortage;
+    }
+    return 0;
 }
 
 uint32_t

@@ -5,6 +5,7 @@
 
 #include "raft/codec.h"
 #include "replica/membership/genesis.h"
+#include "replica/membership/peers.h"
 #include "skein/error.h"
 
 #define CARD_VERSION 5
@@ -317,6 +318,8 @@ envelope_put_card(struct wire_writer *out, const struct envelope_card *card)
     wire_put_u64(out, card->first);
     wire_put_u64(out, card->wall_ms);
     wire_put_u8(out, card->shortage);
+    wire_put_u8(out, (uint8_t)strlen(card->client_host));
+    wire_put_raw(out, card->client_host, strlen(card->client_host));
 }
 
 int
@@ -344,6 +347,11 @@ envelope_get_card(struct bytes frame, struct envelope_card *out_card)
     if (version >= CARD_VERSION) {
         card.wall_ms = wire_get_u64(&in);
         card.shortage = wire_get_u8(&in);
+        uint8_t host_bytes = wire_get_u8(&in);
+        const char *host = (const char *)wire_get_raw(&in, host_bytes);
+        if (in.failed || (host_bytes && !replica_host_is_valid(host, host_bytes)))
+            return -SKEIN_EPROTO;
+        memcpy(card.client_host, host, host_bytes);
     }
     bool whole = version > CARD_VERSION ? !in.failed : wire_done(&in);
     if (!whole || version == 0 || card.rank > RAFT_RANK_MAX || card.edition.log == 0 ||

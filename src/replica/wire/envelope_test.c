@@ -162,7 +162,7 @@ test_card(void **state)
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.data[1] = 1; /* the first one ends with the port */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 42; /* the third one with the edition */
+    out.count -= 43; /* the third one with the edition */
     out.data[1] = 3;
     assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);
@@ -171,6 +171,32 @@ test_card(void **state)
     assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.edition.machine, 1);
     out.data[2] = RAFT_RANK_MAX + 1;
+    assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
+    wire_writer_deinit(&out);
+}
+
+/* Version 5 as it is on the wire. It must be read for ever. */
+static void
+test_card_sample(void **state)
+{
+    static const char sample[] = "\x05\x03"
+                                 "\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x59\x1b"
+                                 "\x09\0\0\0\0\0\0\0\x03\0\x02\0"
+                                 "\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"
+                                 "\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0"
+                                 "\x00\x10\xa5\xd4\xe8\0\0\0\x02\x04"
+                                 "db-1";
+    struct wire_writer out = {0};
+    struct envelope_card card;
+    wire_put_u8(&out, ENVELOPE_CARD);
+    wire_put_raw(&out, sample, sizeof sample - 1);
+    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &card), 0);
+    assert_int_equal(card.client.port, 7001);
+    assert_int_equal(card.first, 4);
+    assert_int_equal(card.wall_ms, 1000000000000);
+    assert_int_equal(card.shortage, 2);
+    assert_string_equal(card.client_host, "db-1");
+    out.data[out.count - 1] = '\n'; /* the name goes into replies */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     wire_writer_deinit(&out);
 }
@@ -355,17 +381,12 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_card),
-        cmocka_unit_test(test_wish),
-        cmocka_unit_test(test_garbage),
-        cmocka_unit_test(test_broken_frames),
-        cmocka_unit_test(test_frames),
-        cmocka_unit_test(test_forwards),
-        cmocka_unit_test(test_chunk),
-        cmocka_unit_test(test_ack),
-        cmocka_unit_test(test_rafts_of_two_groups),
-        cmocka_unit_test(test_window),
-        cmocka_unit_test(test_entry),
+        cmocka_unit_test(test_card),          cmocka_unit_test(test_card_sample),
+        cmocka_unit_test(test_wish),          cmocka_unit_test(test_garbage),
+        cmocka_unit_test(test_broken_frames), cmocka_unit_test(test_frames),
+        cmocka_unit_test(test_forwards),      cmocka_unit_test(test_chunk),
+        cmocka_unit_test(test_ack),           cmocka_unit_test(test_rafts_of_two_groups),
+        cmocka_unit_test(test_window),        cmocka_unit_test(test_entry),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
