@@ -3,13 +3,13 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
-#include <sys/resource.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "app/commands.h"
 #include "app/notify.h"
 #include "app/serve_config.h"
+#include "app/serve_resources.h"
 #include "app/world.h"
 #include "net/addr.h"
 #include "replica/link/link_tcp.h"
@@ -66,19 +66,6 @@ watch_node(void *arg)
         return;
     serve->failure = rc;
     skein_wake_all(&serve->ended);
-}
-
-/* Sockets are descriptors: ask for as many as the system permits. */
-static void
-raise_descriptor_limit(uint32_t clients)
-{
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-        return;
-    limit.rlim_cur = limit.rlim_max;
-    if (setrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < (rlim_t)clients + 128)
-        obs_log(OBS_WARN, "serve", "fewer descriptors than clients permitted",
-                "descriptors=%" PRIu64 " clients_max=%" PRIu32, (uint64_t)limit.rlim_cur, clients);
 }
 
 static void
@@ -194,6 +181,7 @@ open_node(struct serve *serve)
     int rc = link_tcp_open(&options->replica.link, &link);
     if (rc < 0)
         return rc;
+    serve_resources_find(options);
     return kv_node_open(&serve->node, options, serve->why);
 }
 
@@ -303,7 +291,6 @@ serve_main(void *arg)
     skein_scope_init(&watch);
     skein_waitq_init(&serve->ended);
     log_backend(&serve->backend);
-    raise_descriptor_limit(serve->config->node.client_count_max);
     count_log_lines(serve->sink);
     int rc = skein_spawn(&scope, "signals", watch_signals, serve, SKEIN_STACK_SMALL);
     if (rc == 0)

@@ -8,6 +8,7 @@ app_sources = app_flag_sources + files(
   'dev_node.c', 'dev_screen.c', 'dev_status.c', 'main.c', 'notify.c', 'nodes.c', 'output.c', 'tell.c', 'world.c')
 app_sources += files('cmd_key.c', 'nodes_access.c')
 app_sources += files('cmd_relay.c')
+app_sources += files('serve_resources.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]

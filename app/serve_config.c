@@ -114,6 +114,15 @@ static const struct flags_row rows[] = {
     {"shutdown-timeout-ms", "MS", "5000",
      "How long a graceful shutdown waits for commands in flight and for a new leader.",
      flags_parse_number, FIELD(node.shutdown_timeout_ns), 1, 3600000, MS},
+    {"maxmemory", "BYTES", "auto",
+     "Refuse writes that add data, with OOM, while the keys take this much memory. auto is a "
+     "little "
+     "under half of the cgroup's or the process's memory limit, if there is one. 0 means no limit.",
+     serve_parse_limit, FIELD(node.resources.maxmemory_bytes), 0, (GIB << 20)},
+    {"disk-reserve-bytes", "BYTES", "auto",
+     "Refuse writes that add data, with NOSPACE, while less than this would be free on the disk "
+     "after the next checkpoint. auto is one log segment and 16M. 0 disables the check.",
+     serve_parse_limit, FIELD(node.resources.disk_reserve_bytes), 0, (GIB << 20)},
     {"clients-max", "N", "10000", "The most client connections; further ones get an error.",
      flags_parse_number, FIELD(node.client_count_max), 1, 1000000},
     {"keepalive-ms", "MS", "60000",
@@ -268,6 +277,15 @@ serve_parse_peer_listen(const struct flags_row *row, const char *text, void *fie
         return rc;
     snprintf(out_why, 256, "an address with a port from 1 to 65535");
     return -SKEIN_EINVALID;
+}
+
+int
+serve_parse_limit(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    if (strcmp(text, "auto") != 0)
+        return flags_parse_bytes(row, text, field, out_why);
+    *(uint64_t *)field = KV_LIMIT_AUTO;
+    return 0;
 }
 
 int

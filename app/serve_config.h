@@ -44,6 +44,8 @@ flags_parse_fn serve_parse_metrics;
 flags_parse_fn serve_parse_backend;
 flags_parse_fn serve_parse_store;
 flags_parse_fn serve_parse_gather;
+/* serve_parse_limit - bytes, or "auto" for KV_LIMIT_AUTO. */
+flags_parse_fn serve_parse_limit;
 /* serve_parse_advertise - an address with a port that somebody else can connect to. */
 flags_parse_fn serve_parse_advertise;
 flags_parse_fn serve_parse_peer_listen;

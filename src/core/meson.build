@@ -24,7 +24,7 @@ core_future = files('sync/future.c', 'sync/future_derive.c', 'sync/future_shards
 # Scheduling groups, the watch on a shard's thread. Backtraces have lines with libdw, functions or
 # offsets without.
 core_sched = files('sched/group.c', 'io/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
-  'process/process_child.c', 'process/process_shutdown.c',
+  'process/limits.c', 'process/process_child.c', 'process/process_shutdown.c',
   'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'process/symbol.c', 'sched/watch.c')
 libdw = dependency('libdw', required: false)
 if libdw.found()

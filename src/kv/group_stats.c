@@ -16,6 +16,8 @@ add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
     to->disk.active_bytes += from->disk.active_bytes;
     to->disk.frozen_bytes += from->disk.frozen_bytes;
     to->disk.file_bytes += from->disk.file_bytes;
+    to->disk.used_bytes += from->disk.used_bytes;
+    to->disk.tree_bytes += from->disk.tree_bytes;
     to->disk.flush_total += from->disk.flush_total;
     to->disk.warm_total += from->disk.warm_total;
     to->disk.slow_read_total += from->disk.slow_read_total;

@@ -12,6 +12,8 @@
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/error.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)
 #define SECOND_NS UINT64_C(1000000000)
@@ -30,6 +32,7 @@ struct kv_node {
     struct replica *replica;
     struct kv_face *face;
     struct kv_expirer expirer;
+    struct kv_shortage shortage;
     struct kv_scrape *scrape;
 };
 
@@ -51,6 +54,7 @@ kv_node_options_init(struct kv_node_options *options)
                     .pending_bytes_max = 64 * MIB,
                     .command_bytes_max = 16 * MIB},
         .route_keys = true,
+        .resources = {.maxmemory_bytes = KV_LIMIT_AUTO, .disk_reserve_bytes = KV_LIMIT_AUTO},
         .limits = {.key_bytes_max = 64 << 10, .value_bytes_max = MIB, .reply_bytes_max = 64 * MIB},
         .command_timeout_ns = 5 * SECOND_NS,
         .client_count_max = 10000,
@@ -78,7 +82,13 @@ open_face(struct kv_node *node, char out_why[512])
                                    .advertised =
                                        !options->route_keys || options->replica.group_count <= 1,
                                    .allow_plaintext = options->allow_plaintext};
-    int rc = kv_face_open(&node->face, &face, out_why);
+    face.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
+    face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
+    int rc = face.shortage ? kv_shortage_start(face.shortage, node->replica, &options->replica,
+                                               &options->resources, &node->expirer_scope)
+                           : 0;
+    if (rc == 0)
+        rc = kv_face_open(&node->face, &face, out_why);
     if (rc < 0)
         return rc;
     node->expirer = (struct kv_expirer){.replica = node->replica,
@@ -127,6 +137,17 @@ check_options(const struct kv_node_options *options, char out_why[512])
     return 0;
 }
 
+/* A table on disk holds up to twice this, and as much again while it is written. */
+static uint64_t
+table_memory_bytes(const struct kv_node_options *options)
+{
+    const struct kv_resources *resources = &options->resources;
+    uint64_t bytes = MEMORY_FOR_LOG * options->replica.checkpoint_log_bytes;
+    uint64_t limit = resources->maxmemory_bytes == KV_LIMIT_AUTO ? resources->process_bytes_max / 3
+                                                                 : resources->maxmemory_bytes;
+    return limit && limit / 4 < bytes ? limit / 4 + MIB : bytes;
+}
+
 int
 kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, char out_why[512])
 {
@@ -138,10 +159,12 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     uint32_t groups = options->replica.group_count ? options->replica.group_count : 1;
     struct kv_node *node = mem_zalloc(sizeof(*node));
     node->options = *options;
+    kv_resources_fit(&options->resources, &node->options.replica);
     struct kv_machine_config machine = {
         .store = options->store,
         .data_dir = options->replica.data_dir,
-        .memory_bytes_max = MEMORY_FOR_LOG * options->replica.checkpoint_log_bytes / groups,
+        .memory_bytes_max = table_memory_bytes(&node->options) / groups,
+        .map_bytes = options->resources.address_bytes / 4 / groups,
         .edition_max = (uint8_t)options->replica.edition_max.machine,
         .out_why = out_why};
     node->options.replica.machine_ops =
@@ -247,6 +270,7 @@ void
 kv_node_close(struct kv_node *node)
 {
     skein_assert(!node->face && !node->scrape && !node->replica);
+    skein_metrics_remove(skein_shard_metrics(), &node->shortage);
     mem_free(node);
 }
 

@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "kv/machine/machine.h"
 #include "kv/server/access.h"
+#include "kv/shortage.h"
 #include "obs/log.h"
 #include "replica/replica.h"
 
@@ -38,6 +39,7 @@ struct kv_node_options {
     bool allow_plaintext;         /* peers that are not on loopback may be added */
     bool metrics;                 /* serve them over HTTP (kv/server/scrape.h) on ... */
     struct skein_addr metrics_listen;
+    struct kv_resources resources;
     struct kv_access_options access; /* TLS and passwords for clients */
 };
 /* kv_node_options_init - the defaults. */

@@ -293,6 +293,9 @@ const char *replica_client_host(struct replica *replica, uint32_t node);
 const char *replica_client_format(struct replica *replica, uint32_t node,
                                   char out[REPLICA_HOST_BYTES + 8]);
 
+/* replica_want_checkpoint - checkpoint this Raft group soon, and cut its log. */
+void replica_want_checkpoint(struct replica *replica);
+
 /* replica_report_shortage - tell the peers which resources this node is short of. The bits mean
  * nothing to the replica. */
 void replica_report_shortage(struct replica *replica, uint8_t shortage);

@@ -44,6 +44,7 @@ struct kv_machine_config {
     const char *data_dir; /* of the node; the first group's directory */
     /* KV_STORE_LMDB: changes that one group holds in memory, twice; 0: its default */
     uint64_t memory_bytes_max;
+    uint64_t map_bytes;  /* KV_STORE_LMDB: address space that one group maps at first; 0: default */
     uint8_t edition_max; /* it reads no batch of a higher one (kv/edition.h); 0: all that it can */
     char *out_why;       /* 512 bytes: why open failed; used by open alone */
 };
@@ -66,6 +67,9 @@ uint64_t kv_machine_next_expiry_ms(void *machine);
 /* kv_machine_checksum - over all keys, values and expiries in order, for the simulator's oracles.
  */
 uint32_t kv_machine_checksum(void *machine);
+
+/* kv_machine_reclaim - free up to @node_count tree nodes of deleted data. True: there are more. */
+bool kv_machine_reclaim(void *machine, size_t node_count);
 
 /* kv_machine_set_snapshot_time - replace the log time in the first 9 bytes of a snapshot. */
 void kv_machine_set_snapshot_time(uint8_t *head, uint64_t time_ms);

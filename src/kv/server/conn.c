@@ -248,6 +248,11 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     conn->last = command ? command : conn->last;
     kv_face_count_command(conn->face, conn->active_ns);
     kv_face_metrics_command(conn->face, command);
+    if (arity_ok && !kv_conn_has_room(conn, command, parser->argv, parser->argc)) {
+        int ended = end_turn(conn, turn);
+        if (ended < 0 || kv_conn_refuse_growth(conn))
+            return ended;
+    }
     if (arity_ok && command->kind != KV_LOCAL && !conn->multi.open)
         return handle_data(conn, turn, command);
     int rc = end_turn(conn, turn);

@@ -104,6 +104,12 @@ struct kv_conn {
 /* kv_conn_too_new - not every node reads this command yet (kv/edition.h); the error is replied.
  * Waits where that is about to change: a cluster that has just come up. Suspends. */
 bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_has_room - false if @command may add data and room must be measured first. The caller
+ * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). */
+bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,
+                      const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. Suspends. */
+bool kv_conn_refuse_growth(struct kv_conn *conn);
 /* kv_conn_submit - a batch to @group's replica, within the command's time (conn.c). Suspends.
  * Returns as replica_submit and replica_read. */
 int kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes command,

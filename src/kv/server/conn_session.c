@@ -144,7 +144,7 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     argv += 2;
     argc -= 2;
     const struct kv_command *command = find_write(conn, argv, argc);
-    if (!command)
+    if (!command || (!kv_conn_has_room(conn, command, argv, argc) && kv_conn_refuse_growth(conn)))
         return;
     kv_face_metrics_command(conn->face, command);
     int group = kv_route_one(kv_route(command, argv, argc, conn->face->group_count));

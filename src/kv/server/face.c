@@ -34,7 +34,10 @@ refuse(struct kv_face *face, struct skein_stream *stream, bool tls, const char *
 static void
 welcome(struct kv_face *face, struct skein_stream *stream, bool tls, const struct skein_addr *peer)
 {
-    bool full = face->conn_count - face->access.leaving_count >= face->options.client_count_max;
+    uint32_t count = face->conn_count - face->access.leaving_count;
+    bool full =
+        count >= face->options.client_count_max ||
+        (face->options.client_descriptors_max && count >= face->options.client_descriptors_max);
     if (full && !kv_access_drop_guest(face)) {
         refuse(face, stream, tls, "-ERR max number of clients reached\r\n");
         return;

@@ -6,6 +6,7 @@
 #include "kv/group_stats.h"
 #include "kv/server/local.h"
 #include "kv/machine/machine.h"
+#include "kv/shortage.h"
 #include "net/addr.h"
 
 /*
@@ -57,7 +58,14 @@ info_memory(struct wire_writer *text, const struct view *view)
     const struct store_stats *table = &view->machine.table;
     kv_local_printf(text, "used_memory:%" PRIu64 "\r\nused_memory_dataset:%" PRIu64 "\r\n",
                     table->memory_bytes, table->data_bytes);
-    kv_local_printf(text, "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n");
+    const struct kv_shortage *shortage = view->face->options.shortage;
+    uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
+    kv_local_printf(text, "maxmemory:%" PRIu64 "\r\nshortage:%s\r\n",
+                    shortage ? shortage->maxmemory_bytes : 0,
+                    lack & KV_SHORT_OF_MEMORY ? "memory"
+                    : lack                    ? "disk"
+                                              : "none");
+    kv_local_printf(text, "maxmemory_policy:noeviction\r\n");
 }
 
 static void

@@ -116,13 +116,8 @@ keys_revokes(const struct roster *before, const struct roster *after)
 void
 keys_on_revoked(struct replica *replica)
 {
-    if (!replica->host->keys.own)
-        return;
-    if (persist_is_machines(replica))
-        replica->persist_wanted = true;
-    else
-        replica->checkpoint_wanted = true;
-    checkpoint_signal(replica);
+    if (replica->host->keys.own)
+        replica_want_checkpoint(replica);
 }
 
 const char *

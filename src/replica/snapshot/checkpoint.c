@@ -223,6 +223,16 @@ checkpoint_signal(struct replica *replica)
     skein_wake_one(&host->checkpoint_wake);
 }
 
+void
+replica_want_checkpoint(struct replica *replica)
+{
+    if (persist_is_machines(replica))
+        replica->persist_wanted = true;
+    else
+        replica->checkpoint_wanted = true;
+    checkpoint_signal(replica);
+}
+
 /* One line when it begins, changes or ends: it is tried each second. */
 static void
 note_outcome(struct replica *replica, int rc)

@@ -232,6 +232,11 @@ lmdb_disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
     out_stats->frozen_bytes = table->frozen ? lmdb_level_memory_bytes(table->frozen) : 0;
     if (mdb_env_info(table->env, &info) == 0 && mdb_env_stat(table->env, &stat_now) == 0)
         out_stats->file_bytes = ((uint64_t)info.me_last_pgno + 1) * stat_now.ms_psize;
+    if (table->view && table->view->txn && mdb_stat(table->view->txn, table->dbi, &stat_now) == 0) {
+        uint64_t pages = stat_now.ms_branch_pages + stat_now.ms_leaf_pages;
+        out_stats->tree_bytes = pages * stat_now.ms_psize;
+        out_stats->used_bytes = (pages + stat_now.ms_overflow_pages) * stat_now.ms_psize;
+    }
 }
 
 static const struct store_disk_ops lmdb_disk_ops = {

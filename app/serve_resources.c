@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "app/serve_resources.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <inttypes.h>
+#include <malloc.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+#include "core/process/limits.h"
+#include "obs/log.h"
+#include "skein/shard.h"
+
+/* Room for four maps of LMDB's usual size, which is 1 TiB, for each Raft group. */
+#define ADDRESS_BYTES_PER_GROUP (UINT64_C(4) << 40)
+
+struct measurement {
+    const char *data_dir;
+    struct kv_disk_space space;
+};
+
+/* The allocated bytes of the files that match @pattern below @dir. */
+static uint64_t
+bytes_of_files(const char *dir, const char *pattern)
+{
+    char whole[8300];
+    size_t at = 0;
+    uint64_t bytes = 0;
+    glob_t found;
+    for (; *dir && at < 8192; dir++) {
+        if (strchr("*?[\\", *dir))
+            whole[at++] = '\\';
+        whole[at++] = *dir;
+    }
+    memcpy(whole + at, pattern, strlen(pattern) + 1);
+    if (glob(whole, GLOB_NOSORT, NULL, &found) != 0)
+        return 0;
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        struct stat file;
+        if (stat(found.gl_pathv[i], &file) == 0)
+            bytes += (uint64_t)file.st_blocks * 512;
+    }
+    globfree(&found);
+    return bytes;
+}
+
+static int64_t
+measure_blocking(void *arg)
+{
+    struct measurement *measurement = arg;
+    const char *dir = measurement->data_dir;
+    struct statvfs disk;
+    /* In this order, a checkpoint that grows meanwhile is not counted twice. */
+    uint64_t checkpoint_bytes =
+        bytes_of_files(dir, "/*.skc.tmp") + bytes_of_files(dir, "/groups/*/*.skc.tmp");
+    uint64_t log_bytes = bytes_of_files(dir, "/wal/*.free");
+    if (statvfs(dir, &disk) != 0)
+        return -errno;
+    if (disk.f_blocks == 0) /* a file system that does not count */
+        return -EOPNOTSUPP;
+    measurement->space =
+        (struct kv_disk_space){.free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize + log_bytes,
+                               .checkpoint_bytes = checkpoint_bytes};
+    return 0;
+}
+
+static int
+measure_disk(const char *data_dir, struct kv_disk_space *out_space)
+{
+    struct measurement measurement = {.data_dir = data_dir};
+    int rc = (int)skein_work(measure_blocking, &measurement);
+    *out_space = measurement.space;
+    return rc;
+}
+
+static void
+trim_heap(void)
+{
+    (void)malloc_trim(0);
+}
+
+static uint32_t
+raise_descriptor_limit(void)
+{
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return 0;
+    const struct rlimit raised = {limit.rlim_max, limit.rlim_max};
+    rlim_t count = setrlimit(RLIMIT_NOFILE, &raised) == 0 ? limit.rlim_max : limit.rlim_cur;
+    return count < UINT32_MAX ? (uint32_t)count : 0;
+}
+
+void
+serve_resources_find(struct kv_node_options *options)
+{
+    struct kv_resources *resources = &options->resources;
+    uint32_t groups = options->replica.group_count ? options->replica.group_count : 1;
+    resources->measure_disk = measure_disk;
+    resources->trim_heap = trim_heap;
+    resources->process_bytes_max = limits_memory();
+    resources->descriptor_count = raise_descriptor_limit();
+    if (options->store == KV_STORE_LMDB)
+        resources->address_bytes = limits_address_space(groups * ADDRESS_BYTES_PER_GROUP);
+    uint32_t clients = kv_resources_clients_max(resources, groups);
+    if (clients < options->client_count_max)
+        obs_log(OBS_WARN, "serve", "fewer descriptors than clients permitted",
+                "descriptors=%" PRIu32 " clients_max=%" PRIu32 " fix=\"raise ulimit -n\"",
+                resources->descriptor_count, clients);
+}

@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/process/limits.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+
+/* cgroup v1 reports "no limit" as a number near 2^63. */
+#define NONE_FROM (UINT64_C(1) << 60)
+
+static uint64_t
+lower(uint64_t limit, uint64_t other)
+{
+    return other == 0 || other >= NONE_FROM || (limit && limit < other) ? limit : other;
+}
+
+static uint64_t
+limit_of(const char *root, const char *cgroup, bool unified)
+{
+    char path[1024], text[32] = "";
+    snprintf(path, sizeof path,
+             unified ? "%.400s/sys/fs/cgroup%.500s/memory.max"
+                     : "%.400s/sys/fs/cgroup/memory%.500s/memory.limit_in_bytes",
+             root, cgroup);
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return 0;
+    uint64_t bytes = fgets(text, sizeof text, file) ? strtoull(text, NULL, 10) : 0;
+    fclose(file);
+    return bytes;
+}
+
+uint64_t
+limits_cgroup_memory(const char *root)
+{
+    char line[600];
+    uint64_t least = 0;
+    snprintf(line, sizeof line, "%.400s/proc/self/cgroup", root);
+    FILE *file = fopen(line, "re");
+    if (!file)
+        return 0;
+    /* Each line is ID:CONTROLLERS:PATH, and cgroup v2 names no controllers. */
+    while (fgets(line, sizeof line, file)) {
+        char *controllers = strchr(line, ':');
+        char *cgroup = controllers ? strchr(controllers + 1, ':') : NULL;
+        if (!cgroup)
+            continue;
+        bool unified = cgroup++ == controllers + 1;
+        if (!unified && !strstr(line, "memory:") && !strstr(line, "memory,"))
+            continue;
+        /* A container may see only the root as its own. */
+        for (char *end = cgroup + strcspn(cgroup, "\n"); end; end = strrchr(cgroup, '/')) {
+            *end = '\0';
+            least = lower(least, limit_of(root, cgroup, unified));
+        }
+    }
+    fclose(file);
+    return least;
+}
+
+uint64_t
+limits_memory(void)
+{
+    uint64_t least = limits_cgroup_memory("");
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_DATA, &limit) == 0)
+        least = lower(least, limit.rlim_cur);
+    if (getrlimit(RLIMIT_AS, &limit) == 0)
+        least = lower(least, limit.rlim_cur);
+    return least;
+}
+
+uint64_t
+limits_address_space(uint64_t bytes_max)
+{
+    for (uint64_t bytes = bytes_max; bytes > 0; bytes /= 2) {
+        void *at = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+        if (at == MAP_FAILED)
+            continue;
+        munmap(at, bytes);
+        return bytes;
+    }
+    return 0;
+}

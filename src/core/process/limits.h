@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_LIMITS_H
+#define CORE_LIMITS_H
+
+#include <stdint.h>
+
+/* What the kernel lets this process use. These block, so call them before the work begins. */
+
+/* limits_cgroup_memory - the lowest memory limit of this process's cgroup and its parents, in
+ * bytes; 0 if there is none. @root is "", or a test's stand-in for the file system. */
+uint64_t limits_cgroup_memory(const char *root);
+/* limits_memory - the lowest of that, RLIMIT_DATA and RLIMIT_AS; 0 if there is none. */
+uint64_t limits_memory(void);
+/* limits_address_space - the largest mapping that can be made now, to a factor of two and up to
+ * @bytes_max. */
+uint64_t limits_address_space(uint64_t bytes_max);
+
+#endif

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Which writes are refused when memory or disk space is short (kv/shortage.h). */
+#include <string.h>
+
+#include "kv/server/conn.h"
+#include "kv/shortage.h"
+
+/* What the log and the table add to a command. */
+#define OVERHEAD_BYTES 128u
+
+/* A script may write anything. */
+static bool
+may_grow(const struct kv_command *command)
+{
+    return strstr(command->flags, "denyoom") || strncmp(command->name, "eval", 4) == 0 ||
+           strcmp(command->name, "fcall") == 0;
+}
+
+/* A few bytes of these commands can make a value of the largest size. */
+static bool
+amplifies(const char *name)
+{
+    switch (name[0]) {
+    case 'b':
+        return name[1] == 'i'; /* BITOP, BITFIELD; BITCOUNT is no write */
+    case 'c':
+        return strcmp(name, "copy") == 0;
+    case 's':
+        if (name[1] == 'e')
+            return name[3] == 'r' || name[3] == 'b'; /* SETRANGE, SETBIT */
+        return name[1] == 'o' || strstr(name, "store") != NULL;
+    case 'z':
+        return strstr(name, "store") != NULL;
+    default:
+        return false;
+    }
+}
+
+bool
+kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
+                 uint32_t argc)
+{
+    struct kv_shortage *shortage = conn->face->options.shortage;
+    if (!shortage || command->kind != KV_WRITE)
+        return true;
+    uint64_t bytes = OVERHEAD_BYTES;
+    for (uint32_t i = 1; i < argc; i++)
+        bytes += argv[i].count + 16;
+    if (amplifies(command->name))
+        bytes += conn->face->options.limits.value_bytes_max;
+    if (bytes > shortage->allowance_bytes)
+        return !may_grow(command);
+    shortage->allowance_bytes -= bytes;
+    return true;
+}
+
+bool
+kv_conn_refuse_growth(struct kv_conn *conn)
+{
+    struct kv_shortage *shortage = conn->face->options.shortage;
+    shortage->measure(shortage);
+    uint8_t lack = shortage->own ? shortage->own : shortage->peers;
+    if (!lack) {
+        /* This write was not counted. Without an allowance the next one measures again. */
+        shortage->allowance_bytes /= 2;
+        return false;
+    }
+    struct wire_writer *out = conn_buffer_out(conn);
+    /* Client libraries recognize the first sentence. */
+    const char *text = lack & KV_SHORT_OF_MEMORY
+                           ? "OOM command not allowed when used memory > 'maxmemory'."
+                           : "NOSPACE command not allowed when the disk is nearly full; delete "
+                             "keys or free disk space.";
+    if (shortage->own)
+        kv_reply_error(out, text);
+    else
+        kv_reply_errorf(out, "%s Node %u has reached its limit.", text, shortage->peer_node);
+    shortage->refused_total++;
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    return true;
+}

@@ -1,0 +1,298 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/shortage.h"
+
+#include <inttypes.h>
+
+#include "kv/group_stats.h"
+#include "obs/log.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
+
+#define MIB (UINT64_C(1) << 20)
+#define MS_NS UINT64_C(1000000)
+/* A follower sees writes only as they are applied, so it must look often when little room is left.
+ */
+#define NEAR_BYTES (512 * MIB)
+#define LOOK_NEAR_NS (10 * MS_NS)
+#define LOOK_NS (100 * MS_NS)
+#define LOOK_IDLE_DISK_NS (1000 * MS_NS)
+#define COMPACT_GAP_NS (500 * MS_NS)
+/* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
+#define SHRUNK_BYTES_MIN (32 * MIB)
+/* Tree nodes of 64 keys that are freed without yielding: about a millisecond. */
+#define RECLAIM_NODES 128u
+#define CHECKPOINT_BYTES_PER_KEY 16u
+
+static uint64_t
+smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t
+less(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+/* ---- limits ---- */
+
+void
+kv_resources_fit(const struct kv_resources *resources, struct replica_options *replica)
+{
+    if (resources->process_bytes_max == 0)
+        return;
+    uint64_t eighth = resources->process_bytes_max / 8;
+    replica->checkpoint_log_bytes = smaller(replica->checkpoint_log_bytes, eighth / 2);
+    replica->keep_log_bytes = smaller(replica->keep_log_bytes, eighth / 4);
+    replica->catchup_log_bytes = smaller(replica->catchup_log_bytes, eighth);
+    if (eighth > replica->command_bytes_max)
+        replica->pending_bytes_max = smaller(replica->pending_bytes_max, eighth);
+}
+
+uint32_t
+kv_resources_clients_max(const struct kv_resources *resources, uint32_t group_count)
+{
+    uint32_t count = resources->descriptor_count;
+    return count ? count - (uint32_t)smaller(count / 2, 256 + 8 * group_count) : UINT32_MAX;
+}
+
+/* Beside the data, memory holds the log since the last checkpoint (up to a quarter of a large data
+ * set), old versions while a checkpoint is written, and the allocator's gaps. */
+static uint64_t
+default_maxmemory(uint64_t process_bytes_max, const struct replica_options *options)
+{
+    uint64_t fixed = 32 * MIB + 2 * options->checkpoint_log_bytes + options->keep_log_bytes;
+    uint64_t bytes = less(process_bytes_max, fixed) / 2;
+    return bytes > process_bytes_max / 8 ? bytes : process_bytes_max / 8;
+}
+
+void
+kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources)
+{
+    shortage->maxmemory_bytes = resources->maxmemory_bytes;
+    shortage->disk_reserve_bytes = resources->disk_reserve_bytes;
+    if (shortage->maxmemory_bytes == KV_LIMIT_AUTO)
+        shortage->maxmemory_bytes =
+            default_maxmemory(shortage->resources.process_bytes_max, shortage->options);
+    /* The log allocates a whole segment at a time. */
+    if (shortage->disk_reserve_bytes == KV_LIMIT_AUTO)
+        shortage->disk_reserve_bytes = 16 * MIB + shortage->options->segment_bytes;
+    shortage->allowance_bytes = 0;
+}
+
+/* ---- measuring ---- */
+
+static struct kv_machine_stats
+stats_of(const struct kv_shortage *shortage)
+{
+    struct kv_machine_stats stats;
+    kv_group_stats(shortage->replica, replica_group_count(shortage->replica), &stats);
+    return stats;
+}
+
+static uint64_t
+disk_room(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    const struct store_disk_stats *table = &stats->disk;
+    if (shortage->disk_reserve_bytes == 0)
+        return UINT64_MAX;
+    if (stats->on_disk) {
+        /* LMDB copies each page that it changes, and reuses it two transactions later. A small
+         * change in the log may cost a page. Free pages in the file are used first. */
+        uint64_t copied = smaller(table->tree_bytes, 64 * shortage->options->checkpoint_log_bytes);
+        uint64_t wanted = 2 * copied + 2 * (table->active_bytes + table->frozen_bytes);
+        uint64_t spare = less(table->file_bytes, table->used_bytes);
+        uint64_t free_bytes = shortage->space.free_bytes;
+        /* Those pages are of no use to the log, so half of the reserve must be really free. */
+        if (free_bytes < shortage->disk_reserve_bytes / 2)
+            return 0;
+        return less(free_bytes + spare, wanted + shortage->disk_reserve_bytes);
+    }
+    /* The log is cut only when the next checkpoint is complete, beside the last one. */
+    uint64_t needed = stats->table.data_bytes + stats->table.key_count * CHECKPOINT_BYTES_PER_KEY;
+    needed = less(needed, shortage->space.checkpoint_bytes);
+    return less(shortage->space.free_bytes, needed + shortage->disk_reserve_bytes);
+}
+
+static void
+log_change(const struct kv_shortage *shortage, uint8_t own)
+{
+    uint8_t begun = own & ~shortage->own;
+    if (begun & KV_SHORT_OF_MEMORY)
+        obs_log(OBS_WARN, "kv", "memory is short: refusing writes that add data",
+                "used_bytes=%" PRIu64 " maxmemory=%" PRIu64
+                " fix=\"delete keys, or raise --maxmemory\"",
+                shortage->memory_bytes, shortage->maxmemory_bytes);
+    if (begun & KV_SHORT_OF_DISK)
+        obs_log(OBS_WARN, "kv", "disk space is short: refusing writes that add data",
+                "free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64
+                " fix=\"delete keys, or make room for the reserve and the next checkpoint\"",
+                shortage->space.free_bytes, shortage->disk_reserve_bytes);
+    if (shortage->own && !own)
+        obs_log(OBS_INFO, "kv", "there is room for writes again", NULL);
+}
+
+/* Judges the present data against the last measurement of the disk. Returns the room left. */
+static uint64_t
+judge(struct kv_shortage *shortage)
+{
+    struct kv_machine_stats stats = stats_of(shortage);
+    /* A table on disk bounds its own memory, by holding writers back. */
+    bool limited = shortage->maxmemory_bytes && !stats.on_disk;
+    shortage->memory_bytes = stats.table.memory_bytes;
+    uint64_t memory_room =
+        limited ? less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
+    shortage->disk_room_bytes = disk_room(shortage, &stats);
+    uint8_t own =
+        (memory_room ? 0 : KV_SHORT_OF_MEMORY) | (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
+    log_change(shortage, own);
+    shortage->own = own;
+    replica_report_shortage(shortage->replica, own);
+    shortage->peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    /* A byte that is written takes room in the log and in the data, with their overheads. */
+    uint64_t room = smaller(memory_room, shortage->disk_room_bytes);
+    shortage->allowance_bytes = shortage->peers ? 0 : room / 4;
+    return room;
+}
+
+static void
+measure_disk(struct kv_shortage *shortage)
+{
+    if (shortage->measuring) {
+        (void)!skein_wait(&shortage->measured, SKEIN_NEVER);
+        return;
+    }
+    struct kv_disk_space space;
+    shortage->measuring = true;
+    /* If the file system cannot say, writes find out. */
+    if (shortage->resources.measure_disk(shortage->options->data_dir, &space) < 0)
+        space = (struct kv_disk_space){.free_bytes = UINT64_MAX / 2};
+    shortage->space = space;
+    shortage->measuring = false;
+    skein_wake_all(&shortage->measured);
+}
+
+/* Frees a little of what deleted data holds. Returns whether there is more. */
+static bool
+reclaim_some(struct kv_shortage *shortage)
+{
+    for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)
+        if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)), RECLAIM_NODES))
+            return true;
+    return false;
+}
+
+static void
+reclaim_all(struct kv_shortage *shortage)
+{
+    while (reclaim_some(shortage) && !skein_cancelled())
+        skein_yield();
+}
+
+/* For a client's write, which must not be refused because of what it has just deleted. */
+static void
+measure(struct kv_shortage *shortage)
+{
+    reclaim_all(shortage);
+    if (shortage->disk_room_bytes < NEAR_BYTES && !shortage->own && !shortage->peers)
+        measure_disk(shortage);
+    (void)judge(shortage);
+}
+
+/* ---- giving room back ---- */
+
+static bool
+has_shrunk(uint64_t *peak_bytes, uint64_t bytes)
+{
+    *peak_bytes = bytes > *peak_bytes ? bytes : *peak_bytes;
+    return bytes < *peak_bytes / 2 && *peak_bytes - bytes >= SHRUNK_BYTES_MIN;
+}
+
+/* A checkpoint replaces the file that holds deleted data, and lets the log be cut. */
+static void
+compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
+{
+    bool due = has_shrunk(&shortage->peak_data_bytes, stats->table.data_bytes);
+    /* LMDB frees a bounded number of pages in each transaction. */
+    uint64_t state = 1 + stats->commands_total + stats->disk.used_bytes;
+    if (!(shortage->own & KV_SHORT_OF_DISK))
+        shortage->compacted_state = 0;
+    else if (stats->on_disk)
+        due |= state != shortage->compacted_state;
+    else
+        due |= shortage->compacted_state == 0 ||
+               stats->table.data_bytes < shortage->peak_data_bytes / 8 * 7;
+    if (!due || now_ns - shortage->compacted_ns < COMPACT_GAP_NS)
+        return;
+    shortage->compacted_state = state;
+    shortage->compacted_ns = now_ns;
+    shortage->peak_data_bytes = stats->table.data_bytes;
+    for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)
+        replica_want_checkpoint(replica_group(shortage->replica, i));
+}
+
+/* After the checkpoint that the loss has caused, so that the log's memory is free too. */
+static void
+trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
+{
+    if (!has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) || stats->on_disk ||
+        now_ns - shortage->compacted_ns < COMPACT_GAP_NS || !shortage->resources.trim_heap)
+        return;
+    shortage->peak_memory_bytes = stats->table.memory_bytes;
+    shortage->resources.trim_heap();
+}
+
+static void
+watch(void *arg)
+{
+    struct kv_shortage *shortage = arg;
+    uint64_t pause_ns = LOOK_NS, disk_ns = 0;
+    while (skein_sleep(skein_deadline_in(pause_ns)) == 0) {
+        reclaim_all(shortage);
+        struct kv_machine_stats stats = stats_of(shortage);
+        uint64_t now_ns = skein_now_ns();
+        bool busy = stats.commands_total != shortage->commands_total;
+        shortage->commands_total = stats.commands_total;
+        compact(shortage, &stats, now_ns);
+        trim(shortage, &stats, now_ns);
+        if (busy || shortage->own || now_ns - disk_ns >= LOOK_IDLE_DISK_NS) {
+            disk_ns = now_ns;
+            measure_disk(shortage);
+        }
+        pause_ns = judge(shortage) < NEAR_BYTES && busy ? LOOK_NEAR_NS : LOOK_NS;
+    }
+}
+
+static int64_t
+read_short(const void *object)
+{
+    const struct kv_shortage *shortage = object;
+    return shortage->own | shortage->peers;
+}
+
+static const struct skein_metric rows[] = {
+    {"skein_kv_shortage", "Why writes are refused: 1 memory, 2 disk space, 3 both, or 0.",
+     SKEIN_GAUGE, .read = read_short},
+    {"skein_kv_shortage_refused_total", "Writes refused for lack of memory or disk space.",
+     SKEIN_COUNTER, offsetof(struct kv_shortage, refused_total), sizeof(uint64_t)},
+    {"skein_kv_maxmemory_bytes", "The limit of the table's memory; 0 if there is none.",
+     SKEIN_GAUGE, offsetof(struct kv_shortage, maxmemory_bytes), sizeof(uint64_t)},
+    {"skein_kv_disk_free_bytes", "Free space on the file system of the data directory.",
+     SKEIN_GAUGE, offsetof(struct kv_shortage, space.free_bytes), sizeof(uint64_t)},
+};
+
+int
+kv_shortage_start(struct kv_shortage *shortage, struct replica *replica,
+                  const struct replica_options *options, const struct kv_resources *resources,
+                  struct skein_scope *scope)
+{
+    *shortage = (struct kv_shortage){
+        .measure = measure, .replica = replica, .options = options, .resources = *resources};
+    skein_waitq_init(&shortage->measured);
+    kv_shortage_set_limits(shortage, resources);
+    measure_disk(shortage);
+    (void)judge(shortage);
+    (void)!skein_metrics_add(skein_shard_metrics(), shortage, rows, BASE_COUNT_OF(rows), NULL, 0);
+    return skein_spawn(scope, "shortage", watch, shortage, SKEIN_STACK_SMALL);
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SHORTAGE_H
+#define KV_SHORTAGE_H
+
+#include "replica/replica.h"
+#include "skein/fiber.h"
+
+/*
+ * Refuses writes that grow the data while a voter is short of memory or disk space, and reclaims
+ * what deleted data held (docs/design/0036-shortage.md).
+ *
+ * A write is refused before it enters the log, by the node that the client talks to. What is in the
+ * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
+ * shortage from their status messages.
+ *
+ * A measurement grants an allowance of bytes, a fraction of the room that is left. Writes draw on
+ * it, and the write that exhausts it measures again, so the common path costs one subtraction.
+ */
+
+enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2 }; /* sent to peers */
+
+/* A limit that kv_resources_fit derives from the others. */
+#define KV_LIMIT_AUTO UINT64_MAX
+
+struct kv_disk_space {
+    uint64_t free_bytes;       /* including log segments that wait to be recycled */
+    uint64_t checkpoint_bytes; /* of files that the next checkpoints will be written into */
+};
+
+/* What a program knows of its machine. The simulator's nodes leave it zeroed. */
+struct kv_resources {
+    uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
+    uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
+    uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
+    uint64_t address_bytes;      /* free address space; 0: plenty */
+    uint32_t descriptor_count;   /* that the process may open; 0: plenty */
+    /* Measures the data directory's file system. Suspends. NULL: nothing is watched. */
+    int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
+    void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
+};
+
+struct kv_shortage {
+    uint64_t allowance_bytes;
+    uint64_t refused_total;
+    /* As of the last measurement. */
+    uint8_t own, peers; /* KV_SHORT_OF_ bits of this node, and of the voter peer_node */
+    uint32_t peer_node;
+    uint64_t memory_bytes;    /* what maxmemory limits */
+    uint64_t disk_room_bytes; /* free, less the reserve and what the next checkpoint needs */
+    /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
+    void (*measure)(struct kv_shortage *shortage);
+    /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
+    uint64_t maxmemory_bytes, disk_reserve_bytes;
+
+    /* The rest is private. */
+    struct replica *replica;
+    const struct replica_options *options;
+    struct kv_resources resources;
+    struct kv_disk_space space;
+    bool measuring;
+    struct skein_waitq measured;
+    uint64_t commands_total;    /* applied, at the last look */
+    uint64_t peak_data_bytes;   /* since the last checkpoint that was asked for */
+    uint64_t peak_memory_bytes; /* since the heap was last trimmed */
+    uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
+    uint64_t compacted_ns;
+};
+
+/* kv_resources_fit - lower the sizes of @replica's buffers to what the process may use. */
+void kv_resources_fit(const struct kv_resources *resources, struct replica_options *replica);
+/* kv_resources_clients_max - how many clients leave enough descriptors for files and peers. */
+uint32_t kv_resources_clients_max(const struct kv_resources *resources, uint32_t group_count);
+
+/* kv_shortage_start - start watching, in a fiber of @scope. @options is borrowed until that ends.
+ * Suspends. **Returns** as skein_spawn. */
+int kv_shortage_start(struct kv_shortage *shortage, struct replica *replica,
+                      const struct replica_options *options, const struct kv_resources *resources,
+                      struct skein_scope *scope) SKEIN_MUST_CHECK;
+/* kv_shortage_set_limits - take new values of maxmemory_bytes and disk_reserve_bytes. */
+void kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources);
+
+#endif
