@@ -202,6 +202,7 @@ another_value(const struct flags_row *row)
                    {"listen", "127.0.0.1:9999"},
                    {"tls-listen", "127.0.0.1:9996"},
                    {"advertise", "127.0.0.1:9997"},
+                   {"peer-listen", "127.0.0.1:9995"},
                    {"metrics", "127.0.0.1:9998"},
                    {"io-properties", "disk"},
                    {"log-level", "debug"},

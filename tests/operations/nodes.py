@@ -3,6 +3,7 @@
 
 import os
 import random
+import shutil
 import socket
 import subprocess
 import sys
@@ -27,6 +28,20 @@ def skein(*words, status=0):
     return done.stdout + done.stderr
 
 
+def enter_namespaces():
+    """Continue with a network and mounts of this test's own, or skip it where that is not allowed."""
+    if "IN_NAMESPACES" not in os.environ:
+        unshare = ["unshare", "--net", "--mount", *(["--map-root-user"] if os.getuid() else [])]
+        if not shutil.which("ip") or subprocess.run([*unshare, "true"], check=False).returncode:
+            sys.exit(77)
+        os.execvpe(unshare[0], [*unshare, sys.executable, *sys.argv], os.environ | {"IN_NAMESPACES": "1"})
+    system("ip link set lo up")
+
+
+def system(line):
+    subprocess.run(line.split(), check=True)
+
+
 class Nodes:
     """Up to nine nodes, on a loopback address of their own so that the ports are free."""
 
@@ -42,11 +57,11 @@ class Nodes:
     def address(self, *numbers):
         return ",".join(f"{self.host}:{self.base + n}" for n in numbers)
 
-    def start(self, n, *flags, env=None):
+    def start(self, n, *flags, env=None, wrap=()):
         words = ["--node", n, "--peers", self.peers, "--data", f"data-{n}", "--listen", self.address(n), *flags]
         with open(f"{n}.log", "ab") as log:
             self.running[n] = subprocess.Popen(
-                [SKEIN, "serve", *map(str, words)], env=ENV | (env or {}), stdout=log, stderr=log
+                [*wrap, SKEIN, "serve", *map(str, words)], env=ENV | (env or {}), stdout=log, stderr=log
             )
         return self.running[n]
 
@@ -72,6 +87,12 @@ class Nodes:
         except OSError:
             return None
 
+    def pipeline(self, n, lines):
+        """The replies to inline commands that each answer with one line."""
+        with socket.create_connection((self.host, self.base + n), 120) as peer, peer.makefile("rb") as replies:
+            peer.sendall("".join(line + "\r\n" for line in lines).encode())
+            return [replies.readline().decode().strip() for _ in lines]
+
     def info(self, n, field):
         lines = (self.ask(n, "info") or "").splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line).get(field)
@@ -87,7 +108,7 @@ def run(*cases):
             continue
         with tempfile.TemporaryDirectory() as folder:
             os.chdir(folder)
-            nodes = Nodes()
+            nodes, begun = Nodes(), time.monotonic()
             try:
                 case(nodes)
             except BaseException:
@@ -99,4 +120,4 @@ def run(*cases):
                     process.kill()
                     process.wait()
                 os.chdir("/")
-        print("ok", case.__name__, flush=True)
+        print("ok", case.__name__, f"{time.monotonic() - begun:.1f} s", flush=True)

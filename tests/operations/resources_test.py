@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: a node that runs short of memory, disk space, descriptors or address space refuses work
+and lives, and what is dead is given back."""
+
+import os
+import pathlib
+import socket
+import sys
+
+sys.dont_write_bytecode = True
+from nodes import enter_namespaces, run, system, until  # noqa: E402
+
+enter_namespaces()
+SMALL_LOG = ["--segment-bytes", "2M", "--checkpoint-log-bytes", "2M", "--keep-log-bytes", "512K"]
+
+
+def fill(nodes, n, error, value_bytes=10000, count=100):
+    """Writes until every write of a pipeline is refused, and returns the keys that were stored."""
+    stored = []
+    for start in range(0, 10_000_000, count):
+        keys = [f"key:{i}" for i in range(start, start + count)]
+        replies = nodes.pipeline(n, [f"SET {key} {'v' * value_bytes}" for key in keys])
+        assert all(reply == "+OK" or reply.startswith(error) for reply in replies), set(replies)
+        stored += [key for key, reply in zip(keys, replies) if reply == "+OK"]
+        if "+OK" not in replies:
+            return stored
+    raise AssertionError("nothing was refused")
+
+
+def resident_mib(process):
+    return int(pathlib.Path(f"/proc/{process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
+
+
+def one_short_voter_stops_growth(nodes):
+    nodes.peers = nodes.list_of(1, 2, 3)
+    nodes.start(1, *SMALL_LOG)
+    nodes.start(2, *SMALL_LOG)
+    nodes.start(3, *SMALL_LOG, "--maxmemory", "2MB", "--priority", 0)
+    nodes.serving(1, 2, 3)
+    stored = fill(nodes, 1, "-OOM", count=10)
+    assert "Node 3" in nodes.ask(1, "set", "more", 1)
+    assert nodes.ask(3, "eval", "return redis.call('set', 'more', 1)", 0).startswith("OOM")
+    assert nodes.info(1, "shortage") == "memory"
+    replies = nodes.pipeline(3, ["MULTI", "DEL key:0", "SET more 1", "EXEC", "STRLEN key:0"])
+    assert [reply.split()[0] for reply in replies] == ["+OK", "+QUEUED", "-OOM", "-EXECABORT", ":10000"]
+    # The short node has applied all that the others have.
+    assert nodes.pipeline(3, ["SKEIN READ FOLLOWER", "DBSIZE"])[1] == f":{len(stored) + 1}"
+    assert set(nodes.pipeline(2, [f"DEL {key}" for key in stored])) == {":1"}
+    nodes.serving(1, 2, 3)
+
+
+def the_limit_follows_the_rlimit(nodes):
+    limit = ["prlimit", "--data=200000000"]
+    nodes.start(1, wrap=limit)
+    nodes.serving(1)
+    assert 20e6 < int(nodes.info(1, "maxmemory")) < 100e6
+    # A few bytes of these make a megabyte each.
+    assert nodes.pipeline(1, [f"SETRANGE big:{i} 1000000 x" for i in range(1000)])[-1].startswith("-OOM")
+    assert nodes.ask(1, "flushall") == "OK"
+    stored = fill(nodes, 1, "-OOM")
+    nodes.running.pop(1).kill()
+    until("it is gone", lambda: not nodes.ask(1, "ping"))
+    nodes.start(1, wrap=limit)
+    until("it has its keys", lambda: nodes.ask(1, "dbsize") == str(len(stored)))
+    assert nodes.pipeline(1, ["FLUSHALL", "SET more 1"]) == ["+OK", "+OK"]
+
+
+def full_disk(nodes, store, value_bytes):
+    os.mkdir("data-1")
+    system("mount -t tmpfs -o size=48m volume data-1")
+    try:
+        node = nodes.start(1, *SMALL_LOG, "--store", store)
+        nodes.serving(1)
+        stored = fill(nodes, 1, "-NOSPACE", value_bytes, 100_000 // value_bytes)
+        assert len(stored) * value_bytes > 2 << 20
+        nodes.stop(1)
+        node = nodes.start(1, *SMALL_LOG, "--store", store)
+        until("reads work", lambda: nodes.ask(1, "strlen", stored[-1]) == str(value_bytes))
+        for start in range(0, len(stored), 2000):
+            assert set(nodes.pipeline(1, [f"DEL {key}" for key in stored[start : start + 2000]])) == {":1"}
+        nodes.serving(1)
+        for start in range(0, len(stored) // 2, 100):
+            lines = [f"SET {key} {'v' * value_bytes}" for key in stored[start : start + 100]]
+            until("the room is used again", lambda lines=lines: set(nodes.pipeline(1, lines)) == {"+OK"})
+        fill(nodes, 1, "-NOSPACE", value_bytes, 100_000 // value_bytes)
+        assert nodes.ask(1, "flushall") == "OK"
+        nodes.serving(1)
+        assert node.poll() is None
+    finally:
+        system("umount --lazy data-1")
+
+
+def full_disk_in_memory(nodes):
+    full_disk(nodes, "memory", 10000)
+
+
+def full_disk_with_lmdb(nodes):
+    full_disk(nodes, "lmdb", 10000)
+
+
+def full_disk_with_small_values_in_lmdb(nodes):
+    full_disk(nodes, "lmdb", 200)
+
+
+def clients_leave_descriptors_for_files(nodes):
+    nodes.start(1, *SMALL_LOG, wrap=["prlimit", "--nofile=100"])
+    nodes.serving(1)
+    clients = [socket.create_connection((nodes.host, nodes.base + 1), 60) for _ in range(150)]
+    assert clients[-1].recv(100) == b"-ERR max number of clients reached\r\n"
+    for _ in range(20):  # new log segments and checkpoints
+        clients[0].sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n" + bytes(500000) + b"\r\n")
+        assert clients[0].recv(100) == b"+OK\r\n"
+    assert "EMFILE" not in nodes.log(1)
+    for client in clients:
+        client.close()
+    nodes.serving(1)
+
+
+def lmdb_shares_the_address_space(nodes):
+    nodes.start(1, *SMALL_LOG, "--store", "lmdb", "--groups", 16, wrap=["prlimit", f"--as={512 << 30}"])
+    nodes.serving(1)
+    assert set(nodes.pipeline(1, [f"SET key:{i} 1" for i in range(200)])) == {"+OK"}
+
+
+def deleted_data_is_given_back(nodes):
+    node = nodes.start(1, *SMALL_LOG[:2])
+    nodes.serving(1)
+    for start in range(0, 30000, 1000):
+        nodes.pipeline(1, [f"SET key:{i} {'v' * 4000}" for i in range(start, start + 1000)])
+    full_mib = resident_mib(node)
+    assert nodes.ask(1, "flushall") == "OK"
+    until("the table is freed", lambda: int(nodes.info(1, "used_memory")) < 1 << 20)
+    until("the kernel has it back", lambda: resident_mib(node) < full_mib - 100)
+    until("the files shrink", lambda: sum(map(size_of, pathlib.Path("data-1").rglob("*.skc"))) < 1 << 20)
+
+
+def size_of(path):
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
+def expired_keys_leave_an_idle_node(nodes):
+    nodes.start(1, *SMALL_LOG[:2])
+    nodes.serving(1)
+    for start in range(0, 30000, 5000):
+        nodes.pipeline(1, [f"SET key:{i} 1 PX 1500" for i in range(start, start + 5000)])
+    until("all are removed", lambda: nodes.info(1, "expired_keys") == "30000")
+
+
+def a_vanished_client_is_closed(nodes):
+    nodes.start(1, *SMALL_LOG, "--keepalive-ms", "2s")
+    nodes.serving(1)
+    system("ip address add 192.0.2.9/32 dev lo")
+    server = (nodes.host, nodes.base + 1)
+    with socket.create_connection(server, 60, ("192.0.2.9", 0)), socket.create_connection(server, 60) as idle:
+        until("both are counted", lambda: nodes.info(1, "connected_clients") == "3")
+        system("ip address del 192.0.2.9/32 dev lo")
+        until("one is closed", lambda: nodes.info(1, "connected_clients") == "2")
+        idle.sendall(b"PING\r\n")
+        assert idle.recv(100) == b"+PONG\r\n"
+
+
+run(
+    one_short_voter_stops_growth,
+    the_limit_follows_the_rlimit,
+    full_disk_in_memory,
+    full_disk_with_lmdb,
+    full_disk_with_small_values_in_lmdb,
+    clients_leave_descriptors_for_files,
+    lmdb_shares_the_address_space,
+    deleted_data_is_given_back,
+    expired_keys_leave_an_idle_node,
+    a_vanished_client_is_closed,
+)
