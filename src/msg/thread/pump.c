@@ -23,39 +23,6 @@ is_one_of(const struct skein_msgt *socket, unsigned patterns)
 
 /* ---- on the shard ---- */
 
-/* A reply to a peer that resends is still needed after its connection has ended. */
-static void
-keep_resender(struct skein_msgt *socket, struct msg_peer *peer)
-{
-    for (size_t i = 0; i < MSGT_RESENDER_COUNT; i++) {
-        if (socket->resenders[i] == peer)
-            return;
-    }
-    struct msg_peer **slot = &socket->resenders[socket->resender_count++ % MSGT_RESENDER_COUNT];
-    if (*slot)
-        msg_peer_unref(*slot);
-    *slot = peer;
-    peer->refs++;
-}
-
-/* A copied request holds no reference to its peer, so the peer is found again by its id. */
-static int
-reply(struct skein_msgt *socket, struct skein_msg *both)
-{
-    struct msg_peer *peer = msg_peer_find(socket->core, both->peer);
-    for (size_t i = 0; !peer && i < MSGT_RESENDER_COUNT; i++) {
-        if (socket->resenders[i] && socket->resenders[i]->id == both->peer)
-            peer = socket->resenders[i];
-    }
-    if (!peer)
-        return -SKEIN_ENOTFOUND;
-    peer->refs++;
-    both->identity = &peer->identity;
-    int rc = skein_msg_reply(socket->core, both, both, SKEIN_NEVER);
-    msg_peer_unref(peer);
-    return rc;
-}
-
 static int
 forward(struct skein_msgt *socket, struct handoff_record *record)
 {
@@ -64,7 +31,7 @@ forward(struct skein_msgt *socket, struct handoff_record *record)
         skein_bytes_wrap(message.body.data, message.body.count, handoff_release, record,
                          &message.body) == 0)
         handoff_ref(record);
-    int rc = record->is_reply ? reply(socket, &message)
+    int rc = record->is_reply ? skein_msg_reply(socket->core, &message, &message, SKEIN_NEVER)
                               : skein_msg_send_batch(socket->core, &message, 1, SKEIN_NEVER);
     if (message.body.buf)
         skein_bytes_unref(&message.body);
@@ -116,9 +83,6 @@ receive_pump(void *arg)
         for (int i = 0; i < n; i++) {
             if (!handoff_push(&pump->in_hand, &batch[i]))
                 mem_exhausted("a received message cannot be copied");
-            if (batch[i].identity && is_one_of(socket, REPLYING) &&
-                msg_peer_of(&batch[i])->control.resends)
-                keep_resender(socket, msg_peer_of(&batch[i]));
         }
         skein_msg_release(batch, (size_t)n);
         pthread_mutex_lock(&socket->lock);
@@ -154,8 +118,6 @@ msgt_pumps_stop(struct skein_msgt *socket)
 {
     skein_scope_cancel(&socket->pumps);
     skein_scope_join(&socket->pumps);
-    for (size_t i = 0; i < MSGT_RESENDER_COUNT && socket->resenders[i]; i++)
-        msg_peer_unref(socket->resenders[i]);
 }
 
 void

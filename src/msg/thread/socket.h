@@ -18,9 +18,6 @@
  */
 
 #define MSGT_QUEUE_BYTES (256 << 10)
-#define MSGT_RESENDER_COUNT 64
-
-struct msg_peer;
 
 struct msgt_pump {
     struct handoff queue;
@@ -47,8 +44,6 @@ struct skein_msgt {
     struct skein_msg_socket *core; /* NULL once it is being closed */
     struct skein_scope pumps;
     uint64_t undeliverable_count;
-    struct msg_peer *resenders[MSGT_RESENDER_COUNT]; /* the latest ones, each with a reference */
-    size_t resender_count;
 };
 
 /* msgt_deadline - a timeout as a time on CLOCK_MONOTONIC, which is also the shard's clock. */

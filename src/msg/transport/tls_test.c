@@ -2,6 +2,7 @@
 /* Goal: every dialect works over tls://, messages carry the verified identity, and a refusal says
  * which check failed. */
 #include "skein/msg_tls.h"
+#include "tests/conformance/msg_transport_suite.h"
 #include "tests/support/msg_fixture.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/tls_fixture.h"
@@ -98,11 +99,31 @@ with_raw_keys(void *unused)
     return 0;
 }
 
+static int
+conforms(void *check)
+{
+    struct skein_msg_tls_options server = secure(tls_fixture_server_options(&fixture, true));
+    struct skein_msg_tls_options client = secure(tls_fixture_client_options(&fixture, true));
+    const struct msg_transport_subject subjects[] = {
+        {"tls://127.0.0.1:0", "tls://127.0.0.1", NULL, &server, &client, .has_addresses = true,
+         .identity = SKEIN_IDENTITY_CERTIFICATE, .sockets_only = true},
+        {"wss://127.0.0.1:0/feed", "wss://127.0.0.1:x", NULL, &server, &client,
+         .has_addresses = true, .identity = SKEIN_IDENTITY_CERTIFICATE, .sockets_only = true},
+        {"ws://127.0.0.1:0/feed", "ws://127.0.0.1:x", .has_addresses = true, .sockets_only = true},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(subjects); i++)
+        msg_transport_suite_run(check, &subjects[i]);
+    skein_tls_close(server.tls);
+    skein_tls_close(client.tls);
+    return 0;
+}
+
 static void
 every_case(void **state)
 {
     net_test_run(with_certificates);
     net_test_run(with_raw_keys);
+    net_test_run(conforms);
 }
 
 int
