@@ -129,7 +129,7 @@ struct uring_stream {
     int fd;
     bool listens; /* a listener: what it receives are connections */
     bool single;  /* the kernel refused the multishot request for this socket */
-    bool bulk;    /* it brings more than the buffers are for */
+    uint8_t bulk; /* while not 0, it brings more than the buffers are for */
     bool ended;
     bool close_done;
     bool filled; /* linked in filled_streams */

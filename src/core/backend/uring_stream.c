@@ -15,6 +15,8 @@
  */
 #define DIRECT_ROOM_BYTES_MIN (16u << 10)
 #define DIRECT_RESULT_BYTES_MIN (8u << 10)
+/* Short receives in a row that end a bulk transfer. One is often just the tail of a message. */
+#define BULK_PATIENCE 4u
 /* Connections waiting to be taken, from which on no more are accepted: they wait in the kernel. */
 #define ACCEPTED_COUNT_MAX 64u
 
@@ -95,7 +97,8 @@ wants_direct(const struct uring *uring, const struct uring_stream *stream,
         return stream->single;
     if (uring->buffers.held_count == uring->buffers.count)
         return true;
-    return stream->bulk && backend_op_bytes(op) >= DIRECT_ROOM_BYTES_MIN;
+    /* The first direct receive needs room to be worth it; the rest of a message does not. */
+    return stream->bulk > 1 || (stream->bulk && backend_op_bytes(op) >= DIRECT_ROOM_BYTES_MIN);
 }
 
 static bool
@@ -122,7 +125,7 @@ pump(struct uring *uring, struct uring_stream *stream)
         finish(uring, op, stream_take(uring, stream, op));
     }
     if (stream->state == STREAM_ARMED && is_full(stream)) {
-        stream->bulk = true;
+        stream->bulk = 1;
         stop(uring, stream);
     }
     if (stream->state != STREAM_IDLE || list_is_empty(&stream->waiters))
@@ -465,7 +468,10 @@ stream_on_direct(struct uring *uring, struct uring_stream *stream, struct backen
     skein_assert(stream->direct == op);
     stream->direct = NULL;
     stream->state = STREAM_IDLE;
-    stream->bulk = !stream->listens && op->result >= (int64_t)DIRECT_RESULT_BYTES_MIN;
+    if (!stream->listens && op->result >= (int64_t)DIRECT_RESULT_BYTES_MIN)
+        stream->bulk = BULK_PATIENCE;
+    else if (stream->bulk > 0)
+        stream->bulk--;
     if (stream->close) {
         if (op->result == -SKEIN_ECANCELED)
             op->result = -ECONNRESET;
