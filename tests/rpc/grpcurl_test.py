@@ -2,25 +2,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: grpcurl lists, describes and calls our services through reflection alone.
 
-    grpcurl_test.py GRPC_SERVER        skips unless grpcurl is on the PATH
+    grpcurl_test.py GRPC_SERVER
 """
 import json
 import pathlib
-import shutil
 import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
+from peer_tools import program  # noqa: E402
 from serving import serving  # noqa: E402
 
-if not shutil.which("grpcurl"):
-    sys.exit(77)
+GRPCURL = program("grpcurl", "grpcurl=1.9.3")
 
 with serving(sys.argv[1]) as address:
     def grpcurl(*words, data="{}"):
         flags = ["-d", data] if "/" in words[0] else []
-        return subprocess.run(["grpcurl", "-plaintext", *flags, address, *words], check=True,
+        return subprocess.run([GRPCURL, "-plaintext", *flags, address, *words], check=True,
                               stdout=subprocess.PIPE, text=True).stdout
 
     assert grpcurl("list").split() == ["example.Echo", "grpc.health.v1.Health"]

@@ -3,29 +3,26 @@
 """Goal: the Autobahn test suite finds no failed case in the echo server.
 
     autobahn_test.py HTTP_SERVER [CASE...]
-
-It needs wstest on the PATH (Python 2.7: pip install autobahntestsuite), and skips without it.
 """
 import collections
 import json
 import pathlib
-import shutil
 import subprocess
 import sys
 import tempfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
+from peer_tools import program  # noqa: E402
 from serving import serving  # noqa: E402
 
-if not shutil.which("wstest"):
-    sys.exit(77)
+WSTEST = program("wstest", "python=2.7", "pip", "--", "autobahntestsuite==25.10.1")
 
 with serving(sys.argv[1]) as address, tempfile.TemporaryDirectory() as folder:
     spec = pathlib.Path(folder, "spec.json")
     spec.write_text(json.dumps({"outdir": folder, "cases": sys.argv[2:] or ["*"],
                                 "servers": [{"agent": "skein", "url": f"ws://{address}/ws"}]}))
-    subprocess.run(["wstest", "-m", "fuzzingclient", "-s", spec], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([WSTEST, "-m", "fuzzingclient", "-s", spec], check=True, stdout=subprocess.DEVNULL)
     cases = json.loads(pathlib.Path(folder, "index.json").read_text())["skein"]
 print(dict(collections.Counter(case["behavior"] for case in cases.values())))
 failed = [name for name, case in cases.items()

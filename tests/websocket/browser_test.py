@@ -3,8 +3,6 @@
 """Goal: two Chromium pages chat through the example, and markup stays text.
 
     browser_test.py WEBSOCKET_CHAT [SCREENSHOT]
-
-It needs chromium on the PATH and the Python package playwright, and skips without them.
 """
 import pathlib
 import shutil
@@ -12,13 +10,13 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-try:
-    from playwright.sync_api import sync_playwright
-    from serving import serving
-except ImportError:
-    sys.exit(77)
+from peer_tools import require_module  # noqa: E402
+from serving import serving  # noqa: E402
+
 if not shutil.which("chromium"):
     sys.exit(77)
+require_module("playwright", "playwright==1.66.1")
+from playwright.sync_api import sync_playwright  # noqa: E402
 
 MARKUP = "<b>héllo</b> <script>alert(1)</script>"
 with serving(sys.argv[1]) as address, sync_playwright() as playwright:
