@@ -3,9 +3,9 @@
 #include <errno.h>
 
 #include "base/list.h"
-#include "base/mem.h"
 #include "http/h2/session.h"
 #include "http/server/server.h"
+#include "skein/memory.h"
 #include "skein/timer.h"
 
 /* Room for the pseudo-headers and the headers that Skein adds. */
@@ -29,7 +29,7 @@ free_if_unused(struct h2_stream *stream)
     http_buffer_deinit(&stream->out, budget);
     http_exchange_deinit(&stream->x);
     skein_budget_give(budget, sizeof(*stream));
-    mem_free(stream);
+    skein_free(stream);
 }
 
 static void
@@ -313,7 +313,12 @@ h2_stream_open(struct h2_session *session)
 {
     if (skein_budget_take(session->budget, sizeof(struct h2_stream)) < 0)
         return NULL;
-    struct h2_stream *stream = mem_alloc(sizeof(*stream));
+    /* From the shard's heap, because malloc consolidates its free lists for an object this large. */
+    struct h2_stream *stream = skein_alloc(sizeof(*stream));
+    if (!stream) {
+        skein_budget_give(session->budget, sizeof(*stream));
+        return NULL;
+    }
     memset(&stream->session, 0,
            offsetof(struct h2_stream, memory) - offsetof(struct h2_stream, session));
     http_exchange_init(&stream->x, &stream_ops, session->budget, stream->memory,
