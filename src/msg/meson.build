@@ -77,8 +77,3 @@ if build_tests
     endforeach
   endforeach
 endif
-if build_tests and have_tls
-  test('msg/tls', executable('msg_tls_test', 'transport/tls_test.c', tls_fixture,
-    msg_transport_suite,
-    dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
-endif

@@ -17,3 +17,8 @@ endforeach
 test('msg/python', msg_python, args: ['-B', files('../../bindings/python/skein_test.py')],
   env: {'SKEIN_LIBRARY': libskein.full_path()}, depends: libskein,
   suite: ['program', 'unsanitized'], timeout: 120)
+if have_tls
+  test('msg/tls', executable('msg_tls_test', 'tls_test.c', tls_fixture,
+    msg_transport_suite,
+    dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+endif

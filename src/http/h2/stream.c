@@ -313,7 +313,8 @@ h2_stream_open(struct h2_session *session)
 {
     if (skein_budget_take(session->budget, sizeof(struct h2_stream)) < 0)
         return NULL;
-    /* From the shard's heap, because malloc consolidates its free lists for an object this large. */
+    /* From the shard's heap, because malloc consolidates its free lists for an object this large.
+     */
     struct h2_stream *stream = skein_alloc(sizeof(*stream));
     if (!stream) {
         skein_budget_give(session->budget, sizeof(*stream));

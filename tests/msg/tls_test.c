@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: every dialect works over tls://, messages carry the verified identity, and a refusal says
- * which check failed. */
+/* Goal: tls://, ws:// and wss:// conform, every dialect works over tls://, messages carry the
+ * verified identity, and a refusal says which check failed. */
 #include "skein/msg_tls.h"
 #include "tests/conformance/msg_transport_suite.h"
 #include "tests/support/msg_fixture.h"
