@@ -10,7 +10,7 @@ SEED   ?=
 SOAK_SEEDS ?= 10000
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test check sim soak bench fuzz fmt docs install uninstall deb dist clean
+.PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
 .PHONY: lint pins installable configure-tests
 
 help:  ## this list
@@ -71,6 +71,9 @@ fmt: deps-check  ## format the sources
 
 docs: deps-docs  ## check the manual pages and render them to build/docs
 	@tools/docs $(BUILD)/docs
+
+manual: build  ## regenerate the options in the manual pages from the program's tables
+	@tools/update-manual $(BUILD)/skein
 
 install: installable  ## install to PREFIX (/usr/local), below DESTDIR
 	@DESTDIR="$(DESTDIR)" meson install -C $(BUILD) --no-rebuild --quiet

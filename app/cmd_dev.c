@@ -3,14 +3,15 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "app/commands.h"
 #include "app/dev.h"
 #include "app/flags.h"
+#include "app/nodes.h"
 #include "app/serve_config.h"
-#include "app/world.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
@@ -50,7 +51,7 @@ static const struct flags_command dev_command = {
                "terminal a table shows the nodes' state; otherwise each event is printed as a\n"
                "line. Ctrl-C or SIGTERM shuts the nodes down gracefully, keeps their data and\n"
                "exits with 0. The nodes inherit variables such as SKEIN_LOG_LEVEL (see skein\n"
-               "serve --help).",
+               "serve --help). With SKEIN_USERS_FILE, also set SKEIN_USER and SKEIN_PASSWORD.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -190,6 +191,30 @@ dev_main(void *arg)
     return rc < 0 ? 1 : 0;
 }
 
+/* The nodes inherit the environment, and with it perhaps a configuration file and a password. This
+ * process then needs the password too, to ask them for their state. */
+static int
+run(struct dev *dev)
+{
+    struct serve_config inherited;
+    char words[][32] = {"--node=1", "--peers=1=127.0.0.1:1", "--data=.", "--listen=127.0.0.1:1"};
+    struct nodes nodes = {.count = 1};
+    int status = FLAGS_EXIT_USAGE;
+    int rc = serve_config_load(&inherited, 4, (char *[]){words[0], words[1], words[2], words[3]});
+    nodes.access.password = inherited.node.access.password;
+    nodes.access.password_file = inherited.node.access.password_file;
+    if (inherited.node.access.users_file && !nodes.access.password && !nodes.access.password_file) {
+        nodes.access.password = getenv("SKEIN_PASSWORD");
+        nodes.access.user = nodes.access.password ? getenv("SKEIN_USER") : NULL;
+    }
+    if (rc == 0)
+        status = nodes_run("dev", &nodes, dev_main, dev);
+    else
+        flags_print_problems("dev", inherited.node.config);
+    skein_config_close(inherited.node.config);
+    return status;
+}
+
 int
 cmd_dev(int argc, char **argv)
 {
@@ -207,7 +232,7 @@ cmd_dev(int argc, char **argv)
         return 1;
     }
     dev.terminal = isatty(STDOUT_FILENO) == 1;
-    int status = world_run("dev", dev_main, &dev);
+    int status = run(&dev);
     skein_signals_close(dev.signals);
     return status;
 }

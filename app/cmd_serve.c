@@ -27,7 +27,8 @@ struct serve {
     struct serve_config *config;
     struct skein_backend_choice backend;
     struct kv_node *node;
-    struct skein_waitq ended;
+    struct skein_waitq ended, reload;
+    bool reload_wanted;
     struct skein_signals *signals;
     struct obs_sink *sink;
     int signal;  /* the one that came first; 0: none */
@@ -42,7 +43,8 @@ watch_signals(void *arg)
     struct skein_signal signal;
     while (skein_signals_next(serve->signals, &signal, SKEIN_NEVER) == 0) {
         if (signal.number == SIGHUP) {
-            obs_log(OBS_INFO, "serve", "ignoring SIGHUP", "from=%d", (int)signal.sender);
+            serve->reload_wanted = true;
+            skein_wake_all(&serve->reload);
             continue;
         }
         if (serve->signal) {
@@ -66,6 +68,43 @@ watch_node(void *arg)
         return;
     serve->failure = rc;
     skein_wake_all(&serve->ended);
+}
+
+static void
+apply_change(void *owner, const void *settings)
+{
+    struct serve *serve = owner;
+    const struct serve_config *changed = settings;
+    serve->sink->levels = changed->log_levels;
+    serve->config->node.shutdown_timeout_ns = changed->node.shutdown_timeout_ns;
+    kv_node_update(serve->node, &changed->node);
+}
+
+static void
+reload(struct skein_config *config)
+{
+    char quoted[1100];
+    int rc = skein_config_reload(config);
+    for (size_t i = 0; rc == -SKEIN_EINVALID && skein_config_problem(config, i); i++) {
+        const char *why = skein_config_problem(config, i);
+        obs_log(OBS_ERROR, "config", "not reloaded", "why=%s",
+                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+    }
+    if (rc == -SKEIN_ENOTFOUND)
+        obs_log(OBS_INFO, "serve", "ignoring SIGHUP", "why=\"there is no --config file\"");
+    else if (rc >= 0)
+        obs_log(OBS_INFO, "config", "reloaded", "changed=%d", rc);
+}
+
+/* A SIGHUP that came during startup or during a reload is served afterwards. */
+static void
+watch_reloads(void *arg)
+{
+    struct serve *serve = arg;
+    while (serve->reload_wanted || skein_wait(&serve->reload, SKEIN_NEVER) == 0) {
+        serve->reload_wanted = false;
+        reload(serve->config->node.config);
+    }
 }
 
 static void
@@ -290,6 +329,7 @@ serve_main(void *arg)
     skein_scope_init(&scope);
     skein_scope_init(&watch);
     skein_waitq_init(&serve->ended);
+    skein_waitq_init(&serve->reload);
     log_backend(&serve->backend);
     count_log_lines(serve->sink);
     int rc = skein_spawn(&scope, "signals", watch_signals, serve, SKEIN_STACK_SMALL);
@@ -317,6 +357,9 @@ serve_main(void *arg)
     /* Not only once there is a leader: a cluster's first node must be able to start alone. */
     notify_manager("READY=1");
     rc = skein_spawn(&watch, "node", watch_node, serve, SKEIN_STACK_SMALL);
+    skein_config_on_change(serve->config->node.config, apply_change, serve);
+    if (rc == 0)
+        rc = skein_spawn(&watch, "reload", watch_reloads, serve, SKEIN_STACK_LARGE);
     while (rc == 0 && !serve->signal && !serve->failure)
         rc = skein_wait(&serve->ended, SKEIN_NEVER);
     if (rc == 0)
@@ -336,23 +379,11 @@ end:
     return status;
 }
 
-int
-cmd_serve(int argc, char **argv)
+static int
+run(struct serve_config *config)
 {
     static const int signals[] = {SIGTERM, SIGINT, SIGHUP};
-    struct serve_config config = {.log_levels.fallback = SKEIN_LOG_INFO};
-    struct serve serve = {.config = &config};
-    char **arguments, why[256];
-    int count;
-    kv_node_options_init(&config.node);
-    enum flags_outcome outcome =
-        flags_parse(&serve_command, argc - 1, argv + 1, &config, &arguments, &count);
-    if (outcome != FLAGS_RUN)
-        return flags_exit(outcome);
-    if (serve_config_check(&config, why) < 0) {
-        fprintf(stderr, "skein serve: %s\n", why);
-        return FLAGS_EXIT_USAGE;
-    }
+    struct serve serve = {.config = config};
     /* Before any thread is started, so that none of them takes the signals. */
     int rc = skein_signals_open(&serve.signals, signals, BASE_COUNT_OF(signals));
     if (rc < 0) {
@@ -360,11 +391,28 @@ cmd_serve(int argc, char **argv)
         return 1;
     }
     mem_prefer_huge_pages();
-    struct obs_sink sink = world_sink(&config.log_levels);
+    struct obs_sink sink = world_sink(&config->log_levels);
     serve.sink = &sink;
     obs_set_sink(&sink);
-    int status = world_run_on("serve", config.backend, &serve.backend, serve_main, &serve);
+    int status = world_run_on("serve", config->backend, &serve.backend, serve_main, &serve);
     obs_set_sink(NULL);
     skein_signals_close(serve.signals);
+    return status;
+}
+
+int
+cmd_serve(int argc, char **argv)
+{
+    struct serve_config config;
+    int status = FLAGS_EXIT_USAGE;
+    if (flags_wants_help(argc - 1, argv + 1)) {
+        flags_print_help(&serve_command);
+        return 0;
+    }
+    if (serve_config_load(&config, argc - 1, argv + 1) == 0)
+        status = run(&config);
+    else
+        flags_print_problems("serve", config.node.config);
+    skein_config_close(config.node.config);
     return status;
 }

@@ -9,6 +9,8 @@
  * their help.
  */
 int cmd_serve(int argc, char **argv);
+int cmd_config(int argc, char **argv);
+int cmd_completion(int argc, char **argv);
 int cmd_dev(int argc, char **argv);
 int cmd_get(int argc, char **argv);
 int cmd_set(int argc, char **argv);
@@ -25,5 +27,9 @@ int cmd_msg(int argc, char **argv);
 int cmd_sim(int argc, char **argv);
 int cmd_check_history(int argc, char **argv);
 int cmd_version(int argc, char **argv);
+
+struct flags_command;
+/* commands_describe - call @visit with the option table of each command. */
+void commands_describe(void (*visit)(const struct flags_command *command));
 
 #endif

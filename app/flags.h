@@ -7,50 +7,27 @@
 #include <stdint.h>
 
 #include "base/assert.h"
+#include "skein/config.h"
 
 /*
- * The command line, from tables.
- *
- * Each option of a command is one row: its name, what it does, its default, its range and the field
- * it fills. The help, the environment variable and the checks come from the row, so that none of
- * them can say something else.
+ * The commands of the program, on skein/config.h, with variables that begin with SKEIN_.
  *
  *     --tick-ms 50   --tick-ms=50   SKEIN_TICK_MS=50
  *
- * The command line beats the environment, the environment beats the default. What is wrong (an
- * unknown flag, one given twice, an empty value, one out of range, an argument too many) is refused
- * with one line that names the flag or the variable and what it accepts. "--" ends the flags; a
+ * Each problem (an unknown flag, one given twice, an empty value, one out of range, an argument too
+ * many) gets a line that names the flag or the variable and what it accepts. "--" ends the flags; a
  * single dash begins an argument ("skein set balance -5"), except in -h. An empty variable counts
  * as unset, and stray white space, a trailing comma and capital letters are forgiven.
  */
 
-struct flags_row;
-
-/*
- * A parser checks @text and fills @field. **Returns** 0, or -SKEIN_EINVALID with what is accepted
- * in
- * @out_why ("a whole number from 1 to 9"). @text outlives the options.
- */
-typedef int flags_parse_fn(const struct flags_row *row, const char *text, void *field,
-                           char out_why[256]);
-
-struct flags_row {
-    const char *name;     /* "tick-ms"; the environment variable is SKEIN_TICK_MS */
-    const char *value;    /* how the help calls it, "N"; NULL: a switch without a value */
-    const char *fallback; /* the default, as it would be typed; NULL: none */
-    const char *help;
-    flags_parse_fn *parse;
-    size_t field_offset; /* into the options struct */
-    size_t field_bytes;  /* of a number: 4 or 8 */
-    uint64_t min, max;   /* of a number, in the row's own unit */
-    uint64_t scale;      /* a number is stored times this (1000000 for ms to ns); 0 is 1 */
-    bool required;       /* refused when neither given nor defaulted */
-    const char *env;     /* the name whose variable it is, when that is not its own: another command
-                            means something else by it; NULL: its own */
-    bool repeats;        /* may be given several times; the parser sees each value */
-};
-
-/* Where a row's value goes: its offset and size. */
+/* The names that the commands' tables use. */
+#define flags_row skein_option
+#define flags_parse_fn skein_option_parse_fn
+#define flags_parse_number skein_option_number
+#define flags_parse_bytes skein_option_bytes
+#define flags_parse_text skein_option_text
+#define flags_parse_switch skein_option_switch
+#define flags_parse_address skein_option_address
 #define FLAGS_FIELD(type, member) \
     .field_offset = offsetof(type, member), .field_bytes = sizeof(((type *)0)->member)
 
@@ -62,6 +39,8 @@ struct flags_command {
     const struct flags_row *rows;
     size_t row_count;
     int argument_min, argument_max;
+    /* For a command with a configuration file: all of its schema but the prefix and the rows. */
+    struct skein_config_schema schema;
 };
 
 enum flags_outcome {
@@ -88,18 +67,20 @@ enum flags_outcome flags_parse(const struct flags_command *command, int argc, ch
 /* flags_exit - the exit status of an outcome that is not FLAGS_RUN. */
 int flags_exit(enum flags_outcome outcome);
 
+/* flags_wants_help - whether @argv has --help or -h among its flags. */
+bool flags_wants_help(int argc, char **argv);
+
 /* flags_print_help - what --help prints, to standard output. */
 void flags_print_help(const struct flags_command *command);
 
-/* flags_env_name - "tick-ms" -> "SKEIN_TICK_MS": the row's variable. Returns @out. */
-const char *flags_env_name(const struct flags_row *row, char out[64]);
+/* flags_divert_help - hand commands to @visit instead of printing their help. Running each command
+ * with --help then yields its table, for the manual and for shell completion. */
+void flags_divert_help(void (*visit)(const struct flags_command *command));
 
-/* Parsers. Numbers are decimal. Bytes may have a unit (64M, 64MB, 1.5GiB; all powers of 1024), and
- * so may the value of a flag that is named after a unit of time (5s). */
-flags_parse_fn flags_parse_number;
-flags_parse_fn flags_parse_bytes;
-flags_parse_fn flags_parse_text;    /* const char *; not empty; min to max bytes when max is set */
-flags_parse_fn flags_parse_switch;  /* bool; 1, 0, true, false, yes, no, on, off */
-flags_parse_fn flags_parse_address; /* struct skein_addr */
+/* flags_schema - the command's table as a schema. */
+struct skein_config_schema flags_schema(const struct flags_command *command);
+
+/* flags_print_problems - print each problem of @config as a line of "skein @name". */
+void flags_print_problems(const char *name, const struct skein_config *config);
 
 #endif

@@ -15,6 +15,7 @@
 #include <cmocka.h>
 
 #include "app/serve_config.h"
+#include "config/internal.h"
 
 struct options {
     uint64_t big;
@@ -198,6 +199,9 @@ another_value(const struct flags_row *row)
     static const struct {
         const char *name, *value;
     } special[] = {{"node", "2"},
+                   {"segment-bytes", "1M"},
+                   {"config", "/dev/null"},
+                   {"preset", "testing"},
                    {"peers", "1=127.0.0.1:9,2=127.0.0.1:8"},
                    {"listen", "127.0.0.1:9999"},
                    {"tls-listen", "127.0.0.1:9996"},
@@ -228,7 +232,7 @@ every_row_of_serve_is_read(void **state)
     for (size_t i = 0; i < serve_command.row_count; i++) {
         const struct flags_row *row = &serve_command.rows[i];
         struct serve_config plain, by_env;
-        char line[512] = "", env_name[64], *argv[8];
+        char line[512] = "", env_name[CONFIG_NAME_BYTES], *argv[8];
         static const char *const least[][2] = {
             {"node", "--node=1"},
             {"peers", "--peers=1=127.0.0.1:7101,2=127.0.0.1:7102"},
@@ -238,7 +242,7 @@ every_row_of_serve_is_read(void **state)
         serve_defaults(&plain);
         serve_defaults(&by_env);
         assert_int_equal(parse(&serve_command, SERVE_LEAST, &plain, NULL), FLAGS_RUN);
-        setenv(flags_env_name(row, env_name), another_value(row), 1);
+        setenv(config_env_name("SKEIN_", row, env_name), another_value(row), 1);
         for (size_t k = 0; k < BASE_COUNT_OF(least); k++)
             if (strcmp(least[k][0], row->name) != 0)
                 argv[argc++] = (char *)least[k][1];

@@ -15,6 +15,7 @@ struct command {
 static const struct command commands[] = {
     {"dev", cmd_dev, "run a local cluster in the foreground"},
     {"serve", cmd_serve, "run one node of a cluster"},
+    {"config", cmd_config, "check, show or convert a configuration file"},
     {"get", cmd_get, "print the value of a key"},
     {"set", cmd_set, "set a key to a value"},
     {"del", cmd_del, "delete keys"},
@@ -31,8 +32,21 @@ static const struct command commands[] = {
 #endif
     {"sim", cmd_sim, "simulate clusters deterministically from seeds"},
     {"check-history", cmd_check_history, "check a history of clients for linearizability"},
+    {"completion", cmd_completion, "print a completion script for bash, zsh or fish"},
     {"version", cmd_version, "print the version, kernel and available backends"},
 };
+
+void
+commands_describe(void (*visit)(const struct flags_command *command))
+{
+    flags_divert_help(visit);
+    for (size_t i = 0; i < BASE_COUNT_OF(commands); i++) {
+        char name[32], help[] = "--help";
+        snprintf(name, sizeof(name), "%s", commands[i].name);
+        (void)commands[i].run(2, (char *[]){name, help, NULL});
+    }
+    flags_divert_help(NULL);
+}
 
 static void
 print_help(FILE *to)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program. The executable itself is made in the root, so that it lands in build/skein.
-app_flag_sources = files('flags.c', 'flags_value.c', 'serve_access.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
+app_flag_sources = files('flags.c', 'serve_access.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
 app_sources = app_flag_sources + files(
   'cmd_check_history.c',
   'cluster_invite.c',
@@ -9,6 +9,7 @@ app_sources = app_flag_sources + files(
 app_sources += files('cmd_key.c', 'nodes_access.c')
 app_sources += files('cmd_relay.c')
 app_sources += files('serve_resources.c')
+app_sources += files('cmd_completion.c', 'cmd_config.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]

@@ -49,7 +49,7 @@ flags_parse_fn nodes_parse;
     NODES_ACCESS_TEXT(type, "user", "NAME", user, "Authenticate as this user instead of " \
         "\"default\".", 1, KV_USER_NAME_BYTES_MAX), \
     NODES_ACCESS_TEXT(type, "password", "PASSWORD", password, "Authenticate with this password. " \
-        "Other local users can see command lines.", 1, KV_PASSWORD_BYTES_MAX), \
+        "Other local users can see command lines.", 1, KV_PASSWORD_BYTES_MAX, .secret = true), \
     NODES_ACCESS_TEXT(type, "password-file", "FILE", password_file, \
         "Authenticate with the password in this file.", 0), \
     {"tls", NULL, NULL, "Use TLS. The other --tls flags and rediss:// in --connect imply this.", \

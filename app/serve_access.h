@@ -16,14 +16,17 @@ struct serve_config;
     {name, NULL, NULL, help, flags_parse_switch, FLAGS_FIELD(struct serve_config, member)}
 
 #define SERVE_ACCESS_ROWS \
-    SERVE_ACCESS_TEXT("requirepass", "PASSWORD", password, \
+    {"requirepass", "PASSWORD", NULL, \
         "Clients must authenticate. This is the password of the user \"default\", an admin. " \
-        "Other local users can see command lines, so prefer --requirepass-file."), \
+        "Other local users can see command lines, so prefer --requirepass-file.", \
+        flags_parse_text, FLAGS_FIELD(struct serve_config, node.access.password), .secret = true}, \
     SERVE_ACCESS_TEXT("requirepass-file", "FILE", password_file, \
-        "The same, from a file of one line. Changes apply without a restart."), \
+        "The same, from a file of one line; white space around the password is ignored. " \
+        "Changes apply without a restart."), \
     SERVE_ACCESS_TEXT("users-file", "FILE", users_file, \
         "Clients must authenticate as a user in this file. Each line is NAME, then read-only, " \
-        "read-write or admin, then the password or sha256:HEX. Changes apply without a restart."), \
+        "read-write or admin, then the password or sha256:HEX. Lines that begin with # are " \
+        "comments. Changes apply without a restart."), \
     {"tls-listen", "ADDR:PORT", NULL, \
         "Also accept clients with TLS here. Needs --tls-cert and --tls-key.", \
         serve_parse_tls_listen, FLAGS_FIELD(struct serve_config, node.access.tls_listen)}, \

@@ -9,6 +9,7 @@
 #include "app/serve_access.h"
 #include "kv/route.h"
 #include "net/addr.h"
+#include "replica/options.h"
 #include "skein/error.h"
 
 #define MS ((uint64_t)1000000)
@@ -18,6 +19,15 @@
 #define FIELD(member) FLAGS_FIELD(struct serve_config, member)
 
 static const struct flags_row rows[] = {
+    {"config", "FILE", NULL,
+     "Read options from a TOML, YAML or JSON file, whose keys are the names of these flags. Flags "
+     "and variables override it. On SIGHUP the node reads it again and applies the reloadable "
+     "options.",
+     skein_option_file, FIELD(file)},
+    {"preset", "NAME", NULL,
+     "Start from the defaults for development, testing or production. skein config show --preset "
+     "NAME lists them.",
+     skein_option_preset, FIELD(preset)},
     {"node", "N", NULL, "This node's number, as listed in --peers.", flags_parse_number,
      FIELD(node.replica.node), 1, 65535},
     {"peers", "LIST", NULL,
@@ -27,7 +37,8 @@ static const struct flags_row rows[] = {
      "add) lists "
      "itself and the current members; after a membership change, the cluster's own list overrides "
      "this one.",
-     serve_parse_peers, FIELD(peers)},
+     serve_parse_peers, FIELD(peers),
+     .notes = "A cluster has at most 15 nodes. With --key, an entry is number=KEY@address:port."},
     {"peer-listen", "ADDR:PORT", NULL,
      "The address on which this node listens for peers, if it differs from its entry in --peers, "
      "as behind NAT or in a container.",
@@ -53,12 +64,15 @@ static const struct flags_row rows[] = {
     {"migrate-to-keys", NULL, NULL,
      "Also talk plaintext, until every member has been restarted with its key. For moving a "
      "running cluster to keys without an outage.",
-     flags_parse_switch, FIELD(keys.migrate)},
+     flags_parse_switch, FIELD(keys.migrate),
+     .notes = "After that the flag has no effect on those members."},
     {"ticket", "TICKET", NULL,
      "Join a cluster with a ticket from skein cluster invite, and give it again at every start. It "
      "replaces --node, --peers, --cluster, --groups and --join. The defaults become --data "
      "skein-node-N, a key in that directory, and port 7000+N for clients.",
-     flags_parse_text, FIELD(keys.ticket_text)},
+     flags_parse_text, FIELD(keys.ticket_text), .secret = true,
+     .notes = "If the leader refuses the ticket, the node says why and exits with 1. Once the node "
+              "has joined, an expired ticket still works."},
     {"ticket-file", "FILE", NULL,
      "Read the ticket from a file, which keeps it out of the process list.", flags_parse_text,
      FIELD(keys.ticket_path), .max = 4096},
@@ -66,11 +80,15 @@ static const struct flags_row rows[] = {
      "Refuse to start if the data directory has corruption that peers cannot repair in place. By "
      "default, if there are other voters, the node quarantines its state as *.damaged (delete "
      "those files later) and rejoins as a new replica.",
-     flags_parse_switch, FIELD(node.replica.refuse_damaged)},
+     flags_parse_switch, FIELD(node.replica.refuse_damaged),
+     .notes = "It does so only once, until you delete those files."},
     {"store", "NAME", "memory",
      "Where the keys are kept: memory (with checkpoints on disk), or lmdb for data larger than "
      "memory. It is fixed when the data directory is created, and may differ between nodes.",
-     serve_parse_store, FIELD(node.store)},
+     serve_parse_store, FIELD(node.store),
+     .notes = "With memory, every byte of the checkpoints on disk has a checksum. With lmdb, keys "
+              "and values have checksums, but LMDB's own pages do not. To change the store, empty "
+              "the directory and let the node get its state from the others."},
     {"groups", "N", "1",
      "The number of Raft groups, over which keys are partitioned by Redis Cluster slot. Each group "
      "has its own leader and order of writes. It must be the same on every node, and is fixed when "
@@ -82,15 +100,22 @@ static const struct flags_row rows[] = {
      "The address or host name reported to clients when this node leads (SKEIN LEADER, and "
      "leader_addr in "
      "INFO), if it differs from --listen.",
-     serve_parse_advertise, FIELD(node.advertise)},
+     serve_parse_advertise, FIELD(node.advertise),
+     .notes = "A node that listens on a wildcard address is not reported unless it has this flag. "
+              "With several Raft groups there is no single leader, and SKEIN LEADER returns nil."},
     {"priority", "N", "4",
      "Leadership priority, 0 to 4. The available voter with the highest priority becomes leader: "
      "the others start elections later, and transfer leadership to it once it has caught up.",
-     serve_parse_priority, FIELD(node.replica.election_rank), 0, REPLICA_RANK_MAX},
+     serve_parse_priority, FIELD(node.replica.election_rank), 0, REPLICA_RANK_MAX,
+     .notes = "Each step below 4 delays a node's candidacy by two election timeouts. A node of low "
+              "priority still votes, and leads if no other node can."},
     {"balance-load", "N", "100",
      "With several Raft groups, move a group's leadership to a less busy node if that saves the "
      "busiest node at least N requests per second. 0 disables balancing.",
-     flags_parse_number, FIELD(node.replica.balance_load), 0, 1000000000},
+     flags_parse_number, FIELD(node.replica.balance_load), 0, 1000000000,
+     .notes = "Each KiB of a command and its reply counts as one more request. Groups move one at "
+              "a time, and only between nodes of equal priority. See load and leaders_moved in "
+              "skein-status(1)."},
     {"cluster", "NAME", "skein",
      "The cluster's name. A data directory or peer with another name is refused.", flags_parse_text,
      FIELD(node.replica.cluster_name), .max = 64},
@@ -107,84 +132,37 @@ static const struct flags_row rows[] = {
      flags_parse_bytes, FIELD(node.limits.value_bytes_max), 1, 62 * MIB},
     {"reply-bytes-max", "BYTES", "64M",
      "The longest reply to this node's clients; a longer one becomes an error.", flags_parse_bytes,
-     FIELD(node.limits.reply_bytes_max), KIB, GIB},
+     FIELD(node.limits.reply_bytes_max), KIB, GIB, .live = true},
     {"command-timeout-ms", "MS", "5000",
      "How long a command waits for a leader and for its outcome.", flags_parse_number,
-     FIELD(node.command_timeout_ns), 1, 3600000, MS},
+     FIELD(node.command_timeout_ns), 1, 3600000, MS, .live = true},
     {"shutdown-timeout-ms", "MS", "5000",
      "How long a graceful shutdown waits for commands in flight and for a new leader.",
-     flags_parse_number, FIELD(node.shutdown_timeout_ns), 1, 3600000, MS},
+     flags_parse_number, FIELD(node.shutdown_timeout_ns), 1, 3600000, MS, .live = true},
     {"maxmemory", "BYTES", "auto",
      "Refuse writes that add data, with OOM, while the keys take this much memory. auto is a "
      "little "
      "under half of the cgroup's or the process's memory limit, if there is one. 0 means no limit.",
-     serve_parse_limit, FIELD(node.resources.maxmemory_bytes), 0, (GIB << 20)},
+     serve_parse_limit, FIELD(node.resources.maxmemory_bytes), 0, (GIB << 20), .live = true},
     {"disk-reserve-bytes", "BYTES", "auto",
      "Refuse writes that add data, with NOSPACE, while less than this would be free on the disk "
      "after the next checkpoint. auto is one log segment and 16M. 0 disables the check.",
-     serve_parse_limit, FIELD(node.resources.disk_reserve_bytes), 0, (GIB << 20)},
+     serve_parse_limit, FIELD(node.resources.disk_reserve_bytes), 0, (GIB << 20), .live = true},
     {"clients-max", "N", "10000", "The most client connections; further ones get an error.",
-     flags_parse_number, FIELD(node.client_count_max), 1, 1000000},
+     flags_parse_number, FIELD(node.client_count_max), 1, 1000000, .live = true},
     {"keepalive-ms", "MS", "60000",
      "Close a client connection whose host has not answered TCP keepalive probes or data for this "
      "long. Idle clients are not affected. 0 disables it.",
-     flags_parse_number, FIELD(node.keepalive_ns), 0, 3600000, MS},
+     flags_parse_number, FIELD(node.keepalive_ns), 0, 3600000, MS, .live = true},
     {"query-bytes-max", "BYTES", "32M",
      "The most unparsed input of one client; a client that exceeds it is disconnected.",
      flags_parse_bytes, FIELD(node.query_bytes_max), KIB, GIB},
-    {"tick-ms", "MS", "50", "The heartbeat interval.", flags_parse_number,
-     FIELD(node.replica.tick_ns), 1, 10000, MS},
-    {"election-ticks", "N", "10",
-     "The election timeout: a follower starts an election after missing N to 2N heartbeats.",
-     flags_parse_number, FIELD(node.replica.election_ticks), 3, 1000},
-    {"lease-drift-ppm", "PPM", "0",
-     "Enable lease reads (SKEIN READ LEASE), given that two nodes' clock rates differ by at most "
-     "this many parts per million. 0 disables them. This flag, --tick-ms and --election-ticks must "
-     "then be the same on every node. Do not use leases on virtual machines that may be paused or "
-     "migrated.",
-     flags_parse_number, FIELD(node.replica.lease_drift_ppm), 0, REPLICA_DRIFT_PPM_MAX},
-    {"segment-bytes", "BYTES", "64M", "The size of one file of the write-ahead log.",
-     flags_parse_bytes, FIELD(node.replica.segment_bytes), MIB, GIB},
-    {"checkpoint-log-bytes", "BYTES", "64M",
-     "Write a checkpoint when the log has grown by this much. With --store lmdb, it also sets how "
-     "much is buffered in memory between flushes.",
-     flags_parse_bytes, FIELD(node.replica.checkpoint_log_bytes), 64 * KIB, 64 * GIB},
-    {"checkpoint-entries", "N", "0",
-     "Also write a checkpoint after N applied entries. 0 disables this trigger.",
-     flags_parse_number, FIELD(node.replica.checkpoint_entries), 0, UINT64_C(1) << 40},
-    {"checkpoint-interval-ms", "MS", "0",
-     "Also write a checkpoint when the last one is this old and the state has changed. 0 disables "
-     "this trigger.",
-     flags_parse_number, FIELD(node.replica.checkpoint_interval_ns), 0, 86400000, MS},
-    {"checkpoints-kept", "N", "1",
-     "How many of the newest checkpoint files to keep. Each one is a valid backup.",
-     flags_parse_number, FIELD(node.replica.checkpoints_kept), 1, 1000},
-    {"catchup-log-bytes", "BYTES", "256M",
-     "How much log to keep in memory for a follower that is receiving a snapshot, so that it can "
-     "catch up afterwards. The disk keeps this much or the size of the snapshot, whichever is "
-     "larger.",
-     flags_parse_bytes, FIELD(node.replica.catchup_log_bytes), 0, 16 * GIB},
-    {"keep-log-bytes", "BYTES", "16M",
-     "How much log to keep from before a checkpoint for lagging followers. A follower that lags "
-     "further gets a snapshot.",
-     flags_parse_bytes, FIELD(node.replica.keep_log_bytes), 0, 16 * GIB},
+    REPLICA_OPTION_ROWS(struct serve_config, node.replica.),
     {"scrub-hours", "HOURS", "24",
      "Re-read and verify the log and the checkpoint once in this period, and repair corruption by "
      "writing a new checkpoint. 0 disables scrubbing.",
-     flags_parse_number, FIELD(node.replica.scrub_period_ns), 0, 8760, 3600 * 1000 * MS},
-    {"snapshot-bytes-per-second", "BYTES", "0",
-     "The total rate at which this node sends snapshots and backups. 0 means no limit.",
-     flags_parse_bytes, FIELD(node.replica.snapshot_bytes_per_second), 0, 64 * GIB},
-    {"snapshot-sends-max", "N", "2",
-     "How many snapshots this node sends at a time; other followers wait.", flags_parse_number,
-     FIELD(node.replica.snapshot_sends_max), 1, 64},
-    {"pending-bytes-max", "BYTES", "64M",
-     "The most bytes of requests that may wait on this node; further requests fail with BUSY "
-     "(backpressure).",
-     flags_parse_bytes, FIELD(node.replica.pending_bytes_max), MIB, 16 * GIB},
-    {"command-bytes-max", "BYTES", "16M",
-     "The size of the largest command, such as an MSET of many keys.", flags_parse_bytes,
-     FIELD(node.replica.command_bytes_max), KIB, 63 * MIB},
+     flags_parse_number, FIELD(node.replica.scrub_period_ns), 0, 8760, 3600 * 1000 * MS,
+     .notes = "Corruption is logged as an error and counted in the metrics."},
     {"metrics", "ADDR:PORT", NULL,
      "Serve metrics over HTTP at /metrics, in the Prometheus format or with ?format=openmetrics, "
      "json, csv or influx. Port 0 picks a free port. By default metrics are not served.",
@@ -197,15 +175,42 @@ static const struct flags_row rows[] = {
      "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
      "info,raft=debug,kv=warn. CONFIG SET loglevel changes it at run time. Logs go to standard "
      "error, at most 100 lines per second for each event.",
-     serve_parse_levels, FIELD(log_levels)},
+     serve_parse_levels, FIELD(log_levels), .live = true,
+     .notes = "An event's next line reports how many were suppressed."},
     {"backend", "NAME", "auto",
      "auto, io_uring, epoll or poll. auto uses io_uring, and falls back to epoll with a log "
      "message if the kernel refuses it.",
-     serve_parse_backend, FIELD(backend.kind)},
+     serve_parse_backend, FIELD(backend.kind),
+     .notes = "Seccomp and kernel.io_uring_disabled are the usual causes."},
     {"gather-us", "US", "40",
      "With io_uring and many busy clients, wait up to this long to batch their commands. This "
      "saves wake-ups and adds at most this much latency. 0 disables it.",
-     serve_parse_gather, FIELD(backend.gather_ns), 0, 1000, 1000},
+     serve_parse_gather, FIELD(backend.gather_ns), 0, 1000, 1000,
+     .notes = "It applies from eight busy clients on."},
+};
+
+/* One node that needs no further flag. */
+static const struct skein_setting development[] = {
+    {"node", "1"},           {"peers", "1=127.0.0.1:7101"}, {"data", "skein-node-1"},
+    {"segment-bytes", "8M"}, {"log-level", "debug"},
+};
+
+/* Quick elections, and small files, so that a short test reaches checkpoints and snapshots. */
+static const struct skein_setting testing[] = {
+    {"tick-ms", "20"},          {"segment-bytes", "1M"}, {"checkpoint-log-bytes", "1M"},
+    {"keep-log-bytes", "256K"}, {"scrub-hours", "0"},    {"shutdown-timeout-ms", "1000"},
+};
+
+/* Elections that tolerate short pauses, recent backups, and snapshots that spare the network. */
+static const struct skein_setting production[] = {
+    {"election-ticks", "20"},  {"checkpoint-interval-ms", "1h"},      {"checkpoints-kept", "3"},
+    {"keep-log-bytes", "64M"}, {"snapshot-bytes-per-second", "100M"},
+};
+
+static const struct skein_preset presets[] = {
+    {"development", development, BASE_COUNT_OF(development)},
+    {"testing", testing, BASE_COUNT_OF(testing)},
+    {"production", production, BASE_COUNT_OF(production)},
 };
 
 const struct flags_command serve_command = {
@@ -221,6 +226,10 @@ const struct flags_command serve_command = {
                "Three nodes:  skein dev",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
+    .schema = {.presets = presets,
+               .preset_count = BASE_COUNT_OF(presets),
+               .settings_bytes = sizeof(struct serve_config),
+               .init = serve_config_init},
 };
 
 int
@@ -351,49 +360,121 @@ check_plaintext(const struct serve_config *config, char out_why[256])
     return -SKEIN_EINVALID;
 }
 
-int
-serve_config_check(struct serve_config *config, char out_why[256])
+static int
+check_self(const struct serve_config *config, char out_why[256])
 {
-    struct kv_node_options *node = &config->node;
-    const struct replica_peers *peers = &config->peers;
-    uint32_t self = 0;
-    int rc = serve_keys_check(config, out_why);
-    if (rc < 0 || peers->count == 0) /* with a ticket, this is called again once that is read */
-        return rc;
-    while (self < peers->count && peers->list[self].node != node->replica.node)
-        self++;
-    if (self == peers->count) {
-        snprintf(out_why, 256, "--node %" PRIu32 " does not stand in --peers", node->replica.node);
-        return -SKEIN_EINVALID;
-    }
-    /* What one SET needs beside its key and its value is far below 1 KiB. */
-    uint64_t largest = node->limits.key_bytes_max + node->limits.value_bytes_max + KIB;
-    struct kv_node_options defaults;
+    uint32_t node = config->node.replica.node;
+    bool listed = node == 0 || config->peers.count == 0;
+    for (uint32_t i = 0; i < config->peers.count; i++)
+        listed |= config->peers.list[i].node == node;
+    if (listed)
+        return 0;
+    snprintf(out_why, 256, "--node %" PRIu32 " does not stand in --peers", node);
+    return -SKEIN_EINVALID;
+}
+
+/* What one SET needs beside its key and its value is far below 1 KiB. */
+static uint64_t
+largest_set_bytes(const struct kv_node_options *node)
+{
+    return node->limits.key_bytes_max + node->limits.value_bytes_max + KIB;
+}
+
+static int
+check_room(const struct serve_config *config, const char *flag, uint64_t bytes, char out_why[256])
+{
+    if (bytes >= largest_set_bytes(&config->node))
+        return 0;
+    snprintf(out_why, 256,
+             "%s: %" PRIu64 " has no room for a key and a value of the permitted sizes; give at "
+             "least %" PRIu64 ", or lower --value-bytes-max",
+             flag, bytes, largest_set_bytes(&config->node));
+    return -SKEIN_EINVALID;
+}
+
+static int
+check_command_room(const struct serve_config *config, char out_why[256])
+{
+    return check_room(config, "--command-bytes-max", config->node.replica.command_bytes_max,
+                      out_why);
+}
+
+static int
+check_query_room(const struct serve_config *config, char out_why[256])
+{
+    return check_room(config, "--query-bytes-max", config->node.query_bytes_max, out_why);
+}
+
+static int
+check_lease(const struct serve_config *config, char out_why[256])
+{
+    if (!config->node.replica.lease_drift_ppm || config->node.replica.election_ticks >= 3)
+        return 0;
+    snprintf(out_why, 256, "--lease-drift-ppm needs --election-ticks of at least 3");
+    return -SKEIN_EINVALID;
+}
+
+/* These are independent of each other, so that all their problems can be reported at once. A node
+ * with a ticket has no peers yet, and is checked again when the ticket has been read. */
+static int (*const checks[])(const struct serve_config *config, char out_why[256]) = {
+    serve_keys_check, check_self,         check_command_room, check_query_room,
+    check_lease,      serve_access_check, check_plaintext,
+};
+
+/* Fill the fields that follow from others. */
+static void
+derive(struct serve_config *config)
+{
+    struct kv_node_options *node = &config->node, defaults;
+    uint64_t largest = largest_set_bytes(node);
     kv_node_options_init(&defaults);
     if (node->replica.command_bytes_max == defaults.replica.command_bytes_max &&
         largest > defaults.replica.command_bytes_max)
         node->replica.command_bytes_max = largest;
     if (node->query_bytes_max == defaults.query_bytes_max && largest > defaults.query_bytes_max)
         node->query_bytes_max = largest;
-    if (largest > node->replica.command_bytes_max) {
-        snprintf(out_why, 256,
-                 "--command-bytes-max: %" PRIu64 " has no room for a key and a value of the "
-                 "permitted sizes: at least %" PRIu64,
-                 node->replica.command_bytes_max, largest);
-        return -SKEIN_EINVALID;
-    }
-    if (largest > node->query_bytes_max) {
-        snprintf(out_why, 256,
-                 "--query-bytes-max: %" PRIu64 " has no room for a key and a value of the "
-                 "permitted sizes: at least %" PRIu64,
-                 node->query_bytes_max, largest);
-        return -SKEIN_EINVALID;
-    }
     node->allow_plaintext = config->allow_plaintext;
     node->metrics = config->metrics.on;
     node->metrics_listen = config->metrics.addr;
-    node->replica.peers = peers->list;
-    node->replica.peer_count = peers->count;
-    rc = serve_access_check(config, out_why);
-    return rc < 0 ? rc : check_plaintext(config, out_why);
+    node->replica.peers = config->peers.list;
+    node->replica.peer_count = config->peers.count;
+}
+
+int
+serve_config_check(struct serve_config *config, char out_why[256])
+{
+    int rc = 0;
+    derive(config);
+    for (size_t i = 0; i < BASE_COUNT_OF(checks) && rc == 0; i++)
+        rc = checks[i](config, out_why);
+    return rc;
+}
+
+static void
+check_all(struct skein_config *sources, void *settings)
+{
+    char why[256];
+    derive(settings);
+    for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)
+        if (checks[i](settings, why) < 0)
+            skein_config_complain(sources, "%s", why);
+}
+
+void
+serve_config_init(void *settings)
+{
+    struct serve_config *config = settings;
+    config->log_levels.fallback = SKEIN_LOG_INFO;
+    kv_node_options_init(&config->node);
+}
+
+int
+serve_config_load(struct serve_config *out_config, int argc, char **argv)
+{
+    struct skein_config_schema schema = flags_schema(&serve_command);
+    schema.check = check_all;
+    memset(out_config, 0, sizeof(*out_config));
+    serve_config_init(out_config);
+    out_config->node.config = skein_config_open(&schema);
+    return skein_config_load(out_config->node.config, argc, argv, out_config, NULL);
 }

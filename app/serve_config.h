@@ -21,6 +21,7 @@ struct serve_metrics {
 };
 
 struct serve_config {
+    const char *file, *preset;
     struct kv_node_options node;
     struct replica_peers peers;
     struct serve_names names;      /* of peers that were given by name */
@@ -58,5 +59,15 @@ flags_parse_fn serve_parse_priority;
  * **Returns** 0; -SKEIN_EINVALID with a line for a person in @out_why.
  */
 int serve_config_check(struct serve_config *config, char out_why[256]) SKEIN_MUST_CHECK;
+
+/* serve_config_init - set the defaults that no row gives, in a zeroed struct serve_config. */
+void serve_config_init(void *settings);
+
+/*
+ * serve_config_load - fill and check @out_config from flags, variables, file and preset. Close
+ * @out_config->node.config in any case.
+ * **Returns** 0; -SKEIN_EINVALID with the problems in node.config.
+ */
+int serve_config_load(struct serve_config *out_config, int argc, char **argv) SKEIN_MUST_CHECK;
 
 #endif

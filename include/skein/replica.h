@@ -129,7 +129,7 @@ struct skein_replica_options {
     uint64_t catchup_log_bytes;         /* log kept during a snapshot transfer; default 256 MiB */
     uint64_t keep_log_bytes;            /* log kept for lagging followers; default 16 MiB */
     uint64_t pending_bytes_max;         /* commands waiting on this node; default 64 MiB */
-    uint64_t command_bytes_max;         /* at most 32 MiB; default 16 MiB */
+    uint64_t command_bytes_max;         /* at most 63 MiB; default 16 MiB */
     /* Enables SKEIN_READ_LEASE: the most by which two nodes' clock rates differ, in parts per
      * million, up to 100,000. With leases, tick_ns and election_ticks must be the same on every
      * node. */
@@ -167,6 +167,19 @@ struct skein_replica_options {
 };
 
 struct skein_replica;
+
+struct skein_option;
+#define SKEIN_REPLICA_OPTION_ROWS_MAX 32
+
+/*
+ * skein_replica_option_rows - write rows for skein/config.h that fill a struct
+ * skein_replica_options, with the names, defaults and limits of `skein serve`: --node, --peers,
+ * --data, --cluster, --join and the tuning options.
+ * @out_rows: has room for SKEIN_REPLICA_OPTION_ROWS_MAX rows.
+ * @offset: of that struct within your settings.
+ * **Returns** the number of rows.
+ */
+size_t skein_replica_option_rows(struct skein_option *out_rows, size_t offset);
 
 /*
  * skein_replica_open - lock and read the data directory, and start the node. It suspends until the

@@ -11,6 +11,7 @@
 #include "kv/server/scrape.h"
 #include "net/addr.h"
 #include "obs/log.h"
+#include "replica/options.h"
 #include "skein/error.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
@@ -41,18 +42,8 @@ kv_node_options_init(struct kv_node_options *options)
 {
     *options = (struct kv_node_options){
         .replica = {.cluster_name = "skein",
-                    .tick_ns = 50 * MS_NS,
-                    .election_ticks = 10,
-                    .segment_bytes = 64 * MIB,
-                    .checkpoint_log_bytes = 64 * MIB,
-                    .keep_log_bytes = 16 * MIB,
                     .scrub_period_ns = 24 * 3600 * SECOND_NS,
-                    .checkpoints_kept = 1,
-                    .balance_load = 100,
-                    .catchup_log_bytes = 256 * MIB,
-                    .snapshot_sends_max = 2,
-                    .pending_bytes_max = 64 * MIB,
-                    .command_bytes_max = 16 * MIB},
+                    .balance_load = 100},
         .route_keys = true,
         .resources = {.maxmemory_bytes = KV_LIMIT_AUTO, .disk_reserve_bytes = KV_LIMIT_AUTO},
         .limits = {.key_bytes_max = 64 << 10, .value_bytes_max = MIB, .reply_bytes_max = 64 * MIB},
@@ -62,6 +53,7 @@ kv_node_options_init(struct kv_node_options *options)
         .keepalive_ns = 60 * SECOND_NS,
         .shutdown_timeout_ns = 5 * SECOND_NS,
     };
+    replica_options_default(&options->replica);
 }
 
 static int
@@ -70,6 +62,7 @@ open_face(struct kv_node *node, char out_why[512])
     const struct kv_node_options *options = &node->options;
     uint32_t group_count = options->route_keys ? replica_group_count(node->replica) : 1;
     struct kv_face_options face = {.replica = node->replica,
+                                   .config = options->config,
                                    .group_count = group_count,
                                    .listen = options->listen,
                                    .access = options->access,
@@ -189,6 +182,24 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     }
     *out_node = node;
     return 0;
+}
+
+void
+kv_node_update(struct kv_node *node, const struct kv_node_options *options)
+{
+    if (!node->face) /* it is stopping */
+        return;
+    struct kv_face_options *face = &node->face->options;
+    face->limits.reply_bytes_max = options->limits.reply_bytes_max;
+    face->command_timeout_ns = options->command_timeout_ns;
+    face->client_count_max = options->client_count_max;
+    face->keepalive_ns = options->keepalive_ns;
+    node->expirer.command_timeout_ns = options->command_timeout_ns;
+    if (node->options.resources.measure_disk)
+        kv_shortage_set_limits(&node->shortage, &options->resources);
+    struct replica_options fitted = options->replica;
+    kv_resources_fit(&node->options.resources, &fitted);
+    replica_update(node->replica, &fitted);
 }
 
 struct replica *

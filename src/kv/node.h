@@ -41,6 +41,7 @@ struct kv_node_options {
     struct skein_addr metrics_listen;
     struct kv_resources resources;
     struct kv_access_options access; /* TLS and passwords for clients */
+    struct skein_config *config; /* where these options came from, to list and change; or NULL */
 };
 /* kv_node_options_init - the defaults. */
 void kv_node_options_init(struct kv_node_options *options);
@@ -53,6 +54,8 @@ struct kv_node;
  */
 int kv_node_open(struct kv_node **out_node, const struct kv_node_options *options,
                  char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_node_update - apply those of @options that can change at run time. It does not suspend. */
+void kv_node_update(struct kv_node *node, const struct kv_node_options *options);
 struct replica *kv_node_replica(struct kv_node *node);
 /* kv_node_addr - where clients connect. */
 struct skein_addr kv_node_addr(const struct kv_node *node);

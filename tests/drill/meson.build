@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 kill_drill = executable('kill_drill', 'kill_drill.c', 'load.c', 'procs.c',
   files('../../app/world.c', '../../app/nodes.c', '../../app/nodes_access.c',
-    '../../app/flags.c', '../../app/flags_value.c'),
+    '../../app/flags.c'),
   dependencies: [base, core, net, obs, kv, linear], build_by_default: true)
 # The leader killed and frozen under clients that count.
 once_drill = executable('once_drill', 'once_drill.c', 'procs.c',
   files('../../app/world.c', '../../app/nodes.c', '../../app/nodes_access.c',
-    '../../app/flags.c', '../../app/flags_value.c'),
+    '../../app/flags.c'),
   dependencies: [base, core, net, obs, kv], build_by_default: true)
 test('once', once_drill, args: ['--skein', skein_exe, '--rounds', '3'], suite: ['program', 'long'],
   timeout: 180)

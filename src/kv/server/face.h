@@ -54,6 +54,7 @@ struct kv_face_options {
     bool advertised;      /* SKEIN LEADER names the leader: every key is its group's */
     bool allow_plaintext; /* peers that are not on loopback may be added */
     struct kv_access_options access;
+    struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
 };
 
 struct kv_face_stats {

@@ -12,16 +12,13 @@
 #include "replica/keys/join.h"
 #include "replica/link/link_tcp.h"
 #include "replica/membership/peers.h"
+#include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/state.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 
-#define MIB (UINT64_C(1) << 20)
-#define COMMAND_BYTES_MAX (32 * MIB)
-#define TICK_NS_MIN UINT64_C(1000000)
-#define TICK_NS_MAX UINT64_C(60000000000)
-#define ELECTION_TICKS_MAX 1000u
+#define MS_NS UINT64_C(1000000)
 
 /* The inner machine: whose it is, and the user's. */
 struct adapter {
@@ -162,12 +159,6 @@ static const struct replica_machine_ops adapter_ops = {.open = adapter_open,
                                                        .snapshot_load = adapter_load,
                                                        .close = adapter_close};
 
-static uint64_t
-or_default(uint64_t value, uint64_t standard)
-{
-    return value ? value : standard;
-}
-
 static const char not_whole[] = "a machine has six callbacks, and one is missing";
 
 static bool
@@ -194,14 +185,16 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
         what = "there is no data directory";
     else if (!is_whole(options->machine))
         what = not_whole;
-    else if (options->tick_ns && (options->tick_ns < TICK_NS_MIN || options->tick_ns > TICK_NS_MAX))
+    else if (options->tick_ns &&
+             (options->tick_ns < MS_NS || options->tick_ns > REPLICA_TICK_MS_MAX * MS_NS))
         what = "a tick has 1 ms to 1 minute";
-    else if (options->command_bytes_max > COMMAND_BYTES_MAX)
-        what = "commands may have at most 32 MiB";
-    else if (options->election_ticks == 1 || options->election_ticks > ELECTION_TICKS_MAX)
+    else if (options->command_bytes_max > REPLICA_COMMAND_BYTES_MAX)
+        what = "commands may have at most 63 MiB";
+    else if (options->election_ticks == 1 || options->election_ticks > REPLICA_ELECTION_TICKS_MAX)
         what = "an election needs 2 to 1000 ticks";
-    else if (options->segment_bytes % 4096 != 0 || options->segment_bytes > 1024 * MIB ||
-             (options->segment_bytes && options->segment_bytes < 64 << 10))
+    else if (options->segment_bytes % 4096 != 0 ||
+             options->segment_bytes > REPLICA_SEGMENT_BYTES_MAX ||
+             (options->segment_bytes && options->segment_bytes < REPLICA_SEGMENT_BYTES_MIN))
         what = "a segment has 64 KiB to 1 GiB, in whole 4 KiB";
     else if (!options->key && (options->previous_key || options->peer_transport ||
                                options->migrate_to_keys || options->ticket))
@@ -226,39 +219,39 @@ open_inner(struct skein_replica *replica, const struct skein_replica_options *op
                                     .node = options->node,
                                     .peers = peers->list,
                                     .peer_count = peers->count,
-                                    .queue_bytes_max = 64 * MIB,
+                                    .queue_bytes_max = UINT64_C(64) << 20,
                                     .key = options->key,
                                     .previous_key = options->previous_key,
                                     .migrating = options->migrate_to_keys,
                                     .over_tcp = options->peer_transport == SKEIN_PEER_TLS};
-    struct replica_options inner = {
-        .cluster_name = options->cluster_name,
-        .node = options->node,
-        .peers = peers->list,
-        .peer_count = peers->count,
-        .data_dir = options->data_dir,
-        .group_count = options->group_count,
-        .quiesce_ticks = options->quiesce_ticks,
-        .machine_ops = &replica->inner_ops,
-        .machine_config = replica,
-        .tick_ns = or_default(options->tick_ns, 50000000),
-        .election_ticks = options->election_ticks ? options->election_ticks : 10,
-        .election_rank = options->election_rank,
-        .join = options->join,
-        .ticket = ticket,
-        .segment_bytes = or_default(options->segment_bytes, 64 * MIB),
-        .scrub_period_ns = UINT64_C(86400000000000), /* a day */
-        .checkpoint_log_bytes = or_default(options->checkpoint_log_bytes, 64 * MIB),
-        .checkpoint_entries = options->checkpoint_entries,
-        .checkpoint_interval_ns = options->checkpoint_interval_ns,
-        .checkpoints_kept = options->checkpoints_kept,
-        .catchup_log_bytes = or_default(options->catchup_log_bytes, 256 * MIB),
-        .snapshot_bytes_per_second = options->snapshot_bytes_per_second,
-        .snapshot_sends_max = options->snapshot_sends_max,
-        .keep_log_bytes = or_default(options->keep_log_bytes, 16 * MIB),
-        .pending_bytes_max = or_default(options->pending_bytes_max, 64 * MIB),
-        .command_bytes_max = or_default(options->command_bytes_max, 16 * MIB),
-        .lease_drift_ppm = options->lease_drift_ppm};
+    struct replica_options inner = {.cluster_name = options->cluster_name,
+                                    .node = options->node,
+                                    .peers = peers->list,
+                                    .peer_count = peers->count,
+                                    .data_dir = options->data_dir,
+                                    .group_count = options->group_count,
+                                    .quiesce_ticks = options->quiesce_ticks,
+                                    .machine_ops = &replica->inner_ops,
+                                    .machine_config = replica,
+                                    .tick_ns = options->tick_ns,
+                                    .election_ticks = options->election_ticks,
+                                    .election_rank = options->election_rank,
+                                    .join = options->join,
+                                    .ticket = ticket,
+                                    .segment_bytes = options->segment_bytes,
+                                    .scrub_period_ns = UINT64_C(86400000000000), /* a day */
+                                    .checkpoint_log_bytes = options->checkpoint_log_bytes,
+                                    .checkpoint_entries = options->checkpoint_entries,
+                                    .checkpoint_interval_ns = options->checkpoint_interval_ns,
+                                    .checkpoints_kept = options->checkpoints_kept,
+                                    .catchup_log_bytes = options->catchup_log_bytes,
+                                    .snapshot_bytes_per_second = options->snapshot_bytes_per_second,
+                                    .snapshot_sends_max = options->snapshot_sends_max,
+                                    .keep_log_bytes = options->keep_log_bytes,
+                                    .pending_bytes_max = options->pending_bytes_max,
+                                    .command_bytes_max = options->command_bytes_max,
+                                    .lease_drift_ppm = options->lease_drift_ppm};
+    replica_options_default(&inner);
     struct replica_peer listen = {0};
     char reason[128];
     if (options->peer_listen && replica_place_parse(options->peer_listen, &listen, reason) < 0) {
@@ -586,7 +579,7 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
     replica_stop(replica->replica, deadline_ns);
     skein_shield(true);
     while (atomic_load(&replica->remote_count) > 0)
-        skein_sleep(skein_deadline_in(TICK_NS_MIN));
+        skein_sleep(skein_deadline_in(MS_NS));
     skein_shield(false);
     owner_hold_release(&replica->hold);
     mem_free(replica->groups);

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The parsers for numbers, sizes, durations, text, switches and addresses. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
-#include "app/flags.h"
+#include "base/assert.h"
 #include "net/addr_name.h"
-#include "skein/error.h"
+#include "skein/config.h"
 
 /* Decimal digits only: no sign, no space, no overflow. Returns what follows them, NULL: no number.
  */
@@ -26,18 +27,18 @@ digits(const char *text, uint64_t *out_value)
 }
 
 static int
-store(const struct flags_row *row, uint64_t value, void *field)
+store(const struct skein_option *option, uint64_t value, void *field)
 {
     uint64_t scaled;
-    if (value < row->min || value > row->max)
+    if (value < option->min || value > option->max)
         return -SKEIN_EINVALID;
-    skein_assert(!__builtin_mul_overflow(value, row->scale ? row->scale : 1, &scaled));
-    if (row->field_bytes == sizeof(uint32_t)) {
+    skein_assert(!__builtin_mul_overflow(value, option->scale ? option->scale : 1, &scaled));
+    if (option->field_bytes == sizeof(uint32_t)) {
         skein_assert(scaled <= UINT32_MAX);
         *(uint32_t *)field = (uint32_t)scaled;
         return 0;
     }
-    skein_assert(row->field_bytes == sizeof(uint64_t));
+    skein_assert(option->field_bytes == sizeof(uint64_t));
     *(uint64_t *)field = scaled;
     return 0;
 }
@@ -85,20 +86,21 @@ unit_us(const char *name)
 }
 
 int
-flags_parse_number(const struct flags_row *row, const char *text, void *field, char out_why[256])
+skein_option_number(const struct skein_option *option, const char *text, void *field,
+                    char out_why[256])
 {
     /* A flag whose name ends in a unit of time, as in --tick-ms, also takes the other units. */
-    const char *last_word = strrchr(row->name, '-');
+    const char *last_word = strrchr(option->name, '-');
     uint64_t own_us = last_word ? unit_us(last_word + 1) : 0, value, divisor;
     const char *unit = quantity(text, &value, &divisor);
     bool valid = unit && (*unit ? own_us && unit_us(unit) : divisor == 1 || own_us);
     if (valid && *unit)
         valid = !__builtin_mul_overflow(value, unit_us(unit), &value) &&
                 !__builtin_mul_overflow(divisor, own_us, &divisor);
-    if (valid && value % divisor == 0 && store(row, value / divisor, field) == 0)
+    if (valid && value % divisor == 0 && store(option, value / divisor, field) == 0)
         return 0;
-    snprintf(out_why, 256, "a whole number from %" PRIu64 " to %" PRIu64 "%s", row->min, row->max,
-             own_us ? " (or a duration like 250ms, 5s, 2m or 1h in that range)" : "");
+    snprintf(out_why, 256, "a whole number from %" PRIu64 " to %" PRIu64 "%s", option->min,
+             option->max, own_us ? " (or a duration like 250ms, 5s, 2m or 1h in that range)" : "");
     return -SKEIN_EINVALID;
 }
 
@@ -116,24 +118,26 @@ unit_bytes(const char *unit)
 }
 
 int
-flags_parse_bytes(const struct flags_row *row, const char *text, void *field, char out_why[256])
+skein_option_bytes(const struct skein_option *option, const char *text, void *field,
+                   char out_why[256])
 {
     uint64_t value, divisor;
     const char *unit = quantity(text, &value, &divisor);
     uint64_t factor = unit ? unit_bytes(unit) : 0;
     if (factor >= divisor && !__builtin_mul_overflow(value, factor, &value) &&
-        store(row, value / divisor, field) == 0)
+        store(option, value / divisor, field) == 0)
         return 0;
     snprintf(out_why, 256, "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)",
-             row->min, row->max);
+             option->min, option->max);
     return -SKEIN_EINVALID;
 }
 
 int
-flags_parse_text(const struct flags_row *row, const char *text, void *field, char out_why[256])
+skein_option_text(const struct skein_option *option, const char *text, void *field,
+                  char out_why[256])
 {
     size_t bytes = strlen(text);
-    uint64_t max = row->max ? row->max : 4096;
+    uint64_t max = option->max ? option->max : 4096;
     if (bytes == 0 || bytes > max) {
         snprintf(out_why, 256, "a text of 1 to %" PRIu64 " bytes", max);
         return -SKEIN_EINVALID;
@@ -143,7 +147,8 @@ flags_parse_text(const struct flags_row *row, const char *text, void *field, cha
 }
 
 int
-flags_parse_switch(const struct flags_row *row, const char *text, void *field, char out_why[256])
+skein_option_switch(const struct skein_option *option, const char *text, void *field,
+                    char out_why[256])
 {
     static const char *const words[] = {"0", "1", "no", "yes", "false", "true", "off", "on"};
     for (size_t i = 0; i < BASE_COUNT_OF(words); i++) {
@@ -157,11 +162,28 @@ flags_parse_switch(const struct flags_row *row, const char *text, void *field, c
 }
 
 int
-flags_parse_address(const struct flags_row *row, const char *text, void *field, char out_why[256])
+skein_option_address(const struct skein_option *option, const char *text, void *field,
+                     char out_why[256])
 {
     char reason[128];
     if (net_addr_parse_name(text, field, reason) == 0)
         return 0;
     snprintf(out_why, 256, "an address and port like 127.0.0.1:7001 (%s)", reason);
     return -SKEIN_EINVALID;
+}
+
+int
+skein_option_file(const struct skein_option *option, const char *text, void *field,
+                  char out_why[256])
+{
+    return skein_option_text(option, text, field, out_why);
+}
+
+int
+skein_option_preset(const struct skein_option *option, const char *text, void *field,
+                    char out_why[256])
+{
+    /* A body of its own, so that no linker folds it into skein_option_file. */
+    const struct skein_option name = {.max = option->max ? option->max : 64};
+    return skein_option_text(&name, text, field, out_why);
 }

@@ -1,0 +1,163 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Changes at run time: by a caller, and by reading the file again. */
+#include "config/internal.h"
+#include "skein/log.h"
+
+void
+skein_config_on_change(struct skein_config *config,
+                       void (*apply)(void *owner, const void *settings), void *owner)
+{
+    config->apply = apply;
+    config->owner = owner;
+}
+
+static bool
+differs(const char *a, const char *b)
+{
+    return a && b ? strcmp(a, b) != 0 : a != b;
+}
+
+static struct choice *
+choices_in_effect(const struct skein_config *config, struct text_pool *pool)
+{
+    struct choice *choices = text_pool_alloc(pool, config->schema.option_count * sizeof(*choices));
+    for (size_t i = 0; i < config->schema.option_count; i++)
+        choices[i] = config_choice(&config->slots[i]);
+    return choices;
+}
+
+static void
+log_change(const struct skein_option *option, struct choice choice)
+{
+    char quoted[256];
+    const char *text = !choice.text ? "" : option->secret ? SKEIN_CONFIG_MASK : choice.text;
+    skein_log(SKEIN_LOG_INFO, "config", "changed", "option=%s value=%s source=%s", option->name,
+              skein_log_quote(quoted, sizeof(quoted), text, strlen(text)),
+              skein_config_source_name(choice.source));
+}
+
+/* Make settings from @choices, and apply them if they are valid. **Returns** how many options
+ * changed, or -SKEIN_EINVALID. The slots are left to the caller. */
+static int
+try_choices(struct skein_config *config, const struct choice *choices)
+{
+    struct text_pool pool = {0};
+    void *settings = config_scratch(config, &pool);
+    int changed = 0;
+    config_fill(config, choices, &pool, settings);
+    for (size_t i = 0; i < config->schema.option_count && config->problem_count == 0; i++) {
+        if (differs(choices[i].text, config_choice(&config->slots[i]).text)) {
+            log_change(&config->schema.options[i], choices[i]);
+            changed++;
+        }
+    }
+    if (changed == 0) {
+        text_pool_deinit(&pool);
+        return config->problem_count > 0 ? -SKEIN_EINVALID : 0;
+    }
+    if (config->apply)
+        config->apply(config->owner, settings);
+    text_pool_deinit(&config->applied);
+    config->applied = pool;
+    return changed;
+}
+
+static int
+take_change(struct skein_config *config, struct skein_setting change, struct choice *choices)
+{
+    size_t index = config_find(config, change.name);
+    if (index == SIZE_MAX) {
+        const char *nearest = config_nearest(config, change.name);
+        config_report(config, 0, "%.64s: no such option%s%s%s", change.name,
+                      nearest ? "; did you mean " : "", nearest ? nearest : "", nearest ? "?" : "");
+        return -SKEIN_ENOTFOUND;
+    }
+    if (!config->schema.options[index].live) {
+        config_report(config, 0, "%s: cannot change at run time; restart with the new value",
+                      config->schema.options[index].name);
+        return -SKEIN_EREFUSED;
+    }
+    choices[index] = change.value ? (struct choice){change.value, SKEIN_CONFIG_RUNTIME}
+                                  : config->slots[index].base;
+    return 0;
+}
+
+int
+skein_config_set(struct skein_config *config, const struct skein_setting *changes, size_t count,
+                 char out_why[512])
+{
+    struct text_pool pool = {0};
+    struct choice *choices = choices_in_effect(config, &pool);
+    int rc = 0;
+    config_clear_problems(config);
+    for (size_t i = 0; i < count && rc == 0; i++)
+        rc = take_change(config, changes[i], choices);
+    if (rc == 0)
+        rc = try_choices(config, choices);
+    if (rc < 0)
+        snprintf(out_why, 512, "%s", config->problems[0]);
+    /* A new value may be another option's old one, so copy them all before freeing any. */
+    for (size_t i = 0; i < config->schema.option_count && rc >= 0; i++)
+        choices[i].text =
+            choices[i].source == SKEIN_CONFIG_RUNTIME ? mem_strdup(choices[i].text) : NULL;
+    for (size_t i = 0; i < config->schema.option_count && rc >= 0; i++) {
+        mem_free(config->slots[i].override);
+        config->slots[i].override = (char *)(uintptr_t)choices[i].text;
+    }
+    config_clear_problems(config);
+    text_pool_deinit(&pool);
+    return rc < 0 ? rc : 0;
+}
+
+/* Make @fresh, which lives in @pool, the base of every option that may change. */
+static void
+adopt(struct skein_config *config, const struct choice *fresh, struct text_pool *pool)
+{
+    for (size_t i = 0; i < config->schema.option_count; i++) {
+        const struct skein_option *option = &config->schema.options[i];
+        struct slot *slot = &config->slots[i];
+        bool is_new = differs(fresh[i].text, slot->base.text);
+        slot->needs_restart = is_new && !option->live;
+        if (slot->needs_restart) {
+            skein_log(SKEIN_LOG_WARN, "config", "needs a restart", "option=%s", option->name);
+            if (slot->base.text && slot->base.source != SKEIN_CONFIG_DEFAULT)
+                slot->base.text = text_pool_copy(pool, slot->base.text, strlen(slot->base.text));
+            continue;
+        }
+        slot->base = fresh[i];
+        if (is_new) {
+            mem_free(slot->override);
+            slot->override = NULL;
+        }
+    }
+    text_pool_deinit(&config->reloaded);
+    config->reloaded = *pool;
+}
+
+int
+skein_config_reload(struct skein_config *config)
+{
+    struct text_pool pool = {0};
+    int rc = -SKEIN_EINVALID;
+    if (!config->path)
+        return -SKEIN_ENOTFOUND;
+    config_clear_problems(config);
+    /* Nothing suspends after the file is read, so a skein_config_set meanwhile is not lost. */
+    const struct choice *fresh = config_choose(config, &pool);
+    /* The file must be good for the next start as well as for the options that change now. */
+    if (fresh)
+        config_fill(config, fresh, &pool, config_scratch(config, &pool));
+    if (fresh && config->problem_count == 0) {
+        struct choice *choices = choices_in_effect(config, &pool);
+        for (size_t i = 0; i < config->schema.option_count; i++)
+            if (config->schema.options[i].live &&
+                differs(fresh[i].text, config->slots[i].base.text))
+                choices[i] = fresh[i];
+        rc = try_choices(config, choices);
+    }
+    if (rc >= 0)
+        adopt(config, fresh, &pool);
+    else
+        text_pool_deinit(&pool);
+    return rc;
+}

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_OPTIONS_H
+#define REPLICA_OPTIONS_H
+
+#include "replica/replica.h"
+#include "skein/config.h"
+
+/* The tuning options of a replica, for `skein serve` and for skein/replica.h alike. */
+
+#define REPLICA_TICK_MS_MAX 60000u
+#define REPLICA_ELECTION_TICKS_MIN 2u
+#define REPLICA_ELECTION_TICKS_MAX 1000u
+#define REPLICA_SEGMENT_BYTES_MIN (UINT64_C(64) << 10)
+#define REPLICA_SEGMENT_BYTES_MAX (UINT64_C(1) << 30)
+#define REPLICA_COMMAND_BYTES_MAX (UINT64_C(63) << 20)
+
+/* The rows for a struct @type. @in is the path to the members, with its final dot, or nothing. */
+/* clang-format off */
+#define REPLICA_OPTION_ROWS(type, in) \
+    {"tick-ms", "MS", "50", "The heartbeat interval.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in tick_ns), \
+        1, REPLICA_TICK_MS_MAX, 1000000}, \
+    {"election-ticks", "N", "10", \
+        "The election timeout: a follower starts an election after missing N to 2N heartbeats.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in election_ticks), \
+        REPLICA_ELECTION_TICKS_MIN, REPLICA_ELECTION_TICKS_MAX}, \
+    {"lease-drift-ppm", "PPM", "0", \
+        "Enable lease reads, given that two nodes' clock rates differ by at most this many parts " \
+        "per million. 0 disables them. This flag, --tick-ms and --election-ticks must then be " \
+        "the same on every node. Do not use leases on virtual machines that may be paused or " \
+        "migrated.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in lease_drift_ppm), \
+        0, REPLICA_DRIFT_PPM_MAX, \
+        .notes = "Their clocks miss the pause, which allows stale reads."}, \
+    {"segment-bytes", "BYTES", "64M", "The size of one file of the write-ahead log.", \
+        replica_parse_segment, SKEIN_OPTION_FIELD(type, in segment_bytes), \
+        REPLICA_SEGMENT_BYTES_MIN, REPLICA_SEGMENT_BYTES_MAX}, \
+    {"checkpoint-log-bytes", "BYTES", "64M", \
+        "Write a checkpoint when the log has grown by this much. With keys in LMDB, it also sets " \
+        "how much is buffered in memory between flushes.", \
+        skein_option_bytes, SKEIN_OPTION_FIELD(type, in checkpoint_log_bytes), \
+        64 << 10, UINT64_C(64) << 30, \
+        .notes = "If the last checkpoint is larger than 256 MiB, the log must also have grown by " \
+        "a quarter of its size. The log since the last checkpoint is also held in memory. With " \
+        "several Raft groups, each gets an equal share of this limit, but at least 256 KiB."}, \
+    {"checkpoint-entries", "N", "0", \
+        "Also write a checkpoint after N applied entries. 0 disables this trigger.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in checkpoint_entries), \
+        0, UINT64_C(1) << 40, .live = true}, \
+    {"checkpoint-interval-ms", "MS", "0", \
+        "Also write a checkpoint when the last one is this old and the state has changed. 0 " \
+        "disables this trigger.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in checkpoint_interval_ns), \
+        0, 86400000, 1000000, .live = true}, \
+    {"checkpoints-kept", "N", "1", \
+        "How many of the newest checkpoint files to keep. Each one is a valid backup.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in checkpoints_kept), 1, 1000, .live = true, \
+        .notes = "One more file of up to 256 MiB may be kept under a temporary name, for the " \
+        "next checkpoint to overwrite."}, \
+    {"catchup-log-bytes", "BYTES", "256M", \
+        "How much log to keep in memory for a follower that is receiving a snapshot, so that it " \
+        "can catch up afterwards. The disk keeps this much or the size of the snapshot, " \
+        "whichever is larger.", \
+        skein_option_bytes, SKEIN_OPTION_FIELD(type, in catchup_log_bytes), \
+        0, UINT64_C(16) << 30, .live = true, \
+        .notes = "A follower that needs more gets another snapshot."}, \
+    {"keep-log-bytes", "BYTES", "16M", \
+        "How much log to keep from before a checkpoint for lagging followers. A follower that " \
+        "lags further gets a snapshot.", \
+        skein_option_bytes, SKEIN_OPTION_FIELD(type, in keep_log_bytes), \
+        0, UINT64_C(16) << 30, .live = true}, \
+    {"snapshot-bytes-per-second", "BYTES", "0", \
+        "The total rate at which this node sends snapshots and backups. 0 means no limit.", \
+        skein_option_bytes, SKEIN_OPTION_FIELD(type, in snapshot_bytes_per_second), \
+        0, UINT64_C(64) << 30, .live = true}, \
+    {"snapshot-sends-max", "N", "2", \
+        "How many snapshots this node sends at a time; other followers wait.", \
+        skein_option_number, SKEIN_OPTION_FIELD(type, in snapshot_sends_max), \
+        1, 64, .live = true}, \
+    {"pending-bytes-max", "BYTES", "64M", \
+        "The most bytes of requests that may wait on this node; further requests fail with BUSY " \
+        "(backpressure).", \
+        skein_option_bytes, SKEIN_OPTION_FIELD(type, in pending_bytes_max), \
+        1 << 20, UINT64_C(16) << 30}, \
+    {"command-bytes-max", "BYTES", "16M", "The size of the largest command.", \
+        skein_option_bytes, SKEIN_OPTION_FIELD(type, in command_bytes_max), \
+        1 << 10, REPLICA_COMMAND_BYTES_MAX}
+/* clang-format on */
+
+/* replica_parse_segment - a size in whole blocks of the log. */
+skein_option_parse_fn replica_parse_segment;
+
+/* replica_options_default - give each of those options that is 0 the default of its row. */
+void replica_options_default(struct replica_options *options);
+
+/* replica_update - apply the `live` ones of @options to a running replica. It does not suspend. */
+void replica_update(struct replica *replica, const struct replica_options *options);
+
+#endif

@@ -1,0 +1,353 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: skein/config.h picks the right source, reports every problem with its place, and changes
+ * settings at run time atomically. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "skein/config.h"
+#include "skein/health.h"
+#include "skein/replica.h"
+
+struct settings {
+    const char *file, *preset, *name, *password, *certificate;
+    uint64_t tick_ns, cache_bytes;
+    uint32_t low, high, tag_count;
+    bool verbose;
+};
+
+static int
+count_tag(const struct skein_option *option, const char *text, void *field, char out_why[256])
+{
+    ++*(uint32_t *)field;
+    return 0;
+}
+
+#define FIELD(member) SKEIN_OPTION_FIELD(struct settings, member)
+static const struct skein_option options[] = {
+    {"config", "FILE", NULL, "", skein_option_file, FIELD(file)},
+    {"preset", "NAME", NULL, "", skein_option_preset, FIELD(preset)},
+    {"name", "TEXT", "plain", "", skein_option_text, FIELD(name)},
+    {"password", "TEXT", NULL, "", skein_option_text, FIELD(password), .max = 8, .secret = true},
+    {"tls-cert", "FILE", NULL, "", skein_option_text, FIELD(certificate)},
+    {"tick-ms", "MS", "50", "", skein_option_number, FIELD(tick_ns), 1, 10000, 1000000},
+    {"cache-bytes", "BYTES", "1M", "", skein_option_bytes, FIELD(cache_bytes), 0, 1u << 30},
+    {"low", "N", "1", "", skein_option_number, FIELD(low), 0, 99, .live = true},
+    {"high", "N", "9", "", skein_option_number, FIELD(high), 0, 99, .live = true},
+    {"tag", "TEXT", NULL, "", count_tag, FIELD(tag_count), .repeats = true},
+    {"verbose", NULL, NULL, "", skein_option_switch, FIELD(verbose)},
+};
+static const struct skein_setting fast[] = {{"tick-ms", "10"}, {"name", "fast"}};
+static const struct skein_preset presets[] = {{"fast", fast, 2}};
+
+static void
+check(struct skein_config *config, void *settings)
+{
+    const struct settings *checked = settings;
+    if (checked->low > checked->high)
+        skein_config_complain(config, "--low must not exceed --high");
+}
+
+static const struct skein_config_schema schema = {
+    "TEST_", options, BASE_COUNT_OF(options), presets, 1, sizeof(struct settings), NULL, check};
+
+static char folder[] = "/tmp/skein-config-XXXXXX", path[64];
+static struct skein_config *config;
+static struct settings settings;
+
+static void
+write_file(const char *text)
+{
+    FILE *file = fopen(path, "w");
+    assert_non_null(file);
+    fputs(text, file);
+    fclose(file);
+}
+
+static int
+load(const char *name, const char *text, const char *flag)
+{
+    static char file_flag[80], other[80];
+    unlink(path);
+    snprintf(path, sizeof(path), "%s", name);
+    snprintf(file_flag, sizeof(file_flag), "--config=%s", name);
+    snprintf(other, sizeof(other), "%s", flag ? flag : "--");
+    write_file(text);
+    skein_config_close(config);
+    config = skein_config_open(&schema);
+    settings = (struct settings){0};
+    return skein_config_load(config, 2, (char *[]){file_flag, other}, &settings, NULL);
+}
+
+static struct skein_config_entry
+entry_of(const char *name)
+{
+    struct skein_config_entry entry;
+    assert_int_equal(skein_config_get(config, name, &entry), 0);
+    return entry;
+}
+
+static void
+every_problem_is_reported_with_its_place(void **state)
+{
+    static const char *const expected[] = {
+        "--verbos: no such flag (did you mean --verbose?)",
+        "a.toml:1: tikc-ms: unknown key; did you mean tick-ms?",
+        "a.toml:4: name: expected one value, not a list or a table",
+        "a.toml:7: server.high: unknown key; did you mean high, at the top level?",
+        "a.toml:3: password: the value is not a text of 1 to 8 bytes",
+        "a.toml:2: cache-bytes: \"2G\" is not a number of bytes from 0 to 1073741824 (4096, 64K, "
+        "16M, 1G)",
+        NULL};
+    assert_int_equal(load("a.toml",
+                          "tikc-ms = 5\ncache-bytes = '2G'\npassword = 'far too long'\nname = [1]\n"
+                          "low = 20\n[server]\nhigh = 30\n",
+                          "--verbos"),
+                     -SKEIN_EINVALID);
+    for (size_t i = 0; expected[i]; i++)
+        assert_string_equal(skein_config_problem(config, i), expected[i]);
+    /* That low exceeds high only follows from the misplaced key. */
+    assert_null(skein_config_problem(config, BASE_COUNT_OF(expected) - 1));
+}
+
+static void
+mistakes_name_their_cause(void **state)
+{
+    static const char *const cases[][3] = {
+        {"a.toml", "\n\nlow = 20", "a.toml:3: --low must not exceed --high"},
+        {"a.toml", "cache-bytes = 64MB", "a.toml:1: cache-bytes: the value is not a number"},
+        {"a.toml", "low: 1", "is this file YAML?"},
+        {"a.toml", "low = 1\rhigh = 2\r", "carriage return"},
+        {"a.toml", "name = \xe2\x80\x9cx\xe2\x80\x9d", "curly quotes"},
+        {"a.toml", "tick-ms = 1\ntick_ms = 2", "a.toml:2: tick_ms: already set on line 1"},
+        {"a.toml", "preset = 'slow'", "a.toml:1: preset: \"slow\" is not one of fast"},
+        {"a.toml", "config = 'b.toml'", "cannot name another file"},
+        {"a.toml", "\n# caf\xe9\n", "a.toml:2: the text is not UTF-8"},
+        {"a.toml", "\xff\xfel", "UTF-16"},
+        {"a.toml", "name = \"a\\u0000b\"", "NUL"},
+        {"a.yaml", "low: 1\nlow: 2", "a.yaml:2: duplicate key \"low\", first on line 1"},
+        {"a.yaml", "password: #x", "a.yaml:1: password: has no value"},
+        {"a.yaml", "password: !env X", "custom tags"},
+        {"a.yaml", "low: 1\n---\nlow: 2", "a.yaml:3: a second YAML document"},
+        {"a.yaml", "low: 1\nname: \"x\n", "invalid YAML"},
+        {"a.yaml", "x-a: &a [*a]", "alias"},
+        {"a.yaml", "low = 1", "expected keys with values"},
+        {"a.json", "{\"low\": 1,\n}", "a.json:1: a trailing comma"},
+        {"a.json", "{\"low\": 1\n\"high\": 2}", "a.json:2: invalid JSON"},
+        {"a.json", "{\"x-a\": [{}, [\"]\"]],\n/* \n */ \"lwo\": 2}", "a.json:3: lwo: unknown key"},
+        {"a.json", "{\"low\": 1, \"low\": 2}", "duplicate"},
+        {"a.json", "", "empty"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        assert_int_equal(load(cases[i][0], cases[i][1], NULL), -SKEIN_EINVALID);
+        if (!strstr(skein_config_problem(config, 0), cases[i][2]))
+            fail_msg("%s: got %s", cases[i][2], skein_config_problem(config, 0));
+    }
+    assert_int_equal(load("a.toml", "low = 'x'", "--low=2"), -SKEIN_EINVALID);
+}
+
+static void
+formats_and_spellings_agree(void **state)
+{
+    static const char *const files[][2] = {
+        {"a.toml", "name = '007'\ntick-ms = 2_000\ncache-bytes = 0x4000000\nverbose = true\n"
+                   "tag = ['a', 'b']\n[tls]\ncert = 'c'\n"},
+        {"A.TOML",
+         "\xef\xbb\xbf# x\r\nNAME = '007'\r\ntick_ms = \"2s\" # y\r\ncache.bytes = \"64MB\"\r\n"
+         "verbose = 'Yes'\r\ntag = [\r\n1,\r\n2,\r\n]\r\ntls-cert = \"\"\"\r\nc\r\n\"\"\""},
+        {"a.yml", "\xef\xbb\xbf---\r\nname: 007\r\ntick-ms: '2000'\r\ncache-bytes: 64 MiB\r\n"
+                  "verbose: on\r\ntag:\r\n- a\r\n- b\r\ntls:\r\n  cert: c\r\nlow:\r\n"},
+        {"a.yaml", "x-base: &base {name: other, tick-ms: 2000.0, verbose: True}\nname: '007'\n"
+                   "<<: *base\ncache-bytes: 64M\ntag: [a, b]\ntls.cert: |\n  c\n"},
+        {"a.json",
+         "\xef\xbb\xbf{ // x\r\n\"name\": \"007\", \"tick-ms\": \"2000\", \"cache-bytes\": "
+         "67108864, \"verbose\": true, \"tag\": [1, 2], \"tls\": {\"cert\": \"c\"}, \"low\": "
+         "null}"},
+        {"a.conf", "# a: b\nname = '007'\ntick-ms = 2000\ncache-bytes = '64m'\nverbose = 1\n"
+                   "tag = [1, 2]\ntls.cert = 'c'"},
+        {"a.conf",
+         "name: 007\ntick-ms: 2s\ncache-bytes: 64m\nverbose: 1\ntag: [1, 2]\ntls-cert: c"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(files); i++) {
+        if (load(files[i][0], files[i][1], NULL) < 0)
+            fail_msg("file %zu: %s", i, skein_config_problem(config, 0));
+        assert_string_equal(settings.name, "007");
+        assert_string_equal(settings.certificate, "c");
+        assert_int_equal(settings.tick_ns, 2000000000);
+        assert_int_equal(settings.cache_bytes, 64 << 20);
+        assert_int_equal(settings.tag_count, 2);
+        assert_int_equal(settings.low, 1);
+        assert_true(settings.verbose);
+    }
+}
+
+static void
+expect_tick(const char *text, const char *flag, uint64_t ms, enum skein_config_source source)
+{
+    assert_int_equal(load("a.toml", text, flag), 0);
+    assert_int_equal(settings.tick_ns, ms * 1000000);
+    assert_int_equal(entry_of("TICK_MS").source, source);
+}
+
+static void
+stronger_sources_win(void **state)
+{
+    const char *file = "preset = 'fast'\ntick-ms = 20\npassword = 'x'";
+    expect_tick("", NULL, 50, SKEIN_CONFIG_DEFAULT);
+    expect_tick("", "--preset=fast", 10, SKEIN_CONFIG_PRESET);
+    expect_tick(file, NULL, 20, SKEIN_CONFIG_FILE);
+    assert_int_equal(entry_of("tick-ms").line, 2);
+    setenv("TEST_TICK_MS", "30", 1);
+    expect_tick(file, NULL, 30, SKEIN_CONFIG_ENVIRONMENT);
+    expect_tick(file, "--tick-ms=40", 40, SKEIN_CONFIG_FLAG);
+    unsetenv("TEST_TICK_MS");
+    assert_string_equal(settings.name, "fast");
+    assert_string_equal(settings.password, "x");
+    assert_string_equal(entry_of("password").value, SKEIN_CONFIG_MASK);
+    assert_null(entry_of("tls-cert").value);
+}
+
+static void
+copy_settings(void *owner, const void *changed)
+{
+    *(struct settings *)owner = *(const struct settings *)changed;
+}
+
+static int
+set(const char *name, const char *value, const char *other_name, const char *other_value)
+{
+    const struct skein_setting changes[] = {{name, value}, {other_name, other_value}};
+    char why[512] = "";
+    int rc = skein_config_set(config, changes, other_name ? 2 : 1, why);
+    assert_int_equal(rc < 0, why[0] != '\0');
+    return rc;
+}
+
+static void
+changes_are_all_or_nothing(void **state)
+{
+    assert_int_equal(load("a.toml", "", "--low=2"), 0);
+    skein_config_on_change(config, copy_settings, &settings);
+    assert_int_equal(set("low", "3", "nope", "1"), -SKEIN_ENOTFOUND);
+    assert_int_equal(set("low", "3", "tick-ms", "1"), -SKEIN_EREFUSED);
+    assert_int_equal(set("low", "3", "high", "100"), -SKEIN_EINVALID);
+    assert_int_equal(set("low", "20", NULL, NULL), -SKEIN_EINVALID);
+    assert_int_equal(settings.low, 2);
+    assert_int_equal(set("low", "20", "high", "30"), 0);
+    assert_int_equal(settings.low, 20);
+    assert_int_equal(entry_of("low").source, SKEIN_CONFIG_RUNTIME);
+    assert_int_equal(set("low", NULL, NULL, NULL), 0);
+    assert_int_equal(settings.low, 2);
+    assert_int_equal(settings.high, 30);
+}
+
+static void
+a_reload_applies_only_live_options(void **state)
+{
+    assert_int_equal(load("a.toml", "name = 'old'\nlow = 2", NULL), 0);
+    skein_config_on_change(config, copy_settings, &settings);
+    assert_int_equal(set("low", "4", "high", "30"), 0);
+    write_file("name = 'new'\nlow = 3\ntick-ms = 0");
+    assert_int_equal(skein_config_reload(config), -SKEIN_EINVALID);
+    assert_int_equal(settings.low, 4);
+    write_file("name = 'new'\nlow = 3");
+    assert_int_equal(skein_config_reload(config), 1);
+    assert_int_equal(skein_config_reload(config), 0);
+    assert_int_equal(settings.low, 3);
+    assert_int_equal(settings.high, 30);
+    assert_string_equal(settings.name, "old");
+    assert_string_equal(entry_of("name").value, "old");
+    assert_true(entry_of("name").needs_restart);
+    write_file("name = 'old'");
+    assert_int_equal(skein_config_reload(config), 1);
+    assert_int_equal(settings.low, 1);
+    assert_false(entry_of("name").needs_restart);
+}
+
+static void
+a_replica_takes_its_options_from_the_table(void **state)
+{
+    struct service {
+        uint64_t other;
+        struct skein_replica_options replica;
+    } service = {0};
+    struct skein_option rows[SKEIN_REPLICA_OPTION_ROWS_MAX];
+    struct skein_config_schema own = {
+        .options = rows,
+        .option_count = skein_replica_option_rows(rows, offsetof(struct service, replica))};
+    char words[][32] = {"--node=1", "--peers=1=127.0.0.1:7101", "--data=d", "--tick-ms=1s"};
+    struct skein_config *loaded = skein_config_open(&own);
+    assert_int_equal(skein_config_load(loaded, 4,
+                                       (char *[]){words[0], words[1], words[2], words[3]}, &service,
+                                       NULL),
+                     0);
+    assert_string_equal(service.replica.peers, "1=127.0.0.1:7101");
+    assert_int_equal(service.replica.tick_ns, 1000000000);
+    assert_int_equal(service.replica.segment_bytes, 64 << 20);
+    skein_config_close(loaded);
+}
+
+static int
+return_status(void *arg, char out_detail[256])
+{
+    return *(int *)arg;
+}
+
+static void
+note_failure(void *owner, const struct skein_health_result *result)
+{
+    if (result->status < 0)
+        snprintf(owner, 300, "%s: %s", result->name, result->detail);
+}
+
+static void
+readiness_includes_liveness(void **state)
+{
+    struct skein_health *health = skein_health_open();
+    int live = 0, ready = -SKEIN_EBUSY;
+    char failure[300] = "";
+    assert_int_equal(skein_health_add(health, "disk", SKEIN_HEALTH_LIVE, return_status, &live), 0);
+    assert_int_equal(skein_health_add(health, "cache", SKEIN_HEALTH_READY, return_status, &ready),
+                     0);
+    assert_int_equal(skein_health_add(health, "disk", SKEIN_HEALTH_LIVE, return_status, &live),
+                     -SKEIN_EEXIST);
+    assert_int_equal(skein_health_add(health, "<b>", SKEIN_HEALTH_LIVE, return_status, &live),
+                     -SKEIN_EINVALID);
+    assert_true(skein_health_run(health, SKEIN_HEALTH_LIVE, NULL, NULL));
+    assert_false(skein_health_run(health, SKEIN_HEALTH_READY, note_failure, failure));
+    assert_non_null(strstr(failure, skein_error_text(ready)));
+    skein_health_remove(health, "cache");
+    assert_true(skein_health_run(health, SKEIN_HEALTH_READY, NULL, NULL));
+    live = -SKEIN_ELATCHED;
+    assert_false(skein_health_run(health, SKEIN_HEALTH_READY, NULL, NULL));
+    skein_health_close(health);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_problem_is_reported_with_its_place),
+        cmocka_unit_test(mistakes_name_their_cause),
+        cmocka_unit_test(formats_and_spellings_agree),
+        cmocka_unit_test(stronger_sources_win),
+        cmocka_unit_test(changes_are_all_or_nothing),
+        cmocka_unit_test(a_reload_applies_only_live_options),
+        cmocka_unit_test(a_replica_takes_its_options_from_the_table),
+        cmocka_unit_test(readiness_includes_liveness),
+    };
+    if (!mkdtemp(folder) || chdir(folder) != 0)
+        return 1;
+    int failed = cmocka_run_group_tests(tests, NULL, NULL);
+    skein_config_close(config);
+    unlink(path);
+    rmdir(folder);
+    return failed;
+}

@@ -1,0 +1,132 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: skein config and skein serve --config treat the three formats alike, and refuse abuse.
+
+  files_test.py SKEIN
+"""
+import json
+import pathlib
+import signal
+import subprocess
+import sys
+import tempfile
+
+from harness import ENVIRONMENT, Node, free_port, until
+
+SKEIN = sys.argv[1]
+FILES = {
+    "toml": 'node = 1\npeers = ["1=127.0.0.1:PORT"]\ndata = "DATA"\nlisten = "127.0.0.1:0"\n'
+            'requirepass = "sesame"\nsegment-bytes = "1MB"\ntick-ms = 10\n[clients]\nmax = 77\n',
+    "yaml": "\ufeff# saved on Windows\r\nnode: '1'\r\npeers:\r\n  1: 127.0.0.1:PORT\r\ndata: DATA\r\n"
+            "listen: 127.0.0.1:0\r\nrequirepass: sesame\r\nsegment_bytes: 1MB\r\ntick-ms: 10\r\n"
+            "clients-max: 77\r\n",
+    "json": '{"node": 1, "peers": "1=127.0.0.1:PORT", "data": "DATA", "listen": "127.0.0.1:0",\n'
+            '"requirepass": "sesame", "segment-bytes": "1MB", "tick-ms": "10", "clients-max": 77}',
+}
+
+
+def config(*arguments, status=0, text=None):
+    result = subprocess.run([SKEIN, "config", *map(str, arguments)], capture_output=True, text=True,
+                            input=text, env=ENVIRONMENT, timeout=60)
+    assert result.returncode == status, (arguments, result.returncode, result.stderr)
+    return result.stdout if status == 0 else result.stderr
+
+
+def write(folder, extension, port):
+    path = folder / f"node.{extension}"
+    text = FILES[extension].replace("PORT", str(port)).replace("DATA", str(folder / "data"))
+    path.write_bytes(text.encode())
+    return path
+
+
+def test_each_format_starts_the_same_node(folder):
+    port, shown = free_port(), []
+    for count, extension in enumerate(FILES, 1):
+        path = write(folder, extension, port)
+        assert "is valid" in config("check", path)
+        assert "sesame" not in config("show", path)
+        entries = json.loads(config("show", path, "--json"))
+        shown.append({k: (v["value"], v["source"]) for k, v in entries.items() if k != "config"})
+        with Node(SKEIN, folder / "log", ["--config", path]) as node:
+            client = node.client()
+            assert client.call("GET", "starts").startswith("-NOAUTH")
+            assert client.call("AUTH", "sesame") == "OK"
+            assert client.call("INCR", "starts") == count
+            assert "maxclients:77\r" in client.call("INFO", "clients")
+            node.stop()
+    assert shown[0] == shown[1] == shown[2]
+    assert shown[0]["requirepass"] == ("(hidden)", "file")
+
+
+def test_sighup_reloads(folder):
+    path = write(folder, "toml", free_port())
+    with Node(SKEIN, folder / "log", [], {"SKEIN_CONFIG": str(path)}) as node:
+        client = node.client()
+        client.call("AUTH", "sesame")
+        good = path.read_text().replace("77", "88").replace("sesame", "barley")
+        path.write_text("tick = 1\n" + good)
+        node.process.send_signal(signal.SIGHUP)
+        node.logged(r"not reloaded.*node\.toml:1: tick: unknown key; did you mean tick-ms")
+        assert "maxclients:77\r" in client.call("INFO", "clients")
+        path.write_text("checkpoint-entries = 2\n" + good)
+        node.process.send_signal(signal.SIGHUP)
+        node.logged("reloaded.* changed=2")
+        node.logged("needs a restart.* option=requirepass")
+        assert "maxclients:88\r" in client.call("INFO", "clients")
+        until("a checkpoint", lambda: client.call("INCR", "n") and any(folder.glob("data/*.skc")))
+        assert "barley" not in node.log.read_text()
+        node.stop()
+
+
+def test_check_reports_everything(folder):
+    path = folder / "bad.yaml"
+    path.write_text("node: 4\npeers: 1=10.0.0.1:7101\ndata: d\nlisen: x\ntick-ms: 0\n"
+                    "query-bytes-max: 1K\n")
+    lines = config("check", path, status=65).splitlines()
+    assert sorted(line.split("bad.yaml:")[1][0] for line in lines) == list("12456"), lines
+    for preset in ("development", "testing", "production"):
+        assert "preset" in config("show", "--preset", preset)
+    assert "No such file" in config("convert", folder / "absent.toml", status=66)
+
+
+def test_conversion_round_trips(folder):
+    data = {"a b": [1, -2.5e-7, True, "x\n\"\x7f\x85é😀", [], {}, [[1], {"no": "007"}]], "t": {"u": {"v": ""}}}
+    for to in FILES:
+        text = config("convert", "-", "--to", to, text=json.dumps(data))
+        assert json.loads(config("convert", "-", "--from", to, text=text)) == data, text
+
+
+def test_abuse_is_refused(folder):
+    bomb = "a0: &a0 [x]\n" + "".join(f"a{i + 1}: &a{i + 1} [{f'*a{i},' * 9}]\n" for i in range(30))
+    cases = [("yaml", bomb, "too many values"),
+             ("yaml", f"a: &a {'x' * 100000}\nb: [{'*a,' * 1000}]", "aliases expand"),
+             ("yaml", "- " * 100000, "nested"),
+             ("yaml", "[" * 2000000, "nested"),
+             ("yaml", "{a: " * 5000, "nested"),
+             ("yaml", "".join(f"%TAG !a{i}! x\n" for i in range(100000)), "directives"),
+             ("json", "[" * 2000000, "nested"),
+             ("toml", "a = " + "[" * 2000000, "nested"),
+             ("toml", "a = " + "{a=" * 500000, "nested"),
+             ("toml", "a." * 1000000 + "a = 1", "nested"),
+             *[(extension, " " * (4 << 20) + "{}", "too large") for extension in FILES]]
+    for extension, text, cause in cases:
+        path = folder / f"abuse.{extension}"
+        path.write_text(text)
+        assert cause in config("convert", path, status=65), (extension, text[:20])
+
+
+def test_bash_completes(folder):
+    for line, expected in [("skein con", "config"), ("skein serve --tick", "--tick-ms"),
+                           ("skein cluster ste", "stepdown"), ("skein config conv", "convert"),
+                           ("skein serve --preset pro", "production")]:
+        script = (f'eval "$("$0" completion bash)"; COMP_WORDS=({line}); '
+                  f'COMP_CWORD={line.count(" ")}; _skein; echo "${{COMPREPLY[*]}}"')
+        output = subprocess.check_output(["bash", "-c", script, SKEIN], text=True, env=ENVIRONMENT)
+        assert expected in output.split(), (line, output)
+
+
+for name, test in list(globals().items()):
+    if name.startswith("test_"):
+        with tempfile.TemporaryDirectory(prefix="skein-config-") as temporary:
+            test(pathlib.Path(temporary))
+        print("ok", name)

@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Real nodes on loopback, for the tests of configuration and telemetry."""
+import os
+import random
+import re
+import socket
+import subprocess
+import time
+
+# No setting of the caller's may reach a node, least of all an OTLP endpoint.
+ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith(("SKEIN_", "OTEL_"))}
+
+
+def until(what, condition, seconds=60):
+    deadline = time.monotonic() + seconds
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.02)
+    return result
+
+
+def free_port():
+    """Below the ephemeral range, so that no outgoing connection takes it meanwhile."""
+    while True:
+        port = random.randrange(10000, 32000)
+        with socket.socket() as probe:
+            try:
+                probe.bind(("127.0.0.1", port))
+                return port
+            except OSError:
+                continue
+
+
+class Client:
+    def __init__(self, port):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
+        self.input = self.socket.makefile("rb")
+
+    def call(self, *words):
+        self.socket.sendall(b"*%d\r\n" % len(words) + b"".join(
+            b"$%d\r\n%s\r\n" % (len(w), w) for w in (str(word).encode() for word in words)))
+        return self.reply()
+
+    def reply(self):
+        line = self.input.readline().decode().rstrip("\r\n")
+        kind, rest = line[:1], line[1:]
+        if kind == "*":
+            return [self.reply() for _ in range(int(rest))]
+        if kind == "$":
+            return None if rest == "-1" else self.input.read(int(rest) + 2)[:-2].decode()
+        return int(rest) if kind == ":" else rest if kind == "+" else line
+
+
+class Node:
+    def __init__(self, skein, log, arguments, variables=None):
+        self.log = log
+        with open(log, "w") as file:
+            self.process = subprocess.Popen([skein, "serve", *map(str, arguments)], stderr=file,
+                                            env={**ENVIRONMENT, **(variables or {})})
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *error):
+        self.process.kill()
+        self.process.wait()
+        if error[0]:
+            print(self.log.read_text()[-4000:])
+
+    def logged(self, pattern):
+        def look():
+            ended = self.process.poll() is not None
+            match = re.search(pattern, self.log.read_text())
+            assert match or not ended, f"the node ended without logging {pattern}"
+            return match
+        return until(pattern, look)
+
+    def client(self):
+        return Client(int(self.logged(r"listening.* addr=127\.0\.0\.1:(\d+)").group(1)))
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait(60) == 0
