@@ -46,7 +46,7 @@ await() {
 start_redis() {
     for try in 1 2 3 4 5 6 7 8; do
         redis_port=$((30000 + ($$ * 3 + try * 97) % 2000))
-        redis-server --port "$redis_port" --bind 127.0.0.1 --save '' --appendonly no --databases 1 \
+        redis-server --port "$redis_port" --bind 127.0.0.1 --save '' --appendonly no \
             --dir "$dir" --logfile '' >"$dir/redis.log" 2>&1 </dev/null &
         pid=$!
         pids+=("$pid")

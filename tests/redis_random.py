@@ -273,7 +273,7 @@ def main():
         ports = range(first, first + 800, 97)
         process, redis_port = start(
             lambda port: ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "",
-                          "--appendonly", "no", "--databases", "1", "--dir", directory],
+                          "--appendonly", "no", "--dir", directory],
             rb"Ready to accept", directory + "/redis.log", ports)
         processes.append(process)
         process, skein_port = start(

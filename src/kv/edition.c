@@ -3,8 +3,12 @@
 
 #include <stdbool.h>
 
+#include "kv/machine/exec.h"
+
 /* SET key value IFEQ old. */
 #define IFEQ_ARGC_MIN 5u
+/* COPY source destination. */
+#define COPY_ARGC_PLAIN 3u
 
 /* In any case; @name: lower case. */
 static bool
@@ -19,9 +23,23 @@ is(struct kv_arg arg, const char *name)
     return i == arg.count && !name[i];
 }
 
+static bool
+names_other_db(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = COPY_ARGC_PLAIN; i + 1 < argc; i++)
+        if (is(argv[i], "db") && !is(argv[i + 1], "0"))
+            return true;
+    return false;
+}
+
 uint8_t
 kv_edition_of(const struct kv_arg *argv, uint32_t argc)
 {
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (command && command->edition)
+        return command->edition;
+    if (argc > COPY_ARGC_PLAIN && is(argv[0], "copy"))
+        return names_other_db(argv, argc) ? KV_EDITION_TYPES : 1;
     if (argv[0].count && argv[0].data[0] == 0) /* what WATCH stands on */
         return KV_EDITION_WATCH;
     if (argv[0].count == 4 && is(argv[0], "eval"))

@@ -56,12 +56,12 @@ kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t a
     kv_groups groups = 0;
     if (group_count == 1)
         return 1;
-    if (command->first_key == 0 && !command->counts_keys)
+    if (!kv_command_has_keys(command))
         return kv_route_all(group_count);
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
-    if (keys.end == 0) /* a script without keys */
+    if (kv_key_count(keys) == 0) /* a script without keys */
         return 1;
-    for (uint32_t i = keys.first; i < keys.end; i += keys.step)
-        groups |= UINT32_C(1) << kv_slot_group(kv_slot(argv[i]), group_count);
+    for (uint32_t n = 0; n < kv_key_count(keys); n++)
+        groups |= UINT32_C(1) << kv_slot_group(kv_slot(argv[kv_key_at(keys, n)]), group_count);
     return groups;
 }

@@ -40,7 +40,10 @@ scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size
     if (rc <= 0)
         return rc;
     int64_t value = 0;
-    switch (line.data[0]) {
+    uint8_t kind = line.data[0];
+    if (scan->resp3)
+        kind = kind == '%' || kind == '~' ? '*' : kind == ',' || kind == '#' ? '+' : kind;
+    switch (kind) {
     case '+':
     case '-':
         break;
@@ -69,7 +72,7 @@ scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size
         if (value > 0 && scan->depth == KV_REPLY_DEPTH_MAX)
             return -SKEIN_EPROTO;
         if (value > 0)
-            scan->left[scan->depth++] = (uint64_t)value + 1;
+            scan->left[scan->depth++] = (uint64_t)value * (line.data[0] == '%' ? 2 : 1) + 1;
         break;
     default:
         return -SKEIN_EPROTO;

@@ -2,6 +2,7 @@
 #ifndef KV_RESP_REPLY_H
 #define KV_RESP_REPLY_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -40,6 +41,7 @@ void kv_reply_deinit(struct kv_reply *reply);
 
 /* Zeroed: at the start of a reply. */
 struct kv_reply_scan {
+    bool resp3; /* also accept RESP3's maps, sets and doubles, which kv_reply_build does not */
     size_t position;
     size_t scanned;                    /* no newline before here */
     uint32_t depth;                    /* arrays that are open */

@@ -126,7 +126,7 @@ struct store_table {
 /* Limits of the seam. */
 /* A user's 64 KiB and room for what the machine puts before it. */
 #define STORE_KEY_BYTES_MAX ((64u << 10) + 64)
-#define STORE_VALUE_BYTES_MAX (512u << 20)
+#define STORE_VALUE_BYTES_MAX ((512u << 20) + 8)
 
 /* store_memtable_open - the in-memory copy-on-write ordered table. */
 int store_memtable_open(struct store_table **out_table) SKEIN_MUST_CHECK;

@@ -400,6 +400,13 @@ replica_machine(struct replica *replica)
     return the_fake;
 }
 
+struct keyspace *
+kv_machine_keys(void *machine)
+{
+    static struct keyspace keys = {.extended = true};
+    return &keys;
+}
+
 void
 kv_machine_stats(void *machine, struct kv_machine_stats *out_stats)
 {

@@ -7,6 +7,8 @@
 /* Where the count stands; the commands follow. */
 #define COUNT_OFFSET KV_BATCH_LIMITS_BYTES
 #define HEADER_BYTES 17
+#define CONTEXT_SHIFT 24
+#define CONTEXT_RESP3 0x10u
 
 bool
 kv_limits_ok(const struct kv_limits *limits)
@@ -29,14 +31,30 @@ kv_batch_begin(struct wire_writer *out, const struct kv_limits *limits)
 }
 
 void
+kv_batch_require(struct wire_writer *out, uint8_t edition)
+{
+    if (edition > out->data[0])
+        out->data[0] = edition;
+}
+
+void
 kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_batch_add_in(out, (struct kv_context){0}, argv, argc);
+}
+
+void
+kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,
+                uint32_t argc)
 {
     skein_assert(out->count >= HEADER_BYTES);
     skein_assert(argc > 0 && argc <= KV_ARGC_MAX);
-    uint8_t edition = kv_edition_of(argv, argc);
-    if (edition > out->data[0])
-        out->data[0] = edition;
-    wire_put_u32(out, argc);
+    skein_assert(context.db < KV_DB_COUNT);
+    uint8_t edition = context.db ? KV_EDITION_TYPES : kv_edition_of(argv, argc);
+    kv_batch_require(out, edition);
+    /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
+    bool resp3 = context.resp3 && edition >= KV_EDITION_TYPES;
+    wire_put_u32(out, argc | (context.db | (resp3 ? CONTEXT_RESP3 : 0)) << CONTEXT_SHIFT);
     for (uint32_t i = 0; i < argc; i++) {
         skein_assert(argv[i].count <= UINT32_MAX);
         wire_put_u32(out, (uint32_t)argv[i].count);
@@ -77,7 +95,11 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
 {
     if (!reader->left)
         return wire_done(&reader->in) ? -SKEIN_ENOTFOUND : -SKEIN_EPROTO;
-    uint32_t argc = wire_get_u32(&reader->in);
+    uint32_t argc = wire_get_u32(&reader->in), context = argc >> CONTEXT_SHIFT;
+    if (reader->edition >= KV_EDITION_TYPES && context < 2 * CONTEXT_RESP3) {
+        reader->context = (struct kv_context){context % KV_DB_COUNT, context >= CONTEXT_RESP3};
+        argc -= context << CONTEXT_SHIFT;
+    }
     if (reader->in.failed || !argc || argc > KV_ARGC_MAX || argc > wire_left(&reader->in) / 4)
         return -SKEIN_EPROTO;
     if (argc > *argv_capacity) {

@@ -17,6 +17,9 @@
  *   u8 edition (kv/edition.h) | u32 key_bytes_max | u32 value_bytes_max | u32 reply_bytes_max |
  *   u32 count | count x ( u32 argc | argc x ( u32 bytes | bytes ) )
  *
+ * From edition 3 on, the top byte of argc is the command's context: its database in the low four
+ * bits, and then whether its reply may use RESP3's maps, sets and doubles.
+ *
  * The reply to a batch is the RESP2 replies of its commands, one after another, ready to be sent.
  * Each command is atomic; a batch is applied without another batch in between.
  *
@@ -27,7 +30,7 @@
 
 struct kv_limits {
     uint64_t key_bytes_max;   /* 64 KiB */
-    uint64_t value_bytes_max; /* 1 MiB */
+    uint64_t value_bytes_max; /* 16 MiB */
     uint64_t reply_bytes_max; /* 64 MiB: of one batch; a command whose reply would not fit is
                                  answered by an error */
 };
@@ -45,6 +48,17 @@ bool kv_limits_ok(const struct kv_limits *limits);
 /* kv_batch_begin - an empty batch in @out. @limits: of the node that makes it, kv_limits_ok. */
 void kv_batch_begin(struct wire_writer *out, const struct kv_limits *limits);
 void kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc);
+
+#define KV_DB_COUNT 16
+struct kv_context {
+    uint8_t db;
+    bool resp3;
+};
+/* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
+void kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,
+                     uint32_t argc);
+/* kv_batch_require - raise the edition of a batch under construction. */
+void kv_batch_require(struct wire_writer *out, uint8_t edition);
 /* kv_batch_count - commands so far in a batch under construction. */
 uint32_t kv_batch_count(const struct wire_writer *out);
 
@@ -54,6 +68,7 @@ struct kv_batch_reader {
     uint8_t edition;
     struct kv_limits limits;
     uint32_t left;
+    struct kv_context context; /* of the command that was read last */
 };
 /* kv_batch_open - -SKEIN_EPROTO: not a batch; -SKEIN_EFORMAT: of an edition above KV_EDITION. */
 int kv_batch_open(struct kv_batch_reader *reader, struct bytes batch) SKEIN_MUST_CHECK;

@@ -3,11 +3,11 @@
 
 #include <string.h>
 
-#include "resp/resp.h"
+#include "kv/machine/exec.h"
 
 #define NAME_BYTES_MAX 32
 
-/* Both tables are in alphabetical order. */
+/* The table is in alphabetical order. */
 static const struct kv_command *
 find_in(const struct kv_command *rows, size_t count, const char *name)
 {
@@ -29,6 +29,9 @@ const struct kv_command *
 kv_command_find(struct kv_arg name)
 {
     char lower[NAME_BYTES_MAX + 1];
+    const struct kv_command *data = kv_data_command_find(name);
+    if (data)
+        return data->internal ? NULL : data;
     if (name.count > NAME_BYTES_MAX)
         return NULL;
     for (size_t i = 0; i < name.count; i++) {
@@ -38,8 +41,7 @@ kv_command_find(struct kv_arg name)
         lower[i] = (char)(c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
     }
     lower[name.count] = 0;
-    const struct kv_command *found = find_in(kv_data_commands, kv_data_command_count, lower);
-    return found ? found : find_in(kv_local_commands, kv_local_command_count, lower);
+    return find_in(kv_local_commands, kv_local_command_count, lower);
 }
 
 /* The two tables merged. */
@@ -66,16 +68,15 @@ kv_command_at(size_t index)
 struct kv_key_range
 kv_command_keys(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_key_range keys = {.step = 1};
-    int64_t count;
-    if (command->counts_keys) {
-        if (kv_resp_integer(argv[2].data, argv[2].count, &count) && count > 0 &&
-            count <= (int64_t)argc - 3)
-            keys = (struct kv_key_range){.first = 3, .end = 3 + (uint32_t)count, .step = 1};
-    } else if (command->first_key) {
-        keys.first = (uint32_t)command->first_key;
-        keys.end = command->last_key < 0 ? argc : (uint32_t)command->last_key + 1;
-        keys.step = (uint32_t)command->key_step;
-    }
-    return keys;
+    if (command->counts_keys)
+        return kv_keys_counted_second(argv, argc);
+    if (command->find_keys)
+        return command->find_keys(argv, argc);
+    /* A subcommand such as HELP may end before the key. */
+    if (command->first_key == 0 || (uint32_t)command->first_key >= argc)
+        return (struct kv_key_range){.step = 1};
+    int last = command->last_key < 0 ? (int)argc + command->last_key : command->last_key;
+    return (struct kv_key_range){.first = (uint32_t)command->first_key,
+                                 .end = (uint32_t)last + 1,
+                                 .step = (uint32_t)command->key_step};
 }

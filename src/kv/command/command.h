@@ -33,6 +33,25 @@ enum kv_spread {
 struct kv_exec;  /* machine side: state, log time, reply (kv/machine/exec.h) */
 struct kv_local; /* face side: connection (kv/server/local.h) */
 
+/* Where a command's keys are: at `extra`, unless that is 0, and at first, first + step ... below
+ * end. */
+struct kv_key_range {
+    uint32_t first, end, step, extra;
+};
+
+static inline uint32_t
+kv_key_count(struct kv_key_range keys)
+{
+    return (keys.extra != 0) + (keys.end - keys.first + keys.step - 1) / keys.step;
+}
+
+/* kv_key_at - the position of key @n, which is below kv_key_count. */
+static inline uint32_t
+kv_key_at(struct kv_key_range keys, uint32_t n)
+{
+    return keys.extra && n == 0 ? keys.extra : keys.first + (n - (keys.extra != 0)) * keys.step;
+}
+
 struct kv_command {
     const char *name; /* lower case */
     int arity;        /* as Redis: n exactly, -n at least; the name counts */
@@ -44,12 +63,18 @@ struct kv_command {
                  uint32_t argc); /* READ and WRITE */
     void (*local)(struct kv_local *local, const struct kv_arg *argv, uint32_t argc); /* LOCAL */
     bool counts_keys; /* argv[2] is how many keys follow it; first_key is 0 */
+    /* For other commands whose keys move with their arguments. */
+    struct kv_key_range (*find_keys)(const struct kv_arg *argv, uint32_t argc);
+    uint8_t edition; /* of the command as a whole; 0: kv_edition_of decides */
+    bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
+    bool internal;   /* only nodes use it, and it runs even where nobody waits for a reply */
 };
 
-/* Where a command's keys stand: first, first + step ... below end. */
-struct kv_key_range {
-    uint32_t first, end, step;
-};
+static inline bool
+kv_command_has_keys(const struct kv_command *command)
+{
+    return command->first_key || command->counts_keys || command->find_keys;
+}
 
 /* The two halves of the table, each in alphabetical order. */
 extern const struct kv_command kv_data_commands[]; /* READ and WRITE: kv/command/command_data.c */
@@ -67,6 +92,15 @@ bool kv_command_arity_ok(const struct kv_command *command, uint32_t argc);
 struct kv_key_range kv_command_keys(const struct kv_command *command, const struct kv_arg *argv,
                                     uint32_t argc);
 
+/* Values of find_keys (command_keys.c). The first three are for a number of keys at argument 1, at
+ * argument 2, and at argument 2 after a destination. */
+struct kv_key_range kv_keys_counted(const struct kv_arg *argv, uint32_t argc);
+struct kv_key_range kv_keys_counted_second(const struct kv_arg *argv, uint32_t argc);
+struct kv_key_range kv_keys_counted_store(const struct kv_arg *argv, uint32_t argc);
+struct kv_key_range kv_keys_streams(const struct kv_arg *argv, uint32_t argc);
+struct kv_key_range kv_keys_sort(const struct kv_arg *argv, uint32_t argc);
+struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
+
 /* Keys of several groups in what is carried out in one; Redis' words. */
 #define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
 
@@ -81,6 +115,8 @@ void kv_reply_integer(struct wire_writer *out, int64_t value);               /* 
 void kv_reply_bulk(struct wire_writer *out, const void *data, size_t count); /* $count data */
 void kv_reply_null(struct wire_writer *out);                                 /* $-1 */
 void kv_reply_array(struct wire_writer *out, uint64_t count); /* *count, elements follow */
+/* kv_reply_aggregate - the head of RESP3's map ('%') or set ('~'). */
+void kv_reply_aggregate(struct wire_writer *out, char kind, uint64_t count);
 /* "ERR unknown command 'x', with args beginning with: ..." and "ERR wrong number of arguments for
  * 'x' command", as Redis 7. */
 void kv_reply_unknown_command(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc);

@@ -2,12 +2,15 @@
 /* The machine's rows of the command table, with Redis 7's arities, flags and key positions. */
 #include <string.h>
 
+#include "kv/edition.h"
 #include "kv/machine/exec.h"
 
 #define ONE 1, 1, 1
 #define TWO 1, 2, 1
 #define ALL 1, -1, 1
 #define SECOND 2, 2, 1
+#define ALL_BUT_LAST 1, -2, 1
+#define FROM_SECOND 2, -1, 1
 #define PAIRS 1, -1, 2
 #define NO_KEYS 0, 0, 0
 #define SPREAD(name, arity, kind, flags, keys, exec, spread)             \
@@ -24,11 +27,38 @@
     {                                                                                   \
         name, -3, kind, flags, NO_KEYS, KV_SPREAD_REFUSED, kv_exec_cmd_eval, NULL, true \
     }
+/* A command of KV_EDITION_TYPES. Further fields follow by name. */
+#define NEW(name, arity, kind, flags, keys, exec, ...)                         \
+    {                                                                          \
+        name, arity, kind, flags, keys, KV_SPREAD_REFUSED, kv_exec_cmd_##exec, \
+            .edition = KV_EDITION_TYPES, __VA_ARGS__                           \
+    }
+/* The same, for a write without keys that every Raft group applies. */
+#define EVERYWHERE(name, arity, flags, exec)                                     \
+    {                                                                            \
+        name, arity, KV_WRITE, flags, NO_KEYS, KV_SPREAD_OK, kv_exec_cmd_##exec, \
+            .edition = KV_EDITION_TYPES                                          \
+    }
+#define INTERNAL(name_, arity_, kind_, exec_)                                                    \
+    {                                                                                            \
+        .name = name_, .arity = arity_, .kind = kind_, .flags = "", .exec = kv_exec_cmd_##exec_, \
+        .edition = KV_EDITION_TYPES, .internal = true                                            \
+    }
 
 /* clang-format off */
 const struct kv_command kv_data_commands[] = {
     ROW("append", 3, KV_WRITE, "write denyoom fast", ONE, append),
     ROW("bitcount", -2, KV_READ, "readonly", ONE, bitcount),
+    NEW("blmove", 6, KV_WRITE, "write denyoom blocking", TWO, lmove, .blocks = true),
+    NEW("blmpop", -5, KV_WRITE, "write blocking movablekeys", NO_KEYS, blmpop,
+        .find_keys = kv_keys_counted_second, .blocks = true),
+    NEW("blpop", -3, KV_WRITE, "write blocking", ALL_BUT_LAST, blpop, .blocks = true),
+    NEW("brpop", -3, KV_WRITE, "write blocking", ALL_BUT_LAST, brpop, .blocks = true),
+    NEW("brpoplpush", 4, KV_WRITE, "write denyoom blocking", TWO, rpoplpush, .blocks = true),
+    NEW("bzmpop", -5, KV_WRITE, "write blocking movablekeys", NO_KEYS, bzmpop,
+        .find_keys = kv_keys_counted_second, .blocks = true),
+    NEW("bzpopmax", -3, KV_WRITE, "write blocking fast", ALL_BUT_LAST, bzpopmax, .blocks = true),
+    NEW("bzpopmin", -3, KV_WRITE, "write blocking fast", ALL_BUT_LAST, bzpopmin, .blocks = true),
     ROW("copy", -3, KV_WRITE, "write denyoom", TWO, copy),
     SPREAD("dbsize", 1, KV_READ, "readonly fast", NO_KEYS, dbsize, KV_SPREAD_SUM),
     ROW("decr", 2, KV_WRITE, "write denyoom fast", ONE, decr),
@@ -41,19 +71,49 @@ const struct kv_command kv_data_commands[] = {
     ROW("expireat", -3, KV_WRITE, "write fast", ONE, expireat),
     ROW("expiretime", 2, KV_READ, "readonly fast", ONE, expiretime),
     SPREAD("flushall", -1, KV_WRITE, "write", NO_KEYS, flushall, KV_SPREAD_OK),
-    SPREAD("flushdb", -1, KV_WRITE, "write", NO_KEYS, flushall, KV_SPREAD_OK),
+    SPREAD("flushdb", -1, KV_WRITE, "write", NO_KEYS, flushdb, KV_SPREAD_OK),
     ROW("get", 2, KV_READ, "readonly fast", ONE, get),
     ROW("getbit", 3, KV_READ, "readonly fast", ONE, getbit),
     ROW("getdel", 2, KV_WRITE, "write fast", ONE, getdel),
     ROW("getex", -2, KV_WRITE, "write fast", ONE, getex),
     ROW("getrange", 4, KV_READ, "readonly", ONE, getrange),
     ROW("getset", 3, KV_WRITE, "write denyoom fast", ONE, getset),
+    NEW("hdel", -3, KV_WRITE, "write fast", ONE, hdel),
+    NEW("hexists", 3, KV_READ, "readonly fast", ONE, hexists),
+    NEW("hget", 3, KV_READ, "readonly fast", ONE, hget),
+    NEW("hgetall", 2, KV_READ, "readonly", ONE, hgetall),
+    NEW("hincrby", 4, KV_WRITE, "write denyoom fast", ONE, hincrby),
+    NEW("hincrbyfloat", 4, KV_WRITE, "write denyoom fast", ONE, hincrbyfloat),
+    NEW("hkeys", 2, KV_READ, "readonly", ONE, hkeys),
+    NEW("hlen", 2, KV_READ, "readonly fast", ONE, hlen),
+    NEW("hmget", -3, KV_READ, "readonly fast", ONE, hmget),
+    NEW("hmset", -4, KV_WRITE, "write denyoom fast", ONE, hmset),
+    NEW("hrandfield", -2, KV_READ, "readonly", ONE, hrandfield),
+    NEW("hscan", -3, KV_READ, "readonly", ONE, hscan),
+    NEW("hset", -4, KV_WRITE, "write denyoom fast", ONE, hset),
+    NEW("hsetnx", 4, KV_WRITE, "write denyoom fast", ONE, hsetnx),
+    NEW("hstrlen", 3, KV_READ, "readonly fast", ONE, hstrlen),
+    NEW("hvals", 2, KV_READ, "readonly", ONE, hvals),
     ROW("incr", 2, KV_WRITE, "write denyoom fast", ONE, incr),
     ROW("incrby", 3, KV_WRITE, "write denyoom fast", ONE, incrby),
     ROW("incrbyfloat", 3, KV_WRITE, "write denyoom fast", ONE, incrbyfloat),
     SPREAD("keys", 2, KV_READ, "readonly", NO_KEYS, keys, KV_SPREAD_CONCAT),
+    NEW("lindex", 3, KV_READ, "readonly", ONE, lindex),
+    NEW("linsert", 5, KV_WRITE, "write denyoom", ONE, linsert),
+    NEW("llen", 2, KV_READ, "readonly fast", ONE, llen),
+    NEW("lmove", 5, KV_WRITE, "write denyoom", TWO, lmove),
+    NEW("lmpop", -4, KV_WRITE, "write movablekeys", NO_KEYS, lmpop, .find_keys = kv_keys_counted),
+    NEW("lpop", -2, KV_WRITE, "write fast", ONE, lpop),
+    NEW("lpos", -3, KV_READ, "readonly", ONE, lpos),
+    NEW("lpush", -3, KV_WRITE, "write denyoom fast", ONE, lpush),
+    NEW("lpushx", -3, KV_WRITE, "write denyoom fast", ONE, lpushx),
+    NEW("lrange", 4, KV_READ, "readonly", ONE, lrange),
+    NEW("lrem", 4, KV_WRITE, "write", ONE, lrem),
+    NEW("lset", 4, KV_WRITE, "write denyoom", ONE, lset),
+    NEW("ltrim", 4, KV_WRITE, "write", ONE, ltrim),
     ROW("memory", -3, KV_READ, "readonly", SECOND, memory),
     SPREAD("mget", -2, KV_READ, "readonly fast", ALL, mget, KV_SPREAD_GATHER),
+    NEW("move", 3, KV_WRITE, "write fast", ONE, move),
     ROW("mset", -3, KV_WRITE, "write denyoom", PAIRS, mset),
     ROW("msetnx", -3, KV_WRITE, "write denyoom", PAIRS, msetnx),
     ROW("object", -3, KV_READ, "readonly", SECOND, object),
@@ -66,56 +126,134 @@ const struct kv_command kv_data_commands[] = {
     SPREAD("randomkey", 1, KV_READ, "readonly", NO_KEYS, randomkey, KV_SPREAD_ANY),
     ROW("rename", 3, KV_WRITE, "write", TWO, rename),
     ROW("renamenx", 3, KV_WRITE, "write fast", TWO, renamenx),
+    NEW("rpop", -2, KV_WRITE, "write fast", ONE, rpop),
+    NEW("rpoplpush", 3, KV_WRITE, "write denyoom", TWO, rpoplpush),
+    NEW("rpush", -3, KV_WRITE, "write denyoom fast", ONE, rpush),
+    NEW("rpushx", -3, KV_WRITE, "write denyoom fast", ONE, rpushx),
+    NEW("sadd", -3, KV_WRITE, "write denyoom fast", ONE, sadd),
     SPREAD("scan", -2, KV_READ, "readonly", NO_KEYS, scan, KV_SPREAD_WALK),
+    NEW("scard", 2, KV_READ, "readonly fast", ONE, scard),
+    NEW("sdiff", -2, KV_READ, "readonly", ALL, sdiff),
+    NEW("sdiffstore", -3, KV_WRITE, "write denyoom", ALL, sdiff),
     ROW("set", -3, KV_WRITE, "write denyoom", ONE, set),
     ROW("setbit", 4, KV_WRITE, "write denyoom", ONE, setbit),
     ROW("setex", 4, KV_WRITE, "write denyoom", ONE, setex),
     ROW("setnx", 3, KV_WRITE, "write denyoom fast", ONE, setnx),
     ROW("setrange", 4, KV_WRITE, "write denyoom", ONE, setrange),
+    NEW("sinter", -2, KV_READ, "readonly", ALL, sinter),
+    NEW("sintercard", -3, KV_READ, "readonly movablekeys", NO_KEYS, sintercard,
+        .find_keys = kv_keys_counted),
+    NEW("sinterstore", -3, KV_WRITE, "write denyoom", ALL, sinter),
+    NEW("sismember", 3, KV_READ, "readonly fast", ONE, sismember),
+    NEW("smembers", 2, KV_READ, "readonly", ONE, smembers),
+    NEW("smismember", -3, KV_READ, "readonly fast", ONE, smismember),
+    NEW("smove", 4, KV_WRITE, "write fast", TWO, smove),
+    NEW("spop", -2, KV_WRITE, "write fast", ONE, spop),
+    NEW("srandmember", -2, KV_READ, "readonly", ONE, srandmember),
+    NEW("srem", -3, KV_WRITE, "write fast", ONE, srem),
+    NEW("sscan", -3, KV_READ, "readonly", ONE, sscan),
     ROW("strlen", 2, KV_READ, "readonly fast", ONE, strlen),
     ROW("substr", 4, KV_READ, "readonly", ONE, getrange),
+    NEW("sunion", -2, KV_READ, "readonly", ALL, sunion),
+    NEW("sunionstore", -3, KV_WRITE, "write denyoom", ALL, sunion),
+    EVERYWHERE("swapdb", 3, "write fast", swapdb),
     SPREAD("touch", -2, KV_READ, "readonly fast", ALL, exists, KV_SPREAD_SUM),
     ROW("ttl", 2, KV_READ, "readonly fast", ONE, ttl),
     ROW("type", 2, KV_READ, "readonly fast", ONE, type),
     SPREAD("unlink", -2, KV_WRITE, "write fast", ALL, del, KV_SPREAD_SUM),
+    NEW("zadd", -4, KV_WRITE, "write denyoom fast", ONE, zadd),
+    NEW("zcard", 2, KV_READ, "readonly fast", ONE, zcard),
+    NEW("zcount", 4, KV_READ, "readonly fast", ONE, zcount),
+    NEW("zdiff", -3, KV_READ, "readonly movablekeys", NO_KEYS, zdiff,
+        .find_keys = kv_keys_counted),
+    NEW("zdiffstore", -4, KV_WRITE, "write denyoom movablekeys", ONE, zdiff,
+        .find_keys = kv_keys_counted_store),
+    NEW("zincrby", 4, KV_WRITE, "write denyoom fast", ONE, zincrby),
+    NEW("zinter", -3, KV_READ, "readonly movablekeys", NO_KEYS, zinter,
+        .find_keys = kv_keys_counted),
+    NEW("zintercard", -3, KV_READ, "readonly movablekeys", NO_KEYS, zintercard,
+        .find_keys = kv_keys_counted),
+    NEW("zinterstore", -4, KV_WRITE, "write denyoom movablekeys", ONE, zinter,
+        .find_keys = kv_keys_counted_store),
+    NEW("zlexcount", 4, KV_READ, "readonly fast", ONE, zlexcount),
+    NEW("zmpop", -4, KV_WRITE, "write movablekeys", NO_KEYS, zmpop, .find_keys = kv_keys_counted),
+    NEW("zmscore", -3, KV_READ, "readonly fast", ONE, zmscore),
+    NEW("zpopmax", -2, KV_WRITE, "write fast", ONE, zpopmax),
+    NEW("zpopmin", -2, KV_WRITE, "write fast", ONE, zpopmin),
+    NEW("zrandmember", -2, KV_READ, "readonly", ONE, zrandmember),
+    NEW("zrange", -4, KV_READ, "readonly", ONE, zrange),
+    NEW("zrangebylex", -4, KV_READ, "readonly", ONE, zrangebylex),
+    NEW("zrangebyscore", -4, KV_READ, "readonly", ONE, zrangebyscore),
+    NEW("zrangestore", -5, KV_WRITE, "write denyoom", TWO, zrange),
+    NEW("zrank", -3, KV_READ, "readonly fast", ONE, zrank),
+    NEW("zrem", -3, KV_WRITE, "write fast", ONE, zrem),
+    NEW("zremrangebylex", 4, KV_WRITE, "write", ONE, zlexcount),
+    NEW("zremrangebyrank", 4, KV_WRITE, "write", ONE, zremrangebyrank),
+    NEW("zremrangebyscore", 4, KV_WRITE, "write", ONE, zcount),
+    NEW("zrevrange", -4, KV_READ, "readonly", ONE, zrevrange),
+    NEW("zrevrangebylex", -4, KV_READ, "readonly", ONE, zrevrangebylex),
+    NEW("zrevrangebyscore", -4, KV_READ, "readonly", ONE, zrevrangebyscore),
+    NEW("zrevrank", -3, KV_READ, "readonly fast", ONE, zrevrank),
+    NEW("zscan", -3, KV_READ, "readonly", ONE, zscan),
+    NEW("zscore", 3, KV_READ, "readonly fast", ONE, zscore),
+    NEW("zunion", -3, KV_READ, "readonly movablekeys", NO_KEYS, zunion,
+        .find_keys = kv_keys_counted),
+    NEW("zunionstore", -4, KV_WRITE, "write denyoom movablekeys", ONE, zunion,
+        .find_keys = kv_keys_counted_store),
 };
 /* clang-format on */
 
 const size_t kv_data_command_count = BASE_COUNT_OF(kv_data_commands);
 
-/* @name in any case against a row's, by its bytes. */
-static int
-compare_name(struct kv_arg name, const char *row)
+/* Commands that clients cannot name. A batch names one by a single byte, its index here. */
+static const struct kv_command internal_commands[] = {
+    [KV_INTERNAL_GUARD] = {.name = "watch",
+                           .arity = -2,
+                           .kind = KV_READ,
+                           .flags = "",
+                           .exec = kv_exec_cmd_guard,
+                           .internal = true},
+    [KV_INTERNAL_WAITER] = INTERNAL("waiter", -2, KV_READ, waiter),
+};
+
+/* An open-addressed hash table of row numbers plus one. Every command is looked up several times on
+ * its way, so a binary search would show in the profile. */
+#define SLOT_COUNT 1024u
+#define NAME_BYTES_MAX 32u
+static uint16_t slots[SLOT_COUNT];
+
+static uint32_t
+slot_of(const uint8_t *name, size_t count)
 {
-    size_t i = 0;
-    for (; i < name.count && row[i]; i++) {
-        uint8_t byte = name.data[i];
-        if (byte >= 'A' && byte <= 'Z')
-            byte = (uint8_t)(byte + ('a' - 'A'));
-        if (byte != (uint8_t)row[i])
-            return byte < (uint8_t)row[i] ? -1 : 1;
+    uint32_t hash = 0;
+    for (size_t i = 0; i < count; i++)
+        hash = hash * 37 + (name[i] | 0x20u);
+    return hash % SLOT_COUNT;
+}
+
+__attribute__((constructor)) static void
+fill_slots(void)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(kv_data_commands); i++) {
+        const char *name = kv_data_commands[i].name;
+        uint32_t slot = slot_of((const uint8_t *)name, strlen(name));
+        while (slots[slot])
+            slot = (slot + 1) % SLOT_COUNT;
+        slots[slot] = (uint16_t)(i + 1);
     }
-    if (i < name.count)
-        return 1;
-    return row[i] ? -1 : 0;
 }
 
 const struct kv_command *
 kv_data_command_find(struct kv_arg name)
 {
-    size_t low = 0, high = kv_data_command_count;
-    if (name.count == 1 && name.data[0] == 0)
-        return &kv_guard_command;
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-        int order = compare_name(name, kv_data_commands[middle].name);
-        if (order == 0)
-            return &kv_data_commands[middle];
-        if (order < 0)
-            high = middle;
-        else
-            low = middle + 1;
-    }
+    if (name.count == 1 && name.data[0] < BASE_COUNT_OF(internal_commands))
+        return internal_commands[name.data[0]].exec ? &internal_commands[name.data[0]] : NULL;
+    if (name.count > NAME_BYTES_MAX)
+        return NULL;
+    for (uint32_t slot = slot_of(name.data, name.count); slots[slot];
+         slot = (slot + 1) % SLOT_COUNT)
+        if (kv_exec_is(name, kv_data_commands[slots[slot] - 1].name))
+            return &kv_data_commands[slots[slot] - 1];
     return NULL;
 }
 

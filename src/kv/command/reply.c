@@ -97,6 +97,12 @@ kv_reply_array(struct wire_writer *out, uint64_t count)
     put_number(out, '*', (int64_t)count);
 }
 
+void
+kv_reply_aggregate(struct wire_writer *out, char kind, uint64_t count)
+{
+    put_number(out, kind, (int64_t)count);
+}
+
 static int
 shown_bytes(size_t count, size_t left)
 {

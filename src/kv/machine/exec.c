@@ -2,10 +2,26 @@
 #include "kv/machine/exec.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 /* What stands around a bulk string. */
 #define BULK_FRAME_BYTES 32
+
+void
+kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct kv_arg *argv,
+            uint32_t argc)
+{
+    size_t start = kv_exec_mark(exec);
+    exec->command = command;
+    exec->too_large = false;
+    command->exec(exec, argv, argc);
+    if (exec->too_large && exec->out) {
+        exec->out->count = start;
+        kv_exec_reply_too_large(exec);
+    }
+}
 
 void
 kv_exec_simple(struct kv_exec *exec, const char *text)
@@ -61,6 +77,114 @@ kv_exec_array(struct kv_exec *exec, uint64_t count)
         kv_reply_array(exec->out, count);
 }
 
+void
+kv_exec_errorf(struct kv_exec *exec, const char *format, ...)
+{
+    char text[1024];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    kv_exec_error(exec, text);
+}
+
+void
+kv_exec_wrong_type(struct kv_exec *exec)
+{
+    kv_exec_error(exec, "WRONGTYPE Operation against a key holding the wrong kind of value");
+}
+
+void
+kv_exec_wrong_arity(struct kv_exec *exec)
+{
+    if (exec->out)
+        kv_reply_wrong_arity(exec->out, exec->command);
+}
+
+void
+kv_exec_null_array(struct kv_exec *exec)
+{
+    if (exec->out)
+        wire_put_raw(exec->out, "*-1\r\n", 5);
+}
+
+void
+kv_exec_text(struct kv_exec *exec, const char *text)
+{
+    kv_exec_bulk(exec, text, strlen(text));
+}
+
+void
+kv_exec_arg(struct kv_exec *exec, struct kv_arg arg)
+{
+    kv_exec_bulk(exec, arg.data, arg.count);
+}
+
+void
+kv_exec_map(struct kv_exec *exec, uint64_t count)
+{
+    if (exec->out)
+        kv_reply_aggregate(exec->out, exec->resp3 ? '%' : '*', exec->resp3 ? count : 2 * count);
+}
+
+void
+kv_exec_set(struct kv_exec *exec, uint64_t count)
+{
+    if (exec->out)
+        kv_reply_aggregate(exec->out, exec->resp3 ? '~' : '*', count);
+}
+
+void
+kv_exec_double(struct kv_exec *exec, double value)
+{
+    char text[KV_DOUBLE_BYTES_MAX];
+    if (!kv_exec_replying(exec))
+        return;
+    size_t count = kv_exec_format_double(value, text);
+    if (!exec->resp3) {
+        kv_exec_bulk(exec, text, count);
+        return;
+    }
+    wire_put_u8(exec->out, ',');
+    wire_put_raw(exec->out, text, count);
+    wire_put_raw(exec->out, "\r\n", 2);
+}
+
+bool
+kv_exec_replying(const struct kv_exec *exec)
+{
+    return exec->out && !exec->too_large && !exec->keys->failure;
+}
+
+size_t
+kv_exec_mark(const struct kv_exec *exec)
+{
+    return exec->out ? exec->out->count : 0;
+}
+
+void
+kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count)
+{
+    uint8_t head[BULK_FRAME_BYTES];
+    if (!exec->out)
+        return;
+    size_t end = exec->out->count;
+    kv_reply_array(exec->out, count);
+    size_t head_bytes = exec->out->count - end;
+    memcpy(head, exec->out->data + end, head_bytes);
+    memmove(exec->out->data + mark + head_bytes, exec->out->data + mark, end - mark);
+    memcpy(exec->out->data + mark, head, head_bytes);
+}
+
+void
+kv_exec_help(struct kv_exec *exec, const char *const *lines)
+{
+    size_t mark = kv_exec_mark(exec), count = 0;
+    for (; lines[count]; count++)
+        kv_exec_simple(exec, lines[count]);
+    kv_exec_array_at(exec, mark, count);
+}
+
 size_t
 kv_exec_room(const struct kv_exec *exec)
 {
@@ -110,16 +234,14 @@ kv_exec_sizes_ok(struct kv_exec *exec, struct kv_arg key, uint64_t value_bytes)
 bool
 kv_exec_is(struct kv_arg arg, const char *name)
 {
-    if (strlen(name) != arg.count)
-        return false;
     for (size_t i = 0; i < arg.count; i++) {
         uint8_t byte = arg.data[i];
         if (byte >= 'A' && byte <= 'Z')
             byte = (uint8_t)(byte + ('a' - 'A'));
-        if (byte != (uint8_t)name[i])
+        if (byte != (uint8_t)name[i] || byte == 0)
             return false;
     }
-    return true;
+    return name[arg.count] == 0;
 }
 
 bool

@@ -6,8 +6,10 @@
 #include <stdint.h>
 
 #include "kv/command/command.h"
+#include "kv/machine/exec_commands.h"
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
+#include "kv/machine/object.h"
 
 /*
  * What a command of the machine works on while it is carried out: the keys, the limits, the reply.
@@ -30,7 +32,13 @@ struct kv_exec {
     bool too_large;
     bool stopped; /* the rest of the batch is not carried out */
     const struct kv_command *command;
+    bool resp3;      /* replies may use maps, sets and doubles; nulls are converted by the server */
+    uint64_t waiter; /* the client of this command can wait; 0: blocking commands do not block */
 };
+
+/* kv_exec_run - execute one command of a valid arity in the database exec->keys->db. */
+void kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct kv_arg *argv,
+                 uint32_t argc);
 
 void kv_exec_simple(struct kv_exec *exec, const char *text);
 void kv_exec_ok(struct kv_exec *exec);
@@ -39,6 +47,24 @@ void kv_exec_integer(struct kv_exec *exec, int64_t value);
 void kv_exec_bulk(struct kv_exec *exec, const void *data, size_t count);
 void kv_exec_null(struct kv_exec *exec);
 void kv_exec_array(struct kv_exec *exec, uint64_t count);
+void kv_exec_errorf(struct kv_exec *exec, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+void kv_exec_wrong_type(struct kv_exec *exec);
+void kv_exec_wrong_arity(struct kv_exec *exec);
+void kv_exec_null_array(struct kv_exec *exec);
+void kv_exec_text(struct kv_exec *exec, const char *text); /* as a bulk string */
+void kv_exec_arg(struct kv_exec *exec, struct kv_arg arg); /* as a bulk string */
+/* In RESP2 these are an array of 2 x @count, an array, and a bulk string. */
+void kv_exec_map(struct kv_exec *exec, uint64_t count);
+void kv_exec_set(struct kv_exec *exec, uint64_t count);
+void kv_exec_double(struct kv_exec *exec, double value);
+/* kv_exec_replying - is a reply still being built? If not, a read can stop. */
+bool kv_exec_replying(const struct kv_exec *exec);
+/* kv_exec_mark and kv_exec_array_at - put the head of an array before elements already replied. */
+size_t kv_exec_mark(const struct kv_exec *exec);
+void kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count);
+/* kv_exec_help - the reply to the subcommand HELP; @lines ends with NULL. */
+void kv_exec_help(struct kv_exec *exec, const char *const *lines);
 /* kv_exec_room - bytes that may still be added to the reply. */
 size_t kv_exec_room(const struct kv_exec *exec);
 /* kv_exec_reply_too_large - the error that stands for a reply. */
@@ -56,6 +82,49 @@ bool kv_exec_parse_integer(struct kv_arg arg, int64_t *out_value);
 /* kv_exec_integer_arg - the same; false: "ERR value is not an integer or out of range" has been
  * replied. */
 bool kv_exec_integer_arg(struct kv_exec *exec, struct kv_arg arg, int64_t *out_value);
+/* kv_exec_range_arg - an integer from @min to @max. @error replaces the usual errors, if given. */
+bool kv_exec_range_arg(struct kv_exec *exec, struct kv_arg arg, int64_t min, int64_t max,
+                       const char *error, int64_t *out_value);
+/* kv_exec_db_arg - the number of a database. */
+bool kv_exec_db_arg(struct kv_exec *exec, struct kv_arg arg, uint8_t *out_db);
+/* kv_exec_parse_double - a score: any double except NaN, without spaces. */
+bool kv_exec_parse_double(struct kv_arg arg, double *out_value);
+bool kv_exec_double_arg(struct kv_exec *exec, struct kv_arg arg, double *out_value);
+/* kv_exec_format_double - the shortest text that reads back as @value. Returns its length. */
+#define KV_DOUBLE_BYTES_MAX 40
+size_t kv_exec_format_double(double value, char out[KV_DOUBLE_BYTES_MAX]);
+/* kv_exec_add_decimal - INCRBYFLOAT's sum, in @text. @invalid is the error if @old is no number. */
+#define KV_DECIMAL_BYTES_MAX 40
+bool kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
+                         const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX],
+                         struct kv_arg *out_sum);
+bool kv_exec_same(struct kv_arg a, struct kv_arg b);
+/* kv_exec_clamp - turn inclusive indexes, negative from the end, into a first rank and a count. */
+uint64_t kv_exec_clamp(int64_t start, int64_t stop, uint64_t size, uint64_t *out_first);
+
+/* Both return false after replying WRONGTYPE. An absent key gives a zeroed entry or an empty
+ * collection. */
+bool kv_exec_get_string(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *out_entry);
+bool kv_exec_open(struct kv_exec *exec, struct kv_object *object, struct kv_arg key,
+                  enum kv_type type);
+/* kv_exec_delete - remove a key, with the event "del". Returns whether it existed. */
+bool kv_exec_delete(struct kv_exec *exec, struct kv_arg key);
+/* kv_exec_elements_ok - kv_exec_sizes_ok for the key and every argument from @first on. */
+bool kv_exec_elements_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t first,
+                         uint32_t argc);
+
+/*
+ * Blocking (exec_block.c). A command that finds nothing calls kv_exec_block. If its client can
+ * wait, that returns true and replies KV_BLOCKED | u64 timeout in ms, which never reaches the
+ * client. XREAD appends the id that each of its streams was read from, in 16 bytes.
+ */
+#define KV_BLOCKED '!'
+#define KV_BLOCKED_BYTES 9u
+bool kv_exec_block(struct kv_exec *exec, const struct kv_arg *keys, uint32_t key_count,
+                   struct kv_arg group, uint64_t timeout_ms);
+/* kv_exec_timeout_arg - a timeout in seconds, with a fraction. */
+bool kv_exec_timeout_arg(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_ms);
+
 void kv_exec_syntax_error(struct kv_exec *exec);
 void kv_exec_invalid_expire(struct kv_exec *exec);
 
@@ -72,58 +141,14 @@ bool kv_exec_expiry(struct kv_exec *exec, const struct kv_expiry_arg *arg, int64
 /* kv_exec_is_past - at or before log time: the key is gone at once. */
 bool kv_exec_is_past(const struct kv_exec *exec, int64_t expiry_ms);
 
-/* The commands: kv/machine/exec_string.c, exec_set.c, exec_bit.c, exec_float.c, exec_key.c,
- * exec_expire.c, exec_look.c, exec_scan.c, exec_script.c, exec_watch.c. */
-#define KV_EXEC_COMMAND(name) \
-    void kv_exec_cmd_##name(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
-KV_EXEC_COMMAND(append);
-KV_EXEC_COMMAND(bitcount);
-KV_EXEC_COMMAND(copy);
-KV_EXEC_COMMAND(dbsize);
-KV_EXEC_COMMAND(decr);
-KV_EXEC_COMMAND(decrby);
-KV_EXEC_COMMAND(del);
-KV_EXEC_COMMAND(eval);
-KV_EXEC_COMMAND(exists);
-KV_EXEC_COMMAND(expire);
-KV_EXEC_COMMAND(expireat);
-KV_EXEC_COMMAND(expiretime);
-KV_EXEC_COMMAND(flushall);
-KV_EXEC_COMMAND(get);
-KV_EXEC_COMMAND(getbit);
-KV_EXEC_COMMAND(getdel);
-KV_EXEC_COMMAND(getex);
-KV_EXEC_COMMAND(getrange);
-KV_EXEC_COMMAND(getset);
-KV_EXEC_COMMAND(guard);
-KV_EXEC_COMMAND(incr);
-KV_EXEC_COMMAND(incrby);
-KV_EXEC_COMMAND(incrbyfloat);
-KV_EXEC_COMMAND(keys);
-KV_EXEC_COMMAND(memory);
-KV_EXEC_COMMAND(mget);
-KV_EXEC_COMMAND(mset);
-KV_EXEC_COMMAND(msetnx);
-KV_EXEC_COMMAND(object);
-KV_EXEC_COMMAND(persist);
-KV_EXEC_COMMAND(pexpire);
-KV_EXEC_COMMAND(pexpireat);
-KV_EXEC_COMMAND(pexpiretime);
-KV_EXEC_COMMAND(psetex);
-KV_EXEC_COMMAND(pttl);
-KV_EXEC_COMMAND(randomkey);
-KV_EXEC_COMMAND(rename);
-KV_EXEC_COMMAND(renamenx);
-KV_EXEC_COMMAND(scan);
-KV_EXEC_COMMAND(set);
-KV_EXEC_COMMAND(setbit);
-KV_EXEC_COMMAND(setex);
-KV_EXEC_COMMAND(setnx);
-KV_EXEC_COMMAND(setrange);
-KV_EXEC_COMMAND(strlen);
-KV_EXEC_COMMAND(ttl);
-KV_EXEC_COMMAND(type);
-#undef KV_EXEC_COMMAND
+/* The names of internal commands (kv/command/command_data.c). */
+enum {
+    KV_INTERNAL_GUARD,
+    /* u64 id: the next command's client can wait. With a further argument: it has stopped waiting.
+     * There is no reply. */
+    KV_INTERNAL_WAITER,
+    KV_INTERNAL_EVICT,
+};
 
 /*
  * A command that only nodes put into a batch, by a name of one zero byte (exec_watch.c):
@@ -137,7 +162,6 @@ KV_EXEC_COMMAND(type);
 #define KV_GUARD_LOOK 2
 #define KV_GUARD_STOP 3
 #define KV_DIGEST_BYTES 16
-extern const struct kv_command kv_guard_command;
 
 /* kv_data_command_find - among the machine's own rows (kv/command/command_data.c), any case; NULL:
  * none of them. */

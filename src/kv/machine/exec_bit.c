@@ -31,7 +31,8 @@ kv_exec_cmd_getbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     int64_t offset;
     if (!parse_offset(exec, argv[2], &offset))
         return;
-    (void)kv_keyspace_get(exec->keys, argv[1], &entry);
+    if (!kv_exec_get_string(exec, argv[1], &entry))
+        return;
     kv_exec_integer(exec, bit_at(&entry, offset));
     kv_keyspace_entry_deinit(&entry);
 }
@@ -50,6 +51,7 @@ put_bit(struct kv_exec *exec, struct kv_arg key, const struct keyspace_entry *ol
     kv_keyspace_put(exec->keys, key, (struct kv_arg){patched, count}, (struct kv_arg){0},
                     old->expiry_ms);
     mem_free(patched);
+    kv_keyspace_event(exec->keys, '$', "setbit", key);
 }
 
 void
@@ -63,7 +65,8 @@ kv_exec_cmd_setbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
         kv_exec_error(exec, "ERR bit is not an integer or out of range");
         return;
     }
-    (void)kv_keyspace_get(exec->keys, argv[1], &old);
+    if (!kv_exec_get_string(exec, argv[1], &old))
+        return;
     if (kv_exec_sizes_ok(exec, argv[1], (uint64_t)(offset >> 3) + 1)) {
         unsigned before = bit_at(&old, offset);
         put_bit(exec, argv[1], &old, offset, value != 0);
@@ -128,7 +131,9 @@ void
 kv_exec_cmd_bitcount(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace_entry entry;
-    if (!kv_keyspace_get(exec->keys, argv[1], &entry)) {
+    if (!kv_exec_get_string(exec, argv[1], &entry))
+        return;
+    if (entry.type == KV_NONE) {
         kv_exec_integer(exec, 0);
         return;
     }

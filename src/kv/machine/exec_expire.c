@@ -84,11 +84,12 @@ expire(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bool in_s
         return;
     }
     bool holds = conditions_hold(&conditions, entry.expiry_ms, when_ms);
-    struct kv_arg value = {entry.value, entry.value_bytes};
-    if (holds && kv_exec_is_past(exec, when_ms))
-        (void)kv_keyspace_remove(exec->keys, argv[1]);
-    else if (holds)
-        kv_keyspace_put(exec->keys, argv[1], value, (struct kv_arg){0}, (uint64_t)when_ms);
+    if (holds && kv_exec_is_past(exec, when_ms)) {
+        kv_exec_delete(exec, argv[1]);
+    } else if (holds) {
+        kv_keyspace_set_expiry(exec->keys, argv[1], &entry, (uint64_t)when_ms);
+        kv_keyspace_event(exec->keys, 'g', "expire", argv[1]);
+    }
     kv_keyspace_entry_deinit(&entry);
     kv_exec_integer(exec, holds);
 }
@@ -167,9 +168,10 @@ kv_exec_cmd_persist(struct kv_exec *exec, const struct kv_arg *argv, uint32_t ar
     bool had = false;
     if (kv_keyspace_get(exec->keys, argv[1], &entry)) {
         had = entry.expiry_ms != 0;
-        struct kv_arg value = {entry.value, entry.value_bytes};
-        if (had)
-            kv_keyspace_put(exec->keys, argv[1], value, (struct kv_arg){0}, 0);
+        if (had) {
+            kv_keyspace_set_expiry(exec->keys, argv[1], &entry, 0);
+            kv_keyspace_event(exec->keys, 'g', "persist", argv[1]);
+        }
         kv_keyspace_entry_deinit(&entry);
     }
     kv_exec_integer(exec, had);

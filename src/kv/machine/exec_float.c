@@ -14,8 +14,10 @@
 #define TEXT_BYTES_MAX 5119
 /* Exponents beyond this are beyond every digit of such a text. */
 #define EXPONENT_MAX 100000
+#define NOT_A_FLOAT "ERR value is not a valid float"
 /* Sign, digits, point. */
 #define FORMAT_BYTES (WHOLE_DIGITS + FRACTION_DIGITS + 2)
+_Static_assert(FORMAT_BYTES == KV_DECIMAL_BYTES_MAX, "callers provide the room");
 
 /* In units of 10^-FRACTION_DIGITS; below 10^(WHOLE_DIGITS + FRACTION_DIGITS). */
 typedef __int128 fixed;
@@ -140,36 +142,50 @@ format(fixed value, uint8_t text[FORMAT_BYTES])
 }
 
 static bool
-float_arg(struct kv_exec *exec, struct kv_arg arg, fixed *out_value)
+float_arg(struct kv_exec *exec, struct kv_arg arg, const char *invalid, fixed *out_value)
 {
     enum parsed parsed = parse(arg, out_value);
     if (parsed == NOT_A_NUMBER)
-        kv_exec_error(exec, "ERR value is not a valid float");
+        kv_exec_error(exec, invalid);
     else if (parsed == TOO_LARGE)
         kv_exec_error(exec, "ERR value has more than 21 digits before the point");
     return parsed == PARSED;
 }
 
+bool
+kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
+                    const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
+{
+    fixed value = 0, step = 0;
+    if ((old && !float_arg(exec, *old, invalid, &value)) ||
+        !float_arg(exec, by, NOT_A_FLOAT, &step))
+        return false;
+    /* Two values near the limit do not fit in 128 bits together. */
+    if (__builtin_add_overflow(value, step, &value) || value >= fixed_limit() ||
+        value <= -fixed_limit()) {
+        kv_exec_error(exec, "ERR value has more than 21 digits before the point");
+        return false;
+    }
+    *out_sum = format(value, text);
+    return true;
+}
+
 void
 kv_exec_cmd_incrbyfloat(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
-    struct keyspace_entry old = {0};
-    fixed value = 0, by = 0;
+    struct keyspace_entry old;
+    struct kv_arg sum;
     uint8_t text[FORMAT_BYTES];
-    bool found = kv_keyspace_get(exec->keys, argv[1], &old);
+    if (!kv_exec_get_string(exec, argv[1], &old))
+        return;
     uint64_t expiry_ms = old.expiry_ms;
-    bool valid = !found || float_arg(exec, (struct kv_arg){old.value, old.value_bytes}, &value);
+    const struct kv_arg value = {old.value, old.value_bytes};
+    bool valid = kv_exec_add_decimal(exec, old.type == KV_NONE ? NULL : &value, argv[2],
+                                     NOT_A_FLOAT, text, &sum);
     kv_keyspace_entry_deinit(&old);
-    if (!valid || !float_arg(exec, argv[2], &by))
-        return;
-    value += by;
-    if (value >= fixed_limit() || value <= -fixed_limit()) {
-        kv_exec_error(exec, "ERR value has more than 21 digits before the point");
-        return;
-    }
-    struct kv_arg sum = format(value, text);
-    if (!kv_exec_sizes_ok(exec, argv[1], sum.count))
+    if (!valid || !kv_exec_sizes_ok(exec, argv[1], sum.count))
         return;
     kv_keyspace_put(exec->keys, argv[1], sum, (struct kv_arg){0}, expiry_ms);
+    kv_keyspace_event(exec->keys, '$', "incrbyfloat", argv[1]);
     kv_exec_bulk(exec, sum.data, sum.count);
 }

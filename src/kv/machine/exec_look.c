@@ -44,7 +44,7 @@ kv_exec_cmd_randomkey(struct kv_exec *exec, const struct kv_arg *argv, uint32_t 
 }
 
 static const char *
-encoding_of(const struct keyspace_entry *entry)
+string_encoding(const struct keyspace_entry *entry)
 {
     int64_t number;
     struct kv_arg value = {entry->value, entry->value_bytes};
@@ -57,6 +57,7 @@ void
 kv_exec_cmd_object(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace_entry entry;
+    struct kv_object object;
     bool encoding = kv_exec_is(argv[1], "encoding"), refcount = kv_exec_is(argv[1], "refcount");
     if (argc != 3 || (!encoding && !refcount)) {
         kv_exec_error(exec, "ERR OBJECT knows ENCODING and REFCOUNT of a key; when and how often "
@@ -65,13 +66,18 @@ kv_exec_cmd_object(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     }
     if (!kv_keyspace_get(exec->keys, argv[2], &entry)) {
         kv_exec_null(exec);
-        return;
-    }
-    if (encoding)
-        kv_exec_bulk(exec, encoding_of(&entry), strlen(encoding_of(&entry)));
-    else
+    } else if (refcount) {
         kv_exec_integer(exec, 1);
-    kv_keyspace_entry_deinit(&entry);
+        kv_keyspace_entry_deinit(&entry);
+    } else {
+        if (entry.type == KV_STRING) {
+            kv_exec_text(exec, string_encoding(&entry));
+        } else if (kv_exec_open(exec, &object, argv[2], entry.type)) {
+            kv_exec_text(exec, kv_object_encoding(&object));
+            kv_object_close(&object);
+        }
+        kv_keyspace_entry_deinit(&entry);
+    }
 }
 
 void
@@ -93,6 +99,12 @@ kv_exec_cmd_memory(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
         kv_exec_null(exec);
         return;
     }
-    kv_exec_integer(exec, (int64_t)(argv[2].count + entry.value_bytes + ENTRY_BYTES));
+    struct kv_object object;
+    uint64_t bytes = argv[2].count + entry.value_bytes + ENTRY_BYTES;
+    if (entry.type != KV_STRING && kv_object_open(&object, exec->keys, argv[2], entry.type)) {
+        bytes += kv_object_bytes(&object);
+        kv_object_close(&object);
+    }
+    kv_exec_integer(exec, (int64_t)bytes);
     kv_keyspace_entry_deinit(&entry);
 }

@@ -109,8 +109,8 @@ kv_exec_cmd_keys(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 struct scan {
     uint64_t cursor;
     int64_t count;
-    struct kv_arg pattern; /* data NULL: every key */
-    bool other_type;       /* a type no key has */
+    struct kv_arg pattern;     /* data NULL: every key */
+    const struct kv_arg *type; /* NULL: any */
 };
 
 static bool
@@ -130,12 +130,12 @@ parse_cursor(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_cursor)
     return valid;
 }
 
+/* The options, from argument @first on. */
 static bool
-parse_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struct scan *scan)
+parse_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t first,
+           struct scan *scan)
 {
-    if (!parse_cursor(exec, argv[1], &scan->cursor))
-        return false;
-    for (uint32_t i = 2; i < argc; i += 2) {
+    for (uint32_t i = first; i < argc; i += 2) {
         bool has_value = i + 1 < argc;
         if (has_value && kv_exec_is(argv[i], "count")) {
             if (!kv_exec_integer_arg(exec, argv[i + 1], &scan->count))
@@ -148,8 +148,8 @@ parse_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struc
             scan->pattern = argv[i + 1];
             if (!pattern_ok(exec, scan->pattern))
                 return false;
-        } else if (has_value && kv_exec_is(argv[i], "type")) {
-            scan->other_type = !kv_exec_is(argv[i + 1], "string");
+        } else if (has_value && first == 2 && kv_exec_is(argv[i], "type")) {
+            scan->type = &argv[i + 1];
         } else {
             kv_exec_syntax_error(exec);
             return false;
@@ -185,7 +185,8 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
             group_count = found->count;
         }
         seen++;
-        bool wanted = !scan->other_type && (all || matches(scan->pattern, item.key));
+        bool wanted = (!scan->type || kv_exec_is(*scan->type, kv_type_name(item.type))) &&
+                      (all || matches(scan->pattern, item.key));
         if (!wanted || found_add(found, item.key))
             continue;
         exec->too_large = group_count == 0;
@@ -198,21 +199,77 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
     return next;
 }
 
-void
-kv_exec_cmd_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+static void
+reply_step(struct kv_exec *exec, uint64_t next, struct found *found)
 {
-    struct scan scan = {.count = SCAN_COUNT};
-    struct found found = found_begin(exec);
-    uint64_t next = 0;
     char text[24];
-    if (!parse_scan(exec, argv, argc, &scan))
-        return;
-    if (scan.cursor <= KEYSPACE_HASH_MAX)
-        next = scan_step(exec, &scan, &found);
     int count = snprintf(text, sizeof(text), "%" PRIu64, next);
     if (!exec->too_large) {
         kv_exec_array(exec, 2);
         kv_exec_bulk(exec, text, (size_t)count);
     }
-    found_reply(exec, &found);
+    found_reply(exec, found);
+}
+
+void
+kv_exec_cmd_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    struct scan scan = {.count = SCAN_COUNT};
+    struct found found = found_begin(exec);
+    if (parse_cursor(exec, argv[1], &scan.cursor) && parse_scan(exec, argv, argc, 2, &scan))
+        reply_step(exec, scan.cursor <= KEYSPACE_HASH_MAX ? scan_step(exec, &scan, &found) : 0,
+                   &found);
+}
+
+struct element_scan {
+    struct kv_exec *exec;
+    struct scan scan;
+    struct found found;
+    enum kv_type type;
+};
+
+static void
+add_element(void *owner, const struct kv_element *element)
+{
+    struct element_scan *walk = owner;
+    struct kv_arg pattern = walk->scan.pattern, value = element->value;
+    char text[KV_DOUBLE_BYTES_MAX];
+    if (pattern.data && !is_all(pattern) && !matches(pattern, element->name))
+        return;
+    if (walk->type == KV_ZSET)
+        value = (struct kv_arg){(const uint8_t *)text, kv_exec_format_double(element->score, text)};
+    if (!found_add(&walk->found, element->name) ||
+        (walk->type != KV_SET && !found_add(&walk->found, value)))
+        walk->exec->too_large = true;
+}
+
+static void
+scan_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, enum kv_type type)
+{
+    struct element_scan walk = {exec, {.count = SCAN_COUNT}, found_begin(exec), type};
+    struct kv_object object;
+    if (!parse_cursor(exec, argv[2], &walk.scan.cursor) ||
+        !kv_exec_open(exec, &object, argv[1], type))
+        return;
+    if (object.count == 0 || parse_scan(exec, argv, argc, 3, &walk.scan))
+        reply_step(exec,
+                   kv_elements_scan(&object, walk.scan.cursor, (uint64_t)walk.scan.count,
+                                    add_element, &walk),
+                   &walk.found);
+    kv_object_close(&object);
+}
+
+KV_EXEC_COMMAND(hscan)
+{
+    scan_elements(exec, argv, argc, KV_HASH);
+}
+
+KV_EXEC_COMMAND(sscan)
+{
+    scan_elements(exec, argv, argc, KV_SET);
+}
+
+KV_EXEC_COMMAND(zscan)
+{
+    scan_elements(exec, argv, argc, KV_ZSET);
 }

@@ -70,6 +70,8 @@ on_command(struct script *script, const struct kv_arg *argv, uint32_t argc,
     struct host *host = script->owner;
     struct kv_exec *exec = host->exec;
     const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (command && command->edition > 2)
+        command = NULL; /* logs of earlier releases replay as they ran */
     uint64_t worked_bytes = exec->keys->worked_bytes;
     host->reply.count = 0;
     if (!command && argc == 1 && kv_exec_is(argv[0], "time")) {

@@ -93,9 +93,17 @@ static void
 store(struct kv_exec *exec, struct kv_arg key, struct kv_arg value, int64_t expiry_ms)
 {
     if (expiry_ms && kv_exec_is_past(exec, expiry_ms))
-        (void)kv_keyspace_remove(exec->keys, key);
+        kv_exec_delete(exec, key);
     else
         kv_keyspace_put(exec->keys, key, value, (struct kv_arg){0}, (uint64_t)expiry_ms);
+}
+
+static void
+store_new(struct kv_exec *exec, struct kv_arg key, struct kv_arg value, int64_t expiry_ms)
+{
+    store(exec, key, value, expiry_ms);
+    if (!expiry_ms || !kv_exec_is_past(exec, expiry_ms))
+        kv_keyspace_event(exec->keys, '$', "set", key);
 }
 
 static bool
@@ -116,6 +124,11 @@ set_with_options(struct kv_exec *exec, struct kv_arg key, struct kv_arg value,
     if (options->expiry.given && !kv_exec_expiry(exec, &options->expiry, &expiry_ms))
         return;
     bool found = kv_keyspace_get(exec->keys, key, &old);
+    if (found && old.type != KV_STRING && (options->get || options->ifeq)) {
+        kv_keyspace_entry_deinit(&old);
+        kv_exec_wrong_type(exec);
+        return;
+    }
     if (options->get && found && !kv_exec_return_fits(exec, old.value_bytes)) {
         kv_keyspace_entry_deinit(&old);
         return;
@@ -131,7 +144,9 @@ set_with_options(struct kv_exec *exec, struct kv_arg key, struct kv_arg value,
         expiry_ms = (int64_t)old.expiry_ms;
     kv_keyspace_entry_deinit(&old);
     if (stored)
-        store(exec, key, value, expiry_ms);
+        store_new(exec, key, value, expiry_ms);
+    if (stored && options->expiry.given && !kv_exec_is_past(exec, expiry_ms))
+        kv_keyspace_event(exec->keys, 'g', "expire", key);
 }
 
 void
@@ -143,7 +158,7 @@ kv_exec_cmd_set(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     if (!kv_exec_sizes_ok(exec, argv[1], argv[2].count))
         return;
     if (argc == 3) {
-        kv_keyspace_put(exec->keys, argv[1], argv[2], (struct kv_arg){0}, 0);
+        store_new(exec, argv[1], argv[2], 0);
         kv_exec_ok(exec);
         return;
     }
@@ -157,7 +172,7 @@ kv_exec_cmd_setnx(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc
         return;
     bool found = kv_keyspace_has(exec->keys, argv[1]);
     if (!found)
-        store(exec, argv[1], argv[2], 0);
+        store_new(exec, argv[1], argv[2], 0);
     kv_exec_integer(exec, !found);
 }
 
@@ -194,13 +209,15 @@ void
 kv_exec_cmd_getdel(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace_entry old;
-    if (!kv_keyspace_get(exec->keys, argv[1], &old)) {
+    if (!kv_exec_get_string(exec, argv[1], &old))
+        return;
+    if (old.type == KV_NONE) {
         kv_exec_null(exec);
         return;
     }
     if (kv_exec_return_fits(exec, old.value_bytes)) {
         kv_exec_bulk(exec, old.value, old.value_bytes);
-        (void)kv_keyspace_remove(exec->keys, argv[1]);
+        kv_exec_delete(exec, argv[1]);
     }
     kv_keyspace_entry_deinit(&old);
 }
@@ -213,15 +230,20 @@ kv_exec_cmd_getex(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc
     int64_t expiry_ms = 0;
     if (!parse_options(exec, &options, argv, argc, 2, false))
         return;
-    if (!kv_keyspace_get(exec->keys, argv[1], &old)) {
+    if (!kv_exec_get_string(exec, argv[1], &old))
+        return;
+    if (old.type == KV_NONE) {
         kv_exec_null(exec);
         return;
     }
     bool valid = !options.expiry.given || kv_exec_expiry(exec, &options.expiry, &expiry_ms);
     if (valid && kv_exec_return_fits(exec, old.value_bytes)) {
         kv_exec_bulk(exec, old.value, old.value_bytes);
-        if (options.expiry.given || (options.persist && old.expiry_ms))
+        bool changes = options.expiry.given || (options.persist && old.expiry_ms);
+        if (changes)
             store(exec, argv[1], (struct kv_arg){old.value, old.value_bytes}, expiry_ms);
+        if (changes && (!expiry_ms || !kv_exec_is_past(exec, expiry_ms)))
+            kv_keyspace_event(exec->keys, 'g', expiry_ms ? "expire" : "persist", argv[1]);
     }
     kv_keyspace_entry_deinit(&old);
 }
@@ -245,7 +267,7 @@ static void
 store_pairs(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     for (uint32_t i = 1; i < argc; i += 2)
-        store(exec, argv[i], argv[i + 1], 0);
+        store_new(exec, argv[i], argv[i + 1], 0);
 }
 
 void

@@ -7,31 +7,41 @@
 #include "base/mem.h"
 #include "kv/machine/exec.h"
 
+static void
+reply_string(struct kv_exec *exec, struct keyspace_entry *entry)
+{
+    if (entry->type == KV_STRING)
+        kv_exec_bulk(exec, entry->value, entry->value_bytes);
+    else
+        kv_exec_null(exec);
+    kv_keyspace_entry_deinit(entry);
+}
+
 void
 kv_exec_cmd_get(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace_entry entry;
-    if (!kv_keyspace_get(exec->keys, argv[1], &entry)) {
-        kv_exec_null(exec);
-        return;
-    }
-    kv_exec_bulk(exec, entry.value, entry.value_bytes);
-    kv_keyspace_entry_deinit(&entry);
+    if (kv_exec_get_string(exec, argv[1], &entry))
+        reply_string(exec, &entry);
 }
 
 void
 kv_exec_cmd_mget(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     kv_exec_array(exec, argc - 1);
-    for (uint32_t i = 1; i < argc && !exec->too_large; i++)
-        kv_exec_cmd_get(exec, argv + i - 1, 2);
+    for (uint32_t i = 1; i < argc && !exec->too_large; i++) {
+        struct keyspace_entry entry = {0};
+        (void)kv_keyspace_get(exec->keys, argv[i], &entry);
+        reply_string(exec, &entry);
+    }
 }
 
 void
 kv_exec_cmd_strlen(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace_entry entry = {0};
-    (void)kv_keyspace_get(exec->keys, argv[1], &entry);
+    if (!kv_exec_get_string(exec, argv[1], &entry))
+        return;
     kv_exec_integer(exec, (int64_t)entry.value_bytes);
     kv_keyspace_entry_deinit(&entry);
 }
@@ -40,11 +50,13 @@ void
 kv_exec_cmd_append(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace_entry old = {0};
-    (void)kv_keyspace_get(exec->keys, argv[1], &old);
+    if (!kv_exec_get_string(exec, argv[1], &old))
+        return;
     uint64_t value_bytes = (uint64_t)old.value_bytes + argv[2].count;
     if (kv_exec_sizes_ok(exec, argv[1], value_bytes)) {
         kv_keyspace_put(exec->keys, argv[1], (struct kv_arg){old.value, old.value_bytes}, argv[2],
                         old.expiry_ms);
+        kv_keyspace_event(exec->keys, '$', "append", argv[1]);
         kv_exec_integer(exec, (int64_t)value_bytes);
     }
     kv_keyspace_entry_deinit(&old);
@@ -56,7 +68,9 @@ add(struct kv_exec *exec, struct kv_arg key, int64_t by)
     struct keyspace_entry old = {0};
     int64_t value = 0;
     char text[24];
-    bool found = kv_keyspace_get(exec->keys, key, &old);
+    if (!kv_exec_get_string(exec, key, &old))
+        return;
+    bool found = old.type != KV_NONE;
     uint64_t expiry_ms = old.expiry_ms;
     bool valid =
         !found || kv_exec_integer_arg(exec, (struct kv_arg){old.value, old.value_bytes}, &value);
@@ -72,6 +86,7 @@ add(struct kv_exec *exec, struct kv_arg key, int64_t by)
     if (!kv_exec_sizes_ok(exec, key, digits.count))
         return;
     kv_keyspace_put(exec->keys, key, digits, (struct kv_arg){0}, expiry_ms);
+    kv_keyspace_event(exec->keys, '$', "incrby", key);
     kv_exec_integer(exec, value);
 }
 
@@ -114,7 +129,8 @@ kv_exec_cmd_getrange(struct kv_exec *exec, const struct kv_arg *argv, uint32_t a
     int64_t start, end;
     if (!kv_exec_integer_arg(exec, argv[2], &start) || !kv_exec_integer_arg(exec, argv[3], &end))
         return;
-    (void)kv_keyspace_get(exec->keys, argv[1], &entry);
+    if (!kv_exec_get_string(exec, argv[1], &entry))
+        return;
     int64_t count = (int64_t)entry.value_bytes;
     bool empty = count == 0 || (start < 0 && end < 0 && start > end);
     if (start < 0)
@@ -144,6 +160,7 @@ put_patched(struct kv_exec *exec, struct kv_arg key, const struct keyspace_entry
     kv_keyspace_put(exec->keys, key, (struct kv_arg){value, count}, (struct kv_arg){0},
                     old->expiry_ms);
     mem_free(value);
+    kv_keyspace_event(exec->keys, '$', "setrange", key);
     kv_exec_integer(exec, (int64_t)count);
 }
 
@@ -158,7 +175,8 @@ kv_exec_cmd_setrange(struct kv_exec *exec, const struct kv_arg *argv, uint32_t a
         kv_exec_error(exec, "ERR offset is out of range");
         return;
     }
-    (void)kv_keyspace_get(exec->keys, argv[1], &old);
+    if (!kv_exec_get_string(exec, argv[1], &old))
+        return;
     if (argv[3].count == 0)
         kv_exec_integer(exec, (int64_t)old.value_bytes);
     else if (kv_exec_sizes_ok(exec, argv[1], (uint64_t)offset + argv[3].count))

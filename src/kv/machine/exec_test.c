@@ -401,7 +401,7 @@ test_renaming(void **state)
         {"copy a b replac", SYNTAX},
         {"copy a b db", SYNTAX},
         {"copy a b db x", NOT_INTEGER},
-        {"copy a b db 1", "-ERR DB index is out of range"},
+        {"copy a b db 16", "-ERR DB index is out of range"},
         {"copy a b db 2147483648",
          "-ERR value is out of range, value must between -2147483648 and 2147483647"},
         {"set a 1 ex 10", "+OK"},

@@ -9,8 +9,9 @@
 #define LANES 2
 _Static_assert(KV_DIGEST_BYTES == 8 * LANES, "a lane has 64 bits");
 
-const struct kv_command kv_guard_command = {
-    .name = "watch", .arity = -2, .kind = KV_READ, .flags = "", .exec = kv_exec_cmd_guard};
+/* The first half of the digest of an absent key in an extended keyspace. The second half is the
+ * command count at which it was seen absent. */
+#define ABSENT UINT64_C(0x746e65736261ffff)
 
 /* Multiply and fold: all bits of both count in all of the result. */
 static uint64_t
@@ -28,6 +29,13 @@ digest(struct keyspace *keys, struct kv_arg key, uint8_t out[KV_DIGEST_BYTES])
 {
     struct keyspace_entry entry = {0};
     bool found = kv_keyspace_get(keys, key, &entry);
+    /* A version stands for the value. It is unique within a space, which SWAPDB may replace. */
+    if (entry.version > 0 || (!found && keys->extended)) {
+        wire_store(out, found ? keys->dbs[keys->db].space : ABSENT, 8);
+        wire_store(out + 8, found ? entry.version : keys->command_count, 8);
+        kv_keyspace_entry_deinit(&entry);
+        return;
+    }
     for (uint64_t lane = 0; lane < LANES; lane++) {
         uint64_t sum = fold(lane + 1, found ? entry.expiry_ms + 1 : 0);
         size_t at = 0;
@@ -40,6 +48,25 @@ digest(struct keyspace *keys, struct kv_arg key, uint8_t out[KV_DIGEST_BYTES])
         wire_store(out + 8 * lane, sum, 8);
     }
     kv_keyspace_entry_deinit(&entry);
+}
+
+/* A further byte after the digest names the key's database. */
+static bool
+is_unchanged(struct keyspace *keys, struct kv_arg key, struct kv_arg seen)
+{
+    uint8_t now[KV_DIGEST_BYTES], selected = keys->db;
+    if (seen.count < KV_DIGEST_BYTES || seen.count > KV_DIGEST_BYTES + (size_t)keys->extended)
+        return false;
+    keys->db = seen.count > KV_DIGEST_BYTES ? seen.data[KV_DIGEST_BYTES] % KV_DB_COUNT : 0;
+    digest(keys, key, now);
+    bool same = memcmp(seen.data, now, sizeof(now)) == 0;
+    /* An absent key may also have been seen before the keyspace was extended. */
+    if (keys->extended && wire_load(now, 8) == ABSENT)
+        same = wire_load(seen.data, 8) == ABSENT
+                   ? !kv_keyspace_deleted_since(keys, key, wire_load(seen.data + 8, 8))
+                   : wire_load(seen.data, 8) == fold(fold(fold(1, 0), 0), 0);
+    keys->db = selected;
+    return same;
 }
 
 /* <mode> then keys, or keys each with its digest. */
@@ -56,11 +83,8 @@ kv_exec_cmd_guard(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc
         }
         return;
     }
-    for (uint32_t i = 2; i + 1 < argc && same; i += 2) {
-        digest(exec->keys, argv[i], now);
-        same = argv[i + 1].count == sizeof(now) && memcmp(argv[i + 1].data, now, sizeof(now)) == 0;
-    }
-    same = same || mutation_on(MUTATION_WATCH_UNCHECKED);
+    for (uint32_t i = 2; i + 1 < argc && same; i += 2)
+        same = is_unchanged(exec->keys, argv[i], argv[i + 1]);
     kv_exec_integer(exec, same);
     exec->stopped = !same && mode == KV_GUARD_STOP;
 }

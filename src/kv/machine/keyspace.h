@@ -11,10 +11,20 @@
 #include "store/table.h"
 
 /*
- * The keys of the store: a table, the index of expiries, and log time.
+ * The keys of the store: 16 databases in one ordered table, with log time. The rows are described
+ * in docs/design/0043-data-types.md:
  *
- *   'k' hash(6, big-endian) key      -> u64 expiry (ms of log time, little-endian; 0: never) |
- * value 'x' expiry(8, big-endian) key    -> empty
+ *   'k' hash(6) key,   'l' space(5) hash(6) key      a key's value, in space 0 or another space
+ *   'x' expiry(8) key, 'y' space(5) expiry(8) key    the index of expiries
+ *   'p' object(6) page(6)                            a page of a large collection (tree.h)
+ *   'g' prefix                                       rows with this prefix are garbage
+ *   'f' name                                         a row that is no key (kv_keyspace_meta_put)
+ *
+ * A database is a *space* of rows, so SWAPDB and FLUSHDB only change which space it uses. The
+ * functions below work on the database `db`.
+ *
+ * All state is in the table or in plain fields, so a copy of the struct with an overlay as its
+ * table is a valid fork.
  *
  * **Why the hash stands before the key.** SCAN's cursor is a number that clients keep as a double,
  * and it has to name a place in the keyspace that stays where it is while keys come and go, on
@@ -36,42 +46,115 @@
  */
 
 #define KEYSPACE_HASH_BYTES 6
-#define KEYSPACE_KEY_HEAD_BYTES (1 + KEYSPACE_HASH_BYTES)
 #define KEYSPACE_HASH_MAX (((uint64_t)1 << 48) - 1)
+
+/* The most that precedes a user's key in a table key. */
+#define KEYSPACE_KEY_HEAD_BYTES_MAX 14
+#define KEYSPACE_DELETIONS 64
+
+/* These numbers are stored. */
+enum kv_type { KV_NONE, KV_STRING, KV_LIST, KV_SET, KV_ZSET, KV_HASH, KV_STREAM };
+
+/* Keyspace events, on every member as it applies a command. @kind is the event's letter in Redis'
+ * notify-keyspace-events. Handlers must not suspend or use the keyspace. */
+struct keyspace_listener {
+    void *owner;
+    void (*event)(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key);
+};
+
+/* What the server needs to serve blocked clients (kv/server/blocking.h). Nothing that is
+ * replicated depends on it. Handlers must not suspend or use the keyspace. */
+struct keyspace_waiter {
+    uint64_t id;
+    uint64_t timeout_ms; /* 0: none */
+    uint8_t db;
+    const struct kv_arg *keys;
+    uint32_t key_count;
+    struct kv_arg group; /* the consumer group; empty for lists and sorted sets */
+};
+struct keyspace_observer {
+    /* @key was written or deleted. NULL: any key may have been. */
+    void (*changed)(struct keyspace_observer *observer, uint8_t db, const struct kv_arg *key);
+    /* A blocking command found nothing, and its client now waits. */
+    void (*blocked)(struct keyspace_observer *observer, const struct keyspace_waiter *waiter);
+    void (*unblocked)(struct keyspace_observer *observer, uint64_t id);
+};
+
+struct keyspace_db {
+    uint64_t space;
+    uint64_t key_count;      /* including expired keys that are not yet removed */
+    uint64_t expiring_count; /* index entries */
+    /* A memo for kv_keyspace_count: how many index entries are at or before counted_ms. */
+    uint64_t counted_ms;
+    uint64_t counted;
+};
+
+struct keyspace_deletion {
+    uint64_t hash; /* of space and key */
+    uint64_t version;
+};
 
 struct keyspace {
     struct store_table *table;
     uint64_t time_ms;
-    uint64_t expiring_count; /* 'x' entries */
-    uint64_t expired_total;  /* removed because of their expiry, by kv_keyspace_expire */
-    /* A memo for kv_keyspace_count: of the 'x' entries, how many are at or before counted_ms. */
-    uint64_t counted_ms;
-    uint64_t counted;
-    uint64_t drawn; /* RANDOMKEY's questions: no part of the state */
-    /* Of values written, or read to their end: what a script pays for. No part of the state. */
+    uint64_t command_count; /* applied so far; a write stamps its key with the next number */
+    uint64_t expired_total; /* removed because of their expiry */
+    uint64_t evicted_total;
+    /* A batch of KV_EDITION_TYPES was applied. Until then everything is stored in the formats that
+     * earlier releases read. */
+    bool extended;
+    uint8_t db; /* of the current command */
+    struct keyspace_db dbs[KV_DB_COUNT];
+    uint64_t space_count;   /* spaces used so far */
+    uint64_t object_count;  /* collections that were given pages so far */
+    uint64_t garbage_count; /* 'g' rows */
+    /* Recent deletions, so that WATCH notices a key that came and went. */
+    struct keyspace_deletion deletions[KEYSPACE_DELETIONS];
+
+    /* The rest is not replicated. */
+    uint64_t drawn; /* random numbers that reads have used */
+    /* Of values written, or read to their end: what a script pays for. */
     uint64_t worked_bytes;
-    uint8_t *scratch; /* table keys are put together here */
-    int failure;      /* the table's first code that was none of the expected; 0: none */
+    uint64_t new_page_count; /* in the current batch */
+    uint8_t *scratch;        /* table keys are put together here */
+    int failure;             /* the table's first code that was none of the expected; 0: none */
+    struct keyspace_listener listener;
+    struct keyspace_observer *observer; /* may be NULL */
+    struct keyspace_usage *usage;       /* for eviction (evict.h); may be NULL */
 };
 
+/* A zeroed entry is an absent key. */
 struct keyspace_entry {
     struct bytes held; /* a reference: what value points into */
     const uint8_t *value;
     size_t value_bytes;
     uint64_t expiry_ms; /* 0: never */
+    uint64_t version; /* changes with every write; 0 if written before the keyspace was extended */
+    enum kv_type type;
 };
+
+/* kv_type_name - as TYPE replies. */
+const char *kv_type_name(enum kv_type type);
 
 /* kv_keyspace_init - **Ownership**: takes @table, which is closed by deinit. */
 void kv_keyspace_init(struct keyspace *keys, struct store_table *table);
 void kv_keyspace_deinit(struct keyspace *keys);
 
+/* An empty keyspace in memory, for a command's intermediate results. Closing it passes any failure
+ * on to @owner. */
+struct keyspace *kv_keyspace_open_scratch(void);
+void kv_keyspace_close_scratch(struct keyspace *scratch, struct keyspace *owner);
+
 /* kv_keyspace_hash - 1 .. KEYSPACE_HASH_MAX. */
 uint64_t kv_keyspace_hash(struct kv_arg key);
-/* kv_keyspace_table_key - the table key of @key, which may be stored; @to: KEYSPACE_KEY_HEAD_BYTES
- * and the key. Returns its bytes. */
-size_t kv_keyspace_table_key(struct kv_arg key, uint8_t *to);
-/* kv_keyspace_table_key_begin - its first @room_bytes bytes at the most. */
-size_t kv_keyspace_table_key_begin(struct kv_arg key, uint8_t *to, size_t room_bytes);
+/* kv_keyspace_mix - every bit of @value affects every bit of the result. */
+uint64_t kv_keyspace_mix(uint64_t value);
+/* kv_keyspace_table_key - write the table key of @key, cut off at @room_bytes, which are at least
+ * KEYSPACE_KEY_HEAD_BYTES_MAX. Returns its length. */
+size_t kv_keyspace_table_key(const struct keyspace *keys, struct kv_arg key, uint8_t *to,
+                             size_t room_bytes);
+/* kv_keyspace_event - report an event of the current database to the listener. */
+void kv_keyspace_event(struct keyspace *keys, char kind, const char *name, struct kv_arg key);
 /* kv_keyspace_advance - log time never goes back. */
 void kv_keyspace_advance(struct keyspace *keys, uint64_t time_ms);
 /* kv_keyspace_expire - remove at most @count_max keys that have expired, in the order of the index.
@@ -82,32 +165,67 @@ void kv_keyspace_expire(struct keyspace *keys, size_t count_max);
 bool kv_keyspace_get(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry);
 void kv_keyspace_entry_deinit(struct keyspace_entry *entry);
 bool kv_keyspace_has(struct keyspace *keys, struct kv_arg key);
-/* kv_keyspace_put - the value is @head followed by @tail. */
+/* kv_keyspace_put - replace whatever @key holds by a string, @head followed by @tail. */
 void kv_keyspace_put(struct keyspace *keys, struct kv_arg key, struct kv_arg head,
                      struct kv_arg tail, uint64_t expiry_ms);
+/* kv_keyspace_update - give the key that was read as @old (zeroed: absent) a new value of @type.
+ * The pages of the old value now belong to the new one. */
+void kv_keyspace_update(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *old,
+                        enum kv_type type, struct kv_arg head, struct kv_arg tail,
+                        uint64_t expiry_ms);
+/* kv_keyspace_set_expiry - of the key that was read as @entry. */
+void kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key,
+                            const struct keyspace_entry *entry, uint64_t expiry_ms);
+/* kv_keyspace_unlink - remove the key that was read as @entry, but not its pages. */
+void kv_keyspace_unlink(struct keyspace *keys, struct kv_arg key,
+                        const struct keyspace_entry *entry);
+/* kv_keyspace_deleted_since - was @key deleted after @command_count commands? Only the most recent
+ * deletions are known. */
+bool kv_keyspace_deleted_since(const struct keyspace *keys, struct kv_arg key,
+                               uint64_t command_count);
 /* kv_keyspace_grown - a copy of @entry's value to be changed and put, of @bytes if that is more,
  * with zeros behind it. NULL: there is no memory, and the keyspace has failed. **Ownership**:
  * mem_free. */
 uint8_t *kv_keyspace_grown(struct keyspace *keys, const struct keyspace_entry *entry, size_t bytes);
 /* kv_keyspace_remove - false: it was absent. */
 bool kv_keyspace_remove(struct keyspace *keys, struct kv_arg key);
+/* kv_keyspace_clear - remove the keys of all databases. Rows that are no keys remain. */
 void kv_keyspace_clear(struct keyspace *keys);
+/* kv_keyspace_flush - remove the keys of the current database, in O(1). */
+void kv_keyspace_flush(struct keyspace *keys);
+void kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b);
+/* kv_keyspace_collect - remove at most @count_max rows of deleted collections and databases. */
+void kv_keyspace_collect(struct keyspace *keys, uint64_t count_max);
+
+/* Rows that are no keys and belong to no database, in an extended keyspace. @name has at most
+ * KV_KEY_BYTES_MAX bytes. get: false if absent. **Ownership**: bytes_unref. */
+bool kv_keyspace_meta_get(struct keyspace *keys, struct kv_arg name, struct bytes *out_value);
+void kv_keyspace_meta_put(struct keyspace *keys, struct kv_arg name, struct kv_arg value);
+bool kv_keyspace_meta_remove(struct keyspace *keys, struct kv_arg name);
+/* kv_keyspace_meta_each - visit the rows whose names begin with @prefix, in order. @visit must not
+ * change the keyspace. */
+typedef void kv_meta_fn(void *owner, struct kv_arg name, struct kv_arg value);
+void kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_fn *visit,
+                           void *owner);
 
 /* kv_keyspace_count - keys present. Amortised O(1): each expiry is counted once. */
 uint64_t kv_keyspace_count(struct keyspace *keys);
-/* kv_keyspace_next_expiry_ms - UINT64_MAX: none. */
+/* kv_keyspace_next_expiry_ms - of all databases; UINT64_MAX: none. */
 uint64_t kv_keyspace_next_expiry_ms(struct keyspace *keys);
 
 /* The keys present, in the order of the hash. No change to the keyspace while one is open. */
 struct keyspace_cursor {
     struct keyspace *keys;
     struct store_cursor *cursor;
+    uint64_t space;
 };
 struct keyspace_item {
     uint64_t hash;
     struct kv_arg key;
     struct kv_arg value;
     uint64_t expiry_ms;
+    uint64_t version;
+    enum kv_type type;
 };
 /* kv_keyspace_cursor_open - at the first key with a hash >= @hash. */
 void kv_keyspace_cursor_open(struct keyspace *keys, struct keyspace_cursor *cursor, uint64_t hash);
@@ -115,13 +233,32 @@ void kv_keyspace_cursor_open(struct keyspace *keys, struct keyspace_cursor *curs
 bool kv_keyspace_cursor_next(struct keyspace_cursor *cursor, struct keyspace_item *out_item);
 void kv_keyspace_cursor_close(struct keyspace_cursor *cursor);
 
-/*
- * kv_keyspace_check_entry - one entry of a table that is being loaded, in order: is it well formed,
- * and does an 'x' entry belong to a 'k' entry? @expiring_count: how many 'k' entries expire so far,
- * updated. **Returns** 0 or -SKEIN_ECORRUPT. When all entries passed, the table is consistent if
- * the 'x' entries were as many.
- */
+/* kv_keyspace_first_expiring - the first key that expires at or after @from_ms, appended to
+ * @out_key. Returns its expiry; UINT64_MAX: there is none. */
+uint64_t kv_keyspace_first_expiring(struct keyspace *keys, uint64_t from_ms,
+                                    struct wire_writer *out_key);
+
+/* ---- saving and loading (keyspace_state.c) ---- */
+
+/* kv_keyspace_reset - the state of a new keyspace. */
+void kv_keyspace_reset(struct keyspace *keys);
+/* kv_keyspace_save - append the fields that only an extended keyspace has. */
+void kv_keyspace_save(const struct keyspace *keys, struct wire_writer *out);
+/* kv_keyspace_restore - read them, and mark the keyspace extended. false: they are malformed. */
+bool kv_keyspace_restore(struct keyspace *keys, struct wire_reader *in);
+
+/* What the rows of a table that is being loaded add up to. Zeroed at first. */
+struct keyspace_tally {
+    struct {
+        uint64_t key_count, expiring_count, index_count;
+    } dbs[KV_DB_COUNT];
+    uint64_t garbage_count;
+};
+/* kv_keyspace_check_entry - is the row that was just loaded, in key order, well formed, and does an
+ * index entry belong to a key? **Returns** 0 or -SKEIN_ECORRUPT. */
 int kv_keyspace_check_entry(struct keyspace *keys, struct bytes key, struct bytes value,
-                            uint64_t *expiring_count) SKEIN_MUST_CHECK;
+                            struct keyspace_tally *tally) SKEIN_MUST_CHECK;
+/* kv_keyspace_loaded - take over the counts after the last row. 0 or -SKEIN_ECORRUPT. */
+int kv_keyspace_loaded(struct keyspace *keys, const struct keyspace_tally *tally) SKEIN_MUST_CHECK;
 
 #endif

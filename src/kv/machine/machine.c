@@ -3,20 +3,26 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "kv/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
 #include "skein/error.h"
 #include "store/table_stream.h"
 
-#define SNAPSHOT_VERSION 1
+/* Version 2 adds the fields of an extended keyspace, with their length. */
+#define SNAPSHOT_PLAIN 1
+#define SNAPSHOT_EXTENDED 2
+#define SNAPSHOT_FIELDS_BYTES_MAX 2048
 #define SNAPSHOT_HEAD_BYTES 25
 /* Removed before a batch at the most, so that a crowd of expiries is spread over many. */
 #define EXPIRE_COUNT_MAX 64
+/* Rows of garbage removed after a batch, plus two for each page that it created. */
+#define COLLECT_COUNT 64
 /* A batch's arguments beyond this are not kept allocated for the next. */
 #define ARGV_KEPT_MAX 4096
 /* What the machine puts before a key and before a value. */
-#define KEY_OVERHEAD_BYTES 9
-#define VALUE_OVERHEAD_BYTES 8
+#define KEY_OVERHEAD_BYTES KEYSPACE_KEY_HEAD_BYTES_MAX
+#define VALUE_OVERHEAD_BYTES 16
 
 _Static_assert(KV_KEY_BYTES_MAX <= STORE_KEY_BYTES_MAX - KEY_OVERHEAD_BYTES, "keys fit the table");
 _Static_assert(KV_VALUE_BYTES_MAX + VALUE_OVERHEAD_BYTES <= STORE_VALUE_BYTES_MAX,
@@ -61,9 +67,9 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
 {
     const struct kv_arg *argv = machine->argv;
     const struct kv_command *command = kv_data_command_find(argv[0]);
-    size_t reply_start = exec->out ? exec->out->count : 0;
-    exec->command = command;
-    exec->too_large = false;
+    uint64_t waiter = exec->waiter;
+    if (command && command->edition > exec->edition)
+        command = NULL;
     if (!command) {
         if (exec->out)
             kv_reply_unknown_command(exec->out, argv, argc);
@@ -72,13 +78,14 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
             kv_reply_wrong_arity(exec->out, command);
     } else if (command->kind == KV_WRITE && !may_write) {
         kv_exec_error(exec, "ERR a command that writes was sent as a query");
-    } else if (command->kind == KV_WRITE || exec->out || command == &kv_guard_command) {
-        command->exec(exec, argv, argc);
+    } else if (command->kind == KV_WRITE || exec->out || command->internal) {
+        kv_exec_run(exec, command, argv, argc);
     }
-    if (exec->too_large) {
-        exec->out->count = reply_start;
-        kv_exec_reply_too_large(exec);
-    }
+    /* kv_exec_block clears the waiter, so this one has its answer. */
+    if (waiter && exec->waiter && may_write && machine->keys.observer)
+        machine->keys.observer->unblocked(machine->keys.observer, waiter);
+    if (waiter)
+        exec->waiter = 0;
 }
 
 /* The commands that can be read; -SKEIN_EPROTO: there was one that cannot. */
@@ -91,6 +98,7 @@ run_batch(struct machine *machine, struct bytes batch, struct wire_writer *reply
     if (rc < 0)
         return rc;
     size_t start = reply ? reply->count : 0;
+    machine->keys.extended |= may_write && reader.edition >= KV_EDITION_TYPES;
     struct kv_exec exec = {.keys = &machine->keys,
                            .limits = &reader.limits,
                            .edition = reader.edition,
@@ -98,9 +106,12 @@ run_batch(struct machine *machine, struct bytes batch, struct wire_writer *reply
                            .out_bytes_max = start + reader.limits.reply_bytes_max};
     while (!exec.stopped &&
            (rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
+        machine->keys.db = reader.context.db;
+        exec.resp3 = reader.context.resp3;
         run_command(machine, &exec, argc, may_write);
-        machine->commands_total += may_write;
+        machine->keys.command_count += may_write;
     }
+    machine->keys.db = 0;
     if (machine->argv_capacity > ARGV_KEPT_MAX) {
         mem_free(machine->argv);
         machine->argv = NULL;
@@ -124,11 +135,13 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     struct machine *machine = kv_machine_of(opaque);
     kv_keyspace_advance(&machine->keys, command->time_ms);
     kv_keyspace_expire(&machine->keys, EXPIRE_COUNT_MAX);
+    machine->keys.new_page_count = 0;
     int rc = check_batch(machine, command->data);
     if (rc == -SKEIN_EFORMAT)
         machine->unread = command->data.data[0];
     else if (rc < 0 || run_batch(machine, command->data, reply, true) < 0)
         reply_unreadable(reply);
+    kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
 }
 
 /* A query changes nothing: what cannot be read is found on the way. */
@@ -162,14 +175,21 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
 {
     struct machine *machine = kv_machine_of(opaque);
     struct store_table *table = machine->keys.table;
-    uint8_t head[SNAPSHOT_HEAD_BYTES] = {SNAPSHOT_VERSION};
+    struct wire_writer head = {0};
     if (machine->keys.failure)
         return machine->keys.failure;
-    wire_store(head + 1, machine->keys.time_ms, 8);
-    wire_store(head + 9, machine->keys.expired_total, 8);
-    wire_store(head + 17, machine->commands_total, 8);
+    wire_put_u8(&head, machine->keys.extended ? SNAPSHOT_EXTENDED : SNAPSHOT_PLAIN);
+    wire_put_u64(&head, machine->keys.time_ms);
+    wire_put_u64(&head, machine->keys.expired_total);
+    wire_put_u64(&head, machine->keys.command_count);
+    if (machine->keys.extended) {
+        wire_put_u32(&head, 0);
+        kv_keyspace_save(&machine->keys, &head);
+        wire_store(head.data + SNAPSHOT_HEAD_BYTES, head.count - SNAPSHOT_HEAD_BYTES - 4, 4);
+    }
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    int rc = sink->write(sink, head, sizeof(head));
+    int rc = sink->write(sink, head.data, head.count);
+    wire_writer_deinit(&head);
     if (rc == 0)
         rc = table_stream_save(table, snapshot, write_to_sink, sink);
     table->ops->snapshot_release(snapshot);
@@ -179,7 +199,7 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
 struct loading {
     struct machine *machine;
     struct replica_source *source;
-    uint64_t expiring_count; /* 'k' entries with an expiry */
+    struct keyspace_tally tally;
 };
 
 static int
@@ -194,20 +214,25 @@ check_loaded(void *context, struct bytes key, struct bytes value)
 {
     struct loading *loading = context;
     struct store_table *table = loading->machine->keys.table;
-    int rc = kv_keyspace_check_entry(&loading->machine->keys, key, value, &loading->expiring_count);
+    int rc = kv_keyspace_check_entry(&loading->machine->keys, key, value, &loading->tally);
     if (rc == 0 && table->ops->disk)
         rc = table->ops->disk->relieve(table);
     return rc < 0 ? rc : 0;
 }
 
-static void
-make_empty(struct machine *machine)
+static int
+load_fields(struct keyspace *keys, struct replica_source *source)
 {
-    kv_keyspace_clear(&machine->keys);
-    machine->keys.time_ms = 0;
-    machine->keys.counted_ms = 0;
-    machine->keys.expired_total = 0;
-    machine->commands_total = 0;
+    uint8_t fields[SNAPSHOT_FIELDS_BYTES_MAX];
+    int rc = source->read(source, fields, 4);
+    if (rc)
+        return rc;
+    size_t count = wire_load(fields, 4);
+    rc = count > sizeof(fields) ? -SKEIN_ECORRUPT : source->read(source, fields, count);
+    if (rc)
+        return rc;
+    struct wire_reader in = wire_reader_of(fields, count);
+    return kv_keyspace_restore(keys, &in) && wire_done(&in) ? 0 : -SKEIN_ECORRUPT;
 }
 
 static int
@@ -220,16 +245,21 @@ load(struct machine *machine, struct replica_source *source)
     int rc = source->read(source, head, sizeof(head));
     if (rc)
         return rc;
-    if (head[0] != SNAPSHOT_VERSION)
+    if (head[0] != SNAPSHOT_PLAIN &&
+        (head[0] != SNAPSHOT_EXTENDED || machine->edition_max < KV_EDITION_TYPES))
         return -SKEIN_EFORMAT;
-    rc = table_stream_load(machine->keys.table, &limits, read_from_source, check_loaded, &loading);
+    if (head[0] == SNAPSHOT_EXTENDED)
+        rc = load_fields(&machine->keys, source);
+    if (rc == 0)
+        rc = table_stream_load(machine->keys.table, &limits, read_from_source, check_loaded,
+                               &loading);
+    if (rc == 0)
+        rc = kv_keyspace_loaded(&machine->keys, &loading.tally);
     if (rc)
         return rc;
-    if (machine->keys.expiring_count != loading.expiring_count)
-        return -SKEIN_ECORRUPT;
     machine->keys.time_ms = wire_load(head + 1, 8);
     machine->keys.expired_total = wire_load(head + 9, 8);
-    machine->commands_total = wire_load(head + 17, 8);
+    machine->keys.command_count = wire_load(head + 17, 8);
     return 0;
 }
 
@@ -237,10 +267,12 @@ int
 kv_machine_snapshot_load(void *opaque, struct replica_source *source)
 {
     struct machine *machine = kv_machine_of(opaque);
-    make_empty(machine);
+    kv_keyspace_reset(&machine->keys);
     int rc = load(machine, source);
     if (rc)
-        make_empty(machine);
+        kv_keyspace_reset(&machine->keys);
+    if (machine->keys.observer)
+        machine->keys.observer->changed(machine->keys.observer, 0, NULL);
     return rc;
 }
 
@@ -249,27 +281,38 @@ kv_machine_stats(void *opaque, struct kv_machine_stats *out_stats)
 {
     struct machine *machine = kv_machine_of(opaque);
     struct keyspace *keys = &machine->keys;
-    *out_stats = (struct kv_machine_stats){.expiring_key_count = keys->expiring_count,
+    *out_stats = (struct kv_machine_stats){.evicted_total = keys->evicted_total,
                                            .expired_total = keys->expired_total,
-                                           .commands_total = machine->commands_total};
+                                           .commands_total = keys->command_count};
     keys->table->ops->stats(keys->table, &out_stats->table);
     out_stats->on_disk = keys->table->ops->disk != NULL;
     if (out_stats->on_disk)
         keys->table->ops->disk->stats(keys->table, &out_stats->disk);
-    out_stats->key_count = out_stats->table.key_count - keys->expiring_count;
+    for (size_t i = 0; i < KV_DB_COUNT; i++) {
+        out_stats->key_count += out_stats->dbs[i].key_count = keys->dbs[i].key_count;
+        out_stats->expiring_key_count += out_stats->dbs[i].expiring_key_count =
+            keys->dbs[i].expiring_count;
+    }
+}
+
+struct keyspace *
+kv_machine_keys(void *opaque)
+{
+    return &kv_machine_of(opaque)->keys;
 }
 
 uint64_t
 kv_machine_next_expiry_ms(void *opaque)
 {
-    return kv_keyspace_next_expiry_ms(&kv_machine_of(opaque)->keys);
+    struct keyspace *keys = kv_machine_keys(opaque);
+    return keys->garbage_count > 0 ? 0 : kv_keyspace_next_expiry_ms(keys);
 }
 
 uint32_t
 kv_machine_checksum(void *opaque)
 {
     struct store_table *table = kv_machine_of(opaque)->keys.table;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "k", 1);
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key, value;
     uint32_t sum = 0;
     while (table->ops->cursor_next(cursor, &key, &value) == 0) {

@@ -10,12 +10,8 @@
 #include "store/table.h"
 
 /*
- * The built-in machine: binary-safe keys to values with expiry, in one ordered table.
- *
- *   'k' hash (6 bytes) key           -> u64 expiry (log time in ms; 0: never) | value
- *   'x' expiry (big-endian) key      -> empty: what expires when, in order
- *
- * Why the hash: kv/machine/keyspace.h.
+ * The built-in machine: binary-safe keys to values with expiry, in one ordered table
+ * (kv/machine/keyspace.h).
  *
  * A key is absent from the moment log time reaches its expiry. apply removes what has expired, a
  * bounded number each time, in the order of the 'x' keys: the same on every member.
@@ -54,6 +50,10 @@ struct kv_machine_stats {
     uint64_t expiring_key_count;
     uint64_t expired_total;
     uint64_t commands_total; /* applied */
+    uint64_t evicted_total;
+    struct {
+        uint64_t key_count, expiring_key_count;
+    } dbs[KV_DB_COUNT];
     struct store_stats table;
     bool on_disk;
     struct store_disk_stats disk;
@@ -61,8 +61,12 @@ struct kv_machine_stats {
 void kv_machine_stats(void *machine, struct kv_machine_stats *out_stats);
 
 /* kv_machine_next_expiry_ms - the earliest expiry, UINT64_MAX: none. The leader proposes an empty
- * batch when its wall clock has passed it (kv/expire.c), so that log time moves on. */
+ * batch when its wall clock has passed it (kv/expire.c), so that log time moves on. While
+ * deleted collections await removal, it is in the past, because batches also collect those. */
 uint64_t kv_machine_next_expiry_ms(void *machine);
+
+/* kv_machine_keys - the keyspace, to read between calls and to set its listener and observer. */
+struct keyspace *kv_machine_keys(void *machine);
 
 /* kv_machine_checksum - over all keys, values and expiries in order, for the simulator's oracles.
  */

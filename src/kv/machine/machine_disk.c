@@ -5,7 +5,8 @@
 #include "kv/machine/machine_internal.h"
 #include "skein/error.h"
 
-#define NOTE_VERSION 1
+#define NOTE_PLAIN 1
+#define NOTE_EXTENDED 2
 #define NOTE_HEAD_BYTES 33u
 /* A value is stored behind its key's hash and before its expiry: one read ahead for each key. */
 #define WARM_KEYS_MAX 4096u
@@ -18,50 +19,62 @@ kv_machine_persist(void *opaque, struct bytes note)
     struct wire_writer out = {0};
     if (machine->keys.failure)
         return machine->keys.failure;
-    wire_put_u8(&out, NOTE_VERSION);
+    wire_put_u8(&out, machine->keys.extended ? NOTE_EXTENDED : NOTE_PLAIN);
     wire_put_u64(&out, machine->keys.time_ms);
     wire_put_u64(&out, machine->keys.expired_total);
-    wire_put_u64(&out, machine->commands_total);
-    wire_put_u64(&out, machine->keys.expiring_count);
+    wire_put_u64(&out, machine->keys.command_count);
+    wire_put_u64(&out, machine->keys.dbs[0].expiring_count);
     skein_assert(out.count == NOTE_HEAD_BYTES);
+    if (machine->keys.extended)
+        kv_keyspace_save(&machine->keys, &out);
     wire_put_raw(&out, note.data, note.count);
     int rc = table->ops->disk->persist(table, bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
     return rc;
 }
 
-int
-kv_machine_note(void *opaque, struct bytes *out_note)
+/* Reads the machine's part of the table's note into @keys, and returns the rest. */
+static int
+read_note(struct store_table *table, struct keyspace *keys, struct bytes *out_rest)
 {
-    struct store_table *table = kv_machine_of(opaque)->keys.table;
-    struct bytes note;
-    int rc = table->ops->disk->note(table, &note);
-    if (rc < 0)
-        return rc;
-    if (note.count >= NOTE_HEAD_BYTES)
-        *out_note = bytes_slice(note, NOTE_HEAD_BYTES, note.count - NOTE_HEAD_BYTES);
-    else
-        rc = -SKEIN_ECORRUPT;
-    bytes_unref(&note);
-    return rc;
-}
-
-int
-kv_machine_restore(struct machine *machine)
-{
-    struct store_table *table = machine->keys.table;
     struct bytes note;
     int rc = table->ops->disk->note(table, &note);
     if (rc < 0)
         return rc;
     struct wire_reader in = wire_reader_of(note.data, note.count);
     uint8_t version = wire_get_u8(&in);
-    machine->keys.time_ms = wire_get_u64(&in);
-    machine->keys.expired_total = wire_get_u64(&in);
-    machine->commands_total = wire_get_u64(&in);
-    machine->keys.expiring_count = wire_get_u64(&in);
-    rc = in.failed ? -SKEIN_ECORRUPT : version == NOTE_VERSION ? 0 : -SKEIN_EFORMAT;
+    keys->time_ms = wire_get_u64(&in);
+    keys->expired_total = wire_get_u64(&in);
+    keys->command_count = wire_get_u64(&in);
+    keys->dbs[0].expiring_count = wire_get_u64(&in);
+    if (in.failed || (version == NOTE_EXTENDED && !kv_keyspace_restore(keys, &in)))
+        rc = -SKEIN_ECORRUPT;
+    else if (version != NOTE_PLAIN && version != NOTE_EXTENDED)
+        rc = -SKEIN_EFORMAT;
+    else
+        *out_rest = bytes_slice(note, note.count - wire_left(&in), wire_left(&in));
     bytes_unref(&note);
+    return rc;
+}
+
+int
+kv_machine_note(void *opaque, struct bytes *out_note)
+{
+    struct keyspace unused = {0};
+    return read_note(kv_machine_of(opaque)->keys.table, &unused, out_note);
+}
+
+int
+kv_machine_restore(struct machine *machine)
+{
+    struct keyspace *keys = &machine->keys;
+    struct store_stats stats;
+    struct bytes rest = {0};
+    int rc = read_note(keys->table, keys, &rest);
+    bytes_unref(&rest);
+    keys->table->ops->stats(keys->table, &stats);
+    if (rc == 0 && !keys->extended)
+        keys->dbs[0].key_count = stats.key_count - keys->dbs[0].expiring_count;
     return rc;
 }
 
@@ -74,14 +87,14 @@ struct warming {
 };
 
 static void
-add_key(void *owner, struct kv_arg key)
+add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 {
     struct warming *warming = owner;
     if (warming->count == WARM_KEYS_MAX || key.count > KV_KEY_BYTES_MAX)
         return;
     warming->at[warming->count] = warming->room.count;
-    size_t bytes = kv_keyspace_table_key(
-        key, wire_put_space(&warming->room, KEYSPACE_KEY_HEAD_BYTES + key.count));
+    size_t room = KEYSPACE_KEY_HEAD_BYTES_MAX + key.count;
+    size_t bytes = kv_keyspace_table_key(keys, key, wire_put_space(&warming->room, room), room);
     warming->keys[warming->count++].count = bytes;
 }
 

@@ -12,7 +12,6 @@
 struct machine {
     uint64_t magic;
     struct keyspace keys;
-    uint64_t commands_total;
     uint8_t edition_max; /* that it reads */
     uint8_t unread;      /* the edition of a batch that it could not; 0: none */
     struct kv_arg *argv;
@@ -31,7 +30,7 @@ int kv_machine_snapshot_save(void *opaque, struct replica_sink *sink);
 int kv_machine_snapshot_load(void *opaque, struct replica_source *source);
 
 /* machine_prepare.c */
-typedef void kv_machine_key_fn(void *owner, struct kv_arg key);
+typedef void kv_machine_key_fn(void *owner, const struct keyspace *keys, struct kv_arg key);
 /* kv_machine_each_key - the keys that the commands of these batches name, in order; what cannot be
  * read is left out. */
 void kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_t count,
@@ -41,7 +40,7 @@ bool kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count
 /* machine_disk.c: what it does on a table that keeps itself on disk. */
 /*
  * The note of such a table: u8 version | u64 time_ms | u64 expired_total | u64 commands_total |
- * u64 expiring_count | the replica's note.
+ * u64 expiring_count | in version 2, kv_keyspace_save's fields | the replica's note.
  */
 /* kv_machine_restore - the machine's part of the note. 0; -SKEIN_ENOTFOUND: there is none;
  * -SKEIN_EFORMAT; a code of the table. */

@@ -9,14 +9,15 @@
 #define PREFETCH_KEY_BYTES_MAX 64u
 
 static void
-visit_command(const struct kv_arg *argv, uint32_t argc, kv_machine_key_fn *visit, void *owner)
+visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t argc,
+              kv_machine_key_fn *visit, void *owner)
 {
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
         return;
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
-    for (uint32_t i = keys.first; i < keys.end; i += keys.step)
-        visit(owner, argv[i]);
+    for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++)
+        visit(owner, space, argv[kv_key_at(keys, n)]);
 }
 
 void
@@ -29,10 +30,12 @@ kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_
         int rc = kv_batch_open(&reader, commands[i]);
         while (rc == 0) {
             rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc);
+            machine->keys.db = reader.context.db;
             if (rc == 0)
-                visit_command(machine->argv, argc, visit, owner);
+                visit_command(&machine->keys, machine->argv, argc, visit, owner);
         }
     }
+    machine->keys.db = 0;
 }
 
 struct prefetching {
@@ -50,11 +53,11 @@ prefetch(struct prefetching *prefetching)
 }
 
 static void
-add_key(void *owner, struct kv_arg key)
+add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 {
     struct prefetching *prefetching = owner;
     uint8_t *room = prefetching->room[prefetching->count];
-    size_t bytes = kv_keyspace_table_key_begin(key, room, PREFETCH_KEY_BYTES_MAX);
+    size_t bytes = kv_keyspace_table_key(keys, key, room, PREFETCH_KEY_BYTES_MAX);
     prefetching->keys[prefetching->count++] = bytes_borrow(room, bytes);
     if (prefetching->count == PREFETCH_KEYS_MAX)
         prefetch(prefetching);

@@ -400,7 +400,7 @@ test_damaged_snapshots(void **state)
     }
     tape.at = 0;
     tape.bytes.count = whole;
-    tape.bytes.data[0] = 2;
+    tape.bytes.data[0] = 3;
     assert_int_equal(kv_machine_ops.snapshot_load(bench.machine, &tape.source), -SKEIN_EFORMAT);
     wire_writer_deinit(&tape.bytes);
     bench_close(&bench);

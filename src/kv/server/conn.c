@@ -131,7 +131,7 @@ add_to_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_command_kind kin
             kv_conn_guard(conn, batch, KV_GUARD_LOOK);
         turn->groups |= bit;
     }
-    kv_batch_add(batch, parser->argv, parser->argc);
+    kv_batch_add_in(batch, kv_conn_context(conn), parser->argv, parser->argc);
     if (kind == KV_WRITE)
         turn->writes |= bit;
     else
@@ -176,13 +176,21 @@ is_too_new(const struct kv_face *face, const struct kv_arg *argv, uint32_t argc)
 bool
 kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
+    return kv_conn_lacks_edition(conn, kv_edition_of(argv, argc));
+}
+
+bool
+kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
+{
     const struct replica *replica = conn->face->options.replica;
     uint64_t deadline_ns = skein_deadline_in(conn->face->options.command_timeout_ns);
-    while (is_too_new(conn->face, argv, argc) && skein_now_ns() < deadline_ns &&
-           replica_edition_comes(replica, kv_edition_of(argv, argc)))
+    if (edition <= 1)
+        return false;
+    while (edition > kv_face_edition(conn->face) && skein_now_ns() < deadline_ns &&
+           replica_edition_comes(replica, edition))
         if (skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) < 0)
             break;
-    if (!is_too_new(conn->face, argv, argc))
+    if (edition <= kv_face_edition(conn->face))
         return false;
     kv_reply_error(conn_buffer_out(conn),
                    "NOTYET not every node of the cluster runs a version that knows this command");

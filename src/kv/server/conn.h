@@ -84,6 +84,7 @@ struct kv_conn {
     bool closing;             /* close when the replies are sent */
     enum replica_level level; /* of its reads: SKEIN READ */
     uint64_t stale_ns;
+    uint8_t db; /* SELECT */
     struct kv_conn_multi multi;
     struct kv_conn_watch *watch; /* NULL: no key is watched */
     char name[KV_CONN_NAME_BYTES_MAX + 1];
@@ -101,6 +102,14 @@ struct kv_conn {
     size_t resp3_begin;  /* ... from this byte of `out` on */
 };
 
+static inline struct kv_context
+kv_conn_context(const struct kv_conn *conn)
+{
+    return (struct kv_context){.db = conn->db, .resp3 = conn->resp3};
+}
+
+/* kv_conn_lacks_edition - as kv_conn_too_new, for an edition. */
+bool kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition);
 /* kv_conn_too_new - not every node reads this command yet (kv/edition.h); the error is replied.
  * Waits where that is about to change: a cluster that has just come up. Suspends. */
 bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);

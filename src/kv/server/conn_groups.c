@@ -63,7 +63,7 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct share *share)
 static bool
 put_next(struct wire_writer *out, const struct replica_call *call, size_t *taken)
 {
-    struct kv_reply_scan scan = {0};
+    struct kv_reply_scan scan = {.resp3 = true};
     const uint8_t *data = call->reply.data + *taken;
     size_t left = call->reply.count - *taken;
     if (kv_reply_scan(&scan, data, left, left) != 1)

@@ -88,7 +88,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     if (!multi->count)
         begin(conn);
     multi->group = (uint32_t)group;
-    kv_batch_add(&multi->batch, argv, argc);
+    kv_batch_add_in(&multi->batch, kv_conn_context(conn), argv, argc);
     conn->face->query_bytes += multi->batch.count - before;
     multi->count++;
     multi->write = multi->write || command->kind == KV_WRITE;

@@ -114,7 +114,7 @@ submit_once(struct kv_conn *conn, uint32_t group, uint64_t id, uint64_t sequence
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
     kv_batch_begin(&out, &face->options.limits);
-    kv_batch_add(&out, argv, argc);
+    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
     batch = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
     if (face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)

@@ -28,11 +28,11 @@ struct spread {
 /* ---- the parts ---- */
 
 static struct bytes
-part_of(const struct kv_face *face, const struct kv_arg *argv, uint32_t argc)
+part_of(const struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
     struct wire_writer out = {0};
-    kv_batch_begin(&out, &face->options.limits);
-    kv_batch_add(&out, argv, argc);
+    kv_batch_begin(&out, &conn->face->options.limits);
+    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
     struct bytes part = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
     return part;
@@ -46,7 +46,7 @@ add_part(struct spread *spread, uint32_t group, const struct kv_arg *argv, uint3
     bool write = spread->command->kind == KV_WRITE;
     *call = (struct replica_call){.replica = kv_face_group(face, group),
                                   .kind = write ? REPLICA_WRITE : REPLICA_READ,
-                                  .command = part_of(face, argv, argc)};
+                                  .command = part_of(spread->conn, argv, argc)};
     if (!write) {
         call->level = spread->conn->level;
         call->stale_ns = spread->conn->stale_ns;
@@ -165,7 +165,7 @@ struct cursor {
 static size_t
 take(struct cursor *cursor)
 {
-    struct kv_reply_scan scan = {0};
+    struct kv_reply_scan scan = {.resp3 = true};
     if (kv_reply_scan(&scan, cursor->data, cursor->left, cursor->left) != 1)
         return 0;
     cursor->data += scan.position;

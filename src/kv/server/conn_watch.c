@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/edition.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"
@@ -20,7 +21,7 @@ struct kv_conn_watch {
     bool changed; /* seen by one of the connection's own commands */
     struct {
         struct bytes key;
-        uint8_t digest[KV_DIGEST_BYTES];
+        uint8_t digest[KV_DIGEST_BYTES + 1]; /* and the database */
     } keys[KEYS_MAX];
 };
 
@@ -51,7 +52,8 @@ kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, uint8_t mod
     struct kv_arg argv[2 + 2 * KEYS_MAX] = {guard_name, {&mode, 1}};
     for (uint32_t i = 0; i < watch->count; i++) {
         argv[2 + 2 * i] = (struct kv_arg){watch->keys[i].key.data, watch->keys[i].key.count};
-        argv[3 + 2 * i] = (struct kv_arg){watch->keys[i].digest, KV_DIGEST_BYTES};
+        const uint8_t *digest = watch->keys[i].digest;
+        argv[3 + 2 * i] = (struct kv_arg){digest, KV_DIGEST_BYTES + (digest[KV_DIGEST_BYTES] != 0)};
     }
     kv_batch_add(batch, argv, 2 + 2 * watch->count);
 }
@@ -88,13 +90,20 @@ kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
 }
 
 static bool
-is_watched(const struct kv_conn_watch *watch, const struct kv_arg *key)
+is_watched(const struct kv_conn_watch *watch, uint8_t db, const struct kv_arg *key)
 {
     for (uint32_t i = 0; i < watch->count; i++)
-        if (watch->keys[i].key.count == key->count &&
+        if (watch->keys[i].digest[KV_DIGEST_BYTES] == db &&
+            watch->keys[i].key.count == key->count &&
             (key->count == 0 || memcmp(watch->keys[i].key.data, key->data, key->count) == 0))
             return true;
     return false;
+}
+
+static bool
+is_extended(const struct kv_face *face, uint32_t group)
+{
+    return kv_machine_keys(replica_machine(kv_face_group(face, group)))->extended;
 }
 
 /* Their digests as they are now, in one query. */
@@ -107,10 +116,16 @@ ask(struct kv_conn *conn, uint32_t group, const struct kv_arg *keys, uint32_t co
     struct wire_writer out = {0};
     memcpy(argv + 2, keys, count * sizeof(*keys));
     kv_batch_begin(&out, &conn->face->options.limits);
-    kv_batch_add(&out, argv, 2 + count);
+    kv_batch_add_in(&out, kv_conn_context(conn), argv, 2 + count);
+    /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
+     */
+    bool extends =
+        kv_face_edition(conn->face) >= KV_EDITION_TYPES && !is_extended(conn->face, group);
+    if (extends)
+        kv_batch_require(&out, KV_EDITION_TYPES);
     struct bytes batch = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    int rc = kv_conn_submit(conn, group, false, batch, out_reply);
+    int rc = kv_conn_submit(conn, group, extends, batch, out_reply);
     bytes_unref(&batch);
     if (rc == 0 && out_reply->count < count * DIGEST_REPLY_BYTES) {
         bytes_unref(out_reply);
@@ -176,10 +191,11 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     watch->group = (uint32_t)group;
     const uint8_t *digests = reply.data + reply.count - count * DIGEST_REPLY_BYTES;
     for (uint32_t i = 0; i < count; i++) {
-        if (is_watched(watch, &argv[1 + i]))
+        if (is_watched(watch, conn->db, &argv[1 + i]))
             continue;
         watch->keys[watch->count].key = bytes_copy(argv[1 + i].data, argv[1 + i].count);
         conn->face->query_bytes += argv[1 + i].count;
+        watch->keys[watch->count].digest[KV_DIGEST_BYTES] = conn->db;
         memcpy(watch->keys[watch->count++].digest, digests + i * DIGEST_REPLY_BYTES + 5,
                KV_DIGEST_BYTES);
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "kv/edition.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 
@@ -112,6 +113,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     conn_buffer_speak(conn, false);
     kv_conn_log_out(conn);
     conn->name[0] = 0;
+    conn->db = 0;
     conn->level = REPLICA_LINEARIZABLE;
     conn->stale_ns = 0;
     kv_reply_simple(local->out, "RESET");
@@ -124,6 +126,13 @@ kv_local_quit(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_reply_simple(local->out, "OK");
 }
 
+static void
+select_db(struct kv_local *local, uint8_t db)
+{
+    local->conn->db = db;
+    kv_reply_simple(local->out, "OK");
+}
+
 void
 kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -131,10 +140,10 @@ kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
     if (!kv_resp_integer(argv[1].data, argv[1].count, &index) || index < INT32_MIN ||
         index > INT32_MAX)
         kv_reply_error(local->out, "ERR value is not an integer or out of range");
-    else if (index != 0)
+    else if (index < 0 || index >= KV_DB_COUNT)
         kv_reply_error(local->out, "ERR DB index is out of range");
-    else
-        kv_reply_simple(local->out, "OK");
+    else if (index == 0 || !kv_conn_lacks_edition(local->conn, KV_EDITION_TYPES))
+        select_db(local, (uint8_t)index);
 }
 
 void

@@ -20,7 +20,7 @@ session_body(struct fake *fake)
     fake_exchange(fake, "ping a b\r\n", "-ERR wrong number of arguments for 'ping' command\r\n");
     fake_exchange(fake, "echo\r\n", "-ERR wrong number of arguments for 'echo' command\r\n");
     fake_exchange(fake, "ping\r\nPING hi\r\necho \"\"\r\n", "+PONG\r\n$2\r\nhi\r\n$0\r\n\r\n");
-    fake_exchange(fake, "select 1\r\nselect x\r\nselect 0\r\n",
+    fake_exchange(fake, "select 16\r\nselect x\r\nselect 0\r\n",
                   "-ERR DB index is out of range\r\n"
                   "-ERR value is not an integer or out of range\r\n+OK\r\n");
     fake_exchange(fake, "auth default x\r\nauth user x\r\nauth a b c\r\nhello 2 auth a b\r\n",

@@ -47,7 +47,7 @@ for_data(const struct kv_command *command)
     if (command->kind == KV_READ)
         return KV_RIGHTS_READ;
     /* A write that names no keys, such as FLUSHALL, affects them all. Scripts cannot call one. */
-    return command->first_key || command->counts_keys ? KV_RIGHTS_WRITE : KV_RIGHTS_ADMIN;
+    return kv_command_has_keys(command) ? KV_RIGHTS_WRITE : KV_RIGHTS_ADMIN;
 }
 
 static enum kv_rights

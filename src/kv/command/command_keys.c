@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Where the keys are in commands whose arguments decide that. A malformed command has no keys, or
+ * only its fixed one, and is refused when it is executed. */
+#include <string.h>
+#include <strings.h>
+
+#include "kv/command/command.h"
+#include "resp/resp.h"
+
+static bool
+is(struct kv_arg arg, const char *name)
+{
+    return arg.count == strlen(name) && strncasecmp((const char *)arg.data, name, arg.count) == 0;
+}
+
+static struct kv_key_range
+counted(const struct kv_arg *argv, uint32_t argc, uint32_t at)
+{
+    int64_t count;
+    if (!kv_resp_integer(argv[at].data, argv[at].count, &count) || count < 1 || count >= argc - at)
+        return (struct kv_key_range){.step = 1};
+    return (struct kv_key_range){.first = at + 1, .end = at + 1 + (uint32_t)count, .step = 1};
+}
+
+struct kv_key_range
+kv_keys_counted(const struct kv_arg *argv, uint32_t argc)
+{
+    return counted(argv, argc, 1);
+}
+
+struct kv_key_range
+kv_keys_counted_second(const struct kv_arg *argv, uint32_t argc)
+{
+    return counted(argv, argc, 2);
+}
+
+struct kv_key_range
+kv_keys_counted_store(const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_key_range keys = counted(argv, argc, 2);
+    keys.extra = 1;
+    return keys;
+}
+
+/* XREAD and XREADGROUP: the first half of what follows STREAMS. */
+struct kv_key_range
+kv_keys_streams(const struct kv_arg *argv, uint32_t argc)
+{
+    uint32_t at = 1;
+    while (at < argc && !is(argv[at], "streams"))
+        at += is(argv[at], "group") ? 3 : is(argv[at], "noack") ? 1 : 2;
+    if (++at >= argc)
+        return (struct kv_key_range){.step = 1};
+    return (struct kv_key_range){.first = at, .end = at + (argc - at) / 2, .step = 1};
+}
+
+static struct kv_key_range
+first_and_store(uint32_t store)
+{
+    return (struct kv_key_range){
+        .first = store, .end = store ? store + 1 : 0, .step = 1, .extra = 1};
+}
+
+struct kv_key_range
+kv_keys_sort(const struct kv_arg *argv, uint32_t argc)
+{
+    uint32_t store = 0;
+    for (uint32_t at = 2; at + 1 < argc; at++) {
+        if (is(argv[at], "store"))
+            store = ++at;
+        else
+            at += is(argv[at], "limit") ? 2 : is(argv[at], "by") || is(argv[at], "get");
+    }
+    return first_and_store(store);
+}
+
+struct kv_key_range
+kv_keys_georadius(const struct kv_arg *argv, uint32_t argc)
+{
+    uint32_t store = 0;
+    for (uint32_t at = 5; at + 1 < argc; at++)
+        if (is(argv[at], "store") || is(argv[at], "storedist"))
+            store = ++at;
+    return first_and_store(store);
+}

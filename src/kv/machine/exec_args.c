@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Arguments that many commands share: ranges, doubles, databases and keys of a type. */
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/decimal.h"
+#include "kv/edition.h"
+#include "kv/machine/exec.h"
+
+#define DOUBLE_TEXT_BYTES_MAX 1024
+#define DIGITS_MAX 17
+
+bool
+kv_exec_range_arg(struct kv_exec *exec, struct kv_arg arg, int64_t min, int64_t max,
+                  const char *error, int64_t *out_value)
+{
+    bool is_integer = kv_exec_parse_integer(arg, out_value);
+    if (is_integer && *out_value >= min && *out_value <= max)
+        return true;
+    if (error || !is_integer)
+        kv_exec_error(exec, error ? error : "ERR value is not an integer or out of range");
+    else
+        kv_exec_errorf(exec,
+                       "ERR value is out of range, value must between %" PRId64 " and %" PRId64,
+                       min, max);
+    return false;
+}
+
+bool
+kv_exec_db_arg(struct kv_exec *exec, struct kv_arg arg, uint8_t *out_db)
+{
+    int64_t db;
+    if (!kv_exec_range_arg(exec, arg, INT32_MIN, INT32_MAX, NULL, &db))
+        return false;
+    /* Batches of earlier editions, and the scripts that they hold, know one database. */
+    bool has_all = exec->edition >= KV_EDITION_TYPES;
+    if (db < 0 || db >= (has_all ? KV_DB_COUNT : 1)) {
+        kv_exec_error(exec, "ERR DB index is out of range");
+        return false;
+    }
+    *out_db = (uint8_t)db;
+    return true;
+}
+
+bool
+kv_exec_parse_double(struct kv_arg arg, double *out_value)
+{
+    char text[DOUBLE_TEXT_BYTES_MAX + 1], *end;
+    int64_t integer;
+    if (kv_exec_parse_integer(arg, &integer)) {
+        *out_value = (double)integer;
+        return true;
+    }
+    if (arg.count == 0 || arg.count > DOUBLE_TEXT_BYTES_MAX || isspace(arg.data[0]))
+        return false;
+    memcpy(text, arg.data, arg.count);
+    text[arg.count] = 0;
+    errno = 0;
+    double value = *out_value = strtod(text, &end);
+    return end == text + arg.count && !isnan(value) &&
+           !(errno == ERANGE && (isinf(value) || value == 0));
+}
+
+bool
+kv_exec_double_arg(struct kv_exec *exec, struct kv_arg arg, double *out_value)
+{
+    if (kv_exec_parse_double(arg, out_value))
+        return true;
+    kv_exec_error(exec, "ERR value is not a valid float");
+    return false;
+}
+
+/* The fewest digits that read back as the positive @value, and the power of ten of the first. */
+static int
+shortest_digits(double value, char digits[KV_DOUBLE_BYTES_MAX], int *out_exponent)
+{
+    char text[KV_DOUBLE_BYTES_MAX];
+    int count = isnormal(value) ? DIGITS_MAX - 2 : 1;
+    for (;; count++) {
+        snprintf(text, sizeof(text), "%#.*e", count - 1, value);
+        if (count == DIGITS_MAX || strtod(text, NULL) == value)
+            break;
+    }
+    digits[0] = text[0];
+    memcpy(digits + 1, text + 2, (size_t)count - 1);
+    *out_exponent = (int)strtol(text + count + 2, NULL, 10);
+    while (count > 1 && digits[count - 1] == '0')
+        count--;
+    digits[count] = 0;
+    return count;
+}
+
+/* Redis 7.2 chooses between plain and scientific notation in the same way. */
+size_t
+kv_exec_format_double(double value, char out[KV_DOUBLE_BYTES_MAX])
+{
+    static const char zeros[] = "00000000";
+    char digits[KV_DOUBLE_BYTES_MAX];
+    size_t sign = value < 0, room = KV_DOUBLE_BYTES_MAX - sign;
+    int exponent, length;
+    out[0] = '-';
+    value = fabs(value);
+    if (value <= 0x1p62 && (double)(uint64_t)value == value)
+        return sign + decimal_put(out + sign, (uint64_t)value);
+    if (!isfinite(value))
+        return sign + (size_t)snprintf(out + sign, room, isinf(value) ? "inf" : "nan");
+    int count = shortest_digits(value, digits, &exponent), last = exponent - count + 1;
+    if (last >= 0 && last < 8)
+        length = snprintf(out + sign, room, "%.17s%.*s", digits, last, zeros);
+    else if (last >= 0 || (last <= -7 && abs(exponent) >= 4))
+        length = snprintf(out + sign, room, "%c%s%.16se%+d", digits[0], count > 1 ? "." : "",
+                          digits + 1, exponent);
+    else if (exponent < 0)
+        length = snprintf(out + sign, room, "0.%.*s%.17s", -exponent - 1, zeros, digits);
+    else
+        length =
+            snprintf(out + sign, room, "%.*s.%.17s", exponent + 1, digits, digits + exponent + 1);
+    return sign + (size_t)length;
+}
+
+bool
+kv_exec_same(struct kv_arg a, struct kv_arg b)
+{
+    return a.count == b.count && (a.count == 0 || memcmp(a.data, b.data, a.count) == 0);
+}
+
+uint64_t
+kv_exec_clamp(int64_t start, int64_t stop, uint64_t size, uint64_t *out_first)
+{
+    int64_t count = (int64_t)size;
+    if (start < 0)
+        start = start < -count ? 0 : start + count;
+    if (stop < 0)
+        stop += count;
+    if (stop >= count)
+        stop = count - 1;
+    *out_first = start <= stop ? (uint64_t)start : 0;
+    return start <= stop ? (uint64_t)(stop - start + 1) : 0;
+}
+
+bool
+kv_exec_get_string(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *out_entry)
+{
+    *out_entry = (struct keyspace_entry){0};
+    if (!kv_keyspace_get(exec->keys, key, out_entry) || out_entry->type == KV_STRING)
+        return true;
+    kv_keyspace_entry_deinit(out_entry);
+    kv_exec_wrong_type(exec);
+    return false;
+}
+
+bool
+kv_exec_open(struct kv_exec *exec, struct kv_object *object, struct kv_arg key, enum kv_type type)
+{
+    if (kv_object_open(object, exec->keys, key, type))
+        return true;
+    kv_exec_wrong_type(exec);
+    return false;
+}
+
+bool
+kv_exec_delete(struct kv_exec *exec, struct kv_arg key)
+{
+    bool existed = kv_keyspace_remove(exec->keys, key);
+    if (existed)
+        kv_keyspace_event(exec->keys, 'g', "del", key);
+    return existed;
+}
+
+bool
+kv_exec_elements_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t first, uint32_t argc)
+{
+    size_t longest = 0;
+    for (uint32_t i = first; i < argc; i++)
+        longest = argv[i].count > longest ? argv[i].count : longest;
+    return kv_exec_sizes_ok(exec, argv[1], longest);
+}

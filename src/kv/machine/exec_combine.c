@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Unions, intersections and differences of sets and sorted sets.
+ *
+ * A result that is only returned is built in a scratch keyspace, because reads may not write.
+ */
+#include <math.h>
+#include <stdlib.h>
+
+#include "kv/machine/collection.h"
+
+enum operation { UNION, INTERSECTION, DIFFERENCE };
+enum aggregate { SUM, MIN, MAX };
+
+struct source {
+    struct kv_arg key;
+    enum kv_type type;
+    uint64_t size;
+    double weight;
+    uint32_t position;
+};
+
+struct combination {
+    struct kv_exec *exec;
+    enum kv_type type; /* of the result */
+    enum operation operation;
+    enum aggregate aggregate;
+    bool stores, counts, with_scores;
+    int64_t limit; /* of a count; 0: none */
+    struct source *sources;
+    uint32_t source_count;
+    struct kv_object *result; /* NULL if the members are only counted */
+    uint64_t count;
+};
+
+static bool
+find_sources(struct combination *job, const struct kv_arg *keys, uint32_t count)
+{
+    struct keyspace_entry entry;
+    struct kv_object object;
+    job->sources = mem_alloc(count * sizeof(*job->sources));
+    job->source_count = count;
+    for (uint32_t i = 0; i < count; i++) {
+        struct source *source = &job->sources[i];
+        *source = (struct source){.key = keys[i], .type = job->type, .weight = 1, .position = i};
+        if (kv_keyspace_get(job->exec->keys, keys[i], &entry)) {
+            source->type = entry.type == KV_SET ? KV_SET : job->type;
+            kv_keyspace_entry_deinit(&entry);
+        }
+        if (!kv_exec_open(job->exec, &object, keys[i], source->type))
+            return false;
+        source->size = kv_object_size(&object);
+        kv_object_close(&object);
+    }
+    return true;
+}
+
+static int
+compare_sizes(const void *a, const void *b)
+{
+    const struct source *x = a, *y = b;
+    if (x->size != y->size)
+        return x->size < y->size ? -1 : 1;
+    return (x->position > y->position) - (x->position < y->position);
+}
+
+static bool
+score_in(struct keyspace *keys, const struct source *source, struct kv_arg member,
+         double *out_score)
+{
+    struct kv_object object;
+    if (source->size == 0 || !kv_object_open(&object, keys, source->key, source->type))
+        return false;
+    *out_score = 1;
+    bool found = source->type == KV_SET ? kv_map_has(&object, member)
+                                        : kv_zset_score(&object, member, out_score);
+    kv_object_close(&object);
+    return found;
+}
+
+/* Infinity times zero, and the sum of opposite infinities, count as zero. */
+static double
+without_nan(double score)
+{
+    return isnan(score) ? 0 : score;
+}
+
+/* Not inlined, so that no compiler fuses a weight's product with this sum on some members only. */
+static __attribute__((noinline)) double
+aggregate(enum aggregate how, double a, double b)
+{
+    if (how == SUM)
+        return without_nan(a + b);
+    return (how == MIN ? b < a : b > a) ? b : a;
+}
+
+static void
+add(struct combination *job, struct kv_arg member, double score)
+{
+    double old;
+    job->count++;
+    if (!job->result)
+        return;
+    if (job->type == KV_SET) {
+        (void)kv_map_put(job->result, member, (struct kv_arg){0});
+        return;
+    }
+    if (job->operation == UNION && kv_zset_score(job->result, member, &old))
+        score = aggregate(job->aggregate, old, score);
+    (void)kv_zset_put(job->result, member, score);
+}
+
+static void
+consider(struct combination *job, const struct source *source, const struct kv_element *element)
+{
+    double score = without_nan(element->score * source->weight), other = 0;
+    for (uint32_t i = 1; i < job->source_count && job->operation != UNION; i++) {
+        bool found = score_in(job->exec->keys, &job->sources[i], element->name, &other);
+        if (found != (job->operation == INTERSECTION))
+            return;
+        if (found)
+            score = aggregate(job->aggregate, score, other * job->sources[i].weight);
+    }
+    add(job, element->name, score);
+}
+
+static void
+compute(struct combination *job)
+{
+    struct kv_object object;
+    struct tree_cursor cursor;
+    struct kv_element element;
+    if (job->operation == INTERSECTION || (job->operation == UNION && job->type == KV_ZSET))
+        qsort(job->sources, job->source_count, sizeof(*job->sources), compare_sizes);
+    for (uint32_t i = 0; i < (job->operation == UNION ? job->source_count : 1); i++) {
+        const struct source *source = &job->sources[i];
+        if (!kv_object_open(&object, job->exec->keys, source->key, source->type))
+            return;
+        kv_elements_open(&cursor, &object, 0);
+        while ((job->limit == 0 || job->count < (uint64_t)job->limit) &&
+               kv_elements_next(&cursor, &element))
+            consider(job, source, &element);
+        kv_tree_close(&cursor);
+        kv_object_close(&object);
+    }
+}
+
+static void
+compute_and_reply(struct combination *job)
+{
+    struct kv_exec *exec = job->exec;
+    struct keyspace *scratch = kv_keyspace_open_scratch();
+    struct kv_object result;
+    kv_object_create(&result, scratch, (struct kv_arg){0}, job->type);
+    job->result = &result;
+    compute(job);
+    uint64_t size = kv_object_size(&result);
+    enum kv_shape shape = kv_exec_pairs_shape(exec, job->with_scores);
+    if (job->type == KV_SET)
+        kv_exec_set(exec, size);
+    else
+        kv_exec_elements_head(exec, size, shape);
+    kv_exec_elements(exec, &result, 0, size, false, shape);
+    kv_object_abandon(&result);
+    job->result = NULL;
+    kv_keyspace_close_scratch(scratch, exec->keys);
+}
+
+static void
+run(struct combination *job, struct kv_arg destination)
+{
+    struct kv_exec *exec = job->exec;
+    struct kv_object result;
+    if (job->counts) {
+        compute(job);
+        kv_exec_integer(exec, (int64_t)job->count);
+    } else if (!job->stores) {
+        compute_and_reply(job);
+    } else if (kv_exec_sizes_ok(exec, destination, 0)) {
+        kv_object_create(&result, exec->keys, destination, job->type);
+        job->result = &result;
+        compute(job);
+        job->result = NULL;
+        kv_exec_store(exec, &result, job->type == KV_SET ? 's' : 'z', exec->command->name);
+    }
+}
+
+static void
+combine_sets(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+             enum operation operation)
+{
+    bool stores = exec->command->kind == KV_WRITE;
+    struct combination job = {
+        .exec = exec, .type = KV_SET, .operation = operation, .stores = stores};
+    if (find_sources(&job, argv + 1 + stores, argc - 1 - stores))
+        run(&job, argv[1]);
+    mem_free(job.sources);
+}
+
+KV_EXEC_COMMAND(sunion)
+{
+    combine_sets(exec, argv, argc, UNION);
+}
+
+KV_EXEC_COMMAND(sinter)
+{
+    combine_sets(exec, argv, argc, INTERSECTION);
+}
+
+KV_EXEC_COMMAND(sdiff)
+{
+    combine_sets(exec, argv, argc, DIFFERENCE);
+}
+
+static bool
+parse_weights(struct combination *job, const struct kv_arg *weights)
+{
+    for (uint32_t i = 0; i < job->source_count; i++) {
+        if (!kv_exec_parse_double(weights[i], &job->sources[i].weight)) {
+            kv_exec_error(job->exec, "ERR weight value is not a float");
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool
+parse_aggregate(struct kv_arg arg, enum aggregate *out)
+{
+    *out = kv_exec_is(arg, "min") ? MIN : kv_exec_is(arg, "max") ? MAX : SUM;
+    return *out != SUM || kv_exec_is(arg, "sum");
+}
+
+static bool
+parse_options(struct combination *job, const struct kv_arg *argv, uint32_t at, uint32_t argc)
+{
+    bool weighs = job->operation != DIFFERENCE && !job->counts;
+    for (; at < argc; at++) {
+        uint32_t left = argc - at - 1;
+        if (weighs && left >= job->source_count && kv_exec_is(argv[at], "weights")) {
+            if (!parse_weights(job, argv + at + 1))
+                return false;
+            at += job->source_count;
+        } else if (weighs && left > 0 && kv_exec_is(argv[at], "aggregate") &&
+                   parse_aggregate(argv[at + 1], &job->aggregate)) {
+            at++;
+        } else if (!job->stores && !job->counts && kv_exec_is(argv[at], "withscores")) {
+            job->with_scores = true;
+        } else if (job->counts && left > 0 && kv_exec_is(argv[at], "limit")) {
+            if (!kv_exec_range_arg(job->exec, argv[++at], 0, INT64_MAX,
+                                   "ERR LIMIT can't be negative", &job->limit))
+                return false;
+        } else {
+            kv_exec_syntax_error(job->exec);
+            return false;
+        }
+    }
+    return true;
+}
+
+KV_EXEC_COMMAND(sintercard)
+{
+    struct combination job = {
+        .exec = exec, .type = KV_SET, .operation = INTERSECTION, .counts = true};
+    int64_t count;
+    if (!kv_exec_range_arg(exec, argv[1], 1, INT64_MAX, "ERR numkeys should be greater than 0",
+                           &count))
+        return;
+    if (count > argc - 2)
+        kv_exec_error(exec, "ERR Number of keys can't be greater than number of args");
+    else if (parse_options(&job, argv, 2 + (uint32_t)count, argc) &&
+             find_sources(&job, argv + 2, (uint32_t)count))
+        run(&job, argv[1]);
+    mem_free(job.sources);
+}
+
+/* [destination] numkeys key ... [options] */
+static void
+combine_zsets(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+              enum operation operation, bool counts)
+{
+    bool stores = exec->command->kind == KV_WRITE;
+    struct combination job = {
+        .exec = exec, .type = KV_ZSET, .operation = operation, .stores = stores, .counts = counts};
+    uint32_t first = 2 + stores;
+    int64_t count;
+    if (!kv_exec_integer_arg(exec, argv[first - 1], &count))
+        return;
+    if (count < 1)
+        kv_exec_errorf(exec, "ERR at least 1 input key is needed for '%s' command",
+                       exec->command->name);
+    else if (count > argc - first)
+        kv_exec_syntax_error(exec);
+    else if (find_sources(&job, argv + first, (uint32_t)count) &&
+             parse_options(&job, argv, first + (uint32_t)count, argc))
+        run(&job, argv[1]);
+    mem_free(job.sources);
+}
+
+KV_EXEC_COMMAND(zunion)
+{
+    combine_zsets(exec, argv, argc, UNION, false);
+}
+
+KV_EXEC_COMMAND(zinter)
+{
+    combine_zsets(exec, argv, argc, INTERSECTION, false);
+}
+
+KV_EXEC_COMMAND(zdiff)
+{
+    combine_zsets(exec, argv, argc, DIFFERENCE, false);
+}
+
+KV_EXEC_COMMAND(zintercard)
+{
+    combine_zsets(exec, argv, argc, INTERSECTION, true);
+}

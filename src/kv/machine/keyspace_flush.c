@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Whole databases, the rows that outlive them, and the collection of garbage. */
+#include <string.h>
+
+#include "kv/machine/rows.h"
+#include "kv/machine/tree.h"
+
+#define GARBAGE_KEY_BYTES_MAX (2 + ROW_ID_BYTES)
+
+static size_t
+meta_key(struct keyspace *keys, struct kv_arg name)
+{
+    skein_assert(name.count <= KV_KEY_BYTES_MAX);
+    keys->scratch[0] = ROW_META;
+    if (name.count)
+        memcpy(keys->scratch + 1, name.data, name.count);
+    return 1 + name.count;
+}
+
+bool
+kv_keyspace_meta_get(struct keyspace *keys, struct kv_arg name, struct bytes *out_value)
+{
+    return kv_row_get(keys, keys->scratch, meta_key(keys, name), out_value);
+}
+
+void
+kv_keyspace_meta_put(struct keyspace *keys, struct kv_arg name, struct kv_arg value)
+{
+    skein_assert(keys->extended);
+    kv_row_put(keys, keys->scratch, meta_key(keys, name), bytes_borrow(value.data, value.count));
+}
+
+bool
+kv_keyspace_meta_remove(struct keyspace *keys, struct kv_arg name)
+{
+    int rc = keys->table->ops->remove(keys->table, keys->scratch, meta_key(keys, name));
+    kv_row_note(keys, rc);
+    return rc == 0;
+}
+
+void
+kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_fn *visit, void *owner)
+{
+    struct bytes key, value;
+    /* A copy, because @visit may read the keyspace and so reuse the scratch buffer. */
+    struct bytes from = bytes_copy(keys->scratch, meta_key(keys, prefix));
+    struct store_cursor *cursor =
+        keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
+    while (kv_row_next(keys, cursor, (struct kv_arg){from.data, from.count}, &key, &value))
+        visit(owner, (struct kv_arg){key.data + 1, key.count - 1},
+              (struct kv_arg){value.data, value.count});
+    keys->table->ops->cursor_close(cursor);
+    bytes_unref(&from);
+}
+
+void
+kv_row_reset_dbs(struct keyspace *keys)
+{
+    for (uint64_t i = 0; i < KV_DB_COUNT; i++)
+        keys->dbs[i] = (struct keyspace_db){.space = i};
+    keys->space_count = KV_DB_COUNT;
+    keys->object_count = 0;
+    keys->garbage_count = 0;
+}
+
+static void
+report_all_changed(struct keyspace *keys)
+{
+    if (keys->observer)
+        keys->observer->changed(keys->observer, 0, NULL);
+}
+
+static void
+keep_meta(void *owner, struct kv_arg name, struct kv_arg value)
+{
+    wire_put_u32(owner, (uint32_t)name.count);
+    wire_put_raw(owner, name.data, name.count);
+    wire_put_u32(owner, (uint32_t)value.count);
+    wire_put_raw(owner, value.data, value.count);
+}
+
+static struct kv_arg
+take_kept(struct wire_reader *in)
+{
+    size_t count = wire_get_u32(in);
+    return (struct kv_arg){wire_get_raw(in, count), count};
+}
+
+void
+kv_keyspace_clear(struct keyspace *keys)
+{
+    struct wire_writer kept = {0};
+    if (keys->extended)
+        kv_keyspace_meta_each(keys, (struct kv_arg){0}, keep_meta, &kept);
+    keys->table->ops->clear(keys->table);
+    kv_row_reset_dbs(keys);
+    struct wire_reader in = wire_reader_of(kept.data, kept.count);
+    while (wire_left(&in)) {
+        struct kv_arg name = take_kept(&in);
+        kv_keyspace_meta_put(keys, name, take_kept(&in));
+    }
+    wire_writer_deinit(&kept);
+    report_all_changed(keys);
+}
+
+void
+kv_row_add_garbage(struct keyspace *keys, const uint8_t *prefix, size_t prefix_bytes)
+{
+    uint8_t key[GARBAGE_KEY_BYTES_MAX] = {ROW_GARBAGE};
+    skein_assert(prefix_bytes < sizeof(key));
+    memcpy(key + 1, prefix, prefix_bytes);
+    kv_row_put(keys, key, 1 + prefix_bytes, (struct bytes){0});
+    keys->garbage_count++;
+}
+
+void
+kv_keyspace_flush(struct keyspace *keys)
+{
+    struct keyspace_db *db = &keys->dbs[keys->db];
+    uint8_t prefix[ROW_PREFIX_BYTES_MAX];
+    uint64_t key_count = 0;
+    for (size_t i = 0; i < KV_DB_COUNT; i++)
+        key_count += keys->dbs[i].key_count;
+    if (key_count == db->key_count) {
+        kv_keyspace_clear(keys);
+    } else if (db->key_count > 0) {
+        kv_row_add_garbage(keys, prefix, kv_row_prefix(prefix, ROW_KEY, db->space));
+        kv_row_add_garbage(keys, prefix, kv_row_prefix(prefix, ROW_INDEX, db->space));
+        *db = (struct keyspace_db){.space = keys->space_count++};
+        report_all_changed(keys);
+    }
+}
+
+void
+kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b)
+{
+    struct keyspace_db first = keys->dbs[a];
+    keys->dbs[a] = keys->dbs[b];
+    keys->dbs[b] = first;
+    report_all_changed(keys);
+}
+
+/* Copies the key of the first row with @prefix to the scratch buffer; 0: there is none. */
+static size_t
+first_row(struct keyspace *keys, struct kv_arg prefix)
+{
+    struct bytes key, value;
+    struct store_cursor *cursor =
+        keys->table->ops->cursor_open(keys->table, NULL, prefix.data, prefix.count);
+    size_t key_bytes = kv_row_next(keys, cursor, prefix, &key, &value) ? key.count : 0;
+    if (key_bytes)
+        memcpy(keys->scratch, key.data, key_bytes);
+    keys->table->ops->cursor_close(cursor);
+    return key_bytes;
+}
+
+/* Removes the row in the scratch buffer. A collection's pages become garbage in their turn. */
+static void
+collect_row(struct keyspace *keys, size_t key_bytes)
+{
+    struct bytes stored = {0};
+    struct keyspace_entry entry;
+    bool is_key = keys->scratch[0] == ROW_KEY || keys->scratch[0] == ROW_KEY + 1;
+    bool found = is_key && kv_row_get(keys, keys->scratch, key_bytes, &stored);
+    kv_row_remove(keys, keys->scratch, key_bytes);
+    if (found && kv_row_decode(stored, &entry))
+        kv_tree_discard(keys, &entry);
+    bytes_unref(&stored);
+}
+
+void
+kv_keyspace_collect(struct keyspace *keys, uint64_t count_max)
+{
+    static const uint8_t any = ROW_GARBAGE;
+    uint8_t job[GARBAGE_KEY_BYTES_MAX];
+    while (count_max > 0 && keys->garbage_count > 0 && !keys->failure) {
+        size_t job_bytes = first_row(keys, (struct kv_arg){&any, 1}), key_bytes = 1;
+        if (job_bytes < 2 || job_bytes > sizeof(job)) {
+            kv_row_note(keys, -SKEIN_ECORRUPT);
+            return;
+        }
+        memcpy(job, keys->scratch, job_bytes);
+        for (; count_max > 0 && key_bytes > 0; count_max--) {
+            key_bytes = first_row(keys, (struct kv_arg){job + 1, job_bytes - 1});
+            if (key_bytes)
+                collect_row(keys, key_bytes);
+        }
+        if (key_bytes == 0) {
+            kv_row_remove(keys, job, job_bytes);
+            keys->garbage_count--;
+        }
+    }
+}

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Walks over the keys and over the index of expiries. */
+#include <string.h>
+
+#include "kv/machine/rows.h"
+
+bool
+kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry)
+{
+    if (stored.count < ROW_PLAIN_HEAD_BYTES)
+        return false;
+    uint64_t expiry = wire_load(stored.data, 8), stamp = KV_STRING;
+    size_t at = expiry & ROW_TYPED ? ROW_TYPED_HEAD_BYTES : ROW_PLAIN_HEAD_BYTES;
+    if (stored.count < at)
+        return false;
+    if (expiry & ROW_TYPED)
+        stamp = wire_load(stored.data + 8, 8);
+    if ((stamp & 0xff) == KV_NONE || (stamp & 0xff) > KV_STREAM)
+        return false;
+    *out_entry = (struct keyspace_entry){.held = stored,
+                                         .value = stored.data + at,
+                                         .value_bytes = stored.count - at,
+                                         .expiry_ms = expiry & ~ROW_TYPED,
+                                         .version = stamp >> 8,
+                                         .type = (enum kv_type)(stamp & 0xff)};
+    return true;
+}
+
+bool
+kv_row_next(struct keyspace *keys, struct store_cursor *cursor, struct kv_arg prefix,
+            struct bytes *out_key, struct bytes *out_value)
+{
+    int rc = keys->table->ops->cursor_next(cursor, out_key, out_value);
+    kv_row_note(keys, rc);
+    return rc == 0 && out_key->count >= prefix.count &&
+           memcmp(out_key->data, prefix.data, prefix.count) == 0;
+}
+
+size_t
+kv_row_index_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key)
+{
+    size_t at = kv_row_prefix(keys->scratch, ROW_INDEX, keys->dbs[keys->db].space);
+    kv_store_big_endian(keys->scratch + at, expiry_ms, 8);
+    if (key.count)
+        memcpy(keys->scratch + at + 8, key.data, key.count);
+    return at + 8 + key.count;
+}
+
+static struct store_cursor *
+open_index(struct keyspace *keys, uint64_t from_ms)
+{
+    size_t key_bytes = kv_row_index_key(keys, from_ms, (struct kv_arg){0});
+    return keys->table->ops->cursor_open(keys->table, NULL, keys->scratch, key_bytes);
+}
+
+/* The next expiry of the current database; UINT64_MAX at its end. */
+static uint64_t
+next_in_index(struct keyspace *keys, struct store_cursor *cursor, struct kv_arg *out_key)
+{
+    uint8_t prefix[ROW_PREFIX_BYTES_MAX];
+    size_t at = kv_row_prefix(prefix, ROW_INDEX, keys->dbs[keys->db].space);
+    struct bytes key, unused;
+    if (!kv_row_next(keys, cursor, (struct kv_arg){prefix, at}, &key, &unused))
+        return UINT64_MAX;
+    *out_key = (struct kv_arg){key.data + at + 8, key.count - at - 8};
+    return kv_load_big_endian(key.data + at, 8);
+}
+
+uint64_t
+kv_keyspace_first_expiring(struct keyspace *keys, uint64_t from_ms, struct wire_writer *out_key)
+{
+    struct kv_arg key = {0};
+    if (keys->dbs[keys->db].expiring_count == 0)
+        return UINT64_MAX;
+    struct store_cursor *cursor = open_index(keys, from_ms);
+    uint64_t expiry_ms = next_in_index(keys, cursor, &key);
+    if (out_key)
+        wire_put_raw(out_key, key.data, key.count);
+    keys->table->ops->cursor_close(cursor);
+    return expiry_ms;
+}
+
+void
+kv_keyspace_expire(struct keyspace *keys, size_t count_max)
+{
+    struct wire_writer key = {0};
+    uint8_t selected = keys->db;
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        for (; count_max > 0 && keys->dbs[keys->db].expiring_count > 0; count_max--) {
+            key.count = 0;
+            uint64_t expiry_ms = kv_keyspace_first_expiring(keys, 0, &key);
+            if (expiry_ms == UINT64_MAX || !kv_row_is_expired(keys, expiry_ms))
+                break;
+            kv_row_remove_expired(keys, (struct kv_arg){key.data, key.count}, expiry_ms);
+        }
+    }
+    keys->db = selected;
+    wire_writer_deinit(&key);
+}
+
+uint64_t
+kv_keyspace_next_expiry_ms(struct keyspace *keys)
+{
+    uint64_t first_ms = UINT64_MAX;
+    uint8_t selected = keys->db;
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        uint64_t expiry_ms = kv_keyspace_first_expiring(keys, 0, NULL);
+        first_ms = expiry_ms < first_ms ? expiry_ms : first_ms;
+    }
+    keys->db = selected;
+    return first_ms;
+}
+
+uint64_t
+kv_keyspace_count(struct keyspace *keys)
+{
+    struct keyspace_db *db = &keys->dbs[keys->db];
+    if (db->expiring_count > 0 && db->counted_ms < keys->time_ms) {
+        struct kv_arg key;
+        struct store_cursor *cursor = open_index(keys, db->counted_ms + 1);
+        while (next_in_index(keys, cursor, &key) <= keys->time_ms)
+            db->counted++;
+        keys->table->ops->cursor_close(cursor);
+    }
+    db->counted_ms = keys->time_ms;
+    return db->key_count - db->counted;
+}
+
+void
+kv_keyspace_cursor_open(struct keyspace *keys, struct keyspace_cursor *cursor, uint64_t hash)
+{
+    uint8_t from[KEYSPACE_KEY_HEAD_BYTES_MAX];
+    *cursor = (struct keyspace_cursor){.keys = keys, .space = keys->dbs[keys->db].space};
+    size_t at = kv_row_prefix(from, ROW_KEY, cursor->space);
+    kv_store_big_endian(from + at, hash, KEYSPACE_HASH_BYTES);
+    cursor->cursor =
+        keys->table->ops->cursor_open(keys->table, NULL, from, at + KEYSPACE_HASH_BYTES);
+}
+
+bool
+kv_keyspace_cursor_next(struct keyspace_cursor *cursor, struct keyspace_item *out_item)
+{
+    struct keyspace *keys = cursor->keys;
+    struct keyspace_entry entry;
+    struct bytes key, value;
+    uint8_t prefix[ROW_PREFIX_BYTES_MAX];
+    size_t at = kv_row_prefix(prefix, ROW_KEY, cursor->space), head = at + KEYSPACE_HASH_BYTES;
+    while (kv_row_next(keys, cursor->cursor, (struct kv_arg){prefix, at}, &key, &value)) {
+        if (!kv_row_decode(value, &entry)) {
+            kv_row_note(keys, -SKEIN_ECORRUPT);
+            return false;
+        }
+        if (kv_row_is_expired(keys, entry.expiry_ms))
+            continue;
+        *out_item =
+            (struct keyspace_item){.hash = kv_load_big_endian(key.data + at, KEYSPACE_HASH_BYTES),
+                                   .key = {key.data + head, key.count - head},
+                                   .value = {entry.value, entry.value_bytes},
+                                   .expiry_ms = entry.expiry_ms,
+                                   .version = entry.version,
+                                   .type = entry.type};
+        return true;
+    }
+    return false;
+}
+
+void
+kv_keyspace_cursor_close(struct keyspace_cursor *cursor)
+{
+    cursor->keys->table->ops->cursor_close(cursor->cursor);
+    cursor->cursor = NULL;
+}

@@ -1,0 +1,425 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/machine/object.h"
+
+#include "kv/machine/page.h"
+#include "resp/resp.h"
+
+/* The limits of small collections decide what is stored, so they never change. */
+#define FLAT_COUNT_MAX 128
+#define FLAT_BYTES_MAX 64
+#define INTEGERS_COUNT_MAX 512
+/* Redis keeps a list in one listpack up to 8 KiB. */
+#define LISTPACK_PAGES_MAX 8
+
+#define BY_MEMBER 'm'
+#define BY_SCORE 's'
+#define SCORE_HEAD_BYTES 9
+#define SIGN (UINT64_C(1) << 63)
+
+/* Scores as numbers of the same order. Minus zero counts as zero. */
+static uint64_t
+encode_score(double score)
+{
+    uint64_t bits = 0;
+    if (score != 0)
+        memcpy(&bits, &score, 8);
+    return bits & SIGN ? ~bits : bits | SIGN;
+}
+
+static double
+decode_score(const uint8_t *from)
+{
+    uint64_t bits = kv_load_big_endian(from, 8);
+    double score;
+    bits = bits & SIGN ? bits & ~SIGN : ~bits;
+    memcpy(&score, &bits, 8);
+    return score;
+}
+
+/* The rank in the tree of the first element. */
+static uint64_t
+first_rank(const struct kv_object *object)
+{
+    return object->type == KV_ZSET && object->encoding == KV_PAGED ? object->count / 2 : 0;
+}
+
+uint64_t
+kv_object_size(const struct kv_object *object)
+{
+    return object->count - first_rank(object);
+}
+
+const char *
+kv_object_encoding(const struct kv_object *object)
+{
+    if (object->type == KV_STREAM)
+        return "stream";
+    if (object->type == KV_LIST)
+        return object->height > 1 ||
+                       (object->height == 1 &&
+                        object->root.count > LISTPACK_PAGES_MAX * (PAGE_LINK_BYTES + 2))
+                   ? "quicklist"
+                   : "listpack";
+    if (object->encoding != KV_PAGED)
+        return object->encoding == KV_FLAT ? "listpack" : "intset";
+    return object->type == KV_ZSET ? "skiplist" : "hashtable";
+}
+
+static bool
+decode(struct kv_object *object, const struct tree_entry *entry, struct kv_element *out)
+{
+    size_t skip = object->encoding == KV_PAGED ? KEYSPACE_HASH_BYTES : 0;
+    const uint8_t *score = NULL;
+    if (object->type == KV_LIST) {
+        *out = (struct kv_element){.name = entry->value};
+        return true;
+    }
+    if (object->type == KV_ZSET) {
+        bool by_member = entry->value.count == 8;
+        skip = by_member ? 1 + KEYSPACE_HASH_BYTES : SCORE_HEAD_BYTES;
+        score = by_member ? entry->value.data : entry->key.data + 1;
+    }
+    if (entry->key.count < skip) {
+        kv_row_note(object->keys, -SKEIN_ECORRUPT);
+        return false;
+    }
+    *out = (struct kv_element){.name = {entry->key.data + skip, entry->key.count - skip},
+                               .value = entry->value,
+                               .score = score ? decode_score(score) : 1};
+    return true;
+}
+
+void
+kv_elements_open(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
+{
+    kv_tree_at(cursor, object, first_rank(object) + rank);
+}
+
+bool
+kv_elements_next(struct tree_cursor *cursor, struct kv_element *out_element)
+{
+    struct tree_entry entry;
+    return kv_tree_next(cursor, &entry) && decode(cursor->object, &entry, out_element);
+}
+
+bool
+kv_elements_previous(struct tree_cursor *cursor, struct kv_element *out_element)
+{
+    struct tree_entry entry;
+    return cursor->rank > first_rank(cursor->object) && kv_tree_previous(cursor, &entry) &&
+           decode(cursor->object, &entry, out_element);
+}
+
+/* Builds the key under which a large collection finds @name. The caller deinitialises @key. */
+static struct kv_arg
+hashed_key(struct tree_buffer *key, const struct kv_object *object, uint64_t hash,
+           struct kv_arg name)
+{
+    tree_buffer_init(key);
+    if (object->type == KV_ZSET)
+        *tree_buffer_space(key, 1) = BY_MEMBER;
+    kv_store_big_endian(tree_buffer_space(key, KEYSPACE_HASH_BYTES), hash, KEYSPACE_HASH_BYTES);
+    tree_buffer_put(key, name.data, name.count);
+    return tree_buffer_view(key);
+}
+
+static struct kv_arg
+name_key(struct tree_buffer *key, const struct kv_object *object, struct kv_arg name)
+{
+    return hashed_key(key, object, kv_keyspace_hash(name), name);
+}
+
+uint64_t
+kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count, kv_element_fn *visit,
+                 void *owner)
+{
+    struct tree_cursor cursor;
+    struct tree_buffer key;
+    struct kv_element element;
+    bool paged = object->encoding == KV_PAGED;
+    uint64_t last = 0, next = 0;
+    if (paged && position > KEYSPACE_HASH_MAX)
+        return 0;
+    if (paged)
+        (void)kv_tree_seek(&cursor, object, hashed_key(&key, object, position, (struct kv_arg){0}),
+                           NULL);
+    else
+        kv_tree_at(&cursor, object, 0);
+    for (uint64_t seen = 0;
+         cursor.rank < kv_object_size(object) && kv_elements_next(&cursor, &element); seen++) {
+        uint64_t hash = paged ? kv_keyspace_hash(element.name) : 0;
+        if (seen >= count && hash != last) {
+            next = hash;
+            break;
+        }
+        last = hash;
+        visit(owner, &element);
+    }
+    kv_tree_close(&cursor);
+    return next;
+}
+
+void
+kv_list_push(struct kv_object *list, enum kv_side side, struct kv_arg element)
+{
+    struct tree_cursor cursor;
+    kv_tree_at(&cursor, list, side == KV_LEFT ? 0 : list->count);
+    kv_tree_insert(&cursor, (struct kv_arg){0}, element);
+}
+
+/* Moves a small collection to the layout of a large one. */
+static void
+enlarge(struct kv_object *object)
+{
+    struct bytes old = bytes_copy(object->root.data, object->root.count);
+    struct kv_object small;
+    struct tree_entry entry;
+    struct kv_element element;
+    kv_object_create(&small, object->keys, object->key, object->type);
+    kv_tree_remove_range(object, 0, object->count);
+    object->encoding = KV_PAGED;
+    for (size_t at = 0; (at = page_read(page_view(old), at, &entry));) {
+        if (!decode(&small, &entry, &element))
+            break;
+        if (object->type == KV_ZSET)
+            (void)kv_zset_put(object, element.name, element.score);
+        else
+            (void)kv_map_put(object, element.name, element.value);
+    }
+    bytes_unref(&old);
+}
+
+/* ---- hashes and sets ---- */
+
+bool
+kv_map_find(struct tree_cursor *cursor, struct kv_object *map, struct kv_arg name,
+            struct kv_arg *out_value)
+{
+    struct tree_buffer key;
+    struct tree_entry entry;
+    if (map->encoding != KV_PAGED) {
+        bool found = kv_tree_search(cursor, map, 0, name, &entry);
+        if (found && out_value)
+            *out_value = entry.value;
+        return found;
+    }
+    bool found = kv_tree_seek(cursor, map, name_key(&key, map, name), out_value);
+    tree_buffer_deinit(&key);
+    return found;
+}
+
+bool
+kv_map_has(struct kv_object *map, struct kv_arg name)
+{
+    struct tree_cursor cursor;
+    bool found = kv_map_find(&cursor, map, name, NULL);
+    kv_tree_close(&cursor);
+    return found;
+}
+
+/* The numeric order of two integers in canonical decimal form. */
+static bool
+is_less(struct kv_arg a, struct kv_arg b)
+{
+    bool a_negative = a.count > 0 && a.data[0] == '-', b_negative = b.data[0] == '-';
+    if (a_negative != b_negative)
+        return a_negative;
+    int order = a.count != b.count ? (a.count < b.count ? -1 : 1) : memcmp(a.data, b.data, a.count);
+    return a_negative ? order > 0 : order < 0;
+}
+
+/* Adds a new name to a small collection; false: the collection has to be enlarged for it. */
+static bool
+add_to_small(struct kv_object *map, struct kv_arg name, struct kv_arg value)
+{
+    struct tree_cursor cursor;
+    struct tree_entry entry;
+    uint64_t rank = 0;
+    int64_t number;
+    if (map->encoding == KV_INTEGERS && kv_resp_integer(name.data, name.count, &number)) {
+        if (map->count >= INTEGERS_COUNT_MAX)
+            return false;
+        for (size_t at = 0; (at = page_read(map->root, at, &entry)) && is_less(entry.key, name);)
+            rank++;
+    } else {
+        if (map->count >= FLAT_COUNT_MAX || name.count > FLAT_BYTES_MAX)
+            return false;
+        map->encoding = KV_FLAT;
+        rank = map->count;
+    }
+    kv_tree_at(&cursor, map, rank);
+    kv_tree_insert(&cursor, name, value);
+    return true;
+}
+
+bool
+kv_map_put(struct kv_object *map, struct kv_arg name, struct kv_arg value)
+{
+    struct tree_cursor cursor;
+    struct tree_buffer key;
+    if (map->encoding != KV_PAGED && value.count > FLAT_BYTES_MAX)
+        enlarge(map);
+    bool paged = map->encoding == KV_PAGED;
+    tree_buffer_init(&key);
+    bool found = paged ? kv_tree_seek(&cursor, map, name_key(&key, map, name), NULL)
+                       : kv_map_find(&cursor, map, name, NULL);
+    if (found && map->type == KV_HASH)
+        kv_tree_replace(&cursor, value);
+    else if (!found && paged)
+        kv_tree_insert(&cursor, tree_buffer_view(&key), value);
+    kv_tree_close(&cursor);
+    tree_buffer_deinit(&key);
+    if (!found && !paged && !add_to_small(map, name, value)) {
+        enlarge(map);
+        (void)kv_map_put(map, name, value);
+    }
+    return !found;
+}
+
+bool
+kv_map_remove(struct kv_object *map, struct kv_arg name)
+{
+    struct tree_cursor cursor;
+    bool found = kv_map_find(&cursor, map, name, NULL);
+    if (found)
+        kv_tree_remove(&cursor);
+    kv_tree_close(&cursor);
+    return found;
+}
+
+/* ---- sorted sets ---- */
+
+static struct kv_arg
+score_key(struct tree_buffer *key, uint64_t encoded, struct kv_arg member)
+{
+    tree_buffer_init(key);
+    *tree_buffer_space(key, 1) = BY_SCORE;
+    kv_store_big_endian(tree_buffer_space(key, 8), encoded, 8);
+    tree_buffer_put(key, member.data, member.count);
+    return tree_buffer_view(key);
+}
+
+/* Opens @cursor at the entry by which @member is found, or where it would be in a large set. */
+static bool
+find_member(struct tree_cursor *cursor, struct kv_object *zset, struct kv_arg member,
+            double *out_score)
+{
+    struct tree_entry entry;
+    if (zset->encoding != KV_PAGED) {
+        bool found = kv_tree_search(cursor, zset, SCORE_HEAD_BYTES, member, &entry);
+        *out_score = found ? decode_score(entry.key.data + 1) : 0;
+        return found;
+    }
+    bool found = kv_map_find(cursor, zset, member, &entry.value) && entry.value.count == 8;
+    *out_score = found ? decode_score(entry.value.data) : 0;
+    return found;
+}
+
+bool
+kv_zset_score(struct kv_object *zset, struct kv_arg member, double *out_score)
+{
+    struct tree_cursor cursor;
+    bool found = find_member(&cursor, zset, member, out_score);
+    kv_tree_close(&cursor);
+    return found;
+}
+
+static void
+remove_by_score(struct kv_object *zset, double score, struct kv_arg member)
+{
+    struct tree_buffer key;
+    (void)kv_tree_delete(zset, score_key(&key, encode_score(score), member));
+    tree_buffer_deinit(&key);
+}
+
+bool
+kv_zset_put(struct kv_object *zset, struct kv_arg member, double score)
+{
+    struct tree_cursor cursor;
+    struct tree_buffer key;
+    uint8_t encoded[8];
+    double old;
+    bool found = find_member(&cursor, zset, member, &old), paged = zset->encoding == KV_PAGED;
+    kv_store_big_endian(encoded, encode_score(score), 8);
+    if (found && old == score) {
+        kv_tree_close(&cursor);
+        return false;
+    }
+    if (paged && found) {
+        kv_tree_replace(&cursor, (struct kv_arg){encoded, 8});
+    } else if (paged) {
+        kv_tree_insert(&cursor, name_key(&key, zset, member), (struct kv_arg){encoded, 8});
+        tree_buffer_deinit(&key);
+    }
+    kv_tree_close(&cursor);
+    if (!paged && !found && (zset->count >= FLAT_COUNT_MAX || member.count > FLAT_BYTES_MAX)) {
+        enlarge(zset);
+        return kv_zset_put(zset, member, score);
+    }
+    if (found)
+        remove_by_score(zset, old, member);
+    (void)kv_tree_put(zset, score_key(&key, encode_score(score), member), (struct kv_arg){0});
+    tree_buffer_deinit(&key);
+    return !found;
+}
+
+bool
+kv_zset_remove(struct kv_object *zset, struct kv_arg member)
+{
+    struct tree_cursor cursor;
+    double score;
+    bool found = find_member(&cursor, zset, member, &score);
+    if (found)
+        kv_tree_remove(&cursor);
+    kv_tree_close(&cursor);
+    if (found && zset->encoding == KV_PAGED)
+        remove_by_score(zset, score, member);
+    return found;
+}
+
+void
+kv_zset_remove_range(struct kv_object *zset, uint64_t rank, uint64_t count)
+{
+    struct tree_cursor cursor;
+    struct tree_buffer key;
+    struct kv_element element;
+    uint64_t first = first_rank(zset);
+    if (count == kv_object_size(zset)) {
+        kv_tree_remove_range(zset, 0, zset->count);
+        return;
+    }
+    /* Each entry that leaves the first half moves the second half down by one. */
+    for (uint64_t i = 0; i < count && zset->encoding == KV_PAGED; i++, first--) {
+        kv_tree_at(&cursor, zset, first + rank + i);
+        if (!kv_elements_next(&cursor, &element)) {
+            kv_tree_close(&cursor);
+            return;
+        }
+        struct kv_arg by_member = name_key(&key, zset, element.name);
+        kv_tree_close(&cursor);
+        (void)kv_tree_delete(zset, by_member);
+        tree_buffer_deinit(&key);
+    }
+    kv_tree_remove_range(zset, first + rank, count);
+}
+
+uint64_t
+kv_zset_rank(struct kv_object *zset, double score, struct kv_arg member, bool after)
+{
+    struct tree_buffer key;
+    (void)score_key(&key, encode_score(score), member);
+    if (after)
+        *tree_buffer_space(&key, 1) = 0;
+    uint64_t rank = kv_tree_rank(zset, tree_buffer_view(&key));
+    tree_buffer_deinit(&key);
+    return rank > first_rank(zset) ? rank - first_rank(zset) : 0;
+}
+
+uint64_t
+kv_zset_score_rank(struct kv_object *zset, double score, bool after)
+{
+    struct tree_buffer key;
+    uint64_t rank =
+        kv_tree_rank(zset, score_key(&key, encode_score(score) + after, (struct kv_arg){0}));
+    return rank > first_rank(zset) ? rank - first_rank(zset) : 0;
+}

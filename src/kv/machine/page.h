@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_PAGE_H
+#define KV_PAGE_H
+
+#include "kv/machine/rows.h"
+#include "kv/machine/tree.h"
+
+/*
+ * A page of a collection's tree is a sequence of entries, which is searched from its start:
+ *
+ *   varint key_bytes | varint value_bytes | key | value
+ *
+ * In a branch the value is u48 child page | u48 entries below it, and the key is a lower bound of
+ * that child's keys. The key of a branch's first entry has no meaning.
+ */
+
+#define PAGE_LINK_BYTES (2 * ROW_ID_BYTES)
+
+/* page_get_varint - from offset *@at, which it advances. false: it is cut off or too long. */
+static inline __attribute__((always_inline)) bool
+page_get_varint(struct kv_arg page, size_t *at, size_t *out_value)
+{
+    size_t value = 0;
+    for (unsigned shift = 0; *at < page.count && shift < 35; shift += 7) {
+        uint8_t byte = page.data[(*at)++];
+        value |= (size_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) {
+            *out_value = value;
+            return true;
+        }
+    }
+    return false;
+}
+
+static inline void
+page_put_varint(struct tree_buffer *out, size_t value)
+{
+    for (; value >= 0x80; value >>= 7)
+        *tree_buffer_space(out, 1) = (uint8_t)(value | 0x80);
+    *tree_buffer_space(out, 1) = (uint8_t)value;
+}
+
+/* page_read - the entry at offset @at. Returns the offset after it; 0 if there is no intact one. */
+static inline __attribute__((always_inline)) size_t
+page_read(struct kv_arg page, size_t at, struct tree_entry *out)
+{
+    size_t key_bytes, value_bytes;
+    if (at + 2 > page.count)
+        return 0;
+    if (__builtin_expect((page.data[at] | page.data[at + 1]) < 0x80, 1)) {
+        key_bytes = page.data[at];
+        value_bytes = page.data[at + 1];
+        at += 2;
+    } else if (!page_get_varint(page, &at, &key_bytes) ||
+               !page_get_varint(page, &at, &value_bytes)) {
+        return 0;
+    }
+    size_t end = at + key_bytes + value_bytes;
+    if (end > page.count)
+        return 0;
+    out->key = (struct kv_arg){page.data + at, key_bytes};
+    out->value = (struct kv_arg){page.data + at + key_bytes, value_bytes};
+    return end;
+}
+
+/* page_read_link - as page_read, in a branch. */
+static inline __attribute__((always_inline)) size_t
+page_read_link(struct kv_arg page, size_t at, struct tree_entry *out)
+{
+    size_t end = page_read(page, at, out);
+    return end && out->value.count == PAGE_LINK_BYTES ? end : 0;
+}
+
+static inline uint64_t
+page_link_child(const struct tree_entry *link)
+{
+    return wire_load(link->value.data, 8) & ((UINT64_C(1) << 48) - 1);
+}
+
+static inline uint64_t
+page_link_count(const struct tree_entry *link)
+{
+    return wire_load(link->value.data + PAGE_LINK_BYTES - 8, 8) >> 16;
+}
+
+static inline void
+page_put_entry(struct tree_buffer *out, struct kv_arg key, struct kv_arg value)
+{
+    page_put_varint(out, key.count);
+    page_put_varint(out, value.count);
+    tree_buffer_put(out, key.data, key.count);
+    tree_buffer_put(out, value.data, value.count);
+}
+
+static inline void
+page_row_key(uint8_t to[ROW_PAGE_KEY_BYTES], uint64_t id, uint64_t number)
+{
+    to[0] = ROW_PAGE;
+    kv_store_big_endian(to + 1, id, ROW_ID_BYTES);
+    kv_store_big_endian(to + 1 + ROW_ID_BYTES, number, ROW_ID_BYTES);
+}
+
+static inline struct kv_arg
+page_view(struct bytes page)
+{
+    return (struct kv_arg){page.data, page.count};
+}
+
+/* kv_page_load - false: the keyspace has failed. **Ownership**: bytes_unref. */
+bool kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page);
+/* kv_page_discard_all - turn all pages of the collection @id into garbage. */
+void kv_page_discard_all(struct keyspace *keys, uint64_t id);
+
+#endif

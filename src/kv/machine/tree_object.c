@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A collection as the value of a key:
+ *
+ *   u8 encoding | u8 height | u48 entries | [u48 id | u48 pages numbered] | u8 meta_bytes | meta |
+ *   root page
+ *
+ * The two numbers in brackets are present if the height is above 0.
+ */
+#include "kv/machine/page.h"
+
+#define META_BYTES_MAX 255
+#define HEAD_BYTES_MAX (3 + 3 * ROW_ID_BYTES + META_BYTES_MAX)
+/* What the table spends on a row beside its value. */
+#define ROW_OVERHEAD_BYTES 80
+#define SAMPLE_COUNT 8
+
+static bool
+decode(struct kv_object *object, const struct keyspace_entry *entry)
+{
+    struct wire_reader in = wire_reader_of(entry->value, entry->value_bytes);
+    uint8_t encoding = wire_get_u8(&in);
+    object->encoding = (enum kv_encoding)encoding;
+    object->height = wire_get_u8(&in);
+    object->count = wire_get_uint(&in, ROW_ID_BYTES);
+    object->id = object->height ? wire_get_uint(&in, ROW_ID_BYTES) : 0;
+    object->page_count = object->height ? wire_get_uint(&in, ROW_ID_BYTES) : 0;
+    object->meta.count = wire_get_u8(&in);
+    object->meta.data = wire_get_raw(&in, object->meta.count);
+    object->root = (struct kv_arg){in.at, wire_left(&in)};
+    return !in.failed && encoding <= KV_INTEGERS &&
+           object->height <= (encoding == KV_PAGED ? TREE_HEIGHT_MAX : 0);
+}
+
+void
+kv_object_create(struct kv_object *object, struct keyspace *keys, struct kv_arg key,
+                 enum kv_type type)
+{
+    memset(object, 0, offsetof(struct kv_object, buffer));
+    object->keys = keys;
+    object->key = key;
+    object->db = keys->db;
+    object->type = type;
+    object->encoding = type == KV_SET                       ? KV_INTEGERS
+                       : type == KV_HASH || type == KV_ZSET ? KV_FLAT
+                                                            : KV_PAGED;
+    tree_buffer_init(&object->buffer);
+    object->root = tree_buffer_view(&object->buffer);
+}
+
+bool
+kv_object_open(struct kv_object *object, struct keyspace *keys, struct kv_arg key,
+               enum kv_type type)
+{
+    kv_object_create(object, keys, key, type);
+    if (!kv_keyspace_get(keys, key, &object->stored))
+        return true;
+    object->expiry_ms = object->stored.expiry_ms;
+    if (object->stored.type == type && decode(object, &object->stored))
+        return true;
+    if (object->stored.type == type)
+        kv_row_note(keys, -SKEIN_ECORRUPT);
+    kv_keyspace_entry_deinit(&object->stored);
+    return false;
+}
+
+static void
+save(struct kv_object *object)
+{
+    uint8_t head[HEAD_BYTES_MAX];
+    size_t at = 2 + ROW_ID_BYTES;
+    skein_assert(object->meta.count <= META_BYTES_MAX);
+    head[0] = (uint8_t)object->encoding;
+    head[1] = object->height;
+    wire_store(head + 2, object->count, ROW_ID_BYTES);
+    if (object->height) {
+        wire_store(head + at, object->id, ROW_ID_BYTES);
+        wire_store(head + at + ROW_ID_BYTES, object->page_count, ROW_ID_BYTES);
+        at += PAGE_LINK_BYTES;
+    }
+    head[at++] = (uint8_t)object->meta.count;
+    if (object->meta.count)
+        memcpy(head + at, object->meta.data, object->meta.count);
+    /* Without our reference the table can reuse the row's memory. */
+    if (object->root.data == object->buffer.data)
+        bytes_unref(&object->stored.held);
+    kv_keyspace_update(object->keys, object->key, &object->stored, object->type,
+                       (struct kv_arg){head, at + object->meta.count}, object->root,
+                       object->expiry_ms);
+}
+
+void
+kv_object_close_with(struct kv_object *object, char kind, const char *event)
+{
+    struct keyspace *keys = object->keys;
+    uint8_t selected = keys->db;
+    bool exists = object->count > 0 || object->type == KV_STREAM;
+    bool deleted = object->changed && !exists && object->stored.type != KV_NONE;
+    keys->db = object->db;
+    if (object->changed && exists)
+        save(object);
+    if (deleted)
+        kv_keyspace_unlink(keys, object->key, &object->stored);
+    if (object->changed && event)
+        kv_keyspace_event(keys, kind, event, object->key);
+    if (deleted)
+        kv_keyspace_event(keys, 'g', "del", object->key);
+    keys->db = selected;
+    kv_keyspace_entry_deinit(&object->stored);
+    tree_buffer_deinit(&object->buffer);
+}
+
+void
+kv_object_close(struct kv_object *object)
+{
+    kv_object_close_with(object, 0, NULL);
+}
+
+void
+kv_object_abandon(struct kv_object *object)
+{
+    skein_assert(object->stored.type == KV_NONE);
+    kv_tree_remove_range(object, 0, object->count);
+    tree_buffer_deinit(&object->buffer);
+}
+
+void
+kv_page_discard_all(struct keyspace *keys, uint64_t id)
+{
+    uint8_t key[ROW_PAGE_KEY_BYTES];
+    page_row_key(key, id, 0);
+    kv_row_add_garbage(keys, key, 1 + ROW_ID_BYTES);
+}
+
+void
+kv_tree_discard(struct keyspace *keys, const struct keyspace_entry *entry)
+{
+    struct kv_object object;
+    if (entry->type != KV_STRING && decode(&object, entry) && object.height > 0)
+        kv_page_discard_all(keys, object.id);
+}
+
+bool
+kv_tree_page_ok(struct kv_arg page)
+{
+    struct tree_entry entry;
+    size_t at = 0;
+    while (at < page.count && (at = page_read(page, at, &entry)))
+        ;
+    return at == page.count;
+}
+
+bool
+kv_tree_root_ok(const struct keyspace_entry *entry)
+{
+    struct kv_object object;
+    return decode(&object, entry) && kv_tree_page_ok(object.root);
+}
+
+/* Copies the pages below @branch, which is @height levels above the leaves, to the object @id. */
+static void
+copy_pages(struct kv_object *from, struct kv_arg branch, uint8_t height, uint64_t id)
+{
+    uint8_t key[ROW_PAGE_KEY_BYTES];
+    struct tree_entry link;
+    struct bytes page;
+    for (size_t at = 0; height > 0 && (at = page_read_link(branch, at, &link));) {
+        if (!kv_page_load(from, page_link_child(&link), &page))
+            return;
+        page_row_key(key, id, page_link_child(&link));
+        kv_row_put(from->keys, key, sizeof(key), bytes_borrow(page.data, page.count));
+        from->keys->new_page_count++;
+        copy_pages(from, page_view(page), (uint8_t)(height - 1), id);
+        bytes_unref(&page);
+    }
+}
+
+void
+kv_object_copy(struct kv_object *from, struct kv_arg key)
+{
+    struct kv_object to;
+    kv_object_create(&to, from->keys, key, from->type);
+    to.encoding = from->encoding;
+    to.expiry_ms = from->expiry_ms;
+    to.height = from->height;
+    to.count = from->count;
+    to.page_count = from->page_count;
+    to.root = from->root;
+    to.meta = from->meta;
+    to.changed = true;
+    if (to.height > 0)
+        to.id = ++from->keys->object_count;
+    copy_pages(from, from->root, from->height, to.id);
+    kv_object_close(&to);
+}
+
+uint64_t
+kv_object_bytes(struct kv_object *object)
+{
+    struct tree_cursor cursor;
+    struct tree_entry entry;
+    uint64_t bytes = 0, count = 0;
+    for (uint64_t i = 0; i < SAMPLE_COUNT && object->height > 0; i++) {
+        kv_tree_at(&cursor, object, object->count * i / SAMPLE_COUNT);
+        if (cursor.depth > 0) {
+            struct kv_arg page = page_view(cursor.levels[cursor.depth - 1].page);
+            bytes += page.count + ROW_OVERHEAD_BYTES;
+            for (size_t at = 0; (at = page_read(page, at, &entry));)
+                count++;
+        }
+        kv_tree_close(&cursor);
+    }
+    return count ? (uint64_t)((double)bytes / (double)count * (double)object->count) : 0;
+}

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finding entries of a collection's tree by rank and by key. */
+#include "kv/machine/page.h"
+
+/* Keys mostly differ in their first eight bytes, which saves the call of memcmp. */
+static inline __attribute__((always_inline)) int
+compare(struct kv_arg a, struct kv_arg b)
+{
+    size_t common = a.count < b.count ? a.count : b.count, at = 0;
+    for (; at + 8 <= common && at < 32; at += 8) {
+        uint64_t x = wire_load(a.data + at, 8), y = wire_load(b.data + at, 8);
+        if (x != y)
+            return __builtin_bswap64(x) < __builtin_bswap64(y) ? -1 : 1;
+    }
+    if (common - at >= 8) {
+        int order = memcmp(a.data + at, b.data + at, common - at);
+        if (order)
+            return order;
+        at = common;
+    }
+    for (; at < common; at++)
+        if (a.data[at] != b.data[at])
+            return a.data[at] < b.data[at] ? -1 : 1;
+    return (a.count > b.count) - (a.count < b.count);
+}
+
+int
+kv_tree_compare(struct kv_arg a, struct kv_arg b)
+{
+    return compare(a, b);
+}
+
+bool
+kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page)
+{
+    uint8_t key[ROW_PAGE_KEY_BYTES];
+    page_row_key(key, object->id, number);
+    if (kv_row_get(object->keys, key, sizeof(key), out_page))
+        return true;
+    kv_row_note(object->keys, -SKEIN_ECORRUPT);
+    return false;
+}
+
+void
+kv_tree_close(struct tree_cursor *cursor)
+{
+    for (; cursor->depth > 0; cursor->depth--)
+        bytes_unref(&cursor->levels[cursor->depth - 1].page);
+}
+
+static struct tree_level *
+begin(struct tree_cursor *cursor, struct kv_object *object)
+{
+    cursor->object = object;
+    cursor->rank = 0;
+    cursor->depth = 1;
+    cursor->levels[0] =
+        (struct tree_level){.page = bytes_borrow(object->root.data, object->root.count)};
+    return &cursor->levels[0];
+}
+
+/* Follows @link, which is NULL if the branch was malformed. On failure the cursor is closed. */
+static struct tree_level *
+descend(struct tree_cursor *cursor, const struct tree_entry *link)
+{
+    struct tree_level *level = &cursor->levels[cursor->depth];
+    *level = (struct tree_level){.number = link ? page_link_child(link) : 0};
+    if (link && kv_page_load(cursor->object, level->number, &level->page)) {
+        mem_prefetch(level->page.data,
+                     level->page.count < TREE_PAGE_BYTES ? level->page.count : TREE_PAGE_BYTES);
+        cursor->depth++;
+        return level;
+    }
+    kv_row_note(cursor->object->keys, -SKEIN_ECORRUPT);
+    kv_tree_close(cursor);
+    return NULL;
+}
+
+void
+kv_tree_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
+{
+    struct tree_level *level = begin(cursor, object);
+    struct tree_entry entry;
+    uint64_t left = rank;
+    cursor->rank = rank;
+    while (cursor->depth <= object->height) {
+        struct kv_arg page = page_view(level->page);
+        size_t at = 0, end;
+        while ((end = page_read_link(page, at, &entry)) && end < page.count &&
+               left >= page_link_count(&entry)) {
+            left -= page_link_count(&entry);
+            at = end;
+        }
+        level->at = at;
+        level = descend(cursor, end ? &entry : NULL);
+        if (!level)
+            return;
+    }
+    struct kv_arg page = page_view(level->page);
+    size_t at = rank >= object->count ? page.count : 0;
+    for (size_t end; left > 0 && (end = page_read(page, at, &entry)); left--)
+        at = end;
+    level->at = at;
+}
+
+bool
+kv_tree_seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
+             struct kv_arg *out_value)
+{
+    struct tree_level *level = begin(cursor, object);
+    struct tree_entry link, entry;
+    uint64_t rank = 0;
+    while (cursor->depth <= object->height) {
+        struct kv_arg page = page_view(level->page);
+        size_t at = 0, next = page_read_link(page, 0, &link), end;
+        while (next && (end = page_read_link(page, next, &entry)) && compare(entry.key, key) <= 0) {
+            rank += page_link_count(&link);
+            link = entry;
+            at = next;
+            next = end;
+        }
+        level->at = at;
+        level = descend(cursor, next ? &link : NULL);
+        if (!level)
+            return false;
+    }
+    struct kv_arg page = page_view(level->page);
+    size_t at = 0;
+    int order = -1;
+    for (size_t end; (end = page_read(page, at, &entry)) && (order = compare(entry.key, key)) < 0;
+         at = end)
+        rank++;
+    level->at = at;
+    cursor->rank = rank;
+    if (order == 0 && out_value)
+        *out_value = entry.value;
+    return order == 0;
+}
+
+bool
+kv_tree_search(struct tree_cursor *cursor, struct kv_object *object, size_t skip,
+               struct kv_arg wanted, struct tree_entry *out_entry)
+{
+    struct tree_level *level = begin(cursor, object);
+    for (size_t end; (end = page_read(object->root, level->at, out_entry)); level->at = end) {
+        if (out_entry->key.count == skip + wanted.count &&
+            compare((struct kv_arg){out_entry->key.data + skip, wanted.count}, wanted) == 0)
+            return true;
+        cursor->rank++;
+    }
+    return false;
+}
+
+uint64_t
+kv_tree_rank(struct kv_object *object, struct kv_arg key)
+{
+    struct tree_cursor cursor;
+    (void)kv_tree_seek(&cursor, object, key, NULL);
+    kv_tree_close(&cursor);
+    return cursor.rank;
+}
+
+/* Pages have no links to their neighbours, so another leaf is reached from the root. */
+static struct tree_level *
+reopen(struct tree_cursor *cursor, uint64_t rank)
+{
+    kv_tree_close(cursor);
+    kv_tree_at(cursor, cursor->object, rank);
+    return cursor->depth ? &cursor->levels[cursor->depth - 1] : NULL;
+}
+
+bool
+kv_tree_next(struct tree_cursor *cursor, struct tree_entry *out_entry)
+{
+    if (cursor->depth == 0 || cursor->rank >= cursor->object->count)
+        return false;
+    struct tree_level *leaf = &cursor->levels[cursor->depth - 1];
+    if (leaf->at == leaf->page.count)
+        leaf = reopen(cursor, cursor->rank);
+    size_t end = leaf ? page_read(page_view(leaf->page), leaf->at, out_entry) : 0;
+    if (!end) {
+        kv_row_note(cursor->object->keys, -SKEIN_ECORRUPT);
+        return false;
+    }
+    leaf->at = end;
+    cursor->rank++;
+    return true;
+}
+
+bool
+kv_tree_previous(struct tree_cursor *cursor, struct tree_entry *out_entry)
+{
+    if (cursor->depth == 0 || cursor->rank == 0)
+        return false;
+    struct tree_level *leaf = &cursor->levels[cursor->depth - 1];
+    size_t end = 0;
+    if (leaf->at == 0) {
+        leaf = reopen(cursor, cursor->rank - 1);
+        end = leaf ? page_read(page_view(leaf->page), leaf->at, out_entry) : 0;
+    } else {
+        size_t at = 0;
+        while ((end = page_read(page_view(leaf->page), at, out_entry)) && end < leaf->at)
+            at = end;
+        leaf->at = at;
+        cursor->rank--;
+    }
+    if (!end)
+        kv_row_note(cursor->object->keys, -SKEIN_ECORRUPT);
+    return end != 0;
+}
