@@ -92,6 +92,12 @@ stats_of(const struct kv_shortage *shortage)
 }
 
 static uint64_t
+checkpoint_bytes_of(const struct kv_machine_stats *stats)
+{
+    return stats->table.data_bytes + stats->table.key_count * CHECKPOINT_BYTES_PER_KEY;
+}
+
+static uint64_t
 disk_room(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
     const struct store_disk_stats *table = &stats->disk;
@@ -110,8 +116,7 @@ disk_room(const struct kv_shortage *shortage, const struct kv_machine_stats *sta
         return less(free_bytes + spare, wanted + shortage->disk_reserve_bytes);
     }
     /* The log is cut only when the next checkpoint is complete, beside the last one. */
-    uint64_t needed = stats->table.data_bytes + stats->table.key_count * CHECKPOINT_BYTES_PER_KEY;
-    needed = less(needed, shortage->space.checkpoint_bytes);
+    uint64_t needed = less(checkpoint_bytes_of(stats), shortage->space.checkpoint_bytes);
     return less(shortage->space.free_bytes, needed + shortage->disk_reserve_bytes);
 }
 
@@ -216,6 +221,12 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     bool due = has_shrunk(&shortage->peak_data_bytes, stats->table.data_bytes);
     /* LMDB frees a bounded number of pages in each transaction. */
     uint64_t state = 1 + stats->commands_total + stats->disk.used_bytes;
+    /* The file that held the deleted data is kept for reuse, until the next checkpoint shortens it.
+     */
+    uint64_t kept_bytes = shortage->space.checkpoint_bytes;
+    uint64_t slack_bytes = shortage->own & KV_SHORT_OF_DISK ? MIB : SHRUNK_BYTES_MIN;
+    due |= !stats->on_disk && kept_bytes != shortage->compacted_kept_bytes &&
+           kept_bytes > 2 * checkpoint_bytes_of(stats) + slack_bytes;
     if (!(shortage->own & KV_SHORT_OF_DISK))
         shortage->compacted_state = 0;
     else if (stats->on_disk)
@@ -226,6 +237,7 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     if (!due || now_ns - shortage->compacted_ns < COMPACT_GAP_NS)
         return;
     shortage->compacted_state = state;
+    shortage->compacted_kept_bytes = kept_bytes;
     shortage->compacted_ns = now_ns;
     shortage->peak_data_bytes = stats->table.data_bytes;
     for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)

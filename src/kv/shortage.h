@@ -63,7 +63,7 @@ struct kv_shortage {
     uint64_t peak_data_bytes;   /* since the last checkpoint that was asked for */
     uint64_t peak_memory_bytes; /* since the heap was last trimmed */
     uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
-    uint64_t compacted_ns;
+    uint64_t compacted_kept_bytes, compacted_ns;
 };
 
 /* kv_resources_fit - lower the sizes of @replica's buffers to what the process may use. */

@@ -373,6 +373,8 @@ void raft_forget_leader(struct raft *raft);
  * of term or role does. For tests, which cannot wait for a draw. */
 void raft_set_election_timeout(struct raft *raft, uint32_t ticks);
 
+/* raft_report_busy - @peer is alive but cannot answer now: it counts for the next quorum check. */
+void raft_report_busy(struct raft *raft, uint64_t peer);
 /* raft_report_unreachable - a message to @peer was lost by the link: back to probing. */
 void raft_report_unreachable(struct raft *raft, uint64_t peer);
 /* raft_report_snapshot - sending a snapshot to @peer ended; @ok: it was received whole (the peer's

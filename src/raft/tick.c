@@ -15,6 +15,14 @@ quorum_is_active(struct raft *raft)
     return raft_quorum_vote(&raft->config, active) == RAFT_VOTE_WON;
 }
 
+void
+raft_report_busy(struct raft *raft, uint64_t peer)
+{
+    struct raft_progress *p = raft->role == RAFT_LEADER ? raft_peer(raft, peer) : NULL;
+    if (p)
+        p->recent_active = true;
+}
+
 static void
 tick_leader(struct raft *raft)
 {

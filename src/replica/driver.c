@@ -66,7 +66,8 @@ tick_replica(struct replica *replica, uint64_t now_ns)
             raft_clock(replica->raft, skein_boot_ns());
         /* A follower whose machine is being loaded could not serve: it leaves the next election to
          * others until then. */
-        if (!replica->load || raft_role(replica->raft) != RAFT_FOLLOWER)
+        if (!busy_tick(replica, now_ns) &&
+            (!replica->load || raft_role(replica->raft) != RAFT_FOLLOWER))
             raft_tick(replica->raft);
         reads_tick(replica, now_ns);
         read_round_on_tick(replica);
@@ -240,6 +241,7 @@ round_of_driver(struct host *host)
     inbox_flush(host);
     forward_flush(host);
     forward_flush_replies(host);
+    busy_end_round(host);
 }
 
 /* While all groups sleep the ticks are only for the beats; whoever wakes a group wakes the driver,

@@ -12,6 +12,7 @@
 #include "replica/membership/roster.h"
 #include "replica/snapshot/throttle.h"
 #include "replica/request/window.h"
+#include "replica/peer/busy.h"
 #include "replica/peer/rival.h"
 #include "replica/peer/trusted_time.h"
 #include "skein/fiber.h"
@@ -48,10 +49,11 @@ struct session {
 /* What is known of another node, beside genesis. */
 struct peer {
     uint32_t node;
-    bool gone;           /* is none any more; the slot may be used again */
-    uint64_t leaving_ns; /* not in the roster any more: when it will be gone; 0: it stays */
-    uint64_t heard_ns;   /* its last message; 0: none */
-    uint64_t refused_ns; /* it said last that it does not know this node; 0: never */
+    bool gone;              /* is none any more; the slot may be used again */
+    uint64_t leaving_ns;    /* not in the roster any more: when it will be gone; 0: it stays */
+    uint64_t heard_ns;      /* its last message; 0: none */
+    uint64_t refused_ns;    /* it said last that it does not know this node; 0: never */
+    uint64_t busy_until_ns; /* it has announced long work (replica/peer/busy.h) */
     bool lost;
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
@@ -128,6 +130,7 @@ struct host {
     char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
     uint8_t shortage;
     uint64_t next_card_ns;
+    struct busy busy;
     struct rival_watch rival;
     struct steady_clock steady_clock;
     uint64_t load; /* balance.h: of all groups led here, or BALANCE_UNKNOWN */

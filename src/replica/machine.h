@@ -12,8 +12,8 @@
 
 /*
  * The internal interface of a replicated state machine. It has six required callbacks (open, apply,
- * query, snapshot_save, snapshot_load and close) and five optional ones (failure, prepare, is_full,
- * persist and note). skein/replica.h exposes only the required ones.
+ * query, snapshot_save, snapshot_load and close) and some optional ones.
+ * skein/replica.h exposes only the required ones.
  *
  * A machine is deterministic: the same commands in the same order give the same state and replies
  * on every member. It reads no clock; each command carries log time (milliseconds since 1970, never
@@ -93,6 +93,9 @@ struct replica_machine_ops {
      * back a little whoever writes faster than the disk. Suspends, for some milliseconds: its node
      * does nothing else meanwhile. true: it wants to be persisted soon. */
     bool (*prepare)(void *machine, const struct bytes *commands, size_t count);
+    /* expected_ms - a generous estimate of how long the commands of the last prepare take; 0 if
+     * they are quick. Peers are asked to wait that long (replica/peer/busy.h). */
+    uint64_t (*expected_ms)(void *machine);
     /* is_full - nothing more can be applied before a persist that is under way has ended. Does not
      * suspend. */
     bool (*is_full)(void *machine);

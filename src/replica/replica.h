@@ -293,6 +293,8 @@ const char *replica_client_host(struct replica *replica, uint32_t node);
 const char *replica_client_format(struct replica *replica, uint32_t node,
                                   char out[REPLICA_HOST_BYTES + 8]);
 
+/* replica_machine_is_whole - the machine is neither being loaded from a snapshot nor failed. */
+bool replica_machine_is_whole(const struct replica *replica);
 /* replica_want_checkpoint - checkpoint this Raft group soon, and cut its log. */
 void replica_want_checkpoint(struct replica *replica);
 

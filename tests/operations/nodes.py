@@ -102,6 +102,23 @@ class Nodes:
             until(f"node {n} serves", lambda n=n: self.ask(n, "set", "probe", 1) == "OK")
 
 
+def spread_leaders(nodes):
+    """Starts three nodes with 100 keys, each leading some Raft groups. Returns the first group's leader."""
+    nodes.peers = nodes.list_of(1, 2, 3)
+    for n in (1, 2, 3):
+        nodes.start(n, "--groups", 6, "--segment-bytes", "1M")
+    nodes.serving(1, 2, 3)
+    until("the keys are set", lambda: set(nodes.pipeline(1, [f"SET key:{i} {i}" for i in range(100)])) == {"+OK"})
+    assert nodes.ask(1, "del", "probe") == "1"
+    until("more than one node leads", lambda: sum(nodes.info(n, "raft_role") == "leader" for n in (1, 2, 3)) > 1)
+
+    def maps():
+        return [nodes.ask(n, "cluster", "nodes").splitlines() for n in (1, 2, 3)]
+
+    until("all know each other", lambda: len({(len(lines), lines[0].split()[0]) for lines in maps()}) == 1)
+    return int(maps()[0][0].split()[0], 16)
+
+
 def run(*cases):
     for case in cases:
         if case.__name__ not in (sys.argv[2:] or [case.__name__]):

@@ -23,6 +23,7 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
     if (message.count == 0 || host->failure < 0 || host->ending)
         return;
     if (message.data[0] == ENVELOPE_BEAT) {
+        busy_on_beat(host, from, message);
         beat_heard(host, from); /* which is all: the driver sleeps on */
         return;
     }
@@ -45,6 +46,7 @@ inbox_on_lost(void *owner, uint32_t node)
     if (!peer)
         return;
     peer->lost = true;
+    peer->busy_until_ns = 0;
     peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
     for (uint32_t g = 0; g < host->group_count; g++)
         read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));

@@ -227,3 +227,9 @@ load_complete(struct replica *replica)
     mem_free(load);
     checkpoint_signal(replica);
 }
+
+bool
+replica_machine_is_whole(const struct replica *replica)
+{
+    return !replica->load && replica->phase != REPLICA_FAILED;
+}

@@ -169,6 +169,8 @@ prepare(struct replica *replica)
         replica->persist_wanted = true;
         checkpoint_signal(replica);
     }
+    if (ahead->count > 0 && ops->expected_ms)
+        busy_expect(replica->host, ops->expected_ms(replica->machine));
     for (size_t i = 0; i < ahead->count; i++)
         bytes_unref(&ahead->list[i]);
     ahead->count = 0;

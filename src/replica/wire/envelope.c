@@ -460,7 +460,7 @@ envelope_check(struct bytes frame)
     case ENVELOPE_GENESIS:
         return genesis_decode(&in, &genesis);
     case ENVELOPE_BEAT:
-        return wire_done(&in) ? 0 : -SKEIN_EPROTO;
+        return frame.count == 1 || frame.count == 3 ? 0 : -SKEIN_EPROTO;
     case ENVELOPE_RECOVERED:
         return envelope_get_recovered(frame, former, cluster);
     case ENVELOPE_CARD:

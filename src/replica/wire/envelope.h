@@ -26,7 +26,7 @@ enum envelope_kind {
     ENVELOPE_SNAP_CHUNK,
     ENVELOPE_SNAP_ACK,
     ENVELOPE_GENESIS,
-    ENVELOPE_BEAT,      /* nothing but: I am here; when all groups sleep */
+    ENVELOPE_BEAT,      /* when all groups sleep, and before long work (replica/peer/busy.h) */
     ENVELOPE_RECOVERED, /* to those who were left behind (replica/peer/former.h) */
     ENVELOPE_CARD,      /* replica/peer/card.h */
     ENVELOPE_WISH,      /* replica/membership/wish.h */

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/busy.h"
+
+#include "replica/state.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+/* For the link's fibers to write the notice. */
+#define SEND_NS (2 * MS_NS)
+
+static void
+announce(struct host *host, uint64_t ms)
+{
+    struct wire_writer out = {0};
+    uint32_t sent_count = 0;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        if (host->peers[i].gone)
+            continue;
+        wire_put_u8(&out, ENVELOPE_BEAT);
+        wire_put_u16(&out, (uint16_t)ms);
+        sent_count += inbox_send_ahead(host, host->peers[i].node, &out) == 0;
+    }
+    wire_writer_deinit(&out);
+    host->busy.until_ns = skein_deadline_in(ms * MS_NS);
+    if (sent_count > 0)
+        (void)!skein_sleep(skein_deadline_in(SEND_NS));
+}
+
+void
+busy_expect(struct host *host, uint64_t ms)
+{
+    uint64_t timeout_ms = host->options.election_ticks * host->options.tick_ns / MS_NS;
+    ms = ms < BUSY_MS_MAX ? ms : BUSY_MS_MAX;
+    host->busy.round_ms += ms;
+    if (ms == 0 || host->busy.round_ms < timeout_ms / 2 || !host->link_started ||
+        skein_deadline_in(ms * MS_NS) < host->busy.until_ns)
+        return;
+    /* With some more, so that a run of shorter commands needs few notices. */
+    announce(host, ms + timeout_ms < BUSY_MS_MAX ? ms + timeout_ms : BUSY_MS_MAX);
+}
+
+void
+busy_end_round(struct host *host)
+{
+    if (host->busy.round_ms == 0)
+        return;
+    host->busy.round_ms = 0;
+    uint64_t now_ns = skein_now_ns();
+    if (now_ns >= host->busy.until_ns || now_ns < host->next_tick_ns + host->options.tick_ns)
+        return;
+    /* The disk's answers waited for this node, which is no reason to give up leadership. */
+    for (uint32_t i = 0; i < host->group_count; i++)
+        host->groups[i]->log_moved_ns = now_ns;
+}
+
+void
+busy_on_beat(struct host *host, uint32_t from, struct bytes message)
+{
+    struct peer *peer = message.count == 3 ? host_peer(host, from) : NULL;
+    if (!peer)
+        return;
+    uint64_t ms = wire_load(message.data + 1, 2);
+    peer->busy_until_ns = skein_deadline_in((ms < BUSY_MS_MAX ? ms : BUSY_MS_MAX) * MS_NS);
+}
+
+bool
+busy_tick(struct replica *replica, uint64_t now_ns)
+{
+    struct host *host = replica->host;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = &host->peers[i];
+        if (now_ns >= peer->busy_until_ns)
+            continue;
+        if (peer->node == replica_raft_node(raft_leader(replica->raft)))
+            return true;
+        for (uint32_t m = 0; m < replica->config.count; m++)
+            if (replica_raft_node(replica->config.ids[m]) == peer->node)
+                raft_report_busy(replica->raft, replica->config.ids[m]);
+    }
+    return false;
+}

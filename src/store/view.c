@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "store/view.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+
+/* Yield after reading this much, with ROW_BYTES added for each row: about a thousand small rows. */
+#define SLICE_BYTES (128u << 10)
+#define ROW_BYTES 96u
+
+struct view {
+    struct store_table base;
+    struct store_table *table;
+    struct store_snapshot *snapshot;
+    struct store_stats stats;
+    uint64_t read_bytes; /* since it last yielded */
+};
+
+struct view_cursor {
+    struct view *view;
+    struct store_cursor *inner;
+};
+
+static struct view *
+view_of(struct store_table *base)
+{
+    return BASE_CONTAINER_OF(base, struct view, base);
+}
+
+static int
+step(struct view *view, struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    if (view->read_bytes >= SLICE_BYTES) {
+        skein_yield();
+        if (skein_cancelled())
+            return -SKEIN_ECANCELED;
+        view->read_bytes = 0;
+    }
+    int rc = view->table->ops->cursor_next(cursor, out_key, out_value);
+    view->read_bytes += ROW_BYTES + (rc == 0 ? out_key->count + out_value->count : 0);
+    return rc;
+}
+
+static int
+view_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    struct view *view = view_of(base);
+    const struct store_ops *ops = view->table->ops;
+    struct store_cursor *cursor = ops->cursor_open(view->table, view->snapshot, key, key_bytes);
+    struct bytes found, value;
+    int rc = step(view, cursor, &found, &value);
+    if (rc == 0 && (found.count != key_bytes || memcmp(found.data, key, key_bytes) != 0))
+        rc = -SKEIN_ENOTFOUND;
+    if (rc == 0)
+        *out_value = bytes_copy(value.data, value.count);
+    ops->cursor_close(cursor);
+    return rc;
+}
+
+static struct store_cursor *
+view_cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
+                 size_t key_bytes)
+{
+    struct view *view = view_of(base);
+    struct view_cursor *cursor = mem_alloc(sizeof *cursor);
+    skein_assert(!snapshot);
+    cursor->view = view;
+    cursor->inner = view->table->ops->cursor_open(view->table, view->snapshot, key, key_bytes);
+    return (struct store_cursor *)cursor;
+}
+
+static int
+view_cursor_next(struct store_cursor *opaque, struct bytes *out_key, struct bytes *out_value)
+{
+    struct view_cursor *cursor = (struct view_cursor *)opaque;
+    return step(cursor->view, cursor->inner, out_key, out_value);
+}
+
+static void
+view_cursor_close(struct store_cursor *opaque)
+{
+    struct view_cursor *cursor = (struct view_cursor *)opaque;
+    cursor->view->table->ops->cursor_close(cursor->inner);
+    mem_free(cursor);
+}
+
+static void
+view_stats(struct store_table *base, struct store_stats *out_stats)
+{
+    *out_stats = view_of(base)->stats;
+}
+
+static void
+view_close(struct store_table *base)
+{
+    struct view *view = view_of(base);
+    view->table->ops->snapshot_release(view->snapshot);
+    mem_free(view);
+}
+
+struct store_table *
+store_view_open(struct store_table *table)
+{
+    static const struct store_ops ops = {.name = "view",
+                                         .close = view_close,
+                                         .get = view_get,
+                                         .stats = view_stats,
+                                         .cursor_open = view_cursor_open,
+                                         .cursor_next = view_cursor_next,
+                                         .cursor_close = view_cursor_close};
+    struct view *view = mem_alloc(sizeof *view);
+    *view = (struct view){
+        .base.ops = &ops, .table = table, .snapshot = table->ops->snapshot_take(table)};
+    table->ops->stats(table, &view->stats);
+    return &view->base;
+}
