@@ -16,7 +16,8 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn.c', 
   'server/local_script.c', 'server/local_session.c', 'server/local_skein.c', 'node.c', 'node_metrics.c',
   'route.c', 'server/scrape.c', 'script/script_cache.c')
 kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
-kv_face_sources += files('server/conn_shortage.c', 'shortage.c')
+kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
+kv_machine_sources += files('machine/long_work.c')
 
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc)
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,

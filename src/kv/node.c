@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "kv/expire.h"
+#include "kv/long_read.h"
 #include "kv/server/face.h"
 #include "kv/node_metrics.h"
 #include "kv/route.h"
@@ -34,6 +35,7 @@ struct kv_node {
     struct kv_face *face;
     struct kv_expirer expirer;
     struct kv_shortage shortage;
+    struct kv_long_reads long_reads;
     struct kv_scrape *scrape;
 };
 
@@ -76,6 +78,8 @@ open_face(struct kv_node *node, char out_why[512])
                                        !options->route_keys || options->replica.group_count <= 1,
                                    .allow_plaintext = options->allow_plaintext};
     face.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
+    kv_long_reads_init(&node->long_reads);
+    face.long_reads = &node->long_reads;
     face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
     int rc = face.shortage ? kv_shortage_start(face.shortage, node->replica, &options->replica,
                                                &options->resources, &node->expirer_scope)

@@ -93,9 +93,9 @@ struct replica_machine_ops {
      * back a little whoever writes faster than the disk. Suspends, for some milliseconds: its node
      * does nothing else meanwhile. true: it wants to be persisted soon. */
     bool (*prepare)(void *machine, const struct bytes *commands, size_t count);
-    /* expected_ms - a generous estimate of how long the commands of the last prepare take; 0 if
+    /* expected_ms - a generous estimate of how long these commands take, after prepare; 0 if
      * they are quick. Peers are asked to wait that long (replica/peer/busy.h). */
-    uint64_t (*expected_ms)(void *machine);
+    uint64_t (*expected_ms)(void *machine, const struct bytes *commands, size_t count);
     /* is_full - nothing more can be applied before a persist that is under way has ended. Does not
      * suspend. */
     bool (*is_full)(void *machine);

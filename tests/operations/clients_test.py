@@ -3,6 +3,7 @@
 """Goal: no client's command costs an election, HTTP is not executed, and cluster-aware clients get
 a map that is true."""
 
+import select
 import socket
 import sys
 
@@ -38,4 +39,50 @@ def the_cluster_map_is_true(nodes):
     assert nodes.address(master) not in nodes.ask(other, "cluster", "nodes").splitlines()[0]
 
 
-run(an_http_body_is_not_executed, the_cluster_map_is_true)
+def loaded_cluster(nodes):
+    """A leader with 200,000 keys, and an election timeout of 0.2 s."""
+    nodes.peers = nodes.list_of(1, 2, 3)
+    for n in (1, 2, 3):
+        nodes.start(n, "--segment-bytes", "8M", "--tick-ms", 20, "--command-timeout-ms", "2m")
+    nodes.serving(1, 2, 3)
+    for start in range(0, 200_000, 1000):
+        pairs = [word for i in range(start, start + 1000) for word in (f"user:{i}", 1)]
+        until("the keys are set", lambda pairs=pairs: nodes.ask(1, "mset", *pairs) == "OK")
+    nodes.serving(1, 2, 3)
+    return int(nodes.info(1, "leader"))
+
+
+def a_long_read_yields(nodes):
+    leader = loaded_cluster(nodes)
+    term = nodes.info(leader, "term")
+    with socket.create_connection((nodes.host, nodes.base + leader), 120) as peer, peer.makefile("rb") as replies:
+        peer.sendall(b"KEYS late*\r\n" * 40)
+        count = 0
+        while not select.select([peer], [], [], 0)[0]:
+            assert nodes.ask(leader, "set", f"late:{count}", 1) == "OK"
+            count += 1
+        # Writes went on, and all 40 commands saw one state.
+        assert count > 5
+        lengths = set()
+        for _ in range(40):
+            length = int(replies.readline()[1:])
+            lengths.add(length)
+            for _ in range(2 * length):
+                replies.readline()
+        assert len(lengths) == 1 and lengths.pop() < count
+    follower = leader % 3 + 1
+    assert nodes.ask(leader, "set", "fresh", 1) == "OK" and nodes.ask(follower, "keys", "fres*") == "1"
+    assert nodes.info(follower, "term") == term
+
+
+def a_long_write_costs_no_election(nodes):
+    leader = loaded_cluster(nodes)
+    term = nodes.info(leader, "term")
+    # In one log entry: the leader runs the reads in it, and every member runs the writes.
+    assert nodes.pipeline(leader, ["SET a 1", *["KEYS none*"] * 20])[-1] == "*0"
+    assert nodes.ask(leader, "del", *(f"user:{i}" for i in range(200_000))) == "200000"
+    nodes.serving(1, 2, 3)
+    assert [nodes.info(n, "term") for n in (1, 2, 3)] == [term] * 3
+
+
+run(a_long_read_yields, a_long_write_costs_no_election, an_http_body_is_not_executed, the_cluster_map_is_true)

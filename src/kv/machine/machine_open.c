@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "disk/explain.h"
 #include "kv/edition.h"
+#include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -139,6 +140,7 @@ const struct replica_machine_ops kv_machine_ops = {
     .snapshot_load = kv_machine_snapshot_load,
     .close = kv_machine_close,
     .failure = machine_failure,
+    .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_prepare,
 };
 
@@ -153,6 +155,7 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .snapshot_load = kv_machine_snapshot_load,
     .close = kv_machine_close,
     .failure = machine_failure,
+    .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_disk_prepare,
     .is_full = kv_machine_disk_is_full,
     .persist = kv_machine_persist,

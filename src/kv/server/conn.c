@@ -9,6 +9,7 @@
 #include "skein/socket.h"
 #include "kv/command/command.h"
 #include "kv/edition.h"
+#include "kv/long_read.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
@@ -34,9 +35,15 @@ kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes co
     struct replica *replica = kv_face_group(face, group);
     uint64_t begun_ns = skein_coarse_now_ns();
     uint64_t deadline_ns = begun_ns + face->options.command_timeout_ns;
-    int rc =
-        write ? replica_submit(replica, REPLICA_WRITE, command, deadline_ns, out_reply)
-              : replica_read(replica, conn->level, conn->stale_ns, command, deadline_ns, out_reply);
+    struct kv_long_reads *reads = face->options.long_reads;
+    int rc;
+    if (write)
+        rc = replica_submit(replica, REPLICA_WRITE, command, deadline_ns, out_reply);
+    else if (reads)
+        rc = reads->read(reads, replica, conn->level, conn->stale_ns, command, deadline_ns,
+                         out_reply);
+    else
+        rc = replica_read(replica, conn->level, conn->stale_ns, command, deadline_ns, out_reply);
     kv_face_metrics_batch(face, write, skein_coarse_now_ns() - begun_ns);
     return rc;
 }

@@ -48,8 +48,9 @@ struct kv_face_options {
     uint64_t send_timeout_ns; /* a client that does not read its replies for so long is closed */
     uint64_t keepalive_ns;    /* a client whose host is silent for so long is closed; 0: never */
     uint32_t client_count_max;
-    uint32_t client_descriptors_max; /* a further bound on connections; 0: none */
-    struct kv_shortage *shortage;    /* borrowed; NULL: writes are never refused for room */
+    uint32_t client_descriptors_max;  /* a further bound on connections; 0: none */
+    struct kv_long_reads *long_reads; /* borrowed; NULL: the replica answers every read */
+    struct kv_shortage *shortage;     /* borrowed; NULL: writes are never refused for room */
     uint64_t query_bytes_max;
     bool advertised;      /* SKEIN LEADER names the leader: every key is its group's */
     bool allow_plaintext; /* peers that are not on loopback may be added */

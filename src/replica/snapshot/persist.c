@@ -170,7 +170,7 @@ prepare(struct replica *replica)
         checkpoint_signal(replica);
     }
     if (ahead->count > 0 && ops->expected_ms)
-        busy_expect(replica->host, ops->expected_ms(replica->machine));
+        busy_expect(replica->host, ops->expected_ms(replica->machine, ahead->list, ahead->count));
     for (size_t i = 0; i < ahead->count; i++)
         bytes_unref(&ahead->list[i]);
     ahead->count = 0;

@@ -1,0 +1,259 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/machine/long_work.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "kv/machine/exec.h"
+#include "kv/machine/machine_internal.h"
+#include "resp/resp.h"
+#include "store/view.h"
+
+/* Microseconds for each element; a string counts as one for every STRING_STEP_BYTES. */
+#define READ_US 1u
+#define WRITE_US 8u
+#define STRING_STEP_BYTES 512u
+#define ON_DISK_FACTOR 3u
+/* Shorter commands count as nothing, so that ordinary load announces no work. */
+#define MANY_ARGUMENTS 1024u
+#define COMMAND_US_MIN 500u
+#define LONG_READ_US 20000u
+
+/* How many elements a command visits. */
+enum reach {
+    WHOLE,    /* all of each of its keys */
+    RANKS,    /* from the rank in argv[2] to that in argv[3], unless these are scores */
+    RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
+    NUMBER,   /* as many as argv[2] says */
+    CURSOR,   /* as many as COUNT says */
+    KEYSPACE, /* all keys */
+};
+
+/* In alphabetical order. */
+static const struct row {
+    const char *name;
+    enum reach reach;
+} rows[] = {
+    {"append", WHOLE},
+    {"bitcount", WHOLE},
+    {"bitfield", WHOLE},
+    {"bitop", WHOLE},
+    {"bitpos", WHOLE},
+    {"copy", WHOLE},
+    {"dump", WHOLE},
+    {"hgetall", WHOLE},
+    {"hkeys", WHOLE},
+    {"hrandfield", NUMBER},
+    {"hscan", CURSOR},
+    {"hvals", WHOLE},
+    {"keys", KEYSPACE},
+    {"linsert", WHOLE},
+    {"lpop", NUMBER},
+    {"lpos", WHOLE},
+    {"lrange", RANKS},
+    {"lrem", WHOLE},
+    {"rpop", NUMBER},
+    {"scan", CURSOR},
+    {"sdiff", WHOLE},
+    {"sdiffstore", WHOLE},
+    {"setbit", WHOLE},
+    {"setrange", WHOLE},
+    {"sinter", WHOLE},
+    {"sintercard", WHOLE},
+    {"sinterstore", WHOLE},
+    {"smembers", WHOLE},
+    {"sort", WHOLE},
+    {"sort_ro", WHOLE},
+    {"spop", NUMBER},
+    {"srandmember", NUMBER},
+    {"sscan", CURSOR},
+    {"sunion", WHOLE},
+    {"sunionstore", WHOLE},
+    {"xrange", RANGE},
+    {"xrevrange", RANGE},
+    {"zdiff", WHOLE},
+    {"zdiffstore", WHOLE},
+    {"zinter", WHOLE},
+    {"zintercard", WHOLE},
+    {"zinterstore", WHOLE},
+    {"zpopmax", NUMBER},
+    {"zpopmin", NUMBER},
+    {"zrandmember", NUMBER},
+    {"zrange", RANKS},
+    {"zrangebylex", RANGE},
+    {"zrangebyscore", RANGE},
+    {"zrangestore", WHOLE},
+    {"zremrangebylex", RANGE},
+    {"zremrangebyrank", RANKS},
+    {"zremrangebyscore", RANGE},
+    {"zrevrange", RANKS},
+    {"zrevrangebylex", RANGE},
+    {"zrevrangebyscore", RANGE},
+    {"zscan", CURSOR},
+    {"zunion", WHOLE},
+    {"zunionstore", WHOLE},
+};
+
+static int
+compare_row(const void *name, const void *row)
+{
+    return strcmp(name, ((const struct row *)row)->name);
+}
+
+static uint64_t
+smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t
+size_of(struct keyspace *keys, struct kv_arg key)
+{
+    struct keyspace_entry entry;
+    if (key.count > KV_KEY_BYTES_MAX || !kv_keyspace_get(keys, key, &entry))
+        return 0;
+    uint64_t size = entry.value_bytes / STRING_STEP_BYTES;
+    kv_keyspace_entry_deinit(&entry);
+    return size;
+}
+
+static uint64_t
+magnitude(struct kv_arg arg)
+{
+    int64_t value;
+    if (!kv_resp_integer(arg.data, arg.count, &value))
+        return 0;
+    return value < 0 ? -(uint64_t)value : (uint64_t)value;
+}
+
+/* What the option COUNT or LIMIT allows; @otherwise without one. */
+static uint64_t
+bound_of(const struct kv_arg *argv, uint32_t argc, uint64_t otherwise)
+{
+    for (uint32_t i = 2; i + 1 < argc; i++) {
+        if (kv_exec_is(argv[i], "count"))
+            return magnitude(argv[i + 1]);
+        if (i + 2 < argc && kv_exec_is(argv[i], "limit") && argv[i + 2].count &&
+            argv[i + 2].data[0] != '-')
+            return magnitude(argv[i + 2]);
+    }
+    return otherwise;
+}
+
+static uint64_t
+between_ranks(const struct kv_arg *argv, uint64_t size)
+{
+    int64_t from, to;
+    if (!kv_resp_integer(argv[2].data, argv[2].count, &from) ||
+        !kv_resp_integer(argv[3].data, argv[3].count, &to))
+        return size;
+    from = from >= 0 ? from : from + (int64_t)size > 0 ? from + (int64_t)size : 0;
+    to = to >= 0 ? to : to + (int64_t)size;
+    return to < from ? 0 : smaller((uint64_t)(to - from), size);
+}
+
+static uint64_t
+elements_of(struct keyspace *keys, const struct kv_command *command, enum reach reach,
+            const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_key_range range = kv_command_keys(command, argv, argc);
+    uint64_t size = 0;
+    switch (reach) {
+    case WHOLE:
+        for (uint32_t i = range.first; i < range.end; i += range.step)
+            size += size_of(keys, argv[i]);
+        return size;
+    case RANKS:
+        size = size_of(keys, argv[1]);
+        return argc > 5 ? smaller(size, bound_of(argv, argc, size)) : between_ranks(argv, size);
+    case RANGE:
+        return smaller(size_of(keys, argv[1]), bound_of(argv, argc, UINT64_MAX));
+    case NUMBER:
+        size = argc > 2 ? magnitude(argv[2]) : 0;
+        return size < COMMAND_US_MIN / WRITE_US ? 0 : smaller(size, size_of(keys, argv[1]));
+    case CURSOR:
+        size = range.first < range.end ? size_of(keys, argv[1]) : kv_keyspace_count(keys);
+        return smaller(size, bound_of(argv, argc, 0));
+    case KEYSPACE:
+        return kv_keyspace_count(keys);
+    }
+    return 0;
+}
+
+static uint64_t
+command_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
+{
+    if (argv[0].count == 3 && argc < MANY_ARGUMENTS) /* GET and SET need no lookup */
+        return 0;
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (!command || !kv_command_arity_ok(command, argc))
+        return 0;
+    const struct row *row =
+        bsearch(command->name, rows, BASE_COUNT_OF(rows), sizeof rows[0], compare_row);
+    uint64_t count = argc < MANY_ARGUMENTS ? 0 : argc;
+    if (row)
+        count += elements_of(keys, command, row->reach, argv, argc);
+    uint64_t us = count * (command->kind == KV_WRITE ? WRITE_US : READ_US);
+    return us < COMMAND_US_MIN ? 0 : us;
+}
+
+/* Scripts and internal commands use state that a copy of the keyspace does not have. */
+static bool
+needs_the_driver(struct kv_arg name)
+{
+    struct kv_arg head = {name.data, name.count < 4 ? name.count : 4};
+    return kv_exec_is(head, "eval") || kv_exec_is(head, "fcal") ||
+           (name.count == 1 && name.data[0] != 0);
+}
+
+static uint64_t
+batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
+{
+    struct kv_batch_reader reader;
+    uint64_t us = 0;
+    uint32_t argc;
+    if (kv_batch_open(&reader, batch) < 0)
+        return 0;
+    while (kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
+        if (for_snapshot && needs_the_driver(machine->argv[0]))
+            return 0;
+        us += command_us(&machine->keys, machine->argv, argc);
+    }
+    return machine->keys.table->ops->disk ? us * ON_DISK_FACTOR : us;
+}
+
+uint64_t
+kv_machine_expected_ms(void *opaque, const struct bytes *batches, size_t count)
+{
+    uint64_t us = 0;
+    for (size_t i = 0; i < count; i++)
+        us += batch_us(kv_machine_of(opaque), batches[i], false);
+    return (us + 999) / 1000;
+}
+
+bool
+kv_machine_is_long_read(void *opaque, struct bytes batch)
+{
+    return batch_us(kv_machine_of(opaque), batch, true) >= LONG_READ_US;
+}
+
+int
+kv_machine_query_snapshot(void *opaque, struct bytes batch, struct wire_writer *reply)
+{
+    const struct machine *machine = kv_machine_of(opaque);
+    struct machine *copy = mem_alloc(sizeof *copy);
+    *copy = *machine;
+    copy->keys.table = store_view_open(machine->keys.table);
+    copy->keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    copy->argv = NULL;
+    copy->argv_capacity = 0;
+    kv_machine_query(copy, &(struct replica_command){.time_ms = copy->keys.time_ms, .data = batch},
+                     reply);
+    int rc = copy->keys.failure;
+    copy->keys.table->ops->close(copy->keys.table);
+    mem_free(copy->keys.scratch);
+    mem_free(copy->argv);
+    mem_free(copy);
+    return rc;
+}

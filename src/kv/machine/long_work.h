@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_LONG_WORK_H
+#define KV_LONG_WORK_H
+
+#include "kv/machine/machine.h"
+
+/*
+ * Commands whose time grows with the data. An estimate from the sizes of their keys decides whether
+ * a read runs on a snapshot (kv/long_read.h), and how long peers are asked to wait for the rest
+ * (replica/peer/busy.h). No reply depends on it.
+ */
+
+/* kv_machine_expected_ms - several times what these batches would take on the present state. */
+uint64_t kv_machine_expected_ms(void *machine, const struct bytes *batches, size_t count);
+
+/* kv_machine_is_long_read - @batch takes long, and kv_machine_query_snapshot can run it. */
+bool kv_machine_is_long_read(void *machine, struct bytes batch);
+
+/* kv_machine_query_snapshot - answer @batch from the state as it is at the call, yielding often.
+ * **Returns** 0; -SKEIN_ECANCELED, or a code of the table. */
+int kv_machine_query_snapshot(void *machine, struct bytes batch,
+                              struct wire_writer *reply) SKEIN_MUST_CHECK;
+
+#endif
