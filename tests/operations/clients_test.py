@@ -75,6 +75,19 @@ def a_long_read_yields(nodes):
     assert nodes.info(follower, "term") == term
 
 
+def a_long_read_leaves_room(nodes):
+    nodes.start(1, "--segment-bytes", "4M", "--shutdown-timeout-ms", 100, "--command-timeout-ms", "2m")
+    nodes.serving(1)
+    assert nodes.ask(1, "mset", *(word for i in range(30_000) for word in (f"user:{i}", 1))) == "OK"
+    assert nodes.ask(1, "keys", "user:*") == "30000"
+    with socket.create_connection((nodes.host, nodes.base + 1), 120) as peer:
+        # These take seconds. The node stops without waiting for them.
+        peer.sendall(b"KEYS *u*s*e*r*x\r\n" * 1000)
+        assert nodes.ask(1, "incr", "meanwhile") == "1"
+        assert not select.select([peer], [], [], 0)[0]
+        nodes.stop(1)
+
+
 def a_long_write_costs_no_election(nodes):
     leader = loaded_cluster(nodes)
     term = nodes.info(leader, "term")
@@ -85,4 +98,4 @@ def a_long_write_costs_no_election(nodes):
     assert [nodes.info(n, "term") for n in (1, 2, 3)] == [term] * 3
 
 
-run(a_long_read_yields, a_long_write_costs_no_election, an_http_body_is_not_executed, the_cluster_map_is_true)
+run(a_long_read_leaves_room, a_long_read_yields, a_long_write_costs_no_election, an_http_body_is_not_executed, the_cluster_map_is_true)

@@ -1,8 +1,32 @@
 # SPDX-License-Identifier: Apache-2.0
-test('operations/restore', find_program('restore_test.py'), args: skein_exe,
-  suite: ['program', 'long'], timeout: 600)
-foreach name, preload : {'clock': 'wrong_clock', 'process': 'large_pages'}
-  module = shared_module(preload, preload + '.c')
-  test('operations/' + name, find_program(name + '_test.py'), args: skein_exe, depends: module,
-    env: {'PRELOAD': module.full_path()}, suite: ['program', 'long', 'unsanitized'], timeout: 600)
+# Each script's cases: those that take a second or two are in the long suite, the rest in the soak.
+operations_cases = {
+  'restore': {'long': ['status_notices_two_clusters', 'a_volume_may_have_other_files'],
+              'soak': ['a_second_restore_is_refused']},
+  'names': {'long': ['the_listening_address_may_differ'],
+            'soak': ['names_are_stored_and_followed', 'plaintext_stays_on_loopback']},
+  'resources': {
+    'long': ['one_short_voter_stops_growth', 'full_disk_in_memory', 'full_disk_with_lmdb',
+             'clients_leave_descriptors_for_files', 'lmdb_shares_the_address_space',
+             'expired_keys_leave_an_idle_node'],
+    'soak': ['the_limit_follows_the_rlimit', 'full_disk_with_small_values_in_lmdb',
+             'deleted_data_is_given_back', 'a_vanished_client_is_closed']},
+  'clients': {'long': ['an_http_body_is_not_executed', 'a_long_read_leaves_room'],
+              'soak': ['a_long_read_yields', 'a_long_write_costs_no_election', 'the_cluster_map_is_true']},
+  'clock': {'long': ['a_jump_is_not_followed', 'a_restore_resets_log_time'],
+            'soak': ['the_majority_bounds_a_leader']},
+  'process': {'long': ['tells_the_manager_and_survives_sighup', 'runs_with_large_pages'],
+              'soak': ['takes_values_as_typed']},
+  'libraries': {'soak': []},
+}
+operations_preloads = {'clock': shared_module('wrong_clock', 'wrong_clock.c'),
+                       'process': shared_module('large_pages', 'large_pages.c')}
+foreach name, suites : operations_cases
+  script = find_program(name + '_test.py')
+  preload = name in operations_preloads ? [operations_preloads[name]] : []
+  foreach suite, cases : suites
+    test('operations/' + name + (suite == 'soak' ? '_soak' : ''), script, args: [skein_exe, cases],
+      depends: preload, env: {'PRELOAD': preload.length() > 0 ? preload[0].full_path() : ''},
+      suite: ['program', suite, 'unsanitized'], timeout: 1200)
+  endforeach
 endforeach

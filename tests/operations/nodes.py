@@ -120,6 +120,7 @@ def spread_leaders(nodes):
 
 
 def run(*cases):
+    assert set(sys.argv[2:]) <= {case.__name__ for case in cases}, "no such case"
     for case in cases:
         if case.__name__ not in (sys.argv[2:] or [case.__name__]):
             continue
