@@ -11,7 +11,8 @@
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/wal/wal_inspect.h"
-#include "replica/replica.h"
+#include "obs/log.h"
+#include "replica/control/control.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
@@ -76,6 +77,17 @@ entry_bytes(const struct wal_group_recovery *group)
 }
 
 static void
+print_metadata(void *arg, uint32_t ordinal, const struct control_metadata *metadata)
+{
+    char origin[4 * sizeof(metadata->origin) + 3], id[sizeof(origin)];
+    const uint64_t *index = arg;
+    printf("  %10" PRIu64 "  command %u: origin=%s correlation_id=%s priority=%s\n", *index,
+           ordinal, obs_quote(origin, sizeof(origin), metadata->origin, strlen(metadata->origin)),
+           obs_quote(id, sizeof(id), metadata->correlation_id, strlen(metadata->correlation_id)),
+           skein_proposal_priority_name(metadata->priority));
+}
+
+static void
 print_group(const struct wal_group_recovery *group, const struct log_options *options)
 {
     const struct raft_hard_state *state = &group->hard_state;
@@ -88,10 +100,13 @@ print_group(const struct wal_group_recovery *group, const struct log_options *op
                group->entries[group->entry_count - 1].index, entry_bytes(group));
     else
         printf("no entries\n");
-    for (size_t i = 0; options->entries && i < group->entry_count; i++)
-        printf("  %10" PRIu64 "  term %-6" PRIu64 " %-9s %8zu bytes\n", group->entries[i].index,
-               group->entries[i].term, entry_names[group->entries[i].type],
-               group->entries[i].data.count);
+    for (size_t i = 0; i < group->entry_count; i++) {
+        struct raft_entry *entry = &group->entries[i];
+        if (options->entries)
+            printf("  %10" PRIu64 "  term %-6" PRIu64 " %-9s %8zu bytes\n", entry->index,
+                   entry->term, entry_names[entry->type], entry->data.count);
+        control_each_metadata(entry, print_metadata, &entry->index);
+    }
 }
 
 static void
@@ -134,6 +149,18 @@ print_verdict(const struct wal_inspect *log)
 }
 
 static void
+print_json_metadata(void *arg, uint32_t ordinal, const struct control_metadata *metadata)
+{
+    bool *any = arg;
+    printf("%s{\"command\":%u,\"origin\":", *any ? "," : ",\"metadata\":[", ordinal);
+    json_print(metadata->origin, strlen(metadata->origin));
+    printf(",\"correlation_id\":");
+    json_print(metadata->correlation_id, strlen(metadata->correlation_id));
+    printf(",\"priority\":\"%s\"}", skein_proposal_priority_name(metadata->priority));
+    *any = true;
+}
+
+static void
 print_json_group(const struct wal_group_recovery *group, const struct log_options *options)
 {
     const struct raft_hard_state *state = &group->hard_state;
@@ -141,11 +168,14 @@ print_json_group(const struct wal_group_recovery *group, const struct log_option
            ",\"start_index\":%" PRIu64 ",\"entries\":%zu,\"entry_bytes\":%" PRIu64,
            group->group, state->term, state->vote, state->commit, group->start_index,
            group->entry_count, entry_bytes(group));
-    for (size_t i = 0; options->entries && i < group->entry_count; i++)
-        printf("%s{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"type\":\"%s\",\"bytes\":%zu}%s",
+    for (size_t i = 0; options->entries && i < group->entry_count; i++) {
+        bool any = false;
+        printf("%s{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"type\":\"%s\",\"bytes\":%zu",
                i ? "," : ",\"list\":[", group->entries[i].index, group->entries[i].term,
-               entry_names[group->entries[i].type], group->entries[i].data.count,
-               i + 1 == group->entry_count ? "]" : "");
+               entry_names[group->entries[i].type], group->entries[i].data.count);
+        control_each_metadata(&group->entries[i], print_json_metadata, &any);
+        printf("%s}%s", any ? "]" : "", i + 1 == group->entry_count ? "]" : "");
+    }
     printf("}");
 }
 

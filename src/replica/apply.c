@@ -6,6 +6,7 @@
 #include "obs/log.h"
 #include "raft/codec.h"
 #include "raft/confchange.h"
+#include "replica/control/control.h"
 #include "replica/wire/entry.h"
 #include "replica/state.h"
 #include "skein/error.h"
@@ -22,7 +23,7 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
     while (!list_is_empty(&proposal->requests)) {
         struct request *request = LIST_ENTRY(proposal->requests.next, struct request, link);
         skein_assert(request->state == REQUEST_PROPOSED);
-        if (request->in_session && request->origin == 0)
+        if (request_repeatable(request) && request->origin == 0)
             request_repeat(replica, request);
         else
             request_finish(replica, request, status, NULL, 0);
@@ -71,6 +72,10 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
     struct wire_writer *out = &replica->host->reply;
     struct bytes kept = {0};
     int rc = 1;
+    if (in_session && control_is(command->data)) {
+        rc = control_take(replica, command, &kept);
+        in_session = false;
+    }
     if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES)
         sessions_compare(replica->sessions, replica->host->options.machine_ops->head_bytes);
     if (in_session)
@@ -239,7 +244,8 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
         struct replica_command command = {.index = replica->applied_index,
                                           .time_ms = replica->log_time_ms,
                                           .data = request->command};
-        replica->host->options.machine_ops->query(replica->machine, &command, out);
+        if (!request->is_barrier)
+            replica->host->options.machine_ops->query(replica->machine, &command, out);
         if (persist_machine_failed(replica)) {
             out->count = 0;
             return;

@@ -62,12 +62,15 @@ smaller(uint16_t a, uint16_t b)
     return a < b ? a : b;
 }
 
-/* A cluster without keys and host names stays readable by builds that know neither. */
+/* A cluster that uses no keys, host names or control commands stays readable by older builds. */
 static struct replica_edition
 wanted(const struct replica *replica)
 {
     struct replica_edition edition = edition_known(replica->host);
     bool changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
+    if (replica->wants_control || replica->edition.log >= REPLICA_EDITION_CONTROL)
+        return edition;
+    edition.log = smaller(edition.log, REPLICA_EDITION_CONTROL - 1);
     if (!replica->host->keys.own && replica->edition.log < REPLICA_EDITION_KEYS &&
         roster_is_plain(members_roster(replica)) &&
         !(changing && !roster_is_plain(&replica->change.target)))

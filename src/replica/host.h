@@ -174,6 +174,10 @@ struct host {
     uint32_t sends_silent; /* of them: their receiver does not answer */
     uint32_t backups_open;
 
+    /* control_side_listen */
+    void (*on_side)(void *owner, uint32_t from, struct bytes message);
+    void *side_owner;
+
     struct replica_status counters; /* only its counts of messages */
 };
 

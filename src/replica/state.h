@@ -55,6 +55,8 @@ struct request {
     uint64_t stale_ns;
     bool in_session; /* a write, its command as sessions_encode makes it */
     bool doubtful;   /* it was handed on before, and may have been carried out then */
+    bool is_control; /* marked as in_session, but never resent (control/control.h) */
+    bool is_barrier; /* a read that asks the machine nothing */
     struct bytes command;
     uint64_t deadline_ns;
     uint32_t ordinal; /* in its entry */
@@ -243,6 +245,7 @@ struct replica {
     struct log_clock clock;
     struct replica_edition edition; /* as of the last applied entry */
     uint64_t next_edition_ns;
+    bool wants_control;                /* REPLICA_EDITION_CONTROL is to be set */
     uint64_t edition_awaited_until_ns; /* see edition_holds_sessions; 0: not begun */
 
     struct peer_view views[REPLICA_NODES_MAX];
@@ -396,7 +399,7 @@ void request_finish(struct replica *replica, struct request *request, int status
 static inline bool
 request_repeatable(const struct request *request)
 {
-    return request->kind == REPLICA_READ || request->in_session;
+    return request->kind == REPLICA_READ || (request->in_session && !request->is_control);
 }
 /* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);

@@ -10,6 +10,7 @@
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
 #include "replica/keys/join.h"
+#include "replica/control/control.h"
 #include "replica/link/link_tcp.h"
 #include "replica/membership/peers.h"
 #include "replica/options.h"
@@ -470,6 +471,26 @@ skein_replica_write(struct skein_replica *replica, const void *command, size_t c
                                              .capacity = capacity,
                                              .deadline_ns = deadline_ns});
     return submit(replica, REPLICA_WRITE, command, count, reply, capacity, deadline_ns);
+}
+
+ssize_t
+skein_replica_propose(struct skein_replica *replica, const struct skein_proposal_metadata *metadata,
+                      const void *command, size_t count, void *reply, size_t capacity,
+                      uint64_t deadline_ns)
+{
+    if (api_is_remote(replica))
+        return api_remote(&(struct api_call){.function = API_PROPOSE,
+                                             .replica = replica,
+                                             .metadata = metadata,
+                                             .data = command,
+                                             .count = count,
+                                             .out = reply,
+                                             .capacity = capacity,
+                                             .deadline_ns = deadline_ns});
+    struct bytes data = bytes_copy(command, count), answer = {0};
+    int rc = control_write(replica->replica, metadata, data, deadline_ns, &answer);
+    bytes_unref(&data);
+    return rc < 0 ? rc : give_reply(&answer, reply, capacity);
 }
 
 ssize_t

@@ -7,6 +7,7 @@
 #include "core/owner.h"
 #include "replica/replica.h"
 #include "skein/members.h"
+#include "skein/proposal.h"
 
 /* The handle of one Raft group. The handle of group 0 also stands for the node. */
 struct skein_replica {
@@ -38,6 +39,7 @@ api_is_remote(const struct skein_replica *replica)
 /* The public functions that another shard may call. */
 enum api_function {
     API_WRITE,
+    API_PROPOSE,
     API_READ,
     API_READ_AT,
     API_SESSION_OPEN,
@@ -63,6 +65,7 @@ struct api_call {
     struct skein_replica *replica;
     const void *data; /* a command, a path or a list of nodes */
     size_t count;
+    const struct skein_proposal_metadata *metadata;
     void *out;
     size_t capacity;
     char *out_why;

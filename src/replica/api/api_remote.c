@@ -20,6 +20,9 @@ dispatch(const struct api_call *c)
     switch (c->function) {
     case API_WRITE:
         return skein_replica_write(r, c->data, c->count, c->out, c->capacity, c->deadline_ns);
+    case API_PROPOSE:
+        return skein_replica_propose(r, c->metadata, c->data, c->count, c->out, c->capacity,
+                                     c->deadline_ns);
     case API_READ:
         return skein_replica_read(r, c->data, c->count, c->out, c->capacity, c->deadline_ns);
     case API_READ_AT:

@@ -72,6 +72,14 @@ link_secure_keys(struct link_secure *secure)
 
 /* ---- QUIC ---- */
 
+struct skein_quic *
+link_secure_quic(const struct replica_link *link)
+{
+    /* The simulator's links have keys of their own kind. */
+    return link->keys && link->keys->sign == sign ? ((const struct link_secure *)link->keys)->quic
+                                                  : NULL;
+}
+
 static bool
 is_known(const struct accepted *accepted)
 {

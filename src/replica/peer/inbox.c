@@ -4,6 +4,7 @@
 #include "base/mutation.h"
 #include "obs/log.h"
 #include "raft/codec.h"
+#include "replica/control/control.h"
 #include "replica/peer/card.h"
 #include "replica/peer/former.h"
 #include "replica/peer/hint.h"
@@ -314,6 +315,9 @@ dispatch(struct host *host, uint32_t from, struct bytes data)
         return;
     case ENVELOPE_ROSTER_AT:
         keys_on_roster(host, data);
+        return;
+    case ENVELOPE_SIDE:
+        control_side_on_message(host, from, data);
         return;
     }
     host->counters.undecodable_dropped++;

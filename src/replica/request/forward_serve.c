@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "skein/shard.h"
+#include "replica/control/control.h"
 #include "replica/state.h"
 #include "skein/error.h"
 
@@ -143,6 +144,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .kind = is_read ? REPLICA_READ : REPLICA_WRITE,
         .level = item->kind == ENVELOPE_LEASE_READ ? REPLICA_LEASE : REPLICA_LINEARIZABLE,
         .in_session = item->kind == ENVELOPE_SESSION_WRITE,
+        .is_control = item->kind == ENVELOPE_SESSION_WRITE && control_is(item->command),
         .command = bytes_ref(item->command),
         .deadline_ns = item->left_ns > SKEIN_NEVER - now_ns ? SKEIN_NEVER : now_ns + item->left_ns,
         .origin = peer->node,

@@ -2,6 +2,7 @@
 /* Requests: how they come in, wait and are answered. */
 #include "base/mem.h"
 #include "skein/shard.h"
+#include "replica/control/control.h"
 #include "replica/peer/balance.h"
 #include "replica/state.h"
 #include "skein/error.h"
@@ -262,6 +263,31 @@ replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence
     if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return -SKEIN_EINVALID;
     return carry_out_in_session(replica, session, sequence, command, deadline_ns, out_reply);
+}
+
+int
+control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
+               uint64_t deadline_ns, struct bytes *out_reply)
+{
+    struct request request = {.kind = REPLICA_WRITE,
+                              .in_session = true,
+                              .is_control = true,
+                              .command = sessions_encode(0, kind, body.data, body.count),
+                              .deadline_ns = deadline_ns};
+    return carry_out(replica, &request, out_reply);
+}
+
+int
+control_catch_up(struct replica *replica, uint64_t deadline_ns)
+{
+    struct request request = {.kind = REPLICA_READ,
+                              .level = REPLICA_FOLLOWER,
+                              .is_barrier = true,
+                              .deadline_ns = deadline_ns};
+    struct bytes reply = {0};
+    int rc = carry_out(replica, &request, &reply);
+    bytes_unref(&reply);
+    return rc;
 }
 
 static struct request

@@ -32,6 +32,8 @@
  *   'x' expiry id (big-endian, log time in ms)  -> empty
  *   kept: u64 sequence, ascending, above the floor | u32 bytes (UINT32_MAX: not kept) | reply
  *
+ * The registry (replica/control/registry.h) shares the table, with keys that sort before these.
+ *
  * With the highest bit of count each kept has, behind its sequence, u32 the print of its command: a
  * checksum, by which another command under the same sequence is refused; 0: not known.
  */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
+#include "replica/control/registry.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
 #include "store/table_stream.h"
@@ -86,6 +87,8 @@ check_entry(void *context, struct bytes key, struct bytes value)
 {
     struct loading *loading = context;
     struct sessions *sessions = loading->sessions;
+    if (registry_owns(key, value))
+        return 0;
     if (key.count == 9 && key.data[0] == 's') {
         if (sessions_record_decode(value, &sessions->record) < 0)
             return -SKEIN_ECORRUPT;
@@ -121,7 +124,7 @@ empty_all(struct sessions *sessions)
 static int
 load_sessions(struct sessions *sessions, struct replica_source *source)
 {
-    const struct table_stream_limits limits = {.key_bytes_max = SESSIONS_KEY_BYTES_MAX,
+    const struct table_stream_limits limits = {.key_bytes_max = REGISTRY_KEY_BYTES_MAX,
                                                .value_bytes_max = VALUE_BYTES_MAX};
     struct loading loading = {.source = source, .sessions = sessions};
     uint8_t magic[MAGIC_BYTES];

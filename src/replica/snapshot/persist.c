@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
+#include "replica/control/control.h"
 #include "replica/wire/entry.h"
 #include "replica/state.h"
 #include "skein/error.h"
@@ -188,6 +189,11 @@ add_entry(struct replica_ahead *ahead, const struct raft_entry *entry)
         struct bytes command = entry_next(&reader, &in_session);
         if (in_session && command.count < SESSIONS_HEAD_BYTES)
             continue;
+        if (in_session && control_is(command)) {
+            if (control_untag(command, NULL, &command))
+                ahead_add(ahead, command);
+            continue;
+        }
         size_t head = in_session ? SESSIONS_HEAD_BYTES : 0;
         command.data += head;
         command.count -= head;

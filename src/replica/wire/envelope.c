@@ -471,6 +471,8 @@ envelope_check(struct bytes frame)
         return envelope_get_roster(frame, cluster, &roster);
     case ENVELOPE_ROSTER_AT:
         return envelope_get_roster_at(frame, cluster, &(uint64_t){0}, &roster);
+    case ENVELOPE_SIDE:
+        return frame.count >= ENVELOPE_SIDE_HEADER_BYTES ? 0 : -SKEIN_EPROTO;
     }
     return -SKEIN_EPROTO;
 }

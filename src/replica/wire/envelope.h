@@ -31,8 +31,11 @@ enum envelope_kind {
     ENVELOPE_CARD,      /* replica/peer/card.h */
     ENVELOPE_WISH,      /* replica/membership/wish.h */
     ENVELOPE_ROSTER,    /* replica/peer/hint.h */
-    ENVELOPE_ROSTER_AT  /* replica/keys/keys.h */
+    ENVELOPE_ROSTER_AT, /* replica/keys/keys.h */
+    ENVELOPE_SIDE       /* replica/control/side.c */
 };
+
+#define ENVELOPE_SIDE_HEADER_BYTES 17u
 
 /*
  * What the cores of any groups say to one node's, together: u8 kind | 16 cluster | to the end:

@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "raft/inspect.h"
+
+#include "raft/internal.h"
+
+const struct raft_entry *
+raft_entry_at(const struct raft *raft, uint64_t index)
+{
+    if (index <= raft->log.base_index || index > raft_log_last(&raft->log))
+        return NULL;
+    return raft_log_at(&raft->log, index);
+}
+
+void
+raft_drop_entries(struct raft *raft, uint64_t keep_from)
+{
+    uint64_t covered =
+        raft->snapshot.index < raft->log.applied ? raft->snapshot.index : raft->log.applied;
+    raft_log_compact(&raft->log, keep_from <= covered ? keep_from : covered + 1);
+}

@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef RAFT_INSPECT_H
+#define RAFT_INSPECT_H
+
+#include "raft/raft.h"
+
+/* An operator's access to the log that is in memory. */
+
+/* raft_entry_at - borrowed until the core's next call; NULL if the log does not have @index. */
+const struct raft_entry *raft_entry_at(const struct raft *raft, uint64_t index);
+
+/* raft_drop_entries - drop the entries below @keep_from, as far as they are applied and the
+ * snapshot of the last raft_compact covers them. */
+void raft_drop_entries(struct raft *raft, uint64_t keep_from);
+
+#endif

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/control/control.h"
+
+#include <string.h>
+
+#include "replica/session/sessions_internal.h"
+#include "replica/state.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define POLL_NS UINT64_C(10000000)
+
+/* The reply to an update is one byte, an index into this table. */
+static const int update_results[] = {0, -SKEIN_EINVALID, -SKEIN_ENOTFOUND, -SKEIN_EAGAIN};
+
+void
+control_want_edition(struct replica *replica)
+{
+    replica->wants_control = true;
+    edition_heard(replica->host);
+}
+
+static bool
+has_older_member(const struct replica *replica)
+{
+    const struct roster *roster = members_roster(replica);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_CONTROL)
+            return true;
+    }
+    return edition_known(replica->host).log < REPLICA_EDITION_CONTROL;
+}
+
+static int
+await_edition(struct replica *replica, uint64_t deadline_ns)
+{
+    struct host *host = replica->host;
+    struct bytes reply = {0};
+    if (replica->edition.log >= REPLICA_EDITION_CONTROL)
+        return 0;
+    if (has_older_member(replica))
+        return -SKEIN_EFORMAT;
+    int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
+    bytes_unref(&reply);
+    /* The probe is meant to be rejected, and its outcome says nothing about the caller's write. */
+    if (rc < 0 && rc != -SKEIN_EINVALID)
+        return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
+    host->local_count++; /* replica_stop waits for this fiber */
+    for (rc = 0; rc == 0 && replica->edition.log < REPLICA_EDITION_CONTROL;) {
+        if (host->stopping)
+            rc = -SKEIN_ECLOSED;
+        else if (skein_now_ns() >= deadline_ns || has_older_member(replica))
+            rc = -SKEIN_EFORMAT;
+        else
+            rc = skein_sleep(skein_deadline_in(POLL_NS));
+    }
+    if (--host->local_count == 0)
+        skein_wake_all(&host->idle_wake);
+    return rc;
+}
+
+/* Frees @body. */
+static int
+submit(struct replica *replica, enum control_kind kind, struct wire_writer *body,
+       uint64_t deadline_ns, struct bytes *out_reply)
+{
+    int rc = await_edition(replica, deadline_ns);
+    if (rc == 0)
+        rc = control_submit(replica, kind, bytes_borrow(body->data, body->count), deadline_ns,
+                            out_reply);
+    wire_writer_deinit(body);
+    return rc;
+}
+
+int
+control_update(struct replica *replica, const struct registry_update *update, uint64_t deadline_ns)
+{
+    struct wire_writer body = {0};
+    struct bytes reply = {0};
+    if (!registry_encode(&body, update))
+        return -SKEIN_ETOOBIG;
+    int rc = submit(replica, CONTROL_UPDATE, &body, deadline_ns, &reply);
+    if (rc == 0)
+        rc = reply.count == 1 && reply.data[0] < BASE_COUNT_OF(update_results)
+                 ? update_results[reply.data[0]]
+                 : -SKEIN_EUNKNOWN;
+    bytes_unref(&reply);
+    return rc;
+}
+
+static bool
+put_text(struct wire_writer *out, const char *text)
+{
+    size_t count = text ? strlen(text) : 0;
+    if (count > SKEIN_PROPOSAL_TEXT_BYTES_MAX)
+        return false;
+    wire_put_u8(out, (uint8_t)count);
+    wire_put_raw(out, text, count);
+    return true;
+}
+
+int
+control_write(struct replica *replica, const struct skein_proposal_metadata *metadata,
+              struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
+{
+    struct wire_writer body = {0};
+    if (!metadata)
+        return replica_submit(replica, REPLICA_WRITE, command, deadline_ns, out_reply);
+    wire_put_u8(&body, (uint8_t)metadata->priority);
+    if (!skein_proposal_priority_name(metadata->priority) || !put_text(&body, metadata->origin) ||
+        !put_text(&body, metadata->correlation_id)) {
+        wire_writer_deinit(&body);
+        return -SKEIN_EINVALID;
+    }
+    wire_put_raw(&body, command.data, command.count);
+    return submit(replica, CONTROL_TAGGED, &body, deadline_ns, out_reply);
+}
+
+struct store_table *
+control_registry(const struct replica *replica)
+{
+    /* Before the core exists, the checkpoint may still be loading. */
+    return replica->raft && !replica->load ? replica->sessions->table : NULL;
+}
+
+int
+control_take(struct replica *replica, struct replica_command *command, struct bytes *out_reply)
+{
+    struct bytes data = command->data;
+    if (replica->edition.log < REPLICA_EDITION_CONTROL) {
+        /* Exactly what an older build does, which includes expiring sessions. */
+        control_want_edition(replica);
+        return sessions_take(replica->sessions, data, command->time_ms, &command->data, out_reply);
+    }
+    if (control_untag(data, NULL, &command->data))
+        return 1;
+    if (wire_load(data.data + 8, 8) != CONTROL_UPDATE)
+        return -SKEIN_EINVALID;
+    int rc = registry_apply(
+        replica->sessions->table,
+        bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES),
+        command->time_ms);
+    for (size_t i = 0; i < BASE_COUNT_OF(update_results); i++)
+        if (update_results[i] == rc)
+            *out_reply = bytes_copy(&(uint8_t){(uint8_t)i}, 1);
+    skein_assert(out_reply->count == 1);
+    return 0;
+}

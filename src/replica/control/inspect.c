@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "raft/inspect.h"
+
+#include "replica/control/control.h"
+#include "replica/link/link_secure.h"
+#include "replica/state.h"
+#include "skein/shard.h"
+
+struct control_figures
+control_figures(const struct replica *replica)
+{
+    const struct raft *raft = replica->raft;
+    return (struct control_figures){.checkpoint_index = replica->checkpoint_index,
+                                    .checkpoint_count = replica->counters.checkpoints_taken,
+                                    .checkpoint_failure_count = replica->checkpoint_failures,
+                                    .checkpoint_failure = replica->checkpoint_failure,
+                                    .file_index = replica->file_index,
+                                    .term = raft ? raft_term(raft) : 0,
+                                    .request_count =
+                                        replica->counters.proposals + replica->counters.reads,
+                                    .commit_index = raft ? raft_figures(raft).commit : 0,
+                                    .applied_index = replica->applied_index,
+                                    .leader = raft ? replica_raft_node(raft_leader(raft)) : 0};
+}
+
+const struct raft_entry *
+control_entry(const struct replica *replica, uint64_t index)
+{
+    return replica->raft ? raft_entry_at(replica->raft, index) : NULL;
+}
+
+void
+control_compact(struct replica *replica)
+{
+    if (!replica->raft || replica->load || replica->checkpoint_index == 0)
+        return;
+    uint64_t from = replica->checkpoint_index + 1, sending = snapshot_send_keeps(replica);
+    from = sending < from ? sending : from;
+    raft_drop_entries(replica->raft, from);
+    checkpoint_forget_marks(replica, from);
+}
+
+const char *
+control_data_dir(const struct replica *replica)
+{
+    return replica->host->data_dir;
+}
+
+const char *
+control_cluster_name(const struct replica *replica)
+{
+    return replica->host->genesis.name;
+}
+
+struct skein_quic *
+control_quic(const struct replica *replica)
+{
+    return link_secure_quic(replica->host->link);
+}
+
+const struct skein_public_key *
+control_own_key(const struct replica *replica)
+{
+    return replica->host->keys.own ? &replica->host->keys.own->key : NULL;
+}
+
+uint64_t
+control_silence_ns(const struct replica *replica, uint32_t node)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    if (node == replica->host->options.node)
+        return 0;
+    return skein_now_ns() - (peer && peer->heard_ns ? peer->heard_ns : replica->host->started_ns);
+}

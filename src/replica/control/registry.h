@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_REGISTRY_H
+#define REPLICA_REGISTRY_H
+
+#include "base/assert.h"
+#include "base/bytes.h"
+#include "base/wire.h"
+
+/*
+ * The registry is replicated state that belongs to the cluster and not to its state machine: named
+ * records, such as grants and tokens, and journals that keep their newest notes. The contents are
+ * opaque here. It lives in the table of the sessions, so every checkpoint and backup has it.
+ *
+ *   'a' name                    -> u64 expiry (log time in ms; 0: never) | value
+ *   'j' u8 journal | be64 number -> u64 log time in ms | note
+ *   'm'                         -> u64 last number | for each journal: u64 count | u64 last dropped
+ *
+ * Notes are numbered from 1 across all journals. These limits are part of the format, because every
+ * member must refuse and drop the same things.
+ */
+
+#define REGISTRY_NAME_BYTES_MAX 79u
+#define REGISTRY_KEY_BYTES_MAX (REGISTRY_NAME_BYTES_MAX + 1)
+#define REGISTRY_VALUE_BYTES_MAX 1024u
+#define REGISTRY_RECORD_COUNT_MAX 1024u
+#define REGISTRY_NOTE_BYTES_MAX 8192u
+#define REGISTRY_NOTE_COUNT_MAX 1024u /* in each journal */
+#define REGISTRY_JOURNAL_COUNT 3u
+
+struct store_table;
+
+enum registry_action { REGISTRY_KEEP, REGISTRY_PUT, REGISTRY_DELETE };
+
+/* One atomic change: a record, a note, or both. */
+struct registry_update {
+    enum registry_action action;
+    struct bytes name, value;
+    uint64_t expiry_ms;
+    uint8_t journal;
+    struct bytes note; /* empty: none */
+};
+
+/* registry_encode - **Returns** false if @update exceeds a limit. */
+bool registry_encode(struct wire_writer *out, const struct registry_update *update);
+
+/* registry_apply - remove the expired records, then apply the encoded update or none of it.
+ * **Returns** 0; -SKEIN_EINVALID if it is malformed; -SKEIN_ENOTFOUND if the record to delete does
+ * not exist; -SKEIN_EAGAIN if there are too many records. */
+int registry_apply(struct store_table *table, struct bytes encoded,
+                   uint64_t time_ms) SKEIN_MUST_CHECK;
+
+/* registry_get - a record, which may have expired. **Ownership**: bytes_unref @out_value. */
+bool registry_get(struct store_table *table, const char *name, struct bytes *out_value);
+/* registry_each - visit the records whose names begin with @prefix. @visit borrows the value. */
+void registry_each(struct store_table *table, const char *prefix,
+                   void (*visit)(void *arg, struct bytes value), void *arg);
+
+struct registry_positions {
+    uint64_t last;
+    struct {
+        uint64_t count, last_dropped;
+    } journals[REGISTRY_JOURNAL_COUNT];
+};
+struct registry_positions registry_positions(struct store_table *table);
+
+struct registry_note {
+    uint64_t number, time_ms;
+    struct bytes text; /* **Ownership**: bytes_unref */
+};
+/* registry_next_note - the first note of @journal whose number exceeds @after, if there is one. */
+bool registry_next_note(struct store_table *table, uint8_t journal, uint64_t after,
+                        struct registry_note *out_note);
+
+/* registry_owns - whether a pair from a checkpoint is a well-formed part of the registry. */
+bool registry_owns(struct bytes key, struct bytes value);
+
+#endif
