@@ -46,3 +46,5 @@ if have_msg
   endforeach
 endif
 executable('bench_http_bare', 'http_bare.c', build_by_default: false)
+executable('bench_gossip', 'gossip.c', gossip_net, dependencies: [gossip, cc.find_library('m')],
+  build_by_default: false)

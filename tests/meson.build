@@ -17,6 +17,9 @@ if build_tests
   if have_quic
     subdir('quic')
   endif
+  if have_cluster
+    subdir('cluster')
+  endif
   subdir('http')
   subdir('drill')
   subdir('gdb')

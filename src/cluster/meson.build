@@ -1,2 +1,4 @@
 # SPDX-License-Identifier: Apache-2.0
 # One folder and one static library for each topic.
+subdir('gossip')
+subdir('node')

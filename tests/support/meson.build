@@ -22,3 +22,5 @@ tls_pair = files('tls_pair.c')
 quic_fixture = files('quic_fixture.c')
 # The cases that every implementation of skein/msg_transport.h passes.
 msg_transport_suite = files('../conformance/msg_transport_suite.c') + stream_suite
+# Many gossip machines on a simulated network; needs the dependency `gossip`.
+gossip_net = files('gossip_net.c')

@@ -1,0 +1,307 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_CLUSTER_H
+#define SKEIN_CLUSTER_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "skein/error.h"
+#include "skein/key.h"
+#include "skein/socket.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * Nodes that find each other, detect failures by gossip and exchange messages. No Raft is needed.
+ *
+ *     struct skein_cluster_options options = SKEIN_CLUSTER_OPTIONS_INIT;
+ *     options.discover = "dns:workers.example.org";
+ *     options.secret = secret;
+ *     options.tags = "role=worker";
+ *     options.on_message = on_message;
+ *     rc = skein_cluster_open(&cluster, &options, why);
+ *
+ *     struct skein_cluster_send_options ordered = {.guarantee = SKEIN_CLUSTER_ORDERED};
+ *     rc = skein_cluster_send_tag(cluster, "role=worker", "hello", 5, &ordered, NULL, deadline_ns);
+ *     rc = skein_cluster_event_next(cluster, &event, SKEIN_NEVER);
+ *
+ * A node's id is its public key. It uses one port number, with UDP for gossip and TCP for the rest,
+ * and encrypts both. Only nodes with the cluster's secret or a ticket are admitted, and members
+ * trust each other. The member list is eventually consistent. See docs/cluster.md.
+ *
+ * A cluster object belongs to the shard that opened it. A function that takes a deadline runs in a
+ * fiber, may suspend, and also returns -SKEIN_ETIMEDOUT and -SKEIN_ECANCELED. The others do not
+ * suspend unless they say so. The functions exist only in builds with the `msg` and `tls` features.
+ */
+
+struct skein_cluster;
+struct skein_dns;
+
+#define SKEIN_CLUSTER_WHY_BYTES 512
+#define SKEIN_CLUSTER_PORT 7201
+#define SKEIN_CLUSTER_NAME_BYTES 64  /* of a cluster, a node or a zone, with the NUL */
+#define SKEIN_CLUSTER_TAGS_BYTES 256 /* all tags of a node, with the NUL */
+#define SKEIN_CLUSTER_SECRET_BYTES_MIN 16
+#define SKEIN_CLUSTER_BROADCAST_BYTES_MAX 512
+#define SKEIN_CLUSTER_MESSAGE_BYTES_MAX 1048576
+#define SKEIN_CLUSTER_FOUND_MAX 64
+#define SKEIN_CLUSTER_FOUNDERS_MAX 15
+#define SKEIN_CLUSTER_TICKET_BYTES 128
+
+/* ---- options ---- */
+
+/* What a source of addresses has found. It starts zeroed. */
+struct skein_cluster_found {
+    struct skein_addr addrs[SKEIN_CLUSTER_FOUND_MAX];
+    uint32_t count;
+    /* If the source gives every node the same list, its length, including entries that have no
+     * address now. Founding then needs a majority of that list. 0 if the addresses are only hints.
+     */
+    uint32_t listed_count;
+};
+
+enum skein_cluster_guarantee {
+    SKEIN_CLUSTER_AT_MOST_ONCE,  /* transmitted once; may be lost, but is never repeated */
+    SKEIN_CLUSTER_AT_LEAST_ONCE, /* transmitted until it is acknowledged; may be repeated */
+    /* Transmitted until it is acknowledged. The receiving process handles each once, in the order
+     * of sending. After its restart it may get again what it had handled last before. */
+    SKEIN_CLUSTER_ORDERED,
+};
+
+/* A received message. It is valid during the call of on_message. */
+struct skein_cluster_message {
+    struct skein_public_key from; /* proved by TLS */
+    enum skein_cluster_guarantee guarantee;
+    /* These name the message: a random number of the process that sent it first, and an id that
+     * rises within that. Store them with its effect to skip repeats after a restart too. */
+    uint64_t stream, id;
+    const void *data;
+    size_t count;
+};
+
+/* Zero selects the default of every field. Texts are copied; `dns` and `arg` are borrowed. */
+struct skein_cluster_options {
+    const char *cluster_name; /* "skein"; nodes with another name are refused */
+    /* Admission needs one of these two. A secret has at least 16 bytes and should be random. */
+    const char *secret;
+    size_t secret_bytes; /* 0: the secret ends at its NUL */
+    const char *ticket;  /* from skein_cluster_invite; ignored once data_dir holds its result */
+
+    /* For the key, known peers, the founders and the outbox. Created if absent. Default: none. */
+    const char *data_dir;
+    const struct skein_key *key; /* default: kept in data_dir, or else new at every start */
+    const char *listen;          /* "0.0.0.0:7201"; port 0 picks a free one */
+    /* Where the others reach this node. Default: `listen`, or if that is a wildcard, the address of
+     * the first connection with another node. */
+    const char *advertise;
+
+    /*
+     * Where to look for other nodes, separated by semicolons: "seeds:HOST:PORT,HOST:PORT",
+     * "dns:NAME[:PORT]" (A or AAAA records), "srv:NAME" and "mdns". A missing port is this node's.
+     */
+    const char *discover;
+    /* A source of your own. It is called in a fiber every few seconds, and returns 0 or an error.
+     */
+    int (*find)(void *arg, struct skein_cluster_found *out_found, uint64_t deadline_ns);
+    struct skein_dns *dns; /* default: a resolver with the system's configuration */
+
+    /* Metadata that every member sees, in UTF-8 without control characters. */
+    const char *name; /* for people; default: the first 8 digits of the id */
+    const char *zone;
+    const char *tags; /* "role=worker,gpu" */
+
+    /* Take part in choosing this many founders (skein_cluster_founders). It needs data_dir. */
+    uint32_t expect_count;
+    bool witness; /* a founder only if it is needed or adds a zone, and only in a minority */
+
+    uint64_t probe_ns;         /* 500 ms, from 10 ms to 1 min; at least 3 round trips */
+    uint64_t forget_ns;        /* a node that failed or left stays listed for this long; 1 h */
+    uint32_t member_count_max; /* 4,096; at most 16,384 */
+    size_t queue_bytes_max;    /* of unacknowledged messages; 64 MiB, a quarter for one node */
+
+    /* Handles one message at a time, in a fiber of the cluster. It may suspend and send. 0
+     * acknowledges the message; after an error it is offered again, unless it is AT_MOST_ONCE. */
+    int (*on_message)(void *arg, const struct skein_cluster_message *message);
+    /*
+     * Reports what became of a message, once for each addressee. It must not suspend or send.
+     * @status is 0 if on_message has accepted it. It was not delivered after -SKEIN_ETIMEDOUT,
+     * -SKEIN_ECLOSED or -SKEIN_EREFUSED (the addressee has no on_message). After -SKEIN_EUNKNOWN it
+     * was transmitted but not acknowledged. A durable message may be reported again after a crash.
+     */
+    void (*on_outcome)(void *arg, uint64_t id, const struct skein_public_key *to, int status);
+    void *arg;
+};
+
+#define SKEIN_CLUSTER_OPTIONS_INIT \
+    {                              \
+        NULL                       \
+    }
+
+/* ---- opening and closing ---- */
+
+/*
+ * skein_cluster_open - start a node, which looks for the others in the background. Only a ticket is
+ * redeemed before it returns. **Runs on** a fiber with SKEIN_STACK_LARGE, suspends.
+ * **Returns** 0, or with a message in @out_why:
+ * - -SKEIN_EINVALID: an option is malformed or out of range.
+ * - -SKEIN_EIDENTITY: the ticket is unknown to its issuer, used or expired.
+ * - -SKEIN_EBUSY: another process uses data_dir.
+ * - -SKEIN_ECORRUPT: a file in data_dir is damaged.
+ * - -EADDRINUSE, or another error of a socket or a file.
+ */
+int skein_cluster_open(struct skein_cluster **out_cluster,
+                       const struct skein_cluster_options *options,
+                       char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_cluster_close - announce that this node leaves, and free it. Queued messages are reported
+ * as undelivered, except that durable ones stay in the outbox. No other call may be in progress
+ * outside on_message. @cluster may be NULL. **Runs on** a fiber, also a cancelled one; suspends.
+ */
+void skein_cluster_close(struct skein_cluster *cluster);
+
+/*
+ * skein_cluster_join - exchange member lists with the node at @addr now. Needs SKEIN_STACK_LARGE.
+ * **Returns** 0; -SKEIN_EIDENTITY if it has another secret or cluster name; a connection's error.
+ */
+int skein_cluster_join(struct skein_cluster *cluster, const struct skein_addr *addr,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_cluster_invite - make a ticket that admits one node without the secret. It is redeemed at
+ * this process, within @valid_ns. Keep it secret until then.
+ * **Returns** 0; -SKEIN_EAGAIN if 64 tickets are open; -SKEIN_EINVALID if @valid_ns is 0, or if
+ * this node does not know its own address yet (set `advertise`).
+ */
+int skein_cluster_invite(struct skein_cluster *cluster, uint64_t valid_ns,
+                         char out_ticket[SKEIN_CLUSTER_TICKET_BYTES]) SKEIN_MUST_CHECK;
+
+/* ---- members ---- */
+
+enum skein_cluster_state {
+    SKEIN_CLUSTER_ALIVE,
+    SKEIN_CLUSTER_SUSPECT, /* it has missed a probe, and has some seconds to object */
+    SKEIN_CLUSTER_FAILED,
+    SKEIN_CLUSTER_LEFT,
+};
+
+struct skein_cluster_member {
+    struct skein_public_key id;
+    struct skein_addr addr;
+    enum skein_cluster_state state;
+    bool witness;
+    char name[SKEIN_CLUSTER_NAME_BYTES];
+    char zone[SKEIN_CLUSTER_NAME_BYTES];
+    char tags[SKEIN_CLUSTER_TAGS_BYTES];
+};
+
+/* skein_cluster_members - store up to @count_max members of any state, this node first.
+ * **Returns** how many there are, which may be more. */
+size_t skein_cluster_members(struct skein_cluster *cluster,
+                             struct skein_cluster_member *out_members, size_t count_max);
+
+/* skein_cluster_find - look up one member. **Returns** 0; -SKEIN_ENOTFOUND. */
+int skein_cluster_find(struct skein_cluster *cluster, const struct skein_public_key *id,
+                       struct skein_cluster_member *out_member) SKEIN_MUST_CHECK;
+
+/* skein_cluster_has_tag - whether @member has @tag. "role" also matches "role=worker". */
+bool skein_cluster_has_tag(const struct skein_cluster_member *member, const char *tag);
+
+/* skein_cluster_set_tags - replace this node's tags.
+ * **Returns** 0; -SKEIN_EINVALID if they are too long or not text. */
+int skein_cluster_set_tags(struct skein_cluster *cluster, const char *tags) SKEIN_MUST_CHECK;
+
+enum skein_cluster_event_kind {
+    SKEIN_CLUSTER_ON_JOINED,  /* a new member, or one that had failed or left */
+    SKEIN_CLUSTER_ON_UPDATED, /* its address or metadata has changed */
+    SKEIN_CLUSTER_ON_SUSPECTED,
+    SKEIN_CLUSTER_ON_CLEARED, /* a suspect is alive after all */
+    SKEIN_CLUSTER_ON_FAILED,
+    SKEIN_CLUSTER_ON_LEFT,
+    SKEIN_CLUSTER_ON_BROADCAST,
+};
+
+struct skein_cluster_event {
+    enum skein_cluster_event_kind kind;
+    /* As it was at the event. The origin of a broadcast may be known only by its id. */
+    struct skein_cluster_member member;
+    uint64_t missed_count; /* events dropped before this one, because 1,024 were waiting */
+    size_t count;
+    uint8_t data[SKEIN_CLUSTER_BROADCAST_BYTES_MAX];
+};
+
+/* skein_cluster_event_next - wait for the next event about another node. **Returns** 0. */
+int skein_cluster_event_next(struct skein_cluster *cluster, struct skein_cluster_event *out_event,
+                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_cluster_event_name - "joined", "failed" and so on; a static text. */
+const char *skein_cluster_event_name(enum skein_cluster_event_kind kind);
+
+/*
+ * skein_cluster_broadcast - spread a few bytes to all other members by gossip. They arrive as an
+ * event, at most once, in no order and without acknowledgement.
+ * **Returns** 0; -SKEIN_ETOOBIG; -SKEIN_EAGAIN if too many broadcasts are in flight.
+ */
+int skein_cluster_broadcast(struct skein_cluster *cluster, const void *data,
+                            size_t count) SKEIN_MUST_CHECK;
+
+/* ---- founders ---- */
+
+struct skein_cluster_founders {
+    uint64_t id; /* random, and the same on all nodes */
+    uint32_t count;
+    struct skein_public_key keys[SKEIN_CLUSTER_FOUNDERS_MAX];
+};
+
+/*
+ * skein_cluster_founders - wait until the nodes have agreed on expect_count founders, such as the
+ * first voters of a Raft group. The choice is durable and final, and every member learns it.
+ * docs/cluster.md says under which conditions there can be only one. **Returns** 0.
+ */
+int skein_cluster_founders(struct skein_cluster *cluster,
+                           struct skein_cluster_founders *out_founders,
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- messages ---- */
+
+struct skein_cluster_send_options {
+    enum skein_cluster_guarantee guarantee;
+    /* Write it to the outbox in data_dir first, so that it survives a crash of the sender. This
+     * costs several disk syncs. Not for AT_MOST_ONCE. */
+    bool durable;
+    bool any_one;        /* skein_cluster_send_tag: one random member with the tag instead of all */
+    uint64_t timeout_ns; /* when to give up; 0 means 60 s; or SKEIN_NEVER */
+};
+
+/*
+ * skein_cluster_send - queue a copy of a message for the member @to, which may be down now or be
+ * this node. It waits for room until @deadline_ns. @options and @out_id may be NULL.
+ * **Returns** 0; -SKEIN_ENOTFOUND if @to is not listed; -SKEIN_ETOOBIG; -SKEIN_EINVALID for bad
+ * options; an error of skein_spawn; an error of the outbox, after which the message may still be
+ * sent at the next start.
+ */
+int skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_key *to,
+                       const void *data, size_t count,
+                       const struct skein_cluster_send_options *options, uint64_t *out_id,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_cluster_send_tag - the same for all members that have @tag and are alive or suspect now,
+ * including this node. It is queued for all of them or for none.
+ * **Returns** their number; -SKEIN_ENOTFOUND if there is none; as skein_cluster_send.
+ */
+int skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const void *data,
+                           size_t count, const struct skein_cluster_send_options *options,
+                           uint64_t *out_id, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_cluster_flush - wait until every queued message has its outcome. **Returns** 0. */
+int skein_cluster_flush(struct skein_cluster *cluster, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

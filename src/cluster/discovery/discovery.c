@@ -1,0 +1,296 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/discovery/discovery.h"
+
+#include "cluster/discovery/mdns.h"
+#include "cluster/discovery/source.h"
+#include "cluster/node/node.h"
+#include "net/addr.h"
+#include "obs/log.h"
+
+#define EAGER_NS CLUSTER_SECOND_NS
+#define CALM_NS (10 * CLUSTER_SECOND_NS)
+#define EXCHANGE_NS (3 * CLUSTER_SECOND_NS)
+#define HINTS_MAX 16u
+#define CONTACTS_MAX (3 * SKEIN_CLUSTER_FOUND_MAX + HINTS_MAX)
+#define PEERS_FILE "peers"
+
+struct contact {
+    struct skein_cluster *cluster;
+    struct skein_addr addr;
+    bool listed;
+    bool answered;
+    struct skein_public_key id; /* who answered last */
+    int failure;                /* logged when it changes */
+};
+
+struct contacts {
+    struct contact list[CONTACTS_MAX];
+    uint32_t count;
+    uint32_t listed_count;
+};
+
+struct discovery {
+    struct skein_cluster *cluster;
+    struct sources sources;
+    int (*find)(void *arg, struct skein_cluster_found *out_found, uint64_t deadline_ns);
+    void *arg;
+    struct skein_dns *dns, *own_dns;
+    struct mdns *mdns;
+    struct skein_waitq wake;
+
+    struct contacts contacts, next;
+    bool is_complete; /* every source answered in the last round */
+    int failure;
+    struct skein_addr hints[HINTS_MAX];
+    uint32_t hint_count;
+    uint64_t stored_digest;
+    struct skein_addr wanted; /* port 0: none */
+};
+
+void
+discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr)
+{
+    if (discovery->hint_count < HINTS_MAX)
+        discovery->hints[discovery->hint_count++] = *addr;
+}
+
+/* The file only helps a restarted node whose sources have gone, so it may be missing or damaged. */
+static void
+load_peers(struct discovery *discovery)
+{
+    char why[SKEIN_CLUSTER_WHY_BYTES];
+    struct bytes data;
+    if (cluster_file_load(discovery->cluster->data_dir, PEERS_FILE, &data, why) < 0)
+        return;
+    for (size_t at = 0; at + 18 <= data.count; at += 18) {
+        struct skein_addr addr = {.port = (uint16_t)wire_load(data.data + at + 16, 2)};
+        memcpy(addr.ip, data.data + at, sizeof addr.ip);
+        discovery_add_hint(discovery, &addr);
+    }
+    bytes_unref(&data);
+}
+
+/* Half of the hints at most, which leaves room for a ticket's issuer at the next start. */
+static void
+store_peers(struct discovery *discovery)
+{
+    struct skein_cluster *cluster = discovery->cluster;
+    struct wire_writer out = {0};
+    uint64_t digest = 0;
+    for (uint32_t i = 1; i < gossip_count(cluster->gossip) && out.count < 18 * HINTS_MAX / 2; i++) {
+        const struct gossip_member *member = gossip_at(cluster->gossip, i);
+        if (!gossip_is_live(member))
+            continue;
+        wire_put_raw(&out, member->addr.ip, sizeof member->addr.ip);
+        wire_put_u16(&out, member->addr.port);
+        digest += skein_addr_hash(&member->addr) + member->addr.port;
+    }
+    if (out.count && digest != discovery->stored_digest &&
+        cluster_file_store(cluster->data_dir, PEERS_FILE, bytes_borrow(out.data, out.count)) == 0)
+        discovery->stored_digest = digest;
+    wire_writer_deinit(&out);
+}
+
+int
+discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
+               char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    struct discovery *discovery = cluster->discovery = mem_zalloc(sizeof *discovery);
+    struct skein_dns_options dns = SKEIN_DNS_OPTIONS_INIT;
+    discovery->cluster = cluster;
+    discovery->find = options->find;
+    discovery->arg = options->arg;
+    discovery->dns = options->dns;
+    skein_waitq_init(&discovery->wake);
+    int rc = options->discover ? sources_parse(options->discover, &discovery->sources, out_why) : 0;
+    if (rc < 0)
+        return rc;
+    if (discovery->sources.count && !discovery->dns) {
+        /* Records appear while the nodes start. */
+        dns.ttl_ns_max = dns.negative_ns_max = EAGER_NS;
+        if ((rc = skein_dns_open(&discovery->own_dns, &dns)) < 0)
+            return cluster_explain(out_why, rc, "the resolver's configuration: %s",
+                                   skein_error_text(rc));
+        discovery->dns = discovery->own_dns;
+    }
+    if (cluster->data_dir)
+        load_peers(discovery);
+    return discovery->sources.mdns ? mdns_open(&discovery->mdns, cluster, out_why) : 0;
+}
+
+void
+discovery_close(struct discovery *discovery)
+{
+    if (!discovery)
+        return;
+    mdns_close(discovery->mdns);
+    skein_dns_close(discovery->own_dns);
+    mem_free(discovery);
+}
+
+void
+discovery_exchange_soon(struct discovery *discovery, const struct skein_addr *addr)
+{
+    discovery->wanted = *addr;
+    skein_wake_one(&discovery->wake);
+}
+
+bool
+discovery_listed_count(const struct discovery *discovery, uint32_t *out_count)
+{
+    *out_count = discovery->contacts.listed_count;
+    return discovery->is_complete;
+}
+
+uint32_t
+discovery_count_for(const struct discovery *discovery, const struct skein_public_key *id)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < discovery->contacts.count; i++) {
+        const struct contact *contact = &discovery->contacts.list[i];
+        count += contact->listed && contact->answered && skein_public_key_equal(&contact->id, id);
+    }
+    return count;
+}
+
+static struct contact *
+find_contact(struct contacts *contacts, const struct skein_addr *addr)
+{
+    for (uint32_t i = 0; i < contacts->count; i++)
+        if (cluster_same_addr(&contacts->list[i].addr, addr))
+            return &contacts->list[i];
+    return NULL;
+}
+
+static void
+add_contacts(struct discovery *discovery, const struct skein_addr *addrs, uint32_t count,
+             uint32_t listed_count)
+{
+    struct contacts *next = &discovery->next;
+    next->listed_count += listed_count;
+    for (uint32_t i = 0; i < count && i < SKEIN_CLUSTER_FOUND_MAX; i++) {
+        struct contact *contact = find_contact(next, &addrs[i]);
+        const struct contact *known = find_contact(&discovery->contacts, &addrs[i]);
+        if (!contact) {
+            contact = &next->list[next->count++];
+            *contact = known ? *known : (struct contact){discovery->cluster, addrs[i]};
+            contact->listed = false;
+        }
+        next->listed_count -= listed_count && contact->listed;
+        contact->listed |= listed_count > 0;
+    }
+}
+
+static bool
+is_alone(const struct skein_cluster *cluster)
+{
+    const uint64_t *counts = gossip_stats(cluster->gossip)->member_counts;
+    return counts[GOSSIP_ALIVE] + counts[GOSSIP_SUSPECT] <= 1;
+}
+
+static void
+ask_sources(struct discovery *discovery)
+{
+    struct skein_cluster_found found = {0};
+    const char *name = "the program's source";
+    discovery->next.count = discovery->next.listed_count = 0;
+    int rc = sources_find(&discovery->sources, discovery->dns, discovery->cluster->bound.port,
+                          &found, &name);
+    add_contacts(discovery, found.addrs, found.count, found.listed_count);
+    if (discovery->find) {
+        found = (struct skein_cluster_found){0};
+        int own = discovery->find(discovery->arg, &found, skein_deadline_in(EXCHANGE_NS));
+        add_contacts(discovery, found.addrs, own < 0 ? 0 : found.count, found.listed_count);
+        rc = rc < 0 ? rc : own;
+    }
+    if (discovery->mdns) {
+        mdns_find(discovery->mdns, &found);
+        add_contacts(discovery, found.addrs, found.count, 0);
+    }
+    if (is_alone(discovery->cluster))
+        add_contacts(discovery, discovery->hints, discovery->hint_count, 0);
+    if (rc < 0 && rc != discovery->failure && !skein_cancelled())
+        obs_log(OBS_WARN, "cluster", "discovery has no answer", "name=\"%s\" why=\"%s\"", name,
+                rc == -SKEIN_ENOTFOUND ? "no such record" : skein_error_text(rc));
+    discovery->failure = rc;
+    discovery->is_complete = rc >= 0;
+    discovery->contacts = discovery->next;
+}
+
+static void
+greet(void *arg)
+{
+    struct contact *contact = arg;
+    struct skein_public_key id;
+    char text[NET_ADDR_TEXT_BYTES];
+    int rc =
+        cluster_exchange(contact->cluster, &contact->addr, &id, skein_deadline_in(EXCHANGE_NS));
+    if (rc == 0) {
+        contact->id = id;
+        contact->answered = true;
+    } else if (rc != contact->failure && rc != -SKEIN_ECANCELED) {
+        obs_log(rc == -SKEIN_EIDENTITY ? OBS_WARN : OBS_INFO, "cluster", "cannot join a node",
+                "addr=%s why=\"%s\"", net_addr_format(&contact->addr, text),
+                rc == -SKEIN_EIDENTITY ? "it has another secret or cluster name"
+                                       : skein_error_text(rc));
+    }
+    contact->failure = rc;
+}
+
+static bool
+is_member(struct contact *contact)
+{
+    const struct gossip *gossip = contact->cluster->gossip;
+    const struct gossip_member *known =
+        contact->answered ? gossip_find(gossip, &contact->id) : NULL;
+    if (known && known->state == GOSSIP_ALIVE)
+        return true;
+    for (uint32_t i = 0; i < gossip_count(gossip); i++) {
+        const struct gossip_member *member = gossip_at(gossip, i);
+        if (member->state == GOSSIP_ALIVE && cluster_same_addr(&member->addr, &contact->addr)) {
+            contact->id = member->id;
+            contact->answered = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+static void
+run_round(struct discovery *discovery)
+{
+    struct skein_scope scope;
+    ask_sources(discovery);
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < discovery->contacts.count; i++) {
+        struct contact *contact = &discovery->contacts.list[i];
+        if (!is_member(contact) &&
+            skein_spawn(&scope, "cluster-greet", greet, contact, SKEIN_STACK_LARGE) < 0)
+            break; /* until the next round */
+    }
+    skein_scope_join(&scope);
+    if (discovery->cluster->data_dir)
+        store_peers(discovery);
+}
+
+void
+discovery_run(void *arg)
+{
+    struct skein_cluster *cluster = arg;
+    struct discovery *discovery = cluster->discovery;
+    uint64_t round_ns = 0, pause_ns = EAGER_NS;
+    while (!skein_cancelled()) {
+        struct contact wanted = {cluster, discovery->wanted};
+        discovery->wanted.port = 0;
+        if (wanted.addr.port)
+            greet(&wanted);
+        if (skein_now_ns() >= round_ns) {
+            run_round(discovery);
+            bool eager = is_alone(cluster) || (cluster->self.expect_count && !cluster->self.formed);
+            pause_ns = eager ? EAGER_NS : 2 * pause_ns < CALM_NS ? 2 * pause_ns : CALM_NS;
+            round_ns = skein_deadline_in(pause_ns / 2 + skein_random() % (pause_ns / 2));
+        }
+        if (!discovery->wanted.port)
+            (void)!skein_wait(&discovery->wake, round_ns);
+    }
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLUSTER_DISCOVERY_H
+#define CLUSTER_DISCOVERY_H
+
+#include "skein/cluster.h"
+
+/*
+ * Asks the sources for addresses, and exchanges member lists with each address that is not a live
+ * member's. It never stops, which also joins the sides of a partition that forgot each other.
+ */
+
+struct discovery;
+
+/* discovery_open - set cluster->discovery, also on failure. Suspends. */
+int discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options *options,
+                   char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+/* discovery_run - the fiber; @arg is the cluster. */
+void discovery_run(void *arg);
+void discovery_close(struct discovery *discovery);
+
+/* discovery_add_hint - try @addr whenever this node is alone. */
+void discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr);
+/* discovery_exchange_soon - exchange member lists with @addr once. */
+void discovery_exchange_soon(struct discovery *discovery, const struct skein_addr *addr);
+
+/* discovery_listed_count - the length of the shared list. False until all sources have answered. */
+bool discovery_listed_count(const struct discovery *discovery, uint32_t *out_count);
+/* discovery_count_for - at how many listed addresses the node @id has answered. */
+uint32_t discovery_count_for(const struct discovery *discovery, const struct skein_public_key *id);
+
+#endif

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLUSTER_SOURCE_H
+#define CLUSTER_SOURCE_H
+
+#include "skein/cluster.h"
+#include "skein/dns.h"
+
+/* The built-in sources of addresses, as the `discover` option names them. */
+
+#define SOURCE_ITEMS_MAX SKEIN_CLUSTER_FOUND_MAX
+
+enum source_kind { SOURCE_SEED, SOURCE_DNS, SOURCE_SRV };
+
+struct source_item {
+    enum source_kind kind;
+    uint16_t port; /* 0: this node's */
+    char host[SKEIN_DNS_NAME_BYTES];
+};
+
+struct sources {
+    struct source_item items[SOURCE_ITEMS_MAX];
+    uint32_t count;
+    bool mdns;
+};
+
+/* sources_parse - **Returns** 0; -SKEIN_EINVALID with a line in @out_why. */
+int sources_parse(const char *text, struct sources *out_sources,
+                  char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+/* sources_find - resolve the items. A seed that does not resolve still counts as listed. Suspends.
+ * **Returns** 0; an error of a dns: or srv: lookup, whose name is then in @out_name. */
+int sources_find(const struct sources *sources, struct skein_dns *dns, uint16_t own_port,
+                 struct skein_cluster_found *out_found, const char **out_name) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The queue for one addressee, and the fiber that empties it. */
+#include <errno.h>
+
+#include "cluster/message/post.h"
+
+#define LOOK_NS (CLUSTER_SECOND_NS / 4) /* how late an expiry may be noticed */
+#define RETRY_NS (CLUSTER_SECOND_NS / 10)
+#define IDLE_NS (60 * CLUSTER_SECOND_NS)
+
+struct letter *
+channel_add(struct channel *channel, const struct letter *model)
+{
+    struct letter *letter = mem_alloc(sizeof *letter);
+    *letter = *model;
+    letter->body = bytes_ref(model->body);
+    list_push_back(&channel->letters, &letter->link);
+    channel->bytes += letter_cost(letter->body.count);
+    channel->post->bytes += letter_cost(letter->body.count);
+    if (letter->expiry_ns < channel->expiry_ns)
+        channel->expiry_ns = letter->expiry_ns;
+    skein_wake_one(&channel->wake);
+    return letter;
+}
+
+void
+channel_drop(struct channel *channel, struct letter *letter)
+{
+    list_remove(&letter->link);
+    channel->bytes -= letter_cost(letter->body.count);
+    channel->post->bytes -= letter_cost(letter->body.count);
+    bytes_unref(&letter->body);
+    if (letter->durable)
+        list_push_back(&channel->spent, &letter->link);
+    else
+        mem_free(letter);
+    skein_wake_all(&channel->post->room);
+}
+
+static void
+finish(struct channel *channel, struct letter *letter, int status)
+{
+    struct post *post = channel->post;
+    post->delivered_count += status == 0;
+    post->undelivered_count += status != 0;
+    if (post->on_outcome)
+        post->on_outcome(post->arg, letter->id, &channel->to, status);
+    channel_drop(channel, letter);
+}
+
+static void
+expire(struct channel *channel)
+{
+    uint64_t now_ns = skein_now_ns();
+    if (now_ns < channel->expiry_ns)
+        return;
+    channel->expiry_ns = SKEIN_NEVER;
+    list_for_each_safe (link, &channel->letters) {
+        struct letter *letter = LIST_ENTRY(link, struct letter, link);
+        if (!letter->held && letter->expiry_ns <= now_ns)
+            finish(channel, letter,
+                   letter->transmitted || letter->position ? -SKEIN_EUNKNOWN : -SKEIN_ETIMEDOUT);
+        else if (letter->expiry_ns < channel->expiry_ns)
+            channel->expiry_ns = letter->expiry_ns;
+    }
+}
+
+static uint32_t
+compose(struct channel *channel, struct wire_writer *out)
+{
+    uint32_t count = 0;
+    list_for_each (link, &channel->letters) {
+        struct letter *letter = LIST_ENTRY(link, struct letter, link);
+        if (letter->held || out->count >= POST_BATCH_BYTES || count == POST_BATCH_COUNT_MAX)
+            break;
+        letter_encode(out, letter);
+        letter->position = ++count;
+    }
+    return count;
+}
+
+/* The first @handled letters of the request were accepted. @refused: none ever will be. */
+static void
+settle(struct channel *channel, uint32_t handled, bool refused)
+{
+    list_for_each_safe (link, &channel->letters) {
+        struct letter *letter = LIST_ENTRY(link, struct letter, link);
+        uint32_t position = letter->position;
+        if (position == 0)
+            break;
+        letter->position = 0;
+        if (position <= handled)
+            finish(channel, letter, 0);
+        else if (refused && !letter->transmitted)
+            finish(channel, letter, -SKEIN_EREFUSED);
+        else if (refused || letter->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
+            finish(channel, letter, -SKEIN_EUNKNOWN);
+        else
+            letter->transmitted = true;
+    }
+}
+
+/* The request has no timeout, so a slow handler is never sent a message twice. The socket's
+ * heartbeats end it if the addressee is gone. */
+static void
+transmit(struct channel *channel)
+{
+    struct wire_writer out = {0};
+    struct skein_msg reply = {0};
+    uint32_t count = compose(channel, &out), handled = 0;
+    if (count == 0)
+        return;
+    int rc = skein_msg_send(channel->socket, out.data, out.count, SKEIN_NEVER);
+    wire_writer_deinit(&out);
+    while (rc == 0 && (rc = skein_msg_recv(channel->socket, &reply, skein_deadline_in(LOOK_NS))) ==
+                          -SKEIN_ETIMEDOUT) {
+        expire(channel);
+        rc = 0;
+    }
+    if (reply.status == 0 && reply.body.count == 4)
+        handled = (uint32_t)wire_load(reply.body.data, 4);
+    settle(channel, handled, reply.status == -EREMOTEIO);
+    skein_msg_release(&reply, 1);
+    if (handled < count)
+        (void)!skein_sleep(skein_deadline_in(RETRY_NS));
+}
+
+static int
+open_socket(struct channel *channel)
+{
+    struct skein_msg_options options = {.name = "cluster-send",
+                                        .message_bytes_max = POST_FRAME_BYTES_MAX,
+                                        .timeout_ns = SKEIN_NEVER,
+                                        .handshake_ns = 3 * CLUSTER_SECOND_NS,
+                                        .reconnect_ns_max = CLUSTER_SECOND_NS,
+                                        .heartbeat_ns = 2 * CLUSTER_SECOND_NS};
+    struct skein_msg_endpoint_options endpoint = {.transport = &post_transport,
+                                                  .transport_options = channel};
+    int rc = skein_msg_open(&channel->socket, SKEIN_MSG_REQ, &options, NULL);
+    if (rc == 0 &&
+        (rc = skein_msg_connect(channel->socket, "cluster://node", &endpoint, NULL)) < 0) {
+        skein_msg_close(channel->socket, SKEIN_MSG_NOW, NULL);
+        channel->socket = NULL;
+    }
+    return rc;
+}
+
+static bool
+has_work(const struct channel *channel)
+{
+    return !list_is_empty(&channel->letters) &&
+           !LIST_ENTRY(channel->letters.next, struct letter, link)->held;
+}
+
+static void
+take_turn(struct channel *channel)
+{
+    expire(channel);
+    /* If a later message went first, a crash could bring an old one back after it. */
+    if (outbox_clean(channel) < 0 || (!channel->socket && open_socket(channel) < 0))
+        (void)!skein_sleep(skein_deadline_in(LOOK_NS));
+    else if (!has_work(channel))
+        (void)!skein_wait(&channel->wake, skein_deadline_in(LOOK_NS));
+    else if (skein_msg_wait_peers(channel->socket, 1, skein_deadline_in(LOOK_NS)) == 0)
+        transmit(channel);
+}
+
+static void
+close_channel(struct channel *channel)
+{
+    list_remove(&channel->link);
+    skein_shield(true);
+    (void)!outbox_clean(channel); /* what stays is sent again, and recognized */
+    list_for_each_safe (link, &channel->letters) {
+        struct letter *letter = LIST_ENTRY(link, struct letter, link);
+        if (letter->durable)
+            channel_drop(channel, letter);
+        else
+            finish(channel, letter, letter->transmitted ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED);
+    }
+    list_for_each_safe (link, &channel->spent)
+        mem_free(LIST_ENTRY(link, struct letter, link));
+    skein_msg_close(channel->socket, SKEIN_MSG_NOW, NULL);
+    skein_shield(false);
+    mem_free(channel);
+}
+
+static void
+run(void *arg)
+{
+    struct channel *channel = arg;
+    while (!skein_cancelled()) {
+        if (!list_is_empty(&channel->letters) || !list_is_empty(&channel->spent))
+            take_turn(channel);
+        else if (skein_wait(&channel->wake, skein_deadline_in(IDLE_NS)) < 0 &&
+                 list_is_empty(&channel->letters))
+            break;
+    }
+    close_channel(channel);
+}
+
+struct channel *
+channel_find(struct post *post, const struct skein_public_key *to)
+{
+    list_for_each (link, &post->channels)
+        if (skein_public_key_equal(&LIST_ENTRY(link, struct channel, link)->to, to))
+            return LIST_ENTRY(link, struct channel, link);
+    return NULL;
+}
+
+int
+channel_open(struct post *post, const struct skein_public_key *to, struct channel **out_channel)
+{
+    struct channel *channel = *out_channel = channel_find(post, to);
+    if (channel)
+        return 0;
+    channel = mem_alloc(sizeof *channel);
+    *channel = (struct channel){.post = post, .to = *to, .expiry_ns = SKEIN_NEVER};
+    list_init(&channel->letters);
+    list_init(&channel->spent);
+    skein_waitq_init(&channel->wake);
+    int rc = skein_spawn(&post->scope, "cluster-send", run, channel, SKEIN_STACK_LARGE);
+    if (rc < 0) {
+        mem_free(channel);
+        return rc;
+    }
+    list_push_back(&post->channels, &channel->link);
+    *out_channel = channel;
+    return 0;
+}

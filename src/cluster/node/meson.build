@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: Apache-2.0
+# skein/cluster.h. It needs no library beyond those of messaging and TLS.
+have_cluster = have_msg and have_tls
+if not have_cluster
+  subdir_done()
+endif
+cluster_lib = static_library('skein_cluster',
+  'connection.c', 'datagram.c', 'file.c', 'founding.c', 'members.c', 'open.c', 'ticket.c',
+  '../discovery/discovery.c', '../discovery/mdns.c', '../discovery/mdns_wire.c',
+  '../discovery/source.c', '../formation/formation.c', '../formation/placement.c',
+  '../message/channel.c', '../message/outbox.c', '../message/post.c', '../message/receive.c',
+  include_directories: inc, dependencies: msg_libraries)
+cluster = declare_dependency(link_with: cluster_lib, dependencies: [gossip, msg, tls])
+libskein_parts += cluster_lib

@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLUSTER_NODE_H
+#define CLUSTER_NODE_H
+
+#include "base/list.h"
+#include "cluster/gossip/gossip.h"
+#include "core/owner.h"
+#include "net/identity/digest.h"
+#include "skein/cluster.h"
+#include "skein/fiber.h"
+#include "skein/net.h"
+#include "skein/stream.h"
+
+/* The inside of skein/cluster.h: what connects the pure machines to sockets, clock and disk. */
+
+#define CLUSTER_SECOND_NS UINT64_C(1000000000)
+#define CLUSTER_PATH_BYTES 4200
+#define CLUSTER_TICKETS_MAX 64u
+#define CLUSTER_TOKEN_BYTES 16u
+
+#define CLUSTER_ALPN_DISCOVERY "skein-discovery/1"
+#define CLUSTER_ALPN_MESSAGE "skein-message/1"
+
+/* The first byte of a direct gossip packet. */
+enum cluster_topic { CLUSTER_TOPIC_FORMATION = 1, CLUSTER_TOPIC_SEAT };
+
+/* What a node says about itself, besides the public fields. */
+struct cluster_meta {
+    struct skein_cluster_member member;
+    uint32_t expect_count;
+    bool formed; /* it knows the founders */
+};
+
+struct cluster_ticket {
+    uint8_t token[CLUSTER_TOKEN_BYTES];
+    uint64_t until_ns;
+    bool used;
+    struct skein_public_key holder;
+};
+
+struct cluster_counts {
+    uint64_t undecryptable, refused, unsent, exchanges;
+};
+
+struct skein_cluster {
+    struct skein_shard *shard;
+    struct owner_hold hold;
+    struct skein_scope scope;
+    char name[SKEIN_CLUSTER_NAME_BYTES];
+    char *data_dir; /* NULL: none */
+    int lock;
+    struct skein_key key;
+    uint8_t cluster_key[DIGEST_BYTES], packet_key[DIGEST_BYTES];
+    struct cluster_meta self;
+    struct skein_addr bound;
+    bool addr_is_final;
+    struct cluster_counts counts;
+
+    /* datagram.c */
+    struct gossip *gossip;
+    int udp;
+    struct skein_list outgoing;
+    uint32_t outgoing_count;
+    bool pump_is_due;
+    struct skein_waitq pump_wake;
+    void (*on_seat)(void *arg, struct bytes data); /* must not suspend */
+    void *seat_arg;
+
+    /* connection.c, ticket.c */
+    struct skein_tls *tls;         /* for accepting */
+    struct skein_tls *dial_tls[2]; /* for discovery and for messages */
+    struct skein_acceptor acceptor;
+    struct cluster_ticket tickets[CLUSTER_TICKETS_MAX];
+
+    /* members.c */
+    struct skein_list events;
+    uint32_t event_count;
+    uint64_t missed_count;
+    struct skein_waitq event_wake;
+
+    struct discovery *discovery;
+    struct founding *founding;
+    struct post *post;
+};
+
+/* cluster_explain - write a message into @out_why. **Returns** @code. */
+int cluster_explain(char out_why[SKEIN_CLUSTER_WHY_BYTES], int code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+static inline bool
+cluster_same_addr(const struct skein_addr *a, const struct skein_addr *b)
+{
+    return a->port == b->port && memcmp(a->ip, b->ip, sizeof a->ip) == 0;
+}
+
+/* ---- members.c ---- */
+/* cluster_is_text - UTF-8 without control characters, shorter than @capacity. */
+bool cluster_is_text(const char *text, size_t capacity);
+void cluster_describe(const struct gossip_member *member, struct cluster_meta *out_meta);
+/* cluster_announce - spread cluster->self after a change. */
+void cluster_announce(struct skein_cluster *cluster);
+void cluster_on_event(void *owner, enum gossip_event event, const struct gossip_member *member);
+void cluster_on_broadcast(void *owner, const struct skein_public_key *origin, struct bytes data);
+
+/* ---- datagram.c ---- */
+void cluster_queue_packet(void *owner, const struct skein_addr *to, struct bytes packet);
+void cluster_send_direct(struct skein_cluster *cluster, const struct skein_public_key *to,
+                         enum cluster_topic topic, struct bytes data);
+/* cluster_wake - the gossip machine may have work earlier than it said. */
+void cluster_wake(struct skein_cluster *cluster);
+void cluster_flush_packets(struct skein_cluster *cluster);
+void cluster_pump_run(void *arg);
+void cluster_receive_run(void *arg);
+
+/* ---- connection.c ---- */
+void cluster_accept_run(void *arg);
+/*
+ * cluster_dial - open an admitted connection for @protocol. @key may be NULL for any member.
+ * With a @token, this node shows that instead of the secret, and receives the cluster's key.
+ * **Returns** 0; -SKEIN_EIDENTITY if either side refuses the other; a connection's error.
+ */
+int cluster_dial(struct skein_cluster *cluster, const struct skein_addr *addr,
+                 const struct skein_public_key *key, const char *protocol, const uint8_t *token,
+                 struct skein_stream **out_stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* cluster_exchange - swap member lists with the node at @addr, and report its id. */
+int cluster_exchange(struct skein_cluster *cluster, const struct skein_addr *addr,
+                     struct skein_public_key *out_id, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- ticket.c ---- */
+struct cluster_invitation {
+    struct skein_public_key issuer;
+    struct skein_addr addr;
+    uint8_t token[CLUSTER_TOKEN_BYTES];
+};
+bool cluster_ticket_parse(const char *text, struct cluster_invitation *out_invitation);
+bool cluster_ticket_redeem(struct skein_cluster *cluster, const uint8_t *token,
+                           const struct skein_public_key *holder);
+
+/* ---- file.c: small files with a version and a checksum, replaced atomically ---- */
+/* cluster_make_directory - create it if absent, and make it durable with the files in it, which a
+ * process that crashed may not have done. */
+int cluster_make_directory(const char *path) SKEIN_MUST_CHECK;
+int cluster_file_store(const char *dir, const char *name, struct bytes data) SKEIN_MUST_CHECK;
+/* cluster_file_load - **Ownership**: bytes_unref. **Returns** 0; -ENOENT; -SKEIN_ECORRUPT;
+ * -SKEIN_EFORMAT; another error of the file; each with a line in @out_why. */
+int cluster_file_load(const char *dir, const char *name, struct bytes *out_data,
+                      char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* ---- founding.c ---- */
+int founding_open(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES]);
+void founding_run(void *arg);
+void founding_on_message(struct skein_cluster *cluster, const struct skein_public_key *from,
+                         struct bytes data);
+void founding_close(struct founding *founding);
+
+#endif

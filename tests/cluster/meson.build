@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: Apache-2.0
+test('cluster/library', executable('cluster_test', 'main.c', 'formation_cases.c', 'node_cases.c',
+  'source_cases.c', dependencies: [cluster, cmocka]), suite: 'unit', timeout: 180)
+
+# A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
+cluster_sim_test = executable('cluster_sim_test', 'sim_test.c', dependencies: [cluster, sim_user])
+foreach scenario : ['formation', 'messages']
+  test('cluster/sim_' + scenario, cluster_sim_test, args: [scenario, '1', '2'],
+    suite: ['unit', 'unsanitized'], timeout: 180)
+  test('cluster/seeds_' + scenario, cluster_sim_test, args: [scenario, '3', '10'], suite: 'long',
+    timeout: 300)
+  test('cluster/soak_' + scenario, cluster_sim_test, args: [scenario, '1', '200'], suite: 'soak',
+    timeout: 3600)
+endforeach
