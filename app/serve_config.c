@@ -140,9 +140,8 @@ static const struct flags_row rows[] = {
      "How long a graceful shutdown waits for commands in flight and for a new leader.",
      flags_parse_number, FIELD(node.shutdown_timeout_ns), 1, 3600000, MS, .live = true},
     {"maxmemory", "BYTES", "auto",
-     "Refuse writes that add data, with OOM, while the keys take this much memory. auto is a "
-     "little "
-     "under half of the cgroup's or the process's memory limit, if there is one. 0 means no limit.",
+     "Refuse writes that add data, with OOM, while the keys take this much memory. auto is at "
+     "most half of the cgroup's or the process's memory limit, if there is one. 0 means no limit.",
      serve_parse_limit, FIELD(node.resources.maxmemory_bytes), 0, (GIB << 20), .live = true},
     {"disk-reserve-bytes", "BYTES", "auto",
      "Refuse writes that add data, with NOSPACE, while less than this would be free on the disk "

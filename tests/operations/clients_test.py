@@ -80,6 +80,8 @@ def a_long_read_leaves_room(nodes):
     nodes.serving(1)
     assert nodes.ask(1, "mset", *(word for i in range(30_000) for word in (f"user:{i}", 1))) == "OK"
     assert nodes.ask(1, "keys", "user:*") == "30000"
+    assert nodes.pipeline(1, ["SELECT 3", "SADD set " + " ".join(map(str, range(9000)))])[1] == ":9000"
+    assert nodes.pipeline(1, ["SELECT 3", "SINTERCARD 3 set set set"])[1] == ":9000"
     with socket.create_connection((nodes.host, nodes.base + 1), 120) as peer:
         # These take seconds. The node stops without waiting for them.
         peer.sendall(b"KEYS *u*s*e*r*x\r\n" * 1000)
@@ -93,6 +95,10 @@ def a_long_write_costs_no_election(nodes):
     term = nodes.info(leader, "term")
     # In one log entry: the leader runs the reads in it, and every member runs the writes.
     assert nodes.pipeline(leader, ["SET a 1", *["KEYS none*"] * 20])[-1] == "*0"
+    for start in range(0, 50_000, 1000):
+        assert nodes.ask(leader, "zadd", "scores", *(i // 2 for i in range(2 * start, 2 * start + 2000))) == "1000"
+    assert nodes.pipeline(leader, ["ZUNIONSTORE copy 1 scores"] * 4) == [":50000"] * 4
+    assert nodes.ask(leader, "zremrangebyscore", "copy", "(9", "+inf") == "49990"
     assert nodes.ask(leader, "del", *(f"user:{i}" for i in range(200_000))) == "200000"
     nodes.serving(1, 2, 3)
     assert [nodes.info(n, "term") for n in (1, 2, 3)] == [term] * 3

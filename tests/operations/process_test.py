@@ -49,7 +49,7 @@ def takes_values_as_typed(nodes):
     env = {"SKEIN_STORE": "LMDB", "SKEIN_GROUPS": "", "SKEIN_REFUSE_DAMAGED": "True"}
     nodes.start(1, "--command-timeout-ms", "1m", "--value-bytes-max", "62MiB", "--io-properties", "disk", env=env)
     nodes.serving(1)
-    assert nodes.info(1, "store") == "lmdb"
+    assert os.path.exists("data-1/table/data.mdb")
     assert nodes.ask(1, "set", "big", "x" * (62 << 20)) == "OK"
     assert nodes.ask(1, "strlen", "big") == str(62 << 20)
 

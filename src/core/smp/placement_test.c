@@ -15,6 +15,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "core/process/limits.h"
 #include "core/smp/placement.h"
 
 struct fake {
@@ -220,6 +221,27 @@ the_smallest_quota_counts(void **state)
     remove_fake(&fake);
 }
 
+static void
+the_smallest_memory_limit_counts(void **state)
+{
+    struct fake fake;
+    two_nodes(&fake, "0-7");
+    assert_int_equal(limits_cgroup_memory(fake.root), 0);
+    put(&fake, "/proc/self/cgroup", "0::/pods/one\n");
+    put(&fake, "/sys/fs/cgroup/pods/one/memory.max", "max\n");
+    assert_int_equal(limits_cgroup_memory(fake.root), 0);
+    put(&fake, "/sys/fs/cgroup/pods/memory.max", "2000\n");
+    assert_int_equal(limits_cgroup_memory(fake.root), 2000);
+    put(&fake, "/sys/fs/cgroup/pods/one/memory.max", "1000\n");
+    assert_int_equal(limits_cgroup_memory(fake.root), 1000);
+    put(&fake, "/proc/self/cgroup", "5:cpuset:/x\n4:memory:/docker/abc\n");
+    put(&fake, "/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n");
+    assert_int_equal(limits_cgroup_memory(fake.root), 0);
+    put(&fake, "/sys/fs/cgroup/memory/memory.limit_in_bytes", "3000\n");
+    assert_int_equal(limits_cgroup_memory(fake.root), 3000);
+    remove_fake(&fake);
+}
+
 int
 main(void)
 {
@@ -230,6 +252,7 @@ main(void)
         cmocka_unit_test(a_machine_without_the_files_has_one_node),
         cmocka_unit_test(nonsense_names_its_file),
         cmocka_unit_test(the_smallest_quota_counts),
+        cmocka_unit_test(the_smallest_memory_limit_counts),
         cmocka_unit_test(a_node_without_processors_is_memory_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,13 +7,14 @@
 #include "base/mem.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/object.h"
 #include "resp/resp.h"
 #include "store/view.h"
 
 /* Microseconds for each element; a string counts as one for every STRING_STEP_BYTES. */
 #define READ_US 1u
 #define WRITE_US 8u
-#define STRING_STEP_BYTES 512u
+#define STRING_STEP_BYTES 2048u
 #define ON_DISK_FACTOR 3u
 /* Shorter commands count as nothing, so that ordinary load announces no work. */
 #define MANY_ARGUMENTS 1024u
@@ -114,7 +115,35 @@ size_of(struct keyspace *keys, struct kv_arg key)
     if (key.count > KV_KEY_BYTES_MAX || !kv_keyspace_get(keys, key, &entry))
         return 0;
     uint64_t size = entry.value_bytes / STRING_STEP_BYTES;
+    enum kv_type type = entry.type;
+    struct kv_object object;
     kv_keyspace_entry_deinit(&entry);
+    if (type == KV_STRING || !kv_object_open(&object, keys, key, type))
+        return size;
+    size = object.count;
+    kv_object_close(&object);
+    return size;
+}
+
+static bool
+parse_score(struct kv_arg arg, double *out_score)
+{
+    size_t skip = arg.count > 0 && arg.data[0] == '(';
+    return kv_exec_parse_double((struct kv_arg){arg.data + skip, arg.count - skip}, out_score);
+}
+
+/* The members of a sorted set between two scores, in either order; else the whole @size. */
+static uint64_t
+between_scores(struct keyspace *keys, const struct kv_arg *argv, uint64_t size)
+{
+    struct kv_object zset;
+    double a, b;
+    if (size < COMMAND_US_MIN / WRITE_US || !parse_score(argv[2], &a) ||
+        !parse_score(argv[3], &b) || !kv_object_open(&zset, keys, argv[1], KV_ZSET))
+        return size;
+    size = kv_zset_score_rank(&zset, a < b ? b : a, true) -
+           kv_zset_score_rank(&zset, a < b ? a : b, false);
+    kv_object_close(&zset);
     return size;
 }
 
@@ -141,6 +170,15 @@ bound_of(const struct kv_arg *argv, uint32_t argc, uint64_t otherwise)
     return otherwise;
 }
 
+static bool
+is_by_value(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 4; i < argc; i++)
+        if (kv_exec_is(argv[i], "byscore") || kv_exec_is(argv[i], "bylex"))
+            return true;
+    return false;
+}
+
 static uint64_t
 between_ranks(const struct kv_arg *argv, uint64_t size)
 {
@@ -161,14 +199,15 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum reach 
     uint64_t size = 0;
     switch (reach) {
     case WHOLE:
-        for (uint32_t i = range.first; i < range.end; i += range.step)
-            size += size_of(keys, argv[i]);
+        for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)
+            size += size_of(keys, argv[kv_key_at(range, n)]);
         return size;
     case RANKS:
-        size = size_of(keys, argv[1]);
-        return argc > 5 ? smaller(size, bound_of(argv, argc, size)) : between_ranks(argv, size);
     case RANGE:
-        return smaller(size_of(keys, argv[1]), bound_of(argv, argc, UINT64_MAX));
+        size = size_of(keys, argv[1]);
+        if (reach == RANKS && !is_by_value(argv, argc))
+            return between_ranks(argv, size);
+        return smaller(between_scores(keys, argv, size), bound_of(argv, argc, UINT64_MAX));
     case NUMBER:
         size = argc > 2 ? magnitude(argv[2]) : 0;
         return size < COMMAND_US_MIN / WRITE_US ? 0 : smaller(size, size_of(keys, argv[1]));
@@ -216,10 +255,14 @@ batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
     if (kv_batch_open(&reader, batch) < 0)
         return 0;
     while (kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
-        if (for_snapshot && needs_the_driver(machine->argv[0]))
-            return 0;
+        if (for_snapshot && needs_the_driver(machine->argv[0])) {
+            us = 0;
+            break;
+        }
+        machine->keys.db = reader.context.db;
         us += command_us(&machine->keys, machine->argv, argc);
     }
+    machine->keys.db = 0;
     return machine->keys.table->ops->disk ? us * ON_DISK_FACTOR : us;
 }
 
@@ -241,11 +284,13 @@ kv_machine_is_long_read(void *opaque, struct bytes batch)
 int
 kv_machine_query_snapshot(void *opaque, struct bytes batch, struct wire_writer *reply)
 {
-    const struct machine *machine = kv_machine_of(opaque);
+    struct machine *machine = kv_machine_of(opaque);
     struct machine *copy = mem_alloc(sizeof *copy);
     *copy = *machine;
     copy->keys.table = store_view_open(machine->keys.table);
     copy->keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    copy->keys.usage = NULL;
+    machine->keys.drawn += UINT32_MAX; /* the copy uses up random numbers */
     copy->argv = NULL;
     copy->argv_capacity = 0;
     kv_machine_query(copy, &(struct replica_command){.time_ms = copy->keys.time_ms, .data = batch},

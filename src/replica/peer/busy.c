@@ -7,6 +7,8 @@
 #define MS_NS UINT64_C(1000000)
 /* For the link's fibers to write the notice. */
 #define SEND_NS (2 * MS_NS)
+/* An estimate knows nothing of a slow or overloaded machine. */
+#define SAFETY_FACTOR 10u
 
 static void
 announce(struct host *host, uint64_t ms)
@@ -22,7 +24,7 @@ announce(struct host *host, uint64_t ms)
     }
     wire_writer_deinit(&out);
     host->busy.until_ns = skein_deadline_in(ms * MS_NS);
-    if (sent_count > 0)
+    if (sent_count > 0 && ms > 0)
         (void)!skein_sleep(skein_deadline_in(SEND_NS));
 }
 
@@ -32,25 +34,35 @@ busy_expect(struct host *host, uint64_t ms)
     uint64_t timeout_ms = host->options.election_ticks * host->options.tick_ns / MS_NS;
     ms = ms < BUSY_MS_MAX ? ms : BUSY_MS_MAX;
     host->busy.round_ms += ms;
-    if (ms == 0 || host->busy.round_ms < timeout_ms / 2 || !host->link_started ||
-        skein_deadline_in(ms * MS_NS) < host->busy.until_ns)
+    if (ms == 0 || host->busy.round_ms < timeout_ms / 2 || !host->link_started)
         return;
-    /* With some more, so that a run of shorter commands needs few notices. */
-    announce(host, ms + timeout_ms < BUSY_MS_MAX ? ms + timeout_ms : BUSY_MS_MAX);
+    ms = ms * SAFETY_FACTOR + timeout_ms < BUSY_MS_MAX ? ms * SAFETY_FACTOR + timeout_ms
+                                                       : BUSY_MS_MAX;
+    /* A run of similar commands needs few notices. */
+    if (skein_deadline_in(ms * MS_NS / 4 * 3) >= host->busy.until_ns)
+        announce(host, ms);
 }
 
 void
 busy_end_round(struct host *host)
 {
-    if (host->busy.round_ms == 0)
+    struct busy *busy = &host->busy;
+    bool has_worked = busy->round_ms > 0;
+    busy->round_ms = 0;
+    if (busy->until_ns == 0)
         return;
-    host->busy.round_ms = 0;
-    uint64_t now_ns = skein_now_ns();
-    if (now_ns >= host->busy.until_ns || now_ns < host->next_tick_ns + host->options.tick_ns)
-        return;
+    uint64_t now_ns = skein_now_ns(), tick_ns = host->options.tick_ns;
+    if (has_worked)
+        busy->worked_ns = now_ns;
     /* The disk's answers waited for this node, which is no reason to give up leadership. */
-    for (uint32_t i = 0; i < host->group_count; i++)
+    for (uint32_t i = 0;
+         has_worked && now_ns > host->next_tick_ns + tick_ns && i < host->group_count; i++)
         host->groups[i]->log_moved_ns = now_ns;
+    if (now_ns < busy->until_ns && now_ns - busy->worked_ns < 2 * tick_ns)
+        return;
+    if (now_ns < busy->until_ns)
+        announce(host, 0);
+    busy->until_ns = 0;
 }
 
 void

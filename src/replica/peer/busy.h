@@ -7,7 +7,7 @@
 /*
  * A command is applied without interruption, and the node is silent meanwhile. So before long work
  * a node tells its peers how long it may take. For that time, its followers do not count toward an
- * election, and its leader counts it as alive. A broken connection ends the wait.
+ * election, and its leader counts it as alive. A notice of 0 or a broken connection ends the wait.
  *
  * Both rules only postpone a change of leader, as a slow clock would, so they cannot break safety.
  * The notice is an ENVELOPE_BEAT followed by a u16 of milliseconds, which older nodes ignore.
@@ -19,8 +19,9 @@ struct host;
 struct replica;
 
 struct busy {
-    uint64_t round_ms; /* the work expected in this round of the driver so far */
-    uint64_t until_ns; /* as announced */
+    uint64_t round_ms;  /* the work expected in this round of the driver so far */
+    uint64_t until_ns;  /* as announced; 0: nothing is */
+    uint64_t worked_ns; /* when the last round with such work ended */
 };
 
 /* busy_expect - the driver is about to work for up to @ms. Suspends briefly if that is announced.
