@@ -13,14 +13,15 @@
 #include "base/mutation.h"
 #include "sim/draw.h"
 #include "sim/faults.h"
+#include "sim/scenario.h"
 #include "sim/shrink.h"
 #include "sim/sweep.h"
 #include "skein/error.h"
 
 struct sim_flags {
     uint64_t seed, seeds, start, nodes, groups, seconds, clients, fault_steps, jobs;
-    const char *trace, *history, *html, *faults, *set, *plan, *mutation;
-    bool json, log, first, shuffle, shrink, members, quiesce;
+    const char *trace, *history, *html, *faults, *set, *plan, *mutation, *scenario;
+    bool json, log, first, shuffle, shrink, members, quiesce, list_scenarios;
     enum kv_store store;
 };
 
@@ -89,6 +90,15 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct sim_flags, clients),
      .min = 0,
      .max = SIM_CLIENTS_MAX},
+    {.name = "scenario",
+     .value = "NAME",
+     .help = "Concentrate on one kind of trouble. Other options override the scenario's choices.",
+     .parse = flags_parse_text,
+     FLAGS_FIELD(struct sim_flags, scenario)},
+    {.name = "list-scenarios",
+     .help = "Print the names of the scenarios and what they do.",
+     .parse = flags_parse_switch,
+     FLAGS_FIELD(struct sim_flags, list_scenarios)},
     {.name = "faults",
      .value = "LIST",
      .help = "Inject only these kinds of faults (listed below), or none.",
@@ -207,7 +217,7 @@ static void
 print_command(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed)
 {
     printf("skein sim%s%s%s --seed %" PRIu64, flags->shuffle ? " --shuffle" : "",
-           flags->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
+           run->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
     if (run->node_count)
         printf(" --nodes %" PRIu32, run->node_count);
     if (run->group_count)
@@ -555,6 +565,14 @@ take_settings(const struct sim_flags *flags, struct sim_settings *settings)
     return true;
 }
 
+static int
+list_scenarios(void)
+{
+    for (const struct sim_scenario *scenario = sim_scenarios; scenario->name; scenario++)
+        printf("%-21s %s\n", scenario->name, scenario->summary);
+    return 0;
+}
+
 int
 cmd_sim(int argc, char **argv)
 {
@@ -565,6 +583,8 @@ cmd_sim(int argc, char **argv)
         flags_parse(&sim_command, argc - 1, argv + 1, &flags, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
+    if (flags.list_scenarios)
+        return list_scenarios();
     if ((flags.trace || flags.history || flags.html || flags.log || flags.shrink) && !flags.seed) {
         fprintf(stderr, "skein sim: --%s needs --seed: it is about one run\n",
                 flags.trace     ? "trace"
@@ -587,7 +607,7 @@ cmd_sim(int argc, char **argv)
             stderr,
             "skein sim: --store %s: that table reads and writes its file by itself, so that its "
             "disk cannot be simulated; the nodes run with the table in memory here, and "
-            "tests/kill_drill.sh --store %s kills real processes\n",
+            "skein chaos -- --store %s kills real processes\n",
             kv_store_name(flags.store), kv_store_name(flags.store));
         return FLAGS_EXIT_USAGE;
     }
@@ -601,6 +621,12 @@ cmd_sim(int argc, char **argv)
                                   .quiesce = flags.quiesce,
                                   .client_count = (uint32_t)flags.clients,
                                   .fault_steps_max = (uint32_t)flags.fault_steps};
+    if (flags.scenario && sim_scenario_apply(flags.scenario, &run) < 0) {
+        fprintf(stderr,
+                "skein sim: --scenario %.64s: no such scenario; see: skein sim --list-scenarios\n",
+                flags.scenario);
+        return FLAGS_EXIT_USAGE;
+    }
     if (flags.faults && sim_faults_parse(flags.faults, &run.faults_off) < 0) {
         fprintf(stderr, "skein sim: --faults %.128s: no such fault; see: skein sim --help\n",
                 flags.faults);

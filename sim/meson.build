@@ -23,7 +23,7 @@ sim_lib = static_library('skein_sim', draw_page,
   'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle.c', 'oracle_append_only.c', 'oracle_commit.c',
   'oracle_completeness.c', 'oracle_durability.c', 'oracle_election.c', 'oracle_forgery.c',
   'oracle_history.c', 'oracle_lease.c', 'oracle_log_matching.c', 'oracle_memory.c', 'oracle_progress.c', 'oracle_removal.c',
-  'oracle_state.c', 'oracle_state_machine.c', 'oracle_vote.c', 'run.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
+  'oracle_state.c', 'oracle_state_machine.c', 'oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'workload_bank.c', 'workload_call.c',
   include_directories: inc)
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
@@ -40,6 +40,8 @@ if build_tests
     test('sim/' + t, executable('sim_' + t + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
+  test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),
+    suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)
   test('sim/run', executable('sim_run_test', 'run_test.c', dependencies: [sim, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 1200, priority: 1)
 endif
