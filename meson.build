@@ -57,30 +57,37 @@ libskein_deps = []
 subdir('tests/support')
 subdir('src')
 subdir('sim')
+subdir('testkit')
 libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, store_lib, replica_lib]
 libskein_deps += [threads, liburing, libdw, cc.find_library('m')]
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.
 soversion = '0'
-archives = custom_target('archives', input: libskein_parts + libskein_sim_parts,
-  output: ['libskein.a', 'libskein-sim.a', 'libskein.map'],
+archives = custom_target('archives', input: libskein_parts + libskein_sim_parts + testkit_lib,
+  output: ['libskein.a', 'libskein-sim.a', 'libskein-test.a', 'libskein.map'],
   command: [find_program('tools/pack-libraries'), meson.project_version(), '@OUTPUT@',
-    libskein_parts, '--', libskein_sim_parts],
+    libskein_parts, '--', libskein_sim_parts, '--', testkit_lib],
   env: {'AR': find_program('ar').full_path(), 'NM': find_program('nm').full_path(),
     'OBJCOPY': find_program('objcopy').full_path()},
-  install: not meson.is_subproject(), install_dir: [get_option('libdir'), get_option('libdir'), false])
+  install: not meson.is_subproject(),
+  install_dir: [get_option('libdir'), get_option('libdir'), get_option('libdir'), false])
 # Symbols are bound at load time, because the lazy resolver needs kilobytes of a fiber's stack.
 shared_args = ['-Wl,-z,now', '-Wl,-Bsymbolic-functions']
 libskein = shared_library('skein', link_whole: archives[0], dependencies: libskein_deps,
-  link_args: shared_args + ['-Wl,--version-script=' + archives[2].full_path()],
+  link_args: shared_args + ['-Wl,--version-script=' + archives[3].full_path()],
   version: meson.project_version(), soversion: soversion, install: true)
-libskein_sim = shared_library('skein-sim', link_whole: archives[1], link_with: libskein,
-  dependencies: [threads, cc.find_library('m')], link_depends: 'packaging/libskein-sim.map',
-  link_args: shared_args + [
-    '-Wl,--version-script=' + meson.current_source_dir() / 'packaging/libskein-sim.map'],
-  install_rpath: get_option('prefix') == '/usr' ? '' : '$ORIGIN',
-  version: meson.project_version(), soversion: soversion, install: true)
+add_ons = []
+foreach index, name : {'1': 'skein-sim', '2': 'skein-test'}
+  add_ons += shared_library(name, link_whole: archives[index.to_int()], link_with: libskein,
+    dependencies: [threads, cc.find_library('m')], link_depends: 'packaging/public-symbols.map',
+    link_args: shared_args + [
+      '-Wl,--version-script=' + meson.current_source_dir() / 'packaging/public-symbols.map'],
+    install_rpath: get_option('prefix') == '/usr' ? '' : '$ORIGIN',
+    version: meson.project_version(), soversion: soversion, install: true)
+endforeach
+libskein_sim = add_ons[0]
+libskein_test = add_ons[1]
 
 # Code that runs in a fiber needs this flag, or a large frame can jump over the stack's guard page.
 consumer_args = ['-fstack-clash-protection']
@@ -89,8 +96,11 @@ skein_dep = declare_dependency(include_directories: 'include', compile_args: con
   link_with: link_static ? archives[0] : libskein, dependencies: link_static ? libskein_deps : threads)
 skein_sim_dep = declare_dependency(link_with: link_static ? archives[1] : libskein_sim,
   dependencies: skein_dep)
+skein_test_dep = declare_dependency(link_with: link_static ? archives[2] : libskein_test,
+  dependencies: skein_dep)
 meson.override_dependency('skein', skein_dep)
 meson.override_dependency('skein-sim', skein_sim_dep)
+meson.override_dependency('skein-test', skein_test_dep)
 if meson.is_subproject()
   subdir_done()
 endif

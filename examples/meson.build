@@ -29,6 +29,9 @@ endforeach
 example_simulate = executable('06_simulate', '06_simulate.c', include_directories: example_inc,
   dependencies: [sim_user, core])
 
+example_testing = executable('testing', 'testing.c', include_directories: example_inc,
+  dependencies: testkit)
+
 example_quic_echo = executable('quic_echo', 'quic_echo.c', include_directories: example_inc,
   dependencies: quic)
 example_quic_protocol = executable('quic_protocol', 'quic_protocol.c',

@@ -15,7 +15,7 @@ man3 = custom_target('man3', output: 'man3', depfile: 'man3.d',
   install: true, install_dir: get_option('mandir'))
 
 # Everything that has to be built for an installation, without tests and examples.
-alias_target('installable', skein_exe, libskein, libskein_sim, man3)
+alias_target('installable', skein_exe, libskein, libskein_sim, libskein_test, man3)
 
 systemd_dir = prefix / 'lib/systemd/system'
 foreach unit : ['skein@.service', 'skein-snapshot.service']
@@ -44,6 +44,9 @@ pkgconfig.generate(name: 'skein', extra_cflags: consumer_args,
 pkgconfig.generate(name: 'skein-sim', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-sim'],
   description: 'Deterministic simulator and linearizability checker for programs on Skein')
+pkgconfig.generate(name: 'skein-test', requires: 'skein',
+  libraries: ['-L${libdir}', '-lskein-test'],
+  description: 'Property tests, load generation, network emulation and fault injection')
 runtime_libraries = ['-luring', '-lm'] + (libdw.found() ? ['-ldw'] : [])
 pkgconfig.generate(name: 'skein-runtime', extra_cflags: consumer_args,
   libraries: ['-L${libdir}', '-l:libskein.a', '-pthread'] + runtime_libraries,

@@ -22,8 +22,8 @@ compile() {
 
 read -ra flags < <(pkg-config --cflags skein)
 [[ " ${flags[*]} " == *' -fstack-clash-protection '* ]] || fault "skein.pc does not protect stacks"
-for header in "$prefix"/include/skein/*.h; do
-    echo "#include <skein/${header##*/}>" >one.c
+for header in "$prefix"/include/skein/{,test/}*.h; do
+    echo "#include <${header#"$prefix"/include/}>" >one.c
     for compiler in 'gcc -std=c11' 'g++ -x c++ -std=c++17'; do
         $compiler -Wall -Wextra -Werror -pedantic -fsyntax-only "${flags[@]}" one.c >out 2>&1 ||
             fault "${header##*/} with $compiler: $(head -n 3 out)"
@@ -34,6 +34,7 @@ count=0
 for source in "$examples"/*.c; do
     package=skein
     grep -q 'skein/sim.h' "$source" && package=skein-sim
+    grep -q 'skein/test/' "$source" && package=skein-test
     compile $package -o "$(basename "$source" .c)" "$source"
     count=$((count + 1))
 done
@@ -60,6 +61,8 @@ add_executable(counter $examples/07_counter.c)
 target_link_libraries(counter skein::skein)
 add_executable(simulate $examples/06_simulate.c)
 target_link_libraries(simulate skein::sim)
+add_executable(testing $examples/testing.c)
+target_link_libraries(testing skein::test)
 add_executable(echo $examples/01_echo_server.c)
 target_link_libraries(echo skein::runtime)
 CMAKE

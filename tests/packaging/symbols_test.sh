@@ -15,12 +15,12 @@ expect_none() {
 }
 defined() { nm --quiet -P -g --defined-only "$@" | awk 'NF > 1 && $2 != "A" { print $1 }' | sed 's/@.*//' | sort -u; }
 
-static=$(defined "$build"/libskein.a "$build"/libskein-sim.a)
-shared=$(defined -D "$build"/libskein.so "$build"/libskein-sim.so)
+static=$(defined "$build"/libskein{,-sim,-test}.a)
+shared=$(defined -D "$build"/libskein{,-sim,-test}.so)
 expect_none "global in a static library" "$(grep -v '^skein_\|\.' <<<"$static")"
 expect_none "exported by a shared library" "$(grep -v '^skein_' <<<"$shared")"
 
-headers=$(cat "$include"/skein/*.h | grep -v '#include' | cc -fpreprocessed -dD -E -P - 2>/dev/null)
+headers=$(cat "$include"/skein/{,test/}*.h | grep -v '#include' | cc -fpreprocessed -dD -E -P - 2>/dev/null)
 declared=$(grep -oP '\bskein_\w+(?=\s*\((?!\*))' <<<"$headers" | sort -u)
 [ "$(wc -l <<<"$declared")" -ge 480 ] || expect_none "the headers were not read" "$declared."
 expect_none "exported but in no header" \

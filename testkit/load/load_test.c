@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: in virtual time, the generator sends exactly the load that was asked for, and an open loop
+ * shows a stall that a closed loop hides. tests/kit/ drives real servers. */
+#include <errno.h>
+
+#include "skein/test/property.h"
+#include "testkit/load/load.h"
+#include "testkit/tests.h"
+#include "tests/support/clock_world.h"
+
+#define MS UINT64_C(1000000)
+#define SECOND (1000 * MS)
+
+/* Answers in 1 ms, except between two times, when it stalls or is down. */
+struct server {
+    struct skein_load_target base;
+    uint64_t from_ns, until_ns;
+    bool down;
+    int open_count;
+    struct skein_load_options options;
+    struct skein_load_result result;
+    char why[WHY_BYTES];
+};
+
+static bool
+is_troubled(const struct server *server)
+{
+    return skein_now_ns() >= server->from_ns && skein_now_ns() < server->until_ns;
+}
+
+static int
+server_connect(struct skein_load_target *target, void **out_connection, uint64_t deadline_ns,
+               char out_why[WHY_BYTES])
+{
+    struct server *server = *out_connection = target;
+    if (server->down && is_troubled(server))
+        return -ECONNREFUSED;
+    server->open_count++;
+    return 0;
+}
+
+static int
+server_call(void *connection, uint64_t deadline_ns, char out_why[WHY_BYTES])
+{
+    struct server *server = connection;
+    if (server->down && is_troubled(server))
+        return -ECONNRESET;
+    return skein_sleep((is_troubled(server) ? server->until_ns : skein_now_ns()) + MS);
+}
+
+static void
+server_disconnect(void *connection)
+{
+    ((struct server *)connection)->open_count--;
+}
+
+static int
+load_server(void *arg)
+{
+    struct server *server = arg;
+    return skein_load_run(&server->base, &server->options, &server->result, server->why);
+}
+
+static int
+run(struct server *server)
+{
+    struct clock_world world;
+    server->base =
+        (struct skein_load_target){"fake", server_connect, server_call, server_disconnect};
+    skein_load_result_deinit(&server->result);
+    clock_world_open(&world);
+    int rc = clock_world_run(&world, (struct skein_shard_options){0}, load_server, server);
+    clock_world_close(&world);
+    assert_int_equal(server->open_count, 0);
+    return rc;
+}
+
+static void
+test_open_loop_shows_a_pause(void **state)
+{
+    struct server s = {.from_ns = 2 * SECOND,
+                       .until_ns = 3 * SECOND,
+                       .options = {5 * SECOND, .connection_count = 4, .rate = 200}};
+    assert_int_equal(run(&s), 0);
+    assert_int_equal(s.result.total.ok_count, 1000);
+    assert_in_range(s.result.total.p50_ns, MS, MS + MS / 100);
+    assert_in_range(s.result.total.p90_ns, 500 * MS, 550 * MS);
+    assert_in_range(s.result.total.p99_ns, 950 * MS, 970 * MS);
+    s.options.rate = 0;
+    assert_int_equal(run(&s), 0);
+    assert_in_range(s.result.total.p999_ns, MS, MS + MS / 100);
+    assert_in_range(s.result.total.max_ns, SECOND, SECOND + MS);
+    skein_load_result_deinit(&s.result);
+}
+
+static void
+test_shapes(void **state)
+{
+    /* Ten connections that take 1 ms make 10,000 a second, as the open loop is told to. */
+    for (uint64_t rate = 0; rate <= 10000; rate += 10000) {
+        struct server s = {
+            .options = {SECOND, rate ? 20 : 10, rate, SKEIN_LOAD_SPIKE, .interval_ns = 200 * MS}};
+        assert_int_equal(run(&s), 0);
+        assert_int_equal(s.result.interval_count, 5);
+        for (size_t i = 0; i < 5; i++)
+            assert_in_range(s.result.intervals[i].ok_count, i == 2 ? 1980 : 190,
+                            i == 2 ? 2020 : 220);
+        s.options.shape = SKEIN_LOAD_RAMP;
+        assert_int_equal(run(&s), 0);
+        for (size_t i = 0; i < 5; i++)
+            assert_in_range(s.result.intervals[i].ok_count, 360 + 360 * i, 510 + 360 * i);
+        skein_load_result_deinit(&s.result);
+    }
+}
+
+static void
+test_failures_are_counted(void **state)
+{
+    struct server s = {.from_ns = SECOND,
+                       .until_ns = 2 * SECOND,
+                       .down = true,
+                       .options = {3 * SECOND, .connection_count = 2, .rate = 100}};
+    assert_int_equal(run(&s), 0);
+    assert_int_equal(s.result.total.error_count, 100);
+    assert_int_equal(s.result.total.ok_count, 200);
+    assert_string_equal(s.result.first_error, skein_error_text(-ECONNRESET));
+    s.from_ns = 0;
+    assert_int_equal(run(&s), -ECONNREFUSED);
+
+    /* Ten times what the server can do: every request is accounted for, and the run ends. */
+    s = (struct server){.options = {SECOND, 1, 10000, .timeout_ns = 100 * MS}};
+    assert_int_equal(run(&s), 0);
+    assert_int_equal(s.result.total.ok_count + s.result.total.error_count, 10000);
+    assert_in_range(s.result.total.end_ns, SECOND, 1102 * MS);
+    s.options.low_percent = 101;
+    assert_int_equal(run(&s), -SKEIN_EINVALID);
+}
+
+static void
+percentiles_are_close(struct skein_prop *t, void *arg)
+{
+    struct skein_load_histogram *histogram = skein_prop_alloc(t, sizeof(*histogram));
+    uint64_t ns = (uint64_t)skein_prop_int(t, "ns", 0, INT64_C(1) << 49);
+    load_histogram_add(histogram, ns, 99);
+    load_histogram_add(histogram, UINT64_MAX, 1);
+    uint64_t p99_ns = load_histogram_percentile(histogram, 99);
+    SKEIN_PROP_ASSERT(t, p99_ns >= ns && p99_ns <= ns + ns / 100);
+}
+
+static void
+test_histogram(void **state)
+{
+    struct skein_prop_options options = {1};
+    assert_int_equal(skein_prop_check("percentiles", percentiles_are_close, NULL, &options), 0);
+}
+
+int
+load_tests(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_open_loop_shows_a_pause), cmocka_unit_test(test_shapes),
+        cmocka_unit_test(test_failures_are_counted), cmocka_unit_test(test_histogram)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

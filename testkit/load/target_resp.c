@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The RESP target. A command is encoded once and only its keys are rewritten, and replies are
+ * scanned but not built, so that a request costs little more than its two socket calls. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/decimal.h"
+#include "base/prng.h"
+#include "base/wire.h"
+#include "http/url.h"
+#include "resp/resp_reply.h"
+#include "skein/dial.h"
+#include "skein/file.h"
+#include "testkit/load/load.h"
+
+#define KEY_DIGIT_COUNT 12
+#define KEY_COUNT_MAX UINT64_C(1000000000000)
+#define BATCH_BYTES_MAX ((size_t)64 << 20)
+#define REPLY_BYTES_MAX ((size_t)513 << 20)
+
+struct resp_target {
+    struct skein_load_target base;
+    char name[WHY_BYTES];
+    struct http_url address;
+    struct skein_dns *dns;
+    struct wire_writer login, batch;
+    size_t *key_offsets, key_offset_count, key_offset_capacity; /* into the batch */
+    uint64_t key_count;
+    struct prng prng;
+};
+
+struct connection {
+    struct resp_target *target;
+    int handle;
+    struct wire_writer input;
+    char batch[];
+};
+
+static void
+put_header(struct wire_writer *out, char type, size_t number)
+{
+    char text[32];
+    wire_put_raw(out, text, (size_t)snprintf(text, sizeof(text), "%c%zu\r\n", type, number));
+}
+
+static size_t
+count_of(const char *word, const char *placeholder)
+{
+    size_t count = 0;
+    for (; (word = strstr(word, placeholder)); word++)
+        count++;
+    return count;
+}
+
+static void
+put_word(struct resp_target *target, const struct skein_load_request *request, const char *word)
+{
+    struct wire_writer *out = &target->batch;
+    put_header(out, '$',
+               strlen(word) + count_of(word, "{key}") * (KEY_DIGIT_COUNT - strlen("{key}")) +
+                   count_of(word, "{body}") * (request->body_bytes - strlen("{body}")));
+    while (*word && out->count <= BATCH_BYTES_MAX) {
+        if (strncmp(word, "{key}", strlen("{key}")) == 0) {
+            mem_grow(&target->key_offsets, &target->key_offset_capacity, target->key_offset_count,
+                     sizeof(size_t));
+            target->key_offsets[target->key_offset_count++] = out->count;
+            memset(wire_put_space(out, KEY_DIGIT_COUNT), '0', KEY_DIGIT_COUNT);
+            word += strlen("{key}");
+        } else if (strncmp(word, "{body}", strlen("{body}")) == 0) {
+            wire_put_raw(out, request->body, request->body_bytes);
+            word += strlen("{body}");
+        } else {
+            wire_put_u8(out, (uint8_t)*word++);
+        }
+    }
+    wire_put_raw(out, "\r\n", 2);
+}
+
+static int
+encode_batch(struct resp_target *target, const struct skein_load_request *request,
+             char out_why[WHY_BYTES])
+{
+    static const char *const ping[] = {"PING"};
+    const char *const *words = request->word_count ? request->words : ping;
+    size_t word_count = request->word_count ? request->word_count : 1, body_count = 0;
+    for (size_t i = 0; i < word_count; i++)
+        body_count += count_of(words[i], "{body}");
+    if (request->body_bytes > 0 && body_count == 0)
+        return FAIL_WITH(-SKEIN_EINVALID, out_why,
+                         "the body is not used; give a command such as SET key:{key} {body}");
+    for (uint32_t n = 0; n < target->base.batch_count; n++) {
+        put_header(&target->batch, '*', word_count);
+        for (size_t i = 0; i < word_count; i++)
+            put_word(target, request, words[i]);
+        if (target->batch.count > BATCH_BYTES_MAX)
+            return FAIL_WITH(-SKEIN_EINVALID, out_why, "a pipeline of commands exceeds 64 MiB");
+    }
+    size_t at =
+        (size_t)snprintf(target->name, WHY_BYTES, "redis://%.100s", target->address.authority);
+    for (size_t i = 0; i < word_count && at < WHY_BYTES; i++)
+        at += (size_t)snprintf(target->name + at, WHY_BYTES - at, " %s", words[i]);
+    return 0;
+}
+
+/* Appends a part of a URL as a bulk string. Unlike in a form, a plus sign is itself. */
+static void
+put_decoded(struct wire_writer *out, const char *text, const char *end)
+{
+    struct wire_writer decoded = {0};
+    for (; text < end; text++) {
+        unsigned byte = (unsigned char)*text;
+        if (byte == '%' && end - text > 2 && strspn(text + 1, "0123456789abcdefABCDEF") >= 2 &&
+            sscanf(text + 1, "%2x", &byte) == 1)
+            text += 2;
+        wire_put_u8(&decoded, (uint8_t)byte);
+    }
+    put_header(out, '$', decoded.count);
+    wire_put_raw(out, decoded.data, decoded.count);
+    wire_put_raw(out, "\r\n", 2);
+    wire_writer_deinit(&decoded);
+}
+
+static int
+parse_url(struct resp_target *target, const char *url, char out_why[WHY_BYTES])
+{
+    const char *rest = url + strlen("redis://"), *at_sign = strrchr(rest, '@');
+    if (at_sign) {
+        const char *colon = memchr(rest, ':', (size_t)(at_sign - rest));
+        bool has_user = colon && colon > rest;
+        put_header(&target->login, '*', 2u + has_user);
+        wire_put_raw(&target->login, "$4\r\nAUTH\r\n", 10);
+        if (has_user)
+            put_decoded(&target->login, rest, colon);
+        put_decoded(&target->login, colon ? colon + 1 : rest, at_sign);
+        rest = at_sign + 1;
+    }
+    char as_http[HTTP_AUTHORITY_BYTES + 16];
+    struct http_url *address = &target->address;
+    snprintf(as_http, sizeof(as_http), "http://%s", rest);
+    if (!http_url_parse(as_http, address) ||
+        (address->target_bytes > 1 && strcmp(address->target, "/0") != 0))
+        return FAIL_WITH(-SKEIN_EINVALID, out_why,
+                         "the URL must be redis://[[USER]:PASSWORD@]HOST[:PORT]");
+    const char *bracket = strchr(rest, ']');
+    if (!strchr(bracket ? bracket : rest, ':'))
+        address->port = 6379;
+    address->target = NULL;
+    return 0;
+}
+
+/* Waits for @count replies, and returns how many are errors. */
+static int
+receive(struct connection *c, uint32_t count, uint64_t deadline_ns, char out_why[WHY_BYTES])
+{
+    struct wire_writer *input = &c->input;
+    struct kv_reply_scan scan = {0};
+    size_t begin = 0;
+    int error_count = 0;
+    for (input->count = 0; count > 0;) {
+        const uint8_t *reply = input->data + begin;
+        size_t have = input->count - begin;
+        int rc = have ? kv_reply_scan(&scan, reply, have, REPLY_BYTES_MAX) : 0;
+        if (rc < 0)
+            return rc;
+        if (rc == 1) {
+            if (reply[0] == '-' && error_count++ == 0)
+                snprintf(out_why, WHY_BYTES, "%.*s", (int)scan.position - 3, reply + 1);
+            begin += scan.position;
+            if (--count > 0)
+                scan = (struct kv_reply_scan){0};
+            continue;
+        }
+        if (begin > 0)
+            memmove(input->data, reply, have);
+        begin = 0;
+        input->count = have;
+        wire_put_space(input, 2048);
+        ssize_t n =
+            skein_socket_recv(c->handle, input->data + have, input->capacity - have, deadline_ns);
+        if (n <= 0)
+            return n < 0 ? (int)n : FAIL_WITH(-SKEIN_EEOF, out_why, "the server hung up");
+        input->count = have + (size_t)n;
+    }
+    if (begin < input->count)
+        return FAIL_WITH(-SKEIN_EPROTO, out_why, "the server sent more than one reply a command");
+    return error_count;
+}
+
+static int
+resp_call(void *connection, uint64_t deadline_ns, char out_why[WHY_BYTES])
+{
+    struct connection *c = connection;
+    struct resp_target *target = c->target;
+    for (size_t i = 0; i < target->key_offset_count; i++)
+        decimal_put_padded(c->batch + target->key_offsets[i],
+                           prng_below(&target->prng, target->key_count), KEY_DIGIT_COUNT);
+    int rc = skein_socket_send(c->handle, c->batch, target->batch.count, deadline_ns);
+    return rc < 0 ? rc : receive(c, target->base.batch_count, deadline_ns, out_why);
+}
+
+static void
+resp_disconnect(void *connection)
+{
+    struct connection *c = connection;
+    (void)!skein_close(c->handle);
+    wire_writer_deinit(&c->input);
+    mem_free(c);
+}
+
+static int
+resp_connect(struct skein_load_target *base, void **out_connection, uint64_t deadline_ns,
+             char out_why[WHY_BYTES])
+{
+    struct resp_target *target = (struct resp_target *)base;
+    int handle = skein_dial(target->dns, target->address.host, target->address.port, deadline_ns);
+    if (handle < 0)
+        return handle;
+    struct connection *c = mem_alloc(sizeof(*c) + target->batch.count);
+    *c = (struct connection){target, handle};
+    memcpy(c->batch, target->batch.data, target->batch.count);
+    wire_put_space(&c->input, 2048);
+    int rc = 0;
+    if (target->login.count > 0) {
+        rc = skein_socket_send(handle, target->login.data, target->login.count, deadline_ns);
+        rc = rc < 0 ? rc : receive(c, 1, deadline_ns, out_why);
+    }
+    if (rc != 0) {
+        resp_disconnect(c);
+        return rc < 0 ? rc : -EACCES;
+    }
+    *out_connection = c;
+    return 0;
+}
+
+static void
+resp_close(struct skein_load_target *base)
+{
+    struct resp_target *target = (struct resp_target *)base;
+    if (target->dns)
+        skein_dns_close(target->dns);
+    wire_writer_deinit(&target->login);
+    wire_writer_deinit(&target->batch);
+    mem_free(target->key_offsets);
+    mem_free(target);
+}
+
+int
+load_open_resp(struct skein_load_target **out_target, const struct skein_load_request *request,
+               char out_why[WHY_BYTES])
+{
+    if (request->key_count > KEY_COUNT_MAX)
+        return FAIL_WITH(-SKEIN_EINVALID, out_why, "a key has only %d digits", KEY_DIGIT_COUNT);
+    struct resp_target *target = mem_zalloc(sizeof(*target));
+    target->base = (struct skein_load_target){
+        target->name,    resp_connect, resp_call,
+        resp_disconnect, resp_close,   request->pipeline_count ? request->pipeline_count : 1};
+    target->key_count = request->key_count ? request->key_count : 100000;
+    prng_init(&target->prng, skein_random());
+    int rc = parse_url(target, request->url, out_why);
+    rc = rc < 0 ? rc : encode_batch(target, request, out_why);
+    rc = rc < 0 ? rc : load_open_dns(&target->dns, out_why);
+    if (rc < 0)
+        resp_close(&target->base);
+    else
+        *out_target = &target->base;
+    return rc;
+}
