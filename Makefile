@@ -62,6 +62,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/quic
 	@bench/peer-transport
 	@bench/rpc
+	@bench/kit
 	@bench/gossip
 
 fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)

@@ -60,7 +60,7 @@ static const struct flags_command check_command = {
     .details =
         "FILE (\"-\" for standard input) is a log of Jepsen's register tests, a file of EDN\n"
         "maps with get, put and append or with read, write and cas, or a history from\n"
-        "skein sim or the kill drill. If the history is not linearizable, the smallest\n"
+        "skein sim or skein chaos. If the history is not linearizable, the smallest\n"
         "part that was found to be impossible is shown.\n"
         "\n"
         "Exit status: 0 linearizable; 1 not linearizable; 2 the file cannot be read; 3\n"

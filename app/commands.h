@@ -26,6 +26,9 @@ int cmd_log(int argc, char **argv);
 int cmd_msg(int argc, char **argv);
 int cmd_sim(int argc, char **argv);
 int cmd_check_history(int argc, char **argv);
+int cmd_bench(int argc, char **argv);
+int cmd_netem(int argc, char **argv);
+int cmd_chaos(int argc, char **argv);
 int cmd_version(int argc, char **argv);
 
 struct flags_command;

@@ -33,6 +33,9 @@ static const struct command commands[] = {
     {"sim", cmd_sim, "simulate clusters deterministically from seeds"},
     {"check-history", cmd_check_history, "check a history of clients for linearizability"},
     {"completion", cmd_completion, "print a completion script for bash, zsh or fish"},
+    {"bench", cmd_bench, "load a RESP, HTTP, gRPC or messaging server and measure it"},
+    {"netem", cmd_netem, "emulate a network with delay, loss and partitions"},
+    {"chaos", cmd_chaos, "inject faults into a local cluster and check its history"},
     {"version", cmd_version, "print the version, kernel and available backends"},
 };
 

@@ -16,6 +16,10 @@ app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
 app_dependencies = [kv, replica, sim, linear]
 app_dependencies += quic
 
+app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/chaos_counters.c',
+  'kit/chaos_history.c', 'kit/chaos_repair.c', 'kit/kit.c', 'kit/netem.c', 'kit/netem_control.c')
+app_dependencies += testkit
+
 if have_msg
   app_sources += files('msg/bench.c', 'msg/cmd_msg.c', 'msg/connect.c', 'msg/modes.c',
     'msg/options.c', 'msg/secure.c', 'msg/text.c')

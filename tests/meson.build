@@ -24,6 +24,7 @@ if build_tests
   subdir('drill')
   subdir('gdb')
   subdir('inject')
+  subdir('kit')
   subdir('misuse')
   subdir('operations')
   if have_tls

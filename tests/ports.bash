@@ -4,7 +4,7 @@
 #
 # reserve_ports sets `base` to the first of 250 unused TCP ports below the kernel's ephemeral range.
 # A lock keeps other tests out of that block until this shell and its children have ended.
-# tests/drill/procs.c follows the same protocol.
+# testkit/rig/resources.c follows the same protocol.
 reserve_ports() {
     local try lock file used port_in_hex
     used=$(awk 'FNR > 1 && $4 == "0A" { sub(/.*:/, "", $2); print $2 }' /proc/net/tcp*)

@@ -5,9 +5,9 @@ import subprocess
 
 
 @contextlib.contextmanager
-def serving(program):
+def serving(program, address="0"):
     """Yields HOST:PORT. Afterwards the server must stop on SIGTERM with status 0."""
-    server = subprocess.Popen([program, "0"], stdout=subprocess.PIPE, text=True)
+    server = subprocess.Popen([program, address], stdout=subprocess.PIPE, text=True)
     try:
         line = server.stdout.readline()
         assert line.startswith("listening on "), line
