@@ -56,6 +56,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/store
 	@bench/wal
 	@bench/tls
+	@bench/tracing
 	@bench/http
 	@bench/hosts
 	@bench/msg

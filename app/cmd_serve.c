@@ -18,6 +18,8 @@
 #include "skein/io.h"
 #include "skein/metrics.h"
 #include "skein/process.h"
+#include "skein/telemetry.h"
+#include "skein/version.h"
 
 /* Between two looks for names that do not resolve yet. */
 #define NAMES_NS UINT64_C(1000000000)
@@ -31,6 +33,8 @@ struct serve {
     bool reload_wanted;
     struct skein_signals *signals;
     struct obs_sink *sink;
+    struct skein_host_metrics *host_metrics;
+    struct skein_telemetry *telemetry;
     int signal;  /* the one that came first; 0: none */
     int failure; /* of the replica */
     char why[512];
@@ -224,6 +228,24 @@ open_node(struct serve *serve)
     return kv_node_open(&serve->node, options, serve->why);
 }
 
+/* OTEL_* variables are often set for a whole machine, so bad ones do not stop the node. */
+static void
+open_telemetry(struct serve *serve)
+{
+    const struct replica_options *replica = &serve->config->node.replica;
+    char instance[96], why[512], quoted[600];
+    snprintf(instance, sizeof(instance), "%s-%" PRIu32, replica->cluster_name, replica->node);
+    const struct skein_label resource[] = {{"service.version", SKEIN_VERSION_STRING},
+                                           {"service.instance.id", instance},
+                                           {"skein.cluster", replica->cluster_name}};
+    if (skein_telemetry_open_otlp(&serve->telemetry, "skein", resource, BASE_COUNT_OF(resource),
+                                  why) < 0)
+        obs_log(OBS_ERROR, "telemetry", "nothing is exported", "why=%s",
+                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+    else if (serve->telemetry)
+        obs_log(OBS_INFO, "telemetry", "exporting by OTLP", NULL);
+}
+
 /* ---- the end ---- */
 
 /* Stopping to accept, the timers and the metrics wait for nobody; the replica at least this long.
@@ -254,6 +276,16 @@ static int
 stop_metrics(void *arg, uint64_t deadline_ns)
 {
     kv_node_stop_metrics(arg);
+    return 0;
+}
+
+/* While the replica's metrics still exist. A dead collector delays this by half of the time. */
+static int
+stop_telemetry(void *arg, uint64_t deadline_ns)
+{
+    struct serve *serve = arg;
+    skein_telemetry_close(serve->telemetry, deadline_ns - STOP_NS / 2);
+    serve->telemetry = NULL;
     return 0;
 }
 
@@ -310,7 +342,10 @@ stop_node(struct serve *serve)
                                        steps[i].stop, serve->node);
         skein_assert(added == 0);
     }
-    int rc = skein_shutdown_run(shutdown);
+    int rc = skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_METRICS, "telemetry", STOP_NS,
+                                stop_telemetry, serve);
+    skein_assert(rc == 0);
+    rc = skein_shutdown_run(shutdown);
     log_shutdown(shutdown);
     if (rc == -SKEIN_EBUSY) {
         obs_log(OBS_ERROR, "serve", "something does not end, ending at once", NULL);
@@ -340,6 +375,8 @@ serve_main(void *arg)
     if (rc == 0 && serve->config->names.count > 0)
         rc = await_names(serve);
     if (rc == 0 && !serve->signal)
+        open_telemetry(serve);
+    if (rc == 0 && !serve->signal)
         rc = open_node(serve);
     if (rc < 0 || !serve->node)
         goto end;
@@ -356,8 +393,10 @@ serve_main(void *arg)
     }
     /* Not only once there is a leader: a cluster's first node must be able to start alone. */
     notify_manager("READY=1");
-    rc = skein_spawn(&watch, "node", watch_node, serve, SKEIN_STACK_SMALL);
     skein_config_on_change(serve->config->node.config, apply_change, serve);
+    rc = skein_spawn(&watch, "node", watch_node, serve, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_host_metrics_open(&serve->host_metrics, serve->config->node.replica.data_dir);
     if (rc == 0)
         rc = skein_spawn(&watch, "reload", watch_reloads, serve, SKEIN_STACK_LARGE);
     while (rc == 0 && !serve->signal && !serve->failure)
@@ -369,6 +408,8 @@ serve_main(void *arg)
     notify_manager("STOPPING=1");
     stop_node(serve);
 end:
+    skein_telemetry_close(serve->telemetry, 0);
+    skein_host_metrics_close(serve->host_metrics);
     serve_keys_deinit(&serve->config->keys);
     if (rc < 0)
         status = fail(serve, rc);

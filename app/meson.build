@@ -15,6 +15,7 @@ app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
 app_dependencies = [kv, replica, sim, linear]
 app_dependencies += quic
+app_dependencies += telemetry
 
 app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/chaos_counters.c',
   'kit/chaos_history.c', 'kit/chaos_repair.c', 'kit/kit.c', 'kit/netem.c', 'kit/netem_control.c')

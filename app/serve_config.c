@@ -18,6 +18,15 @@
 #define GIB ((uint64_t)1 << 30)
 #define FIELD(member) FLAGS_FIELD(struct serve_config, member)
 
+static int
+parse_slowlog(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    if (strcmp(text, "-1") != 0)
+        return flags_parse_number(row, text, field, out_why);
+    *(uint64_t *)field = UINT64_MAX;
+    return 0;
+}
+
 static const struct flags_row rows[] = {
     {"config", "FILE", NULL,
      "Read options from a TOML, YAML or JSON file, whose keys are the names of these flags. Flags "
@@ -166,6 +175,12 @@ static const struct flags_row rows[] = {
      "Serve metrics over HTTP at /metrics, in the Prometheus format or with ?format=openmetrics, "
      "json, csv or influx. Port 0 picks a free port. By default metrics are not served.",
      serve_parse_metrics, FIELD(metrics)},
+    {"slowlog-us", "US", "10000",
+     "Add a command to SLOWLOG if it takes this long, including the wait for the disk and the "
+     "other nodes. 0 logs every command, and -1 none.",
+     parse_slowlog, FIELD(node.slowlog.threshold_ns), 0, 3600000000, 1000, .live = true},
+    {"slowlog-entries", "N", "128", "How many entries SLOWLOG keeps.", flags_parse_number,
+     FIELD(node.slowlog.entries_max), 0, 10000, .live = true},
     {"io-properties", "FILE", NULL,
      "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "
      "scheduling groups by their shares. By default disk I/O is not limited.",

@@ -31,6 +31,7 @@ if build_tests
     subdir('tls')
   endif
   subdir('packaging')
+  subdir('telemetry')
   subdir('websocket')
   if have_http2
     subdir('rpc')

@@ -134,6 +134,15 @@ skein_msg_of(const void *data, size_t count)
     return message;
 }
 
+struct skein_trace_context;
+
+/*
+ * skein_msg_trace - get the context of the span in which a received message was sent, to use as a
+ * parent (skein/trace.h). It is valid until the message is released, or its parts are changed.
+ * **Returns** NULL if the sender had no span or is not a Skein socket, and for replies.
+ */
+const struct skein_trace_context *skein_msg_trace(const struct skein_msg *message);
+
 /* skein_msg_release - drop the references of @count received messages, on the shard that received
  * them. Releasing the same struct again, or a zeroed one, does nothing. Does not suspend. */
 void skein_msg_release(struct skein_msg *messages, size_t count);

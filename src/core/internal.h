@@ -55,6 +55,8 @@ struct skein_fiber {
     void (*fn)(void *arg);
     void *arg;
     struct skein_deadline *deadlines; /* the innermost of those pushed */
+    struct skein_span *span;          /* the current one (core/trace/trace.h) */
+    struct trace_stages *stages;      /* trace_watch_stages */
     struct fiber_local *locals;       /* the last set first */
 };
 
@@ -149,6 +151,7 @@ struct skein_shard {
     struct io_limiter *io;   /* NULL: disks are given what is asked of them */
     struct shard_port *port; /* NULL: no other shards (core/smp/mailbox_port.h) */
     struct pool *pool;       /* NULL: nothing was allocated yet (core/mem/heap.h) */
+    struct tracer *tracer;   /* NULL: no traces are exported (core/trace/trace.h) */
     struct msg_shard *msg;   /* NULL: no messaging socket is open (msg/socket.h) */
 };
 

@@ -34,7 +34,7 @@ core_lib = static_library('skein_core', core_sync, core_future, core_shards, cor
   'owner.c', 'fiber/exceptions.c', 'io/await.c', 'sched/chaos.c', 'fiber/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
   'process/log_stderr.c', 'fiber/overflow.c', 'fiber/scope.c', 'sched/shard.c', 'sched/shard_metrics.c', 'fiber/stack.c',
   'fiber/stack_metrics.c', 'fiber/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
-  backend_sources,
+  backend_sources, 'trace/span.c', 'trace/traceparent.c',
   'fiber/switch_aarch64.S', 'fiber/switch_x86_64.S',
   # Files are named by their folder; a bare <sched.h> is the C library's.
   implicit_include_directories: false,

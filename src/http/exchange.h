@@ -82,6 +82,7 @@ struct skein_http_exchange {
     struct skein_budget *budget;
     struct http_front *front; /* on a server */
     struct http_call *call;   /* on a client */
+    struct skein_span *span;  /* NULL unless it is traced (http/trace.h) */
     const char *method, *target, *authority, *path;
     int version, status;
     uint32_t reset_code;

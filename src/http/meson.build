@@ -6,7 +6,7 @@ http_zlib = dependency('zlib', required: get_option('gzip'))
 have_http2 = nghttp2.found()
 
 http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', 'io.c', 'json.c',
-  'status.c', 'text.c', 'url.c',
+  'status.c', 'text.c', 'trace.c', 'url.c',
   'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/serve.c',
   'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
   'server/server.c', 'server/auth.c', 'server/files.c', 'server/limiter.c', 'server/negotiate.c',

@@ -18,6 +18,7 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn.c', 
 kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c')
+kv_face_sources += files('server/slowlog.c')
 
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc)
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,

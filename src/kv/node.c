@@ -51,6 +51,7 @@ kv_node_options_init(struct kv_node_options *options)
         .limits = {.key_bytes_max = 64 << 10, .value_bytes_max = MIB, .reply_bytes_max = 64 * MIB},
         .command_timeout_ns = 5 * SECOND_NS,
         .client_count_max = 10000,
+        .slowlog = {.threshold_ns = 10 * MS_NS, .entries_max = 128},
         .query_bytes_max = 32 * MIB,
         .keepalive_ns = 60 * SECOND_NS,
         .shutdown_timeout_ns = 5 * SECOND_NS,
@@ -65,6 +66,7 @@ open_face(struct kv_node *node, char out_why[512])
     uint32_t group_count = options->route_keys ? replica_group_count(node->replica) : 1;
     struct kv_face_options face = {.replica = node->replica,
                                    .config = options->config,
+                                   .slowlog = options->slowlog,
                                    .group_count = group_count,
                                    .listen = options->listen,
                                    .access = options->access,
@@ -198,6 +200,8 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     face->command_timeout_ns = options->command_timeout_ns;
     face->client_count_max = options->client_count_max;
     face->keepalive_ns = options->keepalive_ns;
+    face->slowlog = options->slowlog;
+    kv_slowlog_trim(&node->face->slowlog, options->slowlog.entries_max);
     node->expirer.command_timeout_ns = options->command_timeout_ns;
     if (node->options.resources.measure_disk)
         kv_shortage_set_limits(&node->shortage, &options->resources);

@@ -9,6 +9,7 @@
 #include "kv/machine/machine.h"
 #include "kv/server/access.h"
 #include "kv/shortage.h"
+#include "kv/server/slowlog.h"
 #include "obs/log.h"
 #include "replica/replica.h"
 
@@ -41,6 +42,7 @@ struct kv_node_options {
     struct skein_addr metrics_listen;
     struct kv_resources resources;
     struct kv_access_options access; /* TLS and passwords for clients */
+    struct kv_slowlog_options slowlog;
     struct skein_config *config; /* where these options came from, to list and change; or NULL */
 };
 /* kv_node_options_init - the defaults. */

@@ -29,7 +29,7 @@ msg_sources = files(
   'recv.c',
   'send.c',
   'socket.c',
-  'stats.c',
+  'stats.c', 'trace.c',
   'transport/address.c',
   'transport/builtin.c',
   'transport/inproc.c',

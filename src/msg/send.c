@@ -2,7 +2,9 @@
 /* The calls that send, and the patterns that give each message to one peer. */
 #include <errno.h>
 
+#include "base/mem.h"
 #include "msg/pattern/pattern.h"
+#include "msg/trace.h"
 
 static inline int
 send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
@@ -73,11 +75,15 @@ skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *me
     count = msg_min(count, INT32_MAX);
     for (size_t i = 0; i < count; i++) {
         struct msg_outgoing out;
-        int rc = socket->closing ? -SKEIN_ECLOSED : msg_outgoing_init(&out, socket, &messages[i]);
+        struct skein_msg *traced = trace_may_be_on() ? msg_trace_attach(&messages[i]) : NULL;
+        int rc = socket->closing ? -SKEIN_ECLOSED
+                                 : msg_outgoing_init(&out, socket, traced ? traced : &messages[i]);
         if (rc == 0) {
             rc = dispatch(socket, &out, deadline_ns);
             msg_outgoing_deinit(&out);
         }
+        if (MSG_UNLIKELY(traced))
+            mem_free(traced);
         if (MSG_UNLIKELY(rc < 0))
             return i > 0 ? (int)i : rc;
         if (MSG_UNLIKELY(socket->yield_due))

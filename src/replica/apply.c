@@ -235,12 +235,14 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
     if (batch->begun_boot_ns > replica->fresh_ns)
         replica->fresh_ns = batch->begun_boot_ns;
     struct wire_writer *out = &replica->host->reply;
+    uint64_t now_ns = skein_now_ns();
     uint32_t count = 0;
     while (!list_is_empty(&batch->requests)) {
         if (*bytes >= TURN_REPLY_BYTES)
             return;
         struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
         skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
+        request->timing.committed_ns = now_ns;
         struct replica_command command = {.index = replica->applied_index,
                                           .time_ms = replica->log_time_ms,
                                           .data = request->command};

@@ -58,6 +58,7 @@ struct peer {
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/peer/trusted_time.h; 0: it has reported none */
+    bool takes_timing;       /* as its last status message on this connection said */
     bool has_card;           /* card.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * card was for; 0: none */

@@ -72,6 +72,7 @@ finish_write(struct replica *replica, struct durable_write *write)
         skein_assert(replica->entry_writes_ahead > 0);
         replica->entry_writes_ahead--;
         replica->log_moved_ns = skein_now_ns();
+        timing_synced(replica, ready->entries[ready->entry_count - 1].index, replica->log_moved_ns);
     }
     for (size_t i = 0; write->status == 0 && i < ready->response_count; i++) {
         struct raft_message *response = &ready->responses[i];
@@ -204,6 +205,8 @@ take_one(struct replica *replica)
         raft_ready_deinit(&ready);
         return false;
     }
+    if (rest.apply_count > 0)
+        timing_committed(replica, rest.apply[rest.apply_count - 1].index);
     if (!load_holds(replica, rest.apply, rest.apply_count))
         apply_entries(replica, rest.apply, rest.apply_count);
     settle_reads(replica, &rest);

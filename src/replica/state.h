@@ -8,6 +8,7 @@
 #include "replica/host.h"
 #include "replica/log_clock.h"
 #include "replica/membership/member_change.h"
+#include "replica/request/timing.h"
 #include "replica/session/sessions.h"
 
 /*
@@ -59,7 +60,9 @@ struct request {
     bool is_barrier; /* a read that asks the machine nothing */
     struct bytes command;
     uint64_t deadline_ns;
-    uint32_t ordinal; /* in its entry */
+    uint32_t ordinal;                /* in its entry */
+    const struct proposal *proposal; /* while it is proposed */
+    struct request_timing timing;
 
     /* where it came from; 0: here */
     uint32_t origin;
@@ -87,7 +90,7 @@ struct proposal {
     struct skein_list link;
     uint64_t index;
     uint64_t term;
-    uint64_t begun_ns;
+    uint64_t begun_ns, synced_ns, committed_ns; /* the last two: request/timing.h */
     uint32_t write_count;
     struct skein_list requests; /* ascending ordinal */
 };

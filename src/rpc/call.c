@@ -7,6 +7,7 @@
 
 #include "base/base64.h"
 #include "base/mem.h"
+#include "http/trace.h"
 #include "rpc/gzip.h"
 
 #define TEXT_BYTES_MAX 1024
@@ -415,4 +416,18 @@ rpc_call_deinit(struct skein_rpc_call *call)
     http_buffer_deinit(&call->out.bytes, call->out.budget);
     wire_writer_deinit(&call->metadata);
     mem_free(call->text);
+}
+
+void
+rpc_describe_span(struct skein_rpc_call *call, int code)
+{
+    struct skein_span *span = call->x ? call->x->span : NULL;
+    if (!span)
+        return;
+    if (call->method)
+        trace_rename(span, call->method->path + 1);
+    skein_span_set_text(span, "rpc.system", "grpc");
+    skein_span_set_number(span, "rpc.grpc.status_code", code);
+    if (code != SKEIN_RPC_OK)
+        trace_fail(span, skein_rpc_code_name(code));
 }

@@ -72,6 +72,8 @@ int rpc_read_end(struct skein_rpc_call *call, bool strict);
 int rpc_add_head(struct skein_rpc_call *call);
 /* rpc_release_message - free the last message that was received. */
 void rpc_release_message(struct skein_rpc_call *call);
+/* rpc_describe_span - name the span of the call's exchange, if it has one, and note @code. */
+void rpc_describe_span(struct skein_rpc_call *call, int code);
 void rpc_call_deinit(struct skein_rpc_call *call);
 
 /* The client's halves of skein_rpc_send and skein_rpc_recv. */

@@ -99,7 +99,9 @@ add_headers(struct skein_rpc_call *call)
     }
     for (size_t at = 0; at < call->metadata.count && rc == 0;) {
         const char *key = (const char *)call->metadata.data + at, *value = key + strlen(key) + 1;
-        rc = skein_http_add_header(call->x, key, value);
+        /* The caller's own trace context replaces the fiber's. */
+        rc = strcmp(key, "traceparent") == 0 ? skein_http_set_header(call->x, key, value)
+                                             : skein_http_add_header(call->x, key, value);
         at += strlen(key) + strlen(value) + 2;
     }
     return rc;
@@ -283,6 +285,7 @@ back_off(struct skein_rpc_call *call, uint32_t attempt_index)
         skein_deadline_in(delay_ns) >= call->deadline_ns)
         return false;
     struct skein_http_exchange *x = call->x;
+    rpc_describe_span(call, call->code);
     rpc_release_message(call);
     call->x = NULL;
     call->code = RPC_UNDECIDED;
@@ -338,6 +341,7 @@ skein_rpc_close(struct skein_rpc_call *call)
         if (last->after)
             last->after(call, call->code, last->arg);
     }
+    rpc_describe_span(call, call->code);
     skein_http_close(call->x);
     rpc_call_deinit(call);
     mem_free(call);

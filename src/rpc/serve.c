@@ -142,8 +142,11 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
     if (rc == 0 && skein_http_header(x, "grpc-encoding"))
         rc = skein_http_add_header(x, "grpc-accept-encoding",
                                    rpc_has_gzip ? "gzip,deflate,identity" : "identity");
-    if (rc == 0)
-        rc = send_status(&call, run(&call));
+    if (rc == 0) {
+        int code = run(&call);
+        rpc_describe_span(&call, code);
+        rc = send_status(&call, code);
+    }
     rpc_call_deinit(&call);
     return rc;
 }

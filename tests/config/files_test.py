@@ -9,9 +9,9 @@ import pathlib
 import signal
 import subprocess
 import sys
-import tempfile
 
-from harness import ENVIRONMENT, Node, free_port, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from serve_node import ENVIRONMENT, Node, free_port, run_tests, until
 
 SKEIN = sys.argv[1]
 FILES = {
@@ -125,8 +125,4 @@ def test_bash_completes(folder):
         assert expected in output.split(), (line, output)
 
 
-for name, test in list(globals().items()):
-    if name.startswith("test_"):
-        with tempfile.TemporaryDirectory(prefix="skein-config-") as temporary:
-            test(pathlib.Path(temporary))
-        print("ok", name)
+run_tests(globals())

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "core/owner.h"
 #include "http/client/client.h"
+#include "http/trace.h"
 
 /* One request of a chain of redirects. */
 struct hop {
@@ -66,6 +67,8 @@ describe(struct skein_http_client *client, struct skein_http_exchange *x, const 
             !(hop->bodiless && http_skip_prefix(field->name, "content-")))
             rc = skein_http_add_header(x, field->name, field->value);
     }
+    if (rc == 0 && trace_may_be_on())
+        rc = http_trace_request(x);
     x->decompress = client->options.decompress && http_has_gzip &&
                     !find_header(request, "accept-encoding") && !find_header(request, "range");
     return rc == 0 && x->decompress ? skein_http_add_header(x, "Accept-Encoding", "gzip") : rc;

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/owner.h"
 #include "http/client/client.h"
+#include "http/trace.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
 #include "net/pool/pool_internal.h"
@@ -250,6 +251,8 @@ skein_http_close(struct skein_http_exchange *x)
         return;
     OWNER_CHECK(x->shard);
     skein_assert(x->call != NULL); /* a server's exchange ends when its handler returns */
+    if (x->span)
+        http_trace_close(x);
     struct http_call call = *x->call;
     bool upgraded = x->upgraded;
     enum skein_outcome outcome = x->ops->close(x);

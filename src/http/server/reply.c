@@ -5,6 +5,7 @@
 
 #include "core/owner.h"
 #include "http/server/server.h"
+#include "http/trace.h"
 #include "http/url.h"
 #include "skein/log.h"
 
@@ -129,6 +130,12 @@ set_path(struct skein_http_exchange *x)
     return 0;
 }
 
+static void
+run_handler(struct skein_http_exchange *x)
+{
+    skein_http_finish(x, x->front->options->handler(x, x->front->options->arg));
+}
+
 void
 http_handle(struct skein_http_exchange *x, int refusal)
 {
@@ -136,8 +143,12 @@ http_handle(struct skein_http_exchange *x, int refusal)
     front->stats.request_count++;
     if (refusal == 0)
         refusal = set_path(x);
-    skein_http_finish(x, refusal != 0 ? skein_http_reply_error(x, refusal)
-                                      : front->options->handler(x, front->options->arg));
+    if (refusal != 0)
+        skein_http_finish(x, skein_http_reply_error(x, refusal));
+    else if (trace_may_be_on())
+        http_trace_serve(x, run_handler);
+    else
+        run_handler(x);
     front->stats.request_count--;
     if (x->aborted)
         front->stats.aborted_count++;

@@ -29,6 +29,7 @@ const struct kv_command kv_local_commands[] = {
     ROW("script", -2, "noscript", kv_local_script),
     ROW("select", 2, "loading stale fast", kv_local_select),
     ROW("skein", -2, "admin noscript loading stale", kv_local_skein),
+    ROW("slowlog", -2, "admin loading stale", kv_local_slowlog),
     ROW("time", 1, "loading stale fast", kv_local_time),
     ROW("unwatch", 1, "noscript loading stale fast allow_busy", kv_local_unwatch),
     ROW("wait", 3, "noscript", kv_local_wait),

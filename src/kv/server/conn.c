@@ -36,7 +36,9 @@ kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes co
     uint64_t begun_ns = skein_coarse_now_ns();
     uint64_t deadline_ns = begun_ns + face->options.command_timeout_ns;
     struct kv_long_reads *reads = face->options.long_reads;
+    struct kv_measure measure;
     int rc;
+    kv_measure_begin(&measure, begun_ns);
     if (write)
         rc = replica_submit(replica, REPLICA_WRITE, command, deadline_ns, out_reply);
     else if (reads)
@@ -44,7 +46,9 @@ kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes co
                          out_reply);
     else
         rc = replica_read(replica, conn->level, conn->stale_ns, command, deadline_ns, out_reply);
-    kv_face_metrics_batch(face, write, skein_coarse_now_ns() - begun_ns);
+    uint64_t ended_ns = skein_coarse_now_ns();
+    kv_face_metrics_batch(face, write, ended_ns - begun_ns);
+    kv_measure_end_batch(&measure, conn, command, 0, rc, ended_ns);
     return rc;
 }
 
@@ -149,6 +153,22 @@ add_to_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_command_kind kin
     return 0;
 }
 
+static void
+execute_measured(struct kv_local *local, const struct kv_command *command,
+                 const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_conn *conn = local->conn;
+    struct kv_measure measure;
+    kv_measure_begin(&measure, skein_now_ns());
+    if (kv_conn_is_exec(conn, command))
+        kv_conn_exec(conn);
+    else if (kv_conn_is_session(argv, argc))
+        kv_conn_session(conn, argv, argc);
+    else
+        command->local(local, argv, argc);
+    kv_measure_end_command(&measure, conn);
+}
+
 /* Not part of a batch. Suspends. */
 static int
 carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
@@ -162,14 +182,10 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
         kv_reply_unknown_command(local.out, argv, argc);
     else if (!arity_ok)
         kv_reply_wrong_arity(local.out, command);
-    else if (kv_conn_is_exec(conn, command))
-        kv_conn_exec(conn);
     else if (kv_conn_is_snapshot(argv, argc))
         return kv_conn_send_snapshot(conn);
-    else if (kv_conn_is_session(argv, argc))
-        kv_conn_session(conn, argv, argc);
     else
-        command->local(&local, argv, argc);
+        execute_measured(&local, command, argv, argc);
     return 0;
 }
 

@@ -45,8 +45,17 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct share *share)
         share->call_of[group] = (uint8_t)share->count++;
     }
     uint64_t begun_ns = skein_coarse_now_ns();
-    if (refusal == 0)
+    if (refusal == 0) {
+        const struct replica_call *first = &calls[share->call_of[turn->group_of[0]]];
+        struct kv_measure measure;
+        uint32_t other_count = 0;
+        for (uint32_t i = 1; i < turn->count; i++)
+            other_count += turn->group_of[i] != turn->group_of[0];
+        kv_measure_begin(&measure, begun_ns);
         replica_submit_all(calls, share->count, begun_ns + face->options.command_timeout_ns);
+        kv_measure_end_batch(&measure, conn, first->command, other_count, first->status,
+                             skein_coarse_now_ns());
+    }
     uint64_t took_ns = skein_coarse_now_ns() - begun_ns;
     for (uint32_t i = 0; i < share->count; i++) {
         if (refusal < 0)

@@ -342,7 +342,10 @@ carry_out(struct spread *spread, uint64_t session, uint64_t sequence)
     if (rc == 0 && face->reply_bytes > KV_FACE_REPLY_BYTES_MAX)
         rc = -SKEIN_EBUSY;
     if (rc == 0) {
+        struct kv_measure measure;
+        kv_measure_begin(&measure, begun_ns);
         replica_submit_all(spread->calls, spread->count, begun_ns + timeout_ns);
+        kv_measure_end_command(&measure, spread->conn);
         rc = outcome(spread);
     }
     kv_face_metrics_batch(face, !read, skein_now_ns() - begun_ns);

@@ -205,6 +205,7 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     skein_waitq_init(&face->empty_q);
     list_init(&face->conns);
     list_init(&face->done);
+    list_init(&face->slowlog.entries);
     draw_run_id(face);
     kv_face_metrics_open(face);
     int rc = start(face, out_why);
@@ -288,6 +289,7 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     while (face->spare_count > 0)
         mem_free(face->spares[--face->spare_count]);
     kv_scripts_clear(&face->scripts);
+    kv_slowlog_trim(&face->slowlog, 0);
     kv_face_metrics_close(face);
     mem_free(face);
     skein_shield(false);

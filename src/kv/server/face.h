@@ -12,6 +12,7 @@
 #include "kv/command/batch.h"
 #include "kv/server/access.h"
 #include "kv/server/face_metrics.h"
+#include "kv/server/slowlog.h"
 #include "kv/script/script_cache.h"
 #include "kv/route.h"
 #include "replica/replica.h"
@@ -55,6 +56,7 @@ struct kv_face_options {
     bool advertised;      /* SKEIN LEADER names the leader: every key is its group's */
     bool allow_plaintext; /* peers that are not on loopback may be added */
     struct kv_access_options access;
+    struct kv_slowlog_options slowlog;
     struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
 };
 
@@ -71,6 +73,7 @@ struct kv_face {
     struct kv_face_options options;
     struct kv_face_stats stats;
     struct kv_face_metrics metrics;
+    struct kv_slowlog slowlog;
     struct skein_scope scope; /* listener and reaper */
     struct skein_list conns;  /* struct kv_conn, oldest first */
     struct skein_list done;   /* to be joined and freed */

@@ -57,6 +57,7 @@ void kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t a
 void kv_local_discard(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 
 /* What the handlers share (local_session.c). */

@@ -61,7 +61,8 @@ share_body(struct skein_msg_socket *socket, struct msg_outgoing *out, struct ske
         return;
     memcpy(msg_writable(body), message->body.data, message->body.count);
     body.count = message->body.count;
-    *shared = (struct skein_msg){.body = body, .topic = message->topic, .flags = message->flags};
+    *shared = (struct skein_msg){
+        .body = body, .topic = message->topic, .parts = message->parts, .flags = message->flags};
     out->message = shared;
 }
 

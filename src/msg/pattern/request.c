@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "msg/pattern/pattern.h"
+#include "msg/trace.h"
 #include "msg/stats.h"
 
 /* Ids have 31 bits, as SP requires. 0 belongs to the health checks of msg-rs. */
@@ -306,7 +307,8 @@ skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *reque
     int rc = socket->pattern != SKEIN_MSG_REQ ? -EOPNOTSUPP : socket->closing ? -SKEIN_ECLOSED : 0;
     if (rc == 0 && deadline_ns == SKEIN_MSG_NOW)
         rc = -SKEIN_ETIMEDOUT;
-    if (rc == 0 && (rc = msg_outgoing_init(&out, socket, request)) == 0) {
+    struct skein_msg *traced = trace_may_be_on() ? msg_trace_attach(request) : NULL;
+    if (rc == 0 && (rc = msg_outgoing_init(&out, socket, traced ? traced : request)) == 0) {
         uint64_t own_ns = request->deadline_ns;
         if (own_ns == 0)
             own_ns = msg_after(skein_coarse_now_ns(), socket->options.timeout_ns);
@@ -314,6 +316,8 @@ skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *reque
         rc = start_request(socket, &out, &waiter, &pending, deadline_ns);
         msg_outgoing_deinit(&out);
     }
+    if (MSG_UNLIKELY(traced))
+        mem_free(traced);
     if (rc == 0) {
         rc = msg_socket_wait(socket, &waiter.done, deadline_ns);
         if (waiter.is_done) {

@@ -10,6 +10,7 @@ enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE };
 #define HELLO_BYTES 40
 #define HELLO_RESENDS 1u
 #define HELLO_PREFIXES 2u
+#define HELLO_TRACES 4u
 #define STATUS_BYTES 20
 #define STATUS_ANSWER 1u
 #define SETTLE_BYTES 16
@@ -154,9 +155,10 @@ msg_control_put_hello(struct msg_peer *peer)
         return;
     *at++ = VERSION;
     *at++ = (uint8_t)socket->pattern;
-    at = frame_store(
-        at, (options->resend ? HELLO_RESENDS : 0) | (options->prefix_topics ? HELLO_PREFIXES : 0),
-        2);
+    at = frame_store(at,
+                     HELLO_TRACES | (options->resend ? HELLO_RESENDS : 0) |
+                         (options->prefix_topics ? HELLO_PREFIXES : 0),
+                     2);
     at = frame_store(at, msg_min(options->heartbeat_ns / MSG_MS, UINT32_MAX), 4);
     at = frame_store(at, socket->id, 8);
     at = frame_store(at, peer->control.connection_id, 8);
@@ -183,6 +185,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body)
     control->hello_received = peer->extended = true;
     control->resends = body[1] == SKEIN_MSG_REQ && (flags & HELLO_RESENDS);
     control->prefixes = flags & HELLO_PREFIXES;
+    control->takes_traces = flags & HELLO_TRACES;
     /* Mixed with the identity, so that nobody gets another client's replies by naming its id. */
     struct skein_bytes name = skein_bytes_static(peer->identity.name, strlen(peer->identity.name));
     control->remote_id = frame_load(body + 8, 8) ^ msg_store_hash(&peer->socket->cache, name);

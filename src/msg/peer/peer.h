@@ -52,6 +52,7 @@ struct msg_control {
     bool offered, hello_sent, hello_received;
     bool resends;       /* the peer repeats requests after a reconnect */
     bool prefixes;      /* the peer's filters are prefixes */
+    bool takes_traces;  /* the peer reads FRAME_FLAG_TRACE */
     bool status_due;    /* the writer sends a status frame first */
     bool farewell_sent; /* the socket is closing and nothing more will be queued */
     uint64_t remote_id, connection_id;

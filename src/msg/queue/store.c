@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/wire.h"
+#include "msg/trace.h"
 
 #define BUCKET_COUNT_MIN 16
 
@@ -22,14 +23,15 @@ struct msg_entry *
 msg_entry_open(const struct skein_msg *message)
 {
     bool shared = message->body.buf && message->body.count >= SKEIN_MSG_NO_COPY_BYTES;
+    uint32_t part_count = msg_stored_part_count(message);
     size_t bytes = sizeof(struct msg_entry) + message->topic.count + message->body.count;
-    for (uint32_t i = 0; i < message->part_count; i++)
+    for (uint32_t i = 0; i < part_count; i++)
         bytes += sizeof(struct skein_bytes) + message->parts[i].count;
     struct msg_entry *entry = mem_try_alloc(shared ? bytes - message->body.count : bytes);
     if (!entry)
         return NULL;
     struct skein_bytes *parts = (struct skein_bytes *)(entry + 1);
-    uint8_t *at = (uint8_t *)(parts + message->part_count);
+    uint8_t *at = (uint8_t *)(parts + part_count);
     *entry = (struct msg_entry){.bytes = bytes,
                                 .message = {.parts = parts,
                                             .part_count = message->part_count,
@@ -37,7 +39,7 @@ msg_entry_open(const struct skein_msg *message)
                                             .flags = message->flags}};
     entry->message.topic = copy_to(&at, message->topic);
     entry->message.body = shared ? skein_bytes_ref(message->body) : copy_to(&at, message->body);
-    for (uint32_t i = 0; i < message->part_count; i++)
+    for (uint32_t i = 0; i < part_count; i++)
         parts[i] = copy_to(&at, message->parts[i]);
     return entry;
 }

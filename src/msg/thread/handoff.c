@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "msg/trace.h"
 
 #define CHUNK_BYTES_MIN 1024
 #define CHUNK_BYTES_MAX (64 << 10)
@@ -92,6 +93,7 @@ copy_bytes_max(const struct skein_msg *message)
 static void
 copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
 {
+    copy->flags &= ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
     copy->body = chunk_copy_view(chunk, copy->body);
     copy->topic = chunk_copy_view(chunk, copy->topic);
     if (copy->part_count > 0) {

@@ -57,6 +57,7 @@ enum frame_type { FRAME_TOKEN = 1, FRAME_DATA = 2, FRAME_TOPIC = 3, FRAME_CONTRO
 #define FRAME_DATA_HEADER_BYTES 10u
 #define FRAME_TOPIC_HEADER_BYTES 20u /* without the topic */
 #define FRAME_FLAG_PARTS 0x80u       /* extension: the body is a list of parts */
+#define FRAME_FLAG_TRACE 0x20u       /* extension: the last part is a trace context */
 #define FRAME_FLAG_ERROR 0x40u       /* extension: an error reply */
 
 static inline enum frame_result

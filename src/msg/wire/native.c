@@ -5,6 +5,7 @@
 #include "msg/pattern/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"
+#include "msg/trace.h"
 #include "msg/wire/compress.h"
 
 /*
@@ -19,7 +20,7 @@
 
 #define CONTROL_BYTES_MAX 4096
 #define PART_HEADER_BYTES ((size_t)4)
-#define EXTENSION_FLAGS (FRAME_FLAG_PARTS | FRAME_FLAG_ERROR)
+#define EXTENSION_FLAGS (FRAME_FLAG_PARTS | FRAME_FLAG_ERROR | FRAME_FLAG_TRACE)
 
 static bool
 equals(const uint8_t *data, size_t count, const char *text)
@@ -81,6 +82,13 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     const struct skein_msg *message = out->message;
     unsigned flags = out->is_error && peer->extended ? FRAME_FLAG_ERROR : 0;
     struct skein_bytes body = message->body, joined = {0};
+    struct skein_msg traced;
+    if ((message->flags & MSG_TRACE_TO_SEND) && peer->control.takes_traces) {
+        traced = *message;
+        traced.part_count++;
+        message = &traced;
+        flags |= FRAME_FLAG_TRACE;
+    }
     if (message->part_count > 0) {
         body = joined = join_parts(peer, message);
         if (!joined.buf)
@@ -105,6 +113,10 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     }
     int rc = put_frame(peer, out, flags, &body);
     msg_unref(&joined);
+    if (flags & FRAME_FLAG_TRACE) { /* the next peer may not take the context */
+        msg_unref(&out->compressed);
+        out->compress_tried = false;
+    }
     return rc;
 }
 
@@ -113,7 +125,7 @@ msg_native_put(struct msg_peer *peer, struct msg_outgoing *out)
 {
     const struct skein_msg *message = out->message;
     if (MSG_UNLIKELY(message->part_count > 0 || out->is_error ||
-                     peer->socket->options.compression ||
+                     (message->flags & MSG_TRACE_TO_SEND) || peer->socket->options.compression ||
                      (message->body.count == 4 && !peer->extended)))
         return put_unusual(peer, out);
     return put_frame(peer, out, 0, &message->body);
@@ -261,7 +273,7 @@ on_unusual(struct msg_peer *peer, const struct frame *frame, const uint8_t *body
 }
 
 static int
-split_parts(const struct skein_msg_socket *socket, struct skein_msg *message)
+split_parts(const struct skein_msg_socket *socket, struct skein_msg *message, size_t extra_bytes)
 {
     const uint8_t *begin = message->body.data, *end = begin + message->body.count;
     size_t count = 0;
@@ -273,7 +285,8 @@ split_parts(const struct skein_msg_socket *socket, struct skein_msg *message)
             return -SKEIN_ETOOBIG;
         at += PART_HEADER_BYTES + frame_load(at, 4);
     }
-    if (message->body.count - count * PART_HEADER_BYTES > socket->options.message_bytes_max)
+    if (message->body.count - count * PART_HEADER_BYTES >
+        socket->options.message_bytes_max + extra_bytes)
         return -SKEIN_ETOOBIG;
     if (!msg_parts_open(message, count))
         return -SKEIN_ENOMEM;
@@ -300,17 +313,19 @@ decode(struct msg_peer *peer, unsigned flags, struct skein_msg *message)
     unsigned kind = peer->extended ? flags & ~EXTENSION_FLAGS : flags;
     if (kind != COMPRESS_NONE) {
         struct skein_bytes plain;
-        int rc = compress_decode(kind, message->body.data, message->body.count,
-                                 body_bytes_max(peer, flags), &plain);
-        if (rc < 0)
-            return rc == -SKEIN_EFORMAT ? -SKEIN_ECORRUPT : rc;
+        int decoded = compress_decode(kind, message->body.data, message->body.count,
+                                      body_bytes_max(peer, flags), &plain);
+        if (decoded < 0)
+            return decoded == -SKEIN_EFORMAT ? -SKEIN_ECORRUPT : decoded;
         msg_unref(&message->body);
         message->body = plain;
         message->internal.queued_bytes = (uint32_t)(sizeof(*message) + plain.count);
     }
     if ((flags & FRAME_FLAG_ERROR) && (peer->role == ROLE_ASK || peer->role == ROLE_PLAIN))
         message->status = -EREMOTEIO;
-    return flags & FRAME_FLAG_PARTS ? split_parts(peer->socket, message) : 0;
+    size_t trace_bytes = flags & FRAME_FLAG_TRACE ? TRACE_CONTEXT_BYTES : 0;
+    int rc = flags & FRAME_FLAG_PARTS ? split_parts(peer->socket, message, trace_bytes) : 0;
+    return rc == 0 && trace_bytes ? msg_trace_detach(message) : rc;
 }
 
 /* A body that cannot be decoded costs only its message. **Returns** whether it could be. */

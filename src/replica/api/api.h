@@ -74,7 +74,8 @@ struct api_call {
     int kind; /* of a read or of a membership change */
     bool force;
     uint64_t deadline_ns;
-    bool started; /* on the replica's shard */
+    const struct skein_trace_context *trace; /* of the caller's span, or NULL */
+    bool started;                            /* on the replica's shard */
 };
 
 /* api_remote - make @call on the replica's shard and return its result. **Runs on** a fiber of

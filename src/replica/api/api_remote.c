@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "core/trace/trace.h"
 #include "replica/api/api.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
@@ -71,7 +72,11 @@ start(void *arg)
     if (call->replica->node->stopping)
         return -SKEIN_ECLOSED;
     call->started = true;
-    return (int)dispatch(call);
+    struct skein_span span;
+    trace_adopt(&span, call->trace);
+    int rc = (int)dispatch(call);
+    skein_span_end(&span, rc);
+    return rc;
 }
 
 static int64_t
@@ -131,6 +136,7 @@ api_remote(struct api_call *call)
     unsigned shard = node->shard_index;
     if (!skein_shard_current() || shard == skein_shard_index() || shard >= skein_shard_count())
         owner_violated("a replica function"); /* on a plain thread, or in another runtime */
+    call->trace = skein_trace_current();
     if (call->function == API_STOP)
         return call_surely(call, shard);
     /* The count keeps the handle alive if the replica stops while this call is on its way. */

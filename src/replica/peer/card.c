@@ -73,6 +73,7 @@ card_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->has_card = true;
     peer->clock_offset_ms = trusted_offset_ms(card.wall_ms);
     peer->rank = card.rank;
+    peer->takes_timing = card.takes_timing;
     bool news = !edition_covers(peer->edition, card.edition);
     peer->edition = card.edition;
     if (news)

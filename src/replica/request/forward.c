@@ -58,6 +58,9 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         item.left_ns = request->deadline_ns - now_ns;
     else
         return true;
+    const struct skein_trace_context *trace = timing_forward(request, now_ns);
+    item.wants_stages = peer->takes_timing;
+    item.trace = peer->takes_timing ? trace : NULL;
     if (peer->forwards.count > 0 &&
         peer->forwards.count + request->command.count > ENVELOPE_FORWARD_BYTES_MAX)
         flush_peer(host, peer);
@@ -117,6 +120,7 @@ take_reply(struct request *request, const struct envelope_reply *reply)
 {
     struct replica *replica = request->replica;
     skein_assert(request->state == REQUEST_FORWARDED && request->attempt == reply->id);
+    memcpy(request->timing.leader_us, reply->stage_us, sizeof(reply->stage_us));
     switch (reply->outcome) {
     case ENVELOPE_DONE:
         request_finish(replica, request, 0, reply->reply.data, reply->reply.count);

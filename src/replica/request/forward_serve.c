@@ -30,8 +30,7 @@ put_reply(struct host *host, struct peer *peer, uint64_t session, uint64_t token
     if (peer->replies.count == 0)
         envelope_begin_items(&peer->replies, ENVELOPE_FORWARD_REPLY, session, token);
     peer->replies_session = session;
-    envelope_add_reply(&peer->replies, reply->id, reply->outcome, reply->reply.data,
-                       reply->reply.count);
+    envelope_add_reply(&peer->replies, reply);
 }
 
 static enum envelope_outcome
@@ -64,6 +63,7 @@ forward_answer(struct host *host, struct request *request, int status, const voi
 {
     skein_assert(request->origin != 0);
     struct peer *peer = host_peer(host, request->origin);
+    struct trace_stages stages = timing_end(request, status, skein_now_ns());
     if (!peer)
         return; /* it was removed from the cluster since */
     struct envelope_reply item = {.id = request->origin_id, .outcome = outcome_of(status)};
@@ -76,6 +76,10 @@ forward_answer(struct host *host, struct request *request, int status, const voi
         item = (struct envelope_reply){.id = request->origin_id,
                                        .outcome = request->kind == REPLICA_READ ? ENVELOPE_TOO_BIG
                                                                                 : ENVELOPE_UNKNOWN};
+    item.has_stages = request->timing.is_reported;
+    for (size_t i = 0; i < ENVELOPE_STAGE_COUNT; i++)
+        item.stage_us[i] =
+            stages.ns[i] / 1000 < UINT32_MAX ? (uint32_t)(stages.ns[i] / 1000) : UINT32_MAX;
     put_reply(host, peer, request->origin_session, request->origin_token, &item);
     driver_signal(host);
 }
@@ -152,6 +156,8 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .origin_token = items->token,
         .origin_id = item->id};
     skein_waitq_init(&request->done);
+    timing_begin(request, item->trace);
+    request->timing.is_reported = item->wants_stages;
     request_enqueue(replica, request);
     list_push_back(&replica->remotes, &request->remote_link);
     if (item->command.count > host->options.command_bytes_max ||

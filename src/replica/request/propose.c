@@ -68,6 +68,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         list_remove(&request->link);
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
+        request->proposal = proposal;
         list_push_back(&proposal->requests, &request->link);
     }
     skein_assert(ordinal == count);

@@ -15,6 +15,7 @@
 #include "skein/shard.h"
 #include "replica/state.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 static struct read_batch *
 batch_new(struct replica *replica)
@@ -54,6 +55,7 @@ join(struct read_batch *batch, struct request *request)
     skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_QUEUED);
     list_remove(&request->link);
     request->state = REQUEST_READING;
+    request->timing.sent_ns = skein_coarse_now_ns();
     list_push_back(&batch->requests, &request->link);
 }
 

@@ -6,6 +6,7 @@
 #include "replica/peer/balance.h"
 #include "replica/state.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 static uint64_t
 cost(const struct request *request)
@@ -25,6 +26,7 @@ static void
 leave(struct replica *replica, struct request *request)
 {
     unlink_request(replica, request);
+    timing_leave(request);
     request->state = REQUEST_DONE;
     skein_assert(replica->host->pending_bytes >= cost(request));
     replica->host->pending_bytes -= cost(request);
@@ -188,6 +190,7 @@ begin(struct replica *replica, struct request *request)
     request->replica = replica;
     request->state = REQUEST_QUEUED;
     skein_waitq_init(&request->done);
+    timing_begin(request, trace_may_be_on() ? skein_trace_current() : NULL);
     request_enqueue(replica, request);
     host->local_count++;
     if (request->kind == REPLICA_WRITE)
@@ -196,6 +199,16 @@ begin(struct replica *replica, struct request *request)
         replica->counters.reads++;
     replica_signal(replica);
     return 0;
+}
+
+static void
+end_timing(struct request *request, int status)
+{
+    struct trace_stages *slowest = trace_watched_stages();
+    struct trace_stages stages =
+        timing_end(request, status, request->timing.trace ? skein_now_ns() : skein_coarse_now_ns());
+    if (slowest && stages.total_ns >= slowest->total_ns)
+        *slowest = stages;
 }
 
 /* What became of @request, which begin has queued. @rc: 0, or why it is not waited for. */
@@ -207,6 +220,7 @@ await(struct request *request, int rc, struct bytes *out_reply)
         rc = skein_wait(&request->done, request->deadline_ns);
     int status =
         request->state == REQUEST_DONE ? request->status : abandon(request->replica, request, rc);
+    end_timing(request, status);
     if (--host->local_count == 0)
         skein_wake_all(&host->idle_wake);
     if (status == 0)

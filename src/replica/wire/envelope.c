@@ -8,7 +8,11 @@
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
+#define FORWARD_WANTS_STAGES 0x40u
+#define FORWARD_HAS_TRACE 0x80u
+#define REPLY_HAS_STAGES 0x80u
 #define CARD_VERSION 5
+#define CARD_VERSION_TIMING 5
 #define CARD_VERSION_PROCESS 4
 #define CARD_VERSION_EDITION 3
 #define CARD_VERSION_LOAD 2
@@ -80,21 +84,25 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
 {
     wire_put_u32(out, item->group);
     wire_put_u64(out, item->id);
-    wire_put_u8(out, (uint8_t)item->kind);
+    wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
+                               (item->trace ? FORWARD_HAS_TRACE : 0)));
     wire_put_u64(out, item->left_ns);
     wire_put_u32(out, (uint32_t)item->command.count);
     wire_put_raw(out, item->command.data, item->command.count);
+    if (item->trace)
+        wire_put_raw(out, item->trace, sizeof(*item->trace));
     count_item(out);
 }
 
 void
-envelope_add_reply(struct wire_writer *out, uint64_t id, enum envelope_outcome outcome,
-                   const void *reply, size_t reply_bytes)
+envelope_add_reply(struct wire_writer *out, const struct envelope_reply *item)
 {
-    wire_put_u64(out, id);
-    wire_put_u8(out, (uint8_t)outcome);
-    wire_put_u32(out, (uint32_t)reply_bytes);
-    wire_put_raw(out, reply, reply_bytes);
+    wire_put_u64(out, item->id);
+    wire_put_u8(out, (uint8_t)(item->outcome | (item->has_stages ? REPLY_HAS_STAGES : 0)));
+    wire_put_u32(out, (uint32_t)item->reply.count);
+    wire_put_raw(out, item->reply.data, item->reply.count);
+    if (item->has_stages)
+        wire_put_raw(out, item->stage_us, sizeof(item->stage_us));
     count_item(out);
 }
 
@@ -136,9 +144,12 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
     item.id = wire_get_u64(&items->in);
     uint8_t kind = wire_get_u8(&items->in);
     item.left_ns = wire_get_u64(&items->in);
-    if (get_view(items, &item.command) < 0 || item.id == 0 || kind >= ENVELOPE_REQUEST_END)
+    item.wants_stages = kind & FORWARD_WANTS_STAGES;
+    item.kind = kind & ~(FORWARD_WANTS_STAGES | FORWARD_HAS_TRACE);
+    if (get_view(items, &item.command) == 0 && (kind & FORWARD_HAS_TRACE))
+        item.trace = (const void *)wire_get_raw(&items->in, sizeof(*item.trace));
+    if (items->in.failed || item.id == 0 || item.kind >= ENVELOPE_REQUEST_END)
         return -SKEIN_EPROTO;
-    item.kind = kind;
     *out_item = item;
     return 0;
 }
@@ -151,9 +162,13 @@ envelope_next_reply(struct envelope_items *items, struct envelope_reply *out_ite
     items->left--;
     struct envelope_reply item = {.id = wire_get_u64(&items->in)};
     uint8_t outcome = wire_get_u8(&items->in);
-    if (get_view(items, &item.reply) < 0 || outcome >= ENVELOPE_OUTCOME_END)
+    item.has_stages = outcome & REPLY_HAS_STAGES;
+    item.outcome = outcome & ~REPLY_HAS_STAGES;
+    int rc = get_view(items, &item.reply);
+    for (size_t i = 0; item.has_stages && i < ENVELOPE_STAGE_COUNT; i++)
+        item.stage_us[i] = wire_get_u32(&items->in);
+    if (rc < 0 || items->in.failed || item.outcome >= ENVELOPE_OUTCOME_END)
         return -SKEIN_EPROTO;
-    item.outcome = outcome;
     *out_item = item;
     return 0;
 }
@@ -329,6 +344,7 @@ envelope_get_card(struct bytes frame, struct envelope_card *out_card)
     struct envelope_card card = {.load = UINT64_MAX, .edition = REPLICA_EDITION_FIRST};
     wire_get_u8(&in);
     uint8_t version = wire_get_u8(&in);
+    card.takes_timing = version >= CARD_VERSION_TIMING;
     card.rank = wire_get_u8(&in);
     const uint8_t *ip = wire_get_raw(&in, sizeof card.client.ip);
     card.client.port = wire_get_u16(&in);

@@ -11,6 +11,7 @@
 #include "raft/raft.h"
 #include "replica/edition.h"
 #include "replica/membership/roster.h"
+#include "skein/trace.h"
 
 /*
  * What two replicas say to each other over a link: the bytes of each kind
@@ -80,6 +81,9 @@ struct envelope_forward {
     enum envelope_request kind;
     uint64_t left_ns;
     struct bytes command;
+    /* Only for a peer whose status message has takes_timing. Each sets a high bit of the kind. */
+    bool wants_stages;
+    const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
 };
 
 /* What became of it. */
@@ -98,11 +102,16 @@ enum envelope_outcome {
     ENVELOPE_OUTCOME_END
 };
 
+#define ENVELOPE_STAGE_COUNT 4
+
 /* u64 id | u8 outcome | u32 bytes | reply */
 struct envelope_reply {
     uint64_t id;
     enum envelope_outcome outcome;
     struct bytes reply;
+    /* The outcome's top bit: the leader's queue, sync, replicate and apply times follow. */
+    bool has_stages;
+    uint32_t stage_us[ENVELOPE_STAGE_COUNT];
 };
 
 /* A message of several items; the same head in both directions. */
@@ -117,8 +126,7 @@ struct envelope_items {
 void envelope_begin_items(struct wire_writer *out, enum envelope_kind kind, uint64_t session,
                           uint64_t token);
 void envelope_add_forward(struct wire_writer *out, const struct envelope_forward *item);
-void envelope_add_reply(struct wire_writer *out, uint64_t id, enum envelope_outcome outcome,
-                        const void *reply, size_t reply_bytes);
+void envelope_add_reply(struct wire_writer *out, const struct envelope_reply *item);
 /* envelope_open_items - a FORWARD or FORWARD_REPLY. -SKEIN_EPROTO. */
 int envelope_open_items(struct envelope_items *items, struct bytes frame) SKEIN_MUST_CHECK;
 /* envelope_next_forward, envelope_next_reply - 0; -SKEIN_ENOTFOUND at the end; -SKEIN_EPROTO. */
@@ -170,7 +178,8 @@ int envelope_get_recovered(struct bytes frame, uint8_t out_former[16],
  * ends with the port, version 2 with the load; both are of edition 1.1; version 3 ends with the
  * edition; what later ones have behind this is skipped. */
 struct envelope_card {
-    uint8_t rank; /* up to RAFT_RANK_MAX */
+    bool takes_timing; /* decoded only: from version 5 on, see struct envelope_forward */
+    uint8_t rank;      /* up to RAFT_RANK_MAX */
     struct skein_addr client;
     uint64_t load;                  /* balance.h; UINT64_MAX: not told */
     struct replica_edition edition; /* that the sender reads */

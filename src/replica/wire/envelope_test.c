@@ -96,6 +96,33 @@ test_forwards(void **state)
     wire_writer_deinit(&out);
 }
 
+/* A forwarded write with a trace context, and a reply with stages, as they are on the wire. */
+static void
+test_timing_samples(void **state)
+{
+    static const char request[] = "\x02\x09\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x01\0\0\0"
+                                  "\0\0\0\0\x01\0\0\0\0\0\0\0\xc2\x05\0\0\0\0\0\0\0\x03\0\0\0xyz"
+                                  "0123456789abcdefspan-id!\x01";
+    static const char reply[] = "\x03\x09\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x01\0\0\0"
+                                "\x01\0\0\0\0\0\0\0\x80\x02\0\0\0ok"
+                                "\x01\0\0\0\x02\0\0\0\x03\0\0\0\x04\0\0\0";
+    struct envelope_items items;
+    struct envelope_forward item;
+    struct envelope_reply answer;
+    for (size_t count = 0; count < sizeof request - 1; count++)
+        assert_true(envelope_check(bytes_borrow(request, count)) < 0);
+    for (size_t count = 0; count < sizeof reply - 1; count++)
+        assert_true(envelope_check(bytes_borrow(reply, count)) < 0);
+    assert_int_equal(envelope_open_items(&items, bytes_borrow(request, sizeof request - 1)), 0);
+    assert_int_equal(envelope_next_forward(&items, &item), 0);
+    assert_true(item.kind == ENVELOPE_SESSION_WRITE && item.wants_stages);
+    assert_memory_equal(item.trace->span_id, "span-id!", 8);
+    assert_int_equal(envelope_open_items(&items, bytes_borrow(reply, sizeof reply - 1)), 0);
+    assert_int_equal(envelope_next_reply(&items, &answer), 0);
+    assert_true(answer.outcome == ENVELOPE_DONE && answer.reply.count == 2);
+    assert_int_equal(answer.stage_us[3], 4);
+}
+
 static void
 test_rafts_of_two_groups(void **state)
 {
@@ -381,12 +408,19 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_card),          cmocka_unit_test(test_card_sample),
-        cmocka_unit_test(test_wish),          cmocka_unit_test(test_garbage),
-        cmocka_unit_test(test_broken_frames), cmocka_unit_test(test_frames),
-        cmocka_unit_test(test_forwards),      cmocka_unit_test(test_chunk),
-        cmocka_unit_test(test_ack),           cmocka_unit_test(test_rafts_of_two_groups),
-        cmocka_unit_test(test_window),        cmocka_unit_test(test_entry),
+        cmocka_unit_test(test_timing_samples),
+        cmocka_unit_test(test_card),
+        cmocka_unit_test(test_card_sample),
+        cmocka_unit_test(test_wish),
+        cmocka_unit_test(test_garbage),
+        cmocka_unit_test(test_broken_frames),
+        cmocka_unit_test(test_frames),
+        cmocka_unit_test(test_forwards),
+        cmocka_unit_test(test_chunk),
+        cmocka_unit_test(test_ack),
+        cmocka_unit_test(test_rafts_of_two_groups),
+        cmocka_unit_test(test_window),
+        cmocka_unit_test(test_entry),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Real nodes on loopback, for the tests of configuration and telemetry."""
+import contextlib
 import os
+import pathlib
 import random
 import re
 import socket
 import subprocess
+import tempfile
 import time
 
 # No setting of the caller's may reach a node, least of all an OTLP endpoint.
@@ -81,3 +84,28 @@ class Node:
     def stop(self):
         self.process.terminate()
         assert self.process.wait(60) == 0
+
+
+@contextlib.contextmanager
+def cluster(programs, folder, flags=(), variables=None):
+    """One node for each program, all serving. The first one leads."""
+    peers = ",".join(f"{i + 1}=127.0.0.1:{free_port()}" for i in range(len(programs)))
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(Node(
+            program, folder / f"log{i + 1}",
+            ["--node", i + 1, "--peers", peers, "--data", folder / f"data{i + 1}", "--listen",
+             "127.0.0.1:0", "--segment-bytes", "1M", "--priority", 0 if i else 4, *flags], variables))
+            for i, program in enumerate(programs)]
+        clients = [node.client() for node in nodes]
+        until("a leader", lambda: "role:leader" in clients[0].call("INFO", "skein"))
+        for client in clients:
+            until("a write", lambda: client.call("SET", "ready", 1) == "OK")  # noqa: B023
+        yield nodes
+
+
+def run_tests(names):
+    for name, test in list(names.items()):
+        if name.startswith("test_"):
+            with tempfile.TemporaryDirectory(prefix="skein-test-") as temporary:
+                test(pathlib.Path(temporary))
+            print("ok", name, flush=True)

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/trace.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "http/server/server.h"
+#include "http/text.h"
+
+/* What W3C Trace Context asks to be passed on at least. */
+#define STATE_BYTES_MAX 512
+
+/* Two traceparent headers are invalid, and several tracestate headers form one list. */
+static bool
+read_headers(const struct skein_http_exchange *x, struct skein_trace_context *out_parent,
+             char out_state[STATE_BYTES_MAX + 1])
+{
+    const struct skein_http_field *fields;
+    const char *parent = NULL;
+    size_t count = skein_http_headers(x, &fields), used = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (http_same(fields[i].name, "traceparent")) {
+            parent = parent ? "" : fields[i].value;
+        } else if (http_same(fields[i].name, "tracestate") && fields[i].value[0] &&
+                   used + (used > 0) + strlen(fields[i].value) <= STATE_BYTES_MAX) {
+            used += (size_t)sprintf(out_state + used, "%s%s", used ? "," : "", fields[i].value);
+        }
+    }
+    return parent && skein_trace_parse(parent, out_parent) == 0;
+}
+
+/* A client must not be able to invent names of spans. */
+static const char *
+known_method(const char *method)
+{
+    return http_list_find("GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS,TRACE,CONNECT", method) ? method
+                                                                                          : "HTTP";
+}
+
+static void
+describe(struct skein_http_exchange *x, int failing_from)
+{
+    char text[16];
+    skein_span_set_text(x->span, "http.request.method", x->method);
+    if (x->status)
+        skein_span_set_number(x->span, "http.response.status_code", x->status);
+    snprintf(text, sizeof(text), "%d", x->status);
+    if (x->status == 0 || x->status >= failing_from)
+        trace_fail(x->span, x->status ? text : "no response");
+}
+
+void
+http_trace_serve(struct skein_http_exchange *x, void (*serve)(struct skein_http_exchange *x))
+{
+    struct skein_trace_context parent;
+    struct skein_span span;
+    char state[STATE_BYTES_MAX + 1] = "", name[128];
+    bool has_parent = read_headers(x, &parent, state);
+    skein_span_begin(&span, known_method(x->method), SKEIN_SPAN_SERVER,
+                     has_parent ? &parent : NULL);
+    span.state = has_parent && state[0] ? state : NULL;
+    x->span = &span;
+    serve(x);
+    if (skein_span_is_recording(&span)) {
+        const char *route = http_route_pattern(x);
+        /* The RPC layer has given a call its own name. */
+        if (route && strcmp(span.record->data.name, known_method(x->method)) == 0) {
+            snprintf(name, sizeof(name), "%s %s", known_method(x->method), route);
+            trace_rename(&span, name);
+        }
+        /* Neither the path nor the query is recorded, because they may name keys or hold secrets.
+         */
+        skein_span_set_text(&span, "http.route", route);
+        if (x->aborted)
+            trace_fail(&span, "aborted");
+        describe(x, 500);
+    }
+    x->span = NULL;
+    skein_span_end(&span, 0);
+}
+
+int
+http_trace_request(struct skein_http_exchange *x)
+{
+    char text[SKEIN_TRACE_TEXT_BYTES];
+    if (!trace_current_span() || http_fields_find(&x->out.headers, "traceparent"))
+        return 0;
+    struct skein_span *span = skein_http_alloc(x, sizeof(*span));
+    if (!span)
+        return -SKEIN_ENOMEM;
+    if (!trace_begin_detached(span, known_method(x->method), SKEIN_SPAN_CLIENT, NULL))
+        return 0;
+    x->span = span;
+    skein_span_set_text(span, "server.address", x->authority);
+    int rc = skein_http_add_header(x, "traceparent", skein_trace_format(&span->context, text));
+    if (rc == 0 && span->state)
+        rc = skein_http_set_header(x, "tracestate", span->state);
+    return rc;
+}
+
+void
+http_trace_close(struct skein_http_exchange *x)
+{
+    describe(x, 400);
+    skein_span_end(x->span, 0);
+    x->span = NULL;
+}

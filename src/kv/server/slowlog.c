@@ -1,0 +1,342 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/slowlog.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "kv/server/local.h"
+#include "net/addr.h"
+#include "skein/shard.h"
+
+/* As in Redis. */
+#define ARGUMENTS_MAX 32u
+#define ARGUMENT_BYTES_MAX 128u
+#define GET_COUNT_DEFAULT 10
+
+#define NAME_BYTES 32
+
+struct entry {
+    struct skein_list link;
+    struct wire_writer reply; /* this entry's part of the reply to SLOWLOG GET */
+};
+
+/* What was measured. */
+struct subject {
+    const struct kv_arg *argv; /* of the first command */
+    uint32_t argc;
+    uint32_t more_count;  /* commands that were submitted with it */
+    char more_names[128]; /* some of their names, each once and after a space */
+};
+
+void
+kv_slowlog_trim(struct kv_slowlog *slowlog, uint32_t count_max)
+{
+    for (; slowlog->count > count_max; slowlog->count--) {
+        struct entry *entry = LIST_ENTRY(slowlog->entries.prev, struct entry, link);
+        list_remove(&entry->link);
+        wire_writer_deinit(&entry->reply);
+        mem_free(entry);
+    }
+}
+
+/* ---- recording ---- */
+
+static void
+put_text(struct wire_writer *out, const char *text)
+{
+    kv_reply_bulk(out, text, strlen(text));
+}
+
+/* How many arguments may be shown. The others may be passwords or tokens. */
+static uint32_t
+public_count(const struct subject *subject)
+{
+    static const struct {
+        const char *name;
+        uint32_t count;
+    } sensitive[] = {{"acl", 2},   {"auth", 1},    {"config", 3},
+                     {"hello", 1}, {"migrate", 1}, {"skein", 2}};
+    for (size_t i = 0; i < BASE_COUNT_OF(sensitive); i++)
+        if (kv_local_is(&subject->argv[0], sensitive[i].name))
+            return sensitive[i].count;
+    return kv_command_find(subject->argv[0]) ? subject->argc : 1;
+}
+
+static void
+put_argument(struct wire_writer *out, struct kv_arg argument)
+{
+    char text[ARGUMENT_BYTES_MAX + 48];
+    if (argument.count <= ARGUMENT_BYTES_MAX) {
+        kv_reply_bulk(out, argument.data, argument.count);
+        return;
+    }
+    memcpy(text, argument.data, ARGUMENT_BYTES_MAX);
+    int more = snprintf(text + ARGUMENT_BYTES_MAX, sizeof(text) - ARGUMENT_BYTES_MAX,
+                        "... (%zu more bytes)", (size_t)argument.count - ARGUMENT_BYTES_MAX);
+    kv_reply_bulk(out, text, ARGUMENT_BYTES_MAX + (size_t)more);
+}
+
+static void
+put_breakdown(struct wire_writer *out, const struct kv_measure *measure, uint64_t took_ns)
+{
+    const uint64_t *ns = measure->stages.ns;
+    uint64_t other_ns = took_ns - measure->stages.total_ns;
+    struct wire_writer text = {0};
+    char context[SKEIN_TRACE_TEXT_BYTES];
+    size_t longest = 0;
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
+        longest = ns[i] > ns[longest] ? i : longest;
+    kv_local_printf(&text, "(cause=%s",
+                    other_ns > ns[longest] ? "other" : trace_stage_names[longest]);
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
+        kv_local_printf(&text, " %s_us=%" PRIu64, trace_stage_names[i], ns[i] / 1000);
+    kv_local_printf(&text, " other_us=%" PRIu64, other_ns / 1000);
+    if (skein_span_is_recording(&measure->span))
+        kv_local_printf(&text, " trace=%.32s",
+                        skein_trace_format(&measure->span.context, context) + 3);
+    kv_local_printf(&text, ")");
+    kv_reply_bulk(out, text.data, text.count);
+    wire_writer_deinit(&text);
+}
+
+/* Client libraries expect exactly six fields in an entry, so what Skein adds goes after the
+ * arguments, as Redis's own notes do. */
+static void
+put_arguments(struct wire_writer *out, const struct kv_measure *measure,
+              const struct subject *subject, uint64_t took_ns)
+{
+    uint32_t shown = subject->argc > ARGUMENTS_MAX ? ARGUMENTS_MAX - 1 : subject->argc;
+    uint32_t open_count = public_count(subject);
+    bool was_replicated = measure->stages.total_ns > 0;
+    char text[200];
+    kv_reply_array(out,
+                   shown + (shown < subject->argc) + (subject->more_count > 0) + was_replicated);
+    for (uint32_t i = 0; i < shown; i++) {
+        if (i < open_count)
+            put_argument(out, subject->argv[i]);
+        else
+            put_text(out, "(redacted)");
+    }
+    if (shown < subject->argc) {
+        snprintf(text, sizeof(text), "... (%u more arguments)", subject->argc - shown);
+        put_text(out, text);
+    }
+    if (subject->more_count > 0) {
+        snprintf(text, sizeof(text), "... (%u more commands%s%s)", subject->more_count,
+                 subject->more_names[0] ? ":" : "", subject->more_names);
+        put_text(out, text);
+    }
+    if (was_replicated)
+        put_breakdown(out, measure, took_ns);
+}
+
+static void
+record(struct kv_conn *conn, const struct kv_measure *measure, const struct subject *subject,
+       uint64_t took_ns)
+{
+    struct kv_slowlog *slowlog = &conn->face->slowlog;
+    struct entry *entry = mem_zalloc(sizeof(*entry));
+    char address[NET_ADDR_TEXT_BYTES];
+    kv_reply_array(&entry->reply, 6);
+    kv_reply_integer(&entry->reply, (int64_t)slowlog->next_id++);
+    kv_reply_integer(&entry->reply, (int64_t)(skein_wall_ns() / 1000000000));
+    kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
+    put_arguments(&entry->reply, measure, subject, took_ns);
+    put_text(&entry->reply, net_addr_format(&conn->peer, address));
+    put_text(&entry->reply, conn->name);
+    list_push_front(&slowlog->entries, &entry->link);
+    slowlog->count++;
+    kv_slowlog_trim(slowlog, conn->face->options.slowlog.entries_max);
+}
+
+/* Only a known command's name is used, so that clients cannot invent names of spans. */
+static const char *
+name_of(struct kv_arg word, char out[NAME_BYTES])
+{
+    const struct kv_command *command = kv_command_find(word);
+    snprintf(out, NAME_BYTES, "%s", command ? command->name : "unknown");
+    for (char *c = out; *c; c++)
+        *c = (char)toupper((unsigned char)*c);
+    return out;
+}
+
+/* Keys and values stay out of traces. */
+static void
+describe_span(struct skein_span *span, const struct kv_conn *conn, const struct subject *subject)
+{
+    char name[NAME_BYTES], address[NET_ADDR_TEXT_BYTES];
+    const char *operation = subject->more_count ? "PIPELINE" : name_of(subject->argv[0], name);
+    trace_rename(span, operation);
+    skein_span_set_text(span, "db.system.name", "skein");
+    skein_span_set_text(span, "db.operation.name", operation);
+    if (subject->more_count)
+        skein_span_set_number(span, "db.operation.batch.size", subject->more_count + 1);
+    skein_span_set_text(span, "skein.client", net_addr_format(&conn->peer, address));
+}
+
+static bool
+is_slow(const struct kv_conn *conn, uint64_t took_ns)
+{
+    const struct kv_slowlog_options *options = &conn->face->options.slowlog;
+    return took_ns >= options->threshold_ns && options->entries_max > 0;
+}
+
+void
+kv_measure_begin(struct kv_measure *measure, uint64_t now_ns)
+{
+    measure->begun_ns = 0;
+    if (trace_watched_stages())
+        return;
+    measure->begun_ns = now_ns | 1;
+    measure->stages.total_ns = 0;
+    measure->span = (struct skein_span){0};
+    trace_watch_stages(&measure->stages);
+    if (trace_may_be_on())
+        skein_span_begin(&measure->span, "", SKEIN_SPAN_SERVER, NULL);
+}
+
+/* Returns how long it took. */
+static uint64_t
+stop(struct kv_measure *measure, uint64_t now_ns)
+{
+    uint64_t took_ns = now_ns > measure->begun_ns ? now_ns - measure->begun_ns : 0;
+    trace_watch_stages(NULL);
+    return took_ns > measure->stages.total_ns ? took_ns : measure->stages.total_ns;
+}
+
+static void
+report(struct kv_measure *measure, struct kv_conn *conn, const struct subject *subject,
+       uint64_t took_ns)
+{
+    /* WAIT is meant to take long. */
+    if (is_slow(conn, took_ns) && !kv_local_is(&subject->argv[0], "wait"))
+        record(conn, measure, subject, took_ns);
+    if (measure->span.record)
+        describe_span(&measure->span, conn, subject);
+}
+
+static void
+note_name(struct subject *subject, struct kv_arg word)
+{
+    char name[NAME_BYTES], padded[NAME_BYTES + 1];
+    size_t used = strlen(subject->more_names);
+    size_t bytes = (size_t)snprintf(padded, sizeof(padded), " %s", name_of(word, name));
+    for (const char *at = subject->more_names; (at = strstr(at, padded)); at++)
+        if (at[bytes] == ' ' || at[bytes] == '\0')
+            return;
+    if (used + bytes < sizeof(subject->more_names))
+        memcpy(subject->more_names + used, padded, bytes + 1);
+}
+
+/* The batch's internal commands, whose names have one byte, are left out. */
+static __attribute__((noinline)) void
+report_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batch,
+             uint32_t other_count, uint64_t took_ns)
+{
+    struct kv_batch_reader reader;
+    struct subject subject = {.more_count = other_count};
+    struct kv_arg *argv[2] = {NULL, NULL}; /* the first command, and the current one after it */
+    size_t capacities[2] = {0, 0}, at = 0;
+    uint32_t argc;
+    int rc = kv_batch_open(&reader, batch);
+    while (rc == 0 && (rc = kv_batch_next(&reader, &argv[at], &capacities[at], &argc)) == 0) {
+        if (argv[at][0].count == 1)
+            continue;
+        if (at == 0) {
+            subject.argv = argv[at++];
+            subject.argc = argc;
+            continue;
+        }
+        subject.more_count++;
+        if (is_slow(conn, took_ns))
+            note_name(&subject, argv[at][0]);
+    }
+    if (subject.argv)
+        report(measure, conn, &subject, took_ns);
+    else
+        trace_rename(&measure->span, "INTERNAL");
+    mem_free(argv[0]);
+    mem_free(argv[1]);
+}
+
+void
+kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batch,
+                     uint32_t other_count, int status, uint64_t now_ns)
+{
+    if (!measure->begun_ns)
+        return;
+    uint64_t took_ns = stop(measure, now_ns);
+    if (measure->span.record || is_slow(conn, took_ns))
+        report_batch(measure, conn, batch, other_count, took_ns);
+    if (measure->span.is_current)
+        skein_span_end(&measure->span, status);
+}
+
+void
+kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn)
+{
+    if (!measure->begun_ns)
+        return;
+    uint64_t took_ns = stop(measure, skein_now_ns());
+    if (measure->span.record || is_slow(conn, took_ns))
+        report(measure, conn, &(struct subject){conn->parser.argv, conn->parser.argc}, took_ns);
+    skein_span_end(&measure->span, 0);
+}
+
+/* ---- the command ---- */
+
+static void
+get(struct kv_local *local, const struct kv_arg *argument)
+{
+    const struct kv_slowlog *slowlog = &local->face->slowlog;
+    long long wanted = GET_COUNT_DEFAULT;
+    if (argument) {
+        char text[24] = "", *end;
+        if (argument->count < sizeof(text))
+            memcpy(text, argument->data, argument->count);
+        wanted = strtoll(text, &end, 10);
+        if (end == text || end != text + argument->count || wanted < -1) {
+            kv_reply_error(local->out, "ERR count should be greater than or equal to -1");
+            return;
+        }
+    }
+    uint32_t count = wanted >= 0 && wanted < slowlog->count ? (uint32_t)wanted : slowlog->count;
+    kv_reply_array(local->out, count);
+    for (const struct skein_list *link = slowlog->entries.next; count > 0;
+         count--, link = link->next) {
+        const struct entry *entry = LIST_ENTRY(link, struct entry, link);
+        wire_put_raw(local->out, entry->reply.data, entry->reply.count);
+    }
+}
+
+void
+kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    static const char *const help[] = {
+        "SLOWLOG <subcommand> [<arg> ...]. Subcommands are:",
+        "GET [<count>]",
+        "    Return this node's newest entries: 10 by default, all for -1. An entry has an id, a",
+        "    time, the microseconds taken, the arguments, and the client's address and name. The",
+        "    last argument of a data command says where the time went.",
+        "LEN",
+        "    Return the number of entries.",
+        "RESET",
+        "    Remove all entries.",
+        "HELP",
+        "    Print this help.",
+    };
+    if (kv_local_is(&argv[1], "get") && argc <= 3) {
+        get(local, argc == 3 ? &argv[2] : NULL);
+    } else if (kv_local_is(&argv[1], "len") && argc == 2) {
+        kv_reply_integer(local->out, local->face->slowlog.count);
+    } else if (kv_local_is(&argv[1], "reset") && argc == 2) {
+        kv_slowlog_trim(&local->face->slowlog, 0);
+        kv_reply_simple(local->out, "OK");
+    } else if (kv_local_is(&argv[1], "help") && argc == 2) {
+        kv_local_help(local, help, BASE_COUNT_OF(help));
+    } else {
+        kv_local_unknown_subcommand(local, &argv[1], "SLOWLOG");
+    }
+}

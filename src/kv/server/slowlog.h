@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SLOWLOG_H
+#define KV_SLOWLOG_H
+
+#include "base/bytes.h"
+#include "base/list.h"
+#include "core/trace/trace.h"
+
+/*
+ * SLOWLOG, and the spans of clients' commands. Both measure the same thing: one batch of pipelined
+ * commands, or one command that is executed alone, from its submission to its reply.
+ */
+
+struct kv_slowlog_options {
+    uint64_t threshold_ns; /* UINT64_MAX logs nothing */
+    uint32_t entries_max;
+};
+
+struct kv_slowlog {
+    struct skein_list entries; /* newest first */
+    uint32_t count;
+    uint64_t next_id;
+};
+
+/* A measurement in progress. One that begins within another does nothing. */
+struct kv_measure {
+    uint64_t begun_ns; /* 0 within another */
+    struct trace_stages stages;
+    struct skein_span span;
+};
+
+struct kv_conn;
+
+/* kv_measure_begin - @now_ns may be coarse. */
+void kv_measure_begin(struct kv_measure *measure, uint64_t now_ns);
+/* kv_measure_end_batch - the subject was @batch, and @other_count commands for other groups. */
+void kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batch,
+                          uint32_t other_count, int status, uint64_t now_ns);
+/* kv_measure_end_command - the subject was the command in @conn's parser. */
+void kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn);
+
+/* kv_slowlog_trim - drop the oldest entries beyond @count_max. */
+void kv_slowlog_trim(struct kv_slowlog *slowlog, uint32_t count_max);
+
+#endif

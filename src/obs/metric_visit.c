@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A metrics snapshot series by series, for exporters. */
+#include "obs/metric.h"
+#include "skein/telemetry.h"
+
+int
+skein_snapshot_visit(const struct skein_snapshot *snapshot,
+                     int (*visit)(void *owner, const struct skein_series *series), void *owner)
+{
+    for (size_t f = 0; f < snapshot->count; f++) {
+        const struct snapshot_family *family = &snapshot->families[f];
+        for (size_t i = 0; i < family->count; i++) {
+            const struct snapshot_series *kept = &family->series[i];
+            struct skein_series series = {.metric = &family->row,
+                                          .value = kept->value,
+                                          .histogram = kept->histogram,
+                                          .count = kept->count,
+                                          .sum = kept->sum};
+            struct skein_label label;
+            for (const char *at = kept->labels->data;
+                 metric_labels_next(kept->labels, &at, &label);)
+                series.labels[series.label_count++] = label;
+            if (family->row.kind == SKEIN_HISTOGRAM) {
+                series.count = skein_histogram_count(kept->histogram);
+                series.sum = skein_histogram_sum(kept->histogram);
+            }
+            int rc = visit(owner, &series);
+            if (rc < 0)
+                return rc;
+        }
+    }
+    return 0;
+}

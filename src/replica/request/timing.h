@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_TIMING_H
+#define REPLICA_TIMING_H
+
+#include "core/trace/trace.h"
+#include "replica/wire/envelope.h"
+
+/*
+ * Where a request's time goes, for SLOWLOG and for traces.
+ *
+ * The times are mostly those that its proposal records anyway, so they are always kept. A leader
+ * returns its stages with the reply to a forwarded request. Spans are made afterwards from the same
+ * times, and only for a request whose trace is sampled.
+ */
+
+struct request;
+
+struct request_timing {
+    /* 0 for what has not happened. `sent_ns` is when it was proposed, joined a round of reads or
+     * was last forwarded. */
+    uint64_t begun_ns, sent_ns, synced_ns, committed_ns;
+    uint32_t leader_us[ENVELOPE_STAGE_COUNT]; /* from the reply to a forwarded request */
+    bool is_forwarded;
+    bool is_reported;            /* the origin wants the stages with its reply */
+    struct request_trace *trace; /* NULL unless it is sampled */
+};
+
+/* timing_begin - a request is queued. @parent is its caller's context, or NULL. */
+void timing_begin(struct request *request, const struct skein_trace_context *parent);
+/* timing_forward - it is being forwarded. **Returns** the context to send along, or NULL. */
+const struct skein_trace_context *timing_forward(struct request *request, uint64_t now_ns);
+/* timing_leave - it is leaving its queue, proposal or round, whose times it keeps. */
+void timing_leave(struct request *request);
+/* timing_end - it has its outcome: emit its spans, and split the time up to @now_ns. */
+struct trace_stages timing_end(struct request *request, int status, uint64_t now_ns);
+
+struct replica;
+/* timing_synced, timing_committed - the entries up to @index have just reached that state. */
+void timing_synced(struct replica *replica, uint64_t index, uint64_t now_ns);
+void timing_committed(struct replica *replica, uint64_t index);
+
+#endif

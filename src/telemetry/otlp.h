@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef TELEMETRY_OTLP_H
+#define TELEMETRY_OTLP_H
+
+#include "base/wire.h"
+#include "skein/http_client.h"
+#include "skein/telemetry.h"
+#include "skein/tls.h"
+
+/*
+ * The OTLP exporter.
+ *
+ *   otlp_env.c   the OTEL_* variables    otlp_encode.c   protobuf    otlp_send.c   HTTP and gRPC
+ */
+
+#define OTLP_PAIRS_MAX 64
+
+/* A list of names and values, which owns its strings. Zeroed is empty. */
+struct otlp_pairs {
+    struct skein_http_field list[OTLP_PAIRS_MAX];
+    size_t count;
+};
+
+/* Where one signal is sent. Zeroed is closed. */
+struct otlp_target {
+    char url[2048];
+    bool is_grpc, compresses;
+    uint64_t timeout_ns; /* of one export, with its retries */
+    struct otlp_pairs headers;
+    struct skein_http_client *client;
+    int logged_status; /* the last refusal that was logged */
+};
+
+/* otlp_target_connect - prepare the client, once the other members are set. @tls is for https. */
+int otlp_target_connect(struct otlp_target *target,
+                        const struct skein_tls_options *tls) SKEIN_MUST_CHECK;
+
+/*
+ * otlp_send - send one request, and retry it while the collector is unreachable or overloaded.
+ * **Returns** 0; -SKEIN_EREFUSED if the collector rejects it; otherwise the last error.
+ */
+int otlp_send(struct otlp_target *target, const struct wire_writer *message,
+              uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* otlp_encode_spans - append an ExportTraceServiceRequest. It yields now and then. */
+void otlp_encode_spans(struct wire_writer *out, const struct otlp_pairs *resource,
+                       const struct skein_span_data *const *spans, size_t count);
+/* otlp_encode_metrics - append an ExportMetricsServiceRequest. It yields now and then. */
+void otlp_encode_metrics(struct wire_writer *out, const struct otlp_pairs *resource,
+                         const struct skein_snapshot *snapshot, uint64_t start_wall_ns);
+
+#endif

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One OTLP request over HTTP or gRPC, with the retries that the specification asks for. */
+#include <stdlib.h>
+
+#include "skein/fiber.h"
+#include "skein/log.h"
+#include "skein/shard.h"
+#include "telemetry/otlp.h"
+
+#ifdef HAVE_ZLIB
+#define ZLIB_CONST
+#include <zlib.h>
+#endif
+
+#define SECOND_NS UINT64_C(1000000000)
+#define BACKOFF_NS_MIN (SECOND_NS / 4)
+#define BACKOFF_NS_MAX (8 * SECOND_NS)
+#define RESPONSE_BYTES_MAX (64u << 10)
+#define GRPC_PREFIX_BYTES 5
+
+int
+otlp_target_connect(struct otlp_target *target, const struct skein_tls_options *tls)
+{
+    struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    options.protocol = target->is_grpc ? SKEIN_HTTP_2 : SKEIN_HTTP_AUTO;
+    options.tls = tls;
+    options.redirect_count_max = 0; /* the headers often hold an API key */
+    options.body_bytes_max = RESPONSE_BYTES_MAX;
+    return skein_http_client_open(&target->client, &options);
+}
+
+/* Append @message in gzip format, a piece per turn. Returns false if that cannot be done. */
+static bool
+put_gzip(struct wire_writer *out, const struct wire_writer *message)
+{
+#ifdef HAVE_ZLIB
+    const size_t piece_bytes = 16 << 10;
+    z_stream stream = {.next_in = message->data};
+    if (deflateInit2(&stream, Z_BEST_SPEED, Z_DEFLATED, 15 + 16, 8, Z_DEFAULT_STRATEGY) != Z_OK)
+        return false;
+    int rc = Z_OK;
+    while (rc == Z_OK) {
+        size_t left = message->count - stream.total_in;
+        stream.avail_in = (uInt)(left < piece_bytes ? left : piece_bytes);
+        stream.next_out = wire_put_space(out, piece_bytes);
+        stream.avail_out = (uInt)piece_bytes;
+        rc = deflate(&stream, left <= piece_bytes ? Z_FINISH : Z_NO_FLUSH);
+        out->count -= stream.avail_out;
+        skein_yield();
+    }
+    deflateEnd(&stream);
+    return rc == Z_STREAM_END;
+#else
+    return false;
+#endif
+}
+
+/* Returns whether the body is compressed. */
+static bool
+put_body(const struct otlp_target *target, const struct wire_writer *message,
+         struct wire_writer *body)
+{
+    size_t prefix_bytes = target->is_grpc ? GRPC_PREFIX_BYTES : 0;
+    (void)wire_put_space(body, GRPC_PREFIX_BYTES);
+    body->count = prefix_bytes;
+    bool compressed = target->compresses && put_gzip(body, message);
+    if (!compressed) {
+        body->count = prefix_bytes;
+        wire_put_raw(body, message->data, message->count);
+    }
+    if (target->is_grpc) {
+        body->data[0] = compressed;
+        wire_store(body->data + 1, __builtin_bswap32((uint32_t)(body->count - prefix_bytes)), 4);
+    }
+    return compressed;
+}
+
+static int
+refuse(struct otlp_target *target, const char *kind, int status)
+{
+    if (target->logged_status != status)
+        skein_log(SKEIN_LOG_WARN, "telemetry", "the collector refuses an export",
+                  "%s=%d fix=\"check the endpoint, protocol and headers in OTEL_EXPORTER_OTLP_*\"",
+                  kind, status);
+    target->logged_status = status;
+    return -SKEIN_EREFUSED;
+}
+
+/* Returns 0, -SKEIN_EREFUSED, or -SKEIN_EBUSY if a retry may succeed. */
+static int
+judge(struct otlp_target *target, struct skein_http_exchange *x)
+{
+    /* CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE and DATA_LOSS. */
+    const unsigned retryable_codes = 1 << 1 | 1 << 4 | 1 << 10 | 1 << 11 | 1 << 14 | 1 << 15;
+    int status = skein_http_status(x);
+    if (status == 429 || (status >= 502 && status <= 504))
+        return -SKEIN_EBUSY;
+    if (status / 100 != 2)
+        return refuse(target, "http_status", status);
+    if (!target->is_grpc)
+        return 0;
+    const char *text = skein_http_trailer(x, "grpc-status");
+    text = text ? text : skein_http_header(x, "grpc-status");
+    long code = text ? strtol(text, NULL, 10) : 2;
+    if (code > 0 && code < 16 && (retryable_codes >> code & 1))
+        return -SKEIN_EBUSY;
+    return code == 0 ? 0 : refuse(target, "grpc_status", (int)code);
+}
+
+/* Raises *@delay_ns to what the collector asks for. */
+static int
+attempt(struct otlp_target *target, const struct skein_http_request *request, uint64_t *delay_ns,
+        uint64_t deadline_ns)
+{
+    struct skein_http_exchange *x;
+    const char *response;
+    size_t bytes;
+    int rc = skein_http_fetch(target->client, request, &x, deadline_ns);
+    if (rc < 0)
+        return rc;
+    /* Over HTTP the status decides, and the body is read only to keep the connection. */
+    rc = skein_http_body(x, &response, &bytes, deadline_ns);
+    if (rc == 0 || !target->is_grpc)
+        rc = judge(target, x);
+    const char *after = skein_http_header(x, "retry-after");
+    uint64_t seconds = after ? strtoull(after, NULL, 10) : 0;
+    if (seconds > *delay_ns / SECOND_NS)
+        *delay_ns = (seconds < 3600 ? seconds : 3600) * SECOND_NS;
+    skein_http_close(x);
+    return rc;
+}
+
+int
+otlp_send(struct otlp_target *target, const struct wire_writer *message, uint64_t deadline_ns)
+{
+    struct skein_http_field headers[OTLP_PAIRS_MAX + 3];
+    struct wire_writer body = {0};
+    size_t count = target->headers.count;
+    memcpy(headers, target->headers.list, count * sizeof(headers[0]));
+    headers[count++] = (struct skein_http_field){
+        "content-type", target->is_grpc ? "application/grpc" : "application/x-protobuf"};
+    if (target->is_grpc)
+        headers[count++] = (struct skein_http_field){"te", "trailers"};
+    if (put_body(target, message, &body))
+        headers[count++] = (struct skein_http_field){
+            target->is_grpc ? "grpc-encoding" : "content-encoding", "gzip"};
+    const struct skein_http_request request = {.method = "POST",
+                                               .url = target->url,
+                                               .headers = headers,
+                                               .header_count = count,
+                                               .body = body.data,
+                                               .body_bytes = body.count};
+    uint64_t own_ns = skein_deadline_in(target->timeout_ns);
+    deadline_ns = own_ns < deadline_ns ? own_ns : deadline_ns;
+    int rc;
+    for (uint64_t backoff_ns = BACKOFF_NS_MIN;; backoff_ns *= backoff_ns < BACKOFF_NS_MAX ? 2 : 1) {
+        uint64_t delay_ns = backoff_ns + skein_random() % backoff_ns;
+        rc = attempt(target, &request, &delay_ns, deadline_ns);
+        if (rc == 0 || rc == -SKEIN_EREFUSED || rc == -SKEIN_EINVALID)
+            break;
+        /* If no retry fits, the pause is kept all the same, so that the next batch respects it. */
+        uint64_t retry_ns = skein_deadline_in(delay_ns);
+        if (skein_sleep(retry_ns < deadline_ns ? retry_ns : deadline_ns) < 0 ||
+            retry_ns >= deadline_ns)
+            break;
+    }
+    if (rc == 0)
+        target->logged_status = 0;
+    wire_writer_deinit(&body);
+    return rc;
+}

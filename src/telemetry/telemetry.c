@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The fibers that hand spans and metrics to an exporter. */
+#include "base/mem.h"
+#include "core/owner.h"
+#include "core/trace/trace.h"
+#include "skein/call.h"
+#include "skein/log.h"
+#include "skein/shard.h"
+
+#define QUEUE_SPANS_MAX (1u << 20)
+
+struct signal {
+    const char *name;
+    uint64_t failure_count;
+    bool is_failing;
+};
+
+struct skein_telemetry {
+    struct skein_shard *shard;
+    struct skein_telemetry_options options;
+    struct tracer tracer;
+    struct signal traces, metrics;
+    uint64_t exported_count, failed_count; /* spans */
+    struct skein_scope scope;
+    struct skein_waitq changed; /* `closing` is set, or a fiber has ended */
+    unsigned fiber_count;
+    bool closing;
+};
+
+static void
+add_counter(const uint64_t *counter, const struct skein_metric *row, const char *name,
+            const char *value)
+{
+    /* A full registry counts what it refuses. */
+    struct skein_label label = {name, value};
+    (void)!skein_metrics_add(skein_shard_metrics(), counter, row, 1, &label, name != NULL);
+}
+
+static void
+open_metrics(struct skein_telemetry *telemetry)
+{
+    static const struct skein_metric exported = {"skein_telemetry_spans_exported_total",
+                                                 "Spans that the exporter has taken.",
+                                                 SKEIN_COUNTER, 0, 8};
+    static const struct skein_metric dropped = {"skein_telemetry_spans_dropped_total",
+                                                "Spans that were lost, by reason.", SKEIN_COUNTER,
+                                                0, 8};
+    static const struct skein_metric failures = {"skein_telemetry_export_failures_total",
+                                                 "Exports that failed, by signal.", SKEIN_COUNTER,
+                                                 0, 8};
+    add_counter(&telemetry->exported_count, &exported, NULL, NULL);
+    add_counter(&telemetry->tracer.overflow_count, &dropped, "reason", "queue_full");
+    add_counter(&telemetry->failed_count, &dropped, "reason", "export_failed");
+    add_counter(&telemetry->traces.failure_count, &failures, "signal", "traces");
+    add_counter(&telemetry->metrics.failure_count, &failures, "signal", "metrics");
+}
+
+static void
+close_metrics(struct skein_telemetry *telemetry)
+{
+    const uint64_t *counters[] = {&telemetry->exported_count, &telemetry->tracer.overflow_count,
+                                  &telemetry->failed_count, &telemetry->traces.failure_count,
+                                  &telemetry->metrics.failure_count};
+    for (size_t i = 0; i < BASE_COUNT_OF(counters); i++)
+        skein_metrics_remove(skein_shard_metrics(), counters[i]);
+}
+
+/* Only changes are logged, because a collector may be down for days. */
+static void
+note_result(struct signal *signal, int rc)
+{
+    signal->failure_count += rc < 0;
+    if (rc < 0 && !signal->is_failing)
+        skein_log(SKEIN_LOG_WARN, "telemetry", "export fails", "signal=%s why=\"%s\"", signal->name,
+                  skein_error_text(rc));
+    else if (rc >= 0 && signal->is_failing)
+        skein_log(SKEIN_LOG_INFO, "telemetry", "export works again", "signal=%s", signal->name);
+    signal->is_failing = rc < 0;
+}
+
+static void
+drop_oldest(struct tracer *tracer, size_t count)
+{
+    for (; count > 0; count--, tracer->count--) {
+        struct skein_span_record *record = tracer->first;
+        tracer->first = record->next;
+        mem_free(record);
+    }
+}
+
+/* The batch stays in the queue meanwhile, so the queue's limit bounds all spans. */
+static void
+export_batch(struct skein_telemetry *telemetry, const struct skein_span_data **batch)
+{
+    const struct skein_telemetry_options *options = &telemetry->options;
+    size_t count = 0;
+    for (struct skein_span_record *record = telemetry->tracer.first;
+         record && count < telemetry->tracer.wake_count; record = record->next)
+        batch[count++] = &record->data;
+    int rc = options->exporter.export_spans(options->exporter.arg, batch, count,
+                                            skein_deadline_in(options->span_timeout_ns));
+    *(rc < 0 ? &telemetry->failed_count : &telemetry->exported_count) += count;
+    note_result(&telemetry->traces, rc);
+    drop_oldest(&telemetry->tracer, count);
+}
+
+static void
+end_fiber(struct skein_telemetry *telemetry)
+{
+    telemetry->fiber_count--;
+    skein_wake_all(&telemetry->changed);
+}
+
+static void
+run_spans(void *arg)
+{
+    struct skein_telemetry *telemetry = arg;
+    struct tracer *tracer = &telemetry->tracer;
+    const struct skein_span_data **batch = mem_alloc(tracer->wake_count * sizeof(void *));
+    while (!skein_cancelled() && (!telemetry->closing || tracer->count > 0)) {
+        if (!telemetry->closing && tracer->count < tracer->wake_count)
+            (void)!skein_wait(&tracer->filled, skein_deadline_in(telemetry->options.span_delay_ns));
+        if (tracer->count > 0)
+            export_batch(telemetry, batch);
+        skein_yield(); /* in case the exporter never suspends */
+    }
+    mem_free((void *)batch);
+    end_fiber(telemetry);
+}
+
+static void
+run_metrics(void *arg)
+{
+    struct skein_telemetry *telemetry = arg;
+    const struct skein_telemetry_options *options = &telemetry->options;
+    uint64_t due_ns = skein_deadline_in(options->metric_interval_ns);
+    for (bool is_last = false; !is_last && !skein_cancelled();) {
+        if (!telemetry->closing)
+            (void)!skein_wait(&telemetry->changed, due_ns);
+        is_last = telemetry->closing;
+        due_ns = skein_deadline_in(options->metric_interval_ns);
+        uint64_t deadline_ns = skein_deadline_in(options->metric_timeout_ns);
+        struct skein_snapshot *snapshot = skein_snapshot_open();
+        int rc = skein_metrics_gather(snapshot, deadline_ns);
+        if (rc == 0)
+            rc = options->exporter.export_metrics(options->exporter.arg, snapshot, deadline_ns);
+        skein_snapshot_close(snapshot);
+        note_result(&telemetry->metrics, rc);
+    }
+    end_fiber(telemetry);
+}
+
+static int
+start(struct skein_telemetry *telemetry, const char *name, void (*run)(void *arg))
+{
+    int rc = skein_spawn(&telemetry->scope, name, run, telemetry, SKEIN_STACK_LARGE);
+    telemetry->fiber_count += rc == 0;
+    return rc;
+}
+
+static int
+start_tracing(struct skein_telemetry *telemetry)
+{
+    const struct skein_telemetry_options *options = &telemetry->options;
+    struct tracer *tracer = &telemetry->tracer;
+    /* Half of the queue stays free for the spans that end during an export. */
+    uint32_t half = (options->queue_spans_max + 1) / 2;
+    if (!trace_install(tracer))
+        return -SKEIN_EEXIST;
+    prng_init(&tracer->ids, skein_random());
+    tracer->threshold = (uint64_t)(options->sample_ratio * (double)(UINT64_C(1) << 56));
+    tracer->follow_parent = options->follow_parent;
+    tracer->count_max = options->queue_spans_max;
+    tracer->wake_count = options->batch_spans_max < half ? options->batch_spans_max : half;
+    return start(telemetry, "telemetry-spans", run_spans);
+}
+
+static bool
+is_valid(const struct skein_telemetry_options *options)
+{
+    return options->sample_ratio >= 0 && options->sample_ratio <= 1 &&
+           options->queue_spans_max >= 1 && options->queue_spans_max <= QUEUE_SPANS_MAX &&
+           options->batch_spans_max >= 1 && options->span_delay_ns && options->span_timeout_ns &&
+           options->metric_interval_ns && options->metric_timeout_ns;
+}
+
+int
+skein_telemetry_open(struct skein_telemetry **out_telemetry,
+                     const struct skein_telemetry_options *options)
+{
+    struct skein_telemetry *telemetry = mem_alloc(sizeof(*telemetry));
+    *telemetry = (struct skein_telemetry){.shard = skein_shard_current(),
+                                          .options = *options,
+                                          .traces.name = "traces",
+                                          .metrics.name = "metrics"};
+    skein_scope_init(&telemetry->scope);
+    skein_waitq_init(&telemetry->changed);
+    skein_waitq_init(&telemetry->tracer.filled);
+    open_metrics(telemetry);
+    int rc = is_valid(options) ? 0 : -SKEIN_EINVALID;
+    if (rc == 0 && options->exporter.export_spans)
+        rc = start_tracing(telemetry);
+    if (rc == 0 && options->exporter.export_metrics && skein_shard_index() == 0)
+        rc = start(telemetry, "telemetry-metrics", run_metrics);
+    if (rc < 0)
+        skein_telemetry_close(telemetry, 0);
+    else
+        *out_telemetry = telemetry;
+    return rc;
+}
+
+void
+skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
+{
+    if (!telemetry)
+        return;
+    OWNER_CHECK(telemetry->shard);
+    if (telemetry->tracer.count_max > 0)
+        trace_install(NULL);
+    telemetry->closing = true;
+    skein_wake_all(&telemetry->changed);
+    skein_wake_all(&telemetry->tracer.filled);
+    skein_shield(true);
+    while (telemetry->fiber_count > 0 && skein_wait(&telemetry->changed, deadline_ns) == 0)
+        ;
+    skein_scope_cancel(&telemetry->scope);
+    skein_scope_join(&telemetry->scope);
+    if (telemetry->options.exporter.close)
+        telemetry->options.exporter.close(telemetry->options.exporter.arg);
+    skein_shield(false);
+    drop_oldest(&telemetry->tracer, telemetry->tracer.count);
+    close_metrics(telemetry);
+    mem_free(telemetry);
+}

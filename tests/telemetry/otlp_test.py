@@ -1,0 +1,234 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: a receiver built on opentelemetry-proto decodes the metrics and traces of real nodes, and
+a collector that is dead or slow harms nothing.
+
+  otlp_test.py SKEIN
+"""
+import concurrent.futures
+import contextlib
+import gzip
+import http.server
+import pathlib
+import re
+import socket
+import sys
+import threading
+import urllib.request
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import peer_tools
+from serve_node import cluster, run_tests, until
+
+peer_tools.require_module("opentelemetry", "opentelemetry-proto==1.27.0", "grpcio==1.66.2")
+import grpc  # noqa: E402
+from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2 as metrics_pb  # noqa: E402
+from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2_grpc as metrics_grpc  # noqa: E402
+from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as trace_pb  # noqa: E402
+from opentelemetry.proto.collector.trace.v1 import trace_service_pb2_grpc as trace_grpc  # noqa: E402
+
+SKEIN = sys.argv[1]
+QUICKLY = {"OTEL_BSP_SCHEDULE_DELAY": "20", "OTEL_METRIC_EXPORT_INTERVAL": "200"}
+
+
+def attributes(pairs):
+    return {p.key: getattr(p.value, p.value.WhichOneof("value")) for p in pairs}
+
+
+class Receiver:
+    def __init__(self):
+        self.spans, self.metrics, self.resources, self.keys = [], {}, {}, set()
+        self.statuses = []  # to answer with before accepting
+
+    def take(self, request, key):
+        self.keys.add(key)
+        is_trace = isinstance(request, trace_pb.ExportTraceServiceRequest)
+        for group in request.resource_spans if is_trace else request.resource_metrics:
+            resource = attributes(group.resource.attributes)
+            node = resource["service.instance.id"]
+            self.resources[node] = resource
+            if is_trace:
+                self.spans += [(node, span) for span in group.scope_spans[0].spans]
+            else:
+                self.metrics[node] = {m.name: m for m in group.scope_metrics[0].metrics}
+
+    def children(self, parent):
+        return {span.name: (node, span) for node, span in list(self.spans)
+                if span.parent_span_id == parent.span_id and span.trace_id == parent.trace_id}
+
+    def root(self, name):
+        return next((span for _, span in reversed(list(self.spans)) if span.name == name), None)
+
+
+@contextlib.contextmanager
+def over_http(receiver):
+    class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            status = receiver.statuses.pop() if receiver.statuses else 200
+            kind = {"/base/v1/traces": trace_pb.ExportTraceServiceRequest,
+                    "/base/v1/metrics": metrics_pb.ExportMetricsServiceRequest}[self.path]
+            if self.headers["Content-Encoding"] == "gzip":
+                body = gzip.decompress(body)
+            if status == 200 and self.headers["Content-Type"] == "application/x-protobuf":
+                receiver.take(kind.FromString(body), self.headers["x-key"])
+            self.send_response(status)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        def log_message(self, *arguments):
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        try:
+            yield {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{server.server_port}/base/"}
+        finally:
+            server.shutdown()
+
+
+@contextlib.contextmanager
+def over_grpc(receiver):
+    class Service:
+        def __init__(self, response):
+            self.response = response
+
+        def Export(self, request, context):
+            receiver.take(request, dict(context.invocation_metadata()).get("x-key"))
+            return self.response()
+
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(2))
+    trace_grpc.add_TraceServiceServicer_to_server(Service(trace_pb.ExportTraceServiceResponse), server)
+    metrics_grpc.add_MetricsServiceServicer_to_server(Service(metrics_pb.ExportMetricsServiceResponse), server)
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        yield {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{port}", "OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}
+    finally:
+        server.stop(0)
+
+
+def forwarded_write(receiver):
+    """The leader's span and its children, once a whole trace has arrived."""
+    for node, root in list(receiver.spans):
+        if root.name != "INCR" or node != "skein-2":
+            continue
+        span = root
+        for name in ("replica.write", "forward", "replica.write"):
+            node, span = receiver.children(span).get(name, (None, None)) if span else (None, None)
+        if node == "skein-1" and len(receiver.children(span)) == 4:
+            assert root.parent_span_id == b"" and root.kind == root.SPAN_KIND_SERVER
+            assert attributes(root.attributes)["db.operation.name"] == "INCR"
+            return span, receiver.children(span)
+    return None
+
+
+def check_trace(receiver, client):
+    whole, children = until("a trace over two nodes",
+                            lambda: client.call("INCR", "private") and forwarded_write(receiver))
+    stages = [children[name][1] for name in ("queue", "sync", "replicate", "apply")]
+    lengths = [span.end_time_unix_nano - span.start_time_unix_nano for span in stages]
+    assert min(lengths) >= 0 and sum(lengths) == whole.end_time_unix_nano - whole.start_time_unix_nano
+    assert "private" not in str(receiver.spans)
+    assert whole.trace_id.hex() in str(client.call("SLOWLOG", "GET", -1))
+
+
+def check_metrics(receiver):
+    until("metrics", lambda: receiver.metrics.get("skein-1", {}).get("skein_kv_keys")
+          and receiver.metrics["skein-1"]["skein_kv_keys"].gauge.data_points[0].as_int == 2)
+    metrics = receiver.metrics["skein-1"]
+    cpu = metrics["process_cpu_seconds_total"]
+    assert cpu.unit == "s" and cpu.sum.is_monotonic and 0 < cpu.sum.data_points[0].as_double < 1000
+    for name in ("process_resident_memory_bytes", "skein_host_memory_bytes", "skein_host_disk_bytes"):
+        assert metrics[name].gauge.data_points[0].as_int > 1 << 20
+    assert len(metrics["skein_host_cpu_seconds_total"].sum.data_points) == 8
+    writes = next(point for point in metrics["skein_kv_batch_seconds"].histogram.data_points
+                  if attributes(point.attributes) == {"kind": "write"})
+    assert sum(writes.bucket_counts) == writes.count > 0 and 0 < writes.sum < 1000
+    assert len(writes.bucket_counts) == len(writes.explicit_bounds) + 1
+    print(f"{len(metrics)} metrics and {len(receiver.spans)} spans decoded")
+
+
+def check_export(folder, transport, compression):
+    receiver = Receiver()
+    with transport(receiver) as variables, cluster(
+            [SKEIN] * 2, folder, ["--slowlog-us", 0, "--slowlog-entries", 10000],
+            {**variables, **QUICKLY, "OTEL_EXPORTER_OTLP_COMPRESSION": compression,
+             "OTEL_EXPORTER_OTLP_HEADERS": "x-key = a%20b=,", "OTEL_SERVICE_NAME": "shop\r",
+             "OTEL_RESOURCE_ATTRIBUTES": "zone=z%2C1"}) as nodes:
+        check_trace(receiver, nodes[1].client())
+        check_metrics(receiver)
+        assert receiver.keys == {"a b="}
+        assert receiver.resources["skein-2"]["service.name"] == "shop"
+        assert receiver.resources["skein-2"]["zone"] == "z,1"
+        for node in reversed(nodes):
+            node.stop()
+
+
+def test_http(folder):
+    check_export(folder, over_http, "none")
+
+
+def test_grpc_with_gzip(folder):
+    check_export(folder, over_grpc, "gzip")
+
+
+def test_only_overload_is_retried(folder):
+    receiver = Receiver()
+    with over_http(receiver) as variables, cluster([SKEIN], folder, [], {
+            **variables, **QUICKLY, "OTEL_METRICS_EXPORTER": "none",
+            "OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}) as (node,):
+        client = node.client()
+        until("the first spans", lambda: receiver.root("SET"))
+        receiver.statuses = [401]
+        client.call("DECR", "n")
+        node.logged("refuses an export.* http_status=401")
+        receiver.statuses = [503]
+        client.call("INCR", "n")
+        until("a retry", lambda: receiver.root("INCR"))
+        assert not receiver.root("DECR") and not receiver.metrics
+
+
+def counter(node, name):
+    address = node.logged(r"metrics addr=(\S+)").group(1)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/metrics") as page:
+        match = re.search(f"^{re.escape(name)} (\\d+)", page.read().decode(), re.M)
+    return match and int(match.group(1))
+
+
+def test_dead_and_silent_collectors(folder):
+    """The exports never end in this test, so a write that waited for one would hang."""
+    for state in ("dead", "silent"):
+        (folder / state).mkdir()
+        with socket.socket() as collector:
+            collector.bind(("127.0.0.1", 0))
+            if state == "silent":
+                collector.listen()
+            variables = {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{collector.getsockname()[1]}",
+                         "OTEL_EXPORTER_OTLP_TIMEOUT": "600000", "OTEL_BSP_EXPORT_TIMEOUT": "600000",
+                         "OTEL_BSP_MAX_QUEUE_SIZE": "100", **QUICKLY}
+            with cluster([SKEIN], folder / state, ["--metrics", "127.0.0.1:0"], variables) as (node,):
+                client = node.client()
+                for i in range(100):
+                    assert client.call("INCR", "n") == i + 1
+                assert counter(node, 'skein_telemetry_spans_dropped_total{reason="queue_full"}') >= 500
+                node.stop()
+
+
+def test_nothing_is_exported_unless_configured(folder):
+    receiver = Receiver()
+    with over_http(receiver) as variables:
+        cases = [QUICKLY, {**variables, "OTEL_SDK_DISABLED": "TRUE"},
+                 {**variables, "OTEL_EXPORTER_OTLP_PROTOCOL": "http/json"}]
+        for i, case in enumerate(cases):
+            (folder / str(i)).mkdir()
+            with cluster([SKEIN], folder / str(i), ["--metrics", "127.0.0.1:0"], case) as (node,):
+                assert counter(node, "skein_telemetry_spans_exported_total") is None
+                node.stop()
+        node.logged("OTEL_EXPORTER_OTLP_PROTOCOL: expected http/protobuf or grpc")
+    assert not receiver.keys
+
+
+run_tests(globals())
