@@ -21,6 +21,7 @@
 #define SHRUNK_BYTES_MIN (32 * MIB)
 /* Tree nodes of 64 keys that are freed without yielding: about a millisecond. */
 #define RECLAIM_NODES 128u
+#define TRIM_BYTES_PER_MS (2 * MIB)
 #define CHECKPOINT_BYTES_PER_KEY 16u
 
 static uint64_t
@@ -251,6 +252,7 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
     if (!has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) || stats->on_disk ||
         now_ns - shortage->compacted_ns < COMPACT_GAP_NS || !shortage->resources.trim_heap)
         return;
+    replica_expect_work(shortage->replica, shortage->peak_memory_bytes / TRIM_BYTES_PER_MS);
     shortage->peak_memory_bytes = stats->table.memory_bytes;
     shortage->resources.trim_heap();
 }

@@ -295,6 +295,9 @@ const char *replica_client_format(struct replica *replica, uint32_t node,
 
 /* replica_machine_is_whole - the machine is neither being loaded from a snapshot nor failed. */
 bool replica_machine_is_whole(const struct replica *replica);
+/* replica_expect_work - the caller will hold the shard for about @ms, and peers should wait for it
+ * (replica/peer/busy.h). May suspend briefly. */
+void replica_expect_work(struct replica *replica, uint64_t ms);
 /* replica_want_checkpoint - checkpoint this Raft group soon, and cut its log. */
 void replica_want_checkpoint(struct replica *replica);
 

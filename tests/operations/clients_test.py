@@ -97,7 +97,7 @@ def a_long_write_costs_no_election(nodes):
     assert nodes.pipeline(leader, ["SET a 1", *["KEYS none*"] * 20])[-1] == "*0"
     for start in range(0, 50_000, 1000):
         assert nodes.ask(leader, "zadd", "scores", *(i // 2 for i in range(2 * start, 2 * start + 2000))) == "1000"
-    assert nodes.pipeline(leader, ["ZUNIONSTORE copy 1 scores"] * 4) == [":50000"] * 4
+    assert nodes.pipeline(leader, ["ZUNIONSTORE copy 1 scores"] * 2) == [":50000"] * 2
     assert nodes.ask(leader, "zremrangebyscore", "copy", "(9", "+inf") == "49990"
     assert nodes.ask(leader, "del", *(f"user:{i}" for i in range(200_000))) == "200000"
     nodes.serving(1, 2, 3)

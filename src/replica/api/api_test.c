@@ -314,6 +314,16 @@ refuse_options(struct test_cluster *cluster)
         skein_assert(rc == rows[i].code);
         skein_assert(strstr(why, rows[i].word) != NULL);
     }
+    /* Behind NAT, a node's entry among the peers is no address of its machine. */
+    struct skein_replica_options behind = good;
+    behind.peers = "1=192.0.2.1:7101";
+    behind.peer_listen = "no-port";
+    skein_assert(skein_replica_open(&replica, &behind, why) == -SKEIN_EINVALID);
+    skein_assert(strstr(why, "peer_listen") != NULL);
+    behind.peer_listen = peers + strlen("1=");
+    skein_assert(skein_replica_open(&replica, &behind, why) == 0);
+    skein_replica_stop(replica, skein_deadline_in(20 * SECOND_NS));
+    replica = NULL;
     test_empty(cluster, 1);
     int rc = skein_replica_open(&replica, &good, why);
     skein_assert(rc == 0);

@@ -176,10 +176,8 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     struct roster all = *roster;
     put_leaving(replica, &next.config, &all);
     /* During an upgrade it must stay possible to remove a dead member. */
-    if (!roster_is_plain(&all) && edition_bars_names(replica)) {
-        roster_drop_names(&all);
-        roster_drop_names(&change->target);
-    }
+    if (!roster_is_plain(&all) && edition_bars_names(replica) && roster_drop_names(&change->target))
+        (void)roster_drop_names(&all);
     if (!roster_is_plain(&all) && replica->edition.log < REPLICA_EDITION_KEYS) {
         note(change, "waits until every member is up and runs a version that knows keys and host "
                      "names");

@@ -126,12 +126,17 @@ roster_is_plain(const struct roster *roster)
     return roster->ticket_floor == 0;
 }
 
-void
+bool
 roster_drop_names(struct roster *roster)
 {
-    for (uint32_t i = 0; i < roster->count; i++)
-        if (!net_addr_is_unspecified(&roster->peers[i].addr))
-            memset(roster->peers[i].host, 0, sizeof roster->peers[i].host);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        const struct replica_peer *peer = &roster->peers[i];
+        if (flags_of(peer) || (peer->host[0] && net_addr_is_unspecified(&peer->addr)))
+            return false;
+    }
+    for (uint32_t i = 0; i < roster->count && roster->ticket_floor == 0; i++)
+        memset(roster->peers[i].host, 0, sizeof roster->peers[i].host);
+    return roster->ticket_floor == 0;
 }
 
 static void

@@ -39,8 +39,9 @@ bool roster_same_place(const struct replica_peer *a, const struct replica_peer *
 /* roster_succeed - @next replaces @roster, and the tickets of those who leave stay used. */
 void roster_succeed(struct roster *roster, const struct roster *next);
 bool roster_ticket_is_used(const struct roster *roster, uint64_t ticket);
-/* roster_drop_names - members that have a fallback address beside their name keep only that. */
-void roster_drop_names(struct roster *roster);
+/* roster_drop_names - make it plain by using the names' fallback addresses. Returns false, and
+ * changes nothing, if that is not enough. */
+bool roster_drop_names(struct roster *roster);
 /* roster_is_plain - it has no keys, names or tickets, so every edition of the log can hold it. */
 bool roster_is_plain(const struct roster *roster);
 

@@ -44,6 +44,12 @@ busy_expect(struct host *host, uint64_t ms)
 }
 
 void
+replica_expect_work(struct replica *replica, uint64_t ms)
+{
+    busy_expect(replica->host, ms);
+}
+
+void
 busy_end_round(struct host *host)
 {
     struct busy *busy = &host->busy;
