@@ -65,6 +65,11 @@ look(struct cluster *cluster, const struct wish *wish)
         if (cluster_members(cluster, i, &text) < 0)
             continue;
         look_at(text, i, wish, &view);
+        /* The management API finds the leaders itself, through any one node. */
+        if (cluster->options.nodes.path != NODES_RESP) {
+            view.leading[0] = i;
+            view.leading_count = 1;
+        }
         bytes_unref(&text);
     }
     view.fulfilled = view.fulfilled && !view.denied;
@@ -76,12 +81,14 @@ static int
 begin(struct cluster *cluster, const struct wish *wish, const struct view *view)
 {
     char node[24];
-    const char *const argv[] = {"SKEIN", "TRANSFER", node};
+    bool steps_down = !wish->all && cluster->options.nodes.path != NODES_RESP;
+    const char *const argv[] = {"SKEIN", steps_down ? "STEPDOWN" : "TRANSFER", node};
     int begun = 0;
     snprintf(node, sizeof(node), "%" PRIu64, wish->node);
     for (uint32_t i = 0; i < view->leading_count; i++) {
         struct kv_reply reply = {.type = KV_REPLY_NULL};
-        if (cluster_ask(cluster, view->leading[i], wish->all ? 3 : 2, argv, &reply) < 0)
+        if (cluster_ask(cluster, view->leading[i], wish->all || steps_down ? 3 : 2, argv, &reply) <
+            0)
             continue;
         bool refused =
             reply.type == KV_REPLY_ERROR && !cluster_text_begins(reply.text, "NOTLEADER");

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "app/commands.h"
-#include "app/nodes.h"
+#include "app/manage/manage.h"
 #include "kv/caller.h"
 #include "resp/resp.h"
 #include "skein/shard.h"
@@ -40,6 +40,7 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct client_options, nodes)},
     {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
+    NODES_API_ROWS(struct client_options),
     NODES_ACCESS_ROWS(struct client_options),
 };
 
@@ -53,6 +54,7 @@ static const struct flags_row get_rows[] = {
     {"read-level", "LEVEL", "linearizable",
      "The read consistency: " READ_LEVELS " (at most MS milliseconds old).", flags_parse_text,
      FLAGS_FIELD(struct client_options, read_level)},
+    NODES_API_ROWS(struct client_options),
     NODES_ACCESS_ROWS(struct client_options),
 };
 
@@ -172,6 +174,8 @@ client_main(void *arg)
     struct kv_caller *caller;
     struct kv_reply reply = {.type = KV_REPLY_NULL};
     struct kv_arg argv[BASE_COUNT_OF(call->argv)];
+    if (nodes->path != NODES_RESP)
+        return manage_keys(call->argc, call->argv, deadline_ns);
     for (uint32_t i = 0; i < call->argc; i++)
         argv[i] = (struct kv_arg){(const uint8_t *)call->argv[i], strlen(call->argv[i])};
     kv_caller_open(&caller, nodes->list, nodes->count,

@@ -43,6 +43,7 @@ static const struct flags_row rows[] = {
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, learner)},
     {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
+    NODES_API_ROWS(struct cluster_options),
     NODES_ACCESS_ROWS(struct cluster_options),
 };
 

@@ -29,7 +29,7 @@ static const struct flags_row rows[] = {
      flags_parse_text, FLAGS_FIELD(struct dev_options, data_dir), .max = 4000},
     {"base-port", "PORT", "7001",
      "The first node's client port on 127.0.0.1; the other nodes use the following ports. Peer "
-     "ports are 100 higher, and metrics ports 200 higher.",
+     "ports are 100 higher, and HTTP ports (dashboard, API, metrics) 200 higher.",
      flags_parse_number, FLAGS_FIELD(struct dev_options, base_port), 1, 65000},
     {"store", "NAME", "memory",
      "memory or lmdb: where the nodes keep their keys (see skein serve --help).", serve_parse_store,

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stdio.h>
+#include <string.h>
 
 #include "app/commands.h"
-#include "app/flags.h"
+#include "app/manage/manage.h"
 #include "app/world.h"
 #include "base/assert.h"
 #include "net/addr.h"
@@ -15,6 +16,7 @@
 
 struct metrics_options {
     struct skein_addr addr;
+    struct nodes nodes; /* instead, if --connect has a scheme */
     enum skein_metric_format format;
     uint64_t timeout_ns;
 };
@@ -31,16 +33,30 @@ parse_format(const struct flags_row *row, const char *text, void *field, char ou
     return 0;
 }
 
+static int
+parse_connect(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    struct nodes *nodes = &BASE_CONTAINER_OF(field, struct metrics_options, addr)->nodes;
+    nodes->path = NODES_RESP;
+    if (strstr(text, "://") && nodes_parse(row, text, nodes, out_why) == 0 &&
+        nodes->path != NODES_RESP)
+        return 0;
+    return flags_parse_address(row, text, field, out_why);
+}
+
 static const struct flags_row rows[] = {
     {"connect", "ADDR:PORT", "127.0.0.1:7201",
-     "The node's --metrics address. The default is the first node of skein dev.",
-     flags_parse_address, FLAGS_FIELD(struct metrics_options, addr),
+     "The node's --metrics address, or an http://, https:// or quic:// address of its management "
+     "API. The default is the first node of skein dev.",
+     parse_connect, FLAGS_FIELD(struct metrics_options, addr),
      /* Elsewhere SKEIN_CONNECT is where clients connect, and a list. */
      .env = "metrics"},
     {"format", "NAME", "prometheus", "prometheus, openmetrics, json, csv or influx.", parse_format,
      FLAGS_FIELD(struct metrics_options, format)},
     {"timeout-ms", "MS", "5000", "How long to wait for the answer.", flags_parse_number,
      FLAGS_FIELD(struct metrics_options, timeout_ns), 1, 3600000, 1000000},
+    NODES_API_ROWS(struct metrics_options),
+    NODES_ACCESS_ROWS(struct metrics_options),
 };
 
 static const struct flags_command metrics_command = {
@@ -99,6 +115,14 @@ metrics_main(void *arg)
     return rc < 0 ? 1 : 0;
 }
 
+static int
+api_main(void *arg)
+{
+    const struct metrics_options *options = arg;
+    return manage_metrics(skein_format_name(options->format),
+                          skein_deadline_in(options->timeout_ns));
+}
+
 int
 cmd_metrics(int argc, char **argv)
 {
@@ -109,5 +133,7 @@ cmd_metrics(int argc, char **argv)
         flags_parse(&metrics_command, argc - 1, argv + 1, &options, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
+    if (options.nodes.path != NODES_RESP)
+        return nodes_run("metrics", &options.nodes, api_main, &options);
     return world_run("metrics", metrics_main, &options);
 }

@@ -11,6 +11,7 @@
 #include "app/serve_config.h"
 #include "app/serve_resources.h"
 #include "app/world.h"
+#include "kv/admin.h"
 #include "net/addr.h"
 #include "replica/link/link_tcp.h"
 #include "skein/error.h"
@@ -29,6 +30,7 @@ struct serve {
     struct serve_config *config;
     struct skein_backend_choice backend;
     struct kv_node *node;
+    struct kv_admin admin;
     struct skein_waitq ended, reload;
     bool reload_wanted;
     struct skein_signals *signals;
@@ -225,7 +227,15 @@ open_node(struct serve *serve)
     if (rc < 0)
         return rc;
     serve_resources_find(options);
-    return kv_node_open(&serve->node, options, serve->why);
+    kv_admin_init(&serve->admin, options);
+    rc = kv_node_open(&serve->node, options, serve->why);
+    if (rc < 0)
+        return rc;
+    skein_config_on_change(options->config, apply_change, serve);
+    rc = serve_admin_open(&serve->admin, serve->node, serve->config, serve->why);
+    if (rc < 0)
+        kv_node_stop(serve->node);
+    return rc;
 }
 
 /* OTEL_* variables are often set for a whole machine, so bad ones do not stop the node. */
@@ -269,6 +279,13 @@ static int
 stop_timers(void *arg, uint64_t deadline_ns)
 {
     kv_node_stop_timers(arg);
+    return 0;
+}
+
+static int
+stop_admin(void *arg, uint64_t deadline_ns)
+{
+    kv_admin_close(arg);
     return 0;
 }
 
@@ -342,8 +359,11 @@ stop_node(struct serve *serve)
                                        steps[i].stop, serve->node);
         skein_assert(added == 0);
     }
-    int rc = skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_METRICS, "telemetry", STOP_NS,
-                                stop_telemetry, serve);
+    int rc = skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_METRICS, "management", 2 * STOP_NS,
+                                stop_admin, &serve->admin);
+    skein_assert(rc == 0);
+    rc = skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_METRICS, "telemetry", STOP_NS, stop_telemetry,
+                            serve);
     skein_assert(rc == 0);
     rc = skein_shutdown_run(shutdown);
     log_shutdown(shutdown);
@@ -387,13 +407,12 @@ serve_main(void *arg)
         addr = kv_node_tls_addr(serve->node);
         obs_log(OBS_INFO, "serve", "TLS port", "addr=%s", net_addr_format(&addr, text));
     }
-    if (serve->config->metrics.on) {
+    if (serve->config->node.metrics) {
         addr = kv_node_metrics_addr(serve->node);
         obs_log(OBS_INFO, "serve", "metrics", "addr=%s", net_addr_format(&addr, text));
     }
     /* Not only once there is a leader: a cluster's first node must be able to start alone. */
     notify_manager("READY=1");
-    skein_config_on_change(serve->config->node.config, apply_change, serve);
     rc = skein_spawn(&watch, "node", watch_node, serve, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = skein_host_metrics_open(&serve->host_metrics, serve->config->node.replica.data_dir);

@@ -9,7 +9,7 @@
 
 #include "app/commands.h"
 #include "app/flags.h"
-#include "app/nodes.h"
+#include "app/manage/manage.h"
 #include "app/output.h"
 #include "app/world.h"
 #include "base/mem.h"
@@ -60,6 +60,7 @@ static const struct flags_row rows[] = {
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reset_clock)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, json)},
+    NODES_API_ROWS(struct snapshot_options),
     NODES_ACCESS_ROWS(struct snapshot_options),
 };
 
@@ -280,16 +281,18 @@ save_whole(const struct snapshot_options *options)
 {
     struct checkpoint_info info;
     uint32_t group_count = 0;
-    struct skein_addr addr;
+    struct skein_addr addr = {0};
     char part[4096], why[512] = "";
     if (snprintf(part, sizeof part, "%s.part", options->path) >= (int)sizeof part)
         return failed(-ENAMETOOLONG, why, "");
     if (!output_may_replace("snapshot", options->path))
         return 1;
-    int rc = find_leader(options, &addr, why);
+    bool by_api = options->nodes.path != NODES_RESP;
+    int rc = by_api ? 0 : find_leader(options, &addr, why);
     if (rc < 0)
         return failed(rc, why, "");
-    rc = fetch(options, &addr, part, why);
+    rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
+                : fetch(options, &addr, part, why);
     if (rc == -SKEIN_ECANCELED) {
         snprintf(why, sizeof why, "interrupted: nothing was saved");
     } else if (rc < 0 && !why[0]) {

@@ -32,6 +32,7 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
     {"json", NULL, NULL, "Print every field of INFO skein as JSON.", flags_parse_switch,
      FLAGS_FIELD(struct status_options, json)},
+    NODES_API_ROWS(struct status_options),
     NODES_ACCESS_ROWS(struct status_options),
 };
 

@@ -38,7 +38,7 @@ dev_node_init(struct dev_node *node, struct dev *dev, uint32_t number)
 /* What the child is started with; made before the fork, which allows no allocation behind it. */
 struct arguments {
     char number[16], peers[DEV_NODES_MAX * 100], listen[32], metrics[32], groups[16];
-    const char *argv[24];
+    const char *argv[32];
 };
 
 static void
@@ -64,9 +64,13 @@ arguments_init(struct arguments *a, const struct dev_node *node)
                                 "--cluster",    "dev",          "--metrics",
                                 a->metrics,     "--groups",     a->groups,
                                 "--key",        node->key_path, NULL};
+    size_t count = BASE_COUNT_OF(argv) - (options->plaintext ? 3 : 1);
     memcpy(a->argv, argv, sizeof(argv));
-    if (options->plaintext)
-        a->argv[BASE_COUNT_OF(argv) - 3] = NULL;
+#ifdef SKEIN_HAVE_ADMIN
+    a->argv[count++] = "--http";
+    a->argv[count++] = a->metrics;
+#endif
+    a->argv[count] = NULL;
 }
 
 static void

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program. The executable itself is made in the root, so that it lands in build/skein.
-app_flag_sources = files('flags.c', 'serve_access.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
+app_flag_sources = files('flags.c', 'serve_access.c', 'serve_admin.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
 app_sources = app_flag_sources + files(
   'cmd_check_history.c',
   'cluster_invite.c',
@@ -20,6 +20,14 @@ app_dependencies += telemetry
 app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/chaos_counters.c',
   'kit/chaos_history.c', 'kit/chaos_repair.c', 'kit/kit.c', 'kit/netem.c', 'kit/netem_control.c')
 app_dependencies += testkit
+
+if jansson.found()
+  app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c',
+    'manage/cmd_top.c', 'manage/translate.c')
+  app_args += '-DSKEIN_HAVE_ADMIN'
+else
+  app_sources += files('manage/off.c')
+endif
 
 if have_msg
   app_sources += files('msg/bench.c', 'msg/cmd_msg.c', 'msg/connect.c', 'msg/modes.c',

@@ -33,12 +33,33 @@ decode(const char *text, const char *end, char *out, size_t out_bytes)
 static char *
 strip_url(struct nodes *nodes, char *entry)
 {
-    bool tls = strncasecmp(entry, "rediss://", 9) == 0;
-    if (!tls && strncasecmp(entry, "redis://", 8) != 0)
-        return entry;
-    nodes->url_tls |= tls;
-    entry += tls ? 9 : 8;
+    static const struct {
+        const char *prefix;
+        enum nodes_path path;
+        bool tls;
+    } schemes[] = {{"redis://", NODES_RESP},
+                   {"rediss://", NODES_RESP, true},
+                   {"http://", NODES_HTTP},
+                   {"https://", NODES_HTTP, true},
+                   {"quic://", NODES_QUIC}};
+    const char *bare = entry;
+    for (size_t i = 0; i < BASE_COUNT_OF(schemes) && entry == bare; i++) {
+        if (strncasecmp(entry, schemes[i].prefix, strlen(schemes[i].prefix)) != 0)
+            continue;
+        if (nodes->count > 0 && nodes->path != schemes[i].path)
+            return NULL;
+        nodes->path = schemes[i].path;
+        nodes->url_tls |= schemes[i].tls;
+        entry += strlen(schemes[i].prefix);
+    }
     char *at = strrchr(entry, '@');
+    if (nodes->path == NODES_QUIC)
+        return at && skein_public_key_parse(&nodes->keys[nodes->count], entry,
+                                            (size_t)(at - entry)) == 0
+                   ? at + 1
+                   : NULL;
+    if (entry == bare)
+        return entry;
     if (at) {
         const char *colon = memchr(entry, ':', (size_t)(at - entry));
         if (!decode(entry, colon ? colon : entry, nodes->url_user, sizeof(nodes->url_user)) ||
@@ -96,7 +117,7 @@ nodes_parse(const struct flags_row *row, const char *text, void *field, char out
         if (!add_node(&nodes, strip_url(&nodes, entry))) {
             snprintf(out_why, 256,
                      "a list of addresses like 127.0.0.1:7001,127.0.0.1:7002 or "
-                     "rediss://db-1:7443,db-2:7443");
+                     "rediss://db-1:7443,db-2:7443 (or http://db-1:7201, or quic://KEY@db-1:7101)");
             return -SKEIN_EINVALID;
         }
         if (text[bytes] == '\0')

@@ -9,6 +9,7 @@
 #include "db/redis/client.h"
 #include "kv/server/users.h"
 #include "skein/dns.h"
+#include "skein/key.h"
 
 /*
  * The nodes a command talks to, and what INFO says about one of them.
@@ -21,7 +22,11 @@ struct nodes_access {
     const char *user, *password, *password_file;
     const char *tls_ca_file, *tls_certificate_file, *tls_key_file, *tls_name;
     bool tls;
+    const char *token, *token_file, *client_key_file; /* NODES_API_ROWS */
 };
+
+/* How --connect says to reach the nodes. The last two lead to the management API. */
+enum nodes_path { NODES_RESP, NODES_HTTP, NODES_QUIC };
 
 struct nodes {
     struct skein_addr list[NODES_MAX];
@@ -30,11 +35,14 @@ struct nodes {
     bool unresolved[NODES_MAX];                  /* only the port is known before nodes_run */
     char url_user[KV_USER_NAME_BYTES_MAX + 1], url_password[KV_PASSWORD_BYTES_MAX + 1];
     bool url_tls;
+    enum nodes_path path;
+    struct skein_public_key keys[NODES_MAX]; /* with NODES_QUIC */
     struct nodes_access access;
 };
 
 /* nodes_parse - "127.0.0.1:7001,db-2:7002" or "rediss://user:password@db-1:7443,db-2:7443", into a
- * struct nodes. Scheme, user and password apply to the whole list. */
+ * struct nodes. Scheme, user and password apply to the whole list. The schemes http, https
+ * and quic ("quic://KEY@db-1:7101,KEY@db-2:7101") choose the management API. */
 flags_parse_fn nodes_parse;
 
 /* The row every client command has. */
@@ -62,6 +70,14 @@ flags_parse_fn nodes_parse;
         "Present this client certificate.", .env = "client-tls-cert"), \
     NODES_ACCESS_TEXT(type, "tls-key", "FILE", tls_key_file, \
         "The private key of --tls-cert.", .env = "client-tls-key")
+/* The further rows of a command that can use the management API. */
+#define NODES_API_ROWS(type) \
+    NODES_ACCESS_TEXT(type, "token", "TOKEN", token, "Authenticate with this token. Other local " \
+        "users can see command lines.", 1, KV_PASSWORD_BYTES_MAX, .secret = true), \
+    NODES_ACCESS_TEXT(type, "token-file", "FILE", token_file, \
+        "Authenticate with the token in this file.", 0), \
+    NODES_ACCESS_TEXT(type, "client-key", "FILE", client_key_file, \
+        "With quic:// in --connect, authenticate with this private key.", 0)
 /* clang-format on */
 
 /*
@@ -72,6 +88,10 @@ flags_parse_fn nodes_parse;
 int nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg);
 /* nodes_denied - whether that has happened. Trying again is then useless. */
 bool nodes_denied(void);
+/* nodes_deny - report such a refusal. @addr may be NULL. **Returns** -EACCES. */
+int nodes_deny(const struct skein_addr *addr, const char *why);
+/* nodes_refuse_path - the same, for a command that needs RESP but was given another path. */
+int nodes_refuse_path(void);
 /* nodes_prepare - run the handshake and authenticate on a new connection (kv_caller_prepare_fn). */
 int nodes_prepare(struct skein_stream **stream, const struct skein_addr *addr,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;

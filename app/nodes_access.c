@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "app/manage/manage.h"
 #include "app/nodes.h"
 #include "app/world.h"
 #include "net/addr.h"
@@ -33,14 +34,20 @@ fail(const char *what, const char *why)
 }
 
 /* Only the first refusal is shown: the other nodes and later attempts would repeat it. */
-static int
-deny(const struct skein_addr *addr, const char *why)
+int
+nodes_deny(const struct skein_addr *addr, const char *why)
 {
     char text[NET_ADDR_TEXT_BYTES];
     if (run.nodes && !run.denied)
         fail(addr ? net_addr_format(addr, text) : "refused", why);
     run.denied = true;
     return -EACCES;
+}
+
+int
+nodes_refuse_path(void)
+{
+    return nodes_deny(NULL, "this command needs the nodes' RESP ports in --connect");
 }
 
 bool
@@ -55,9 +62,9 @@ nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply)
     if (reply->type != KV_REPLY_ERROR)
         return 0;
     if (reply->text.count >= 6 && memcmp(reply->text.data, "NOAUTH", 6) == 0)
-        return deny(addr, "the node requires a password; give --password-file or --password");
+        return nodes_deny(addr, "the node requires a password; give --password-file or --password");
     if (reply->text.count >= 5 && memcmp(reply->text.data, "NOTLS", 5) == 0)
-        return deny(addr, "this port requires TLS; give --tls");
+        return nodes_deny(addr, "this port requires TLS; give --tls");
     return 0;
 }
 
@@ -93,11 +100,11 @@ greet(struct skein_stream *stream, const struct skein_addr *addr, uint64_t deadl
                  strlen(user), user, strlen(run.password), run.password);
     int rc = exchange_line(stream, request, line, sizeof(line), deadline_ns);
     if (rc == -SKEIN_EIDENTITY && skein_tls_info(stream, &info) == 0)
-        return deny(addr, info.error->text);
+        return nodes_deny(addr, info.error->text);
     if (rc < 0 || line[0] == '+')
         return rc;
     if (strncmp(line, "-WRONGPASS", 10) == 0)
-        return deny(addr, line + 1);
+        return nodes_deny(addr, line + 1);
     struct kv_reply reply = {.type = KV_REPLY_ERROR};
     reply.text = (struct bytes){.data = (uint8_t *)line + 1, .count = strlen(line + 1)};
     rc = line[0] == '-' ? nodes_check_reply(addr, &reply) : -SKEIN_EPROTO;
@@ -126,7 +133,7 @@ nodes_prepare(struct skein_stream **stream, const struct skein_addr *addr, uint6
         if (rc < 0)
             return error.failure == SKEIN_TLS_TRANSPORT || error.failure == SKEIN_TLS_TIMEOUT
                        ? rc
-                       : deny(addr, error.text);
+                       : nodes_deny(addr, error.text);
     }
     return run.tls || run.password[0] ? greet(*stream, addr, deadline_ns) : 0;
 }
@@ -135,6 +142,8 @@ int
 nodes_open_stream(struct skein_stream **out_stream, const struct skein_addr *addr,
                   uint64_t deadline_ns)
 {
+    if (run.nodes && run.nodes->path != NODES_RESP)
+        return nodes_refuse_path();
     int handle = skein_socket_connect(addr, deadline_ns);
     if (handle < 0)
         return handle;
@@ -150,6 +159,8 @@ nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *argv
            struct kv_reply *out_reply, uint64_t deadline_ns)
 {
     struct skein_stream *stream;
+    if (run.nodes && run.nodes->path != NODES_RESP)
+        return manage_translate(addr, argc, argv, out_reply, deadline_ns);
     int rc = nodes_open_stream(&stream, addr, deadline_ns);
     if (rc < 0)
         return rc;
@@ -224,6 +235,7 @@ resolve(struct nodes *nodes)
         if (nodes->unresolved[i])
             memcpy(nodes->list[i].ip, choose(&found)->ip, sizeof(nodes->list[i].ip));
         memmove(nodes->hosts[kept], nodes->hosts[i], sizeof(nodes->hosts[i]));
+        nodes->keys[kept] = nodes->keys[i];
         nodes->list[kept++] = nodes->list[i];
     }
     if (dns)
@@ -243,7 +255,10 @@ prepare_and_run(void *arg)
         rc = open_tls(access);
     if (rc == 0)
         rc = resolve(run.nodes);
+    if (rc == 0 && run.nodes->path != NODES_RESP)
+        rc = manage_open(run.command, run.nodes, run.password, run.tls);
     int status = rc < 0 ? 1 : run.main_fn(arg);
+    manage_close();
     skein_tls_close(run.tls);
     return status;
 }
@@ -260,6 +275,13 @@ settle(struct nodes *nodes)
         a->password_file = NULL;
     }
     a->tls = a->tls || nodes->url_tls || a->tls_ca_file || a->tls_certificate_file || a->tls_name;
+    /* A token is sent in the place of a password. */
+    if (a->token && a->token_file)
+        return "give only one of --token and --token-file";
+    if (a->token || a->token_file) {
+        a->password = a->token;
+        a->password_file = a->token_file;
+    }
     if (a->password && a->password_file)
         return "give only one of --password and --password-file";
     if (a->user && !a->password && !a->password_file)

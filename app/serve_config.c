@@ -181,6 +181,7 @@ static const struct flags_row rows[] = {
      parse_slowlog, FIELD(node.slowlog.threshold_ns), 0, 3600000000, 1000, .live = true},
     {"slowlog-entries", "N", "128", "How many entries SLOWLOG keeps.", flags_parse_number,
      FIELD(node.slowlog.entries_max), 0, 10000, .live = true},
+    SERVE_ADMIN_ROWS,
     {"io-properties", "FILE", NULL,
      "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "
      "scheduling groups by their shares. By default disk I/O is not limited.",
@@ -432,7 +433,7 @@ check_lease(const struct serve_config *config, char out_why[256])
  * with a ticket has no peers yet, and is checked again when the ticket has been read. */
 static int (*const checks[])(const struct serve_config *config, char out_why[256]) = {
     serve_keys_check, check_self,         check_command_room, check_query_room,
-    check_lease,      serve_access_check, check_plaintext,
+    check_lease,      serve_access_check, serve_admin_check,  check_plaintext,
 };
 
 /* Fill the fields that follow from others. */
@@ -448,7 +449,7 @@ derive(struct serve_config *config)
     if (node->query_bytes_max == defaults.query_bytes_max && largest > defaults.query_bytes_max)
         node->query_bytes_max = largest;
     node->allow_plaintext = config->allow_plaintext;
-    node->metrics = config->metrics.on;
+    node->metrics = config->metrics.on && !serve_admin_has_metrics(config);
     node->metrics_listen = config->metrics.addr;
     node->replica.peers = config->peers.list;
     node->replica.peer_count = config->peers.count;

@@ -3,6 +3,7 @@
 #define APP_SERVE_CONFIG_H
 
 #include "app/flags.h"
+#include "app/serve_admin.h"
 #include "app/serve_keys.h"
 #include "app/serve_names.h"
 #include "kv/node.h"
@@ -29,6 +30,7 @@ struct serve_config {
     struct serve_keys keys;
     struct skein_log_levels log_levels;
     struct serve_metrics metrics;
+    struct serve_admin admin;
     const char *io_properties; /* a file of skein iotune; NULL: none */
     struct skein_backend_options backend;
     bool allow_plaintext;                     /* peers or clients that are not on loopback */

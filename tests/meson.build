@@ -33,6 +33,7 @@ if build_tests
   subdir('packaging')
   subdir('telemetry')
   subdir('websocket')
+  subdir('admin')
   if have_http2
     subdir('rpc')
   endif

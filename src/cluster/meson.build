@@ -2,3 +2,4 @@
 # One folder and one static library for each topic.
 subdir('gossip')
 subdir('node')
+subdir('admin')

@@ -19,10 +19,11 @@ kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/righ
 kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c')
 kv_face_sources += files('server/slowlog.c')
+kv_face_sources += files('admin.c', 'server/guard.c')
 
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc)
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, tls])
 
 if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']

@@ -81,6 +81,7 @@ open_face(struct kv_node *node, char out_why[512])
                                    .allow_plaintext = options->allow_plaintext};
     face.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
     kv_long_reads_init(&node->long_reads);
+    face.guard = options->guard;
     face.long_reads = &node->long_reads;
     face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
     int rc = face.shortage ? kv_shortage_start(face.shortage, node->replica, &options->replica,
@@ -214,6 +215,12 @@ struct replica *
 kv_node_replica(struct kv_node *node)
 {
     return node->replica;
+}
+
+struct kv_face *
+kv_node_face(struct kv_node *node)
+{
+    return node->face;
 }
 
 struct skein_addr

@@ -41,6 +41,7 @@ struct kv_node_options {
     bool metrics;                 /* serve them over HTTP (kv/server/scrape.h) on ... */
     struct skein_addr metrics_listen;
     struct kv_resources resources;
+    struct kv_guard *guard;          /* set by kv_admin_init; or NULL */
     struct kv_access_options access; /* TLS and passwords for clients */
     struct kv_slowlog_options slowlog;
     struct skein_config *config; /* where these options came from, to list and change; or NULL */
@@ -59,6 +60,8 @@ int kv_node_open(struct kv_node **out_node, const struct kv_node_options *option
 /* kv_node_update - apply those of @options that can change at run time. It does not suspend. */
 void kv_node_update(struct kv_node *node, const struct kv_node_options *options);
 struct replica *kv_node_replica(struct kv_node *node);
+/* kv_node_face - the RESP server; NULL from kv_node_drain on. */
+struct kv_face *kv_node_face(struct kv_node *node);
 /* kv_node_addr - where clients connect. */
 struct skein_addr kv_node_addr(const struct kv_node *node);
 /* kv_node_tls_addr - where clients connect with TLS; all zeros if there is no such port. */

@@ -149,7 +149,8 @@ reload_users(struct kv_face *face)
     unsigned ended_count = 0;
     list_for_each (link, &face->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        if (conn->user.rights != KV_RIGHTS_NONE && !kv_users_has(&users, &conn->user)) {
+        if (conn->user.rights != KV_RIGHTS_NONE && !conn->user.token_id &&
+            !kv_users_has(&users, &conn->user)) {
             kv_conn_end(conn);
             ended_count++;
         }

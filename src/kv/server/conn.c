@@ -11,6 +11,7 @@
 #include "kv/edition.h"
 #include "kv/long_read.h"
 #include "kv/machine/exec.h"
+#include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -165,7 +166,7 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
     else if (kv_conn_is_session(argv, argc))
         kv_conn_session(conn, argv, argc);
     else
-        command->local(local, argv, argc);
+        kv_guard_run(local, command, argv, argc);
     kv_measure_end_command(&measure, conn);
 }
 
@@ -271,7 +272,9 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         drop_http_client(conn);
         return 0;
     }
-    bool permitted = conn->user.rights == KV_RIGHTS_ADMIN || kv_conn_permit(conn, &command);
+    bool unrestricted = conn->user.rights == KV_RIGHTS_ADMIN && !conn->user.token_id && command &&
+                        command->kind != KV_LOCAL;
+    bool permitted = unrestricted || kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok)
         command = kv_conn_script(conn, command);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "kv/server/conn.h"
+#include "kv/server/guard.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/shard.h"
@@ -72,10 +73,15 @@ kv_conn_log_in(struct kv_conn *conn, struct kv_arg name, struct kv_arg password)
 {
     struct kv_access *access = &conn->face->access;
     const struct kv_user *user = NULL;
-    /* As in Redis, a default user without a password accepts any. */
-    if (access->users.count > 0)
+    struct kv_guard *guard = conn->face->options.guard;
+    struct kv_user holder;
+    bool is_token = kv_guard_is_token(conn->face, password);
+    if (is_token && guard->log_in(guard, conn->face, password, &holder))
+        user = &holder;
+    else if (access->users.count > 0)
         user = kv_users_find(&access->users, name, password);
-    else if (name.count == strlen(KV_USER_DEFAULT) &&
+    /* As in Redis, a default user without a password accepts any. */
+    else if (!is_token && name.count == strlen(KV_USER_DEFAULT) &&
              !memcmp(name.data, KV_USER_DEFAULT, name.count))
         return true;
     if (user) {
@@ -139,7 +145,9 @@ kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
             *command = kv_command_find(argv[0]);
         }
     }
-    return conn->user.rights >= kv_rights_needed(*command, argv, conn->parser.argc);
+    return kv_guard_permits(conn, *command) &&
+           (conn->user.rights == KV_RIGHTS_ADMIN ||
+            conn->user.rights >= kv_rights_needed(*command, argv, conn->parser.argc));
 }
 
 void
@@ -151,14 +159,20 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
         count_refusal(conn);
         return;
     }
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    if (conn->user.token_id || conn->face->access.users.count == 0) {
+        kv_guard_deny(conn, command);
+        return;
+    }
+    kv_guard_audit(conn, conn->parser.argv, conn->parser.argc,
+                   (struct kv_arg){(const uint8_t *)"-", 1});
     enum kv_rights needed = kv_rights_needed(command, conn->parser.argv, conn->parser.argc);
     kv_reply_errorf(conn_buffer_out(conn),
                     "NOPERM this user has no permissions to run the '%s' command: it needs %s "
                     "rights, and %s has %s rights",
                     command->name, kv_rights_name(needed), conn->user.name,
                     kv_rights_name(conn->user.rights));
-    if (conn->multi.open)
-        kv_conn_multi_spoil(conn);
 }
 
 void

@@ -57,6 +57,7 @@ struct kv_face_options {
     bool allow_plaintext; /* peers that are not on loopback may be added */
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
+    struct kv_guard *guard;      /* kv/server/guard.h; NULL: there are no roles */
     struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
 };
 

@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "kv/edition.h"
+#include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 
@@ -153,7 +154,8 @@ kv_local_auth(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                            sizeof(KV_USER_DEFAULT) - 1};
     if (argc > 3)
         kv_reply_error(local->out, "ERR syntax error");
-    else if (argc == 2 && local->face->access.users.count == 0)
+    else if (argc == 2 && local->face->access.users.count == 0 &&
+             !kv_guard_is_token(local->face, argv[1]))
         kv_reply_error(local->out,
                        "ERR AUTH <password> called without any password configured for the "
                        "default user. Are you sure your configuration is correct?");

@@ -27,6 +27,7 @@ struct kv_user {
     char name[KV_USER_NAME_BYTES_MAX + 1];
     enum kv_rights rights;
     uint8_t password_digest[DIGEST_BYTES];
+    uint64_t token_id; /* not 0: no user, but the holder of a token (kv/server/guard.h) */
 };
 
 /* Zeroed memory is an empty table. */

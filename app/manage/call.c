@@ -1,0 +1,239 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A process runs one command, so its client is static. */
+#include "app/manage/call.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "cluster/admin/access.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+
+#define PAUSE_NS UINT64_C(100000000)
+/* A node that hangs must leave time for the next one, if the request may be repeated. */
+#define READ_NS UINT64_C(6000000000)
+
+static struct {
+    const char *command;
+    const struct nodes *nodes;
+    struct admin_client *client;
+    struct skein_tls *quic_tls;
+    uint32_t last;
+} run;
+
+int
+manage_parse_nodes(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    struct nodes *nodes = field;
+    int rc = nodes_parse(row, text, field, out_why);
+    if (rc == 0 && nodes->path == NODES_RESP && strstr(text, "://")) {
+        snprintf(out_why, 256, "a list of http://, https:// or quic:// addresses");
+        return -SKEIN_EINVALID;
+    }
+    if (rc == 0 && nodes->path == NODES_RESP)
+        nodes->path = NODES_HTTP;
+    return rc;
+}
+
+/* Without --client-key, a key that is used once only encrypts, and a token gives the role. */
+static int
+open_quic_tls(const char *path)
+{
+    struct skein_tls_error error;
+    struct skein_key key;
+    int rc = path ? skein_key_load(&key, path) : skein_key_generate(&key);
+    if (rc < 0) {
+        fprintf(stderr, "skein %s: %s: %s\n", run.command, path ? path : "QUIC",
+                skein_key_error_text(rc));
+        return rc;
+    }
+    rc = skein_tls_open(&run.quic_tls, &(struct skein_tls_options){.key = &key}, &error);
+    skein_key_wipe(&key);
+    if (rc < 0)
+        fprintf(stderr, "skein %s: QUIC: %s\n", run.command, error.text);
+    return rc;
+}
+
+int
+manage_open(const char *command, const struct nodes *nodes, const char *secret,
+            struct skein_tls *tls)
+{
+    bool is_token = strncmp(secret, ACCESS_TOKEN_PREFIX, strlen(ACCESS_TOKEN_PREFIX)) == 0;
+    bool quic = nodes->path == NODES_QUIC;
+    run.command = command;
+    run.nodes = nodes;
+    if (quic && secret[0] && !is_token) {
+        fprintf(stderr, "skein %s: QUIC takes --token or --client-key, not a password\n", command);
+        return -SKEIN_EINVALID;
+    }
+    int rc = quic ? open_quic_tls(nodes->access.client_key_file) : 0;
+    if (rc < 0)
+        return rc;
+    run.client = admin_client_open(&(struct admin_client_options){
+        .quic = quic,
+        .token = is_token ? secret : NULL,
+        .user = nodes->access.user ? nodes->access.user : KV_USER_DEFAULT,
+        .password = secret[0] ? secret : NULL,
+        .tls = quic ? run.quic_tls : tls});
+    return 0;
+}
+
+void
+manage_close(void)
+{
+    admin_client_close(run.client);
+    skein_tls_close(run.quic_tls);
+    memset(&run, 0, sizeof(run));
+}
+
+const struct nodes *
+manage_nodes(void)
+{
+    return run.nodes;
+}
+
+bool
+manage_send_to(uint32_t node, const struct admin_request *request, struct manage_result *out_result,
+               uint64_t deadline_ns)
+{
+    const struct admin_target target = {.addr = run.nodes->list[node],
+                                        .host = run.nodes->hosts[node],
+                                        .tls_name = run.nodes->access.tls_name,
+                                        .key = run.nodes->keys[node]};
+    struct manage_result *result = out_result;
+    char why[512];
+    *result = (struct manage_result){.node = node};
+    result->status =
+        admin_client_send(run.client, &target, request, &result->response, why, deadline_ns);
+    if (result->status < 0)
+        snprintf(result->why, sizeof(result->why), "%.200s:%u: %s", target.host, target.addr.port,
+                 why);
+    if (result->status < 300)
+        return result->status > 0;
+    json_t *error = admin_response_json(result->response, deadline_ns);
+    snprintf(result->code, sizeof(result->code), "%s", admin_text(error, "error"));
+    if (result->code[0])
+        snprintf(result->why, sizeof(result->why), "%s", admin_text(error, "message"));
+    else
+        snprintf(result->why, sizeof(result->why),
+                 "%.200s:%u answers with status %d; is that the address of --http?", target.host,
+                 target.addr.port, result->status);
+    json_decref(error);
+    manage_result_deinit(result);
+    return false;
+}
+
+bool
+manage_send(const struct admin_request *request, struct manage_result *out_result,
+            uint64_t deadline_ns)
+{
+    bool reads = strcmp(request->operation->method, "GET") == 0;
+    for (;;) {
+        bool reached = false;
+        for (uint32_t i = 0; i < run.nodes->count; i++) {
+            uint32_t node = (run.last + i) % run.nodes->count;
+            uint64_t limit_ns = reads ? skein_deadline_in(READ_NS) : deadline_ns;
+            struct manage_result result;
+            manage_send_to(node, request, &result, limit_ns < deadline_ns ? limit_ns : deadline_ns);
+            bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
+                               strcmp(result.code, "failed") != 0;
+            bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);
+            /* What a node has said explains more than another node's absence. */
+            if (!reached || !unsent)
+                *out_result = result;
+            if (!unavailable && !unsent) {
+                run.last = node;
+                return result.response != NULL;
+            }
+            reached |= unavailable;
+            if (skein_now_ns() >= deadline_ns || skein_cancelled())
+                return false;
+        }
+        if (!reached || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 ||
+            skein_deadline_in(PAUSE_NS) >= deadline_ns)
+            return false;
+    }
+}
+
+json_t *
+manage_take_json(struct manage_result *result, uint64_t deadline_ns)
+{
+    if (!result->response)
+        return NULL;
+    json_t *value = admin_response_json(result->response, deadline_ns);
+    manage_result_deinit(result);
+    if (!value) {
+        result->status = -SKEIN_EUNKNOWN;
+        snprintf(result->why, sizeof(result->why), "the answer is incomplete or is not JSON");
+    }
+    return value;
+}
+
+json_t *
+manage_get(const char *operation, json_t *args, struct manage_result *out_result,
+           uint64_t deadline_ns)
+{
+    manage_send(&(struct admin_request){admin_operation_find(operation), args}, out_result,
+                deadline_ns);
+    json_decref(args);
+    return manage_take_json(out_result, deadline_ns);
+}
+
+void
+manage_result_deinit(struct manage_result *result)
+{
+    admin_response_close(result->response);
+    result->response = NULL;
+}
+
+int
+manage_copy_body(struct manage_result *result, uint64_t timeout_ns)
+{
+    char piece[16 << 10];
+    ssize_t count;
+    while ((count = admin_response_read(result->response, piece, sizeof(piece),
+                                        skein_deadline_in(timeout_ns))) > 0)
+        if (fwrite(piece, 1, (size_t)count, stdout) != (size_t)count)
+            break; /* main reports it */
+    manage_result_deinit(result);
+    if (count < 0)
+        fprintf(stderr, "skein %s: the answer is incomplete: %s\n", run.command,
+                skein_error_text((int)count));
+    return count < 0;
+}
+
+int
+manage_complain(const struct manage_result *result)
+{
+    fprintf(stderr, "skein %s: %s%s\n", run.command, result->why,
+            result->status == -ECONNREFUSED     ? "; does a node serve --http there (skein dev)?"
+            : result->status == -SKEIN_EUNKNOWN ? "; a change may or may not have been made"
+            : result->status == 401             ? " (--token, --token-file)"
+                                                : "");
+    return 1;
+}
+
+void
+manage_print_text(const char *text, size_t width)
+{
+    size_t count = 0;
+    for (const unsigned char *c = (const unsigned char *)text; *c; c++) {
+        if ((*c & 0xc0) != 0x80 && width && count++ == width)
+            return;
+        bool is_c1 = c[0] == 0xc2 && c[1] >= 0x80 && c[1] < 0xa0;
+        putchar(is_c1 || *c < ' ' || *c == 0x7f ? '?' : *c);
+        c += is_c1;
+    }
+}
+
+void
+manage_print_time(const char *format, int64_t time_ms)
+{
+    char text[64] = "";
+    struct tm local;
+    if (localtime_r(&(time_t){time_ms / 1000}, &local))
+        strftime(text, sizeof(text), format, &local);
+    fputs(text, stdout);
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_MANAGE_CALL_H
+#define APP_MANAGE_CALL_H
+
+#include "app/manage/manage.h"
+#include "cluster/admin/client.h"
+
+/* The rows of a command that speaks only the management API. Elsewhere SKEIN_CONNECT names RESP
+ * ports. */
+/* clang-format off */
+#define MANAGE_ROWS(type) \
+    {"connect", "LIST", "http://127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203", \
+        "The nodes to try in order, separated by commas: http://HOST:PORT or https://HOST:PORT " \
+        "for --http, or quic://KEY@HOST:PORT for a peer address.", \
+        manage_parse_nodes, FLAGS_FIELD(type, nodes), .env = "api"}, \
+    {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number, \
+        FLAGS_FIELD(type, timeout_ns), 1, 86400000, 1000000}, \
+    NODES_API_ROWS(type), NODES_ACCESS_ROWS(type)
+/* clang-format on */
+
+/* manage_parse_nodes - like nodes_parse, with http:// as the default. */
+flags_parse_fn manage_parse_nodes;
+
+/* A response that has begun. Zeroed memory is valid for manage_result_deinit. */
+struct manage_result {
+    int status;                      /* of HTTP; or as admin_client_send, which is negative */
+    struct admin_response *response; /* after success */
+    char code[32];                   /* of an error that a node gave */
+    char why[768];
+    uint32_t node; /* in --connect */
+};
+
+/* manage_send_to - ask one node. **Returns** whether that succeeded. */
+bool manage_send_to(uint32_t node, const struct admin_request *request,
+                    struct manage_result *out_result, uint64_t deadline_ns);
+/* manage_send - ask the nodes in turn while it is safe to repeat the request, beginning with the
+ * one that answered last. */
+bool manage_send(const struct admin_request *request, struct manage_result *out_result,
+                 uint64_t deadline_ns);
+/* manage_take_json - the body of a successful response, which ends; otherwise NULL. */
+json_t *manage_take_json(struct manage_result *result, uint64_t deadline_ns);
+/* manage_get - manage_send, then manage_take_json. **Ownership**: takes @args. */
+json_t *manage_get(const char *operation, json_t *args, struct manage_result *out_result,
+                   uint64_t deadline_ns);
+void manage_result_deinit(struct manage_result *result);
+
+/* These return the exit status. */
+/* manage_copy_body - copy the body to standard output, and end the response. */
+int manage_copy_body(struct manage_result *result, uint64_t timeout_ns);
+/* manage_complain - print why the request failed. */
+int manage_complain(const struct manage_result *result);
+
+const struct nodes *manage_nodes(void);
+/* manage_print_text - print at most @width characters, or with 0 all, without control characters.
+ */
+void manage_print_text(const char *text, size_t width);
+/* manage_print_time - the local time, in the format of strftime. */
+void manage_print_time(const char *format, int64_t time_ms);
+
+#endif

@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein api: any operation of the management API, by its name. */
+#include <stdio.h>
+#include <string.h>
+
+#include "app/commands.h"
+#include "app/manage/call.h"
+#include "base/wire.h"
+#include "skein/shard.h"
+
+#define VALUE_BYTES_MAX ((size_t)512 << 20)
+
+struct api_options {
+    struct nodes nodes;
+    uint64_t timeout_ns;
+    const char *field;
+    struct admin_request request;
+};
+
+static const struct flags_row rows[] = {
+    {"field", "NAME", NULL, "Print only this field of the result, and a text without quotes.",
+     flags_parse_text, FLAGS_FIELD(struct api_options, field)},
+    MANAGE_ROWS(struct api_options),
+};
+
+static const struct flags_command api_command = {
+    .name = "api",
+    .usage = "[OPTION...] [OPERATION [NAME=VALUE...]]",
+    .summary = "call the management API: tokens, roles, backups, the log and more",
+    .details =
+        "Without an operation, it lists them with their roles and arguments. A member of an\n"
+        "object is written as in settings.log-level=debug. put-key reads the value from\n"
+        "standard input. Exit status: 0 done; 1 refused or failed.",
+    .rows = rows,
+    .row_count = BASE_COUNT_OF(rows),
+    .argument_max = 1 + ADMIN_PARAM_COUNT_MAX + ADMIN_MAP_COUNT_MAX,
+};
+
+static void
+list_operations(void)
+{
+    for (size_t i = 0; i < admin_operation_count; i++) {
+        const struct admin_operation *operation = &admin_operations[i];
+        printf("%s", operation->name);
+        for (const struct admin_param *param = operation->params; param->name; param++)
+            printf(param->required ? " %s%s=" : " [%s%s=]", param->name,
+                   param->type == ADMIN_MAP ? ".NAME" : "");
+        printf("\n    %s Role: %s.\n", operation->summary, skein_role_name(operation->role));
+    }
+}
+
+static bool
+add_argument(struct admin_request *request, char *word)
+{
+    char *value = strchr(word, '=');
+    if (!value)
+        return false;
+    *value++ = '\0';
+    char *member = strchr(word, '.');
+    if (!member)
+        return json_object_set_new(
+                   request->args, word,
+                   admin_argument_of_text(admin_param_find(request->operation, word), value)) == 0;
+    *member++ = '\0';
+    if (!json_object_get(request->args, word))
+        json_object_set_new(request->args, word, json_object());
+    return json_object_set_new(json_object_get(request->args, word), member,
+                               strcmp(value, "null") == 0 ? json_null() : json_string(value)) == 0;
+}
+
+static bool
+read_request(struct admin_request *request, char **words, int count)
+{
+    char why[512];
+    request->operation = admin_operation_find(words[0]);
+    if (!request->operation) {
+        fprintf(stderr, "skein api: no such operation: \"%.64s\"; skein api lists them\n",
+                words[0]);
+        return false;
+    }
+    for (int i = 1; i < count; i++) {
+        if (!add_argument(request, words[i])) {
+            fprintf(stderr, "skein api: \"%.64s\" is not NAME=VALUE in UTF-8\n", words[i]);
+            return false;
+        }
+    }
+    if (admin_arguments_check(request->operation, request->args, why))
+        return true;
+    fprintf(stderr, "skein api: %s\n", why);
+    return false;
+}
+
+static bool
+read_value(struct wire_writer *value)
+{
+    char piece[4096];
+    for (size_t count;
+         value->count <= VALUE_BYTES_MAX && (count = fread(piece, 1, sizeof(piece), stdin));)
+        wire_put_raw(value, piece, count);
+    if (feof(stdin))
+        return true;
+    fprintf(stderr, "skein api: standard input cannot be read, or exceeds 512 MiB\n");
+    return false;
+}
+
+static int
+api_main(void *arg)
+{
+    const struct api_options *options = arg;
+    uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
+    struct manage_result result;
+    if (!manage_send(&options->request, &result, deadline_ns))
+        return manage_complain(&result);
+    if (!options->request.operation->result)
+        return manage_copy_body(&result, options->timeout_ns);
+    json_t *answer = manage_take_json(&result, deadline_ns);
+    if (!answer)
+        return manage_complain(&result);
+    const json_t *shown = options->field ? json_object_get(answer, options->field) : answer;
+    if (json_is_string(shown))
+        manage_print_text(json_string_value(shown), 0);
+    else
+        json_dumpf(shown ? shown : answer, stdout, JSON_INDENT(2) | JSON_ENCODE_ANY);
+    putchar('\n');
+    if (!shown)
+        fprintf(stderr, "skein api: the result has no field \"%.64s\"\n", options->field);
+    json_decref(answer);
+    return shown ? 0 : 1;
+}
+
+int
+cmd_api(int argc, char **argv)
+{
+    struct api_options options = {.timeout_ns = 0};
+    struct wire_writer value = {0};
+    char **arguments;
+    int count, status = FLAGS_EXIT_USAGE;
+    enum flags_outcome outcome =
+        flags_parse(&api_command, argc - 1, argv + 1, &options, &arguments, &count);
+    if (outcome != FLAGS_RUN)
+        return flags_exit(outcome);
+    if (count == 0) {
+        list_operations();
+        return 0;
+    }
+    options.request.args = json_object();
+    if (read_request(&options.request, arguments, count) &&
+        (!(options.request.operation->flags & ADMIN_TAKES_BYTES) || read_value(&value))) {
+        options.request.value = bytes_borrow(value.data, value.count);
+        status = nodes_run("api", &options.nodes, api_main, &options);
+    }
+    json_decref(options.request.args);
+    wire_writer_deinit(&value);
+    return status;
+}

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/admin/access.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "http/text.h"
+#include "replica/membership/member_change.h"
+#include "skein/shard.h"
+
+#define RECORD_VERSION 1
+#define SIGNATURE_DIGITS (2 * (size_t)SKEIN_SIGNATURE_BYTES)
+#define ID_DIGITS (ACCESS_ID_TEXT_BYTES - 1)
+
+static const char *const role_names[] = {"none", "observer", "monitor", "member-manager", "admin"};
+
+const char *
+skein_role_name(enum skein_role role)
+{
+    return role_names[(unsigned)role < BASE_COUNT_OF(role_names) ? role : 0];
+}
+
+int
+access_role_find(const char *name)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(role_names); i++)
+        if (strcmp(name, role_names[i]) == 0)
+            return (int)i;
+    return -1;
+}
+
+void
+access_record_encode(struct wire_writer *out, const struct access_record *record)
+{
+    wire_put_u8(out, RECORD_VERSION);
+    wire_put_u8(out, (uint8_t)record->role);
+    wire_put_u64(out, record->id);
+    wire_put_u64(out, record->created_s);
+    wire_put_u64(out, record->expiry_s);
+    wire_put_raw(out, record->key.bytes, sizeof(record->key.bytes));
+    wire_put_raw(out, record->name, strlen(record->name));
+}
+
+bool
+access_record_decode(struct bytes value, struct access_record *out_record)
+{
+    struct wire_reader in = wire_reader_of(value.data, value.count);
+    uint8_t version = wire_get_u8(&in);
+    *out_record = (struct access_record){.role = wire_get_u8(&in)};
+    out_record->id = wire_get_u64(&in);
+    out_record->created_s = wire_get_u64(&in);
+    out_record->expiry_s = wire_get_u64(&in);
+    const uint8_t *key = wire_get_raw(&in, sizeof(out_record->key.bytes));
+    if (!key || version != RECORD_VERSION || out_record->role > SKEIN_ROLE_ADMIN ||
+        wire_left(&in) >= sizeof(out_record->name))
+        return false;
+    memcpy(out_record->key.bytes, key, sizeof(out_record->key.bytes));
+    memcpy(out_record->name, in.at, wire_left(&in));
+    return true;
+}
+
+const char *
+access_record_name(const char *prefix, const char *text, char out[ACCESS_RECORD_NAME_BYTES])
+{
+    snprintf(out, ACCESS_RECORD_NAME_BYTES, "%s%s", prefix, text);
+    for (char *c = out; *c; c++)
+        *c = (char)tolower((unsigned char)*c);
+    return out;
+}
+
+/* A record that cannot be read grants nothing. */
+static int
+find(const struct replica *replica, const char *prefix, const char *text,
+     struct access_record *out_record)
+{
+    struct store_table *registry = control_registry(replica);
+    char name[ACCESS_RECORD_NAME_BYTES];
+    struct bytes value = {0};
+    if (!registry)
+        return -SKEIN_EAGAIN;
+    if (!registry_get(registry, access_record_name(prefix, text, name), &value))
+        return -SKEIN_ENOTFOUND;
+    if (!access_record_decode(value, out_record))
+        *out_record = (struct access_record){.role = SKEIN_ROLE_NONE};
+    bytes_unref(&value);
+    return 0;
+}
+
+/* The signed part of a token. Returns its length. */
+static size_t
+format_claims(const struct access_record *record, char out[ACCESS_TOKEN_TEXT_BYTES])
+{
+    return (size_t)snprintf(out, ACCESS_TOKEN_TEXT_BYTES,
+                            ACCESS_TOKEN_PREFIX "%016" PRIx64 ".%s.%" PRIu64 ".", record->id,
+                            skein_role_name(record->role), record->expiry_s);
+}
+
+int
+access_token_make(struct access_record *record, char out_token[ACCESS_TOKEN_TEXT_BYTES])
+{
+    uint8_t signature[SKEIN_SIGNATURE_BYTES];
+    struct skein_key key;
+    int rc = skein_key_generate(&key);
+    if (rc < 0)
+        return rc;
+    for (record->id = 0; record->id == 0;)
+        skein_entropy(&record->id, sizeof(record->id));
+    record->key = key.public_key;
+    size_t count = format_claims(record, out_token);
+    skein_assert(count + SIGNATURE_DIGITS < ACCESS_TOKEN_TEXT_BYTES);
+    skein_key_sign(&key, out_token, count, signature);
+    skein_key_wipe(&key);
+    for (size_t i = 0; i < sizeof(signature); i++)
+        snprintf(out_token + count + 2 * i, 3, "%02x", signature[i]);
+    return 0;
+}
+
+/* Log time keeps a node whose clock is behind from extending a token's life. */
+static int
+find_token(const struct replica *replica, const char *id, struct access_record *out_record)
+{
+    int rc = find(replica, ACCESS_TOKENS, id, out_record);
+    uint64_t wall_s = skein_wall_ns() / 1000000000, log_s = replica_log_time_ms(replica) / 1000;
+    if (rc == 0 && (out_record->expiry_s <= wall_s || out_record->expiry_s <= log_s))
+        return -SKEIN_ETIMEDOUT;
+    return rc;
+}
+
+int
+access_token_check(const struct replica *replica, const char *token, size_t count,
+                   struct access_record *out_record)
+{
+    const size_t prefix_bytes = strlen(ACCESS_TOKEN_PREFIX);
+    char id[ACCESS_ID_TEXT_BYTES] = "", claims[ACCESS_TOKEN_TEXT_BYTES];
+    uint8_t signature[SKEIN_SIGNATURE_BYTES];
+    if (count < prefix_bytes + ID_DIGITS + SIGNATURE_DIGITS ||
+        memcmp(token, ACCESS_TOKEN_PREFIX, prefix_bytes) != 0)
+        return -SKEIN_EINVALID;
+    size_t claims_bytes = count - SIGNATURE_DIGITS;
+    for (size_t i = 0; i < sizeof(signature); i++) {
+        int high = http_hex(token[claims_bytes + 2 * i]);
+        int low = http_hex(token[claims_bytes + 2 * i + 1]);
+        if (high < 0 || low < 0)
+            return -SKEIN_EINVALID;
+        signature[i] = (uint8_t)(high << 4 | low);
+    }
+    memcpy(id, token + prefix_bytes, ID_DIGITS);
+    int rc = find_token(replica, id, out_record);
+    if (rc < 0)
+        return rc;
+    bool genuine = format_claims(out_record, claims) == claims_bytes &&
+                   memcmp(claims, token, claims_bytes) == 0 &&
+                   skein_public_key_verify(&out_record->key, claims, claims_bytes, signature);
+    return genuine ? 0 : -SKEIN_EINVALID;
+}
+
+enum skein_role
+access_token_role(const struct replica *replica, uint64_t id)
+{
+    struct access_record record;
+    char text[ACCESS_ID_TEXT_BYTES];
+    snprintf(text, sizeof(text), "%016" PRIx64, id);
+    return find_token(replica, text, &record) == 0 ? record.role : SKEIN_ROLE_NONE;
+}
+
+static bool
+is_member(const struct replica *replica, const struct skein_public_key *key)
+{
+    const struct skein_public_key *own = control_own_key(replica);
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(replica, members);
+    for (uint32_t i = 0; i < count; i++)
+        if (replica_key_is_set(key) && skein_public_key_equal(&members[i].key, key))
+            return true;
+    return own && skein_public_key_equal(own, key);
+}
+
+enum skein_role
+access_key_role(const struct replica *replica, const struct skein_public_key *key)
+{
+    char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    struct access_record record;
+    int rc = find(replica, ACCESS_KEYS, skein_public_key_format(key, text), &record);
+    if (rc == 0)
+        return record.role;
+    return rc == -SKEIN_ENOTFOUND && is_member(replica, key) ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE;
+}
+
+bool
+access_anonymous_role(const struct replica *replica, enum skein_role *out_role)
+{
+    struct access_record record;
+    int rc = find(replica, ACCESS_ANONYMOUS, "", &record);
+    if (rc != -SKEIN_EAGAIN)
+        *out_role = rc == 0 ? record.role : SKEIN_ROLE_ADMIN;
+    return rc != -SKEIN_EAGAIN;
+}

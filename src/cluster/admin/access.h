@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ADMIN_ACCESS_H
+#define ADMIN_ACCESS_H
+
+#include "replica/control/control.h"
+#include "skein/admin.h"
+
+/*
+ * Who has which role, according to this node's copy of the registry. Nothing here suspends or needs
+ * JSON, so the RESP port enforces roles in every build.
+ *
+ *   "anonymous"      the highest role of a client without credentials
+ *   "key/" KEY       a grant to a public key
+ *   "token/" ID      a token
+ *
+ * A token is "skein1.ID.ROLE.EXPIRY.SIGNATURE". It is signed with a key of its own, whose secret
+ * half is then erased, so neither the replicated state nor a backup can produce it.
+ */
+
+#define ACCESS_ID_TEXT_BYTES 17
+#define ACCESS_NAME_BYTES 96
+#define ACCESS_TOKEN_TEXT_BYTES 192
+#define ACCESS_TOKEN_PREFIX "skein1."
+#define ACCESS_RECORD_NAME_BYTES (REGISTRY_NAME_BYTES_MAX + 1)
+
+#define ACCESS_ANONYMOUS "anonymous"
+#define ACCESS_KEYS "key/"
+#define ACCESS_TOKENS "token/"
+
+/* The value of each of the three kinds of record. Fields that a kind does not need are zero. */
+struct access_record {
+    enum skein_role role;
+    uint64_t id, created_s, expiry_s;
+    struct skein_public_key key; /* that holds the grant, or that verifies the token */
+    char name[ACCESS_NAME_BYTES];
+};
+
+void access_record_encode(struct wire_writer *out, const struct access_record *record);
+bool access_record_decode(struct bytes value, struct access_record *out_record);
+/* access_record_name - @prefix and then @text in lower case. Returns @out. */
+const char *access_record_name(const char *prefix, const char *text,
+                               char out[ACCESS_RECORD_NAME_BYTES]);
+
+/* access_role_find - **Returns** the role with that name, or -1. */
+int access_role_find(const char *name);
+
+/* access_token_make - draw the id and key of @record, and write its token.
+ * **Returns** as skein_key_generate. */
+int access_token_make(struct access_record *record,
+                      char out_token[ACCESS_TOKEN_TEXT_BYTES]) SKEIN_MUST_CHECK;
+
+/* access_token_check - **Returns** 0; -SKEIN_EINVALID if it is malformed or forged;
+ * -SKEIN_ENOTFOUND if it is unknown or revoked; -SKEIN_ETIMEDOUT if it has expired; -SKEIN_EAGAIN
+ * while the node has no registry. */
+int access_token_check(const struct replica *replica, const char *token, size_t count,
+                       struct access_record *out_record) SKEIN_MUST_CHECK;
+
+/* The present role of a token that was checked before, of a key, and of anybody. A member's key is
+ * an admin unless a grant says otherwise. Without a registry, tokens and keys have no role. */
+enum skein_role access_token_role(const struct replica *replica, uint64_t id);
+enum skein_role access_key_role(const struct replica *replica, const struct skein_public_key *key);
+/* access_anonymous_role - **Returns** false while the node has no registry. */
+bool access_anonymous_role(const struct replica *replica, enum skein_role *out_role);
+
+#endif

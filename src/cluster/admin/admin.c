@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opening and closing. */
+#include <stdio.h>
+
+#include "cluster/admin/internal.h"
+#include "replica/api/api.h"
+#include "skein/http.h"
+#include "skein/metrics.h"
+
+/* How long a node that stops waits for requests in flight, and then for their audit records. */
+#define DRAIN_NS (250 * ADMIN_MS_NS)
+
+static const struct skein_metric metrics[] = {
+    {"skein_admin_denied_total", "Management requests refused for their credentials or role.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, audit.denied_count)},
+    {"skein_admin_audit_dropped_total", "Audit records that were logged but not replicated.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, audit.dropped_count)},
+    {"skein_admin_event_followers", "Clients that follow this node's events.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct skein_admin, events.follower_count)},
+};
+
+static struct skein_admin *
+create(struct replica *replica, const struct skein_admin_options *options)
+{
+    struct skein_admin *admin = mem_zalloc(sizeof(*admin));
+    struct replica_status status;
+    replica_status(replica, &status);
+    admin->replica = replica;
+    admin->shard = skein_shard_current();
+    admin->node = status.node;
+    admin->options = *options;
+    admin->anonymous_role = SKEIN_ROLE_ADMIN;
+    const char *dir = options->backup_dir ? options->backup_dir : control_data_dir(replica);
+    size_t bytes = strlen(dir) + sizeof("/backups");
+    admin->backup_dir = mem_alloc(bytes);
+    snprintf(admin->backup_dir, bytes, "%s%s", dir, options->backup_dir ? "" : "/backups");
+    admin->events.process = skein_random() >> 32;
+    admin->audit.queue = json_array();
+    skein_scope_init(&admin->scope);
+    skein_scope_init(&admin->reload_scope);
+    skein_waitq_init(&admin->events.changed);
+    skein_waitq_init(&admin->audit.changed);
+    skein_waitq_init(&admin->peers.changed);
+    list_init(&admin->peers.inbox);
+    list_init(&admin->peers.asks);
+    list_init(&admin->quic_conns);
+    return admin;
+}
+
+static void
+destroy(struct skein_admin *admin)
+{
+    admin_peers_deinit(&admin->peers);
+    for (size_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++)
+        json_decref(admin->events.local[i]);
+    json_decref(admin->audit.queue);
+    mem_free(admin->backup_dir);
+    mem_free(admin);
+}
+
+static int
+start(struct skein_admin *admin, char out_why[512])
+{
+    int rc = admin->options.http_listen ? admin_http_start(admin, out_why) : 0;
+    if (rc < 0)
+        return rc;
+    rc = skein_spawn(&admin->scope, "admin-watch", admin_watch_main, admin, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&admin->scope, "admin-peers", admin_peers_main, admin, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&admin->scope, "admin-audit", admin_audit_main, admin, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = admin_quic_start(admin);
+    if (rc < 0)
+        snprintf(out_why, 512, "cannot start the management API: %s", skein_error_text(rc));
+    return rc;
+}
+
+int
+admin_open(struct skein_admin **out_admin, struct replica *replica,
+           const struct skein_admin_options *options, char out_why[512])
+{
+    if (options->timeout_ns == 0 || (unsigned)options->anonymous_role > SKEIN_ROLE_ADMIN) {
+        snprintf(
+            out_why, 512,
+            "timeout_ns is 0 or anonymous_role is no role; begin with SKEIN_ADMIN_OPTIONS_INIT");
+        return -SKEIN_EINVALID;
+    }
+    struct skein_admin *admin = create(replica_group(replica, 0), options);
+    if (!control_side_listen(replica, admin_on_peer_message, admin)) {
+        snprintf(out_why, 512, "the management API of this node is open already");
+        destroy(admin);
+        return -SKEIN_EEXIST;
+    }
+    int rc = start(admin, out_why);
+    if (rc < 0) {
+        skein_admin_close(admin);
+        return rc;
+    }
+    /* The edition needs every member up, which is likelier now than when somebody repairs it. */
+    for (uint32_t i = 0; options->http_listen && i < replica_group_count(replica); i++)
+        control_want_edition(replica_group(replica, i));
+    (void)!skein_metrics_add(skein_shard_metrics(), admin, metrics, BASE_COUNT_OF(metrics), NULL,
+                             0);
+    *out_admin = admin;
+    return 0;
+}
+
+int
+skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
+                 const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    return admin_open(out_admin, api_replica(replica), options, out_why);
+}
+
+void
+skein_admin_close(struct skein_admin *admin)
+{
+    if (!admin)
+        return;
+    OWNER_CHECK(admin->shard);
+    skein_shield(true);
+    admin->closing = true;
+    skein_wake_all(&admin->events.changed);
+    skein_scope_cancel(&admin->reload_scope);
+    skein_scope_join(&admin->reload_scope);
+    skein_http_server_stop(admin->http, skein_deadline_in(DRAIN_NS));
+    uint64_t deadline_ns = skein_deadline_in(DRAIN_NS);
+    while (json_array_size(admin->audit.queue) > 0 &&
+           skein_wait(&admin->audit.changed, deadline_ns) == 0)
+        continue;
+    skein_scope_cancel(&admin->scope);
+    skein_scope_join(&admin->scope);
+    skein_shield(false);
+    control_side_listen(admin->replica, NULL, NULL);
+    skein_metrics_remove(skein_shard_metrics(), admin);
+    destroy(admin);
+}
+
+const char *
+skein_admin_url(const struct skein_admin *admin)
+{
+    return admin->url;
+}

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ADMIN_ADMIN_H
+#define ADMIN_ADMIN_H
+
+#include "cluster/admin/access.h"
+
+/* skein/admin.h for the layers above, which have a replica without a public handle. */
+
+/* admin_open - as skein_admin_open. */
+int admin_open(struct skein_admin **out_admin, struct replica *replica,
+               const struct skein_admin_options *options, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* admin_audit_command - record a change that arrived by another protocol. Does not suspend.
+ * @arguments: any bytes. @done: false if the change was refused, which is only logged. */
+void admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
+                         const char *operation, struct bytes arguments, bool done);
+
+#endif

@@ -1,0 +1,287 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the registry keeps its limits and its stored format, and a user's own state machine gets
+ * metadata, events and the API through the public headers. tests/admin has the rest. */
+#include <errno.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include "base/wire.h"
+#include "cluster/admin/access.h"
+#include "cluster/admin/client.h"
+#include "net/addr.h"
+#include "skein/file.h"
+#include "skein/health.h"
+#include "skein/runtime.h"
+#include "store/table.h"
+
+#include <setjmp.h>
+#include <cmocka.h>
+
+#define SAMPLE(text) bytes_borrow(text, sizeof(text) - 1)
+#define PATIENCE_NS UINT64_C(60000000000)
+
+/* Log edition 4. These bytes are in logs and checkpoints, so never change them. */
+static const char stored_update[] = "\x01"
+                                    "\x07\x00token/a"
+                                    "\x3c\x00"
+                                    "\x01\x03"
+                                    "\x07\0\0\0\0\0\0\0"
+                                    "\x01\0\0\0\0\0\0\0"
+                                    "\x02\0\0\0\0\0\0\0"
+                                    "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
+                                    "ci"
+                                    "\xd0\x07\0\0\0\0\0\0"
+                                    "\x02"
+                                    "\x02\x00{}";
+static const char stored_tagged[] = "\0\0\0\0\0\0\0\0"
+                                    "\x02\0\0\0\0\0\0\0"
+                                    "\x02"
+                                    "\x03web"
+                                    "\x02r7"
+                                    "add";
+
+static int
+update(struct store_table *table, struct registry_update change, uint64_t time_ms)
+{
+    struct wire_writer out = {0};
+    assert_true(registry_encode(&out, &change));
+    int rc = registry_apply(table, bytes_borrow(out.data, out.count), time_ms);
+    wire_writer_deinit(&out);
+    return rc;
+}
+
+static void
+reads_the_stored_formats(void **state)
+{
+    struct store_table *table;
+    struct access_record record;
+    struct control_metadata metadata;
+    struct registry_note note;
+    struct bytes value = {0};
+    assert_int_equal(store_memtable_open(&table), 0);
+    for (size_t count = 0; count < sizeof(stored_update) - 1; count++)
+        assert_int_equal(registry_apply(table, bytes_borrow(stored_update, count), 1),
+                         -SKEIN_EINVALID);
+    assert_int_equal(registry_apply(table, SAMPLE(stored_update), 1000), 0);
+    assert_true(registry_get(table, "token/a", &value) && access_record_decode(value, &record));
+    assert_true(record.role == SKEIN_ROLE_MEMBER_MANAGER && record.id == 7 && record.expiry_s == 2);
+    assert_string_equal(record.name, "ci");
+    assert_true(registry_next_note(table, 2, 0, &note) && note.number == 1 && note.time_ms == 1000);
+    bytes_unref(&note.text);
+    bytes_unref(&value);
+    table->ops->close(table);
+
+    assert_true(control_untag(SAMPLE(stored_tagged), &metadata, &value));
+    assert_true(metadata.priority == SKEIN_PROPOSAL_HIGH && value.count == 3);
+    assert_string_equal(metadata.origin, "web");
+    assert_string_equal(metadata.correlation_id, "r7");
+    for (size_t count = 0; count < sizeof(stored_tagged) - 4; count++)
+        assert_false(control_untag(bytes_borrow(stored_tagged, count), &metadata, &value));
+}
+
+static void
+the_registry_is_bounded(void **state)
+{
+    struct registry_update put = {REGISTRY_PUT, .expiry_ms = 50, .note = SAMPLE("n")};
+    struct store_table *table;
+    struct registry_note note;
+    uint32_t number;
+    put.name = bytes_borrow(&number, sizeof(number));
+    assert_int_equal(store_memtable_open(&table), 0);
+    assert_int_equal(update(table, (struct registry_update){.journal = 1, .note = SAMPLE("x")}, 1),
+                     0);
+    for (number = 0; number < REGISTRY_RECORD_COUNT_MAX; number++)
+        assert_int_equal(update(table, put, 1), 0);
+    assert_int_equal(update(table, put, 49), -SKEIN_EAGAIN);
+    assert_int_equal(registry_positions(table).last, 1 + REGISTRY_RECORD_COUNT_MAX);
+    assert_int_equal(update(table, put, 50), 0); /* the others have expired */
+
+    /* The full journal has dropped its oldest note, and the other one has kept its own. */
+    assert_int_equal(registry_positions(table).journals[0].last_dropped, 2);
+    assert_true(registry_next_note(table, 0, 0, &note) && note.number == 3);
+    bytes_unref(&note.text);
+    assert_true(registry_next_note(table, 1, 0, &note) && note.number == 1);
+    bytes_unref(&note.text);
+    table->ops->close(table);
+}
+
+/* ---- a state machine that counts the bytes of its commands ---- */
+
+static unsigned query_count;
+static int save_result;
+
+static int
+sum_open(void **out_machine, void *config)
+{
+    *out_machine = calloc(1, sizeof(uint64_t));
+    return 0;
+}
+
+static void
+sum_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    *(uint64_t *)machine += command->count;
+    skein_reply_put(reply, machine, sizeof(uint64_t));
+}
+
+static void
+sum_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    query_count++;
+}
+
+static int
+sum_save(void *machine, struct skein_sink *sink)
+{
+    return save_result < 0 ? save_result : skein_sink_put(sink, machine, sizeof(uint64_t));
+}
+
+static int
+sum_load(void *machine, struct skein_source *source)
+{
+    return skein_source_get(source, machine, sizeof(uint64_t));
+}
+
+static int
+check_cache(void *arg, char out_detail[256])
+{
+    return -SKEIN_EAGAIN;
+}
+
+struct service {
+    struct skein_replica *replica;
+    struct skein_admin *admin;
+    struct skein_health *health;
+    struct admin_target target;
+};
+
+static void
+service_open(struct service *service, const char *dir)
+{
+    static const struct skein_machine_ops ops = {"sum",    sum_open, sum_apply, sum_query,
+                                                 sum_save, sum_load, free};
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
+    struct skein_admin *second;
+    char peers[NET_ADDR_TEXT_BYTES + 2] = "1=", why[SKEIN_REPLICA_WHY_BYTES];
+    struct skein_addr addr;
+    skein_assert(net_addr_parse("127.0.0.1:0", &addr, why) == 0);
+    int probe = skein_socket_listen(&addr, 1);
+    skein_assert(probe >= 0 && skein_socket_local_addr(probe, &addr) == 0);
+    skein_close(probe);
+    net_addr_format(&addr, peers + 2);
+    const struct skein_replica_options replica = {.cluster_name = "sum",
+                                                  .node = 1,
+                                                  .peers = peers,
+                                                  .data_dir = dir,
+                                                  .machine = &ops,
+                                                  .tick_ns = 2000000,
+                                                  .segment_bytes = 1 << 16};
+    skein_assert(skein_replica_open(&service->replica, &replica, why) == 0);
+    options.http_listen = "127.0.0.1:0";
+    options.timeout_ns = PATIENCE_NS;
+    options.health = service->health = skein_health_open();
+    skein_assert(skein_admin_open(&service->admin, service->replica, &options, why) == 0);
+    skein_assert(skein_admin_open(&second, service->replica, &options, why) == -SKEIN_EEXIST);
+    service->target.host = "127.0.0.1";
+    skein_assert(net_addr_parse(skein_admin_url(service->admin) + 7, &service->target.addr, why) ==
+                 0);
+}
+
+static void
+service_close(struct service *service)
+{
+    skein_admin_close(service->admin);
+    skein_health_close(service->health);
+    skein_replica_stop(service->replica, skein_deadline_in(PATIENCE_NS));
+}
+
+/* Whether the operation answers with @status and a body that contains @text. */
+static bool
+answers(struct service *service, const char *operation, int status, const char *text)
+{
+    struct admin_client *client = admin_client_open(&(struct admin_client_options){0});
+    struct admin_response *response;
+    char why[512];
+    int rc = admin_client_send(client, &service->target,
+                               &(struct admin_request){admin_operation_find(operation)}, &response,
+                               why, skein_deadline_in(PATIENCE_NS));
+    if (rc == -SKEIN_ETIMEDOUT) { /* connecting, on a busy machine */
+        admin_client_close(client);
+        return false;
+    }
+    skein_assert(rc > 0);
+    json_t *result = admin_response_json(response, SKEIN_NEVER);
+    char *body = json_dumps(result, JSON_COMPACT);
+    bool found = rc == status && strstr(body, text);
+    free(body);
+    json_decref(result);
+    admin_response_close(response);
+    admin_client_close(client);
+    return found;
+}
+
+#define AWAIT(...)                                                                 \
+    for (uint64_t end_ns = skein_deadline_in(PATIENCE_NS); !answers(__VA_ARGS__);) \
+    skein_assert(skein_now_ns() < end_ns && skein_sleep(skein_deadline_in(10000000)) == 0)
+
+static uint64_t
+propose(struct service *service, const char *origin, ssize_t expected)
+{
+    uint64_t sum = 0;
+    skein_assert(skein_replica_propose(service->replica, &(struct skein_proposal_metadata){origin},
+                                       "abc", 3, &sum, sizeof(sum),
+                                       skein_deadline_in(PATIENCE_NS)) == expected);
+    return sum;
+}
+
+static int
+service_main(void *dir)
+{
+    char too_long[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 2] = "";
+    struct service service;
+    memset(too_long, 'x', sizeof(too_long) - 1);
+    service_open(&service, dir);
+    propose(&service, too_long, -SKEIN_EINVALID);
+    skein_assert(propose(&service, "billing", 8) == 3);
+    AWAIT(&service, "list-entries", 200, "\"origin\":\"billing\"");
+    skein_assert(skein_admin_publish(service.admin, "a b", "", NULL, 0) == -SKEIN_EINVALID);
+    skein_assert(skein_admin_publish(service.admin, "a", "", "[]", 0) == -SKEIN_EINVALID);
+    skein_assert(skein_admin_publish(service.admin, "import", "done", "{\"rows\": [42]}",
+                                     skein_deadline_in(PATIENCE_NS)) == 0);
+    skein_assert(skein_health_add(service.health, "cache", SKEIN_HEALTH_READY, check_cache, NULL) ==
+                 0);
+    AWAIT(&service, "check-ready", 503, "cache");
+    save_result = -ENOSPC;
+    AWAIT(&service, "take-snapshot", 503, "no checkpoint");
+    AWAIT(&service, "list-events", 200, "snapshot.failed");
+    save_result = 0;
+    AWAIT(&service, "compact-log", 200, "first_index");
+    service_close(&service);
+
+    service_open(&service, dir);
+    AWAIT(&service, "list-events", 200, "\"data\":{\"rows\":[42]}");
+    skein_assert(propose(&service, NULL, 8) == 6 && query_count == 0);
+    service_close(&service);
+    return skein_file_remove_tree(dir);
+}
+
+static void
+a_service_gets_the_api(void **state)
+{
+    char dir[] = "/tmp/skein-admin-test-XXXXXX", why[SKEIN_WHY_BYTES];
+    int result = -1;
+    assert_non_null(mkdtemp(dir));
+    assert_int_equal(skein_runtime_run(&(struct skein_runtime_options){.shard_count = 1},
+                                       service_main, dir, &result, why),
+                     0);
+    assert_int_equal(result, 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(reads_the_stored_formats),
+                                       cmocka_unit_test(the_registry_is_bounded),
+                                       cmocka_unit_test(a_service_gets_the_api)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,275 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What every call goes through, whichever path it came by. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "cluster/admin/internal.h"
+#include "skein/file.h"
+#include "replica/snapshot/backup.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+/* How long an unknown token or key waits for this node to learn of it. */
+#define LEARN_NS (500 * ADMIN_MS_NS)
+
+void
+admin_call_init(struct admin_call *call, struct skein_admin *admin)
+{
+    *call = (struct admin_call){.admin = admin,
+                                .args = json_object(),
+                                .deadline_ns = skein_deadline_in(admin->options.timeout_ns),
+                                .file = -1};
+}
+
+void
+admin_call_deinit(struct admin_call *call)
+{
+    json_decref(call->args);
+    json_decref(call->json);
+    wire_writer_deinit(&call->bytes);
+    if (call->file >= 0)
+        skein_close(call->file);
+}
+
+void
+admin_reply(struct admin_call *call, json_t *value)
+{
+    json_decref(call->json);
+    call->json = value;
+    call->status = call->operation->status;
+}
+
+void
+admin_fail(struct admin_call *call, int status, const char *code, const char *format, ...)
+{
+    char text[768];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    json_decref(call->json);
+    call->json = json_pack("{s:s,s:o}", "error", code, "message", admin_json_format("%s", text));
+    call->status = status;
+}
+
+void
+admin_fail_with(struct admin_call *call, int rc, const char *why)
+{
+    static const struct {
+        int rc, status;
+        const char *code, *text;
+    } failures[] = {
+        {-SKEIN_ENOTFOUND, 404, "not_found", "there is no such thing"},
+        {-SKEIN_EINVALID, 409, "refused", "the request cannot be carried out"},
+        {-SKEIN_EREFUSED, 409, "refused", "the request was refused"},
+        {-EOPNOTSUPP, 409, "unsupported", "this build lacks a feature that the request needs"},
+        {-SKEIN_ETOOBIG, 413, "too_large", "the request exceeds a limit of the cluster"},
+        {-SKEIN_ENOTLEADER, 503, "not_leader", "leadership is changing; try again"},
+        {-SKEIN_ENOLEADER, 503, "no_leader",
+         "this node reaches no leader, and nothing was changed; check that a majority is up"},
+        {-SKEIN_EBUSY, 503, "busy", "too many requests are waiting; try again"},
+        {-SKEIN_ECLOSED, 503, "stopping", "this node is stopping; ask another"},
+        {-SKEIN_ELATCHED, 503, "failed", "this node's disk has failed; ask another"},
+        {-SKEIN_EFORMAT, 503, "not_yet",
+         "its first use needs every member up and on a version that supports it"},
+        {-SKEIN_EUNKNOWN, 504, "outcome_unknown", "the change may or may not have been made"},
+        {-SKEIN_ECANCELED, 504, "outcome_unknown", "the change may or may not have been made"},
+        {-SKEIN_ETIMEDOUT, 504, "outcome_unknown", "the work did not finish in time"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(failures); i++) {
+        if (failures[i].rc == rc) {
+            admin_fail(call, failures[i].status, failures[i].code, "%s",
+                       why[0] ? why : failures[i].text);
+            return;
+        }
+    }
+    admin_fail(call, 503, "failed", "%s", why[0] ? why : skein_error_text(rc));
+}
+
+bool
+admin_failed_as(const struct admin_call *call, const char *code)
+{
+    return call->status >= 400 && strcmp(admin_text(call->json, "error"), code) == 0;
+}
+
+struct replica *
+admin_group(struct admin_call *call)
+{
+    uint32_t number = (uint32_t)admin_integer(call->args, "group");
+    struct replica *group = replica_group(call->admin->replica, number);
+    if (!group)
+        admin_fail(call, 404, "not_found", "there is no Raft group %u; the last one is %u", number,
+                   replica_group_count(call->admin->replica) - 1);
+    return group;
+}
+
+/* ---- roles ---- */
+
+static int
+identify_token(const struct replica *replica, struct admin_caller *caller)
+{
+    struct access_record record;
+    if (caller->token_id) { /* the signature was verified before */
+        caller->role = access_token_role(replica, caller->token_id);
+        return caller->role ? 0 : control_registry(replica) ? -SKEIN_ENOTFOUND : -SKEIN_EAGAIN;
+    }
+    snprintf(caller->name, sizeof(caller->name), "token:?");
+    int rc = access_token_check(replica, caller->secret, strlen(caller->secret), &record);
+    if (rc < 0)
+        return rc;
+    caller->token_id = record.id;
+    caller->role = record.role;
+    snprintf(caller->name, sizeof(caller->name), "token:%s:%016" PRIx64, record.name, record.id);
+    return 0;
+}
+
+/* Sets the caller's name and role. Returns as access_token_check. */
+static int
+identify(struct skein_admin *admin, struct admin_caller *caller)
+{
+    const struct skein_admin_options *options = &admin->options;
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    caller->role = SKEIN_ROLE_NONE;
+    switch (caller->kind) {
+    case ADMIN_BY_TOKEN:
+        return identify_token(admin->replica, caller);
+    case ADMIN_BY_KEY:
+        snprintf(caller->name, sizeof(caller->name), "key:%s",
+                 skein_public_key_format(&caller->key, key));
+        caller->role = access_key_role(admin->replica, &caller->key);
+        return control_registry(admin->replica) ? 0 : -SKEIN_EAGAIN;
+    case ADMIN_BY_PASSWORD:
+        if (options->check_password)
+            caller->role = options->check_password(options->arg, caller->user, caller->secret);
+        /* A refused name is not recorded, because people type passwords in its place. */
+        snprintf(caller->name, sizeof(caller->name), "user:%s", caller->role ? caller->user : "?");
+        return caller->role ? 0 : -SKEIN_EINVALID;
+    case ADMIN_ANYBODY:
+        break;
+    }
+    snprintf(caller->name, sizeof(caller->name), "anonymous");
+    /* A node that is forming or loading a snapshot still shows its status. */
+    if (!access_anonymous_role(admin->replica, &caller->role))
+        caller->role = admin->anonymous_role;
+    if (caller->role > caller->ceiling)
+        caller->role = caller->ceiling;
+    return 0;
+}
+
+static void
+refuse(struct admin_call *call, int rc)
+{
+    const struct admin_caller *caller = &call->caller;
+    const char *needed = skein_role_name(call->operation->role);
+    if (rc == -SKEIN_EAGAIN) {
+        admin_fail(call, 503, "busy", "this node has not loaded its state yet; ask another");
+        return;
+    }
+    if (rc < 0)
+        admin_fail(call, 401, "unauthenticated", "%s",
+                   caller->kind == ADMIN_BY_PASSWORD ? "the user or the password is wrong"
+                   : rc == -SKEIN_EINVALID           ? "the token is malformed or was altered"
+                   : rc == -SKEIN_ETIMEDOUT          ? "the token has expired"
+                                                     : "the token is unknown, expired or revoked");
+    else if (caller->kind == ADMIN_ANYBODY)
+        admin_fail(call, 401, "unauthenticated",
+                   "%s needs the role %s; send a token as Authorization: Bearer TOKEN",
+                   call->operation->name, needed);
+    else
+        admin_fail(call, 403, "forbidden", "%s needs the role %s, and %s has the role %s",
+                   call->operation->name, needed, caller->name, skein_role_name(caller->role));
+    call->admin->audit.denied_count++;
+    if (rc < 0 || strcmp(call->operation->method, "GET") != 0)
+        admin_audit_log(call);
+}
+
+bool
+admin_authorize(struct admin_call *call)
+{
+    struct skein_admin *admin = call->admin;
+    struct admin_caller *caller = &call->caller;
+    enum skein_role needed = call->operation->role;
+    int rc = identify(admin, caller);
+    bool allowed = rc == 0 && caller->role >= needed;
+    bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY);
+    if (may_be_new || (allowed && needed > SKEIN_ROLE_MONITOR)) {
+        uint64_t deadline_ns = allowed ? call->deadline_ns : skein_deadline_in(LEARN_NS);
+        int caught_up = control_catch_up(admin->replica, deadline_ns);
+        if (caught_up == 0) {
+            rc = identify(admin, caller);
+        } else if (allowed) {
+            admin_fail_with(call, caught_up == -SKEIN_ECANCELED ? -SKEIN_ECLOSED : caught_up, "");
+            return false;
+        }
+    }
+    if (rc == 0 && caller->role >= needed)
+        return true;
+    refuse(call, rc);
+    return false;
+}
+
+bool
+admin_still_authorized(struct admin_call *call)
+{
+    return identify(call->admin, &call->caller) == 0 && call->caller.role >= call->operation->role;
+}
+
+/* ---- running ---- */
+
+bool
+admin_accept(struct admin_call *call)
+{
+    char why[512];
+    if (admin_arguments_check(call->operation, call->args, why))
+        return true;
+    admin_fail(call, 400, "invalid", "%s", why);
+    return false;
+}
+
+void
+admin_run(struct admin_call *call)
+{
+    const struct admin_operation *operation = call->operation;
+    if (!admin_accept(call))
+        return;
+    /* The time that a large body took to arrive does not count. */
+    call->deadline_ns = skein_deadline_in(call->admin->options.timeout_ns);
+    call->status = operation->status;
+    operation->run(call);
+    if (operation->flags & ADMIN_SELF_AUDITED)
+        admin_audit_log(call);
+    else if (strcmp(operation->method, "GET") != 0)
+        admin_audit_call(call);
+}
+
+void
+admin_seal_result(struct admin_call *call)
+{
+    if (!call->json)
+        return;
+    call->content_type = "application/json";
+    call->bytes.count = 0;
+    admin_json_put(&call->bytes, call->json);
+}
+
+int
+admin_send_result(struct admin_call *call, int (*put)(void *arg, const void *data, size_t count),
+                  void *arg)
+{
+    if (call->file < 0)
+        return call->bytes.count ? put(arg, call->bytes.data, call->bytes.count) : 0;
+    uint8_t *piece = mem_alloc(PIECE_BYTES);
+    int rc = 0;
+    for (uint64_t at = 0; at < call->file_bytes && rc == 0;) {
+        ssize_t count = skein_file_pread(call->file, piece, PIECE_BYTES, at);
+        rc = count > 0 ? 0 : count < 0 ? (int)count : -SKEIN_EEOF;
+        if (rc == 0)
+            rc = replica_backup_pause(call->admin->replica, (uint64_t)count);
+        if (rc == 0)
+            rc = put(arg, piece, (size_t)count);
+        at += (uint64_t)count;
+    }
+    mem_free(piece);
+    return rc;
+}

@@ -1,0 +1,350 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The API and the dashboard over HTTP. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/base64.h"
+#include "cluster/admin/assets.h"
+#include "cluster/admin/internal.h"
+#include "http/text.h"
+#include "net/addr.h"
+#include "replica/membership/member_change.h"
+#include "skein/http.h"
+#include "skein/net.h"
+#include "skein/tls.h"
+
+#define CONNECTION_COUNT_MAX 512
+#define RELOAD_NS ADMIN_SECOND_NS
+
+/* The dashboard may ask other members, and loads nothing from anywhere else. */
+#define PAGE_POLICY                                                                            \
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src *; " \
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+
+static const struct {
+    const char *path, *type;
+    const unsigned char *data;
+    size_t bytes;
+} assets[] = {
+    {"/", "text/html; charset=utf-8", index_html, sizeof(index_html)},
+    {"/dashboard.css", "text/css; charset=utf-8", dashboard_css, sizeof(dashboard_css)},
+    {"/dashboard.js", "text/javascript; charset=utf-8", dashboard_js, sizeof(dashboard_js)},
+    {"/icon.svg", "image/svg+xml", icon_svg, sizeof(icon_svg)},
+};
+
+/* ---- requests ---- */
+
+/* The target is matched as it was sent, because normalizing it would turn the key "a//b" into
+ * another one. Returns what follows the fixed part of the path, or NULL. */
+static const char *
+match(const struct admin_operation *operation, const char *target)
+{
+    const struct admin_param *param = admin_path_param(operation);
+    size_t fixed = strcspn(operation->path, "{");
+    if (strncmp(target, operation->path, fixed) != 0)
+        return NULL;
+    return (strcspn(target + fixed, "?") > 0) == (param != NULL) ? target + fixed : NULL;
+}
+
+static bool
+route(struct admin_call *call, struct skein_http_exchange *x)
+{
+    const char *method = skein_http_method(x);
+    char allowed[64] = "";
+    for (size_t i = 0; i < admin_operation_count; i++) {
+        const struct admin_operation *operation = &admin_operations[i];
+        if (!match(operation, skein_http_target(x)))
+            continue;
+        if (strcmp(operation->method, strcmp(method, "HEAD") == 0 ? "GET" : method) == 0) {
+            call->operation = operation;
+            return true;
+        }
+        size_t at = strlen(allowed);
+        snprintf(allowed + at, sizeof(allowed) - at, "%s%s", at ? ", " : "", operation->method);
+    }
+    if (allowed[0]) {
+        skein_http_set_header(x, "Allow", allowed);
+        admin_fail(call, 405, "method_not_allowed", "this path allows %s", allowed);
+    } else {
+        admin_fail(call, 404, "not_found", "there is no such path; /openapi.json lists them");
+    }
+    return false;
+}
+
+/* Percent-decodes into memory of the exchange. NULL for a bad escape or a NUL. */
+static char *
+decode(struct skein_http_exchange *x, const char *text, size_t count, bool is_query)
+{
+    char *decoded = skein_http_alloc(x, count + 1), *out = decoded;
+    for (size_t i = 0; decoded && i < count; i++) {
+        if (text[i] != '%') {
+            *out++ = (char)(is_query && text[i] == '+' ? ' ' : text[i]);
+            continue;
+        }
+        int high = i + 2 < count ? http_hex(text[i + 1]) : -1;
+        int low = high < 0 ? -1 : http_hex(text[i + 2]);
+        if (low < 0 || (high | low) == 0)
+            return NULL;
+        *out++ = (char)(high << 4 | low);
+        i += 2;
+    }
+    if (decoded)
+        *out = '\0';
+    return decoded;
+}
+
+static bool
+add_argument(struct admin_call *call, const char *name, const char *text)
+{
+    if (name && json_object_get(call->args, name)) {
+        admin_fail(call, 400, "invalid", "\"%.64s\" is given twice", name);
+        return false;
+    }
+    json_t *value =
+        name && text ? admin_argument_of_text(admin_param_find(call->operation, name), text) : NULL;
+    if (value && json_object_set_new(call->args, name, value) == 0)
+        return true;
+    admin_fail(call, 400, "invalid", "the URL is not percent-encoded UTF-8");
+    return false;
+}
+
+static bool
+read_url(struct admin_call *call, struct skein_http_exchange *x)
+{
+    const struct admin_param *param = admin_path_param(call->operation);
+    const char *at = match(call->operation, skein_http_target(x));
+    size_t count = strcspn(at, "?");
+    if (param && !add_argument(call, param->name, decode(x, at, count, false)))
+        return false;
+    for (at += count; *at; at += count) {
+        count = strcspn(++at, "&");
+        size_t name_bytes = strcspn(at, "=&"), skip = name_bytes + (name_bytes < count);
+        if (count > 0 && admin_has_json_body(call->operation)) {
+            admin_fail(call, 400, "invalid", "%s takes its arguments as JSON in the body",
+                       call->operation->name);
+            return false;
+        }
+        if (count > 0 && !add_argument(call, decode(x, at, name_bytes, true),
+                                       decode(x, at + skip, count - skip, true)))
+            return false;
+    }
+    return true;
+}
+
+/* Any content type is accepted, as curl -d sends a wrong one. Web pages are kept out by origin. */
+static bool
+read_body(struct admin_call *call, struct skein_http_exchange *x)
+{
+    bool is_value = call->operation->flags & ADMIN_TAKES_BYTES;
+    uint64_t limit = is_value ? call->admin->options.value_bytes_max : ADMIN_REQUEST_BYTES_MAX;
+    json_error_t error;
+    const char *body;
+    size_t bytes;
+    if (!is_value && !admin_has_json_body(call->operation))
+        return true;
+    skein_http_limit_body(x, limit, ADMIN_WRITE_NS);
+    int rc = skein_http_body(x, &body, &bytes, SKEIN_NEVER);
+    if (rc == -SKEIN_ETOOBIG)
+        admin_fail(call, 413, "too_large", "the body may have %" PRIu64 " bytes", limit);
+    else if (rc < 0)
+        admin_fail(call, 400, "invalid", "cannot read the body: %s", skein_error_text(rc));
+    else if (is_value)
+        call->value = bytes_borrow(body, bytes);
+    if (rc < 0 || is_value || bytes == 0)
+        return rc == 0;
+    json_decref(call->args);
+    call->args = admin_json_parse(body, bytes, &error);
+    if (!call->args)
+        admin_fail(call, 400, "invalid", "the body is not a JSON object: %s", error.text);
+    return call->args != NULL;
+}
+
+static bool
+read_credentials(struct admin_call *call, struct skein_http_exchange *x)
+{
+    struct admin_caller *caller = &call->caller;
+    const char *header = skein_http_header(x, "authorization"), *rest;
+    caller->path = "http";
+    caller->ceiling = admin_anonymous_ceiling(call, x);
+    if (!header)
+        return true;
+    if ((rest = http_skip_prefix(header, "Bearer "))) {
+        caller->kind = ADMIN_BY_TOKEN;
+        caller->secret = rest + strspn(rest, " ");
+        return true;
+    }
+    rest = http_skip_prefix(header, "Basic ");
+    char *pair = rest ? skein_http_alloc(x, strlen(rest) + 1) : NULL;
+    ssize_t count = pair ? base64_decode(rest, strlen(rest), pair, strlen(rest)) : -1;
+    char *colon =
+        count > 0 && !memchr(pair, 0, (size_t)count) ? memchr(pair, ':', (size_t)count) : NULL;
+    if (!colon) {
+        admin_fail(call, 401, "unauthenticated", "Authorization is neither Bearer nor Basic");
+        return false;
+    }
+    pair[count] = *colon = '\0';
+    *caller = (struct admin_caller){ADMIN_BY_PASSWORD, "http", .secret = colon + 1, .user = pair};
+    return true;
+}
+
+/* ---- responses ---- */
+
+static int
+put(void *x, const void *data, size_t count)
+{
+    return skein_http_write(x, data, count, SKEIN_NEVER);
+}
+
+static int
+respond(struct admin_call *call, struct skein_http_exchange *x)
+{
+    char length[24];
+    admin_seal_result(call);
+    /* A Basic challenge would make browsers keep the password and send it unasked. */
+    if (call->status == 401)
+        skein_http_set_header(x, "WWW-Authenticate", "Bearer realm=\"skein\"");
+    if (call->file < 0)
+        return skein_http_reply(x, call->status, call->content_type, call->bytes.data,
+                                call->bytes.count);
+    snprintf(length, sizeof(length), "%" PRIu64, call->file_bytes);
+    skein_http_set_header(x, "Content-Type", call->content_type);
+    skein_http_set_header(x, "Content-Length", length);
+    return admin_send_result(call, put, x);
+}
+
+/* False, with the result set, for a request that a web page may not make. */
+static bool
+admit_origin(struct admin_call *call, struct skein_http_exchange *x)
+{
+    const char *method = skein_http_method(x);
+    enum admin_origin origin = admin_origin_of(call->admin, x);
+    if (origin == ADMIN_ORIGIN_OWN)
+        return true;
+    if (origin == ADMIN_ORIGIN_MEMBER) {
+        skein_http_set_header(x, "Access-Control-Allow-Origin", skein_http_header(x, "origin"));
+        if (strcmp(method, "OPTIONS") == 0) {
+            skein_http_set_header(x, "Access-Control-Allow-Headers", "Authorization");
+            skein_http_set_header(x, "Access-Control-Max-Age", "600");
+            call->status = 204;
+            return false;
+        }
+        if (!route(call, x))
+            return false;
+        if (call->operation->role <= SKEIN_ROLE_OBSERVER)
+            return true;
+    }
+    call->admin->audit.denied_count++;
+    admin_fail(call, 403, "foreign_origin", "pages of other origins may not use this API");
+    return false;
+}
+
+static int
+serve_call(struct admin_call *call, struct skein_http_exchange *x)
+{
+    const char *accept = skein_http_header(x, "accept");
+    call->wants_openmetrics = accept && strstr(accept, "application/openmetrics-text");
+    if (!admit_origin(call, x) || !route(call, x) || !read_credentials(call, x) ||
+        !admin_authorize(call) || !read_body(call, x) || !read_url(call, x))
+        return respond(call, x);
+    if (!(call->operation->flags & ADMIN_FOLLOWS) || !admin_http_wants_stream(x)) {
+        admin_run(call);
+        return respond(call, x);
+    }
+    const char *resume = skein_http_header(x, "last-event-id");
+    if (resume && resume[0])
+        json_object_set_new(call->args, "after", admin_json_format("%s", resume));
+    return admin_may_follow(call) ? admin_http_follow(call, x) : respond(call, x);
+}
+
+static int
+serve(struct skein_http_exchange *x, void *admin)
+{
+    const char *method = skein_http_method(x);
+    struct admin_call call;
+    skein_http_set_header(x, "Cache-Control", "no-store");
+    skein_http_set_header(x, "X-Content-Type-Options", "nosniff");
+    skein_http_set_header(x, "Content-Security-Policy", PAGE_POLICY);
+    for (size_t i = 0; i < BASE_COUNT_OF(assets); i++)
+        if (strcmp(skein_http_path(x), assets[i].path) == 0 &&
+            (strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0))
+            return skein_http_reply(x, 200, assets[i].type, assets[i].data, assets[i].bytes);
+    admin_call_init(&call, admin);
+    int rc = serve_call(&call, x);
+    admin_call_deinit(&call);
+    return rc;
+}
+
+static int
+serve_error(struct skein_http_exchange *x, int status, void *admin)
+{
+    return skein_http_reply_json(
+        x, status,
+        json_pack("{s:s,s:s}", "error", status < 500 ? "invalid" : "failed", "message",
+                  status == 400
+                      ? "the request is malformed, or its path has a control character, a "
+                        "bad escape or a \"..\" segment"
+                      : skein_http_reason(status)));
+}
+
+/* ---- the server ---- */
+
+static void
+reload_certificates(void *arg)
+{
+    struct skein_admin *admin = arg;
+    /* Files that are unusable for now leave the old certificate in place. */
+    while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0)
+        (void)!skein_tls_reload(skein_http_server_tls(admin->http), NULL);
+}
+
+/* A server on all addresses is reached at the host of its peer address. */
+static void
+name_server(struct skein_admin *admin, struct skein_addr addr)
+{
+    const char *scheme = admin->options.http_tls ? "https" : "http";
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(admin->replica, members);
+    char text[NET_ADDR_TEXT_BYTES];
+    addr.port = skein_http_server_port(admin->http);
+    snprintf(admin->url, sizeof(admin->url), "%s://%s", scheme, net_addr_format(&addr, text));
+    memcpy(admin->public_url, admin->url, sizeof(admin->url));
+    for (uint32_t i = 0; i < count && net_addr_is_unspecified(&addr); i++) {
+        const char *place = members[i].place, *colon = strrchr(place, ':');
+        if (members[i].node == admin->node && colon)
+            snprintf(admin->public_url, sizeof(admin->public_url), "%s://%.*s:%u", scheme,
+                     (int)(colon - place), place, addr.port);
+    }
+}
+
+int
+admin_http_start(struct skein_admin *admin, char out_why[512])
+{
+    struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    struct skein_endpoint endpoint;
+    char why[SKEIN_WHY_BYTES] = "it must be an address and a port";
+    options.name = "admin";
+    options.listen = admin->options.http_listen;
+    options.tls = admin->options.http_tls;
+    options.handler = serve;
+    options.on_error = serve_error;
+    options.arg = admin;
+    options.all_shards = false;
+    options.stack = SKEIN_STACK_LARGE;
+    options.connection_count_max = CONNECTION_COUNT_MAX;
+    options.stream_count_max = 16;
+    options.body_bytes_max = admin->options.value_bytes_max + ADMIN_REQUEST_BYTES_MAX;
+    int rc = skein_net_parse(options.listen, &endpoint, why);
+    if (rc == 0 && endpoint.is_unix)
+        rc = -SKEIN_EINVALID;
+    admin->http_is_loopback = rc == 0 && net_addr_is_loopback(&endpoint.addr);
+    if (rc == 0)
+        rc = skein_http_server_start(&admin->http, &options, why);
+    if (rc == 0 && options.tls)
+        rc = skein_spawn(&admin->reload_scope, "admin-tls", reload_certificates, admin,
+                         SKEIN_STACK_LARGE);
+    if (rc == 0)
+        name_server(admin, endpoint.addr);
+    else
+        snprintf(out_why, 512, "cannot serve HTTP on %.100s: %.300s", options.listen, why);
+    return rc;
+}

@@ -1,0 +1,252 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ADMIN_INTERNAL_H
+#define ADMIN_INTERNAL_H
+
+#include "base/list.h"
+#include "cluster/admin/admin.h"
+#include "cluster/admin/operation.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+
+/*
+ *   http.c, quic.c --> call.c: role, arguments --> a handler (op_*.c) --> audit.c
+ *                                                      | for the leader
+ *   watch.c: events, a report each second <--> peers.c: messages to and from the other members
+ */
+
+#define ADMIN_MS_NS UINT64_C(1000000)
+#define ADMIN_SECOND_NS UINT64_C(1000000000)
+/* Members send a status message every second, so this silence is not chance. */
+#define ADMIN_SILENT_NS (3 * ADMIN_SECOND_NS)
+#define ADMIN_WRITE_NS (30 * ADMIN_SECOND_NS)
+#define ADMIN_URL_BYTES 160
+#define ADMIN_LOCAL_EVENT_COUNT 1024u
+#define ADMIN_HISTORY_COUNT 300u
+
+/* Separate journals, so that a flood of one kind does not push out the others. */
+enum admin_journal { ADMIN_JOURNAL_AUDIT, ADMIN_JOURNAL_KEY_AUDIT, ADMIN_JOURNAL_APP };
+
+struct admin_events {
+    uint64_t process; /* random: local numbers mean nothing on another process */
+    uint64_t last;    /* the number of the newest local event */
+    json_t *local[ADMIN_LOCAL_EVENT_COUNT];
+    struct skein_waitq changed;
+    uint32_t follower_count;
+};
+
+struct admin_audit {
+    json_t *queue; /* records that wait to be replicated */
+    struct skein_waitq changed;
+    uint64_t dropped_count, denied_count;
+};
+
+struct admin_report {
+    uint32_t node;
+    uint64_t received_ns;
+    json_t *value;
+};
+
+struct admin_peers {
+    struct admin_report reports[REPLICA_NODES_MAX + 1]; /* this node's too */
+    struct skein_list inbox, asks;
+    uint32_t inbox_count;
+    struct skein_waitq changed;
+};
+
+struct admin_sample {
+    uint64_t time_ms;
+    int64_t requests_per_second, latency_us[3];
+};
+extern const char *const admin_latency_names[3];
+
+struct admin_history {
+    struct admin_sample samples[ADMIN_HISTORY_COUNT];
+    uint64_t count;
+};
+
+struct skein_admin {
+    struct replica *replica;
+    struct skein_shard *shard;
+    uint32_t node;
+    struct skein_admin_options options;
+    struct skein_scope scope;
+    struct skein_scope reload_scope; /* ends before the HTTP server, whose certificate it reads */
+    struct skein_http_server *http;
+    bool http_is_loopback;
+    char url[ADMIN_URL_BYTES];        /* where it listens */
+    char public_url[ADMIN_URL_BYTES]; /* the same with a host that others can use */
+    char *backup_dir;
+    bool backup_running, closing;
+    enum skein_role anonymous_role; /* as last seen, for while there is no registry */
+    struct skein_list quic_conns;   /* oldest first */
+    struct admin_events events;
+    struct admin_audit audit;
+    struct admin_peers peers;
+    struct admin_history history;
+    struct admin_watch *watch;
+};
+
+enum admin_caller_kind { ADMIN_ANYBODY, ADMIN_BY_TOKEN, ADMIN_BY_KEY, ADMIN_BY_PASSWORD };
+
+struct admin_caller {
+    enum admin_caller_kind kind;
+    const char *path;   /* "http" or "quic" */
+    const char *secret; /* the token or the password */
+    const char *user;   /* with a password */
+    struct skein_public_key key;
+    enum skein_role ceiling; /* for ADMIN_ANYBODY */
+    /* Set by admin_authorize. */
+    enum skein_role role;
+    uint64_t token_id;
+    char name[2 * ACCESS_NAME_BYTES];
+};
+
+struct admin_call {
+    struct skein_admin *admin;
+    const struct admin_operation *operation;
+    struct admin_caller caller;
+    json_t *args;
+    struct bytes value; /* borrowed; with ADMIN_TAKES_BYTES */
+    uint64_t deadline_ns;
+    bool wants_openmetrics;
+    bool client_left;  /* ends admin_follow */
+    bool is_forwarded; /* by another member, so it is not forwarded again */
+
+    /* The result is JSON, or bytes, or a file, or nothing. */
+    int status;
+    json_t *json;
+    const char *content_type; /* of bytes or a file */
+    struct wire_writer bytes;
+    int file; /* -1: none */
+    uint64_t file_bytes;
+};
+
+/* ---- call.c ---- */
+
+void admin_call_init(struct admin_call *call, struct skein_admin *admin);
+void admin_call_deinit(struct admin_call *call);
+/* admin_authorize - false, with the result set, unless the caller may run the operation. For roles
+ * above monitor it first catches up with the cluster, so it sees every revocation. Suspends. */
+bool admin_authorize(struct admin_call *call);
+/* admin_still_authorized - the same from what this node knows, for a call that goes on. */
+bool admin_still_authorized(struct admin_call *call);
+/* admin_accept - false, with the result set, unless the arguments fit. */
+bool admin_accept(struct admin_call *call);
+/* admin_run - check the arguments of an authorized call, run it and audit it. */
+void admin_run(struct admin_call *call);
+/* admin_send_result - pass the body of the result to @put, in pieces. */
+int admin_send_result(struct admin_call *call,
+                      int (*put)(void *arg, const void *data, size_t count), void *arg);
+/* admin_seal_result - turn a JSON result into bytes. */
+void admin_seal_result(struct admin_call *call);
+
+/* admin_reply - succeed with @value. **Ownership**: takes it. */
+void admin_reply(struct admin_call *call, json_t *value);
+void admin_fail(struct admin_call *call, int status, const char *code, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+/* admin_fail_with - fail for an error of the replica. @why may be empty. */
+void admin_fail_with(struct admin_call *call, int rc, const char *why);
+bool admin_failed_as(const struct admin_call *call, const char *code);
+/* admin_group - the Raft group of the argument "group"; NULL, with the result set, if none. */
+struct replica *admin_group(struct admin_call *call);
+
+/* ---- audit.c ---- */
+
+/* admin_audit_record - the event that describes @call. */
+json_t *admin_audit_record(const struct admin_call *call);
+/* admin_audit_log - log the outcome of @call. */
+void admin_audit_log(const struct admin_call *call);
+/* admin_audit_call - log it, and if it may have changed something, replicate the record. */
+void admin_audit_call(const struct admin_call *call);
+void admin_audit_main(void *admin);
+/* admin_journal - apply @update with @event as its note. **Ownership**: takes @event. */
+int admin_journal(struct skein_admin *admin, struct registry_update *update, json_t *event,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- events.c ---- */
+
+/* admin_event - **Ownership**: takes @message and @data, which may be NULL. */
+json_t *admin_event(const char *type, uint32_t node, json_t *message, json_t *data);
+/* admin_emit - add a local event. **Ownership**: takes it. */
+void admin_emit(struct skein_admin *admin, json_t *event);
+/* admin_send_fn - deliver @event, or if it is NULL a sign of life. */
+typedef int admin_send_fn(void *arg, const json_t *event);
+/* admin_may_follow - false, with the result set, for bad arguments or too many followers. */
+bool admin_may_follow(struct admin_call *call);
+/* admin_follow - send events until @send fails, the role is lost or the node stops. */
+void admin_follow(struct admin_call *call, admin_send_fn *send, void *arg);
+
+/* ---- peers.c ---- */
+
+control_side_handler admin_on_peer_message;
+void admin_peers_main(void *admin);
+void admin_peers_deinit(struct admin_peers *peers);
+/* admin_broadcast - send {@kind: @value} to the other members. */
+void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
+void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);
+/* admin_report_of - @node's last report, borrowed; NULL if there is none, or with @fresh if it is
+ * out of date. */
+json_t *admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh);
+/* admin_ask - run @operation on @node, which may be this one, and make its result that of @call. */
+void admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
+               uint64_t deadline_ns);
+/* admin_ask_leader - the same on the leader, waiting for one until the call's deadline. */
+void admin_ask_leader(struct admin_call *call, const char *operation, json_t *args);
+
+/* ---- watch.c, report.c, status.c ---- */
+
+void admin_watch_main(void *admin);
+/* admin_watch_config - emit an event for each option that has changed. */
+void admin_watch_config(struct skein_admin *admin);
+
+struct admin_meter;
+struct admin_meter *admin_meter_open(void);
+/* admin_make_report - what this node says about itself. Suspends. */
+json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
+
+void admin_history_add(struct skein_admin *admin);
+struct replica_member;
+/* admin_describe_member - the fields that every list of members has. */
+json_t *admin_describe_member(struct skein_admin *admin, const struct replica_member *member);
+
+/* admin_health - run the checks of a probe, appending each result to @checks. */
+bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
+
+/* ---- http.c, http_origin.c, http_stream.c, quic.c ---- */
+
+int admin_http_start(struct skein_admin *admin, char out_why[512]) SKEIN_MUST_CHECK;
+int admin_quic_start(struct skein_admin *admin) SKEIN_MUST_CHECK;
+
+struct skein_http_exchange;
+enum admin_origin {
+    ADMIN_ORIGIN_OWN,    /* this node's dashboard, or no web page at all */
+    ADMIN_ORIGIN_MEMBER, /* another member's dashboard, which may read */
+    ADMIN_ORIGIN_FOREIGN
+};
+enum admin_origin admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x);
+/* admin_anonymous_ceiling - the highest role of this request if it has no credentials. */
+enum skein_role admin_anonymous_ceiling(const struct admin_call *call,
+                                        struct skein_http_exchange *x);
+/* admin_http_wants_stream - whether the request asks for server-sent events or a WebSocket. */
+bool admin_http_wants_stream(struct skein_http_exchange *x);
+/* admin_http_follow - serve that stream, after admin_may_follow. */
+int admin_http_follow(struct admin_call *call, struct skein_http_exchange *x);
+
+/* ---- the handlers ---- */
+
+typedef void admin_handler(struct admin_call *call);
+admin_handler admin_get_cluster, admin_get_history;                      /* status.c */
+admin_handler admin_list_members, admin_add_member, admin_update_member; /* op_members.c */
+admin_handler admin_remove_member, admin_change_members, admin_invite;
+admin_handler admin_transfer_leader, admin_step_down;
+admin_handler admin_get_health, admin_check_live, admin_check_ready; /* op_node.c */
+admin_handler admin_get_metrics, admin_get_config, admin_update_config, admin_get_openapi;
+admin_handler admin_get_key, admin_put_key, admin_delete_key;
+admin_handler admin_get_log, admin_list_entries, admin_compact_log; /* op_storage.c */
+admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
+admin_handler admin_create_backup, admin_download_backup, admin_delete_backup;
+admin_handler admin_list_events, admin_list_audit, admin_publish_event; /* events.c */
+admin_handler admin_who_am_i, admin_get_access, admin_set_anonymous;    /* op_access.c */
+admin_handler admin_grant_role, admin_revoke_grant, admin_create_token, admin_revoke_token;
+
+#endif

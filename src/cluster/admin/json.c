@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/json.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/wire.h"
+#include "cluster/admin/operation.h"
+
+json_t *
+admin_json_parse(const void *text, size_t count, json_error_t *out_error)
+{
+    json_error_t ignored, *error = out_error ? out_error : &ignored;
+    const char *at = text;
+    if (count >= 3 && memcmp(at, "\xef\xbb\xbf", 3) == 0) {
+        at += 3;
+        count -= 3;
+    }
+    bool shallow = http_json_is_shallow(at, count);
+    json_t *value = shallow ? json_loadb(at, count, JSON_REJECT_DUPLICATES, error) : NULL;
+    if (json_is_object(value))
+        return value;
+    if (value || !shallow)
+        snprintf(error->text, sizeof(error->text), value ? "not an object" : "nested too deeply");
+    json_decref(value);
+    return NULL;
+}
+
+static int
+append(const char *data, size_t count, void *out)
+{
+    wire_put_raw(out, data, count);
+    return 0;
+}
+
+void
+admin_json_put(struct wire_writer *out, const json_t *value)
+{
+    if (json_dump_callback(value, append, out, JSON_COMPACT) < 0)
+        mem_exhausted("out of memory for a JSON text");
+    wire_put_u8(out, '\n');
+}
+
+json_t *
+admin_json_bytes(const void *data, size_t count)
+{
+    json_t *text = count && memchr(data, 0, count) ? NULL : json_stringn(count ? data : "", count);
+    if (text)
+        return text;
+    uint8_t *copy = mem_alloc(count + 1);
+    for (size_t i = 0; i < count; i++) {
+        uint8_t byte = ((const uint8_t *)data)[i];
+        copy[i] = byte == 0 || byte > 127 ? '?' : byte;
+    }
+    text = json_stringn((const char *)copy, count);
+    mem_free(copy);
+    return text;
+}
+
+json_t *
+admin_json_format(const char *format, ...)
+{
+    char text[1024];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    return admin_json_bytes(text, strlen(text));
+}
+
+json_t *
+admin_json_count(int64_t value)
+{
+    return value < 0 ? json_null() : json_integer(value);
+}
+
+const char *
+admin_text(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return text ? text : "";
+}
+
+int64_t
+admin_integer_or(const json_t *object, const char *name, int64_t fallback)
+{
+    const json_t *value = json_object_get(object, name);
+    return json_is_integer(value) ? json_integer_value(value) : fallback;
+}
+
+int64_t
+admin_integer(const json_t *object, const char *name)
+{
+    return admin_integer_or(object, name, 0);
+}
+
+bool
+admin_is_true(const json_t *object, const char *name)
+{
+    return json_is_true(json_object_get(object, name));
+}

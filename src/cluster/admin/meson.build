@@ -1,0 +1,25 @@
+# SPDX-License-Identifier: Apache-2.0
+# Roles are enforced in every build. The API needs JSON.
+admin_sources = files('access.c')
+if jansson.found()
+  admin_sources += files('admin.c', 'arguments.c', 'audit.c', 'call.c', 'client.c', 'events.c',
+    'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_members.c',
+    'op_node.c', 'op_storage.c', 'openapi.c', 'operations.c', 'peers.c', 'quic.c', 'report.c',
+    'status.c', 'watch.c')
+  admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
+    input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
+      'dashboard/icon.svg'],
+    command: [find_program('../../../tools/embed'), '@INPUT@'])
+else
+  admin_sources += files('off.c')
+endif
+admin_lib = static_library('skein_admin', admin_sources, include_directories: inc,
+  dependencies: jansson)
+admin = declare_dependency(link_with: admin_lib, include_directories: inc,
+  dependencies: [replica, http, config, jansson])
+libskein_parts += admin_lib
+
+if build_tests and jansson.found()
+  test('cluster/admin', executable('admin_test', 'admin_test.c', dependencies: [admin, cmocka]),
+    suite: 'unit', timeout: 180)
+endif

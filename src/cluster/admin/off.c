@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A build without the `json` feature has no management API. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "cluster/admin/admin.h"
+
+int
+admin_open(struct skein_admin **out_admin, struct replica *replica,
+           const struct skein_admin_options *options, char out_why[512])
+{
+    snprintf(out_why, 512, "this build has no management API; configure it with -Djson=enabled");
+    return -EOPNOTSUPP;
+}
+
+int
+skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
+                 const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    return admin_open(out_admin, NULL, options, out_why);
+}
+
+void
+skein_admin_close(struct skein_admin *admin)
+{
+}
+
+const char *
+skein_admin_url(const struct skein_admin *admin)
+{
+    return "";
+}
+
+int
+skein_admin_publish(struct skein_admin *admin, const char *type, const char *message,
+                    const char *data, uint64_t deadline_ns)
+{
+    return -EOPNOTSUPP;
+}
+
+void
+admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
+                    const char *operation, struct bytes arguments, bool done)
+{
+}

@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Grants, tokens and the anonymous role. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/admin/internal.h"
+
+#define TOKEN_VALID_S (INT64_C(30) * 86400)
+
+void
+admin_who_am_i(struct admin_call *call)
+{
+    admin_reply(call, json_pack("{s:o,s:s}", "name", admin_json_format("%s", call->caller.name),
+                                "role", skein_role_name(call->caller.role)));
+}
+
+static json_t *
+describe_token(const struct access_record *token)
+{
+    return json_pack("{s:o,s:o,s:s,s:I,s:I}", "id", admin_json_format("%016" PRIx64, token->id),
+                     "name", admin_json_format("%s", token->name), "role",
+                     skein_role_name(token->role), "created", (json_int_t)token->created_s,
+                     "expires", (json_int_t)token->expiry_s);
+}
+
+static void
+add_token(void *list, struct bytes value)
+{
+    struct access_record token;
+    if (access_record_decode(value, &token) && token.expiry_s > skein_wall_ns() / ADMIN_SECOND_NS)
+        json_array_append_new(list, describe_token(&token));
+}
+
+static void
+add_grant(void *list, struct bytes value)
+{
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    struct access_record grant;
+    if (access_record_decode(value, &grant))
+        json_array_append_new(
+            list, json_pack("{s:s,s:o,s:s,s:I}", "key", skein_public_key_format(&grant.key, key),
+                            "name", admin_json_format("%s", grant.name), "role",
+                            skein_role_name(grant.role), "created", (json_int_t)grant.created_s));
+}
+
+void
+admin_get_access(struct admin_call *call)
+{
+    enum skein_role anonymous;
+    if (!access_anonymous_role(call->admin->replica, &anonymous)) {
+        admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another");
+        return;
+    }
+    json_t *grants = json_array(), *tokens = json_array();
+    registry_each(control_registry(call->admin->replica), ACCESS_KEYS, add_grant, grants);
+    registry_each(control_registry(call->admin->replica), ACCESS_TOKENS, add_token, tokens);
+    admin_reply(call, json_pack("{s:s,s:o,s:o}", "anonymous", skein_role_name(anonymous), "grants",
+                                grants, "tokens", tokens));
+}
+
+static struct access_record
+record_of(const struct admin_call *call)
+{
+    struct access_record record = {
+        .role = (enum skein_role)access_role_find(admin_text(call->args, "role")),
+        .created_s = skein_wall_ns() / ADMIN_SECOND_NS};
+    snprintf(record.name, sizeof(record.name), "%s", admin_text(call->args, "name"));
+    return record;
+}
+
+/* Stores @record, or deletes it if that is NULL, in one log entry with the audit record. */
+static bool
+store(struct admin_call *call, const char *prefix, const char *text,
+      const struct access_record *record)
+{
+    char name[ACCESS_RECORD_NAME_BYTES];
+    struct wire_writer value = {0};
+    access_record_name(prefix, text, name);
+    if (record)
+        access_record_encode(&value, record);
+    struct registry_update update = {.action = record ? REGISTRY_PUT : REGISTRY_DELETE,
+                                     .name = bytes_borrow(name, strlen(name)),
+                                     .value = bytes_borrow(value.data, value.count),
+                                     .expiry_ms = record ? record->expiry_s * 1000 : 0,
+                                     .journal = ADMIN_JOURNAL_AUDIT};
+    int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
+    wire_writer_deinit(&value);
+    if (rc == -SKEIN_EAGAIN)
+        admin_fail(call, 409, "refused", "the cluster has %u tokens and grants; revoke some",
+                   REGISTRY_RECORD_COUNT_MAX);
+    else if (rc < 0)
+        admin_fail_with(call, rc, rc == -SKEIN_ENOTFOUND ? "there is no such token or grant" : "");
+    /* A follower hears the outcome before it has applied the entry itself. */
+    if (rc == 0)
+        (void)!control_catch_up(call->admin->replica, call->deadline_ns);
+    return rc == 0;
+}
+
+void
+admin_set_anonymous(struct admin_call *call)
+{
+    struct access_record record = record_of(call);
+    if (call->caller.kind == ADMIN_ANYBODY && record.role < SKEIN_ROLE_ADMIN)
+        admin_fail(call, 409, "refused",
+                   "this would lock you out; create an admin token and repeat the request with it");
+    else
+        store(call, ACCESS_ANONYMOUS, "", &record);
+}
+
+void
+admin_grant_role(struct admin_call *call)
+{
+    struct access_record record = record_of(call);
+    const char *key = admin_text(call->args, "key");
+    int rc = skein_public_key_parse(&record.key, key, strlen(key));
+    skein_assert(rc == 0);
+    store(call, ACCESS_KEYS, key, &record);
+}
+
+void
+admin_revoke_grant(struct admin_call *call)
+{
+    store(call, ACCESS_KEYS, admin_text(call->args, "key"), NULL);
+}
+
+void
+admin_create_token(struct admin_call *call)
+{
+    struct access_record record = record_of(call);
+    char token[ACCESS_TOKEN_TEXT_BYTES];
+    record.expiry_s =
+        record.created_s + (uint64_t)admin_integer_or(call->args, "valid_seconds", TOKEN_VALID_S);
+    int rc = access_token_make(&record, token);
+    if (rc < 0) {
+        admin_fail_with(call, rc, "");
+        return;
+    }
+    json_t *described = describe_token(&record);
+    json_object_set(call->args, "id", json_object_get(described, "id")); /* for the audit record */
+    json_object_set_new(described, "token", json_string(token));
+    if (store(call, ACCESS_TOKENS, admin_text(described, "id"), &record))
+        admin_reply(call, described);
+    else
+        json_decref(described);
+}
+
+void
+admin_revoke_token(struct admin_call *call)
+{
+    store(call, ACCESS_TOKENS, admin_text(call->args, "id"), NULL);
+}

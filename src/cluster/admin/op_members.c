@@ -1,0 +1,282 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Members and leaders. Any node takes these calls, and passes them to the leader. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/admin/internal.h"
+#include "net/addr.h"
+#include "replica/keys/admission.h"
+#include "replica/membership/member_change.h"
+
+#define VIEW_NS (500 * ADMIN_MS_NS)
+#define SETTLE_NS ADMIN_SECOND_NS
+#define POLL_NS (25 * ADMIN_MS_NS)
+
+static json_t *
+describe_change(const struct replica *replica)
+{
+    struct replica_change_status change;
+    replica_change_status(replica, &change);
+    return json_pack("{s:o,s:s,s:s,s:o}", "id", admin_json_format("%016" PRIx64, change.id),
+                     "state", replica_change_state_name(change.state), "failure",
+                     change.failure ? skein_error_name(change.failure) : "", "note",
+                     admin_json_format("%s", change.note));
+}
+
+void
+admin_list_members(struct admin_call *call)
+{
+    static const char *const progress_names[] = {
+        [RAFT_PROBE] = "probe", [RAFT_REPLICATE] = "replicate", [RAFT_SNAPSHOTTING] = "snapshot"};
+    struct skein_admin *admin = call->admin;
+    uint32_t leader = control_figures(admin->replica).leader;
+    if (!call->is_forwarded && leader) {
+        admin_ask(call, leader, "list-members", call->args, skein_deadline_in(VIEW_NS));
+        if (call->status < 400)
+            return;
+    }
+    struct control_figures figures = control_figures(admin->replica);
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(admin->replica, members);
+    json_t *list = json_array();
+    for (uint32_t i = 0; i < count; i++) {
+        json_t *member = admin_describe_member(admin, &members[i]);
+        json_object_update_new(
+            member, json_pack("{s:o,s:b,s:I,s:s}", "raft_id",
+                              admin_json_format("%016" PRIx64, members[i].raft_id), "answers",
+                              members[i].answers, "match_index", (json_int_t)members[i].match,
+                              "progress", progress_names[members[i].state]));
+        json_array_append_new(list, member);
+    }
+    admin_reply(call, json_pack("{s:i,s:o,s:i,s:I,s:o,s:o}", "node", (int)admin->node, "leader",
+                                admin_json_count(figures.leader ? (int64_t)figures.leader : -1),
+                                "groups", (int)replica_group_count(admin->replica), "commit_index",
+                                (json_int_t)figures.commit_index, "change",
+                                describe_change(admin->replica), "members", list));
+}
+
+/* ---- changes ---- */
+
+static bool
+may_connect(struct admin_call *call, const struct replica_peer *peer)
+{
+    char place[REPLICA_PLACE_BYTES];
+    if (!call->admin->options.loopback_peers_only || replica_has_key(call->admin->replica) ||
+        peer->addr.port == 0 || (!peer->host[0] && net_addr_is_loopback(&peer->addr)))
+        return true;
+    admin_fail(
+        call, 409, "refused",
+        "%s is not loopback, and nothing is encrypted or authenticated; on a network that you "
+        "trust start the nodes with --allow-plaintext",
+        replica_place_format(peer, place));
+    return false;
+}
+
+static void
+begin_change(struct admin_call *call)
+{
+    static const char *const actions[] = {
+        [REPLICA_ADD] = "add",       [REPLICA_ADD_LEARNER] = "learner",
+        [REPLICA_REMOVE] = "remove", [REPLICA_PROMOTE] = "promote",
+        [REPLICA_DEMOTE] = "demote", [REPLICA_REPLACE] = "replace",
+        [REPLICA_SET] = "set"};
+    struct replica_change change = {.force = admin_is_true(call->args, "force")};
+    struct replica_peers peers = {.count = 0};
+    char why[512];
+    uint64_t id;
+    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++)
+        if (strcmp(actions[i], admin_text(call->args, "action")) == 0)
+            change.kind = (enum replica_change_kind)i;
+    if (replica_peers_parse_some(admin_text(call->args, "nodes"), &peers, why) < 0) {
+        admin_fail(call, 409, "refused", "the nodes are not %s", why);
+        return;
+    }
+    for (; change.peer_count < peers.count; change.peer_count++) {
+        change.peers[change.peer_count] = peers.list[change.peer_count];
+        if (!may_connect(call, &peers.list[change.peer_count]))
+            return;
+    }
+    int rc = replica_change_begin(call->admin->replica, &change, &id, why);
+    if (rc == 0)
+        admin_reply(call, describe_change(call->admin->replica));
+    else if (rc == -SKEIN_EBUSY || rc == -SKEIN_EREFUSED)
+        admin_fail(call, 409, rc == -SKEIN_EBUSY ? "change_running" : "needs_force", "%s", why);
+    else
+        admin_fail_with(call, rc, why);
+}
+
+/* Follows the change in the result of @call for a moment. Returns whether it was lost with its
+ * leader, as happens whenever the leader itself has to leave. */
+static bool
+was_lost(struct admin_call *call)
+{
+    json_t *change = json_incref(call->json), *none = json_object();
+    uint64_t until_ns = skein_deadline_in(SETTLE_NS);
+    uint32_t leader = control_figures(call->admin->replica).leader;
+    while (strcmp(admin_text(change, "state"), "running") == 0 && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(POLL_NS)) == 0) {
+        admin_ask(call, leader, "list-members", none, until_ns);
+        json_t *now = json_object_get(call->json, "change");
+        if (strcmp(admin_text(now, "id"), admin_text(change, "id")) != 0)
+            continue;
+        json_decref(change);
+        change = json_incref(now);
+    }
+    json_decref(none);
+    admin_reply(call, change);
+    return strcmp(admin_text(change, "failure"), "ENOTLEADER") == 0;
+}
+
+/* **Ownership**: takes @nodes. */
+static void
+change_members(struct admin_call *call, const char *action, json_t *nodes)
+{
+    json_t *args = json_pack("{s:s,s:o,s:b}", "action", action, "nodes", nodes, "force",
+                             admin_is_true(call->args, "force"));
+    do
+        admin_ask_leader(call, "change-members", args);
+    while (call->status < 400 && was_lost(call) && skein_now_ns() < call->deadline_ns);
+    json_decref(args);
+    if (strcmp(admin_text(call->json, "state"), "failed") == 0)
+        admin_fail(call, 409, "change_failed", "%s", admin_text(call->json, "note"));
+}
+
+void
+admin_change_members(struct admin_call *call)
+{
+    if (call->is_forwarded)
+        begin_change(call);
+    else
+        change_members(call, admin_text(call->args, "action"),
+                       json_string(admin_text(call->args, "nodes")));
+}
+
+void
+admin_add_member(struct admin_call *call)
+{
+    const char *key = admin_text(call->args, "key"), *address = admin_text(call->args, "address");
+    if (strpbrk(address, ",@="))
+        admin_fail(call, 409, "refused", "\"address\" is one address, such as db-4:7101");
+    else
+        change_members(call, admin_is_true(call->args, "learner") ? "learner" : "add",
+                       admin_json_format("%" PRId64 "=%s%s%s", admin_integer(call->args, "node"),
+                                         key, key[0] ? "@" : "", address));
+}
+
+void
+admin_update_member(struct admin_call *call)
+{
+    change_members(call,
+                   strcmp(admin_text(call->args, "role"), "voter") == 0 ? "promote" : "demote",
+                   admin_json_format("%" PRId64, admin_integer(call->args, "node")));
+}
+
+void
+admin_remove_member(struct admin_call *call)
+{
+    change_members(call, "remove",
+                   admin_json_format("%" PRId64, admin_integer(call->args, "node")));
+}
+
+void
+admin_invite(struct admin_call *call)
+{
+    struct replica_invitation invitation = {
+        .learner = admin_is_true(call->args, "learner"),
+        .valid_s = (uint64_t)admin_integer_or(call->args, "valid_seconds", 3600)};
+    const char *node = admin_text(call->args, "node");
+    struct wire_writer ticket = {0};
+    char why[512], text[TICKET_TEXT_BYTES];
+    if (!call->is_forwarded) {
+        admin_ask_leader(call, "invite", call->args);
+        return;
+    }
+    if (node[0] && replica_peer_parse(node, strlen(node), true, &invitation.invited, why) < 0) {
+        admin_fail(call, 409, "refused", "\"node\" is not %s", why);
+        return;
+    }
+    int rc = replica_invite(call->admin->replica, &invitation, &ticket, why);
+    if (rc == 0) {
+        ticket_format(bytes_borrow(ticket.data, ticket.count), text);
+        admin_reply(call, json_pack("{s:s}", "ticket", text));
+    } else {
+        admin_fail_with(call, rc, why);
+    }
+    wire_writer_deinit(&ticket);
+}
+
+/* ---- leadership ---- */
+
+/* Hands every Raft group that this node leads to @heir, or with 0 to the best voter. */
+static void
+hand_over(struct admin_call *call, uint32_t heir)
+{
+    char why[512];
+    int begun = 0;
+    for (uint32_t i = 0; i < replica_group_count(call->admin->replica); i++) {
+        int rc = replica_transfer(replica_group(call->admin->replica, i), heir, why);
+        if (rc < 0 && rc != -SKEIN_ENOTLEADER) {
+            admin_fail_with(call, rc, why);
+            return;
+        }
+        begun += rc == 0;
+    }
+    admin_reply(call, json_pack("{s:i}", "groups", begun));
+}
+
+static bool
+leads_any(const struct skein_admin *admin, uint32_t node)
+{
+    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++)
+        if (control_figures(replica_group(admin->replica, i)).leader == node)
+            return true;
+    return false;
+}
+
+/* Asks each member that leads anything: either only @node, or all but @node. */
+static void
+ask_leaders(struct admin_call *call, uint32_t node, bool only_node)
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(call->admin->replica, members);
+    bool is_member = false;
+    json_int_t begun = 0;
+    for (uint32_t i = 0; i < count; i++)
+        is_member |= members[i].node == node;
+    if (!is_member) {
+        admin_fail(call, 404, "not_found", "node %u is no member", node);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        if ((members[i].node == node) != only_node || !leads_any(call->admin, members[i].node))
+            continue;
+        admin_ask(call, members[i].node, call->operation->name, call->args, call->deadline_ns);
+        if (call->status >= 400)
+            return;
+        begun += admin_integer(call->json, "groups");
+    }
+    admin_reply(call, json_pack("{s:I}", "groups", begun));
+}
+
+void
+admin_transfer_leader(struct admin_call *call)
+{
+    uint32_t node = (uint32_t)admin_integer(call->args, "node");
+    if (call->is_forwarded)
+        hand_over(call, node);
+    else
+        ask_leaders(call, node, false);
+}
+
+void
+admin_step_down(struct admin_call *call)
+{
+    uint32_t leader = control_figures(call->admin->replica).leader;
+    uint32_t node = (uint32_t)admin_integer_or(call->args, "node", leader);
+    if (call->is_forwarded)
+        hand_over(call, 0);
+    else if (node)
+        ask_leaders(call, node, true);
+    else
+        admin_fail_with(call, -SKEIN_ENOLEADER, "");
+}

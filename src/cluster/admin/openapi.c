@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The OpenAPI document, made from the table of operations and the schemas of their results. */
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/admin/operation.h"
+#include "skein/metrics.h"
+
+#define NAME_PATTERN "^[A-Za-z0-9][A-Za-z0-9._-]*$"
+#define TEXT_PATTERN "^[^\\x00-\\x1f\\x7f]*$"
+#define CURSOR_PATTERN "^[0-9a-f]{1,15}(-[0-9a-f]{1,15}){3}$"
+
+#define LATENCY "p50_us:integer? p99_us:integer? p999_us:integer?"
+#define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
+#define TOKEN "id:string name:string role:string created:integer expires:integer"
+
+/* A field is NAME:TYPE. "?" allows null, and "[]" makes an array. Every field is always present. */
+static const struct {
+    const char *name, *description, *fields;
+} schemas[] = {
+    {"Error", "`error` is a code for programs, such as no_leader or outcome_unknown.",
+     "error:string message:string"},
+    {"Cluster", "`node` has answered. `health` is ok, degraded or unavailable.",
+     "name:string id:string node:integer phase:string health:string problems:Problem[] "
+     "leader:integer? term:integer commit_index:integer applied_index:integer "
+     "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[]"},
+    {"Problem", "`severity` is warning or critical.",
+     "severity:string node:integer? message:string"},
+    {"Node", "A member. Its figures are null unless it has reported them in the last seconds.",
+     MEMBER
+     "state:string reachable:boolean url:string? lag_entries:integer? applied_index:integer? "
+     "requests_per_second:integer? " LATENCY " keys:integer? memory_bytes:integer? "
+     "memory_total_bytes:integer? disk_free_bytes:integer? disk_total_bytes:integer? "
+     "uptime_seconds:integer?"},
+    {"Partition", "A Raft group.",
+     "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
+    {"History", "Oldest first.", "samples:Sample[]"},
+    {"Sample", "Requests of all nodes, and the highest of their latency percentiles.",
+     "time_ms:integer requests_per_second:integer " LATENCY},
+    {"Members", "The view of `node`, which is the leader if one answers.",
+     "node:integer leader:integer? groups:integer commit_index:integer change:Change "
+     "members:Member[]"},
+    {"Member", "`answers`, `match_index` and `progress` are known only to the leader.",
+     MEMBER "raft_id:string answers:boolean match_index:integer progress:string"},
+    {"Change", "`state` is none, running, done or failed.",
+     "id:string state:string failure:string note:string"},
+    {"Ticket", "A secret for skein serve --ticket.", "ticket:string"},
+    {"Transfer", "The number of Raft groups whose leadership is being moved.", "groups:integer"},
+    {"Config", "A node's configuration.", "options:Option[]"},
+    {"Option", "A `live` option can change at run time.",
+     "name:string value:string? source:string live:boolean needs_restart:boolean"},
+    {"Health", "A node's health.", "live:boolean ready:boolean checks:Check[]"},
+    {"Check", "`probe` is live or ready.", "name:string probe:string ok:boolean detail:string"},
+    {"Probe", "The probe has passed.", "status:string"},
+    {"Log", "`bytes` counts the entries from `first_index` on.",
+     "group:integer term:integer first_index:integer last_index:integer commit_index:integer "
+     "applied_index:integer checkpoint_index:integer bytes:integer edition:string"},
+    {"Entries", "In the order of the log.", "entries:Entry[]"},
+    {"Entry", "One log entry, which may hold many commands.",
+     "index:integer term:integer type:string committed:boolean bytes:integer time_ms:integer? "
+     "commands:integer metadata:Metadata[]"},
+    {"Metadata", "Of the entry's command with the number `command`.",
+     "command:integer origin:string correlation_id:string priority:string"},
+    {"Snapshots", "One for each Raft group.", "snapshots:Snapshot[]"},
+    {"Snapshot", "`index` is 0 if there is none. `error` explains a failure of the last attempt.",
+     "group:integer index:integer bytes:integer? time_ms:integer? error:string?"},
+    {"Backups", "In the order of their names.", "backups:Backup[]"},
+    {"Backup", "A file on the node.", "name:string bytes:integer time_ms:integer"},
+    {"Events", "Oldest first. Pass `cursor` as `after` to continue.",
+     "events:Event[] cursor:string"},
+    {"Event", "Something that happened to `node`.",
+     "cursor:string time_ms:integer type:string node:integer message:string data:object"},
+    {"Caller", "Whom the node takes the caller for.", "name:string role:string"},
+    {"Access", "Who has which role.", "anonymous:string grants:Grant[] tokens:Token[]"},
+    {"Grant", "The role of a key.", "key:string name:string role:string created:integer"},
+    {"Token", "Times are seconds since 1970.", TOKEN},
+    {"NewToken", "`token` is the secret.", TOKEN " token:string"},
+};
+
+static const struct {
+    const char *status, *description;
+} errors[] = {
+    {"400", "The request is malformed."},
+    {"401", "Credentials are missing or invalid."},
+    {"403", "The caller's role or origin does not allow this."},
+    {"404", "There is no such thing."},
+    {"409", "The request was refused, and nothing was changed."},
+    {"413", "The request is too large."},
+    {"503", "The cluster is unavailable, and nothing was changed."},
+    {"504", "The outcome is unknown."},
+};
+
+static json_t *
+schema_of_type(const char *type)
+{
+    int count = (int)strcspn(type, "?[ ");
+    json_t *schema;
+    if (isupper((unsigned char)type[0]))
+        schema =
+            json_pack("{s:o}", "$ref", admin_json_format("#/components/schemas/%.*s", count, type));
+    else if (type[count] == '?')
+        schema = json_pack("{s:[s#s]}", "type", type, count, "null");
+    else
+        schema = json_pack("{s:s#}", "type", type, count);
+    return type[count] == '[' ? json_pack("{s:s,s:o}", "type", "array", "items", schema) : schema;
+}
+
+static json_t *
+all_schemas(void)
+{
+    json_t *all = json_object();
+    for (size_t i = 0; i < BASE_COUNT_OF(schemas); i++) {
+        json_t *properties = json_object(), *required = json_array();
+        for (const char *at = schemas[i].fields; *at; at += strspn(at, " ")) {
+            size_t count = strcspn(at, ":");
+            json_t *name = json_stringn(at, count);
+            json_object_set_new(properties, json_string_value(name),
+                                schema_of_type(at + count + 1));
+            json_array_append_new(required, name);
+            at += strcspn(at, " ");
+        }
+        json_object_set_new(all, schemas[i].name,
+                            json_pack("{s:s,s:s,s:o,s:o}", "type", "object", "description",
+                                      schemas[i].description, "properties", properties, "required",
+                                      required));
+    }
+    return all;
+}
+
+static json_t *
+text_schema(const char *pattern, json_int_t min, json_int_t max)
+{
+    return json_pack("{s:s,s:s,s:I,s:I}", "type", "string", "pattern", pattern, "minLength", min,
+                     "maxLength", max);
+}
+
+static json_t *
+choice_schema(const char *choices)
+{
+    json_t *words = json_array();
+    for (const char *at = choices; *at; at += strspn(at, " ")) {
+        json_array_append_new(words, json_stringn(at, strcspn(at, " ")));
+        at += strcspn(at, " ");
+    }
+    return json_pack("{s:s,s:o}", "type", "string", "enum", words);
+}
+
+static json_t *
+map_schema(void)
+{
+    const json_int_t limit = ADMIN_INTEGER_MAX;
+    return json_pack("{s:s,s:i,s:o,s:{s:[o{s:s,s:I,s:I}{s:s}{s:s}]}}", "type", "object",
+                     "maxProperties", ADMIN_MAP_COUNT_MAX, "propertyNames",
+                     text_schema(NAME_PATTERN, 1, ADMIN_NAME_MAX), "additionalProperties", "anyOf",
+                     text_schema(TEXT_PATTERN, 0, ADMIN_MAP_TEXT_MAX), "type", "number", "minimum",
+                     -limit, "maximum", limit, "type", "boolean", "type", "null");
+}
+
+static json_t *
+schema_of_param(const struct admin_param *param)
+{
+    switch (param->type) {
+    case ADMIN_INTEGER:
+        return json_pack("{s:s,s:I,s:I}", "type", "integer", "minimum", (json_int_t)param->min,
+                         "maximum", (json_int_t)param->max);
+    case ADMIN_BOOLEAN:
+        return schema_of_type("boolean");
+    case ADMIN_TEXT:
+        return text_schema(TEXT_PATTERN, param->min, param->max);
+    case ADMIN_NAME:
+        return text_schema(NAME_PATTERN, 1, ADMIN_NAME_MAX);
+    case ADMIN_HEX:
+        return text_schema("^[0-9a-fA-F]*$", param->max, param->max);
+    case ADMIN_CHOICE:
+        return choice_schema(param->choices);
+    case ADMIN_CURSOR:
+        return json_pack("{s:s,s:s}", "type", "string", "pattern", CURSOR_PATTERN);
+    case ADMIN_MAP:
+        return map_schema();
+    }
+    skein_unreachable();
+}
+
+static json_t *
+content_of(const char *type, json_t *schema)
+{
+    return json_pack("{s:{s:o}}", type, "schema", schema);
+}
+
+static json_t *
+bytes_content(void)
+{
+    return content_of("application/octet-stream",
+                      json_pack("{s:s,s:s}", "type", "string", "format", "binary"));
+}
+
+static void
+add_request(json_t *to, const struct admin_operation *operation)
+{
+    json_t *parameters = json_array(), *properties = json_object(), *required = json_array();
+    for (const struct admin_param *param = operation->params; param->name; param++) {
+        json_t *schema = schema_of_param(param);
+        bool in_path = param == admin_path_param(operation);
+        if (in_path || !admin_has_json_body(operation)) {
+            json_array_append_new(parameters,
+                                  json_pack("{s:s,s:s,s:b,s:s,s:o}", "name", param->name, "in",
+                                            in_path ? "path" : "query", "required", param->required,
+                                            "description", param->help, "schema", schema));
+            continue;
+        }
+        json_object_set_new(schema, "description", json_string(param->help));
+        json_object_set_new(properties, param->name, schema);
+        if (param->required)
+            json_array_append_new(required, json_string(param->name));
+    }
+    json_object_set_new(to, "parameters", parameters);
+    json_t *body = json_pack("{s:s,s:o,s:o,s:b}", "type", "object", "properties", properties,
+                             "required", required, "additionalProperties", false);
+    if (operation->flags & ADMIN_TAKES_BYTES)
+        json_object_set_new(to, "requestBody", json_pack("{s:o}", "content", bytes_content()));
+    else if (json_object_size(properties) > 0)
+        json_object_set_new(to, "requestBody",
+                            json_pack("{s:b,s:o}", "required", json_array_size(required) > 0,
+                                      "content",
+                                      content_of("application/json", json_incref(body))));
+    json_decref(body);
+}
+
+static json_t *
+success_content(const struct admin_operation *operation)
+{
+    if (operation->result)
+        return content_of("application/json", schema_of_type(operation->result));
+    if (operation->flags & ADMIN_GIVES_BYTES)
+        return bytes_content();
+    if (!(operation->flags & ADMIN_GIVES_TEXT))
+        return NULL;
+    json_t *content = json_object();
+    for (int format = 0; format < SKEIN_FORMAT_COUNT; format++) {
+        char type[128];
+        snprintf(type, sizeof(type), "%s", skein_format_content_type(format));
+        type[strcspn(type, ";")] = '\0';
+        json_object_set_new(content, type, json_object());
+    }
+    return content;
+}
+
+static json_t *
+describe(const struct admin_operation *operation)
+{
+    char status[12];
+    const char *role = skein_role_name(operation->role);
+    snprintf(status, sizeof(status), "%d", operation->status);
+    json_t *responses = json_pack("{s:{s:s,s:o*}}", status, "description", "Success.", "content",
+                                  success_content(operation));
+    for (size_t i = 0; i < BASE_COUNT_OF(errors); i++)
+        json_object_set_new(
+            responses, errors[i].status,
+            json_pack("{s:s+}", "$ref", "#/components/responses/", errors[i].status));
+    json_t *described =
+        json_pack("{s:s,s:s,s:s++,s:s,s:o}", "operationId", operation->name, "summary",
+                  operation->summary, "description", "The least role is ", role, ".",
+                  "x-skein-role", role, "responses", responses);
+    if (operation->role == SKEIN_ROLE_NONE)
+        json_object_set_new(described, "security", json_array());
+    add_request(described, operation);
+    return described;
+}
+
+json_t *
+admin_openapi(void)
+{
+    json_t *paths = json_object(), *responses = json_object();
+    for (size_t i = 0; i < admin_operation_count; i++) {
+        const struct admin_operation *operation = &admin_operations[i];
+        char method[8] = "";
+        for (size_t k = 0; operation->method[k]; k++)
+            method[k] = (char)tolower((unsigned char)operation->method[k]);
+        if (!json_object_get(paths, operation->path))
+            json_object_set_new(paths, operation->path, json_object());
+        json_object_set_new(json_object_get(paths, operation->path), method, describe(operation));
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(errors); i++)
+        json_object_set_new(responses, errors[i].status,
+                            json_pack("{s:s,s:o}", "description", errors[i].description, "content",
+                                      content_of("application/json", schema_of_type("Error"))));
+    json_t *schemes = json_pack("{s:{s:s,s:s},s:{s:s,s:s}}", "token", "type", "http", "scheme",
+                                "bearer", "password", "type", "http", "scheme", "basic");
+    return json_pack("{s:s,s:{s:s,s:s},s:[{s:[]}{s:[]}{}],s:o,s:{s:o,s:o,s:o}}", "openapi", "3.1.0",
+                     "info", "title", "Skein management API", "version", "1", "security", "token",
+                     "password", "paths", paths, "components", "schemas", all_schemas(),
+                     "responses", responses, "securitySchemes", schemes);
+}

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/admin/internal.h"
+#include "replica/keys/admission.h"
+
+#define V1 "/api/v1"
+#define ANYBODY SKEIN_ROLE_NONE
+#define OBSERVER SKEIN_ROLE_OBSERVER
+#define MONITOR SKEIN_ROLE_MONITOR
+#define MANAGER SKEIN_ROLE_MEMBER_MANAGER
+#define ADMIN SKEIN_ROLE_ADMIN
+
+/* clang-format off */
+#define NODE(required, help) {"node", ADMIN_INTEGER, required, help, 1, UINT16_MAX}
+#define FORCE {"force", ADMIN_BOOLEAN, false, "Proceed even if this may cost the majority."}
+#define LEARNER {"learner", ADMIN_BOOLEAN, false, "The new node stays a learner and does not vote."}
+#define GROUP {"group", ADMIN_INTEGER, false, "The Raft group; 0 by default.", 0, \
+    REPLICA_GROUPS_MAX - 1}
+#define ROLE(more) {"role", ADMIN_CHOICE, true, "The role.", \
+    .choices = more "observer monitor member-manager admin"}
+#define PUBLIC_KEY(required) {"key", ADMIN_HEX, required, "An Ed25519 public key.", 64, 64}
+#define BACKUP(required, more) {"name", ADMIN_NAME, required, "The backup's name" more "."}
+#define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
+#define METADATA \
+    {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
+    {"correlation_id", ADMIN_TEXT, false, "Names the request; stored in the log.", 0, 63}, \
+    {"priority", ADMIN_CHOICE, false, "A label that is stored in the log.", \
+     .choices = "low normal high critical"}
+#define FORMAT(fallback) \
+    {"format", ADMIN_CHOICE, false, "The format; " fallback " by default.", \
+     .choices = "json prometheus openmetrics csv influx"}
+#define POSITION \
+    {"after", ADMIN_CURSOR, false, "Continue after the event or page with this cursor."}, \
+    {"last", ADMIN_INTEGER, false, "Without a cursor, begin with this many past events: " \
+     "by default 100, and 0 in a stream.", 0, 1000}
+
+const struct admin_operation admin_operations[] = {
+    {"get-cluster", "GET", V1 "/cluster", OBSERVER, 200, "Cluster", admin_get_cluster,
+     "Show the nodes, the leader, the partitions and what is wrong."},
+    {"get-history", "GET", V1 "/cluster/history", OBSERVER, 200, "History", admin_get_history,
+     "Show throughput and latency for each second of the last five minutes."},
+    {"list-members", "GET", V1 "/members", OBSERVER, 200, "Members", admin_list_members,
+     "List the members as the leader sees them, and the last change.", ADMIN_ON_LEADER},
+    {"add-member", "POST", V1 "/members", MANAGER, 202, "Change", admin_add_member,
+     "Add a node, which becomes a voter once it has caught up.", 0,
+     {NODE(true, "The new node's number."),
+      {"address", ADMIN_TEXT, true, "Its peer address, as HOST:PORT.", 1, 135},
+      PUBLIC_KEY(false), LEARNER, FORCE}},
+    {"update-member", "PATCH", V1 "/members/{node}", MANAGER, 202, "Change", admin_update_member,
+     "Promote or demote a member.", 0,
+     {NODE(true, "The member."), {"role", ADMIN_CHOICE, true, "What it becomes.",
+       .choices = "voter learner"}, FORCE}},
+    {"remove-member", "DELETE", V1 "/members/{node}", MANAGER, 202, "Change", admin_remove_member,
+     "Remove a member, which then exits.", 0, {NODE(true, "The member."), FORCE}},
+    {"change-members", "POST", V1 "/member-changes", MANAGER, 202, "Change", admin_change_members,
+     "Change several members at once.", ADMIN_ON_LEADER,
+     {{"action", ADMIN_CHOICE, true, "As in skein cluster.",
+       .choices = "add learner remove promote demote replace set"},
+      {"nodes", ADMIN_TEXT, true, "Numbers, with addresses for new nodes: 2,4=db-4:7101.", 1,
+       4096}, FORCE}},
+    {"invite", "POST", V1 "/invitations", MANAGER, 201, "Ticket", admin_invite,
+     "Make a ticket with which one new node can join.", ADMIN_ON_LEADER,
+     {{"node", ADMIN_TEXT, false, "Its number, or NUMBER=HOST:PORT; the next free one by default.",
+       1, 256},
+      LEARNER, {"valid_seconds", ADMIN_INTEGER, false, "The ticket's life; an hour by default.", 1,
+       REPLICA_TICKET_VALID_S_MAX}}},
+    {"transfer-leader", "POST", V1 "/leader/transfer", MANAGER, 202, "Transfer",
+       admin_transfer_leader,
+     "Make a node the leader of every Raft group.", ADMIN_ON_LEADER, {NODE(true,
+       "The new leader.")}},
+    {"step-down", "POST", V1 "/leader/step-down", MANAGER, 202, "Transfer", admin_step_down,
+     "Move leadership off a node.", ADMIN_ON_LEADER, {NODE(false,
+       "The node; the leader by default.")}},
+
+    {"get-config", "GET", V1 "/config", MONITOR, 200, "Config", admin_get_config,
+     "Show this node's options and their sources, with secrets masked."},
+    {"update-config", "PATCH", V1 "/config", ADMIN, 200, "Config", admin_update_config,
+     "Change live options of this node, all or none, until it restarts.", 0,
+     {{"settings", ADMIN_MAP, true, "Options and their values. Null undoes an earlier change."}}},
+    {"get-metrics", "GET", V1 "/metrics", MONITOR, 200, NULL, admin_get_metrics,
+     "Show this node's metrics.", ADMIN_GIVES_TEXT, {FORMAT("json")}},
+    {"get-health", "GET", V1 "/health", OBSERVER, 200, "Health", admin_get_health,
+     "Show each health check of this node."},
+
+    {"get-log", "GET", V1 "/log", MONITOR, 200, "Log", admin_get_log,
+     "Describe this node's log.", 0, {GROUP}},
+    {"list-entries", "GET", V1 "/log/entries", ADMIN, 200, "Entries", admin_list_entries,
+     "List log entries with their proposal metadata.", 0,
+     {GROUP, {"from", ADMIN_INTEGER, false,
+       "The first index; by default the list ends with the log.", 0, ADMIN_INTEGER_MAX},
+      {"limit", ADMIN_INTEGER, false, "The most entries; 100 by default.", 1, 1000}}},
+    {"compact-log", "POST", V1 "/log/compact", ADMIN, 200, "Log", admin_compact_log,
+     "Write a checkpoint on this node and drop every entry that it covers.", 0, {GROUP}},
+    {"get-snapshot", "GET", V1 "/snapshot", MONITOR, 200, "Snapshots", admin_get_snapshot,
+     "Describe this node's newest checkpoint of each Raft group."},
+    {"take-snapshot", "POST", V1 "/snapshot", ADMIN, 200, "Snapshots", admin_take_snapshot,
+     "Write a checkpoint of each Raft group on this node, and wait for it."},
+    {"list-backups", "GET", V1 "/backups", MONITOR, 200, "Backups", admin_list_backups,
+     "List the backups on this node."},
+    {"create-backup", "POST", V1 "/backups", ADMIN, 201, "Backup", admin_create_backup,
+     "Write a backup on this node, with every write acknowledged so far.", 0,
+     {BACKUP(false, "; made from the time by default")}},
+    {"download-backup", "GET", V1 "/backups/{name}", ADMIN, 200, NULL, admin_download_backup,
+     "Download a backup, for skein snapshot restore.", ADMIN_GIVES_BYTES, {BACKUP(true, "")}},
+    {"delete-backup", "DELETE", V1 "/backups/{name}", ADMIN, 204, NULL, admin_delete_backup,
+     "Delete a backup.", 0, {BACKUP(true, "")}},
+
+    {"get-key", "GET", V1 "/keys/{key}", ADMIN, 200, NULL, admin_get_key,
+     "Read a value, linearizably.", ADMIN_GIVES_BYTES, {KEY}},
+    {"put-key", "PUT", V1 "/keys/{key}", ADMIN, 204, NULL, admin_put_key,
+     "Set a key to the request's body.", ADMIN_TAKES_BYTES, {KEY, METADATA}},
+    {"delete-key", "DELETE", V1 "/keys/{key}", ADMIN, 204, NULL, admin_delete_key,
+     "Delete a key.", 0, {KEY, METADATA}},
+
+    {"list-events", "GET", V1 "/events", OBSERVER, 200, "Events", admin_list_events,
+     "List events, or follow them with Accept: text/event-stream or a WebSocket.", ADMIN_FOLLOWS,
+     {POSITION, {"types", ADMIN_TEXT, false, "Types or their beginnings: leader,member.added.", 0,
+       512},
+      NODE(false, "Only events about this node.")}},
+    {"publish-event", "POST", V1 "/events", ADMIN, 204, NULL, admin_publish_event,
+     "Publish an event of the application.", ADMIN_SELF_AUDITED,
+     {{"type", ADMIN_NAME, true, "The event's type is this, after \"app.\"."},
+      {"message", ADMIN_TEXT, false, "A line for a person.", 0, 512},
+      {"data", ADMIN_MAP, false, "Details for programs."}}},
+    {"list-audit", "GET", V1 "/audit", ADMIN, 200, "Events", admin_list_audit,
+     "List who changed what.", 0, {POSITION}},
+
+    {"who-am-i", "GET", V1 "/access/self", ANYBODY, 200, "Caller", admin_who_am_i,
+     "Show the caller's name and role."},
+    {"get-access", "GET", V1 "/access", ADMIN, 200, "Access", admin_get_access,
+     "List the tokens, the grants and the anonymous role."},
+    {"set-anonymous", "PUT", V1 "/access/anonymous", ADMIN, 204, NULL, admin_set_anonymous,
+     "Limit clients without credentials, on every node and path.", ADMIN_SELF_AUDITED,
+       {ROLE("none ")}},
+    {"grant-role", "PUT", V1 "/access/grants/{key}", ADMIN, 204, NULL, admin_grant_role,
+     "Give a role to a key, for QUIC.", ADMIN_SELF_AUDITED,
+     {PUBLIC_KEY(true), ROLE(""), {"name", ADMIN_NAME, false, "Whose key it is."}}},
+    {"revoke-grant", "DELETE", V1 "/access/grants/{key}", ADMIN, 204, NULL, admin_revoke_grant,
+     "Take a key's role away.", ADMIN_SELF_AUDITED, {PUBLIC_KEY(true)}},
+    {"create-token", "POST", V1 "/access/tokens", ADMIN, 201, "NewToken", admin_create_token,
+     "Make a token, which is shown only this once.", ADMIN_SELF_AUDITED,
+     {{"name", ADMIN_NAME, true, "Whom it is for."}, ROLE(""),
+      {"valid_seconds", ADMIN_INTEGER, false, "The token's life; 30 days by default.", 1,
+       INT64_C(3650) * 86400}}},
+    {"revoke-token", "DELETE", V1 "/access/tokens/{id}", ADMIN, 204, NULL, admin_revoke_token,
+     "Revoke a token.", ADMIN_SELF_AUDITED, {{"id", ADMIN_HEX, true, "The token's id.", 16, 16}}},
+
+    {"check-live", "GET", "/healthz", ANYBODY, 200, "Probe", admin_check_live,
+     "Fail with 503 if the process should be restarted."},
+    {"check-ready", "GET", "/readyz", ANYBODY, 200, "Probe", admin_check_ready,
+     "Fail with 503 while the node should get no traffic."},
+    {"scrape", "GET", "/metrics", MONITOR, 200, NULL, admin_get_metrics,
+     "Show this node's metrics to Prometheus.", ADMIN_GIVES_TEXT, {FORMAT("prometheus")}},
+    {"get-openapi", "GET", "/openapi.json", ANYBODY, 200, "object", admin_get_openapi,
+     "Describe this API in OpenAPI 3.1."},
+};
+/* clang-format on */
+
+const size_t admin_operation_count = BASE_COUNT_OF(admin_operations);

@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Messages between the management layers of the members. Each is a JSON object:
+ *
+ *   {"report": {...}}                           a node's figures, once a second
+ *   {"event": {...}}                            something that only its sender can observe
+ *   {"ask": ID, "operation": NAME, "args": {}}  a call that its sender has authorized
+ *   {"answer": ID, "status": N, "result": {}}
+ */
+#include "cluster/admin/internal.h"
+#include "replica/membership/member_change.h"
+
+#define INBOX_COUNT_MAX 256
+#define PAUSE_NS (50 * ADMIN_MS_NS)
+
+struct message {
+    struct skein_list link;
+    uint32_t from;
+    struct bytes text;
+};
+
+struct ask {
+    struct skein_list link;
+    int64_t id;
+    uint32_t node;
+    json_t *answer;
+    struct skein_waitq answered;
+};
+
+static bool
+send_to(struct skein_admin *admin, uint32_t node, json_t *message)
+{
+    struct wire_writer text = {0};
+    admin_json_put(&text, message);
+    json_decref(message);
+    bool sent = control_side_send(admin->replica, node, text.data, text.count);
+    wire_writer_deinit(&text);
+    return sent;
+}
+
+void
+admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(admin->replica, members);
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node != admin->node)
+            send_to(admin, members[i].node, json_pack("{s:O}", kind, value));
+}
+
+void
+admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
+{
+    struct admin_report *reports = admin->peers.reports, *slot = &reports[0];
+    for (size_t i = 1; i < BASE_COUNT_OF(admin->peers.reports) && slot->node != node; i++)
+        if (reports[i].node == node || reports[i].received_ns < slot->received_ns)
+            slot = &reports[i];
+    json_decref(slot->value);
+    *slot = (struct admin_report){node, skein_now_ns(), json_incref(report)};
+}
+
+json_t *
+admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
+        const struct admin_report *report = &admin->peers.reports[i];
+        if (report->node == node)
+            return fresh && skein_now_ns() - report->received_ns > ADMIN_SILENT_NS ? NULL
+                                                                                   : report->value;
+    }
+    return NULL;
+}
+
+/* ---- calls ---- */
+
+/* The answer is made here, whichever node has asked. */
+static json_t *
+answer(struct skein_admin *admin, const char *operation, json_t *args)
+{
+    struct admin_call call;
+    admin_call_init(&call, admin);
+    call.operation = admin_operation_find(operation);
+    call.is_forwarded = true;
+    json_object_update(call.args, args);
+    if (!call.operation || !(call.operation->flags & ADMIN_ON_LEADER))
+        admin_fail(&call, 409, "unsupported", "node %u does not know this operation", admin->node);
+    else if (admin_accept(&call))
+        call.operation->run(&call);
+    json_t *result = json_pack("{s:i,s:O?}", "status", call.status, "result", call.json);
+    admin_call_deinit(&call);
+    return result;
+}
+
+void
+admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
+          uint64_t deadline_ns)
+{
+    struct skein_admin *admin = call->admin;
+    struct ask ask = {.id = (int64_t)(skein_random() >> 12), .node = node};
+    if (node == admin->node) {
+        ask.answer = answer(admin, operation, args);
+    } else if (send_to(admin, node,
+                       json_pack("{s:I,s:s,s:O}", "ask", (json_int_t)ask.id, "operation", operation,
+                                 "args", args))) {
+        skein_waitq_init(&ask.answered);
+        list_push_back(&admin->peers.asks, &ask.link);
+        while (!ask.answer && skein_wait(&ask.answered, deadline_ns) == 0)
+            continue;
+        list_remove(&ask.link);
+    } else {
+        admin_fail(call, 503, "not_leader",
+                   "node %u leads, but is unreachable or runs an older version", node);
+        return;
+    }
+    json_t *result = json_object_get(ask.answer, "result");
+    int64_t status = admin_integer(ask.answer, "status");
+    if (json_is_object(result) && status >= 200 && status <= 599) {
+        admin_reply(call, json_incref(result));
+        call->status = status < 400 ? call->status : (int)status;
+    } else {
+        admin_fail(call, 504, "outcome_unknown", "node %u leads, and has not answered", node);
+    }
+    json_decref(ask.answer);
+}
+
+void
+admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
+{
+    do {
+        uint32_t leader = control_figures(call->admin->replica).leader;
+        if (leader)
+            admin_ask(call, leader, operation, args, call->deadline_ns);
+        else
+            admin_fail_with(call, -SKEIN_ENOLEADER, "");
+    } while ((admin_failed_as(call, "no_leader") || admin_failed_as(call, "not_leader")) &&
+             skein_deadline_in(2 * PAUSE_NS) < call->deadline_ns &&
+             skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
+}
+
+/* ---- receiving ---- */
+
+static void
+take(struct skein_admin *admin, uint32_t from, json_t *message)
+{
+    json_t *report = json_object_get(message, "report"), *event = json_object_get(message, "event");
+    if (json_is_object(report)) {
+        admin_keep_report(admin, from, report);
+    } else if (json_is_object(json_object_get(event, "data"))) {
+        admin_emit(admin, admin_event(admin_text(event, "type"), from,
+                                      json_string(admin_text(event, "message")),
+                                      json_incref(json_object_get(event, "data"))));
+    } else if (json_object_get(message, "ask")) {
+        json_t *reply =
+            answer(admin, admin_text(message, "operation"), json_object_get(message, "args"));
+        json_object_set(reply, "answer", json_object_get(message, "ask"));
+        send_to(admin, from, reply);
+    }
+    list_for_each (link, &admin->peers.asks) {
+        struct ask *ask = LIST_ENTRY(link, struct ask, link);
+        if (ask->node == from && ask->id == admin_integer_or(message, "answer", -1) &&
+            !ask->answer) {
+            ask->answer = json_incref(message);
+            skein_wake_all(&ask->answered);
+        }
+    }
+}
+
+/* Parsing is left to a fiber of our own, which has the stack for it and delays no heartbeat. */
+void
+admin_on_peer_message(void *owner, uint32_t from, struct bytes text)
+{
+    struct admin_peers *peers = &((struct skein_admin *)owner)->peers;
+    if (peers->inbox_count >= INBOX_COUNT_MAX)
+        return;
+    struct message *message = mem_alloc(sizeof(*message));
+    *message = (struct message){.from = from, .text = bytes_copy(text.data, text.count)};
+    list_push_back(&peers->inbox, &message->link);
+    peers->inbox_count++;
+    skein_wake_all(&peers->changed);
+}
+
+static void
+free_message(struct message *message)
+{
+    bytes_unref(&message->text);
+    mem_free(message);
+}
+
+void
+admin_peers_main(void *arg)
+{
+    struct skein_admin *admin = arg;
+    do {
+        for (struct skein_list *link; (link = list_pop_front(&admin->peers.inbox));) {
+            struct message *message = LIST_ENTRY(link, struct message, link);
+            json_t *value = admin_json_parse(message->text.data, message->text.count, NULL);
+            admin->peers.inbox_count--;
+            if (value)
+                take(admin, message->from, value);
+            json_decref(value);
+            free_message(message);
+        }
+    } while (skein_wait(&admin->peers.changed, SKEIN_NEVER) == 0);
+}
+
+void
+admin_peers_deinit(struct admin_peers *peers)
+{
+    for (struct skein_list *link; (link = list_pop_front(&peers->inbox));)
+        free_message(LIST_ENTRY(link, struct message, link));
+    for (size_t i = 0; i < BASE_COUNT_OF(peers->reports); i++)
+        json_decref(peers->reports[i].value);
+}

@@ -1,0 +1,240 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The API over QUIC, on the node's peer port. Each call has a stream of its own:
+ *
+ *   client: {"operation": NAME, "args": {}, "token": TOKEN, "follow": true} LF, a value, the end
+ *   node:   {"status": 200, "content_type": TYPE, "bytes": N} LF, the body, the end
+ *
+ * Without a token, the caller is the key of the connection.
+ */
+#include "skein/quic.h"
+
+#include <inttypes.h>
+
+#include "cluster/admin/internal.h"
+
+/* The members share the endpoint's 256 connections, and must always find room. */
+#define CONNECTION_COUNT_MAX 96
+#define STRANGER_COUNT_MAX 32
+#define STRANGER_NS (10 * ADMIN_SECOND_NS)
+#define REQUEST_NS (10 * ADMIN_SECOND_NS)
+#define CLOSE_BUSY 1
+
+struct conn {
+    struct skein_list link;
+    struct skein_admin *admin;
+    struct skein_quic_conn *quic;
+    struct skein_scope scope;
+    struct skein_public_key key;
+    bool has_role; /* one of its calls has shown a role */
+    bool aborted;
+};
+
+struct exchange {
+    struct conn *conn;
+    struct skein_stream *stream;
+    struct skein_stream_reader reader;
+    struct wire_writer value;
+    char buffer[ADMIN_REQUEST_BYTES_MAX];
+};
+
+static int
+put(void *stream, const void *data, size_t count)
+{
+    return skein_stream_write(stream, data, count, skein_deadline_in(ADMIN_WRITE_NS));
+}
+
+/* One line; an empty one is a sign of life. */
+static int
+put_line(void *stream, const json_t *value)
+{
+    struct wire_writer line = {0};
+    if (value)
+        admin_json_put(&line, value);
+    else
+        wire_put_u8(&line, '\n');
+    int rc = put(stream, line.data, line.count);
+    wire_writer_deinit(&line);
+    return rc;
+}
+
+static int
+put_head(struct skein_stream *stream, int status, const char *content_type, int64_t bytes)
+{
+    json_t *head = json_pack("{s:i,s:s?,s:o}", "status", status, "content_type", content_type,
+                             "bytes", admin_json_count(bytes));
+    int rc = put_line(stream, head);
+    json_decref(head);
+    return rc;
+}
+
+/* Returns the request, or NULL with the result set. */
+static json_t *
+read_request(struct admin_call *call, struct exchange *exchange)
+{
+    const char *line;
+    ssize_t count =
+        skein_stream_reader_until(&exchange->reader, '\n', &line, skein_deadline_in(REQUEST_NS));
+    json_t *request = count > 0 ? admin_json_parse(line, (size_t)count, NULL) : NULL;
+    json_t *args = json_object_get(request, "args");
+    call->operation = admin_operation_find(admin_text(request, "operation"));
+    if (!request || (args && json_object_update(call->args, args) < 0))
+        admin_fail(call, 400, "invalid",
+                   "a request is one line of JSON, up to 32 KiB, with \"operation\" and \"args\"");
+    else if (!call->operation)
+        admin_fail(call, 404, "not_found", "there is no such operation");
+    else
+        return request;
+    json_decref(request);
+    return NULL;
+}
+
+static bool
+read_value(struct admin_call *call, struct exchange *exchange)
+{
+    uint64_t limit = call->admin->options.value_bytes_max;
+    char piece[16 << 10];
+    ssize_t count = call->operation->flags & ADMIN_TAKES_BYTES;
+    while (count > 0 && exchange->value.count <= limit) {
+        count = skein_stream_reader_read(&exchange->reader, piece, sizeof(piece),
+                                         skein_deadline_in(REQUEST_NS));
+        wire_put_raw(&exchange->value, piece, count > 0 ? (size_t)count : 0);
+    }
+    if (count > 0)
+        admin_fail(call, 413, "too_large", "a value may have %" PRIu64 " bytes", limit);
+    else if (count < 0)
+        admin_fail(call, 400, "invalid", "cannot read the value: %s", skein_error_text((int)count));
+    call->value = bytes_borrow(exchange->value.data, exchange->value.count);
+    return count == 0;
+}
+
+/* Returns whether the call has been answered with a stream of events. */
+static bool
+run(struct admin_call *call, struct exchange *exchange, const json_t *request)
+{
+    const char *token = admin_text(request, "token");
+    call->caller = (struct admin_caller){token[0] ? ADMIN_BY_TOKEN : ADMIN_BY_KEY, "quic",
+                                         .secret = token, .key = exchange->conn->key};
+    call->deadline_ns = skein_deadline_in(call->admin->options.timeout_ns);
+    bool authorized = admin_authorize(call);
+    exchange->conn->has_role |= call->caller.role > SKEIN_ROLE_NONE;
+    if (!authorized || !read_value(call, exchange))
+        return false;
+    if (!(call->operation->flags & ADMIN_FOLLOWS) || !admin_is_true(request, "follow")) {
+        admin_run(call);
+        return false;
+    }
+    if (!admin_may_follow(call))
+        return false;
+    if (put_head(exchange->stream, 200, "application/x-ndjson", -1) == 0)
+        admin_follow(call, put_line, exchange->stream);
+    return true;
+}
+
+static void
+serve_stream(void *arg)
+{
+    struct exchange *exchange = arg;
+    struct skein_stream *stream = exchange->stream;
+    struct admin_call call;
+    admin_call_init(&call, exchange->conn->admin);
+    skein_stream_reader_init(&exchange->reader, stream, exchange->buffer, sizeof(exchange->buffer));
+    json_t *request = read_request(&call, exchange);
+    if (!request || !run(&call, exchange, request)) {
+        admin_seal_result(&call);
+        uint64_t bytes = call.file < 0 ? call.bytes.count : call.file_bytes;
+        if (put_head(stream, call.status, call.content_type, (int64_t)bytes) < 0 ||
+            admin_send_result(&call, put, stream) < 0)
+            skein_quic_stream_reset(stream);
+    }
+    skein_stream_close(stream);
+    admin_call_deinit(&call);
+    json_decref(request);
+    wire_writer_deinit(&exchange->value);
+    mem_free(exchange);
+}
+
+static void
+serve_connection(void *arg)
+{
+    struct conn *conn = arg;
+    uint64_t deadline_ns = skein_deadline_in(STRANGER_NS);
+    for (;;) {
+        struct skein_stream *stream;
+        int rc = skein_quic_stream_accept(conn->quic, &stream,
+                                          conn->has_role ? SKEIN_NEVER : deadline_ns);
+        if (rc == -SKEIN_ETIMEDOUT && conn->has_role)
+            continue;
+        if (rc < 0)
+            break;
+        struct exchange *exchange = mem_zalloc(sizeof(*exchange));
+        exchange->conn = conn;
+        exchange->stream = stream;
+        if (skein_spawn(&conn->scope, "admin-call", serve_stream, exchange, SKEIN_STACK_LARGE) <
+            0) {
+            skein_stream_close(stream);
+            mem_free(exchange);
+        }
+    }
+    skein_quic_conn_abort(conn->quic, 0);
+    skein_scope_cancel(&conn->scope);
+    skein_scope_join(&conn->scope);
+    list_remove(&conn->link);
+    skein_quic_conn_close(conn->quic);
+    mem_free(conn);
+}
+
+/* Any key can connect, so the oldest connections without a role make room for new ones. */
+static void
+limit_connections(struct skein_admin *admin)
+{
+    struct conn *oldest_stranger = NULL;
+    uint32_t count = 0, strangers = 0;
+    list_for_each (link, &admin->quic_conns) {
+        struct conn *conn = LIST_ENTRY(link, struct conn, link);
+        count += !conn->aborted;
+        if (!conn->aborted && !conn->has_role && strangers++ == 0)
+            oldest_stranger = conn;
+    }
+    if (oldest_stranger && (count > CONNECTION_COUNT_MAX || strangers > STRANGER_COUNT_MAX)) {
+        oldest_stranger->aborted = true;
+        skein_quic_conn_abort(oldest_stranger->quic, CLOSE_BUSY);
+    }
+}
+
+static void
+accept_connections(void *arg)
+{
+    struct skein_admin *admin = arg;
+    struct skein_quic_conn *quic;
+    while (skein_quic_accept(control_quic(admin->replica), ADMIN_PROTOCOL, &quic, SKEIN_NEVER) ==
+           0) {
+        struct skein_quic_conn_info info;
+        struct conn *conn = mem_alloc(sizeof(*conn));
+        *conn = (struct conn){.admin = admin, .quic = quic};
+        skein_scope_init(&conn->scope);
+        skein_quic_conn_info(quic, &info);
+        memcpy(conn->key.bytes, info.identity->key, sizeof(conn->key.bytes));
+        conn->has_role = access_key_role(admin->replica, &conn->key) > SKEIN_ROLE_NONE;
+        if (skein_spawn(&admin->scope, "admin-quic", serve_connection, conn, SKEIN_STACK_SMALL) <
+            0) {
+            skein_quic_conn_close(quic);
+            mem_free(conn);
+            continue;
+        }
+        list_push_back(&admin->quic_conns, &conn->link);
+        limit_connections(admin);
+    }
+}
+
+int
+admin_quic_start(struct skein_admin *admin)
+{
+    struct skein_quic *quic = control_quic(admin->replica);
+    if (!quic)
+        return 0;
+    int rc = skein_quic_listen(quic, ADMIN_PROTOCOL);
+    if (rc < 0 && rc != -SKEIN_EEXIST) /* from an earlier skein_admin_open */
+        return rc;
+    return skein_spawn(&admin->scope, "admin-accept", accept_connections, admin, SKEIN_STACK_LARGE);
+}

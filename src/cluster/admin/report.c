@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a node tells the others about itself each second, so that any node can show them all. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "cluster/admin/internal.h"
+#include "replica/membership/member_change.h"
+#include "skein/call.h"
+#include "skein/file.h"
+#include "skein/metrics.h"
+
+/* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
+#define LIMIT_COUNT 105
+#define RESOURCES_NS (2 * ADMIN_SECOND_NS)
+
+const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
+
+struct resources {
+    const char *data_dir;
+    int64_t memory_bytes, memory_total_bytes, disk_free_bytes, disk_total_bytes; /* -1: unknown */
+};
+
+struct admin_meter {
+    uint64_t opened_ns, read_ns, request_count;
+    uint64_t latency_count, below[LIMIT_COUNT];
+    uint64_t resources_ns;
+    struct resources resources;
+};
+
+struct admin_meter *
+admin_meter_open(void)
+{
+    struct admin_meter *meter = mem_zalloc(sizeof(*meter));
+    meter->opened_ns = skein_now_ns();
+    meter->resources = (struct resources){NULL, -1, -1, -1, -1};
+    return meter;
+}
+
+static uint64_t
+limit_ns(size_t i)
+{
+    return (uint64_t)(4 + i % 4) << (8 + i / 4);
+}
+
+static int64_t
+quantile_us(const uint64_t below[LIMIT_COUNT], uint64_t count, double quantile)
+{
+    double rank = quantile * (double)count;
+    size_t i = 0;
+    while (i + 1 < LIMIT_COUNT && (double)below[i] < rank)
+        i++;
+    double low_ns = i ? (double)limit_ns(i - 1) : 0, before = i ? (double)below[i - 1] : 0;
+    double share = (double)below[i] > rank ? (rank - before) / ((double)below[i] - before) : 1;
+    return (int64_t)((low_ns + share * ((double)limit_ns(i) - low_ns)) / 1000 + 0.5);
+}
+
+/* The histograms count from the start, so the last second is the difference of two readings. */
+static void
+add_latencies(json_t *report, struct admin_meter *meter, const struct skein_admin_usage *usage)
+{
+    const double quantiles[] = {0.5, 0.99, 0.999};
+    uint64_t count = 0, recent[LIMIT_COUNT];
+    for (size_t h = 0; h < SKEIN_ADMIN_LATENCY_COUNT; h++)
+        count += usage->latencies[h] ? skein_histogram_count(usage->latencies[h]) : 0;
+    if (count == meter->latency_count)
+        return;
+    for (size_t i = 0; i < LIMIT_COUNT; i++) {
+        uint64_t below = 0;
+        for (size_t h = 0; h < SKEIN_ADMIN_LATENCY_COUNT; h++)
+            below +=
+                usage->latencies[h] ? skein_histogram_below(usage->latencies[h], limit_ns(i)) : 0;
+        recent[i] = below > meter->below[i] ? below - meter->below[i] : 0;
+        meter->below[i] = below;
+    }
+    for (size_t q = 0; q < BASE_COUNT_OF(quantiles) && count > meter->latency_count; q++)
+        json_object_set_new(
+            report, admin_latency_names[q],
+            json_integer(quantile_us(recent, count - meter->latency_count, quantiles[q])));
+    meter->latency_count = count;
+}
+
+static void
+add_usage(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
+{
+    struct skein_admin_usage usage = {.key_count = -1};
+    uint64_t now_ns = skein_now_ns();
+    double rate = 0;
+    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++)
+        usage.request_count += control_figures(replica_group(admin->replica, i)).request_count;
+    if (admin->options.usage)
+        admin->options.usage(admin->options.arg, &usage);
+    if (meter->read_ns && now_ns > meter->read_ns && usage.request_count > meter->request_count)
+        rate = (double)(usage.request_count - meter->request_count) * 1e9 /
+               (double)(now_ns - meter->read_ns);
+    meter->read_ns = now_ns;
+    meter->request_count = usage.request_count;
+    json_object_set_new(report, "requests_per_second", json_integer((json_int_t)(rate + 0.5)));
+    json_object_set_new(report, "keys", admin_json_count(usage.key_count));
+    if (usage.warning)
+        json_array_append_new(json_object_get(report, "troubles"),
+                              admin_json_format("%s", usage.warning));
+    add_latencies(report, meter, &usage);
+}
+
+/* On a helper thread, because statvfs may wait for the disk. */
+static int64_t
+measure_resources(void *arg)
+{
+    struct resources *resources = arg;
+    int64_t page_bytes = sysconf(_SC_PAGESIZE);
+    struct statvfs disk;
+    char line[128];
+    FILE *statm = fopen("/proc/self/statm", "re");
+    if (statm && fgets(line, sizeof(line), statm))
+        resources->memory_bytes = strtoll(line + strcspn(line, " "), NULL, 10) * page_bytes;
+    if (statm)
+        fclose(statm);
+    resources->memory_total_bytes = sysconf(_SC_PHYS_PAGES) * page_bytes;
+    if (statvfs(resources->data_dir, &disk) == 0 && disk.f_blocks > 0) {
+        resources->disk_free_bytes = (int64_t)(disk.f_bavail * disk.f_frsize);
+        resources->disk_total_bytes = (int64_t)(disk.f_blocks * disk.f_frsize);
+    }
+    return 0;
+}
+
+/* The entries that each follower lacks, over the Raft groups that this node leads. */
+static json_t *
+lag_of_followers(struct skein_admin *admin)
+{
+    json_t *lag = json_object();
+    for (uint32_t g = 0; g < replica_group_count(admin->replica); g++) {
+        struct replica *group = replica_group(admin->replica, g);
+        struct replica_member members[RAFT_MEMBERS_MAX];
+        uint64_t commit = control_figures(group).commit_index;
+        uint32_t count = replica_leads(group) ? replica_members(group, members) : 0;
+        for (uint32_t i = 0; i < count; i++) {
+            char node[12];
+            uint64_t match = members[i].node == admin->node ? commit : members[i].match;
+            snprintf(node, sizeof(node), "%u", members[i].node);
+            /* A new leader knows nothing of a follower until it has answered. */
+            if (match > 0 || members[i].answers)
+                json_object_set_new(lag, node,
+                                    json_integer(admin_integer(lag, node) +
+                                                 (int64_t)(commit > match ? commit - match : 0)));
+        }
+    }
+    return lag;
+}
+
+static json_t *
+silent_members(struct skein_admin *admin)
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(admin->replica, members);
+    json_t *silent = json_array();
+    for (uint32_t i = 0; i < count; i++)
+        if (control_silence_ns(admin->replica, members[i].node) > ADMIN_SILENT_NS)
+            json_array_append_new(silent, json_integer(members[i].node));
+    return silent;
+}
+
+/* A missing leader is left out, because it is the cluster's problem and not this node's. */
+static json_t *
+troubles(struct skein_admin *admin)
+{
+    json_t *checks = json_array(), *texts = json_array();
+    (void)admin_health(admin, true, checks);
+    for (size_t i = 0; i < json_array_size(checks); i++) {
+        const json_t *check = json_array_get(checks, i);
+        if (!admin_is_true(check, "ok") && strcmp(admin_text(check, "name"), "leader") != 0)
+            json_array_append(texts, json_object_get(check, "detail"));
+    }
+    json_decref(checks);
+    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
+        int rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
+        if (rc < 0) {
+            json_array_append_new(texts, admin_json_format("checkpoints fail, so the log grows: %s",
+                                                           skein_error_text(rc)));
+            break;
+        }
+    }
+    return texts;
+}
+
+json_t *
+admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
+{
+    struct resources *resources = &meter->resources;
+    struct replica_status status;
+    if (skein_now_ns() >= meter->resources_ns) {
+        meter->resources_ns = skein_deadline_in(RESOURCES_NS);
+        resources->data_dir = control_data_dir(admin->replica);
+        (void)!skein_work(measure_resources, resources);
+    }
+    replica_status(admin->replica, &status);
+    json_t *report = json_pack(
+        "{s:s,s:s,s:I,s:I,s:o,s:o,s:o,s:o,s:o,s:o,s:o}", "url", admin->public_url, "phase",
+        replica_phase_name(status.phase), "applied_index", (json_int_t)status.raft.applied,
+        "uptime_seconds", (json_int_t)((skein_now_ns() - meter->opened_ns) / ADMIN_SECOND_NS),
+        "memory_bytes", admin_json_count(resources->memory_bytes), "memory_total_bytes",
+        admin_json_count(resources->memory_total_bytes), "disk_free_bytes",
+        admin_json_count(resources->disk_free_bytes), "disk_total_bytes",
+        admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
+        silent_members(admin), "troubles", troubles(admin));
+    add_usage(report, admin, meter);
+    return report;
+}

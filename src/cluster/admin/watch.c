@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A fiber that turns changes of the replica into events, and sends this node's report. It polls, so
+ * the write path pays nothing for being watched. */
+#include <inttypes.h>
+
+#include "cluster/admin/internal.h"
+#include "replica/membership/member_change.h"
+#include "skein/config.h"
+
+#define LOOK_NS (100 * ADMIN_MS_NS)
+
+struct watched_member {
+    uint32_t node;
+    bool votes, unhealthy;
+};
+
+struct admin_watch {
+    struct control_figures *groups;
+    struct watched_member members[RAFT_MEMBERS_MAX];
+    uint32_t member_count;
+    bool caught_up; /* before that, changes of members are the log being replayed */
+    uint64_t last_note;
+    json_t *settings;
+};
+
+/* For what the other members cannot see themselves. */
+static void
+announce(struct skein_admin *admin, json_t *event)
+{
+    admin_broadcast(admin, "event", event);
+    admin_emit(admin, event);
+}
+
+static void
+watch_leader(struct skein_admin *admin, uint32_t group, const struct control_figures *before,
+             const struct control_figures *now)
+{
+    bool several = replica_group_count(admin->replica) > 1;
+    if (now->leader == before->leader && (!now->leader || now->term == before->term))
+        return;
+    uint32_t node = now->leader ? now->leader : before->leader;
+    const char *verb = now->leader ? "leads" : "no longer leads";
+    json_t *message = several
+                          ? admin_json_format("node %u %s group %u in term %" PRIu64, node, verb,
+                                              group, now->term)
+                          : admin_json_format("node %u %s in term %" PRIu64, node, verb, now->term);
+    admin_emit(admin, admin_event(now->leader ? "leader.elected" : "leader.lost", node, message,
+                                  json_pack("{s:i,s:I}", "group", (int)group, "term",
+                                            (json_int_t)now->term)));
+}
+
+static void
+watch_snapshot(struct skein_admin *admin, uint32_t group, const struct control_figures *before,
+               const struct control_figures *now)
+{
+    if (now->checkpoint_count != before->checkpoint_count)
+        announce(admin,
+                 admin_event("snapshot.done", admin->node,
+                             admin_json_format("node %u wrote a checkpoint at index %" PRIu64,
+                                               admin->node, now->checkpoint_index),
+                             json_pack("{s:i,s:I}", "group", (int)group, "index",
+                                       (json_int_t)now->checkpoint_index)));
+    /* A failed checkpoint is retried every second, and only a new cause is an event. */
+    if (now->checkpoint_failure < 0 && now->checkpoint_failure != before->checkpoint_failure)
+        announce(admin,
+                 admin_event("snapshot.failed", admin->node,
+                             admin_json_format("node %u cannot write a checkpoint: %s", admin->node,
+                                               skein_error_text(now->checkpoint_failure)),
+                             json_pack("{s:i,s:s}", "group", (int)group, "error",
+                                       skein_error_name(now->checkpoint_failure))));
+}
+
+static void
+emit_member(struct skein_admin *admin, const char *type, const struct watched_member *member,
+            const char *what)
+{
+    admin_emit(admin,
+               admin_event(type, member->node, admin_json_format("node %u %s", member->node, what),
+                           json_pack("{s:s}", "role", member->votes ? "voter" : "learner")));
+}
+
+static const struct watched_member *
+find_member(const struct watched_member *members, uint32_t count, uint32_t node)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node == node)
+            return &members[i];
+    return NULL;
+}
+
+static void
+watch_members(struct skein_admin *admin, struct admin_watch *watch)
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    struct watched_member now[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(admin->replica, members);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct watched_member *before =
+            find_member(watch->members, watch->member_count, members[i].node);
+        struct watched_member *member = &now[i];
+        *member = (struct watched_member){members[i].node, !(members[i].roles & RAFT_LEARNER)};
+        member->unhealthy =
+            before && control_silence_ns(admin->replica, member->node) > ADMIN_SILENT_NS;
+        if (watch->caught_up && !before)
+            emit_member(admin, "member.added", member, "was added");
+        else if (watch->caught_up && member->votes != before->votes)
+            emit_member(admin, "member.changed", member,
+                        member->votes ? "became a voter" : "became a learner");
+        if (before && member->unhealthy != before->unhealthy)
+            emit_member(admin, member->unhealthy ? "member.unhealthy" : "member.healthy", member,
+                        member->unhealthy ? "does not answer" : "answers again");
+    }
+    for (uint32_t i = 0; watch->caught_up && i < watch->member_count; i++)
+        if (!find_member(now, count, watch->members[i].node))
+            emit_member(admin, "member.removed", &watch->members[i], "was removed");
+    memcpy(watch->members, now, count * sizeof(now[0]));
+    watch->member_count = count;
+    const struct control_figures *first = &watch->groups[0];
+    watch->caught_up |=
+        first->leader && first->applied_index && first->applied_index >= first->commit_index;
+}
+
+void
+admin_watch_config(struct skein_admin *admin)
+{
+    const struct skein_config *config = admin->options.config;
+    struct skein_config_entry entry;
+    for (size_t i = 0; admin->watch && config && skein_config_at(config, i, &entry); i++) {
+        if (!entry.option->live)
+            continue;
+        const char *name = entry.option->name;
+        json_t *before = json_object_get(admin->watch->settings, name);
+        json_t *now = entry.value ? admin_json_format("%s", entry.value) : json_null();
+        /* Observers see events but not the configuration, so the value is left out. */
+        if (before && !json_equal(before, now))
+            announce(admin,
+                     admin_event("config.changed", admin->node,
+                                 admin_json_format("%s changed on node %u", name, admin->node),
+                                 json_pack("{s:s,s:s}", "option", name, "source",
+                                           skein_config_source_name(entry.source))));
+        json_object_set_new(admin->watch->settings, name, now);
+    }
+}
+
+static void
+look(struct skein_admin *admin, struct admin_watch *watch)
+{
+    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
+        struct control_figures now = control_figures(replica_group(admin->replica, i));
+        watch_leader(admin, i, &watch->groups[i], &now);
+        watch_snapshot(admin, i, &watch->groups[i], &now);
+        watch->groups[i] = now;
+    }
+    watch_members(admin, watch);
+    (void)access_anonymous_role(admin->replica, &admin->anonymous_role);
+    struct store_table *registry = control_registry(admin->replica);
+    uint64_t last_note = registry ? registry_positions(registry).last : watch->last_note;
+    if (last_note != watch->last_note)
+        skein_wake_all(&admin->events.changed);
+    watch->last_note = last_note;
+}
+
+void
+admin_watch_main(void *arg)
+{
+    struct skein_admin *admin = arg;
+    struct admin_watch watch = {.settings = json_object()};
+    struct admin_meter *meter = admin_meter_open();
+    uint64_t report_ns = 0;
+    watch.groups = mem_zalloc(replica_group_count(admin->replica) * sizeof(*watch.groups));
+    admin->watch = &watch;
+    do {
+        look(admin, &watch);
+        if (skein_now_ns() < report_ns)
+            continue;
+        report_ns = skein_deadline_in(ADMIN_SECOND_NS - LOOK_NS / 2);
+        admin_watch_config(admin);
+        json_t *report = admin_make_report(admin, meter);
+        admin_keep_report(admin, admin->node, report);
+        admin_broadcast(admin, "report", report);
+        json_decref(report);
+        admin_history_add(admin);
+    } while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0);
+    admin->watch = NULL;
+    json_decref(watch.settings);
+    mem_free(watch.groups);
+    mem_free(meter);
+}

@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/admin.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "cluster/admin/admin.h"
+#include "kv/group_stats.h"
+#include "kv/server/conn.h"
+#include "kv/shortage.h"
+#include "resp/resp_reply.h"
+#include "skein/memory.h"
+
+/* ---- the RESP port ---- */
+
+static bool
+log_in(struct kv_guard *guard, const struct kv_face *face, struct kv_arg token,
+       struct kv_user *out_user)
+{
+    struct access_record record;
+    if (access_token_check(face->options.replica, (const char *)token.data, token.count, &record) <
+        0)
+        return false;
+    /* The rights only have to let through whatever the role allows. */
+    *out_user = (struct kv_user){.rights = KV_RIGHTS_ADMIN, .token_id = record.id};
+    snprintf(out_user->name, sizeof(out_user->name), "%.*s", KV_USER_NAME_BYTES_MAX, record.name);
+    BASE_CONTAINER_OF(guard, struct kv_admin, guard)->has_token_clients = true;
+    return true;
+}
+
+static enum skein_role
+role_of(const struct kv_face *face, uint64_t token_id)
+{
+    enum skein_role role = face->options.guard->last_anonymous;
+    if (token_id)
+        return access_token_role(face->options.replica, token_id);
+    if (access_anonymous_role(face->options.replica, &role))
+        face->options.guard->last_anonymous = role;
+    return role;
+}
+
+static void
+audit(struct kv_guard *guard, const char *actor, const char *operation, struct bytes arguments,
+      bool done)
+{
+    struct kv_admin *admin = BASE_CONTAINER_OF(guard, struct kv_admin, guard);
+    if (admin->admin)
+        admin_audit_command(admin->admin, actor, "resp", operation, arguments, done);
+}
+
+/* A subscriber or a blocked client sends no further command that could be refused. */
+static void
+end_revoked_clients(struct kv_face *face)
+{
+    if (!control_registry(face->options.replica))
+        return;
+    list_for_each (link, &face->conns) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        if (conn->user.token_id && role_of(face, conn->user.token_id) == SKEIN_ROLE_NONE)
+            kv_conn_end(conn);
+    }
+}
+
+/* ---- the callbacks of skein/admin.h; the server is gone while the node stops ---- */
+
+static enum skein_role
+check_password(void *arg, const char *name, const char *password)
+{
+    const struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
+    if (!face || face->access.users.count == 0)
+        return SKEIN_ROLE_NONE;
+    name = name[0] ? name : KV_USER_DEFAULT;
+    const struct kv_user *user =
+        kv_users_find(&face->access.users, (struct kv_arg){(const uint8_t *)name, strlen(name)},
+                      (struct kv_arg){(const uint8_t *)password, strlen(password)});
+    return !user                             ? SKEIN_ROLE_NONE
+           : user->rights == KV_RIGHTS_ADMIN ? SKEIN_ROLE_ADMIN
+                                             : SKEIN_ROLE_OBSERVER;
+}
+
+static void
+report_usage(void *arg, struct skein_admin_usage *usage)
+{
+    struct kv_admin *admin = arg;
+    struct kv_face *face = kv_node_face(admin->node);
+    struct kv_machine_stats stats;
+    if (!face)
+        return;
+    kv_group_stats(face->options.replica, face->group_count, &stats);
+    usage->request_count = face->stats.commands + admin->key_call_count;
+    usage->key_count = control_registry(face->options.replica) ? (int64_t)stats.key_count : -1;
+    usage->latencies[0] = face->metrics.read_latency;
+    usage->latencies[1] = face->metrics.write_latency;
+    uint8_t lack = face->options.shortage ? face->options.shortage->own : 0;
+    if (lack)
+        usage->warning = lack & KV_SHORT_OF_MEMORY ? "writes are refused: --maxmemory is reached"
+                                                   : "writes are refused: the disk is nearly full";
+    if (admin->has_token_clients)
+        end_revoked_clients(face);
+    (void)role_of(face, 0);
+}
+
+/* As on the RESP port, a write that finds no room never enters the log. */
+static bool
+has_room(struct kv_shortage *shortage, struct skein_admin_key_call *call)
+{
+    uint64_t bytes = strlen(call->key) + call->value_bytes + 128;
+    if (!shortage || call->action != SKEIN_ADMIN_PUT)
+        return true;
+    if (bytes <= shortage->allowance_bytes) {
+        shortage->allowance_bytes -= bytes;
+        return true;
+    }
+    shortage->measure(shortage);
+    uint8_t lack = shortage->own | shortage->peers;
+    shortage->allowance_bytes /= 2;
+    shortage->refused_total += lack != 0;
+    if (lack)
+        snprintf(call->why, sizeof(call->why), "a node is short of %s; delete keys or make room",
+                 lack & KV_SHORT_OF_MEMORY ? "memory" : "disk space");
+    return lack == 0;
+}
+
+static int
+take_reply(struct skein_admin_key_call *call, struct bytes bytes)
+{
+    struct kv_reply reply = {.type = KV_REPLY_NULL};
+    int rc = kv_reply_build(bytes.data, bytes.count, &reply);
+    if (rc == 0 && reply.type == KV_REPLY_ERROR) {
+        snprintf(call->why, sizeof(call->why), "%.*s", (int)reply.text.count, reply.text.data);
+        rc = -SKEIN_EREFUSED;
+    } else if (rc == 0 && reply.type == KV_REPLY_BULK && reply.text.count > 0) {
+        call->found = skein_alloc(reply.text.count);
+        call->found_bytes = reply.text.count;
+        if (call->found)
+            memcpy(call->found, reply.text.data, reply.text.count);
+        rc = call->found ? 0 : -SKEIN_ENOMEM;
+    } else if (rc == 0 && (reply.type == KV_REPLY_NULL ||
+                           (reply.type == KV_REPLY_INTEGER && reply.integer == 0))) {
+        rc = -SKEIN_ENOTFOUND;
+    }
+    kv_reply_deinit(&reply);
+    return rc;
+}
+
+static int
+call_keys(void *arg, struct skein_admin_key_call *call)
+{
+    static const char *const names[] = {
+        [SKEIN_ADMIN_GET] = "get", [SKEIN_ADMIN_PUT] = "set", [SKEIN_ADMIN_DELETE] = "del"};
+    struct kv_admin *admin = arg;
+    struct kv_face *face = kv_node_face(admin->node);
+    const struct kv_arg argv[] = {{(const uint8_t *)names[call->action], 3},
+                                  {(const uint8_t *)call->key, strlen(call->key)},
+                                  {call->value, call->value_bytes}};
+    struct wire_writer batch = {0};
+    struct bytes reply = {0};
+    if (!face)
+        return -SKEIN_ECLOSED;
+    struct replica *group = kv_face_group(face, kv_slot_group(kv_slot(argv[1]), face->group_count));
+    kv_batch_begin(&batch, &face->options.limits);
+    kv_batch_add(&batch, argv, call->action == SKEIN_ADMIN_PUT ? 3 : 2);
+    struct bytes command = bytes_copy(batch.data, batch.count);
+    wire_writer_deinit(&batch);
+    admin->key_call_count++;
+    uint64_t begun_ns = skein_now_ns();
+    int rc = !has_room(face->options.shortage, call) ? -SKEIN_EREFUSED
+             : call->action == SKEIN_ADMIN_GET
+                 ? replica_submit(group, REPLICA_READ, command, call->deadline_ns, &reply)
+                 : control_write(group, call->metadata, command, call->deadline_ns, &reply);
+    if (rc == 0 && (face = kv_node_face(admin->node)))
+        kv_face_metrics_batch(face, call->action != SKEIN_ADMIN_GET, skein_now_ns() - begun_ns);
+    if (rc == 0)
+        rc = take_reply(call, reply);
+    bytes_unref(&reply);
+    bytes_unref(&command);
+    return rc;
+}
+
+/* ---- opening and closing ---- */
+
+void
+kv_admin_init(struct kv_admin *admin, struct kv_node_options *options)
+{
+    *admin = (struct kv_admin){.guard = {log_in, role_of, audit, SKEIN_ROLE_ADMIN}};
+    options->guard = &admin->guard;
+}
+
+int
+kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_options options,
+              char out_why[512])
+{
+    const struct kv_face *face = kv_node_face(node);
+    const struct kv_face_options *server = &face->options;
+    /* HTTP must not be a way around the passwords or certificates of the client port. */
+    if (face->access.users.count > 0 || server->access.tls_client_ca_file)
+        options.anonymous_role = SKEIN_ROLE_NONE;
+    options.loopback_peers_only = !server->allow_plaintext;
+    options.timeout_ns = server->command_timeout_ns;
+    options.value_bytes_max = server->limits.value_bytes_max;
+    options.config = server->config;
+    options.arg = admin;
+    options.keys = call_keys;
+    options.usage = report_usage;
+    options.check_password = check_password;
+    admin->node = node;
+    int rc = admin_open(&admin->admin, server->replica, &options, out_why);
+    if (rc != -EOPNOTSUPP || options.http_listen)
+        return rc;
+    out_why[0] = '\0';
+    return 0;
+}
+
+void
+kv_admin_close(struct kv_admin *admin)
+{
+    skein_admin_close(admin->admin);
+    admin->admin = NULL;
+}

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_ADMIN_H
+#define KV_ADMIN_H
+
+#include "kv/node.h"
+#include "kv/server/guard.h"
+
+/* The management API of a store node: skein/admin.h, given the store's keys, users and figures. */
+struct kv_admin {
+    struct kv_guard guard;
+    struct kv_node *node;
+    struct skein_admin *admin;
+    uint64_t key_call_count;
+    bool has_token_clients; /* since the start */
+};
+
+/* kv_admin_init - make the node of @options enforce roles from its first client on. */
+void kv_admin_init(struct kv_admin *admin, struct kv_node_options *options);
+
+/* kv_admin_open - @options: what concerns HTTP and backups; the rest comes from the node. Suspends.
+ * **Returns** as skein_admin_open, but 0 in a build without the API unless HTTP is asked for. */
+int kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_options options,
+                  char out_why[512]) SKEIN_MUST_CHECK;
+
+/* kv_admin_close - before kv_node_stop_replica. Suspends. */
+void kv_admin_close(struct kv_admin *admin);
+
+#endif
