@@ -14,23 +14,6 @@
 #define SIGNATURE_DIGITS (2 * (size_t)SKEIN_SIGNATURE_BYTES)
 #define ID_DIGITS (ACCESS_ID_TEXT_BYTES - 1)
 
-static const char *const role_names[] = {"none", "observer", "monitor", "member-manager", "admin"};
-
-const char *
-skein_role_name(enum skein_role role)
-{
-    return role_names[(unsigned)role < BASE_COUNT_OF(role_names) ? role : 0];
-}
-
-int
-access_role_find(const char *name)
-{
-    for (size_t i = 0; i < BASE_COUNT_OF(role_names); i++)
-        if (strcmp(name, role_names[i]) == 0)
-            return (int)i;
-    return -1;
-}
-
 void
 access_record_encode(struct wire_writer *out, const struct access_record *record)
 {

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Roles are enforced in every build. The API needs JSON.
-admin_sources = files('access.c')
+admin_sources = files('access.c', 'role.c')
 if jansson.found()
   admin_sources += files('admin.c', 'arguments.c', 'audit.c', 'call.c', 'client.c', 'events.c',
     'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_members.c',
