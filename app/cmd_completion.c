@@ -18,7 +18,8 @@ static const struct flags_command completion_command = {
     .argument_max = 1,
 };
 
-/* Actions stand at the start of the usage line (new|show), or of the lines of the details. */
+/* Actions stand at the start of the usage line (new|show), or of the entries of a list in the
+ * details. */
 static void
 print_actions(const struct flags_command *command)
 {
@@ -26,11 +27,17 @@ print_actions(const struct flags_command *command)
         putchar(*at == '|' ? ' ' : *at);
     if (strncmp(command->usage, "ACTION", 6) != 0 && !strstr(command->usage, "MODE"))
         return;
-    for (const char *line = command->details; line && *line && *line != '\n';) {
-        size_t word = strspn(line, LOWER), bytes = strcspn(line, "\n");
-        if (word > 0 && line[word] == ' ' && memmem(line, bytes, "  ", 2))
-            printf("%.*s ", (int)word, line);
-        line += bytes + (line[bytes] == '\n');
+    for (const char *line = command->details; line && *line;) {
+        line += strspn(line, " \n");
+        size_t bytes = strcspn(line, "\n");
+        bool is_entry = memmem(line, bytes, "  ", 2) != NULL;
+        for (const char *at = line; is_entry && strspn(at, LOWER) > 0; at += 2) {
+            size_t word = strspn(at, LOWER);
+            printf("%.*s ", (int)word, at);
+            at += word;
+            is_entry = strncmp(at, ", ", 2) == 0;
+        }
+        line += bytes;
     }
 }
 

@@ -143,15 +143,16 @@ show_table(const struct skein_config *config)
 
 /* One file often serves all nodes, and --node or --data come from each machine's unit. */
 static size_t
-report(const struct skein_config *config)
+report(const struct skein_config *config, bool with_notes)
 {
     size_t count = 0;
     for (size_t i = 0; skein_config_problem(config, i); i++) {
         const char *problem = skein_config_problem(config, i);
         const char *required = strstr(problem, " is required; see:");
         if (required && problem[0] == '-') {
-            fprintf(stderr, "skein config: note: skein serve also needs %.*s\n",
-                    (int)(required - problem), problem);
+            if (with_notes)
+                fprintf(stderr, "skein config: note: skein serve also needs %.*s\n",
+                        (int)(required - problem), problem);
             continue;
         }
         fprintf(stderr, "skein config: %s\n", problem);
@@ -178,7 +179,7 @@ inspect(int argc, char **argv)
     argv[0] = file_flag;
     (void)!serve_config_load(&settings, count + has_file, argv + !has_file);
     struct skein_config *config = settings.node.config;
-    int status = report(config) > 0 ? EXIT_INVALID : 0;
+    int status = report(config, !shows) > 0 ? EXIT_INVALID : 0;
     if (status == 0 && shows)
         (json ? show_json : show_table)(config);
     else if (status == 0 && settings.file)

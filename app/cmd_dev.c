@@ -197,20 +197,19 @@ static int
 run(struct dev *dev)
 {
     struct serve_config inherited;
-    char words[][32] = {"--node=1", "--peers=1=127.0.0.1:1", "--data=.", "--listen=127.0.0.1:1"};
+    const struct kv_access_options *access = &inherited.node.access;
     struct nodes nodes = {.count = 1};
-    int status = FLAGS_EXIT_USAGE;
-    int rc = serve_config_load(&inherited, 4, (char *[]){words[0], words[1], words[2], words[3]});
-    nodes.access.password = inherited.node.access.password;
-    nodes.access.password_file = inherited.node.access.password_file;
-    if (inherited.node.access.users_file && !nodes.access.password && !nodes.access.password_file) {
+    /* Without the nodes' flags this has problems. Any real ones the nodes will report. */
+    (void)!serve_config_load(&inherited, 0, NULL);
+    if (access->password) {
+        nodes.access.password = access->password;
+    } else if (access->password_file) {
+        nodes.access.password_file = access->password_file;
+    } else if (access->users_file && getenv("SKEIN_PASSWORD")) {
         nodes.access.password = getenv("SKEIN_PASSWORD");
-        nodes.access.user = nodes.access.password ? getenv("SKEIN_USER") : NULL;
+        nodes.access.user = getenv("SKEIN_USER");
     }
-    if (rc == 0)
-        status = nodes_run("dev", &nodes, dev_main, dev);
-    else
-        flags_print_problems("dev", inherited.node.config);
+    int status = nodes_run("dev", &nodes, dev_main, dev);
     skein_config_close(inherited.node.config);
     return status;
 }

@@ -72,10 +72,10 @@ rc=$?
 [ "$rc" -eq 0 ] || fault "Ctrl-C: exit status $rc"
 for i in 1 2 3; do kill -0 "$(node_pid "$i")" 2>/dev/null && fault "node $i outlived Ctrl-C"; done
 
-# again, on the same data; then dev itself is killed
-start || exit 1
+# again, on the same data and with a password that the nodes inherit; then dev itself is killed
+SKEIN_REQUIREPASS=sesame start || exit 1
 connect=127.0.0.1:$base,127.0.0.1:$((base + 1)),127.0.0.1:$((base + 2))
-[ "$("$skein" get --connect "$connect" k)" = v ] || fault "data lost in a restart of all"
+[ "$("$skein" get --connect "$connect" --password sesame k)" = v ] || fault "data lost in a restart of all"
 pids=$(for i in 1 2 3; do node_pid "$i"; done)
 kill -9 "$dev"
 wait "$dev" 2>/dev/null

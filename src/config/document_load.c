@@ -74,7 +74,7 @@ refuse_size(struct document *document)
     return -SKEIN_EINVALID;
 }
 
-/* Word processors and web pages put these in, and they look right in an editor. */
+/* Text that is pasted from a word processor or a web page brings these along. */
 static void
 explain_lookalikes(struct document *document, const char *at, const char *end)
 {
@@ -84,6 +84,7 @@ explain_lookalikes(struct document *document, const char *at, const char *end)
         {"\xc2\xa0", "a no-break space; use a plain space"},
         {"\xe2\x80\x9c", "curly quotes; use straight ones"},
         {"\xe2\x80\x98", "curly quotes; use straight ones"},
+        {"```", "a Markdown fence; remove it"},
         {"\xef\xbb\xbf", "a byte order mark; remove it"},
     };
     for (uint32_t line = 1; at < end && line < document->error_line; at++)

@@ -123,6 +123,7 @@ mistakes_name_their_cause(void **state)
     static const char *const cases[][3] = {
         {"a.toml", "\n\nlow = 20", "a.toml:3: --low must not exceed --high"},
         {"a.toml", "cache-bytes = 64MB", "a.toml:1: cache-bytes: the value is not a number"},
+        {"a.toml", "```toml\nlow = 1\n```", "Markdown fence"},
         {"a.toml", "low: 1", "is this file YAML?"},
         {"a.toml", "low = 1\rhigh = 2\r", "carriage return"},
         {"a.toml", "name = \xe2\x80\x9cx\xe2\x80\x9d", "curly quotes"},

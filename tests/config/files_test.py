@@ -118,6 +118,7 @@ def test_abuse_is_refused(folder):
 def test_bash_completes(folder):
     for line, expected in [("skein con", "config"), ("skein serve --tick", "--tick-ms"),
                            ("skein cluster ste", "stepdown"), ("skein config conv", "convert"),
+                           ("skein key n", "new"),
                            ("skein serve --preset pro", "production")]:
         script = (f'eval "$("$0" completion bash)"; COMP_WORDS=({line}); '
                   f'COMP_CWORD={line.count(" ")}; _skein; echo "${{COMPREPLY[*]}}"')
