@@ -132,7 +132,7 @@ static bool read_value(struct toml *toml, struct value *parent, struct document_
 static bool
 read_pair(struct toml *toml, struct value *table)
 {
-    struct document_text key;
+    struct document_text key = {0};
     table = read_key(toml, table, false, &key);
     if (!table)
         return false;
@@ -201,7 +201,7 @@ read_value(struct toml *toml, struct value *parent, struct document_text key)
 static struct value *
 read_header(struct toml *toml)
 {
-    struct document_text key;
+    struct document_text key = {0};
     bool is_array = take(toml, '[');
     struct value *parent = read_key(toml, toml->document->root, true, &key);
     if (!parent)

@@ -124,7 +124,7 @@ skein_option_bytes(const struct skein_option *option, const char *text, void *fi
     uint64_t value, divisor;
     const char *unit = quantity(text, &value, &divisor);
     uint64_t factor = unit ? unit_bytes(unit) : 0;
-    if (factor >= divisor && !__builtin_mul_overflow(value, factor, &value) &&
+    if (divisor > 0 && factor >= divisor && !__builtin_mul_overflow(value, factor, &value) &&
         store(option, value / divisor, field) == 0)
         return 0;
     snprintf(out_why, 256, "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)",
