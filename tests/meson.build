@@ -21,6 +21,7 @@ if build_tests
     subdir('cluster')
   endif
   subdir('http')
+  subdir('db')
   subdir('drill')
   subdir('gdb')
   subdir('inject')

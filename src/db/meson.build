@@ -1,3 +1,37 @@
 # SPDX-License-Identifier: Apache-2.0
+# The plain RESP2 connection of the program's own commands, the drills and the simulator.
 redis_lib = static_library('skein_redis', 'redis/client.c', include_directories: inc)
 redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
+
+# skein/db.h always links; a URL of a database that is switched off fails with -EOPNOTSUPP.
+db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
+  'sql/pool.c', 'sql/query.c', 'sql/transaction.c')
+db_args = []
+db_deps = []
+db_drivers = []
+foreach name, driver : {
+    'postgres': ['libpq', '>=14', ['connect.c', 'driver.c', 'values.c']],
+    'mysql': ['libmariadb', '>=3.1', ['connect.c', 'driver.c', 'placeholders.c', 'values.c']],
+    'sqlite': ['sqlite3', '>=3.37', ['driver.c']],
+  }
+  client = dependency(driver[0], version: driver[1], required: get_option(name))
+  if client.found()
+    foreach source : driver[2]
+      db_sources += files(name / source)
+    endforeach
+    db_args += '-DHAVE_' + name.to_upper()
+    db_deps += client
+    db_drivers += name
+  endif
+endforeach
+have_redis = get_option('redis').allowed()
+if have_redis
+  db_sources += files('redis/call.c', 'redis/commands.c', 'redis/link.c', 'redis/multi.c',
+    'redis/node.c', 'redis/open.c', 'redis/reply.c', 'redis/session.c', 'redis/subscriber.c',
+    'redis/wire.c')
+endif
+db_lib = static_library('skein_db', db_sources, c_args: db_args, include_directories: inc,
+  dependencies: db_deps)
+db = declare_dependency(link_with: db_lib, dependencies: [tls, net] + db_deps)
+libskein_parts += db_lib
+libskein_deps += db_deps

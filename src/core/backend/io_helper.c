@@ -105,6 +105,23 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
     return 0;
 }
 
+bool
+helper_withdraw(struct helper_pool *pool, struct backend_op *op)
+{
+    if (op->kind != BACKEND_WORK || !(op->flags & HELPER_WITHDRAWABLE))
+        return false;
+    bool queued = false;
+    pthread_mutex_lock(&pool->lock);
+    list_for_each (link, &pool->queue)
+        queued = queued || link == &op->link;
+    if (queued) {
+        list_remove(&op->link);
+        pool->queued_count--;
+    }
+    pthread_mutex_unlock(&pool->lock);
+    return queued;
+}
+
 void
 helper_collect(struct helper_pool *pool, struct skein_list *done)
 {

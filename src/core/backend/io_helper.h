@@ -39,6 +39,10 @@ void helper_init(struct helper_pool *pool, unsigned helper_count, int event_fd);
 void helper_deinit(struct helper_pool *pool);
 /* helper_submit - **Returns** 0; -EAGAIN: no thread could be started. */
 int helper_submit(struct helper_pool *pool, struct backend_op *op) SKEIN_MUST_CHECK;
+/* Flag of BACKEND_WORK: a cancellation may take the op back until a thread has begun it. */
+#define HELPER_WITHDRAWABLE 1u
+/* helper_withdraw - take back such an op. **Returns** false if it must be waited for. */
+bool helper_withdraw(struct helper_pool *pool, struct backend_op *op);
 /* helper_collect - move the finished ops to the end of @done. */
 void helper_collect(struct helper_pool *pool, struct skein_list *done);
 

@@ -326,6 +326,8 @@ static void
 on_cancel(struct backend *backend, struct backend_op *op)
 {
     struct ready *ready = ready_of(backend);
+    if (ready_op_of(op)->place == READY_HELPER && helper_withdraw(&ready->helpers, op))
+        finish(ready, op, -SKEIN_ECANCELED);
     if (ready_op_of(op)->place != READY_SLOT)
         return; /* what a helper thread has begun is waited for */
     int fd = op->kind == BACKEND_CONNECT ? -1 : op->handle;

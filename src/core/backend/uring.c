@@ -251,6 +251,9 @@ uring_cancel(struct uring *uring, struct backend_op *op)
     } else if (mine->place == URING_WAITING || mine->place == URING_STREAM) {
         list_remove(&op->link);
         on_result(uring, op, -ECANCELED);
+    } else if (mine->place == URING_HELPER && helper_withdraw(&uring->helpers, op)) {
+        op->result = -SKEIN_ECANCELED;
+        uring_set_done(uring, op);
     }
 }
 

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/io/await.h"
 
+#include "core/backend/io_helper.h"
+#include "core/io/work.h"
 #include "core/sched/chaos.h"
 #include "core/internal.h"
 #include "skein/error.h"
 
 struct await {
     struct backend_op *op;
-    int reason; /* why the op was cancelled; 0: it was not */
+    int reason;              /* why the op was cancelled; 0: it was not */
+    void (*stop)(void *arg); /* see work_until */
 };
 
 static void
@@ -27,12 +30,14 @@ interrupted(struct skein_fiber *fiber, int reason)
     wait->reason = reason;
     struct backend *backend = fiber->shard->backend;
     backend->ops->cancel(backend, wait->op);
+    if (wait->stop)
+        wait->stop(wait->op->work_arg);
 }
 
 static int64_t
-submit_and_park(struct backend_op *op, uint64_t deadline_ns, bool to_end)
+submit_and_park(struct await *wait, uint64_t deadline_ns, bool to_end)
 {
-    struct await wait = {.op = op};
+    struct backend_op *op = wait->op;
     struct skein_fiber *fiber = fiber_self();
     struct skein_shard *shard = fiber->shard;
     struct backend *backend = shard->backend;
@@ -47,12 +52,12 @@ submit_and_park(struct backend_op *op, uint64_t deadline_ns, bool to_end)
     op->complete = completed;
     backend->ops->submit(backend, op);
     int rc = to_end ? fiber_park_alone(SKEIN_NEVER, fiber_not_interruptible, NULL)
-                    : fiber_park(deadline_ns, interrupted, &wait);
+                    : fiber_park(deadline_ns, interrupted, wait);
     skein_assert(rc == 0);
     op->waiter = NULL;
     shard_count_result(shard, op);
-    if (op->result == -SKEIN_ECANCELED && wait.reason != 0)
-        return wait.reason;
+    if (op->result == -SKEIN_ECANCELED && wait->reason != 0)
+        return wait->reason;
     return op->result;
 }
 
@@ -62,12 +67,27 @@ await_op(struct backend_op *op, uint64_t deadline_ns)
     chaos_point();
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
-    return submit_and_park(op, deadline_ns, false);
+    return submit_and_park(&(struct await){.op = op}, deadline_ns, false);
 }
 
 int64_t
 await_op_to_end(struct backend_op *op)
 {
     chaos_point();
-    return submit_and_park(op, SKEIN_NEVER, true);
+    return submit_and_park(&(struct await){.op = op}, SKEIN_NEVER, true);
+}
+
+int64_t
+work_until(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *out_reason,
+           uint64_t deadline_ns)
+{
+    struct backend_op op = {
+        .kind = BACKEND_WORK, .flags = HELPER_WITHDRAWABLE, .work = work, .work_arg = arg};
+    struct await wait = {.op = &op, .stop = stop};
+    chaos_point();
+    if (skein_cancelled())
+        return *out_reason = -SKEIN_ECANCELED;
+    int64_t result = submit_and_park(&wait, deadline_ns, false);
+    *out_reason = wait.reason;
+    return result;
 }

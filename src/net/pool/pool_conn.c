@@ -28,6 +28,22 @@ forget(struct skein_pool *pool, struct pool_target *target)
     pool_target_let_go(target);
 }
 
+/* The caller closes *@out_stream also after a failure. */
+static int
+dial(struct skein_pool *pool, struct pool_target *target, int *out_handle,
+     struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    int handle = skein_net_connect(&target->endpoint, &pool->options.net, deadline_ns);
+    if (handle < 0)
+        return handle;
+    *out_handle = handle;
+    *out_stream = skein_stream_from_socket(handle);
+    int rc = pool->options.greet ? pool->options.greet(pool->options.arg, handle, deadline_ns) : 0;
+    if (rc >= 0 && pool->options.prepare)
+        rc = pool->options.prepare(pool->options.arg, out_stream, target->id, deadline_ns);
+    return rc;
+}
+
 int
 pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_conn **out_conn,
                uint64_t deadline_ns)
@@ -36,13 +52,10 @@ pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_
     target->conn_count++;
     pool->stats.connect_count++;
     deadline_ns = attempt_deadline(pool, deadline_ns);
-    int rc = skein_net_connect(&target->endpoint, &pool->options.net, deadline_ns);
-    int handle = rc;
-    struct skein_stream *stream = handle >= 0 ? skein_stream_from_socket(handle) : NULL;
-    if (rc >= 0)
-        rc = pool->options.greet ? pool->options.greet(pool->options.arg, handle, deadline_ns) : 0;
-    if (rc >= 0 && pool->options.prepare)
-        rc = pool->options.prepare(pool->options.arg, &stream, target->id, deadline_ns);
+    int handle = -1;
+    struct skein_stream *stream = NULL;
+    int rc = pool->connector ? pool->connector->open(pool->options.arg, &stream, deadline_ns)
+                             : dial(pool, target, &handle, &stream, deadline_ns);
     if (rc < 0) {
         pool->stats.connect_failed_count++;
         skein_stream_close(stream);
@@ -83,6 +96,9 @@ is_silent(const struct skein_pool *pool, struct pool_conn *conn)
 bool
 pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check)
 {
+    if (pool->connector)
+        return pool->connector->lives(pool->options.arg, conn->stream, check,
+                                      attempt_deadline(pool, SKEIN_NEVER));
     if (!is_silent(pool, conn))
         return false;
     if (!check || !pool->options.check)

@@ -41,10 +41,22 @@ struct pool_conn {
     struct skein_breaker_pass pass;
 };
 
+/*
+ * For connections that a library dials and reads itself, such as libpq. The pool only ever closes
+ * their streams. Both functions get the `arg` of the options. Such a pool has one target, which is
+ * never marked down, because an acquire has nowhere else to go.
+ */
+struct pool_connector {
+    int (*open)(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns);
+    /* Whether an idle connection is usable; with @check, after a round trip. */
+    bool (*lives)(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns);
+};
+
 struct skein_pool {
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_pool_options options;
+    const struct pool_connector *connector; /* NULL, or set before the first target is added */
     struct skein_balancer *balancer;
     struct skein_list targets;
     struct skein_retry_budget retry;

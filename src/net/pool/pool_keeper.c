@@ -75,6 +75,8 @@ close_old_ones(struct skein_pool *pool)
 static void
 set_down(struct skein_pool *pool, struct pool_target *target, bool down)
 {
+    if (pool->connector)
+        return;
     target->down = down;
     target->checked_ns = skein_now_ns();
     if (target->removed)

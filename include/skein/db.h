@@ -1,0 +1,351 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_DB_H
+#define SKEIN_DB_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "skein/error.h"
+#include "skein/pool.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * PostgreSQL, MySQL or MariaDB, and SQLite for fibers, behind one interface.
+ *
+ *     rc = skein_db_open(&db, "postgresql://app@localhost/shop", NULL, &error, deadline_ns);
+ *     struct skein_db_value params[] = {skein_db_int(100)};
+ *     rc = skein_db_query(db, "SELECT name FROM items WHERE price < $1", params, 1, deadline_ns);
+ *     while (rc >= 0 && (rc = skein_db_next(db, &row, deadline_ns)) > 0)
+ *         puts(row.values[0].data);
+ *     if (rc < 0)
+ *         fprintf(stderr, "%s\n", skein_db_last_error(db)->text);
+ *     skein_db_close(db);
+ *
+ * Parameters are written $1, $2 ... for every database, and are bound, never pasted into the SQL.
+ * Each connection prepares a statement on first use and caches it under its text.
+ *
+ * A connection belongs to one shard, and one fiber uses it at a time. Every function runs in a
+ * fiber with at least 64 KiB of stack, and suspends unless it says otherwise. When the deadline
+ * passes or the fiber is cancelled, the statement is cancelled on the server, and the call waits up
+ * to cleanup_ns for that. The client libraries do their own I/O, so these functions do not run in
+ * the simulator.
+ *
+ * After a failure skein_db_last_error has the details. The codes are:
+ * - -SKEIN_EEXIST: a unique constraint was violated.
+ * - -SKEIN_EBUSY: a deadlock, a serialization failure, a lock timeout or an overloaded server.
+ * - -SKEIN_EREFUSED: any other error of the server, or the transaction has already failed.
+ * - -SKEIN_EINVALID: the call is wrong, such as in the number of parameters.
+ * - -SKEIN_ECLOSED: the connection is lost, and the statement or its transaction had no effect.
+ * - -SKEIN_EUNKNOWN: the connection is lost, and the statement or commit may have taken effect.
+ * - -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED, -SKEIN_ENOMEM.
+ */
+
+struct skein_db;
+struct skein_db_pool;
+
+/* ---- values and errors ---- */
+
+enum skein_db_type {
+    SKEIN_DB_NULL,
+    SKEIN_DB_INT,  /* also booleans, as 0 and 1 */
+    SKEIN_DB_REAL, /* floating point */
+    SKEIN_DB_TEXT, /* also every type that has no exact C form: decimals, dates, JSON ... */
+    SKEIN_DB_BLOB
+};
+
+struct skein_db_value {
+    enum skein_db_type type;
+    int64_t integer;  /* INT */
+    double real;      /* REAL */
+    const char *data; /* TEXT and BLOB; in a row, a NUL follows the last byte */
+    size_t bytes;
+};
+
+/* These make parameters, which borrow their bytes. skein_db_text(NULL) is SQL's NULL. */
+static inline struct skein_db_value
+skein_db_null(void)
+{
+    struct skein_db_value value = {SKEIN_DB_NULL, 0, 0, NULL, 0};
+    return value;
+}
+static inline struct skein_db_value
+skein_db_int(int64_t integer)
+{
+    struct skein_db_value value = {SKEIN_DB_INT, integer, 0, NULL, 0};
+    return value;
+}
+static inline struct skein_db_value
+skein_db_real(double real)
+{
+    struct skein_db_value value = {SKEIN_DB_REAL, 0, real, NULL, 0};
+    return value;
+}
+static inline struct skein_db_value
+skein_db_text_bytes(const char *text, size_t bytes)
+{
+    struct skein_db_value value = {SKEIN_DB_TEXT, 0, 0, text, bytes};
+    return value;
+}
+static inline struct skein_db_value
+skein_db_text(const char *text)
+{
+    return text ? skein_db_text_bytes(text, strlen(text)) : skein_db_null();
+}
+static inline struct skein_db_value
+skein_db_blob(const void *data, size_t bytes)
+{
+    struct skein_db_value value = {SKEIN_DB_BLOB, 0, 0, (const char *)data, bytes};
+    return value;
+}
+
+/* A row is borrowed from its connection, until the next call on that connection. */
+struct skein_db_row {
+    size_t count;
+    const struct skein_db_value *values;
+    const char *const *names;
+};
+
+struct skein_db_error {
+    int code;        /* what the call returned */
+    char state[6];   /* the server's SQLSTATE, or "" */
+    int server_code; /* MySQL's error number or SQLite's extended result code; otherwise 0 */
+    /* The failure may be temporary, and nothing took effect. Repeat the statement, or the whole
+     * transaction if there was one, on a new connection if this one is lost. */
+    bool retry_safe;
+    char text[512];
+};
+
+/* ---- connections ---- */
+
+enum skein_db_kind { SKEIN_DB_POSTGRES, SKEIN_DB_MYSQL, SKEIN_DB_SQLITE };
+
+struct skein_db_options {
+    uint32_t statement_count_max; /* cached prepared statements; >= 1 */
+    /* The wait for a cancellation or a rollback, after which the connection is dropped; > 0. */
+    uint64_t cleanup_ns;
+};
+
+#define SKEIN_DB_OPTIONS_INIT \
+    {                         \
+        128, 5000000000ull,   \
+    }
+
+/*
+ * skein_db_open - connect to the database at @url. @options and @out_error may be NULL.
+ *
+ *     postgresql://user:password@host:5432/name?sslmode=verify-full&sslrootcert=ca.pem
+ *     mysql://user:password@host:3306/name?sslmode=verify-full&sslrootcert=ca.pem
+ *     sqlite:data/app.db
+ *
+ * **Returns** 0; -SKEIN_EINVALID for a malformed URL or option; -EOPNOTSUPP if the build lacks that
+ * database; -SKEIN_EIDENTITY if the login or the server's certificate is refused; -SKEIN_EREFUSED
+ * if the database cannot be opened; -SKEIN_ECLOSED if the server cannot be reached; -SKEIN_EBUSY;
+ * -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
+ */
+int skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
+                  struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_close - close a connection, which rolls back its transaction. @db may be NULL. */
+void skein_db_close(struct skein_db *db);
+
+/* skein_db_dialect - get the kind of the database. Does not suspend. */
+enum skein_db_kind skein_db_dialect(const struct skein_db *db);
+
+/* skein_db_last_error - describe the connection's latest failure. Does not suspend. */
+const struct skein_db_error *skein_db_last_error(const struct skein_db *db);
+
+/* ---- statements ---- */
+
+/*
+ * skein_db_exec - run one statement and discard its rows.
+ * **Returns** the number of rows that it inserted, updated, deleted or returned.
+ */
+int64_t skein_db_exec(struct skein_db *db, const char *sql, const struct skein_db_value *params,
+                      size_t param_count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_get - run one statement to its end, and get its first row.
+ * **Returns** 1; 0 if there is no row.
+ */
+int skein_db_get(struct skein_db *db, const char *sql, const struct skein_db_value *params,
+                 size_t param_count, struct skein_db_row *out_row,
+                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_query - start one statement whose rows are streamed, so that memory does not grow with
+ * their number. Call skein_db_next until it returns 0 or fails, or call skein_db_finish. Only then
+ * has the statement succeeded, and only then can another start. **Returns** 0.
+ */
+int skein_db_query(struct skein_db *db, const char *sql, const struct skein_db_value *params,
+                   size_t param_count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_next - get the next row. A failure ends the query. **Returns** 1; 0 after the last. */
+int skein_db_next(struct skein_db *db, struct skein_db_row *out_row,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_finish - read and discard the remaining rows, if there are any. **Returns** 0. */
+int skein_db_finish(struct skein_db *db, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_prepare - have the server check a statement now, and cache it for later calls with the
+ * same text. **Returns** the number of its parameters.
+ */
+int skein_db_prepare(struct skein_db *db, const char *sql, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_script - run statements that are separated by semicolons and have no parameters, up to
+ * the first failure. **Returns** 0.
+ */
+int skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+struct skein_db_step {
+    const char *sql;
+    const struct skein_db_value *params;
+    size_t param_count;
+    int64_t row_count; /* set to what skein_db_exec would return */
+};
+
+/* Receives a row of step number @step. It must not suspend or use the connection. */
+typedef void skein_db_row_fn(void *arg, size_t step, const struct skein_db_row *row);
+
+/*
+ * skein_db_batch - run @count statements atomically: in the open transaction, or else in one of
+ * their own. PostgreSQL gets them in one round trip (pipeline mode), and each step's rows are
+ * buffered. @on_row may be NULL, and its rows count only if the call succeeds.
+ * **Returns** 0; -SKEIN_ETOOBIG if there are more than statement_count_max different statements.
+ */
+int skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
+                   skein_db_row_fn *on_row, void *arg, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * ---- transactions ----
+ *
+ * On every database, a statement that fails in a transaction makes later statements fail too, until
+ * skein_db_rollback. To survive a failure, put the statement in a nested transaction.
+ */
+
+#define SKEIN_DB_READ_ONLY 1u
+#define SKEIN_DB_SERIALIZABLE 2u
+
+/*
+ * skein_db_begin - begin a transaction, or a savepoint inside one. A savepoint takes no @flags.
+ * After success, call skein_db_commit or skein_db_rollback once. **Returns** 0.
+ */
+int skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_commit - commit the innermost transaction or savepoint. If it has failed or cannot be
+ * committed, it is rolled back and the error is returned. **Returns** 0.
+ */
+int skein_db_commit(struct skein_db *db, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_rollback - undo the innermost transaction or savepoint, if there is one, also in a
+ * cancelled fiber. It leaves skein_db_last_error unchanged. If the server has given up the whole
+ * transaction, as MySQL does after a deadlock, the outer levels stay failed.
+ */
+void skein_db_rollback(struct skein_db *db);
+
+/* skein_db_depth - get the number of open transactions and savepoints. Does not suspend. */
+unsigned skein_db_depth(const struct skein_db *db);
+
+/*
+ * ---- pools ----
+ *
+ * A pool is a skein_pool (skein/pool.h) of database connections, and belongs to one shard. It
+ * connects on demand, pings idle connections and replaces lost ones.
+ */
+
+struct skein_db_pool_options {
+    const char *name;        /* in the metrics: pool="NAME" */
+    uint32_t conn_count_min; /* kept open even when idle */
+    uint32_t conn_count_max; /* >= 1 */
+    uint32_t waiter_count_max;
+    uint64_t idle_ns_max;     /* close after idling this long, down to conn_count_min */
+    uint64_t lifetime_ns_max; /* close an older connection once it is idle */
+    uint64_t connect_ns_max;  /* the timeout of one connection attempt or ping */
+    uint64_t check_ns;        /* the interval between pings of an idle connection */
+    const char *setup_sql;    /* a script for each new connection, or NULL */
+    struct skein_db_options db;
+};
+
+#define SKEIN_DB_POOL_OPTIONS_INIT                                                            \
+    {                                                                                         \
+        "db", 0, 10, 1024, 600000000000ull, 3600000000000ull, 10000000000ull, 10000000000ull, \
+            NULL, SKEIN_DB_OPTIONS_INIT,                                                      \
+    }
+
+/*
+ * skein_db_pool_open - create a pool without connecting. Strings are copied, and @options and
+ * @out_error may be NULL. **Returns** 0; -SKEIN_EINVALID for a bad option, an unknown kind of URL
+ * or an in-memory database; -EOPNOTSUPP; or an error of skein_pool_open.
+ */
+int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
+                       const struct skein_db_pool_options *options,
+                       struct skein_db_error *out_error) SKEIN_MUST_CHECK;
+
+/* skein_db_pool_close - wait for all connections to be released, and free the pool or NULL. */
+void skein_db_pool_close(struct skein_db_pool *pool);
+
+/*
+ * skein_db_acquire - take a connection from the pool, in FIFO order. @out_error may be NULL.
+ * **Returns** 0; -SKEIN_EAGAIN if waiter_count_max fibers are waiting; an error of skein_db_open.
+ */
+int skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
+                     struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_release - return a connection to its pool, also in a cancelled fiber. An unfinished
+ * query is ended and an open transaction is rolled back, even one that was begun with plain SQL. If
+ * that fails, the connection is closed. Session settings are not reset. @db may be NULL.
+ */
+void skein_db_release(struct skein_db *db);
+
+/*
+ * skein_db_transact - run @fn in a transaction on a pooled connection, and commit unless it returns
+ * a negative code. If the failure is retry_safe, it backs off and starts over, up to 10 times, so
+ * @fn must have no effects outside the database. @out_error may be NULL.
+ * **Returns** the result of @fn, or an error of skein_db_acquire, skein_db_begin or
+ * skein_db_commit.
+ */
+int skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
+                      int (*fn)(struct skein_db *db, void *arg), void *arg,
+                      struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+struct skein_db_pool_stats {
+    struct skein_pool_stats pool;
+    uint64_t statement_count;
+    uint64_t error_count;
+    uint64_t cancel_count;    /* statements that were interrupted on the server */
+    uint64_t abandoned_count; /* connections released inside a transaction */
+    uint64_t retry_count;     /* transactions that skein_db_transact started over */
+};
+
+/* skein_db_pool_stats_read - get the pool's statistics. Does not suspend. */
+void skein_db_pool_stats_read(const struct skein_db_pool *pool,
+                              struct skein_db_pool_stats *out_stats);
+
+/* ---- migrations ---- */
+
+/*
+ * skein_db_migrate - apply the files NUMBER_name.sql of @directory that the database has not seen,
+ * in numeric order. Each runs in a transaction, unless its first line is "-- no transaction", and
+ * is recorded with its checksum in the table skein_migrations. A lock in the database lets several
+ * processes call this at once.
+ * **Returns** the number of files applied; -SKEIN_ECORRUPT if an applied file has changed or is
+ * missing, or an earlier attempt was left half done; -SKEIN_EINVALID if a file is misnamed, is not
+ * text or is numbered below an applied one; an error of reading the files or running them.
+ */
+int skein_db_migrate(struct skein_db *db, const char *directory,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Values to and from MySQL's binary protocol. */
+#include "base/decimal.h"
+#include "db/mysql/internal.h"
+
+#define CHARSET_BINARY 63
+#define BUFFER_BYTES_MIN 64
+
+MYSQL_BIND *
+db_mysql_bind_params(const struct mariadb_statement *statement, const struct skein_db_value *params)
+{
+    static const enum enum_field_types types[] = {
+        [SKEIN_DB_NULL] = MYSQL_TYPE_NULL,      [SKEIN_DB_INT] = MYSQL_TYPE_LONGLONG,
+        [SKEIN_DB_REAL] = MYSQL_TYPE_DOUBLE,    [SKEIN_DB_TEXT] = MYSQL_TYPE_STRING,
+        [SKEIN_DB_BLOB] = MYSQL_TYPE_LONG_BLOB,
+    };
+    MYSQL_BIND *binds = mem_zalloc(statement->mark_count * sizeof(*binds));
+    for (size_t i = 0; i < statement->mark_count; i++) {
+        const struct skein_db_value *value = &params[statement->numbers[i]];
+        binds[i].buffer_type = types[value->type];
+        if (value->type == SKEIN_DB_INT) {
+            binds[i].buffer = (void *)&value->integer;
+        } else if (value->type == SKEIN_DB_REAL) {
+            binds[i].buffer = (void *)&value->real;
+        } else if (value->type != SKEIN_DB_NULL) {
+            binds[i].buffer = (void *)(value->bytes ? value->data : "");
+            binds[i].buffer_length = value->bytes;
+        }
+    }
+    return binds;
+}
+
+static enum skein_db_type
+type_of(const MYSQL_FIELD *field)
+{
+    switch (field->type) {
+    case MYSQL_TYPE_TINY:
+    case MYSQL_TYPE_SHORT:
+    case MYSQL_TYPE_INT24:
+    case MYSQL_TYPE_LONG:
+    case MYSQL_TYPE_LONGLONG:
+    case MYSQL_TYPE_YEAR:
+        return SKEIN_DB_INT;
+    case MYSQL_TYPE_FLOAT:
+    case MYSQL_TYPE_DOUBLE:
+        return SKEIN_DB_REAL;
+    case MYSQL_TYPE_DECIMAL:
+    case MYSQL_TYPE_NEWDECIMAL:
+    case MYSQL_TYPE_DATE:
+    case MYSQL_TYPE_TIME:
+    case MYSQL_TYPE_DATETIME:
+    case MYSQL_TYPE_TIMESTAMP:
+    case MYSQL_TYPE_JSON:
+        return SKEIN_DB_TEXT;
+    default:
+        return field->charsetnr == CHARSET_BINARY ? SKEIN_DB_BLOB : SKEIN_DB_TEXT;
+    }
+}
+
+void
+db_mysql_free_columns(struct mariadb *my)
+{
+    for (size_t i = 0; i < my->column_count; i++)
+        mem_free(my->columns[i].buffer);
+    mem_free(my->columns);
+    mem_free(my->binds);
+    my->columns = NULL;
+    my->binds = NULL;
+    my->column_count = 0;
+}
+
+bool
+db_mysql_bind_columns(struct mariadb *my, MYSQL_STMT *stmt)
+{
+    size_t count = mysql_stmt_field_count(stmt);
+    const MYSQL_FIELD *fields = mariadb_stmt_fetch_fields(stmt);
+    db_mysql_free_columns(my);
+    if (count == 0)
+        return true;
+    my->columns = mem_zalloc(count * sizeof(my->columns[0]));
+    my->binds = mem_zalloc(count * sizeof(my->binds[0]));
+    my->column_count = count;
+    db_set_columns(&my->base, count);
+    for (size_t i = 0; i < count; i++) {
+        struct mariadb_column *column = &my->columns[i];
+        MYSQL_BIND *bind = &my->binds[i];
+        my->base.names[i] = fields[i].name;
+        column->type = type_of(&fields[i]);
+        column->is_unsigned = fields[i].flags & UNSIGNED_FLAG;
+        column->capacity = BUFFER_BYTES_MIN;
+        column->buffer = mem_alloc(BUFFER_BYTES_MIN + 1);
+        *bind = (MYSQL_BIND){.buffer_type = MYSQL_TYPE_STRING,
+                             .buffer = column->buffer,
+                             .buffer_length = column->capacity,
+                             .length = &column->bytes,
+                             .is_null = &column->is_null,
+                             .is_unsigned = (my_bool)column->is_unsigned};
+        if (column->type == SKEIN_DB_INT || column->type == SKEIN_DB_REAL) {
+            bind->buffer_type =
+                column->type == SKEIN_DB_INT ? MYSQL_TYPE_LONGLONG : MYSQL_TYPE_DOUBLE;
+            bind->buffer = &column->number;
+        }
+    }
+    return mysql_stmt_bind_result(stmt, my->binds) == 0;
+}
+
+/* The library has the whole row in memory, so this does no I/O. */
+static bool
+fetch_truncated(struct mariadb *my, MYSQL_STMT *stmt, size_t index)
+{
+    struct mariadb_column *column = &my->columns[index];
+    char *grown = mem_try_realloc(column->buffer, column->bytes + 1);
+    if (!grown)
+        return false;
+    my->binds[index].buffer = column->buffer = grown;
+    my->binds[index].buffer_length = column->capacity = column->bytes;
+    return mysql_stmt_fetch_column(stmt, &my->binds[index], (unsigned)index, 0) == 0;
+}
+
+static struct skein_db_value
+value_of(struct mariadb_column *column)
+{
+    if (column->is_null)
+        return skein_db_null();
+    if (column->type == SKEIN_DB_REAL)
+        return skein_db_real(column->number.real);
+    if (column->type == SKEIN_DB_INT && (!column->is_unsigned || column->number.integer >= 0))
+        return skein_db_int(column->number.integer);
+    /* An unsigned value beyond int64_t becomes text rather than a negative number. */
+    size_t bytes = column->type == SKEIN_DB_INT
+                       ? decimal_put(column->buffer, (uint64_t)column->number.integer)
+                       : column->bytes;
+    column->buffer[bytes] = 0;
+    return column->type == SKEIN_DB_BLOB ? skein_db_blob(column->buffer, bytes)
+                                         : skein_db_text_bytes(column->buffer, bytes);
+}
+
+bool
+db_mysql_decode(struct mariadb *my, MYSQL_STMT *stmt)
+{
+    bool moved = false;
+    for (size_t i = 0; i < my->column_count; i++) {
+        struct mariadb_column *column = &my->columns[i];
+        if (!column->is_null && column->bytes > column->capacity) {
+            if (!fetch_truncated(my, stmt, i))
+                return false;
+            moved = true;
+        }
+        my->base.values[i] = value_of(column);
+    }
+    return !moved || mysql_stmt_bind_result(stmt, my->binds) == 0;
+}

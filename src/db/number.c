@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "db/number.h"
+
+#include <locale.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/decimal.h"
+#include "base/mem.h"
+
+bool
+db_parse_int(const char *text, size_t bytes, int64_t *out_value)
+{
+    bool negative = bytes > 0 && text[0] == '-';
+    size_t at = negative || (bytes > 0 && text[0] == '+');
+    int64_t value = 0;
+    if (at == bytes)
+        return false;
+    for (; at < bytes; at++) {
+        int digit = text[at] - '0';
+        if (digit < 0 || digit > 9 || __builtin_mul_overflow(value, 10, &value) ||
+            __builtin_add_overflow(value, negative ? -digit : digit, &value))
+            return false;
+    }
+    *out_value = value;
+    return true;
+}
+
+size_t
+db_format_int(char out[DB_NUMBER_BYTES], int64_t value)
+{
+    size_t at = 0;
+    if (value < 0)
+        out[at++] = '-';
+    at += decimal_put(out + at, value < 0 ? 0 - (uint64_t)value : (uint64_t)value);
+    out[at] = 0;
+    return at;
+}
+
+static locale_t c_locale;
+
+static void
+make_c_locale(void)
+{
+    c_locale = newlocale(LC_ALL_MASK, "C", (locale_t)0);
+    if (!c_locale)
+        mem_exhausted("no memory for the C locale");
+}
+
+static locale_t
+enter_c_locale(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, make_c_locale);
+    return uselocale(c_locale);
+}
+
+bool
+db_parse_real(const char *text, double *out_value)
+{
+    char *end;
+    locale_t before = enter_c_locale();
+    *out_value = strtod(text, &end);
+    uselocale(before);
+    return end != text && *end == 0;
+}
+
+/* The shorter form comes first, so that 0.1 arrives in a decimal column as 0.1. */
+size_t
+db_format_real(char out[DB_NUMBER_BYTES], double value)
+{
+    locale_t before = enter_c_locale();
+    int bytes = snprintf(out, DB_NUMBER_BYTES, "%.15g", value);
+    if (strtod(out, NULL) != value)
+        bytes = snprintf(out, DB_NUMBER_BYTES, "%.17g", value);
+    uselocale(before);
+    return (size_t)bytes;
+}

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Values to and from PostgreSQL's text format. Only bytea parameters travel in binary. */
+#include "db/number.h"
+#include "db/postgres/internal.h"
+
+/* From the catalog pg_type; these never change. */
+enum {
+    TYPE_BOOL = 16,
+    TYPE_BYTEA = 17,
+    TYPE_INT8 = 20,
+    TYPE_INT2 = 21,
+    TYPE_INT4 = 23,
+    TYPE_OID = 26,
+    TYPE_FLOAT4 = 700,
+    TYPE_FLOAT8 = 701,
+};
+
+#define SCRATCH_BYTES_KEPT ((size_t)64 << 10)
+
+static bool
+has_bytes(const struct skein_db_value *value)
+{
+    return value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB;
+}
+
+/* libpq would cut the value at the NUL without a word. */
+int
+postgres_check(struct postgres *pg, const struct postgres_statement *statement,
+               const struct skein_db_value *params)
+{
+    for (size_t i = 0; i < statement->base.param_count; i++)
+        if (has_bytes(&params[i]) && statement->param_types[i] != TYPE_BYTEA && params[i].bytes &&
+            memchr(params[i].data, 0, params[i].bytes))
+            return db_fail(&pg->base, -SKEIN_EINVALID,
+                           "parameter $%zu has a NUL byte, which PostgreSQL stores only in bytea",
+                           i + 1);
+    return 0;
+}
+
+bool
+postgres_send(struct postgres *pg, const struct postgres_statement *statement,
+              const struct skein_db_value *params)
+{
+    size_t count = statement->base.param_count;
+    size_t bytes = count * (sizeof(char *) + 2 * sizeof(int) + DB_NUMBER_BYTES) + 1;
+    for (size_t i = 0; i < count; i++)
+        if (has_bytes(&params[i]) && statement->param_types[i] != TYPE_BYTEA)
+            bytes += params[i].bytes;
+    pg->scratch.count = 0;
+    const char **texts = (void *)wire_put_space(&pg->scratch, bytes);
+    int *lengths = (void *)(texts + count), *binary = lengths + count;
+    char *at = (char *)(binary + count);
+    for (size_t i = 0; i < count; i++) {
+        const struct skein_db_value *value = &params[i];
+        texts[i] = value->type == SKEIN_DB_NULL ? NULL : at;
+        binary[i] = has_bytes(value) && statement->param_types[i] == TYPE_BYTEA;
+        lengths[i] = binary[i] ? (int)value->bytes : 0;
+        if (binary[i]) {
+            texts[i] = value->bytes ? value->data : "";
+        } else if (value->type == SKEIN_DB_INT) {
+            at += db_format_int(at, value->integer) + 1;
+        } else if (value->type == SKEIN_DB_REAL) {
+            at += db_format_real(at, value->real) + 1;
+        } else if (has_bytes(value)) {
+            if (value->bytes)
+                memcpy(at, value->data, value->bytes);
+            at += value->bytes;
+            *at++ = 0;
+        }
+    }
+    int sent =
+        PQsendQueryPrepared(pg->conn, statement->name, (int)count, texts, lengths, binary, 0);
+    if (pg->scratch.capacity > SCRATCH_BYTES_KEPT)
+        wire_writer_deinit(&pg->scratch);
+    return sent;
+}
+
+/* The decoded bytes are never longer than their text, so they replace it. */
+static int
+decode_bytea(char *text, struct skein_db_value *out_value)
+{
+    size_t bytes;
+    unsigned char *decoded = PQunescapeBytea((unsigned char *)text, &bytes);
+    if (!decoded)
+        return -SKEIN_ENOMEM;
+    memcpy(text, decoded, bytes);
+    text[bytes] = 0;
+    PQfreemem(decoded);
+    *out_value = skein_db_blob(text, bytes);
+    return 0;
+}
+
+static int
+decode_value(Oid type, char *text, size_t bytes, struct skein_db_value *out_value)
+{
+    int64_t integer;
+    double real;
+    bool is_int = type == TYPE_INT8 || type == TYPE_INT4 || type == TYPE_INT2 || type == TYPE_OID;
+    if (is_int && db_parse_int(text, bytes, &integer))
+        *out_value = skein_db_int(integer);
+    else if (type == TYPE_BOOL)
+        *out_value = skein_db_int(text[0] == 't');
+    else if ((type == TYPE_FLOAT4 || type == TYPE_FLOAT8) && db_parse_real(text, &real))
+        *out_value = skein_db_real(real);
+    else if (type == TYPE_BYTEA)
+        return decode_bytea(text, out_value);
+    else
+        *out_value = skein_db_text_bytes(text, bytes);
+    return 0;
+}
+
+int
+postgres_decode(struct postgres *pg, PGresult *result, int row)
+{
+    struct skein_db *db = &pg->base;
+    int count = PQnfields(result), rc = 0;
+    db_set_columns(db, (size_t)count);
+    for (int i = 0; i < count && rc == 0; i++) {
+        db->names[i] = PQfname(result, i);
+        db->values[i] = skein_db_null();
+        if (!PQgetisnull(result, row, i))
+            rc = decode_value(PQftype(result, i), PQgetvalue(result, row, i),
+                              (size_t)PQgetlength(result, row, i), &db->values[i]);
+    }
+    return rc;
+}

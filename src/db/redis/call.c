@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One command's attempts, and the rules for when another one is safe. */
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "db/number.h"
+#include "db/redis/internal.h"
+#include "skein/timer.h"
+
+#define PAUSE_NS_MIN UINT64_C(5000000)
+#define PAUSE_NS_MAX UINT64_C(250000000)
+#define WORD_COUNT_MAX 32
+/* Attempts in a row without a pause: a redirect may lead to another one. */
+#define HURRIED_COUNT_MAX 3
+
+/* The results of an attempt, besides 0 and final errors. */
+enum { AGAIN_NOW = 1, AGAIN_LATER };
+
+bool
+redis_is_transient(const struct skein_redis_reply *reply)
+{
+    static const char *const prefixes[] = {
+        /* Redis */
+        "BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "TRYAGAIN", "ERR max number of clients",
+        /* Skein */
+        "DISKFAILED", "NOLEADER", "STALE", "STOPPING", "ERR this node cannot serve",
+        "ERR the memory of this node"};
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++)
+        if (redis_is_error(reply, prefixes[i]))
+            return true;
+    return false;
+}
+
+int
+redis_unknown(struct skein_redis_reply *reply)
+{
+    return redis_fail(reply, -SKEIN_EUNKNOWN, "the write may or may not be applied: %s",
+                      reply->data);
+}
+
+int
+redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply *out_reply)
+{
+    if (out_reply)
+        *out_reply = *reply;
+    else
+        skein_redis_reply_deinit(reply);
+    return rc;
+}
+
+static int
+judge_session_error(struct skein_redis *redis, struct redis_call *call)
+{
+    struct skein_redis_reply *reply = &call->request.reply;
+    if (redis_is_error(reply, "REPEATED"))
+        return -SKEIN_EREPEATED;
+    if (redis_is_error(reply, "NOSESSION")) {
+        if (strcmp(redis->session.id, call->session_id) == 0)
+            redis->session.id[0] = 0;
+        call->session_id[0] = 0;
+        return call->doubtful ? -SKEIN_EUNKNOWN : AGAIN_NOW;
+    }
+    /* A node that is not upgraded yet speaks only of this attempt, not of earlier ones. */
+    if (call->doubtful && redis_is_error(reply, "NOTYET"))
+        return AGAIN_LATER;
+    if (redis_is_error(reply, "ERR") && strstr(reply->data, "it needs no session")) {
+        call->in_session = false;
+        return AGAIN_NOW;
+    }
+    return -SKEIN_EREFUSED;
+}
+
+/* A script may return an error with any text after it has written, and running it again would
+ * repeat those writes. So only a redirect that names the script's own slot is believed. */
+bool
+redis_may_come_from_script(const struct redis_call *call)
+{
+    const struct skein_redis_reply *reply = &call->request.reply;
+    if (!(call->traits & REDIS_SCRIPT) || call->in_session || redis_is_error(reply, "UNKNOWN"))
+        return false;
+    char moved[32], ask[32];
+    int slot = redis_slot(call->request.steps);
+    snprintf(moved, sizeof(moved), "MOVED %d", slot);
+    snprintf(ask, sizeof(ask), "ASK %d", slot);
+    return !redis_is_error(reply, moved) && !redis_is_error(reply, ask);
+}
+
+static int
+judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_node *node,
+            uint64_t deadline_ns)
+{
+    struct skein_redis_reply *reply = &call->request.reply;
+    if (redis_may_come_from_script(call))
+        return -SKEIN_EREFUSED;
+    call->redirect = redis_node_redirect(redis, node, reply, deadline_ns);
+    if (call->redirect) {
+        call->request.asking = redis_is_error(reply, "ASK");
+        return AGAIN_NOW;
+    }
+    bool unknown = redis_is_error(reply, "UNKNOWN");
+    call->doubtful |= unknown && !(call->traits & REDIS_READS);
+    if (call->doubtful && !call->in_session)
+        return -SKEIN_EUNKNOWN;
+    if (unknown || redis_is_transient(reply)) {
+        redis_node_failed(redis, node);
+        return AGAIN_LATER;
+    }
+    return call->in_session ? judge_session_error(redis, call) : -SKEIN_EREFUSED;
+}
+
+static int
+send_in_session(struct redis_link *link, struct redis_call *call, uint64_t deadline_ns)
+{
+    char sequence[DB_NUMBER_BYTES];
+    const struct skein_redis_arg prefix[] = {
+        {"SKEIN", 5},
+        {"ONCE", 4},
+        skein_redis_text(call->session_id),
+        {sequence, db_format_int(sequence, (int64_t)call->sequence)}};
+    call->request.prefix = (struct skein_redis_step){prefix, BASE_COUNT_OF(prefix)};
+    int rc = redis_link_run(link, &call->request, deadline_ns);
+    call->request.prefix = (struct skein_redis_step){0};
+    return rc;
+}
+
+/* Skein answers a connection's session writes one by one, so each gets a private link, and they
+ * share a commit. Until a session is open, the server may be Redis, which needs none. */
+static int
+exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *node,
+         uint64_t deadline_ns)
+{
+    struct redis_request *request = &call->request;
+    struct redis_link *link;
+    int rc = 0;
+    request->sent = false;
+    if (call->in_session && !call->session_id[0]) {
+        link = NULL;
+        if (!redis->session.id[0])
+            rc = redis_node_link(redis, node, false, &link, &request->reply, deadline_ns);
+        if (rc == 0)
+            rc = redis_session_join(redis, link, call, deadline_ns);
+        redis_link_release(link);
+    }
+    if (rc == 0 && call->in_session && !call->sequence &&
+        (rc = redis_session_reserve(&redis->session, &call->sequence, deadline_ns)) < 0)
+        redis_fail(&request->reply, rc, "32 earlier writes are unanswered: %s",
+                   skein_error_text(rc));
+    bool private_link = call->in_session || call->keep_link || (call->traits & REDIS_BLOCKS);
+    if (rc == 0)
+        rc = redis_node_link(redis, node, private_link, &link, &request->reply, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = call->in_session ? send_in_session(link, call, deadline_ns)
+                          : redis_link_run(link, request, deadline_ns);
+    if (call->keep_link && rc == 0 && request->reply.type != SKEIN_REDIS_ERROR)
+        call->link = link;
+    else if (private_link && !call->keep_link)
+        redis_link_put_idle(link);
+    else
+        redis_link_release(link);
+    return rc;
+}
+
+static int
+attempt(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns)
+{
+    struct redis_node *node = call->redirect ? call->redirect : redis_node_for(redis, call->slot);
+    call->request.asking = call->request.asking && call->redirect;
+    call->redirect = NULL;
+    int rc = exchange(redis, call, node, deadline_ns);
+    if (rc == 0 && call->request.reply.type != SKEIN_REDIS_ERROR)
+        return 0;
+    if (rc == 0)
+        return judge_error(redis, call, node, deadline_ns);
+    call->doubtful |= call->request.sent && !(call->traits & REDIS_READS);
+    bool hopeless = rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED ||
+                    rc == -SKEIN_ETOOBIG || rc == -SKEIN_EPROTO || rc == -SKEIN_ENOMEM ||
+                    rc == -SKEIN_EINVALID ||
+                    (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= deadline_ns);
+    /* A host that swallows connection attempts is left also by callers with short deadlines. */
+    if (!hopeless || (rc == -SKEIN_ETIMEDOUT && !call->request.sent))
+        redis_node_failed(redis, node);
+    if (call->doubtful && rc != -SKEIN_ECANCELED && (hopeless || !call->in_session))
+        return -SKEIN_EUNKNOWN;
+    return hopeless ? rc : AGAIN_LATER;
+}
+
+static int
+keep_attempting(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns)
+{
+    uint64_t pause_ns = PAUSE_NS_MIN, give_up_ns = 0;
+    if (deadline_ns != SKEIN_NEVER && skein_coarse_now_ns() >= deadline_ns)
+        return redis_fail(&call->request.reply, -SKEIN_ETIMEDOUT, "the deadline had passed");
+    for (unsigned hurried_count = 0;;) {
+        int rc = attempt(redis, call, deadline_ns);
+        if (rc <= 0)
+            return rc;
+        if (rc == AGAIN_NOW && ++hurried_count <= HURRIED_COUNT_MAX)
+            continue;
+        if (!give_up_ns)
+            give_up_ns = redis_soon(deadline_ns, redis->options.retry_ns);
+        rc = skein_sleep(redis_soon(give_up_ns, pause_ns / 2 + skein_random() % (pause_ns / 2)));
+        if (rc == -SKEIN_ECANCELED)
+            return rc;
+        if (skein_now_ns() >= give_up_ns)
+            return call->doubtful ? -SKEIN_EUNKNOWN : -SKEIN_ETIMEDOUT;
+        redis->stats.retry_count++;
+        pause_ns = pause_ns * 2 < PAUSE_NS_MAX ? pause_ns * 2 : PAUSE_NS_MAX;
+    }
+}
+
+int
+redis_call_run(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns)
+{
+    redis->user_count++;
+    call->request.patient = call->traits & REDIS_BLOCKS;
+    int rc = keep_attempting(redis, call, skein_deadline_nearest(deadline_ns));
+    if (call->sequence)
+        redis_session_resolve(&redis->session, call->sequence);
+    redis->user_count--;
+    return rc == -SKEIN_EUNKNOWN ? redis_unknown(&call->request.reply) : rc;
+}
+
+int
+skein_redis_call(struct skein_redis *redis, const struct skein_redis_arg *argv, size_t argc,
+                 struct skein_redis_reply *out_reply, uint64_t deadline_ns)
+{
+    OWNER_CHECK(redis->shard);
+    const struct skein_redis_step step = {argv, argc};
+    struct redis_call call = {.request = {.steps = &step, .step_count = 1}};
+    int rc = redis_check(&step, &call.request.reply);
+    if (rc >= 0) {
+        call.traits = (unsigned)rc;
+        call.slot = redis->owners ? redis_slot(&step) : REDIS_NO_SLOT;
+        call.in_session = !(call.traits & ~REDIS_SCRIPT) && !redis->session.absent;
+        rc = redis_call_run(redis, &call, deadline_ns);
+    }
+    return redis_deliver(rc, &call.request.reply, out_reply);
+}
+
+int
+skein_redis_command(struct skein_redis *redis, struct skein_redis_reply *out_reply,
+                    uint64_t deadline_ns, ...)
+{
+    struct skein_redis_arg argv[WORD_COUNT_MAX];
+    size_t argc = 0;
+    const char *word;
+    va_list args;
+    va_start(args, deadline_ns);
+    while ((word = va_arg(args, const char *)) && argc < WORD_COUNT_MAX)
+        argv[argc++] = skein_redis_text(word);
+    va_end(args);
+    if (!word)
+        return skein_redis_call(redis, argv, argc, out_reply, deadline_ns);
+    struct skein_redis_reply reply = {0};
+    int rc = redis_fail(&reply, -SKEIN_EINVALID, "more than 32 words need skein_redis_call");
+    return redis_deliver(rc, &reply, out_reply);
+}

@@ -1,0 +1,225 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DB_REDIS_INTERNAL_H
+#define DB_REDIS_INTERNAL_H
+
+#include "base/list.h"
+#include "base/wire.h"
+#include "core/owner.h"
+#include "db/redis/reply.h"
+#include "db/url.h"
+#include "skein/stream.h"
+#include "skein/sync.h"
+
+/*
+ * The public client. open.c: its life. wire.c: one connection's handshake and replies. link.c: a
+ * connection that fibers share. node.c: the servers and a cluster's slots. commands.c: what a
+ * command needs. call.c: attempts and retries. session.c: Skein's sessions. multi.c: pipelines and
+ * transactions. subscriber.c: publish and subscribe.
+ *
+ * Internal functions take a `reply` that is valid or zeroed, and put their failures into it.
+ */
+
+#define REDIS_SLOT_COUNT 16384
+#define REDIS_NO_SLOT (-1)
+#define REDIS_HOST_BYTES 256
+
+struct redis_node {
+    char host[REDIS_HOST_BYTES]; /* or the path of a Unix socket */
+    uint16_t port;               /* 0: a Unix socket */
+    struct skein_mutex dialing;  /* of `shared` */
+    uint64_t dial_count;         /* finished attempts to open `shared` */
+    struct skein_redis_reply dial_error;
+    int dial_rc;
+    struct redis_link *shared;
+    struct skein_list idle; /* private links */
+    uint32_t idle_count;
+};
+
+/* The server remembers a session's newest 32 sequences, so no more may be unresolved. */
+#define REDIS_WINDOW 32
+
+struct redis_session {
+    bool absent; /* the server is not Skein */
+    char id[17]; /* "": none is open */
+    struct skein_mutex opening;
+    uint64_t oldest, next;  /* sequences; all below `oldest` are resolved */
+    uint32_t resolved_mask; /* bit i: oldest + i */
+    struct skein_waitq room;
+};
+
+struct skein_redis {
+    struct skein_shard *shard;
+    struct owner_hold hold;
+    struct skein_redis_options options;
+    struct db_url url;
+    const char *database;  /* for SELECT; NULL: the default */
+    struct skein_tls *tls; /* NULL: plain text */
+    struct skein_dns *dns, *own_dns;
+    struct skein_once dns_once;
+    struct redis_node **nodes;
+    size_t node_count, node_capacity;
+    size_t current;        /* the node for commands whose slot has no known owner */
+    uint16_t *owners;      /* by slot, an index into nodes + 1; NULL until the first redirect */
+    uint64_t map_after_ns; /* when the slot map may be fetched again */
+    struct redis_session session;
+    struct skein_redis_stats stats;
+    uint64_t user_count; /* calls, watches and subscribers */
+};
+
+static inline uint64_t
+redis_soon(uint64_t deadline_ns, uint64_t delay_ns)
+{
+    uint64_t at_ns = skein_deadline_in(delay_ns);
+    return at_ns < deadline_ns ? at_ns : deadline_ns;
+}
+
+/* ---- wire.c ---- */
+
+struct redis_wire {
+    struct skein_stream *stream;
+    char *in;
+    size_t begin, end, capacity, reply_bytes_max;
+    uint64_t received_ns; /* when bytes last arrived */
+    struct redis_scan scan;
+};
+
+/* redis_encode - append one command, which is @prefix followed by @step. */
+void redis_encode(struct wire_writer *out, const struct skein_redis_step *prefix,
+                  const struct skein_redis_step *step);
+/* redis_wire_open - connect and log in. After a failure, @wire is closed. */
+int redis_wire_open(struct redis_wire *wire, struct skein_redis *redis,
+                    const struct redis_node *node, struct skein_redis_reply *reply,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+void redis_wire_close(struct redis_wire *wire);
+/* redis_wire_send - write a command of NULL-terminated @words. */
+int redis_wire_send(struct redis_wire *wire, const char *const *words,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_wire_read - the next reply. A timeout loses nothing. */
+int redis_wire_read(struct redis_wire *wire, struct skein_redis_reply *out_reply,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- link.c ---- */
+
+/* One or several commands that are written back to back. */
+struct redis_request {
+    const struct skein_redis_step *steps;
+    size_t step_count;
+    struct skein_redis_step prefix; /* more words before the only step */
+    bool asking;                    /* ASKING goes first */
+    bool transaction;               /* MULTI and EXEC go around the steps */
+    bool patient;                   /* the server may rightly be silent */
+
+    struct skein_redis_reply reply; /* the last one */
+    bool sent;                      /* the server may have received it */
+
+    /* The link's own. */
+    struct skein_list queue;
+    struct skein_waitq waiter;
+    struct skein_redis_reply first_error;
+    size_t bytes, left_count;
+    uint64_t number;
+    bool abandoned;
+    int rc;
+};
+
+/* redis_link_open - a link with one reference. */
+int redis_link_open(struct redis_link **out_link, struct skein_redis *redis,
+                    struct redis_node *node, struct skein_redis_reply *reply,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+struct redis_link *redis_link_retain(struct redis_link *link);
+/* redis_link_release - drop a reference; the last one closes the connection and suspends. */
+void redis_link_release(struct redis_link *link);
+/* redis_link_usable - whether the link has not failed. A link that is silent for too long fails. */
+bool redis_link_usable(struct redis_link *link);
+/* redis_link_submit - queue @request, waiting for room. Success must be followed by a wait. */
+int redis_link_submit(struct redis_link *link, struct redis_request *request,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_link_wait - **Returns** 0 with any reply, also an error; -SKEIN_ETIMEDOUT;
+ * -SKEIN_ECANCELED; or why the link failed: -SKEIN_ECLOSED, _EPROTO, _ETOOBIG or _ENOMEM. */
+int redis_link_wait(struct redis_link *link, struct redis_request *request,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_link_run - submit and wait. */
+int redis_link_run(struct redis_link *link, struct redis_request *request,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_link_take_idle, redis_link_put_idle - a node's private links between uses. Putting consumes
+ * the reference, and closes a link that has failed or still owes a reply. */
+struct redis_link *redis_link_take_idle(struct redis_node *node);
+void redis_link_put_idle(struct redis_link *link);
+
+/* ---- node.c ---- */
+
+/* redis_node_add - find or add a node. **Returns** its index; -SKEIN_ETOOBIG. */
+int redis_node_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint16_t port);
+void redis_node_close(struct redis_node *node);
+/* redis_node_for - the node to try for @slot. */
+struct redis_node *redis_node_for(struct skein_redis *redis, int slot);
+/* redis_node_failed - make the next attempt go elsewhere. */
+void redis_node_failed(struct skein_redis *redis, const struct redis_node *node);
+/* redis_node_link - a reference to the node's shared link, or to a private one. */
+int redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
+                    struct redis_link **out_link, struct skein_redis_reply *reply,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_node_redirect - the node that a MOVED or ASK from @from names; NULL for other replies. */
+struct redis_node *redis_node_redirect(struct skein_redis *redis, const struct redis_node *from,
+                                       const struct skein_redis_reply *reply, uint64_t deadline_ns);
+
+/* ---- commands.c ---- */
+
+enum redis_trait {
+    REDIS_READS = 1,    /* repeating it does no harm */
+    REDIS_LOCAL = 2,    /* it may have effects, but none on the data, so it takes no session */
+    REDIS_BLOCKS = 4,   /* it needs a connection of its own */
+    REDIS_STATEFUL = 8, /* it would change a connection that others use */
+    REDIS_SCRIPT = 16,  /* a write that makes up its own errors */
+};
+
+/* redis_slot - the slot of the command's first key, or REDIS_NO_SLOT. A wrong guess only costs a
+ * redirect. */
+int redis_slot(const struct skein_redis_step *step);
+int redis_key_slot(struct skein_redis_arg key);
+/* redis_check - refuse an empty or stateful command. **Returns** its traits; -SKEIN_EINVALID. */
+int redis_check(const struct skein_redis_step *step, struct skein_redis_reply *reply);
+
+/* ---- call.c ---- */
+
+/* A request on its way through attempts. */
+struct redis_call {
+    struct redis_request request;
+    unsigned traits;
+    int slot;
+    bool keep_link; /* on success, hand the private link over in `link` */
+    struct redis_link *link;
+    bool in_session;
+    char session_id[17];         /* of the attempts so far */
+    uint64_t sequence;           /* 0: none yet */
+    bool doubtful;               /* an attempt may have been applied */
+    struct redis_node *redirect; /* where the next attempt goes; NULL: by slot */
+};
+
+/* redis_call_run - attempt until there is a result, which is in call->request.reply. */
+int redis_call_run(struct skein_redis *redis, struct redis_call *call,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_deliver - move @reply to @out_reply, or free it. **Returns** @rc. */
+int redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply *out_reply);
+/* redis_is_transient - whether @reply is an error of the node's state, and nothing was applied. */
+bool redis_is_transient(const struct skein_redis_reply *reply);
+/* redis_may_come_from_script - whether the call's error must be taken as final. */
+bool redis_may_come_from_script(const struct redis_call *call);
+/* redis_unknown - mark the failure in @reply as that of a write that was sent. */
+int redis_unknown(struct skein_redis_reply *reply);
+
+/* ---- session.c ---- */
+
+/* redis_session_join - give @call the client's session, or clear its in_session.
+ * **Returns** 0; -SKEIN_EAGAIN if the node cannot open one now; an error of redis_link_run. */
+int redis_session_join(struct skein_redis *redis, struct redis_link *link, struct redis_call *call,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_session_reserve - take a sequence, waiting for room in the window. */
+int redis_session_reserve(struct redis_session *session, uint64_t *out_sequence,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_session_resolve - @sequence will never be sent again. */
+void redis_session_resolve(struct redis_session *session, uint64_t sequence);
+/* redis_session_close - free the server's slot, if that is quick. */
+void redis_session_close(struct skein_redis *redis);
+
+#endif

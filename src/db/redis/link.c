@@ -1,0 +1,337 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A connection that fibers share. A caller appends its command to `out`, joins the queue and wakes
+ * the writer. The writer runs after every fiber that was ready, so one write takes all their
+ * commands. The reader hands the replies out in order.
+ */
+#include "db/redis/internal.h"
+#include "skein/timer.h"
+
+#define OUT_BYTES_KEPT ((size_t)256 << 10)
+#define IDLE_COUNT_MAX REDIS_WINDOW
+
+struct redis_link {
+    struct skein_redis *redis;
+    struct redis_node *node;
+    struct skein_list idle; /* in the node's list, between private uses */
+    uint32_t reference_count;
+    struct redis_wire wire;
+    struct skein_scope fibers;
+    struct wire_writer out, writing;
+    struct skein_waitq writer, room;
+    struct skein_list queue;
+    size_t queued_bytes;
+    uint64_t submitted_count, sent_count;
+    uint64_t busy_since_ns; /* when the queue was last empty */
+    bool patient;
+    int failure;
+    const char *why; /* static */
+};
+
+static int
+explain(const struct redis_link *link, struct redis_request *request, int rc, const char *why)
+{
+    return redis_fail(&request->reply, rc, "%s:%u: %s", link->node->host, link->node->port, why);
+}
+
+static void
+complete(struct redis_link *link, struct redis_request *request, int rc)
+{
+    list_remove(&request->queue);
+    link->queued_bytes -= request->bytes;
+    request->rc = rc;
+    request->sent = request->number <= link->sent_count;
+    skein_redis_reply_deinit(&request->first_error);
+    if (request->abandoned) {
+        skein_redis_reply_deinit(&request->reply);
+        mem_free(request);
+    } else {
+        skein_wake_one(&request->waiter);
+    }
+    skein_wake_all(&link->room);
+}
+
+/* A bad reply is the fault of the first request; the others have only lost their connection. */
+static void
+fail(struct redis_link *link, int rc, const char *why)
+{
+    if (link->failure)
+        return;
+    link->failure = -SKEIN_ECLOSED;
+    link->why = why;
+    skein_scope_cancel(&link->fibers);
+    if (rc != -SKEIN_EPROTO && rc != -SKEIN_ETOOBIG && rc != -SKEIN_ENOMEM)
+        rc = -SKEIN_ECLOSED;
+    struct skein_list *first;
+    for (; (first = list_pop_front(&link->queue)); rc = -SKEIN_ECLOSED) {
+        struct redis_request *request = LIST_ENTRY(first, struct redis_request, queue);
+        complete(link, request, explain(link, request, rc, why));
+    }
+}
+
+static void
+write_commands(void *arg)
+{
+    struct redis_link *link = arg;
+    while (!link->failure) {
+        if (link->out.count == 0) {
+            (void)!skein_wait(&link->writer, SKEIN_NEVER);
+            continue;
+        }
+        struct wire_writer full = link->out;
+        link->out = link->writing;
+        link->writing = full;
+        link->sent_count = link->submitted_count;
+        link->redis->stats.write_count++;
+        int rc = skein_stream_write(link->wire.stream, full.data, full.count, SKEIN_NEVER);
+        if (rc < 0)
+            fail(link, rc, skein_error_text(rc));
+        link->writing.count = 0;
+        if (link->writing.capacity > OUT_BYTES_KEPT)
+            wire_writer_deinit(&link->writing);
+    }
+}
+
+/* EXECABORT only says that an earlier reply was an error, so that one is reported. If MULTI itself
+ * was refused, the commands ran one by one, and the caller must not take them for undone. */
+static int
+settle_transaction(struct redis_request *request)
+{
+    if (request->first_error.type != SKEIN_REDIS_ERROR || request->reply.type != SKEIN_REDIS_ERROR)
+        return 0;
+    if (!redis_is_error(&request->reply, "EXECABORT"))
+        return redis_fail(&request->reply, -SKEIN_EPROTO, "MULTI was refused: %s",
+                          request->first_error.data);
+    skein_redis_reply_deinit(&request->reply);
+    request->reply = request->first_error;
+    request->first_error = (struct skein_redis_reply){0};
+    return 0;
+}
+
+static void
+take_reply(struct redis_link *link, struct skein_redis_reply *reply)
+{
+    if (reply->type == SKEIN_REDIS_PUSH || list_is_empty(&link->queue)) {
+        if (reply->type != SKEIN_REDIS_PUSH)
+            fail(link, -SKEIN_EPROTO, "the server sent a reply that nobody asked for");
+        skein_redis_reply_deinit(reply);
+        return;
+    }
+    struct redis_request *request = LIST_ENTRY(link->queue.next, struct redis_request, queue);
+    if (--request->left_count == 0) {
+        request->reply = *reply;
+        complete(link, request, request->transaction ? settle_transaction(request) : 0);
+    } else if (reply->type == SKEIN_REDIS_ERROR && request->first_error.type != reply->type) {
+        request->first_error = *reply;
+    } else {
+        skein_redis_reply_deinit(reply);
+    }
+}
+
+static void
+read_replies(void *arg)
+{
+    struct redis_link *link = arg;
+    while (!link->failure) {
+        struct skein_redis_reply reply;
+        int rc = redis_wire_read(&link->wire, &reply, SKEIN_NEVER);
+        if (rc == 0)
+            take_reply(link, &reply);
+        else
+            fail(link, rc,
+                 rc == -SKEIN_EEOF      ? "the server closed the connection"
+                 : rc == -SKEIN_ETOOBIG ? "a reply is larger than reply_bytes_max"
+                                        : skein_error_text(rc));
+    }
+}
+
+int
+redis_link_open(struct redis_link **out_link, struct skein_redis *redis, struct redis_node *node,
+                struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    struct redis_link *link = mem_zalloc(sizeof(*link));
+    link->redis = redis;
+    link->node = node;
+    link->reference_count = 1;
+    list_init(&link->queue);
+    skein_scope_init(&link->fibers);
+    skein_waitq_init(&link->writer);
+    skein_waitq_init(&link->room);
+    int rc = redis_wire_open(&link->wire, redis, node, reply, deadline_ns);
+    if (rc == 0) {
+        rc = skein_spawn(&link->fibers, "redis-read", read_replies, link, SKEIN_STACK_SMALL);
+        if (rc == 0)
+            rc = skein_spawn(&link->fibers, "redis-write", write_commands, link, SKEIN_STACK_SMALL);
+        if (rc < 0)
+            redis_fail(reply, rc, "cannot start a fiber: %s", skein_error_text(rc));
+    }
+    if (rc < 0)
+        redis_link_release(link);
+    else
+        *out_link = link;
+    return rc;
+}
+
+struct redis_link *
+redis_link_retain(struct redis_link *link)
+{
+    link->reference_count++;
+    return link;
+}
+
+void
+redis_link_release(struct redis_link *link)
+{
+    if (!link || --link->reference_count > 0)
+        return;
+    fail(link, -SKEIN_ECLOSED, "closed");
+    skein_scope_join(&link->fibers);
+    redis_wire_close(&link->wire);
+    wire_writer_deinit(&link->out);
+    wire_writer_deinit(&link->writing);
+    mem_free(link);
+}
+
+/* When the server will have been silent for too long. */
+static uint64_t
+silence_deadline(const struct redis_link *link)
+{
+    uint64_t since_ns =
+        link->busy_since_ns > link->wire.received_ns ? link->busy_since_ns : link->wire.received_ns;
+    uint64_t at_ns;
+    if (link->patient || __builtin_add_overflow(since_ns, link->redis->options.silence_ns, &at_ns))
+        return SKEIN_NEVER;
+    return at_ns;
+}
+
+bool
+redis_link_usable(struct redis_link *link)
+{
+    if (!list_is_empty(&link->queue) && skein_coarse_now_ns() >= silence_deadline(link))
+        fail(link, -SKEIN_ECLOSED, "the server was silent for longer than silence_ns");
+    return !link->failure;
+}
+
+/* One wait, which also ends when the server's silence has to be checked. */
+static int
+wait_on(struct redis_link *link, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    uint64_t silence_ns = silence_deadline(link);
+    if (deadline_ns <= silence_ns)
+        return skein_wait(queue, deadline_ns);
+    int rc = skein_wait(queue, silence_ns);
+    if (rc != -SKEIN_ETIMEDOUT)
+        return rc;
+    (void)redis_link_usable(link);
+    return 0;
+}
+
+static size_t
+estimate_bytes(const struct redis_request *request)
+{
+    size_t bytes = sizeof(*request);
+    for (size_t s = 0; s < request->step_count; s++)
+        for (size_t i = 0; i < request->steps[s].argc; i++)
+            bytes += request->steps[s].argv[i].bytes + 8;
+    return bytes;
+}
+
+static void
+encode(struct wire_writer *out, const struct redis_request *request)
+{
+    if (request->asking)
+        wire_put_raw(out, "*1\r\n$6\r\nASKING\r\n", 16);
+    if (request->transaction)
+        wire_put_raw(out, "*1\r\n$5\r\nMULTI\r\n", 15);
+    for (size_t s = 0; s < request->step_count; s++)
+        redis_encode(out, &request->prefix, &request->steps[s]);
+    if (request->transaction)
+        wire_put_raw(out, "*1\r\n$4\r\nEXEC\r\n", 14);
+}
+
+int
+redis_link_submit(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
+{
+    size_t bytes_max = link->redis->options.queue_bytes_max;
+    skein_redis_reply_deinit(&request->reply);
+    request->sent = false;
+    request->bytes = estimate_bytes(request);
+    if (request->bytes > bytes_max)
+        return redis_fail(&request->reply, -SKEIN_ETOOBIG,
+                          "the command is larger than queue_bytes_max, %zu", bytes_max);
+    int rc = skein_cancelled() ? -SKEIN_ECANCELED : 0;
+    while (rc == 0 && !link->failure && link->queued_bytes + request->bytes > bytes_max)
+        rc = wait_on(link, &link->room, deadline_ns);
+    if (rc < 0)
+        return explain(link, request, rc, skein_error_text(rc));
+    if (link->failure)
+        return explain(link, request, link->failure, link->why);
+    if (list_is_empty(&link->queue)) {
+        link->busy_since_ns = skein_now_ns();
+        link->patient = request->patient;
+    }
+    if (link->out.count == 0)
+        skein_wake_one(&link->writer);
+    encode(&link->out, request);
+    request->left_count = request->step_count + request->asking + (request->transaction ? 2 : 0);
+    request->number = ++link->submitted_count;
+    link->queued_bytes += request->bytes;
+    link->redis->stats.command_count += request->step_count;
+    skein_waitq_init(&request->waiter);
+    list_push_back(&link->queue, &request->queue);
+    return 0;
+}
+
+/* The replies will still come, so a stand-in keeps the request's place in the queue. */
+static void
+abandon(struct redis_request *request)
+{
+    struct redis_request *stand_in = mem_zalloc(sizeof(*stand_in));
+    stand_in->abandoned = true;
+    stand_in->bytes = request->bytes;
+    stand_in->left_count = request->left_count;
+    list_insert_between(&stand_in->queue, &request->queue, request->queue.next);
+    list_remove(&request->queue);
+    skein_redis_reply_deinit(&request->first_error);
+    request->sent = true;
+}
+
+int
+redis_link_wait(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (rc == 0 && list_is_linked(&request->queue))
+        rc = wait_on(link, &request->waiter, deadline_ns);
+    if (!list_is_linked(&request->queue))
+        return request->rc;
+    abandon(request);
+    return explain(link, request, rc, skein_error_text(rc));
+}
+
+int
+redis_link_run(struct redis_link *link, struct redis_request *request, uint64_t deadline_ns)
+{
+    int rc = redis_link_submit(link, request, deadline_ns);
+    return rc < 0 ? rc : redis_link_wait(link, request, deadline_ns);
+}
+
+struct redis_link *
+redis_link_take_idle(struct redis_node *node)
+{
+    struct skein_list *first = list_pop_front(&node->idle);
+    if (!first)
+        return NULL;
+    node->idle_count--;
+    return LIST_ENTRY(first, struct redis_link, idle);
+}
+
+void
+redis_link_put_idle(struct redis_link *link)
+{
+    if (link->failure || !list_is_empty(&link->queue) || link->node->idle_count == IDLE_COUNT_MAX) {
+        redis_link_release(link);
+        return;
+    }
+    link->node->idle_count++;
+    list_push_front(&link->node->idle, &link->idle);
+}

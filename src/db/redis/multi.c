@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Several commands at once: pipelines and transactions. */
+#include "db/redis/internal.h"
+
+struct skein_redis_watch {
+    struct skein_redis *redis;
+    struct redis_link *link;
+};
+
+/* ---- pipelines ---- */
+
+struct item {
+    struct redis_call call;
+    struct redis_node *node;
+    int rc;
+};
+
+/* Once a connection has failed, nothing more is sent, so no command overtakes an earlier one. */
+static void
+submit_item(struct skein_redis *redis, struct item *item, const struct item *previous,
+            const struct item *failed, uint64_t deadline_ns)
+{
+    struct redis_call *call = &item->call;
+    if (failed) {
+        item->rc = redis_fail(&call->request.reply, failed->rc, "not sent: %s",
+                              failed->call.request.reply.data);
+        return;
+    }
+    item->node = redis_node_for(redis, call->slot);
+    if (previous && (!redis->owners || previous->node == item->node)) {
+        item->node = previous->node;
+        call->link = redis_link_retain(previous->call.link);
+    } else {
+        item->rc = redis_node_link(redis, item->node, false, &call->link, &call->request.reply,
+                                   deadline_ns);
+        if (item->rc < 0)
+            redis_node_failed(redis, item->node);
+    }
+    if (item->rc == 0)
+        item->rc = redis_link_submit(call->link, &call->request, deadline_ns);
+}
+
+static int
+finish_item(struct skein_redis *redis, struct item *item, uint64_t deadline_ns)
+{
+    struct redis_call *call = &item->call;
+    struct skein_redis_reply *reply = &call->request.reply;
+    int rc = item->rc < 0 ? item->rc : redis_link_wait(call->link, &call->request, deadline_ns);
+    redis_link_release(call->link);
+    call->link = NULL;
+    if (rc < 0 && rc != -SKEIN_ECANCELED && call->request.sent && !(call->traits & REDIS_READS))
+        return redis_unknown(reply);
+    if (rc < 0 || reply->type != SKEIN_REDIS_ERROR)
+        return rc;
+    if (redis_is_error(reply, "UNKNOWN"))
+        return redis_unknown(reply);
+    if (!redis_may_come_from_script(call))
+        call->redirect = redis_node_redirect(redis, item->node, reply, deadline_ns);
+    call->request.asking = redis_is_error(reply, "ASK");
+    return call->redirect ? redis_call_run(redis, call, deadline_ns) : -SKEIN_EREFUSED;
+}
+
+static int
+plan(struct skein_redis *redis, const struct skein_redis_step *steps, size_t count,
+     struct item *items, struct skein_redis_reply *reply)
+{
+    for (size_t i = 0; i < count; i++) {
+        int traits = redis_check(&steps[i], reply);
+        if (traits < 0)
+            return traits;
+        if (traits & REDIS_BLOCKS)
+            return redis_fail(reply, -SKEIN_EINVALID, "a pipeline cannot have a blocking command");
+        items[i] =
+            (struct item){.call = {.request = {.steps = &steps[i], .step_count = 1},
+                                   .traits = (unsigned)traits,
+                                   .slot = redis->owners ? redis_slot(&steps[i]) : REDIS_NO_SLOT}};
+    }
+    return 0;
+}
+
+int
+skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *steps, size_t count,
+                     struct skein_redis_reply *out_replies, uint64_t deadline_ns)
+{
+    OWNER_CHECK(redis->shard);
+    struct skein_redis_reply refusal = {0};
+    struct item *items = mem_try_alloc(count * sizeof(*items));
+    int rc = items ? plan(redis, steps, count, items, &refusal)
+                   : redis_fail(&refusal, -SKEIN_ENOMEM, "no memory for the pipeline");
+    for (size_t i = 0; rc < 0 && out_replies && i < count; i++) {
+        out_replies[i] = (struct skein_redis_reply){0};
+        redis_fail(&out_replies[i], rc, "%s", refusal.data);
+    }
+    skein_redis_reply_deinit(&refusal);
+    if (rc < 0 || !items) {
+        mem_free(items);
+        return rc;
+    }
+    const struct item *failed = NULL;
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    redis->user_count++;
+    for (size_t i = 0; i < count; i++) {
+        submit_item(redis, &items[i], i ? &items[i - 1] : NULL, failed, deadline_ns);
+        if (!failed && items[i].rc < 0)
+            failed = &items[i];
+    }
+    for (size_t i = 0; i < count; i++) {
+        int result =
+            redis_deliver(finish_item(redis, &items[i], deadline_ns), &items[i].call.request.reply,
+                          out_replies ? &out_replies[i] : NULL);
+        rc = rc < 0 ? rc : result;
+    }
+    redis->user_count--;
+    mem_free(items);
+    return rc;
+}
+
+/* ---- transactions ---- */
+
+int
+skein_redis_watch_open(struct skein_redis *redis, const struct skein_redis_arg *keys, size_t count,
+                       struct skein_redis_watch **out_watch, struct skein_redis_reply *out_reply,
+                       uint64_t deadline_ns)
+{
+    OWNER_CHECK(redis->shard);
+    const struct skein_redis_arg word = {"WATCH", 5};
+    const struct skein_redis_step step = {keys, count};
+    struct redis_call call = {.request = {.steps = &step, .step_count = 1, .prefix = {&word, 1}},
+                              .traits = REDIS_READS,
+                              .slot = count ? redis_key_slot(keys[0]) : REDIS_NO_SLOT,
+                              .keep_link = true};
+    int rc = redis_call_run(redis, &call, deadline_ns);
+    if (rc == 0) {
+        *out_watch = mem_alloc(sizeof(**out_watch));
+        **out_watch = (struct skein_redis_watch){redis, call.link};
+        redis->user_count++;
+    }
+    return redis_deliver(rc, &call.request.reply, out_reply);
+}
+
+static void
+free_watch(struct skein_redis_watch *watch, bool reusable)
+{
+    if (reusable)
+        redis_link_put_idle(watch->link);
+    else
+        redis_link_release(watch->link);
+    watch->redis->user_count--;
+    mem_free(watch);
+}
+
+void
+skein_redis_watch_close(struct skein_redis_watch *watch)
+{
+    if (!watch)
+        return;
+    OWNER_CHECK(watch->redis->shard);
+    const struct skein_redis_arg word = {"UNWATCH", 7};
+    struct redis_request request = {.steps = &(struct skein_redis_step){&word, 1}, .step_count = 1};
+    int rc = redis_link_run(watch->link, &request,
+                            redis_soon(skein_deadline_ns(), watch->redis->options.connect_ns));
+    free_watch(watch, rc == 0 && request.reply.type == SKEIN_REDIS_STRING);
+    skein_redis_reply_deinit(&request.reply);
+}
+
+/* A watch lives in its connection, so there is only one attempt. */
+static int
+exec_watched(struct skein_redis_watch *watch, struct redis_request *request, uint64_t deadline_ns)
+{
+    struct skein_redis_reply *reply = &request->reply;
+    int rc = redis_link_run(watch->link, request, skein_deadline_nearest(deadline_ns));
+    free_watch(watch, rc == 0 && reply->type != SKEIN_REDIS_ERROR);
+    if (rc == -SKEIN_ECANCELED)
+        return rc;
+    if (rc < 0 ? request->sent : redis_is_error(reply, "UNKNOWN"))
+        return redis_unknown(reply);
+    if (rc == -SKEIN_ECLOSED || redis_is_transient(reply) || redis_is_error(reply, "MOVED") ||
+        redis_is_error(reply, "ASK"))
+        return redis_fail(reply, -SKEIN_EBUSY, "the watch was lost: %s", reply->data);
+    if (rc == 0 && reply->type == SKEIN_REDIS_NULL)
+        return redis_fail(reply, -SKEIN_EBUSY, "a watched key has changed");
+    return rc == 0 && reply->type == SKEIN_REDIS_ERROR ? -SKEIN_EREFUSED : rc;
+}
+
+int
+skein_redis_exec(struct skein_redis *redis, struct skein_redis_watch *watch,
+                 const struct skein_redis_step *steps, size_t count,
+                 struct skein_redis_reply *out_reply, uint64_t deadline_ns)
+{
+    OWNER_CHECK(redis->shard);
+    struct redis_call call = {.request = {.steps = steps, .step_count = count, .transaction = true},
+                              .slot = REDIS_NO_SLOT};
+    int rc = 0;
+    for (size_t i = 0; i < count && rc >= 0; i++) {
+        rc = redis_check(&steps[i], &call.request.reply);
+        if (rc >= 0 && redis->owners && call.slot == REDIS_NO_SLOT)
+            call.slot = redis_slot(&steps[i]);
+    }
+    if (rc < 0)
+        skein_redis_watch_close(watch);
+    else if (watch)
+        rc = exec_watched(watch, &call.request, deadline_ns);
+    else
+        rc = redis_call_run(redis, &call, deadline_ns);
+    return redis_deliver(rc, &call.request.reply, out_reply);
+}

@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One connection: dialing, the handshake, and reading replies. */
+#include <stdio.h>
+
+#include "base/decimal.h"
+#include "db/redis/internal.h"
+#include "skein/dial.h"
+#include "skein/tls.h"
+
+#define IN_BYTES_MIN ((size_t)16 << 10)
+#define IN_BYTES_KEPT ((size_t)256 << 10)
+
+static void
+put_header(struct wire_writer *out, char kind, size_t number)
+{
+    char *at = (char *)wire_put_space(out, DECIMAL_BYTES_MAX + 3);
+    size_t digits = decimal_put(at + 1, number);
+    at[0] = kind;
+    at[digits + 1] = '\r';
+    at[digits + 2] = '\n';
+    out->count -= DECIMAL_BYTES_MAX - digits;
+}
+
+static void
+put_args(struct wire_writer *out, const struct skein_redis_step *step)
+{
+    for (size_t i = 0; i < step->argc; i++) {
+        put_header(out, '$', step->argv[i].bytes);
+        wire_put_raw(out, step->argv[i].data, step->argv[i].bytes);
+        wire_put_raw(out, "\r\n", 2);
+    }
+}
+
+void
+redis_encode(struct wire_writer *out, const struct skein_redis_step *prefix,
+             const struct skein_redis_step *step)
+{
+    put_header(out, '*', prefix->argc + step->argc);
+    put_args(out, prefix);
+    put_args(out, step);
+}
+
+int
+redis_wire_send(struct redis_wire *wire, const char *const *words, uint64_t deadline_ns)
+{
+    struct skein_redis_arg argv[4];
+    struct skein_redis_step step = {argv, 0};
+    struct wire_writer out = {0};
+    for (; words[step.argc]; step.argc++) {
+        skein_assert(step.argc < BASE_COUNT_OF(argv));
+        argv[step.argc] = skein_redis_text(words[step.argc]);
+    }
+    redis_encode(&out, &(struct skein_redis_step){0}, &step);
+    int rc = skein_stream_write(wire->stream, out.data, out.count, deadline_ns);
+    wire_writer_deinit(&out);
+    return rc;
+}
+
+static int
+make_room(struct redis_wire *wire)
+{
+    if (wire->begin > 0) {
+        memmove(wire->in, wire->in + wire->begin, wire->end - wire->begin);
+        wire->end -= wire->begin;
+        wire->begin = 0;
+    }
+    size_t wanted = wire->end == wire->capacity ? wire->capacity * 2 : wire->capacity;
+    if (wire->end == 0 && wanted > IN_BYTES_KEPT)
+        wanted = IN_BYTES_MIN;
+    if (wanted == wire->capacity)
+        return 0;
+    char *resized = mem_try_realloc(wire->in, wanted);
+    if (!resized)
+        return -SKEIN_ENOMEM;
+    wire->in = resized;
+    wire->capacity = wanted;
+    return 0;
+}
+
+int
+redis_wire_read(struct redis_wire *wire, struct skein_redis_reply *out_reply, uint64_t deadline_ns)
+{
+    int rc;
+    while ((rc = redis_scan(&wire->scan, wire->in + wire->begin, wire->end - wire->begin,
+                            wire->reply_bytes_max)) == 0) {
+        ssize_t n = make_room(wire);
+        if (n == 0)
+            n = skein_stream_read(wire->stream, wire->in + wire->end, wire->capacity - wire->end,
+                                  deadline_ns);
+        if (n <= 0)
+            return n < 0 ? (int)n : -SKEIN_EEOF;
+        wire->end += (size_t)n;
+        wire->received_ns = skein_now_ns();
+    }
+    if (rc < 0)
+        return rc;
+    rc = redis_build(&wire->scan, wire->in + wire->begin, out_reply);
+    wire->begin += wire->scan.position;
+    wire->scan.position = wire->scan.searched = wire->scan.element_count = 0;
+    return rc;
+}
+
+void
+redis_wire_close(struct redis_wire *wire)
+{
+    skein_stream_close(wire->stream);
+    mem_free(wire->in);
+    *wire = (struct redis_wire){0};
+}
+
+/* ---- connecting ---- */
+
+static int
+open_dns(void *arg)
+{
+    struct skein_redis *redis = arg;
+    const struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    int rc = redis->dns ? 0 : skein_dns_open(&redis->own_dns, &options);
+    if (redis->own_dns)
+        redis->dns = redis->own_dns;
+    return rc;
+}
+
+/* **Returns** a handle. */
+static int
+dial(struct skein_redis *redis, const struct redis_node *node, uint64_t deadline_ns)
+{
+    struct skein_endpoint endpoint;
+    char text[REDIS_HOST_BYTES + 16], why[128];
+    if (node->port == 0)
+        snprintf(text, sizeof(text), "unix:%s", node->host);
+    else
+        snprintf(text, sizeof(text), strchr(node->host, ':') ? "[%s]:%u" : "%s:%u", node->host,
+                 node->port);
+    if (strcmp(node->host, "localhost") != 0 && skein_net_parse(text, &endpoint, why) == 0)
+        return skein_net_connect(&endpoint, NULL, deadline_ns);
+    int rc = node->port ? skein_once_run(&redis->dns_once, open_dns, redis, deadline_ns)
+                        : -SKEIN_EINVALID;
+    return rc < 0 ? rc : skein_dial(redis->dns, node->host, node->port, deadline_ns);
+}
+
+static int
+ask(struct redis_wire *wire, const char *const *words, struct skein_redis_reply *reply,
+    uint64_t deadline_ns)
+{
+    int rc = redis_wire_send(wire, words, deadline_ns);
+    if (rc == 0)
+        rc = redis_wire_read(wire, reply, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (redis_is_error(reply, "NOPERM") && strcmp(words[0], "PING") == 0)
+        reply->type = SKEIN_REDIS_STRING;
+    if (reply->type != SKEIN_REDIS_ERROR) {
+        skein_redis_reply_deinit(reply);
+        return 0;
+    }
+    if (redis_is_transient(reply))
+        return -SKEIN_EBUSY;
+    return strcmp(words[0], "AUTH") == 0 || redis_is_error(reply, "NOAUTH") ? -SKEIN_EIDENTITY
+                                                                            : -SKEIN_EREFUSED;
+}
+
+/* There is always one round trip, so that a refused client certificate or a missing password shows
+ * here, and not as the loss of somebody's write. */
+static int
+greet(struct redis_wire *wire, const struct skein_redis *redis, struct skein_redis_reply *reply,
+      uint64_t deadline_ns)
+{
+    const char *user = redis->url.user, *password = redis->url.password;
+    const char *const with_user[] = {"AUTH", user, password, NULL};
+    const char *const without_user[] = {"AUTH", password ? password : user, NULL};
+    const char *const select[] = {"SELECT", redis->database, NULL};
+    const char *const hello[] = {"HELLO", "3", NULL}, *const ping[] = {"PING", NULL};
+    int rc = 0;
+    if (user || password)
+        rc = ask(wire, user && password ? with_user : without_user, reply, deadline_ns);
+    if (rc == 0 && redis->database)
+        rc = ask(wire, select, reply, deadline_ns);
+    return rc < 0 ? rc : ask(wire, redis->options.protocol == 3 ? hello : ping, reply, deadline_ns);
+}
+
+int
+redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct redis_node *node,
+                struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    struct skein_tls_error tls_error = {0};
+    struct skein_tls_info info;
+    skein_redis_reply_deinit(reply);
+    *wire = (struct redis_wire){.in = mem_alloc(IN_BYTES_MIN),
+                                .capacity = IN_BYTES_MIN,
+                                .reply_bytes_max = redis->options.reply_bytes_max};
+    redis->stats.connect_count++;
+    deadline_ns = redis_soon(deadline_ns, redis->options.connect_ns);
+    int rc = dial(redis, node, deadline_ns);
+    if (rc >= 0) {
+        wire->stream = skein_stream_from_socket(rc);
+        rc = redis->tls ? skein_tls_connect(redis->tls, &wire->stream,
+                                            &(struct skein_tls_peer){.name = node->host},
+                                            &tls_error, deadline_ns)
+                        : 0;
+    }
+    if (rc == 0)
+        rc = greet(wire, redis, reply, deadline_ns);
+    if (rc == 0)
+        return 0;
+    if (redis->tls && wire->stream && skein_tls_info(wire->stream, &info) == 0)
+        tls_error = *info.error;
+    const char *why = reply->type == SKEIN_REDIS_ERROR ? reply->data
+                      : tls_error.failure              ? tls_error.text
+                                                       : skein_error_text(rc);
+    if (node->port)
+        redis_fail(reply, rc, "%s:%u: %s", node->host, node->port, why);
+    else
+        redis_fail(reply, rc, "%s: %s", node->host, why);
+    redis_wire_close(wire);
+    return rc;
+}

@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What every call on a connection shares: waiting, cancellation, and the meaning of a failure. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <sys/socket.h>
+
+#include "core/owner.h"
+#include "db/sql/driver.h"
+#include "skein/shard.h"
+
+/* A server ignores a cancellation that overtakes its statement, so the request is repeated. */
+#define CANCEL_AGAIN_NS UINT64_C(200000000)
+
+static int
+set_error(struct skein_db_error *error, int code, const char *format, va_list args)
+{
+    struct skein_db_error made = {.code = code};
+    vsnprintf(made.text, sizeof(made.text), format, args);
+    /* libpq's messages span lines, and end with a line feed. */
+    size_t end = 0;
+    for (const char *c = made.text; *c; c++)
+        if ((unsigned char)*c >= ' ')
+            made.text[end++] = *c;
+        else if (end > 0 && made.text[end - 1] != ' ' && c[1])
+            made.text[end++] = ' ';
+    made.text[end] = 0;
+    if (error)
+        *error = made;
+    return code;
+}
+
+int
+db_error_set(struct skein_db_error *error, int code, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    set_error(error, code, format, args);
+    va_end(args);
+    return code;
+}
+
+int
+db_fail(struct skein_db *db, int code, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    set_error(&db->error, code, format, args);
+    va_end(args);
+    return code;
+}
+
+int
+db_fail_server(struct skein_db *db, int code, const char *state, int server_code, const char *text)
+{
+    db_fail(db, code, "%s", text);
+    snprintf(db->error.state, sizeof(db->error.state), "%s", state ? state : "");
+    db->error.server_code = server_code;
+    return code;
+}
+
+void
+db_break(struct skein_db *db)
+{
+    if (!db->broken && db->socket >= 0)
+        shutdown(db->socket, SHUT_RDWR);
+    db->broken = true;
+}
+
+int
+db_lose(struct skein_db *db, const char *why)
+{
+    db_break(db);
+    return db_fail(db, -SKEIN_ECLOSED, "the connection was lost: %s", why);
+}
+
+void
+db_interrupt(struct skein_db *db, int reason)
+{
+    if (db->interruption)
+        return;
+    db->interruption = reason;
+    db->counts->cancel_count++;
+    skein_shield(true);
+    db->deadline_ns = skein_deadline_in(db->options.cleanup_ns);
+}
+
+int
+db_wait(struct skein_db *db, uint32_t what)
+{
+    if (db->broken)
+        return -SKEIN_ECLOSED;
+    uint64_t until_ns = db->deadline_ns;
+    if (db->interruption && skein_deadline_in(CANCEL_AGAIN_NS) < until_ns)
+        until_ns = skein_deadline_in(CANCEL_AGAIN_NS);
+    int rc = skein_net_wait(db->socket, what, until_ns);
+    if (rc != 0 && rc != -SKEIN_ETIMEDOUT && rc != -SKEIN_ECANCELED)
+        return db_lose(db, skein_error_text(rc));
+    if (rc != 0)
+        db_interrupt(db, rc);
+    if (db->interruption && (db_due(db) < 0 || (rc != 0 && db->driver->cancel(db) < 0)))
+        return db_lose(db, "the server did not confirm a cancellation within cleanup_ns");
+    return 0;
+}
+
+int
+db_due(const struct skein_db *db)
+{
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    return db->deadline_ns != SKEIN_NEVER && skein_now_ns() >= db->deadline_ns ? -SKEIN_ETIMEDOUT
+                                                                               : 0;
+}
+
+void
+db_resume(struct skein_db *db, uint64_t deadline_ns)
+{
+    if (db->busy)
+        base_die(__FILE__, __LINE__,
+                 "a database connection is used by two fibers at once, or from a row callback; "
+                 "give each fiber its own with skein_db_acquire");
+    db->busy = true;
+    db->stale = false;
+    db->error.code = 0;
+    db->deadline_ns = skein_deadline_nearest(deadline_ns);
+}
+
+int
+db_enter(struct skein_db *db, uint64_t deadline_ns)
+{
+    if (db->running && !db->busy)
+        return db_fail(db, -SKEIN_EINVALID,
+                       "the previous query has unread rows; call skein_db_finish first");
+    if (db->failed) {
+        db_fail(db, db->failure.retry_safe ? db->failure.code : -SKEIN_EREFUSED,
+                "the transaction has failed and must be rolled back: %s", db->failure.text);
+        db->error.retry_safe = db->failure.retry_safe;
+        return db->error.code;
+    }
+    db_resume(db, deadline_ns);
+    db->exposed = false;
+    int rc = db->broken ? db_lose(db, "open a new one") : db_due(db);
+    return rc < 0 ? db_leave(db, rc) : 0;
+}
+
+static int
+classify(struct skein_db *db, int rc)
+{
+    struct skein_db_error *error = &db->error;
+    bool late = rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED;
+    if (error->code != rc)
+        db_fail(db, rc, "%s", skein_error_text(rc));
+    if (db->broken && db->exposed) {
+        size_t end = strlen(error->text);
+        snprintf(error->text + end, sizeof(error->text) - end, "; the outcome is unknown");
+        return error->code = -SKEIN_EUNKNOWN;
+    }
+    if (db->interruption && (late || db->broken)) {
+        late = true;
+        rc = error->code = db->interruption;
+        if (!db->broken)
+            snprintf(error->text, sizeof(error->text), "%s", skein_error_text(rc));
+    }
+    error->retry_safe =
+        !db->exposed && (late || rc == -SKEIN_EBUSY || rc == -SKEIN_ECLOSED || db->stale);
+    return rc;
+}
+
+int
+db_leave(struct skein_db *db, int rc)
+{
+    if (rc < 0) {
+        rc = classify(db, rc);
+        db->running = NULL;
+        db->counts->error_count++;
+        if (db->depth > 0) {
+            db->failed = true;
+            db->failure = db->error;
+        }
+    }
+    if (db->interruption)
+        skein_shield(false);
+    db->interruption = 0;
+    db->busy = false;
+    return rc;
+}

@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opening and closing connections, and the cache of prepared statements. */
+#include <errno.h>
+
+#include "core/owner.h"
+#include "db/sql/driver.h"
+#include "db/url.h"
+
+#ifdef HAVE_POSTGRES
+#define POSTGRES &db_postgres_driver
+#else
+#define POSTGRES NULL
+#endif
+#ifdef HAVE_MYSQL
+#define MYSQL &db_mysql_driver
+#else
+#define MYSQL NULL
+#endif
+#ifdef HAVE_SQLITE
+#define SQLITE &db_sqlite_driver
+#else
+#define SQLITE NULL
+#endif
+
+static const struct {
+    const char *prefix, *feature;
+    const struct db_driver *driver;
+} schemes[] = {
+    {"postgresql://", "postgres", POSTGRES},
+    {"postgres://", "postgres", POSTGRES},
+    {"mysql://", "mysql", MYSQL},
+    {"mariadb://", "mysql", MYSQL},
+    {"sqlite:", "sqlite", SQLITE},
+};
+
+int
+db_check_target(const char *url, const struct skein_db_options *options,
+                const struct db_driver **out_driver, struct skein_db_error *out_error)
+{
+    if (options->statement_count_max == 0 || options->cleanup_ns == 0)
+        return db_error_set(out_error, -SKEIN_EINVALID,
+                            "statement_count_max and cleanup_ns must not be 0; start from "
+                            "SKEIN_DB_OPTIONS_INIT");
+    for (size_t i = 0; i < BASE_COUNT_OF(schemes); i++) {
+        if (strncmp(url, schemes[i].prefix, strlen(schemes[i].prefix)) != 0)
+            continue;
+        *out_driver = schemes[i].driver;
+        if (schemes[i].driver)
+            return 0;
+        return db_error_set(out_error, -EOPNOTSUPP,
+                            "this build of Skein lacks that database; build with -D%s=enabled",
+                            schemes[i].feature);
+    }
+    return db_error_set(
+        out_error, -SKEIN_EINVALID,
+        "a database URL begins with postgresql://, mysql://, mariadb:// or sqlite:");
+}
+
+static void
+destroy(struct skein_stream *stream)
+{
+    struct skein_db *db = BASE_CONTAINER_OF(stream, struct skein_db, stream);
+    skein_assert(!db->busy);
+    db->deadline_ns = skein_deadline_in(db->options.cleanup_ns);
+    /* A polite goodbye would first have to read the rest of the result. */
+    if (db->running)
+        db_break(db);
+    db->driver->close(db);
+    db_leave(db, 0);
+    mem_free(db->values);
+    mem_free(db->names);
+    mem_free(db->kept);
+    mem_free(db->url);
+    mem_free(db);
+}
+
+static const struct skein_stream_ops close_only = {.close = destroy};
+
+int
+skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
+              struct skein_db_error *out_error, uint64_t deadline_ns)
+{
+    static const struct skein_db_options defaults = SKEIN_DB_OPTIONS_INIT;
+    const struct db_driver *driver = NULL;
+    char *trimmed = db_url_trim(url ? url : "");
+    options = options ? options : &defaults;
+    int rc = db_check_target(trimmed, options, &driver, out_error);
+    if (!driver) {
+        mem_free(trimmed);
+        return rc;
+    }
+    struct skein_db *db = mem_zalloc(driver->db_bytes);
+    db->stream = (struct skein_stream){&close_only, skein_shard_current()};
+    db->driver = driver;
+    db->options = *options;
+    db->url = trimmed;
+    db->socket = -1;
+    db->counts = &db->own_counts;
+    list_init(&db->statements);
+    db_resume(db, deadline_ns);
+    rc = db_leave(db, driver->connect(db));
+    if (rc == 0) {
+        *out_db = db;
+        return 0;
+    }
+    if (out_error)
+        *out_error = db->error;
+    db_break(db);
+    skein_stream_close(&db->stream);
+    return rc;
+}
+
+void
+skein_db_close(struct skein_db *db)
+{
+    if (!db)
+        return;
+    OWNER_CHECK(db->stream.shard);
+    if (!db->pool) {
+        skein_stream_close(&db->stream);
+        return;
+    }
+    db_break(db);
+    skein_db_release(db);
+}
+
+enum skein_db_kind
+skein_db_dialect(const struct skein_db *db)
+{
+    return db->driver->kind;
+}
+
+const struct skein_db_error *
+skein_db_last_error(const struct skein_db *db)
+{
+    return &db->error;
+}
+
+void
+db_set_columns(struct skein_db *db, size_t count)
+{
+    if (count > db->column_capacity) {
+        db->values = mem_realloc(db->values, count * sizeof(db->values[0]));
+        db->names = mem_realloc(db->names, count * sizeof(db->names[0]));
+        db->column_capacity = count;
+    }
+    db->column_count = count;
+}
+
+/* ---- the cache ---- */
+
+static void
+forget(struct skein_db *db, struct db_statement *statement)
+{
+    list_remove(&statement->link);
+    db->statement_count--;
+    db->driver->unprepare(db, statement);
+    mem_free(statement->sql);
+    mem_free(statement);
+}
+
+void
+db_forget_statements(struct skein_db *db)
+{
+    struct skein_list *link;
+    while ((link = list_pop_front(&db->statements)))
+        forget(db, LIST_ENTRY(link, struct db_statement, link));
+}
+
+int
+db_find_statement(struct skein_db *db, const char *sql, struct db_statement **out_statement)
+{
+    size_t bytes = strlen(sql);
+    list_for_each (link, &db->statements) {
+        struct db_statement *statement = LIST_ENTRY(link, struct db_statement, link);
+        if (statement->sql_bytes != bytes || memcmp(statement->sql, sql, bytes) != 0)
+            continue;
+        list_remove(link);
+        list_push_front(&db->statements, link);
+        *out_statement = statement;
+        return 0;
+    }
+    if (db->statement_count == db->options.statement_count_max)
+        forget(db, LIST_ENTRY(db->statements.prev, struct db_statement, link));
+    struct db_statement *statement = mem_zalloc(db->driver->statement_bytes);
+    statement->sql = mem_strdup(sql);
+    statement->sql_bytes = bytes;
+    list_push_front(&db->statements, &statement->link);
+    db->statement_count++;
+    int rc = db->driver->prepare(db, statement);
+    if (rc < 0) {
+        forget(db, statement);
+        return rc;
+    }
+    *out_statement = statement;
+    return db->interruption;
+}

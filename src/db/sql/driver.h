@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DB_SQL_DRIVER_H
+#define DB_SQL_DRIVER_H
+
+#include "base/list.h"
+#include "base/wire.h"
+#include "skein/db.h"
+
+/*
+ * A connection, and what each database implements. src/db/sql keeps the statement cache and the
+ * transaction state, and decides what a failure means for a retry. A driver only talks to its
+ * library: it waits with db_wait and reports with db_fail.
+ */
+
+/* Drivers allocate this as the first member of a larger struct. */
+struct db_statement {
+    struct skein_list link; /* in the cache, most recently used first */
+    char *sql;
+    size_t sql_bytes;
+    uint64_t batch_number; /* of the last batch that used it */
+    size_t param_count;
+};
+
+struct db_driver {
+    enum skein_db_kind kind;
+    size_t db_bytes, statement_bytes; /* of the driver's structs */
+    /* Connects to db->url. `close` is called also after a failure. */
+    int (*connect)(struct skein_db *db);
+    void (*close)(struct skein_db *db);
+    /* Sets param_count. `unprepare` is called also after a failure. */
+    int (*prepare)(struct skein_db *db, struct db_statement *statement);
+    void (*unprepare)(struct skein_db *db, struct db_statement *statement);
+    /* Starts a statement, and copies what it still needs of @params. */
+    int (*start)(struct skein_db *db, struct db_statement *statement,
+                 const struct skein_db_value *params);
+    /* 1: a row is in db->values. 0: the statement has ended, and db->changed_count is set. A
+     * failure ends it too. */
+    int (*fetch)(struct skein_db *db);
+    int (*script)(struct skein_db *db, const char *sql);
+    /* Runs prepared steps atomically. NULL: they run one by one in a transaction. */
+    int (*pipeline)(struct skein_db *db, struct db_statement **statements,
+                    struct skein_db_step *steps, size_t count, skein_db_row_fn *on_row, void *arg);
+    /* The server's own view, as of its last reply. */
+    bool (*in_transaction)(struct skein_db *db);
+    /* Asks the server to stop the running statement, by db->deadline_ns. **Returns** 0 once the
+     * request cannot hit a later statement any more. Only for drivers that call db_wait. */
+    int (*cancel)(struct skein_db *db);
+    const char *begin_sql[4]; /* by the flags of skein_db_begin */
+};
+
+struct db_counts {
+    uint64_t statement_count, error_count, cancel_count, abandoned_count, retry_count;
+};
+
+/* Drivers allocate this as the first member of a larger struct. */
+struct skein_db {
+    struct skein_stream stream; /* how a pool holds and closes the connection */
+    const struct db_driver *driver;
+    struct skein_db_options options;
+    char *url;
+    int socket;  /* the library's; -1: none */
+    bool broken; /* the connection is lost, permanently */
+    struct skein_db_error error;
+
+    /* The call in progress. */
+    bool busy;
+    uint64_t deadline_ns;
+    int interruption; /* not 0: the call is shielded, and deadline_ns is the end of cleanup_ns */
+    bool exposed;     /* the server may commit something without hearing from us again */
+    bool stale;       /* set by the driver: the statement failed because it must be prepared anew */
+
+    /* The result that is being read. */
+    struct db_statement *running;
+    bool row_pending; /* skein_db_query has fetched the first row */
+    uint64_t row_count;
+    int64_t changed_count;
+    size_t column_count, column_capacity;
+    struct skein_db_value *values;
+    const char **names;
+    char *kept; /* the strings of the row that skein_db_get returned */
+
+    struct skein_list statements;
+    uint32_t statement_count;
+    uint64_t batch_number;
+
+    unsigned depth; /* of transactions and savepoints */
+    bool failed;    /* the innermost level can only be rolled back */
+    bool read_only;
+    struct skein_db_error failure; /* why it has failed */
+
+    struct skein_db_pool *pool; /* NULL: not pooled */
+    struct skein_pool_conn lease;
+    struct db_counts *counts, own_counts;
+};
+
+extern const struct db_driver db_postgres_driver, db_mysql_driver, db_sqlite_driver;
+
+/* ---- for drivers ---- */
+
+/* db_fail - record an error of the connection. **Returns** @code. */
+int db_fail(struct skein_db *db, int code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* db_fail_server - the same, with the server's codes. @state may be NULL. */
+int db_fail_server(struct skein_db *db, int code, const char *state, int server_code,
+                   const char *text);
+/* db_lose - give up the connection. **Returns** -SKEIN_ECLOSED. */
+int db_lose(struct skein_db *db, const char *why);
+/* db_break - the same without recording an error. The socket then fails every call at once. */
+void db_break(struct skein_db *db);
+
+/*
+ * db_wait - wait for the socket while a statement runs. At the deadline, it cancels the statement
+ * and returns 0, so that the driver goes on to read the server's verdict. It may return 0 early.
+ * **Returns** 0; -SKEIN_ECLOSED if the server did not react and the connection was given up.
+ */
+int db_wait(struct skein_db *db, uint32_t what) SKEIN_MUST_CHECK;
+/* db_interrupt - note that the call timed out or was cancelled, and begin its cleanup period. */
+void db_interrupt(struct skein_db *db, int reason);
+/* db_set_columns - make room for a row of @count columns. */
+void db_set_columns(struct skein_db *db, size_t count);
+
+/* ---- within src/db/sql ---- */
+
+/* db_error_set - fill in @error, which may be NULL. **Returns** @code. */
+int db_error_set(struct skein_db_error *error, int code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* db_check_target - find the driver for a trimmed @url, and check @options. */
+int db_check_target(const char *url, const struct skein_db_options *options,
+                    const struct db_driver **out_driver,
+                    struct skein_db_error *out_error) SKEIN_MUST_CHECK;
+/* db_enter - begin a call. Unless it fails, it is paired with db_leave. */
+int db_enter(struct skein_db *db, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* db_resume - the same for a call that continues the running statement. */
+void db_resume(struct skein_db *db, uint64_t deadline_ns);
+/* db_leave - end a call, and classify its failure. **Returns** the code for the caller. */
+int db_leave(struct skein_db *db, int rc);
+/* db_due - **Returns** -SKEIN_ECANCELED or -SKEIN_ETIMEDOUT if the call should stop, else 0. */
+int db_due(const struct skein_db *db);
+/* db_find_statement - get @sql from the cache, or prepare it. */
+int db_find_statement(struct skein_db *db, const char *sql,
+                      struct db_statement **out_statement) SKEIN_MUST_CHECK;
+/* db_forget_statements - empty the cache. */
+void db_forget_statements(struct skein_db *db);
+/* db_reset - end the query and every transaction. **Returns** whether the connection is clean. */
+bool db_reset(struct skein_db *db);
+
+#endif

@@ -1,0 +1,263 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Pools of database connections, on skein_pool. */
+#include <poll.h>
+
+#include "db/sql/driver.h"
+#include "db/url.h"
+#include "net/pool/pool_internal.h"
+#include "skein/metrics.h"
+
+#define ATTEMPT_COUNT_MAX 10
+#define BACKOFF_NS UINT64_C(4000000)
+
+struct skein_db_pool {
+    struct skein_pool *pool;
+    char *url, *name, *setup_sql;
+    struct skein_db_options db_options;
+    struct skein_db_error connect_error; /* of the latest attempt that failed */
+    struct db_counts counts;
+};
+
+static const struct skein_metric metric_rows[] = {
+    {"skein_db_statements_total", "Statements and scripts sent to the database.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_db_pool, counts.statement_count)},
+    {"skein_db_errors_total", "Database calls that failed.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_db_pool, counts.error_count)},
+    {"skein_db_cancels_total", "Statements interrupted by a deadline or a cancelled fiber.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_db_pool, counts.cancel_count)},
+    {"skein_db_abandoned_transactions_total",
+     "Transactions rolled back because their connection was released.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_db_pool, counts.abandoned_count)},
+    {"skein_db_transaction_retries_total", "Transactions that were started over.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_db_pool, counts.retry_count)},
+};
+
+static struct skein_db *
+db_of(struct skein_stream *stream)
+{
+    return BASE_CONTAINER_OF(stream, struct skein_db, stream);
+}
+
+static int
+open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_db_pool *pool = arg;
+    struct skein_db *db;
+    int rc = skein_db_open(&db, pool->url, &pool->db_options, &pool->connect_error, deadline_ns);
+    if (rc < 0)
+        return rc;
+    *out_stream = &db->stream;
+    rc = pool->setup_sql ? skein_db_script(db, pool->setup_sql, deadline_ns) : 0;
+    if (rc == 0 && db->driver->in_transaction(db))
+        rc = db_fail(db, -SKEIN_EINVALID, "it leaves a transaction open, or autocommit off");
+    if (rc < 0)
+        return db_error_set(&pool->connect_error, rc, "setup_sql failed: %s", db->error.text);
+    db->counts = &pool->counts;
+    db->pool = pool;
+    return 0;
+}
+
+/* An idle connection is readable when the server has closed it, or has sent a notice. A ping tells
+ * the two apart. */
+static bool
+lives(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns)
+{
+    struct skein_db *db = db_of(stream);
+    struct pollfd entry = {.fd = db->socket, .events = POLLIN};
+    if (db->socket < 0 || (!check && poll(&entry, 1, 0) == 0))
+        return true;
+    db_resume(db, deadline_ns);
+    int rc = db->driver->script(db, "SELECT 1");
+    db_leave(db, 0);
+    return rc == 0 && !db->broken;
+}
+
+static const struct pool_connector connector = {open_connection, lives};
+
+static struct skein_pool_options
+translate(struct skein_db_pool *pool, const struct skein_db_pool_options *options)
+{
+    struct skein_pool_options made = SKEIN_POOL_OPTIONS_INIT;
+    made.name = pool->name;
+    made.arg = pool;
+    made.conn_count_min = options->conn_count_min;
+    made.conn_count_max = options->conn_count_max;
+    made.waiter_count_max = options->waiter_count_max;
+    made.idle_ns_max = options->idle_ns_max;
+    made.lifetime_ns_max = options->lifetime_ns_max;
+    made.connect_ns_max = options->connect_ns_max;
+    made.check_ns = options->check_ns;
+    made.target_count_max = 1;
+    made.trust_ns = 1000000;
+    /* With one target, an open breaker would only prolong an outage and hide its cause. */
+    made.breaker.call_count_min = UINT32_MAX;
+    made.breaker.failure_run = 0;
+    return made;
+}
+
+static int
+start(struct skein_db_pool *pool, const struct skein_db_pool_options *options,
+      struct skein_db_error *out_error)
+{
+    const struct db_driver *driver = NULL;
+    int rc = db_check_target(pool->url, &options->db, &driver, out_error);
+    if (!driver)
+        return rc;
+    if (driver->kind == SKEIN_DB_SQLITE &&
+        (strstr(pool->url, ":memory:") || strstr(pool->url, "mode=memory")))
+        return db_error_set(out_error, -SKEIN_EINVALID,
+                            "each connection would have its own in-memory database; use a file");
+    struct skein_pool_options translated = translate(pool, options);
+    rc = skein_pool_open(&pool->pool, &translated);
+    if (rc == -SKEIN_EINVALID)
+        return db_error_set(out_error, rc,
+                            "conn_count_max must be at least 1 and conn_count_min, and no time may "
+                            "be 0; start from SKEIN_DB_POOL_OPTIONS_INIT");
+    if (rc == 0) {
+        pool->pool->connector = &connector;
+        rc =
+            skein_pool_add(pool->pool, (struct skein_target_id){1}, &(struct skein_endpoint){0}, 1);
+    }
+    return rc < 0 ? db_error_set(out_error, rc, "%s", skein_error_text(rc)) : 0;
+}
+
+int
+skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
+                   const struct skein_db_pool_options *options, struct skein_db_error *out_error)
+{
+    static const struct skein_db_pool_options defaults = SKEIN_DB_POOL_OPTIONS_INIT;
+    options = options ? options : &defaults;
+    struct skein_db_pool *pool = mem_zalloc(sizeof(*pool));
+    pool->url = db_url_trim(url ? url : "");
+    pool->name = mem_strdup(options->name ? options->name : defaults.name);
+    pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
+    pool->db_options = options->db;
+    int rc = start(pool, options, out_error);
+    if (rc < 0) {
+        skein_db_pool_close(pool);
+        return rc;
+    }
+    struct skein_label label = {"pool", pool->name};
+    (void)!skein_metrics_add(skein_shard_metrics(), pool, metric_rows, BASE_COUNT_OF(metric_rows),
+                             &label, 1);
+    *out_pool = pool;
+    return 0;
+}
+
+void
+skein_db_pool_close(struct skein_db_pool *pool)
+{
+    if (!pool)
+        return;
+    skein_pool_close(pool->pool);
+    skein_metrics_remove(skein_shard_metrics(), pool);
+    mem_free(pool->url);
+    mem_free(pool->name);
+    mem_free(pool->setup_sql);
+    mem_free(pool);
+}
+
+int
+skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
+                 struct skein_db_error *out_error, uint64_t deadline_ns)
+{
+    struct skein_pool_conn lease;
+    uint64_t failed_count = pool->pool->stats.connect_failed_count;
+    int rc = skein_pool_acquire(pool->pool, NULL, &lease, deadline_ns);
+    if (rc == 0) {
+        *out_db = db_of(lease.stream);
+        (*out_db)->lease = lease;
+        (*out_db)->error.code = 0;
+        return 0;
+    }
+    if (!out_error)
+        return rc;
+    if (failed_count != pool->pool->stats.connect_failed_count && pool->connect_error.code == rc) {
+        *out_error = pool->connect_error;
+        return rc;
+    }
+    db_error_set(out_error, rc, "no connection of the pool \"%s\" is free: %s", pool->name,
+                 skein_error_text(rc));
+    out_error->retry_safe = rc != -SKEIN_ECLOSED;
+    return rc;
+}
+
+void
+skein_db_release(struct skein_db *db)
+{
+    if (!db)
+        return;
+    OWNER_CHECK(db->stream.shard);
+    if (!db->pool || !db->lease.owned)
+        base_die(__FILE__, __LINE__,
+                 "skein_db_release: the connection was not acquired, or is released twice; a "
+                 "connection from skein_db_open needs skein_db_close");
+    bool clean = db_reset(db);
+    struct skein_pool_conn lease = db->lease;
+    db->lease.owned = NULL;
+    skein_pool_release(db->pool->pool, &lease, clean ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_NONE);
+}
+
+static int
+transact_once(struct skein_db_pool *pool, uint32_t flags, int (*fn)(struct skein_db *db, void *arg),
+              void *arg, struct skein_db_error *out_error, uint64_t deadline_ns)
+{
+    struct skein_db *db;
+    int rc = skein_db_acquire(pool, &db, out_error, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = skein_db_begin(db, flags, deadline_ns);
+    if (rc == 0) {
+        struct skein_deadline limit;
+        skein_deadline_push(&limit, deadline_ns);
+        rc = fn(db, arg);
+        skein_deadline_pop(&limit);
+    }
+    if (rc >= 0 && db->depth != 1)
+        rc = db_fail(db, -SKEIN_EINVALID, "the function's begins and commits are not paired");
+    int committed = rc >= 0 ? skein_db_commit(db, deadline_ns) : 0;
+    rc = committed < 0 ? committed : rc;
+    if (rc < 0 && db->error.code == rc)
+        *out_error = db->error;
+    else if (rc < 0)
+        db_error_set(out_error, rc, "%s", skein_error_text(rc));
+    while (db->depth > 0)
+        skein_db_rollback(db);
+    skein_db_release(db);
+    return rc;
+}
+
+int
+skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
+                  int (*fn)(struct skein_db *db, void *arg), void *arg,
+                  struct skein_db_error *out_error, uint64_t deadline_ns)
+{
+    struct skein_db_error error = {0};
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    for (unsigned attempt = 0;; attempt++) {
+        int rc = transact_once(pool, flags, fn, arg, &error, deadline_ns);
+        if (rc >= 0)
+            return rc;
+        uint64_t half_ns = BACKOFF_NS << attempt;
+        uint64_t again_ns = skein_deadline_in(half_ns + skein_random() % half_ns);
+        /* A full queue is backpressure, which a retry here would defeat. */
+        if (!error.retry_safe || rc == -SKEIN_EAGAIN || attempt + 1 == ATTEMPT_COUNT_MAX ||
+            again_ns >= deadline_ns || skein_sleep(again_ns) < 0) {
+            if (out_error)
+                *out_error = error;
+            return rc;
+        }
+        pool->counts.retry_count++;
+    }
+}
+
+void
+skein_db_pool_stats_read(const struct skein_db_pool *pool, struct skein_db_pool_stats *out_stats)
+{
+    *out_stats = (struct skein_db_pool_stats){.statement_count = pool->counts.statement_count,
+                                              .error_count = pool->counts.error_count,
+                                              .cancel_count = pool->counts.cancel_count,
+                                              .abandoned_count = pool->counts.abandoned_count,
+                                              .retry_count = pool->counts.retry_count};
+    skein_pool_stats_read(pool->pool, &out_stats->pool);
+}

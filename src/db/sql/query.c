@@ -1,0 +1,352 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Statements, rows and batches. */
+#include "core/owner.h"
+#include "db/sql/driver.h"
+#include "skein/shard.h"
+
+/* Rows that are already buffered need no wait, so the fiber yields after this many. */
+#define ROWS_PER_TURN 256
+
+static int
+check_params(struct skein_db *db, const struct db_statement *statement,
+             const struct skein_db_value *params, size_t count)
+{
+    if (count != statement->param_count)
+        return db_fail(db, -SKEIN_EINVALID, "the statement has %zu parameters, but %zu were given",
+                       statement->param_count, count);
+    for (size_t i = 0; i < count; i++) {
+        bool has_bytes = params[i].type == SKEIN_DB_TEXT || params[i].type == SKEIN_DB_BLOB;
+        if (params[i].type > SKEIN_DB_BLOB || (has_bytes && params[i].bytes && !params[i].data))
+            return db_fail(db, -SKEIN_EINVALID, "parameter $%zu is not initialized", i + 1);
+        if (has_bytes && params[i].bytes > 1000000000)
+            return db_fail(db, -SKEIN_EINVALID, "parameter $%zu is larger than 1 GB", i + 1);
+    }
+    return 0;
+}
+
+/* A single statement is atomic, so one that the server itself reports as failed had no effect. */
+static int
+note_verdict(struct skein_db *db, int rc)
+{
+    if (rc < 0 && !db->broken && (db->error.state[0] || db->error.server_code) && db->error.code)
+        db->exposed = false;
+    return rc;
+}
+
+/* After COMMIT as plain SQL, or DDL on MySQL, later statements would be committed one by one. */
+static int
+check_still_in_transaction(struct skein_db *db)
+{
+    if (db->depth == 0 || db->driver->in_transaction(db))
+        return 0;
+    return db_fail(db, -SKEIN_EINVALID,
+                   "the statement ended the transaction that skein_db_begin had begun; use "
+                   "skein_db_commit, and on MySQL keep DDL out of transactions");
+}
+
+static int
+fetch(struct skein_db *db)
+{
+    int rc = db->driver->fetch(db);
+    if (rc > 0)
+        db->row_count++;
+    else
+        db->running = NULL;
+    return rc == 0 ? check_still_in_transaction(db) : note_verdict(db, rc);
+}
+
+/* Rows that arrive after an interruption are dropped, so the call fails even if the statement
+ * succeeds. A statement without rows that beats its cancellation succeeds. */
+static int
+next_row(struct skein_db *db)
+{
+    if (db->row_count % ROWS_PER_TURN == ROWS_PER_TURN - 1) {
+        skein_yield();
+        int due = db_due(db);
+        if (due < 0) {
+            db_interrupt(db, due);
+            if (db->driver->cancel && db->driver->cancel(db) < 0)
+                db_break(db);
+        }
+    }
+    int rc = fetch(db);
+    if (!db->interruption || rc <= 0)
+        return rc;
+    while ((rc = fetch(db)) > 0)
+        if (db->row_count % ROWS_PER_TURN == 0)
+            skein_yield();
+    return rc < 0 ? rc : db->interruption;
+}
+
+/* Starts a statement and fetches its first row. **Returns** like next_row. */
+static int
+start_once(struct skein_db *db, const char *sql, const struct skein_db_value *params, size_t count)
+{
+    struct db_statement *statement;
+    int rc = db_find_statement(db, sql, &statement);
+    if (rc == 0)
+        rc = check_params(db, statement, params, count);
+    if (rc < 0)
+        return rc;
+    db->counts->statement_count++;
+    db->row_count = 0;
+    db->changed_count = 0;
+    db->exposed = db->depth == 0;
+    db->running = statement;
+    rc = db->driver->start(db, statement, params);
+    if (rc == 0)
+        return next_row(db);
+    db->running = NULL;
+    return note_verdict(db, rc);
+}
+
+/* A schema change can invalidate cached statements. Outside a transaction the caller need not
+ * notice. **Returns** whether to try again. */
+static bool
+recover_from_stale(struct skein_db *db, bool was_in_transaction)
+{
+    if (!db->stale)
+        return false;
+    db_forget_statements(db);
+    if (was_in_transaction || db->interruption)
+        return false;
+    db->stale = false;
+    db->error.code = 0;
+    return true;
+}
+
+static int
+start(struct skein_db *db, const char *sql, const struct skein_db_value *params, size_t count)
+{
+    bool in_transaction = db->driver->in_transaction(db);
+    int rc = start_once(db, sql, params, count);
+    if (rc < 0 && recover_from_stale(db, in_transaction))
+        rc = start_once(db, sql, params, count);
+    return rc;
+}
+
+static struct skein_db_row
+current_row(const struct skein_db *db)
+{
+    return (struct skein_db_row){db->column_count, db->values, db->names};
+}
+
+static int64_t
+affected_count(const struct skein_db *db)
+{
+    return db->row_count ? (int64_t)db->row_count : db->changed_count;
+}
+
+int64_t
+skein_db_exec(struct skein_db *db, const char *sql, const struct skein_db_value *params,
+              size_t param_count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    for (rc = start(db, sql, params, param_count); rc > 0;)
+        rc = next_row(db);
+    rc = db_leave(db, rc);
+    return rc < 0 ? rc : affected_count(db);
+}
+
+/* Copies the current row into one block, since the driver's buffers go with the next fetch. */
+static int
+keep_row(struct skein_db *db, struct skein_db_row *out_row)
+{
+    size_t count = db->column_count;
+    size_t bytes = count * (sizeof(struct skein_db_value) + sizeof(char *));
+    for (size_t i = 0; i < count; i++)
+        bytes += strlen(db->names[i]) + db->values[i].bytes + 2;
+    char *block = mem_try_alloc(bytes);
+    if (!block)
+        return -SKEIN_ENOMEM;
+    struct skein_db_value *values = (void *)block;
+    const char **names = (void *)(values + count);
+    char *at = (char *)(names + count);
+    for (size_t i = 0; i < count; i++) {
+        names[i] = at;
+        at = stpcpy(at, db->names[i]) + 1;
+        values[i] = db->values[i];
+        if (values[i].data) {
+            values[i].data = memcpy(at, values[i].data, values[i].bytes + 1);
+            at += values[i].bytes + 1;
+        }
+    }
+    mem_free(db->kept);
+    db->kept = block;
+    *out_row = (struct skein_db_row){count, values, names};
+    return 1;
+}
+
+int
+skein_db_get(struct skein_db *db, const char *sql, const struct skein_db_value *params,
+             size_t param_count, struct skein_db_row *out_row, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = start(db, sql, params, param_count);
+    int found = rc > 0 ? keep_row(db, out_row) : 0;
+    while (rc > 0)
+        rc = next_row(db);
+    return db_leave(db, rc < 0 ? rc : found);
+}
+
+int
+skein_db_query(struct skein_db *db, const char *sql, const struct skein_db_value *params,
+               size_t param_count, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = start(db, sql, params, param_count);
+    db->row_pending = rc > 0;
+    return db_leave(db, rc < 0 ? rc : 0);
+}
+
+int
+skein_db_next(struct skein_db *db, struct skein_db_row *out_row, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    if (!db->running)
+        return 0;
+    db_resume(db, deadline_ns);
+    int rc = db->row_pending ? 1 : next_row(db);
+    db->row_pending = false;
+    if (rc > 0)
+        *out_row = current_row(db);
+    return db_leave(db, rc);
+}
+
+int
+skein_db_finish(struct skein_db *db, uint64_t deadline_ns)
+{
+    struct skein_db_row row;
+    int rc;
+    while ((rc = skein_db_next(db, &row, deadline_ns)) > 0)
+        continue;
+    return rc;
+}
+
+int
+skein_db_prepare(struct skein_db *db, const char *sql, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    struct db_statement *statement;
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = db_find_statement(db, sql, &statement);
+    return db_leave(db, rc < 0 ? rc : (int)statement->param_count);
+}
+
+int
+skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    db->counts->statement_count++;
+    db->exposed = db->depth == 0;
+    rc = db->driver->script(db, sql);
+    return db_leave(db, rc < 0 ? rc : check_still_in_transaction(db));
+}
+
+/* ---- batches ---- */
+
+struct batch {
+    struct skein_db_step *steps;
+    size_t count;
+    skein_db_row_fn *on_row;
+    void *arg;
+};
+
+static int
+prepare_steps(struct skein_db *db, const struct batch *batch, struct db_statement **statements)
+{
+    uint32_t distinct_count = 0;
+    db->batch_number++;
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct skein_db_step *step = &batch->steps[i];
+        int rc = db_find_statement(db, step->sql, &statements[i]);
+        if (rc == 0)
+            rc = check_params(db, statements[i], step->params, step->param_count);
+        if (rc < 0)
+            return rc;
+        distinct_count += statements[i]->batch_number != db->batch_number;
+        statements[i]->batch_number = db->batch_number;
+        /* The cache has then evicted one of this batch's statements. */
+        if (distinct_count > db->options.statement_count_max)
+            return db_fail(db, -SKEIN_ETOOBIG,
+                           "the batch has more than %u different statements; raise "
+                           "statement_count_max",
+                           db->options.statement_count_max);
+    }
+    return 0;
+}
+
+static int
+run_prepared(struct skein_db *db, const struct batch *batch, struct db_statement **statements)
+{
+    int rc = prepare_steps(db, batch, statements);
+    if (rc < 0)
+        return rc;
+    if (db->driver->pipeline) {
+        db->counts->statement_count += batch->count;
+        db->exposed = db->depth == 0;
+        rc = db->driver->pipeline(db, statements, batch->steps, batch->count, batch->on_row,
+                                  batch->arg);
+        return rc < 0 ? note_verdict(db, rc) : check_still_in_transaction(db);
+    }
+    for (size_t i = 0; i < batch->count && rc == 0; i++) {
+        struct skein_db_step *step = &batch->steps[i];
+        if (db->interruption)
+            return db->interruption;
+        for (rc = start_once(db, step->sql, step->params, step->param_count); rc > 0;
+             rc = next_row(db)) {
+            struct skein_db_row row = current_row(db);
+            if (batch->on_row)
+                batch->on_row(batch->arg, i, &row);
+        }
+        step->row_count = affected_count(db);
+    }
+    return rc;
+}
+
+static int
+run_batch(struct skein_db *db, const struct batch *batch, uint64_t deadline_ns)
+{
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    struct db_statement **statements = mem_try_alloc(batch->count * sizeof(struct db_statement *));
+    rc = statements ? run_prepared(db, batch, statements) : -SKEIN_ENOMEM;
+    mem_free(statements);
+    /* on_row may have seen rows already, so the caller has to repeat the batch. */
+    if (db->stale)
+        db_forget_statements(db);
+    return db_leave(db, rc);
+}
+
+int
+skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
+               skein_db_row_fn *on_row, void *arg, uint64_t deadline_ns)
+{
+    OWNER_CHECK(db->stream.shard);
+    const struct batch batch = {steps, count, on_row, arg};
+    if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))
+        return run_batch(db, &batch, deadline_ns);
+    int rc = skein_db_begin(db, 0, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = run_batch(db, &batch, deadline_ns);
+    if (rc == 0)
+        return skein_db_commit(db, deadline_ns);
+    skein_db_rollback(db);
+    return rc;
+}

@@ -1,0 +1,448 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * SQLite on the shard's helper threads. Each trip to a helper copies a chunk of rows. A statement
+ * that finds the database locked returns to its fiber and sleeps there, so that waiting statements
+ * cannot occupy the helper that the lock's holder needs.
+ */
+#include <sqlite3.h>
+#include <stdatomic.h>
+#include <stdio.h>
+
+#include "core/io/work.h"
+#include "db/number.h"
+#include "db/sql/driver.h"
+#include "skein/shard.h"
+
+#define CHUNK_BYTES ((size_t)64 << 10)
+#define PAUSE_NS_MIN UINT64_C(250000)
+#define PAUSE_NS_MAX UINT64_C(20000000)
+#define INSTRUCTIONS_PER_CHECK 1000
+
+struct sqlite_statement {
+    struct db_statement base;
+    sqlite3_stmt *stmt; /* NULL if the text has no statement */
+};
+
+struct sqlite {
+    struct skein_db base;
+    sqlite3 *conn;
+    atomic_bool stop;
+    bool may_wait; /* SQLite called the busy handler, so waiting cannot deadlock */
+
+    /* What a helper works on. */
+    struct sqlite_statement *statement;
+    const char *sql;           /* the rest of a script */
+    sqlite3_stmt *script_stmt; /* its current statement */
+
+    /* Values as structs, each followed by its bytes and a NUL. */
+    struct wire_writer chunk;
+    size_t chunk_read;
+    int status; /* what follows the chunk: SQLITE_ROW, SQLITE_DONE or an error */
+    int64_t total_changes_before;
+};
+
+static struct sqlite *
+sqlite_of(struct skein_db *db)
+{
+    return BASE_CONTAINER_OF(db, struct sqlite, base);
+}
+
+static struct sqlite_statement *
+statement_of(struct db_statement *statement)
+{
+    return BASE_CONTAINER_OF(statement, struct sqlite_statement, base);
+}
+
+/* ---- trips to a helper ---- */
+
+static int
+on_progress(void *arg)
+{
+    return atomic_load_explicit(&((struct sqlite *)arg)->stop, memory_order_relaxed);
+}
+
+static int
+on_busy(void *arg, int attempt_count)
+{
+    ((struct sqlite *)arg)->may_wait = true;
+    return 0;
+}
+
+static void
+ask_to_stop(void *arg)
+{
+    atomic_store_explicit(&((struct sqlite *)arg)->stop, true, memory_order_relaxed);
+}
+
+static bool
+in_transaction(struct skein_db *db)
+{
+    return !sqlite3_get_autocommit(sqlite_of(db)->conn);
+}
+
+/* Runs @work until it is not blocked by a lock. **Returns** its SQLite code, or a negative code. */
+static int
+run(struct sqlite *lite, int64_t (*work)(void *arg))
+{
+    struct skein_db *db = &lite->base;
+    for (uint64_t pause_ns = PAUSE_NS_MIN;; pause_ns += pause_ns < PAUSE_NS_MAX ? pause_ns : 0) {
+        int reason;
+        lite->may_wait = false;
+        int status = (int)work_until(work, ask_to_stop, lite, &reason, db->deadline_ns);
+        atomic_store_explicit(&lite->stop, false, memory_order_relaxed);
+        bool blocked =
+            status > 0 && (status & 0xff) == SQLITE_BUSY && (lite->may_wait || !in_transaction(db));
+        if (blocked && !reason)
+            reason = skein_sleep(skein_deadline_in(pause_ns));
+        if (blocked && !reason)
+            reason = db_due(db);
+        if (reason)
+            db_interrupt(db, reason);
+        if (!blocked || reason)
+            return status;
+    }
+}
+
+static int
+fail(struct sqlite *lite, int status)
+{
+    struct skein_db *db = &lite->base;
+    if (status < 0)
+        return status;
+    int code = -SKEIN_EREFUSED, primary = status & 0xff;
+    if (db->interruption && (primary == SQLITE_INTERRUPT || primary == SQLITE_BUSY))
+        code = db->interruption;
+    else if (primary == SQLITE_BUSY || primary == SQLITE_LOCKED)
+        code = -SKEIN_EBUSY;
+    else if (primary == SQLITE_NOMEM)
+        code = -SKEIN_ENOMEM;
+    else if (status == SQLITE_CONSTRAINT_UNIQUE || status == SQLITE_CONSTRAINT_PRIMARYKEY ||
+             status == SQLITE_CONSTRAINT_ROWID)
+        code = -SKEIN_EEXIST;
+    bool own = sqlite3_extended_errcode(lite->conn) == status;
+    return db_fail_server(db, code, NULL, status,
+                          own ? sqlite3_errmsg(lite->conn) : sqlite3_errstr(status));
+}
+
+/* ---- scripts ---- */
+
+/* Outside a write transaction SQLite would simply begin one. */
+static bool
+is_forbidden_write(const struct sqlite *lite, sqlite3_stmt *stmt)
+{
+    return lite->base.read_only && !sqlite3_stmt_readonly(stmt);
+}
+
+static int64_t
+continue_script(void *arg)
+{
+    struct sqlite *lite = arg;
+    while (lite->script_stmt || *lite->sql) {
+        int status = SQLITE_OK;
+        if (!lite->script_stmt) {
+            const char *rest;
+            status = on_progress(lite)
+                         ? SQLITE_INTERRUPT
+                         : sqlite3_prepare_v2(lite->conn, lite->sql, -1, &lite->script_stmt, &rest);
+            if (status != SQLITE_OK)
+                return status;
+            lite->sql = rest;
+            continue;
+        }
+        if (is_forbidden_write(lite, lite->script_stmt))
+            return SQLITE_READONLY;
+        while ((status = sqlite3_step(lite->script_stmt)) == SQLITE_ROW)
+            continue;
+        if (status != SQLITE_DONE)
+            return status;
+        sqlite3_finalize(lite->script_stmt);
+        lite->script_stmt = NULL;
+    }
+    return SQLITE_OK;
+}
+
+static int
+script(struct skein_db *db, const char *sql)
+{
+    struct sqlite *lite = sqlite_of(db);
+    lite->sql = sql;
+    int status = run(lite, continue_script);
+    int rc = status == SQLITE_OK ? 0 : fail(lite, status);
+    sqlite3_finalize(lite->script_stmt);
+    lite->script_stmt = NULL;
+    return rc;
+}
+
+/* ---- statements ---- */
+
+/* **Returns** an SQLite code; SQLITE_DONE if a second statement follows. */
+static int64_t
+compile(void *arg)
+{
+    struct sqlite *lite = arg;
+    const char *rest;
+    sqlite3_stmt *second = NULL;
+    int status = sqlite3_prepare_v3(lite->conn, lite->statement->base.sql, -1,
+                                    SQLITE_PREPARE_PERSISTENT, &lite->statement->stmt, &rest);
+    if (status != SQLITE_OK)
+        return status;
+    bool alone = sqlite3_prepare_v2(lite->conn, rest, -1, &second, NULL) == SQLITE_OK && !second;
+    sqlite3_finalize(second);
+    return alone ? SQLITE_OK : SQLITE_DONE;
+}
+
+/* SQLite numbers names such as $2 by their first appearance. **Returns** the caller's number. */
+static size_t
+param_number(sqlite3_stmt *stmt, int index)
+{
+    const char *name = sqlite3_bind_parameter_name(stmt, index);
+    int64_t number;
+    if (name && name[0] == '$' && db_parse_int(name + 1, strlen(name + 1), &number) && number > 0)
+        return (size_t)number;
+    return (size_t)index;
+}
+
+static int
+prepare(struct skein_db *db, struct db_statement *base)
+{
+    struct sqlite *lite = sqlite_of(db);
+    lite->statement = statement_of(base);
+    int status = run(lite, compile);
+    if (status == SQLITE_DONE)
+        return db_fail(db, -SKEIN_EREFUSED, "there are several statements; use skein_db_script");
+    if (status != SQLITE_OK)
+        return fail(lite, status);
+    sqlite3_stmt *stmt = lite->statement->stmt;
+    for (int i = 1; i <= sqlite3_bind_parameter_count(stmt); i++)
+        if (param_number(stmt, i) > base->param_count)
+            base->param_count = param_number(stmt, i);
+    return 0;
+}
+
+static void
+unprepare(struct skein_db *db, struct db_statement *statement)
+{
+    sqlite3_finalize(statement_of(statement)->stmt);
+}
+
+static int
+bind(sqlite3_stmt *stmt, int index, const struct skein_db_value *value)
+{
+    /* A NULL pointer would bind SQL's NULL instead of an empty value. */
+    const char *data = value->bytes ? value->data : "";
+    switch (value->type) {
+    case SKEIN_DB_INT:
+        return sqlite3_bind_int64(stmt, index, value->integer);
+    case SKEIN_DB_REAL:
+        return sqlite3_bind_double(stmt, index, value->real);
+    case SKEIN_DB_TEXT:
+        return sqlite3_bind_text64(stmt, index, data, value->bytes, SQLITE_TRANSIENT, SQLITE_UTF8);
+    case SKEIN_DB_BLOB:
+        return sqlite3_bind_blob64(stmt, index, data, value->bytes, SQLITE_TRANSIENT);
+    default:
+        return sqlite3_bind_null(stmt, index);
+    }
+}
+
+static int
+start(struct skein_db *db, struct db_statement *base, const struct skein_db_value *params)
+{
+    struct sqlite *lite = sqlite_of(db);
+    sqlite3_stmt *stmt = statement_of(base)->stmt;
+    if (is_forbidden_write(lite, stmt))
+        return fail(lite, SQLITE_READONLY);
+    for (int i = 1; i <= sqlite3_bind_parameter_count(stmt); i++) {
+        int status = bind(stmt, i, &params[param_number(stmt, i) - 1]);
+        if (status != SQLITE_OK)
+            return fail(lite, status);
+    }
+    lite->statement = statement_of(base);
+    lite->status = stmt ? SQLITE_ROW : SQLITE_DONE;
+    lite->chunk.count = lite->chunk_read = 0;
+    lite->total_changes_before = sqlite3_total_changes64(lite->conn);
+    return 0;
+}
+
+static bool
+copy_column(struct sqlite *lite, sqlite3_stmt *stmt, int i)
+{
+    struct skein_db_value value = skein_db_null();
+    int type = sqlite3_column_type(stmt, i);
+    if (type == SQLITE_INTEGER) {
+        value = skein_db_int(sqlite3_column_int64(stmt, i));
+    } else if (type == SQLITE_FLOAT) {
+        value = skein_db_real(sqlite3_column_double(stmt, i));
+    } else if (type != SQLITE_NULL) {
+        value.type = type == SQLITE_TEXT ? SKEIN_DB_TEXT : SKEIN_DB_BLOB;
+        value.data =
+            type == SQLITE_TEXT ? sqlite3_column_text(stmt, i) : sqlite3_column_blob(stmt, i);
+        value.bytes = (size_t)sqlite3_column_bytes(stmt, i);
+        if (!value.data && sqlite3_errcode(lite->conn) == SQLITE_NOMEM)
+            return false;
+    }
+    wire_put_raw(&lite->chunk, &value, sizeof(value));
+    wire_put_raw(&lite->chunk, value.data, value.bytes);
+    wire_put_u8(&lite->chunk, 0);
+    return true;
+}
+
+static int64_t
+fill_chunk(void *arg)
+{
+    struct sqlite *lite = arg;
+    sqlite3_stmt *stmt = lite->statement->stmt;
+    int status = SQLITE_ROW;
+    while (lite->chunk.count < CHUNK_BYTES && (status = sqlite3_step(stmt)) == SQLITE_ROW) {
+        size_t row_begin = lite->chunk.count;
+        for (int i = 0; i < sqlite3_column_count(stmt); i++)
+            if (!copy_column(lite, stmt, i)) {
+                lite->chunk.count = row_begin;
+                return SQLITE_NOMEM;
+            }
+    }
+    return status;
+}
+
+/* Abandons the statement. A reset would commit what an INSERT ... RETURNING has done so far, but a
+ * step that is interrupted rolls it back. */
+static int64_t
+abandon(void *arg)
+{
+    struct sqlite *lite = arg;
+    ask_to_stop(lite);
+    sqlite3_progress_handler(lite->conn, 1, on_progress, lite);
+    int status = SQLITE_INTERRUPT;
+    if (sqlite3_stmt_busy(lite->statement->stmt))
+        while ((status = sqlite3_step(lite->statement->stmt)) == SQLITE_ROW)
+            continue;
+    sqlite3_progress_handler(lite->conn, INSTRUCTIONS_PER_CHECK, on_progress, lite);
+    atomic_store_explicit(&lite->stop, false, memory_order_relaxed);
+    return status;
+}
+
+static void
+refill(struct sqlite *lite)
+{
+    sqlite3_stmt *stmt = lite->statement->stmt;
+    if (lite->chunk.capacity > 4 * CHUNK_BYTES)
+        wire_writer_deinit(&lite->chunk);
+    lite->chunk.count = lite->chunk_read = 0;
+    lite->status = lite->base.interruption ? -1 : run(lite, fill_chunk);
+    if (lite->status < 0 && !lite->base.interruption)
+        return; /* no helper thread could be started */
+    if (lite->status < 0)
+        lite->status = sqlite3_stmt_busy(stmt) ? (int)skein_work(abandon, lite) : SQLITE_INTERRUPT;
+    /* The first step may have prepared the statement again, with other columns. */
+    db_set_columns(&lite->base, (size_t)sqlite3_column_count(stmt));
+    for (int i = 0; i < sqlite3_column_count(stmt); i++) {
+        const char *name = sqlite3_column_name(stmt, i);
+        lite->base.names[i] = name ? name : "";
+    }
+}
+
+static int
+fetch(struct skein_db *db)
+{
+    struct sqlite *lite = sqlite_of(db);
+    if (lite->chunk_read == lite->chunk.count && lite->status == SQLITE_ROW)
+        refill(lite);
+    if (lite->chunk_read < lite->chunk.count) {
+        for (size_t i = 0; i < db->column_count; i++) {
+            struct skein_db_value *value = &db->values[i];
+            const char *at = (const char *)lite->chunk.data + lite->chunk_read;
+            memcpy(value, at, sizeof(*value));
+            if (value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB)
+                value->data = at + sizeof(*value);
+            lite->chunk_read += sizeof(*value) + value->bytes + 1;
+        }
+        return 1;
+    }
+    int rc = lite->status == SQLITE_DONE ? 0 : fail(lite, lite->status);
+    /* sqlite3_changes64 keeps its value over statements that change no rows. */
+    if (sqlite3_total_changes64(lite->conn) != lite->total_changes_before)
+        db->changed_count = sqlite3_changes64(lite->conn);
+    if (lite->statement->stmt) {
+        sqlite3_reset(lite->statement->stmt);
+        sqlite3_clear_bindings(lite->statement->stmt);
+    }
+    return rc;
+}
+
+/* ---- connections ---- */
+
+static int64_t
+open_file(void *arg)
+{
+    struct sqlite *lite = arg;
+    return sqlite3_open_v2(lite->sql, &lite->conn,
+                           SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_URI |
+                               SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE,
+                           NULL);
+}
+
+static int
+open_connection(struct skein_db *db)
+{
+    struct sqlite *lite = sqlite_of(db);
+    const char *path = db->url + strlen("sqlite:");
+    if (!*path || strcmp(path, "//") == 0)
+        return db_fail(db, -SKEIN_EINVALID, "write sqlite:FILE, or sqlite::memory:");
+    if (strncmp(path, "//", 2) == 0)
+        path += 2;
+    char *uri = sqlite3_mprintf("file:%s", path);
+    if (!uri)
+        return -SKEIN_ENOMEM;
+    lite->sql = uri;
+    int status = run(lite, open_file);
+    sqlite3_free(uri);
+    int rc = status == SQLITE_OK ? db->interruption : fail(lite, status);
+    if (rc == 0) {
+        sqlite3_busy_handler(lite->conn, on_busy, lite);
+        sqlite3_progress_handler(lite->conn, INSTRUCTIONS_PER_CHECK, on_progress, lite);
+        rc = script(db,
+                    "PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON");
+    }
+    if (rc == 0 && !sqlite3_db_readonly(lite->conn, "main"))
+        rc = script(db, "PRAGMA journal_mode = WAL");
+    if (rc == -SKEIN_EREFUSED) {
+        struct skein_db_error cause = db->error;
+        snprintf(db->error.text, sizeof(db->error.text), "%.300s: %.200s", path, cause.text);
+    }
+    return rc;
+}
+
+/* Closing rolls back and checkpoints, which takes disk I/O. */
+static int64_t
+close_file(void *arg)
+{
+    struct sqlite *lite = arg;
+    if (lite->base.running && lite->statement->stmt)
+        abandon(lite);
+    db_forget_statements(&lite->base);
+    return sqlite3_close(lite->conn);
+}
+
+static void
+close_connection(struct skein_db *db)
+{
+    struct sqlite *lite = sqlite_of(db);
+    if (lite->conn && skein_work(close_file, lite) < 0)
+        close_file(lite);
+    wire_writer_deinit(&lite->chunk);
+}
+
+const struct db_driver db_sqlite_driver = {
+    .kind = SKEIN_DB_SQLITE,
+    .db_bytes = sizeof(struct sqlite),
+    .statement_bytes = sizeof(struct sqlite_statement),
+    .connect = open_connection,
+    .close = close_connection,
+    .prepare = prepare,
+    .unprepare = unprepare,
+    .start = start,
+    .fetch = fetch,
+    .script = script,
+    .in_transaction = in_transaction,
+    /* Taking the write lock at once avoids the conflicts of upgrading a read transaction. */
+    .begin_sql = {"BEGIN IMMEDIATE", "BEGIN", "BEGIN IMMEDIATE", "BEGIN"},
+};

@@ -1,0 +1,21 @@
+# SPDX-License-Identifier: Apache-2.0
+db_test = executable('db_test', 'main.c', 'sql.c', 'sql_failures.c', 'sql_pools.c',
+  'sql_statements.c', have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c'] : [],
+  c_args: (have_redis ? ['-DHAVE_REDIS'] : []) +
+    (get_option('b_sanitize') == 'none' ? [] : ['-DSANITIZED']),
+  dependencies: db)
+db_run = [files('run.sh'), db_test, have_tls ? make_certificates : '-']
+foreach name : db_drivers
+  test('db/' + name, bash, args: db_run + [name], suite: name == 'sqlite' ? 'unit' : 'long',
+    timeout: 300)
+  test('db/' + name + '_epoll', bash, args: db_run + [name], env: {'SKEIN_TEST_BACKEND': 'epoll'},
+    suite: 'soak', timeout: 300)
+endforeach
+if have_redis
+  test('db/redis', bash, args: db_run + ['redis'], suite: 'unit', timeout: 300)
+  test('db/redis_cluster', bash, args: db_run + ['redis-cluster'], suite: 'long', timeout: 300)
+  foreach kills, tier : {'4': 'long', '20': 'soak'}
+    test('db/leader_kills_' + kills, bash, args: db_run + ['leader-kills', skein_exe, kills],
+      suite: ['program', tier], timeout: 600)
+  endforeach
+endif

@@ -1,0 +1,381 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the Redis client works against a real Redis, and never repeats a write there. */
+#include "tests/db/redis.h"
+
+#include <errno.h>
+#include <signal.h>
+
+struct skein_redis_reply last;
+static struct skein_child *server;
+static char url[128];
+
+struct skein_redis_reply *
+fresh_reply(void)
+{
+    failure_context = NULL;
+    skein_redis_reply_deinit(&last);
+    return &last;
+}
+
+int
+note_reply(int rc)
+{
+    failure_context = last.data;
+    MUST(rc == 0 || (last.type == SKEIN_REDIS_ERROR && last.bytes > 0));
+    return rc;
+}
+
+struct skein_redis_options
+patient_options(void)
+{
+    struct skein_redis_options options = SKEIN_REDIS_OPTIONS_INIT;
+    options.connect_ns = options.silence_ns = 60000 * MS;
+    return options;
+}
+
+struct skein_redis *
+connect_redis(const char *address, const struct skein_redis_options *options)
+{
+    static char why[256];
+    struct skein_redis_options defaults = patient_options();
+    struct skein_redis *redis;
+    failure_context = why;
+    EVENTUALLY(skein_redis_open(&redis, address, options ? options : &defaults, why, patient()) ==
+               0);
+    return redis;
+}
+
+struct skein_redis_stats
+redis_stats(const struct skein_redis *redis)
+{
+    struct skein_redis_stats stats;
+    skein_redis_stats_read(redis, &stats);
+    return stats;
+}
+
+struct skein_child *
+start_redis(unsigned offset, const char *const *args)
+{
+    const char *argv[32] = {getenv("REDIS_SERVER"),
+                            "--port",
+                            text("%u", setting.port + offset),
+                            "--bind",
+                            "127.0.0.1",
+                            "--dir",
+                            setting.folder,
+                            "--save",
+                            ""};
+    for (size_t argc = 9; *args; argc++)
+        argv[argc] = *args++;
+    return start_process(argv);
+}
+
+static void
+start_server(void)
+{
+    const char *folder = setting.folder;
+    const char *args[] = {"--requirepass",
+                          "p@ss",
+                          "--unixsocket",
+                          text("%s/redis.sock", folder),
+                          "--tls-port",
+                          text("%u", setting.port + 1),
+                          "--tls-cert-file",
+                          text("%s/server.pem", folder),
+                          "--tls-key-file",
+                          text("%s/server.key", folder),
+                          "--tls-ca-cert-file",
+                          text("%s/ca.pem", folder),
+                          NULL};
+    if (!setting.has_certificates)
+        args[4] = NULL;
+    server = start_redis(0, args);
+    skein_redis_close(connect_redis(url, NULL));
+}
+
+static int
+try_url(const char *address, const char *wanted_text)
+{
+    static char why[256];
+    struct skein_redis_options options = patient_options();
+    struct skein_redis *redis;
+    failure_context = why;
+    int rc = skein_redis_open(&redis, address, &options, why, patient());
+    MUST(strstr(why, wanted_text) && !strstr(why, "secret"));
+    if (rc == 0) {
+        OK(DO(redis, "SET", "reached", "1"));
+        skein_redis_close(redis);
+    }
+    return rc;
+}
+
+static void
+urls(void)
+{
+    static const char *const malformed[] = {"",
+                                            "localhost:1",
+                                            "http://localhost:1",
+                                            "redis://",
+                                            "redis://:secret%zz@localhost:1",
+                                            "redis://:secret/x@localhost:1",
+                                            "redis://localhost:65536",
+                                            "redis://[::1",
+                                            "redis://localhost:1/one",
+                                            "redis://localhost:1?cacert=x",
+                                            "redis+unix://"};
+    unsigned port = setting.port;
+    for (size_t i = 0; i < BASE_COUNT_OF(malformed); i++)
+        EQUAL(try_url(malformed[i], "malformed"), -SKEIN_EINVALID);
+    EQUAL(try_url(text("%s?colour=red", url), "colour"), -SKEIN_EINVALID);
+    EQUAL(try_url(text("redis://127.0.0.1:%u", port + 2), "refused"), -ECONNREFUSED);
+    EQUAL(try_url(text("redis://127.0.0.1:%u", port), "NOAUTH"), -SKEIN_EIDENTITY);
+    EQUAL(try_url(text("redis://:secret@127.0.0.1:%u", port), "WRONGPASS"), -SKEIN_EIDENTITY);
+    EQUAL(try_url(text("%s/99", url), "out of range"), -SKEIN_EREFUSED);
+    OK(try_url(text("redis://default:p%%40ss@127.0.0.1:%u,localhost:%u/3\r\n", port + 2, port),
+               ""));
+    OK(try_url(text("redis+unix://:p%%40ss@%s/redis.sock?db=4", setting.folder), ""));
+    struct skein_redis *redis = connect_redis(url, NULL);
+    OK(DO(redis, "INFO", "keyspace"));
+    MUST(strstr(last.data, "db3:") && strstr(last.data, "db4:") && !strstr(last.data, "db0:"));
+    skein_redis_close(redis);
+    if (!setting.has_certificates)
+        return;
+    const char *secure = text("rediss://:p%%40ss@localhost:%u?cacert=%s", port + 1, setting.folder);
+    OK(try_url(text("%s/ca.pem&cert=%s/client.pem&key=%s/client.key", secure, setting.folder,
+                    setting.folder),
+               ""));
+    EQUAL(try_url(text("%s/client.pem", secure), "certificate"), -SKEIN_EIDENTITY);
+}
+
+static void
+replies_in(unsigned protocol)
+{
+    static char big[1 << 20] = "a\0\r\n";
+    struct skein_redis_options options = patient_options();
+    options.protocol = protocol;
+    struct skein_redis *redis = connect_redis(url, &options);
+    const struct skein_redis_arg set[] = {WORD("SET"), WORD("big"), {big, sizeof(big)}};
+    OK(skein_redis_call(redis, set, 3, NULL, patient()));
+    OK(DO(redis, "GET", "big"));
+    MUST(last.bytes == sizeof(big) && memcmp(last.data, big, sizeof(big)) == 0);
+    MUST(DO(redis, "GET", "none") == 0 && last.type == SKEIN_REDIS_NULL);
+    MUST(DO(redis, "HSET", "h", "f", "v") == 0 && last.type == SKEIN_REDIS_INTEGER);
+    OK(DO(redis, "HGETALL", "h"));
+    EQUAL(last.type, protocol == 3 ? SKEIN_REDIS_MAP : SKEIN_REDIS_ARRAY);
+    MUST(last.count == 2 && strcmp(last.elements[1].data, "v") == 0);
+    MUST(DO(redis, "ZADD", "z", "1.5", "m") == 0 && DO(redis, "ZSCORE", "z", "m") == 0);
+    MUST(strcmp(last.data, "1.5") == 0 && (protocol == 2 || last.real == 1.5));
+    MUST(DO(redis, "INCR", "h") == -SKEIN_EREFUSED && strncmp(last.data, "WRONGTYPE", 9) == 0);
+    EQUAL(DO(redis, "multi"), -SKEIN_EINVALID);
+    EQUAL(DO(redis, "CLIENT", "REPLY", "OFF"), -SKEIN_EINVALID);
+    EQUAL(skein_redis_call(redis, NULL, 0, NULL, patient()), -SKEIN_EINVALID);
+    skein_redis_close(redis);
+
+    options.queue_bytes_max = options.reply_bytes_max = 4096;
+    redis = connect_redis(url, &options);
+    EQUAL(skein_redis_call(redis, set, 3, NULL, patient()), -SKEIN_ETOOBIG);
+    EQUAL(DO(redis, "GET", "big"), -SKEIN_ETOOBIG);
+    OK(DO(redis, "PING"));
+    skein_redis_close(redis);
+}
+
+static void
+replies(void)
+{
+    replies_in(2);
+    replies_in(3);
+}
+
+static int
+count_to_100(void *redis, size_t index)
+{
+    char key[32];
+    snprintf(key, sizeof(key), "own-%zu", index);
+    for (int i = 1; i <= 100; i++) {
+        struct skein_redis_reply reply;
+        OK(skein_redis_command(redis, &reply, patient(), "INCR", key, NULL));
+        EQUAL(reply.integer, i);
+        skein_redis_reply_deinit(&reply);
+    }
+    return 0;
+}
+
+static void
+automatic_pipelining(void)
+{
+    struct skein_redis_options options = patient_options();
+    for (int narrow = 0; narrow < 2; narrow++) {
+        options.queue_bytes_max = narrow ? 4096 : options.queue_bytes_max;
+        struct skein_redis *redis = connect_redis(url, &options);
+        OK(DO(redis, "FLUSHALL"));
+        run_fibers(50, count_to_100, redis);
+        struct skein_redis_stats stats = redis_stats(redis);
+        MUST(stats.connect_count == 1 && (narrow || stats.write_count < stats.command_count / 5));
+        skein_redis_close(redis);
+    }
+}
+
+static void
+pop_blocking(void *redis)
+{
+    struct skein_redis_reply reply;
+    OK(skein_redis_command(redis, &reply, patient(), "BLPOP", "queue", "0", NULL));
+    MUST(strcmp(reply.elements[1].data, "job") == 0);
+    skein_redis_reply_deinit(&reply);
+}
+
+static void
+blocking_and_timeouts(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "pop", pop_blocking, redis, SKEIN_STACK_SMALL));
+    EVENTUALLY(DO(redis, "INFO", "clients") == 0 && strstr(last.data, "blocked_clients:1"));
+    OK(DO(redis, "RPUSH", "queue", "job"));
+    skein_scope_join(&scope);
+
+    /* Late replies go to nobody else. */
+    OK(skein_child_kill(server, SIGSTOP));
+    EVENTUALLY(is_stopped(skein_child_pid(server)));
+    EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(20 * MS), "ECHO", "late", NULL),
+          -SKEIN_ETIMEDOUT);
+    int rc = skein_redis_command(redis, NULL, skein_deadline_in(20 * MS), "INCR", "late", NULL);
+    OK(skein_child_kill(server, SIGCONT));
+    MUST(DO(redis, "EXISTS", "late") == 0 &&
+         rc == (last.integer ? -SKEIN_EUNKNOWN : -SKEIN_ETIMEDOUT));
+
+    /* An error that a script makes up does not get it run again. */
+    EQUAL(DO(redis, "EVAL", "redis.call('INCR', KEYS[1]) return {err='BUSY now'}", "1", "runs"),
+          -SKEIN_EREFUSED);
+    MUST(DO(redis, "GET", "runs") == 0 && strcmp(last.data, "1") == 0);
+    skein_redis_close(redis);
+}
+
+static void
+transactions_and_pipelines(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    const struct skein_redis_step steps[] = {STEP(WORD("SET"), WORD("x"), WORD("1")),
+                                             STEP(WORD("INCR"), WORD("x")), STEP(WORD("INCR"))};
+    struct skein_redis_reply replies[3];
+    struct skein_redis_watch *watch;
+    OK(note_reply(skein_redis_exec(redis, NULL, steps, 2, fresh_reply(), patient())));
+    MUST(last.count == 2 && last.elements[1].integer == 2);
+    EQUAL(note_reply(skein_redis_exec(redis, NULL, steps, 3, fresh_reply(), patient())),
+          -SKEIN_EREFUSED);
+    MUST(strstr(last.data, "wrong number"));
+    for (int disturbed = 0; disturbed < 2; disturbed++) {
+        OK(skein_redis_watch_open(redis, &steps[0].argv[1], 1, &watch, NULL, patient()));
+        OK(DO(redis, disturbed ? "INCR" : "GET", "x"));
+        EQUAL(skein_redis_exec(redis, watch, steps, 2, NULL, patient()),
+              disturbed ? -SKEIN_EBUSY : 0);
+    }
+    OK(skein_redis_watch_open(redis, &steps[0].argv[1], 1, &watch, NULL, patient()));
+    skein_redis_watch_close(watch);
+    EQUAL(skein_redis_pipeline(redis, steps, 3, replies, patient()), -SKEIN_EREFUSED);
+    MUST(replies[1].integer == 2 && replies[2].type == SKEIN_REDIS_ERROR);
+    for (size_t i = 0; i < 3; i++)
+        skein_redis_reply_deinit(&replies[i]);
+    skein_redis_close(redis);
+}
+
+static void
+expect_message(struct skein_redis_subscriber *subscriber, const char *channel, const char *pattern)
+{
+    struct skein_redis_message message;
+    OK(skein_redis_receive(subscriber, &message, patient()));
+    MUST(!message.gap && strcmp(message.channel, channel) == 0 && strcmp(message.data, "hi") == 0);
+    MUST(pattern ? message.pattern && strcmp(message.pattern, pattern) == 0 : !message.pattern);
+}
+
+static void
+publish_and_subscribe(void)
+{
+    struct skein_redis_options options = patient_options();
+    for (options.protocol = 2; options.protocol <= 3; options.protocol++) {
+        struct skein_redis *redis = connect_redis(url, &options);
+        struct skein_redis_subscriber *subscriber = skein_redis_subscriber_open(redis);
+        struct skein_redis_message message;
+        OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
+        OK(DO(redis, "PUBLISH", "news", "hi"));
+        OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_PATTERN, "log.*", patient()));
+        expect_message(subscriber, "news", NULL);
+        EQUAL(skein_redis_receive(subscriber, &message, skein_deadline_in(MS)), -SKEIN_ETIMEDOUT);
+        OK(skein_redis_unsubscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
+        OK(DO(redis, "CLIENT", "KILL", "TYPE", "pubsub"));
+        MUST(skein_redis_receive(subscriber, &message, patient()) == 0 && message.gap);
+        MUST(DO(redis, "PUBLISH", "news", "hi") == 0 && last.integer == 0);
+        OK(DO(redis, "PUBLISH", "log.db", "hi"));
+        expect_message(subscriber, "log.db", "log.*");
+        skein_redis_subscriber_close(subscriber);
+        skein_redis_close(redis);
+    }
+}
+
+static int
+straddle_restart(void *redis, size_t index)
+{
+    if (index == 0)
+        EQUAL(skein_redis_command(redis, NULL, patient(), "INCR", "lost", NULL), -SKEIN_EUNKNOWN);
+    if (index == 1)
+        OK(skein_redis_command(redis, NULL, patient(), "GET", "lost", NULL));
+    if (index == 2) {
+        pause_ms(1);
+        stop_process(&server, SIGKILL);
+        start_server();
+    }
+    return 0;
+}
+
+static void
+restart(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    OK(DO(redis, "SET", "lost", "5"));
+    OK(skein_child_kill(server, SIGSTOP));
+    EVENTUALLY(is_stopped(skein_child_pid(server)));
+    run_fibers(3, straddle_restart, redis);
+    MUST(DO(redis, "GET", "lost") == 0 && last.type == SKEIN_REDIS_NULL);
+    skein_redis_close(redis);
+}
+
+static void
+silent_host_is_left(void)
+{
+    struct skein_child *spare = start_redis(3, (const char *[]){"--requirepass", "p@ss", NULL});
+    struct skein_redis_options options = patient_options();
+    options.silence_ns = 200 * MS;
+    options.connect_ns = 1000 * MS;
+    skein_redis_close(connect_redis(text("redis://:p%%40ss@127.0.0.1:%u", setting.port + 3), NULL));
+    struct skein_redis *redis =
+        connect_redis(text("%s,127.0.0.1:%u", url, setting.port + 3), &options);
+    OK(skein_child_kill(server, SIGSTOP));
+    EVENTUALLY(is_stopped(skein_child_pid(server)));
+    OK(DO(redis, "INFO", "server"));
+    MUST(strstr(last.data, text("tcp_port:%u", setting.port + 3)));
+    OK(skein_child_kill(server, SIGCONT));
+    skein_redis_close(redis);
+    stop_process(&spare, SIGKILL);
+}
+
+void
+test_redis(void)
+{
+    static const struct test_case cases[] = {
+        CASE(test_redis_codec),
+        CASE(urls),
+        CASE(replies),
+        CASE(automatic_pipelining),
+        CASE(blocking_and_timeouts),
+        CASE(transactions_and_pipelines),
+        CASE(publish_and_subscribe),
+        CASE(restart),
+        CASE(silent_host_is_left),
+    };
+    snprintf(url, sizeof(url), "redis://:p%%40ss@127.0.0.1:%u", setting.port);
+    start_server();
+    run_cases(cases, BASE_COUNT_OF(cases));
+    stop_process(&server, SIGKILL);
+    fresh_reply();
+}

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the client follows a real Redis Cluster's redirects, and counts exactly on Skein while the
+ * leader is killed under it. */
+#include <signal.h>
+
+#include "db/redis/internal.h"
+#include "tests/db/redis.h"
+
+/* ---- Redis Cluster ---- */
+
+static struct skein_redis *admins[2];
+static char ids[2][48];
+
+static bool
+cluster_is_up(struct skein_redis *admin)
+{
+    return DO(admin, "CLUSTER", "INFO") == 0 && strstr(last.data, "cluster_state:ok") &&
+           strstr(last.data, "cluster_known_nodes:2");
+}
+
+static void
+form_cluster(struct skein_child *servers[2])
+{
+    for (unsigned i = 0; i < 2; i++) {
+        servers[i] =
+            start_redis(i, (const char *[]){"--cluster-enabled", "yes", "--cluster-config-file",
+                                            text("nodes-%u.conf", i), "--cluster-port",
+                                            text("%u", setting.port + 10 + i), NULL});
+        admins[i] = connect_redis(text("redis://127.0.0.1:%u", setting.port + i), NULL);
+        OK(DO(admins[i], "CLUSTER", "ADDSLOTSRANGE", i ? "8192" : "0", i ? "16383" : "8191"));
+        OK(DO(admins[i], "CLUSTER", "SET-CONFIG-EPOCH", i ? "2" : "1"));
+        OK(DO(admins[i], "CLUSTER", "MYID"));
+        snprintf(ids[i], sizeof(ids[i]), "%s", last.data);
+    }
+    OK(DO(admins[0], "CLUSTER", "MEET", "127.0.0.1", text("%u", setting.port + 1),
+          text("%u", setting.port + 11)));
+    EVENTUALLY(cluster_is_up(admins[0]) && cluster_is_up(admins[1]));
+}
+
+/* The tag {b} is in slot 3300, on the first node. */
+static void
+move_a_slot(struct skein_redis *redis)
+{
+    const struct skein_redis_step steps[] = {STEP(WORD("INCR"), WORD("{b}new")),
+                                             STEP(WORD("INCR"), WORD("a"))};
+    struct skein_redis_reply replies[2];
+    OK(DO(admins[1], "CLUSTER", "SETSLOT", "3300", "IMPORTING", ids[0]));
+    OK(DO(admins[0], "CLUSTER", "SETSLOT", "3300", "MIGRATING", ids[1]));
+    uint64_t before = redis_stats(redis).redirect_count;
+    MUST(DO(redis, "INCR", "{b}new") == 0 && last.integer == 1);
+    OK(skein_redis_pipeline(redis, steps, 2, replies, patient()));
+    MUST(replies[0].integer == 2 && replies[1].integer == 1);
+    skein_redis_reply_deinit(&replies[0]);
+    skein_redis_reply_deinit(&replies[1]);
+    OK(note_reply(skein_redis_exec(redis, NULL, steps, 1, fresh_reply(), patient())));
+    EQUAL(last.elements[0].integer, 3);
+    EQUAL(redis_stats(redis).redirect_count - before, 3);
+
+    OK(DO(admins[1], "CLUSTER", "SETSLOT", "3300", "NODE", ids[1]));
+    OK(DO(admins[0], "CLUSTER", "SETSLOT", "3300", "NODE", ids[1]));
+    OK(note_reply(skein_redis_exec(redis, NULL, steps, 1, fresh_reply(), patient())));
+    MUST(DO(redis, "INCR", "{b}new") == 0 && last.integer == 5);
+    EQUAL(redis_stats(redis).redirect_count - before, 4);
+    MUST(DO(redis, "MGET", "a", "c") == -SKEIN_EREFUSED && strstr(last.data, "CROSSSLOT"));
+}
+
+void
+test_redis_cluster(void)
+{
+    struct skein_child *servers[2];
+    form_cluster(servers);
+    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port), NULL);
+    for (int i = 0; i < 200; i++)
+        OK(DO(redis, "SET", text("key-%d", i), "v"));
+    /* One redirect teaches the whole map. */
+    EQUAL(redis_stats(redis).redirect_count, 1);
+    MUST(DO(admins[1], "DBSIZE") == 0 && last.integer > 50 && last.integer < 150);
+    OK(DO(admins[0], "FLUSHALL"));
+    move_a_slot(redis);
+    skein_redis_close(redis);
+    for (size_t i = 0; i < 2; i++) {
+        skein_redis_close(admins[i]);
+        stop_process(&servers[i], SIGKILL);
+    }
+    fresh_reply();
+    puts("ok redis-cluster");
+}
+
+/* ---- Skein ---- */
+
+enum { NODE_COUNT = 3, COUNTER_COUNT = 40 };
+static struct skein_child *nodes[NODE_COUNT + 1];
+static uint64_t call_count;
+static bool stopping;
+
+static void
+start_node(unsigned n)
+{
+    unsigned peer = setting.port + 100;
+    nodes[n] = start_process((const char *[]){
+        setting.args[0], "serve", "--node", text("%u", n), "--cluster", "kills", "--peers",
+        text("1=127.0.0.1:%u,2=127.0.0.1:%u,3=127.0.0.1:%u", peer + 1, peer + 2, peer + 3),
+        "--listen", text("127.0.0.1:%u", setting.port + n), "--data",
+        text("%s/node-%u", setting.folder, n), "--tick-ms", "20", NULL});
+}
+
+/* The leader according to node @n, or 0. */
+static unsigned
+leader_of(unsigned n)
+{
+    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port + n), NULL);
+    const char *field = DO(redis, "INFO") == 0 ? strstr(last.data, "\nleader:") : NULL;
+    skein_redis_close(redis);
+    return field ? (unsigned)strtoul(field + 8, NULL, 10) : 0;
+}
+
+/* There are more counting fibers than a session's window has room for. */
+static void
+count(void *redis)
+{
+    static unsigned next_number;
+    char own[32];
+    snprintf(own, sizeof(own), "own-%u", next_number++);
+    for (int64_t i = 1; !stopping; i++) {
+        struct skein_redis_reply reply;
+        int rc = skein_redis_command(redis, &reply, patient(), "INCR", own, NULL);
+        if (rc < 0 || reply.integer != i)
+            check_failed(__FILE__, __LINE__, reply.data, rc < 0 ? rc : reply.integer);
+        skein_redis_reply_deinit(&reply);
+        OK(skein_redis_command(redis, NULL, patient(), "INCR", "counter", NULL));
+        call_count++;
+    }
+}
+
+/* The session is ended behind the client's back, as by its expiry. */
+static void
+survive_lost_session(struct skein_redis *redis)
+{
+    OK(DO(redis, "SKEIN", "SESSION", "CLOSE", text("%s", redis->session.id)));
+    MUST(DO(redis, "INCR", "after") == 0 && last.integer == 1);
+    EQUAL(DO(redis, "NOSUCHCOMMAND"), -SKEIN_EREFUSED);
+}
+
+void
+test_leader_kills(void)
+{
+    unsigned kill_count = (unsigned)strtoul(setting.args[1], NULL, 10), port = setting.port;
+    struct skein_scope scope;
+    for (unsigned n = 1; n <= NODE_COUNT; n++)
+        start_node(n);
+    struct skein_redis *redis = connect_redis(
+        text("redis://127.0.0.1:%u,127.0.0.1:%u,127.0.0.1:%u", port + 1, port + 2, port + 3), NULL);
+    skein_scope_init(&scope);
+    for (int i = 0; i < COUNTER_COUNT; i++)
+        OK(skein_spawn(&scope, "counter", count, redis, SKEIN_STACK_SMALL));
+    for (unsigned round = 0, leader = 1; round <= kill_count; round++) {
+        uint64_t before = call_count;
+        EVENTUALLY(call_count >= before + 2 * (uint64_t)COUNTER_COUNT);
+        unsigned witness = leader;
+        EVENTUALLY((leader = leader_of(witness)) != 0);
+        if (round == kill_count)
+            break;
+        stop_process(&nodes[leader], SIGKILL);
+        start_node(leader);
+    }
+    stopping = true;
+    skein_scope_join(&scope);
+    OK(DO(redis, "GET", "counter"));
+    printf("%u leader kills, %llu calls, %llu retries, the counter is %s\n", kill_count,
+           (unsigned long long)call_count, (unsigned long long)redis_stats(redis).retry_count,
+           last.data);
+    EQUAL(strtoll(last.data, NULL, 10), (long long)call_count);
+    survive_lost_session(redis);
+    skein_redis_close(redis);
+    for (unsigned n = 1; n <= NODE_COUNT; n++)
+        stop_process(&nodes[n], SIGKILL);
+    fresh_reply();
+}

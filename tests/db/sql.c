@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The servers and helpers of the SQL suite. */
+#include "tests/db/sql.h"
+
+#include <signal.h>
+
+enum skein_db_kind kind;
+char url[512];
+const char *endless_sql;
+static struct skein_child *server;
+
+struct skein_db *
+connect_db(void)
+{
+    static struct skein_db_error error;
+    struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
+    struct skein_db *db;
+    options.cleanup_ns = 60000 * MS;
+    options.statement_count_max = 8;
+    failure_context = error.text;
+    OK(skein_db_open(&db, url, &options, &error, patient()));
+    failure_context = skein_db_last_error(db)->text;
+    return db;
+}
+
+void
+disconnect_db(struct skein_db *db)
+{
+    if (failure_context == skein_db_last_error(db)->text)
+        failure_context = NULL;
+    skein_db_close(db);
+}
+
+int64_t
+number(struct skein_db *db, const char *sql)
+{
+    struct skein_db_row row;
+    EQUAL(skein_db_get(db, sql, NULL, 0, &row, patient()), 1);
+    EQUAL(row.values[0].type, SKEIN_DB_INT);
+    return row.values[0].integer;
+}
+
+struct skein_db *
+fresh_table(void)
+{
+    struct skein_db *db = connect_db();
+    OK(skein_db_script(
+        db, "DROP TABLE IF EXISTS t; CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT)", patient()));
+    return db;
+}
+
+int64_t
+insert(struct skein_db *db, int64_t id)
+{
+    return skein_db_exec(db, "INSERT INTO t VALUES ($1, 0)", PARAMS(skein_db_int(id)), patient());
+}
+
+int64_t
+endless_count(struct skein_db *db)
+{
+    return number(db, kind == SKEIN_DB_POSTGRES
+                          ? "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+                          : "SELECT count(*) FROM information_schema.processlist WHERE state = "
+                            "'User sleep'");
+}
+
+static bool
+answers(void)
+{
+    struct skein_db *db;
+    int rc = skein_db_open(&db, url, NULL, NULL, patient());
+    if (rc == 0)
+        skein_db_close(db);
+    return rc == 0;
+}
+
+static void
+start_server(void)
+{
+    server = start_process((const char *[]){getenv("DB_SERVER"), setting.subject, setting.folder,
+                                            text("%u", setting.port), NULL});
+    EVENTUALLY(answers());
+}
+
+/* SIGQUIT is PostgreSQL's immediate shutdown, which takes its other processes along. */
+static void
+stop_server(void)
+{
+    stop_process(&server, kind == SKEIN_DB_POSTGRES ? SIGQUIT : SIGKILL);
+}
+
+void
+restart_server(void)
+{
+    stop_server();
+    start_server();
+}
+
+void
+test_sql(void)
+{
+    if (strcmp(setting.subject, "sqlite") == 0) {
+        kind = SKEIN_DB_SQLITE;
+        snprintf(url, sizeof(url), "sqlite:%s/app.db", setting.folder);
+        endless_sql = "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r) "
+                      "SELECT count(*) FROM r";
+    } else {
+        kind = strcmp(setting.subject, "postgres") == 0 ? SKEIN_DB_POSTGRES : SKEIN_DB_MYSQL;
+        snprintf(url, sizeof(url), "%s://app:p%%40ss%%2Fword@127.0.0.1:%u/app?sslmode=disable",
+                 setting.subject, setting.port);
+        endless_sql = kind == SKEIN_DB_POSTGRES ? "SELECT pg_sleep(3600)" : "SELECT SLEEP(3600)";
+        start_server();
+    }
+    test_statements();
+    test_failures();
+    test_pools();
+    test_migrations();
+    stop_server();
+}
+
+pid_t
+server_pid(void)
+{
+    return skein_child_pid(server);
+}

@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: timeouts, cancellation, conflicts and crashes give the right verdict, and lose nothing. */
+#include <signal.h>
+
+#include "skein/file.h"
+#include "skein/timer.h"
+#include "tests/db/sql.h"
+
+static void
+timeout(void)
+{
+    struct skein_db *db = fresh_table();
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS)), -SKEIN_ETIMEDOUT);
+    MUST(skein_db_last_error(db)->retry_safe);
+    MUST(kind == SKEIN_DB_SQLITE || endless_count(db) == 0);
+    EQUAL(skein_db_script(db, endless_sql, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    /* These cancellations race with the start of the statement. */
+    for (uint64_t i = 0; i < 8; i++)
+        EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(i * 20000)),
+              -SKEIN_ETIMEDOUT);
+
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 1), 1);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_ETIMEDOUT);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+
+    /* A write that waits for a lock is withdrawn, and does not happen later. */
+    struct skein_db *holder = connect_db();
+    OK(skein_db_begin(holder, 0, patient()));
+    EQUAL(insert(holder, 2), 1);
+    EQUAL(skein_db_exec(db, "INSERT INTO t VALUES (2, 0)", NULL, 0, skein_deadline_in(100 * MS)),
+          -SKEIN_ETIMEDOUT);
+    MUST(skein_db_last_error(db)->retry_safe);
+    skein_db_rollback(holder);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+    disconnect_db(holder);
+    disconnect_db(db);
+}
+
+enum { WAITER_COUNT = 100 };
+static struct skein_db *waiters[WAITER_COUNT];
+static unsigned waiting_count;
+
+static int
+connect_waiter(void *arg, size_t index)
+{
+    waiters[index] = connect_db();
+    return 0;
+}
+
+static void
+wait_endlessly(void *db)
+{
+    waiting_count++;
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, SKEIN_NEVER), -SKEIN_ECANCELED);
+    waiting_count--;
+}
+
+static void
+count_tick(void *arg)
+{
+    ++*(unsigned *)arg;
+}
+
+static void
+timer_fires_among_100_slow_queries(void)
+{
+    struct skein_db *db = connect_db();
+    struct skein_scope scope;
+    struct skein_timer timer;
+    unsigned tick_count = 0;
+    OK(skein_for_each(WAITER_COUNT, kind == SKEIN_DB_SQLITE ? 1 : 10, connect_waiter, NULL));
+    skein_scope_init(&scope);
+    for (size_t i = 0; i < WAITER_COUNT; i++)
+        OK(skein_spawn(&scope, "waiter", wait_endlessly, waiters[i], SKEIN_STACK_SMALL));
+    EVENTUALLY(waiting_count == WAITER_COUNT &&
+               (kind == SKEIN_DB_SQLITE || endless_count(db) == WAITER_COUNT));
+    skein_timer_init(&timer, count_tick, &tick_count);
+    skein_timer_arm_periodic(&timer, skein_deadline_in(MS), MS);
+    EVENTUALLY(tick_count >= 50);
+    skein_timer_cancel(&timer);
+    /* On SQLite every helper thread is taken, and a deadline must hold all the same. */
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    printf("   the timer fired %u times while %u fibers waited\n", tick_count, waiting_count);
+    EQUAL(waiting_count, WAITER_COUNT);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    MUST(kind == SKEIN_DB_SQLITE || endless_count(db) == 0);
+    for (size_t i = 0; i < WAITER_COUNT; i++) {
+        EQUAL(number(waiters[i], "SELECT 1"), 1);
+        disconnect_db(waiters[i]);
+    }
+    disconnect_db(db);
+}
+
+/* SQLite's server is the process itself. A small cache makes it write uncommitted pages. */
+void
+test_sqlite_crash(void)
+{
+    snprintf(url, sizeof(url), "sqlite:%s/app.db", setting.folder);
+    struct skein_db *db = connect_db();
+    OK(skein_db_script(db, "PRAGMA cache_size = 5", patient()));
+    OK(skein_db_begin(db, 0, patient()));
+    OK(skein_db_script(
+        db,
+        "WITH RECURSIVE r(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM r LIMIT 20000) "
+        "INSERT INTO t SELECT i, i FROM r",
+        patient()));
+    raise(SIGKILL);
+}
+
+static void
+crash_sqlite_writer(void)
+{
+    struct skein_child_status status;
+    struct skein_child *child =
+        start_process((const char *[]){setting.program, "sqlite-crash", setting.folder, "0", NULL});
+    OK(skein_child_wait(child, &status, patient()));
+    MUST(!status.exited && status.code == SIGKILL);
+    skein_child_close(child);
+}
+
+static void
+lose_running_statement(void *db)
+{
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, SKEIN_NEVER), -SKEIN_EUNKNOWN);
+    MUST(!skein_db_last_error(db)->retry_safe);
+}
+
+static void
+crash_server_under_clients(struct skein_db *db)
+{
+    struct skein_db *committer = connect_db(), *runner = connect_db();
+    struct skein_db_pool *pool;
+    struct skein_db *pooled;
+    struct skein_scope scope;
+    OK(skein_db_pool_open(&pool, url, NULL, NULL));
+    OK(skein_db_acquire(pool, &pooled, NULL, patient()));
+    skein_db_release(pooled);
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "runner", lose_running_statement, runner, SKEIN_STACK_SMALL));
+    EVENTUALLY(endless_count(db) == 1);
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 2), 1);
+    OK(skein_db_begin(committer, 0, patient()));
+    EQUAL(insert(committer, 3), 1);
+
+    restart_server();
+    skein_scope_join(&scope);
+    EQUAL(insert(db, 4), -SKEIN_ECLOSED);
+    MUST(skein_db_last_error(db)->retry_safe);
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_ECLOSED);
+    EQUAL(insert(db, 5), -SKEIN_ECLOSED);
+    EQUAL(skein_db_commit(committer, patient()), -SKEIN_EUNKNOWN);
+    MUST(!skein_db_last_error(committer)->retry_safe);
+
+    /* The pool notices that its idle connection is dead before anybody uses it. */
+    OK(skein_db_acquire(pool, &pooled, NULL, patient()));
+    EQUAL(number(pooled, "SELECT 1"), 1);
+    skein_db_release(pooled);
+    skein_db_pool_close(pool);
+    disconnect_db(committer);
+    disconnect_db(runner);
+}
+
+static void
+restart_in_mid_transaction(void)
+{
+    struct skein_db *db = fresh_table();
+    EQUAL(insert(db, 1), 1);
+    if (kind == SKEIN_DB_SQLITE)
+        crash_sqlite_writer();
+    else
+        crash_server_under_clients(db);
+    disconnect_db(db);
+    db = connect_db();
+    EQUAL(number(db, "SELECT count(*) FROM t"), 1);
+    EQUAL(insert(db, 2), 1);
+    disconnect_db(db);
+}
+
+/* A server that takes connections and says nothing. */
+static void
+silent_server(void)
+{
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    struct skein_addr addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
+    struct skein_db *db;
+    int listener = skein_socket_listen(&addr, 4);
+    OK(skein_socket_local_addr(listener, &addr));
+    EQUAL(skein_db_open(&db, text("%s://app@127.0.0.1:%u/app", setting.subject, addr.port), NULL,
+                        NULL, skein_deadline_in(100 * MS)),
+          -SKEIN_ETIMEDOUT);
+    OK(skein_close(listener));
+}
+
+/* The cancellation is never confirmed, so the connection is given up. */
+static void
+frozen_server(void)
+{
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
+    struct skein_db *db;
+    options.cleanup_ns = 200 * MS;
+    OK(skein_db_open(&db, url, &options, NULL, patient()));
+    pid_t pid =
+        kind == SKEIN_DB_POSTGRES ? (pid_t)number(db, "SELECT pg_backend_pid()") : server_pid();
+    EQUAL(skein_db_prepare(db, "SELECT 1", patient()), 0);
+    OK(kill(pid, SIGSTOP));
+    EVENTUALLY(is_stopped(pid));
+    int64_t rc = skein_db_exec(db, "SELECT 1", NULL, 0, skein_deadline_in(500 * MS));
+    OK(kill(pid, SIGCONT));
+    EQUAL(rc, -SKEIN_EUNKNOWN);
+    EQUAL(insert(db, 1), -SKEIN_ECLOSED);
+    skein_db_close(db);
+}
+
+void
+test_failures(void)
+{
+    static const struct test_case cases[] = {
+        CASE(timeout),       CASE(timer_fires_among_100_slow_queries), CASE(silent_server),
+        CASE(frozen_server), CASE(restart_in_mid_transaction),
+    };
+    run_cases(cases, BASE_COUNT_OF(cases));
+}

@@ -1,0 +1,269 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: pooled connections come back clean, transactions survive conflicts, and migrations are
+ * applied once. */
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tests/db/sql.h"
+
+static struct skein_db_pool *
+open_pool(uint32_t conn_count_max)
+{
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    struct skein_db_pool *pool;
+    options.conn_count_max = conn_count_max;
+    options.connect_ns_max = options.db.cleanup_ns = 60000 * MS;
+    options.setup_sql = "CREATE TEMPORARY TABLE set_up (i INT)";
+    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    return pool;
+}
+
+static struct skein_db *
+acquire(struct skein_db_pool *pool)
+{
+    struct skein_db *db;
+    OK(skein_db_acquire(pool, &db, NULL, patient()));
+    return db;
+}
+
+static struct skein_db_pool_stats
+stats_of(struct skein_db_pool *pool)
+{
+    struct skein_db_pool_stats stats;
+    skein_db_pool_stats_read(pool, &stats);
+    return stats;
+}
+
+static void
+release_when_cancelled(void *pool)
+{
+    struct skein_db *db = acquire(pool);
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 3), 1);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, SKEIN_NEVER), -SKEIN_ECANCELED);
+    skein_db_release(db);
+}
+
+static void
+never_returned_in_a_transaction(void)
+{
+    disconnect_db(fresh_table());
+    struct skein_db_pool *pool = open_pool(1);
+    struct skein_db_error error;
+    struct skein_db *db = acquire(pool), *second;
+    EQUAL(skein_db_acquire(pool, &second, &error, skein_deadline_in(MS)), -SKEIN_ETIMEDOUT);
+    MUST(error.retry_safe && strstr(error.text, "free"));
+    OK(skein_db_begin(db, 0, patient()));
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 1), 1);
+    OK(skein_db_query(db, "SELECT * FROM t", NULL, 0, patient()));
+    skein_db_release(db);
+
+    db = acquire(pool);
+    OK(skein_db_script(db, "BEGIN; INSERT INTO t VALUES (2, 0)", patient()));
+    skein_db_release(db);
+
+    struct skein_scope scope;
+    uint64_t before = stats_of(pool).statement_count;
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "user", release_when_cancelled, pool, SKEIN_STACK_SMALL));
+    EVENTUALLY(stats_of(pool).statement_count == before + 2);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+
+    db = acquire(pool);
+    MUST(skein_db_depth(db) == 0 && number(db, "SELECT count(*) FROM t") == 0);
+    EQUAL(number(db, "SELECT count(*) FROM set_up"), 0);
+    MUST(stats_of(pool).abandoned_count == 3 && stats_of(pool).pool.connect_count == 1);
+    if (kind == SKEIN_DB_MYSQL) {
+        OK(skein_db_script(db, "SET autocommit = 0", patient()));
+        skein_db_release(db);
+        db = acquire(pool);
+        EQUAL(number(db, "SELECT @@autocommit"), 1);
+    }
+    skein_db_close(db);
+    EQUAL(stats_of(pool).pool.open_count, 0);
+    skein_db_pool_close(pool);
+}
+
+static void
+health_checks(void)
+{
+    struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
+    struct skein_db_pool *pool;
+    struct skein_db_error error;
+    struct skein_db *db;
+    options.conn_count_min = 11;
+    EQUAL(skein_db_pool_open(&pool, url, &options, &error), -SKEIN_EINVALID);
+    options.conn_count_min = 1;
+    options.check_ns = 40 * MS;
+    options.setup_sql = "SELEKT";
+    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    EQUAL(skein_db_acquire(pool, &db, &error, patient()), -SKEIN_EREFUSED);
+    MUST(strstr(error.text, "setup_sql"));
+    skein_db_pool_close(pool);
+    options.setup_sql = NULL;
+    if (kind == SKEIN_DB_SQLITE) {
+        EQUAL(skein_db_pool_open(&pool, "sqlite::memory:", NULL, &error), -SKEIN_EINVALID);
+        return;
+    }
+    OK(skein_db_pool_open(&pool, url, &options, NULL));
+    db = acquire(pool);
+    bool postgres = kind == SKEIN_DB_POSTGRES;
+    long long id = number(db, postgres ? "SELECT pg_backend_pid()" : "SELECT CONNECTION_ID()");
+    skein_db_release(db);
+    db = connect_db();
+    OK(skein_db_script(
+        db, postgres ? text("SELECT pg_terminate_backend(%lld)", id) : text("KILL %lld", id),
+        patient()));
+    disconnect_db(db);
+    EVENTUALLY(stats_of(pool).pool.dead_count >= 1 && stats_of(pool).pool.idle_count >= 1);
+    skein_db_pool_close(pool);
+}
+
+/* Read, then write: without retries, concurrent runs would lose updates or fail. */
+static int
+add_one(struct skein_db *db, void *arg)
+{
+    struct skein_db_row row;
+    int rc = skein_db_get(db, "SELECT n FROM t", NULL, 0, &row, SKEIN_NEVER);
+    if (rc <= 0)
+        return rc;
+    int64_t n = row.values[0].integer;
+    pause_ms(1);
+    return (int)skein_db_exec(db, "UPDATE t SET n = $1", PARAMS(skein_db_int(n + 1)), SKEIN_NEVER);
+}
+
+static int
+add_five(void *pool, size_t index)
+{
+    for (int done = 0; done < 5;) {
+        struct skein_db_error error;
+        int rc = skein_db_transact(pool, SKEIN_DB_SERIALIZABLE, add_one, NULL, &error, patient());
+        MUST(rc == 1 || (rc == -SKEIN_EBUSY && error.retry_safe));
+        done += rc == 1;
+    }
+    return 0;
+}
+
+static int
+change_mind(struct skein_db *db, void *arg)
+{
+    EQUAL(add_one(db, arg), 1);
+    return -EDOM;
+}
+
+static void
+conflicts_are_retried(void)
+{
+    struct skein_db *db = fresh_table();
+    struct skein_db_pool *pool = open_pool(4);
+    EQUAL(insert(db, 1), 1);
+    run_fibers(6, add_five, pool);
+    EQUAL(skein_db_transact(pool, 0, change_mind, NULL, NULL, patient()), -EDOM);
+    EQUAL(number(db, "SELECT n FROM t"), 30);
+    printf("   %llu retries\n", (unsigned long long)stats_of(pool).retry_count);
+    skein_db_pool_close(pool);
+    disconnect_db(db);
+}
+
+void
+test_pools(void)
+{
+    static const struct test_case cases[] = {CASE(never_returned_in_a_transaction),
+                                             CASE(health_checks), CASE(conflicts_are_retried)};
+    run_cases(cases, BASE_COUNT_OF(cases));
+}
+
+/* ---- migrations ---- */
+
+static char directory[300];
+
+/* NULL removes the file. */
+static void
+put_file(const char *name, const char *content)
+{
+    const char *path = text("%s/%s", directory, name);
+    if (!content) {
+        OK(unlink(path));
+        return;
+    }
+    FILE *file = fopen(path, "w");
+    MUST(file && fputs(content, file) >= 0 && fclose(file) == 0);
+}
+
+static int
+migrate_concurrently(void *total, size_t index)
+{
+    struct skein_db *db = connect_db();
+    int rc = skein_db_migrate(db, directory, patient());
+    MUST(rc >= 0);
+    *(int *)total += rc;
+    disconnect_db(db);
+    return 0;
+}
+
+static void
+refused(struct skein_db *db, const char *name, const char *content, int code, const char *why)
+{
+    put_file(name, content);
+    EQUAL(skein_db_migrate(db, directory, patient()), code);
+    MUST(strstr(skein_db_last_error(db)->text, name) && strstr(skein_db_last_error(db)->text, why));
+    if (content)
+        put_file(name, NULL);
+}
+
+static void
+migrations(void)
+{
+    snprintf(directory, sizeof(directory), "%s/migrations", setting.folder);
+    struct skein_db *db = connect_db();
+    EQUAL(skein_db_migrate(db, directory, patient()), -ENOENT);
+    OK(mkdir(directory, 0700));
+    put_file("README.md", "not SQL");
+    put_file("1_create.sql", "CREATE TABLE m (i INT);\nINSERT INTO m VALUES (1);\n");
+    put_file("9_double.sql", "UPDATE m SET i = i * 2; -- a comment at the end\n-- and another");
+    put_file("10_add.sql", "UPDATE m SET i = i + 1");
+    int total = 0;
+    run_fibers(4, migrate_concurrently, &total);
+    failure_context = skein_db_last_error(db)->text;
+    MUST(total == 3 && number(db, "SELECT i FROM m") == 3);
+
+    refused(db, "1_create.sql", "SELECT 1", -SKEIN_ECORRUPT, "has changed");
+    put_file("1_create.sql", "\xef\xbb\xbf"
+                             "CREATE TABLE m (i INT);\r\nINSERT INTO m VALUES (1);");
+    OK(skein_db_migrate(db, directory, patient()));
+    refused(db, "5_late.sql", "SELECT 1", -SKEIN_EINVALID, "renumber");
+    refused(db, "010_again.sql", "SELECT 1", -SKEIN_EINVALID, "same number");
+    refused(db, "users.sql", "SELECT 1", -SKEIN_EINVALID, "001_users.sql");
+    refused(db, "11_bad.sql", "UPDATE m SET i = 0; UPDATE nowhere SET i = 0", -SKEIN_EREFUSED,
+            "nowhere");
+    EQUAL(number(db, "SELECT i FROM m"), 3);
+
+    put_file("11_index.sql",
+             text("-- no transaction\n%s", kind == SKEIN_DB_POSTGRES
+                                               ? "CREATE INDEX CONCURRENTLY mi ON m (i)"
+                                           : kind == SKEIN_DB_SQLITE ? "VACUUM"
+                                                                     : "OPTIMIZE TABLE m"));
+    put_file("12_empty.sql", "-- nothing yet\n");
+    EQUAL(skein_db_migrate(db, directory, patient()), 2);
+    /* An older program still starts, but a hole in the history is an error. */
+    put_file("12_empty.sql", NULL);
+    OK(skein_db_migrate(db, directory, patient()));
+    put_file("12_empty.sql", "-- nothing yet\n");
+    refused(db, "10_add.sql", NULL, -SKEIN_ECORRUPT, "is not in");
+    put_file("10_add.sql", "UPDATE m SET i = i + 1");
+
+    const char *half = "CREATE TABLE half (i INT); UPDATE nowhere SET i = 0";
+    refused(db, "13_half.sql", half, -SKEIN_EREFUSED, "nowhere");
+    refused(db, "13_half.sql", half, kind == SKEIN_DB_MYSQL ? -SKEIN_ECORRUPT : -SKEIN_EREFUSED,
+            kind == SKEIN_DB_MYSQL ? "half done" : "nowhere");
+    disconnect_db(db);
+}
+
+void
+test_migrations(void)
+{
+    run_cases(&(struct test_case)CASE(migrations), 1);
+}

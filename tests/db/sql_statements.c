@@ -1,0 +1,278 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: values, rows, batches and transactions behave alike on every database. */
+#include <sys/resource.h>
+
+#include "tests/db/sql.h"
+
+static int
+try_url(const char *address, const char *wanted_text)
+{
+    static struct skein_db_error error;
+    struct skein_db *db;
+    failure_context = error.text;
+    int rc = skein_db_open(&db, address, NULL, &error, patient());
+    if (rc == 0) {
+        EQUAL(number(db, "SELECT 1"), 1);
+        skein_db_close(db);
+        return 0;
+    }
+    MUST(error.code == rc && strstr(error.text, wanted_text) && !strstr(error.text, "secret"));
+    return rc;
+}
+
+static void
+urls(void)
+{
+    EQUAL(try_url("oracle://secret@host", "begins with"), -SKEIN_EINVALID);
+    EQUAL(try_url(NULL, "begins with"), -SKEIN_EINVALID);
+    OK(try_url(text("\xef\xbb\xbf%s\r\n", url), ""));
+    if (kind == SKEIN_DB_SQLITE) {
+        OK(try_url("sqlite::memory:", ""));
+        OK(try_url(text("sqlite://%s/app.db?mode=ro", setting.folder), ""));
+        EQUAL(try_url("sqlite:", "sqlite:FILE"), -SKEIN_EINVALID);
+        EQUAL(try_url(text("sqlite:%s/no/such.db", setting.folder), "such.db"), -SKEIN_EREFUSED);
+        return;
+    }
+    const char *scheme = setting.subject;
+    char login[128];
+    unsigned port = setting.port;
+    snprintf(login, sizeof(login), "%s://app:p%%40ss%%2Fword@localhost", scheme);
+    EQUAL(try_url(text("%s://app:secret%%zz@127.0.0.1:%u/app", scheme, port), "malformed"),
+          -SKEIN_EINVALID);
+    EQUAL(try_url(text("%s://app:secret@127.0.0.1:%u/app", scheme, port), "app"), -SKEIN_EIDENTITY);
+    EQUAL(try_url(text("%s:%u/app?colour=red", login, port), "colour"), -SKEIN_EINVALID);
+    EQUAL(try_url(text("%s:%u/app?sslmode=maybe", login, port), "sslmode"), -SKEIN_EINVALID);
+    EQUAL(try_url(text("%s:%u/nothing", login, port), "nothing"), -SKEIN_EREFUSED);
+    EQUAL(try_url(text("%s:%u/app", login, port + 1), "onnect"), -SKEIN_ECLOSED);
+    if (kind == SKEIN_DB_POSTGRES)
+        OK(try_url(text("postgresql://scram:word@127.0.0.1:%u/app", port), ""));
+    if (!setting.has_certificates)
+        return;
+    const char *secure =
+        text("%s:%u/app?sslmode=verify-full&sslrootcert=%s", login, port, setting.folder);
+    OK(try_url(text("%s/ca.pem", secure), ""));
+    EQUAL(try_url(text("%s/client.pem", secure), "certificate"), -SKEIN_EIDENTITY);
+}
+
+static void
+round_trip(struct skein_db *db, const char *column, struct skein_db_value value)
+{
+    struct skein_db_row row;
+    EQUAL(skein_db_exec(db, text("UPDATE v SET %s = $1", column), &value, 1, patient()), 1);
+    EQUAL(skein_db_get(db, text("SELECT %s FROM v", column), NULL, 0, &row, patient()), 1);
+    const struct skein_db_value *got = &row.values[0];
+    MUST(row.count == 1 && strcmp(row.names[0], column) == 0);
+    MUST(got->type == value.type && got->integer == value.integer && got->real == value.real);
+    EQUAL(got->bytes, (long long)value.bytes);
+    MUST(!value.data ||
+         (memcmp(got->data, value.data, value.bytes) == 0 && !got->data[got->bytes]));
+}
+
+static void
+values(void)
+{
+    static const char *const tables[] = {
+        [SKEIN_DB_POSTGRES] = "CREATE TABLE v (i BIGINT, r FLOAT8, s TEXT, b BYTEA, f BOOLEAN)",
+        [SKEIN_DB_MYSQL] = "CREATE TABLE v (i BIGINT, r DOUBLE, s LONGTEXT CHARSET utf8mb4, "
+                           "b LONGBLOB, f BOOLEAN)",
+        [SKEIN_DB_SQLITE] = "CREATE TABLE v (i BIGINT, r REAL, s TEXT, b BLOB, f BOOLEAN)"};
+    static const char *const texts[] = {"", "it's \"quoted\" \\x41 \\' $1 ? --\r\n",
+                                        "'); DROP TABLE v; --", "Grüße 日本語 🧶"};
+    static char big[3 << 20];
+    struct skein_db *db = connect_db();
+    OK(skein_db_script(db, text("%s; INSERT INTO v (i) VALUES (0)", tables[kind]), patient()));
+    round_trip(db, "i", skein_db_int(INT64_MIN));
+    round_trip(db, "i", skein_db_int(INT64_MAX));
+    round_trip(db, "i", skein_db_null());
+    round_trip(db, "f", skein_db_int(1));
+    round_trip(db, "r", skein_db_real(0.1 + 0.2));
+    round_trip(db, "r", skein_db_real(-1.5e300));
+    round_trip(db, "s", skein_db_text(NULL));
+    for (size_t i = 0; i < BASE_COUNT_OF(texts); i++) {
+        round_trip(db, "s", skein_db_text(texts[i]));
+        round_trip(db, "b", skein_db_blob(texts[i], strlen(texts[i])));
+    }
+    for (size_t i = 0; i < sizeof(big); i++)
+        big[i] = (char)(i * 7);
+    round_trip(db, "b", skein_db_blob(big, sizeof(big)));
+    round_trip(db, "b", skein_db_blob("a\0'b\0", 5));
+    /* PostgreSQL has no NUL in text, and the value must not be cut short instead. */
+    struct skein_db_value with_nul = skein_db_text_bytes("a\0'b\0", 5);
+    if (kind != SKEIN_DB_POSTGRES)
+        round_trip(db, "s", with_nul);
+    else
+        EQUAL(skein_db_exec(db, "UPDATE v SET s = $1", &with_nul, 1, patient()), -SKEIN_EINVALID);
+    disconnect_db(db);
+}
+
+static void
+placeholders(void)
+{
+    struct skein_db *db = fresh_table();
+    struct skein_db_row row;
+    EQUAL(skein_db_exec(db, "INSERT INTO t (n, id) VALUES ($2, $1)",
+                        PARAMS(skein_db_int(1), skein_db_int(20)), patient()),
+          1);
+    const char *sql = "SELECT n, '$2 ? it''s' /* $3 ? */ FROM t WHERE id = $1 AND n > $1 -- $4 ?";
+    EQUAL(skein_db_prepare(db, sql, patient()), 1);
+    EQUAL(skein_db_get(db, sql, PARAMS(skein_db_int(1)), &row, patient()), 1);
+    MUST(row.values[0].integer == 20 && strcmp(row.values[1].data, "$2 ? it's") == 0);
+    EQUAL(skein_db_get(db, sql, PARAMS(skein_db_int(2)), &row, patient()), 0);
+    EQUAL(skein_db_get(db, sql, NULL, 0, &row, patient()), -SKEIN_EINVALID);
+    EQUAL(skein_db_exec(db, "DELETE FROM t; DELETE FROM t", NULL, 0, patient()), -SKEIN_EREFUSED);
+    EQUAL(skein_db_prepare(db, "SELEKT 1", patient()), -SKEIN_EREFUSED);
+    EQUAL(insert(db, 1), -SKEIN_EEXIST);
+    const struct skein_db_error *error = skein_db_last_error(db);
+    MUST(!error->retry_safe && (kind == SKEIN_DB_POSTGRES ? strcmp(error->state, "23505") == 0
+                                : kind == SKEIN_DB_MYSQL  ? error->server_code == 1062
+                                                          : error->server_code == 1555));
+    EQUAL(skein_db_exec(db, "UPDATE t SET n = 20", NULL, 0, patient()), 1);
+    EQUAL(skein_db_exec(db, "SELECT * FROM t WHERE id = 9", NULL, 0, patient()), 0);
+    disconnect_db(db);
+}
+
+static void
+statement_cache(void)
+{
+    struct skein_db *other = connect_db(), *db = fresh_table();
+    struct skein_db_row row;
+    EQUAL(insert(db, 1), 1);
+    for (int i = 0; i < 60; i++)
+        EQUAL(number(db, text("SELECT %d", i % 20)), i % 20);
+    if (kind == SKEIN_DB_POSTGRES) {
+        EQUAL(number(db, "SELECT count(*) FROM pg_prepared_statements"), 8);
+        OK(skein_db_script(db, "DISCARD ALL", patient()));
+        EQUAL(number(db, "SELECT 19"), 19);
+    }
+    EQUAL(skein_db_get(db, "SELECT * FROM t", NULL, 0, &row, patient()), 1);
+    OK(skein_db_script(other, "ALTER TABLE t ADD COLUMN extra INT DEFAULT 7", patient()));
+    EQUAL(skein_db_get(db, "SELECT * FROM t", NULL, 0, &row, patient()), 1);
+    MUST(row.count == 3 && row.values[2].integer == 7 && strcmp(row.names[2], "extra") == 0);
+    disconnect_db(other);
+    disconnect_db(db);
+}
+
+static long
+peak_kib(void)
+{
+    struct rusage usage;
+    getrusage(RUSAGE_SELF, &usage);
+    return usage.ru_maxrss;
+}
+
+#define PADDING \
+    "'This pads every row to a hundred bytes, so that the result has a hundred megabytes.'"
+
+static void
+million_rows(void)
+{
+    static const char *const queries[] = {
+        [SKEIN_DB_POSTGRES] = "SELECT generate_series(1, 1000000), " PADDING,
+        [SKEIN_DB_MYSQL] = "SELECT seq, " PADDING " FROM seq_1_to_1000000",
+        [SKEIN_DB_SQLITE] = "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r "
+                            "LIMIT 1000000) SELECT i, " PADDING " FROM r"};
+    struct skein_db *db = connect_db();
+    struct skein_db_row row;
+    long before_kib = peak_kib();
+    int64_t count = 0;
+    int rc = skein_db_query(db, queries[kind], NULL, 0, patient());
+    while (rc >= 0 && (rc = skein_db_next(db, &row, SKEIN_NEVER)) > 0)
+        MUST(row.values[0].integer == ++count && row.values[1].bytes == sizeof(PADDING) - 3);
+    MUST(rc == 0 && count == 1000000);
+    printf("   a million rows raised the peak memory by %ld KiB\n", peak_kib() - before_kib);
+#ifndef SANITIZED
+    MUST(peak_kib() - before_kib < 8192);
+#endif
+    /* A deadline also ends a result that never has to be waited for. */
+    OK(skein_db_query(db, queries[kind], NULL, 0, patient()));
+    EQUAL(skein_db_exec(db, "SELECT 1", NULL, 0, patient()), -SKEIN_EINVALID);
+    EQUAL(skein_db_finish(db, skein_now_ns()), -SKEIN_ETIMEDOUT);
+    EQUAL(number(db, "SELECT 2"), 2);
+    OK(skein_db_query(db, queries[kind], NULL, 0, patient()));
+    disconnect_db(db);
+}
+
+static void
+transactions(void)
+{
+    struct skein_db *other = connect_db(), *db = fresh_table();
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_EINVALID);
+    OK(skein_db_begin(db, SKEIN_DB_SERIALIZABLE, patient()));
+    EQUAL(insert(db, 1), 1);
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 2), 1);
+    EQUAL(insert(db, 1), -SKEIN_EEXIST);
+    EQUAL(insert(db, 3), -SKEIN_EREFUSED);
+    skein_db_rollback(db);
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 4), 1);
+    OK(skein_db_commit(db, patient()));
+    EQUAL(skein_db_depth(db), 1);
+    EQUAL(number(other, "SELECT count(*) FROM t"), 0);
+    OK(skein_db_commit(db, patient()));
+    EQUAL(number(other, "SELECT count(*) FROM t WHERE id IN (1, 4)"), 2);
+
+    /* An ignored failure does not let half a transaction commit. */
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 5), 1);
+    EQUAL(insert(db, 5), -SKEIN_EEXIST);
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_EREFUSED);
+    OK(skein_db_begin(db, SKEIN_DB_READ_ONLY, patient()));
+    EQUAL(insert(db, 6), -SKEIN_EREFUSED);
+    skein_db_rollback(db);
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(skein_db_script(db, "COMMIT", patient()), -SKEIN_EINVALID);
+    EQUAL(insert(db, 7), -SKEIN_EREFUSED);
+    skein_db_rollback(db);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 2);
+    disconnect_db(other);
+    disconnect_db(db);
+}
+
+static void
+add_row(void *arg, size_t step, const struct skein_db_row *row)
+{
+    *(int64_t *)arg += row->values[0].integer * (int64_t)step;
+}
+
+static void
+batches(void)
+{
+    enum { COUNT = 5000 };
+    static struct skein_db_step steps[COUNT + 1];
+    static struct skein_db_value ids[COUNT];
+    size_t count = kind == SKEIN_DB_POSTGRES ? COUNT : 50;
+    struct skein_db *db = fresh_table();
+    int64_t sum = 0;
+    for (size_t i = 0; i < count; i++) {
+        ids[i] = skein_db_int((int64_t)i);
+        steps[i] = (struct skein_db_step){"INSERT INTO t VALUES ($1, 0)", &ids[i], 1};
+    }
+    steps[count] = steps[0];
+    EQUAL(skein_db_batch(db, steps, count + 1, NULL, NULL, patient()), -SKEIN_EEXIST);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+    steps[count] = (struct skein_db_step){.sql = "SELECT id FROM t WHERE id < 4"};
+    OK(skein_db_batch(db, steps, count + 1, add_row, &sum, patient()));
+    MUST(sum == 6 * (int64_t)count && steps[7].row_count == 1 && steps[count].row_count == 4);
+    OK(skein_db_batch(db, steps, 0, NULL, NULL, patient()));
+
+    steps[0] = (struct skein_db_step){.sql = "DELETE FROM t"};
+    steps[1] = (struct skein_db_step){.sql = endless_sql};
+    EQUAL(skein_db_batch(db, steps, 2, NULL, NULL, skein_deadline_in(100 * MS)), -SKEIN_ETIMEDOUT);
+    for (int i = 0; i < 9; i++)
+        steps[i] = (struct skein_db_step){.sql = text("SELECT %d", i)};
+    EQUAL(skein_db_batch(db, steps, 9, NULL, NULL, patient()), -SKEIN_ETOOBIG);
+    EQUAL(number(db, "SELECT count(*) FROM t"), (long long)count);
+    disconnect_db(db);
+}
+
+/* The million rows come first, while the process's peak memory is still low. */
+void
+test_statements(void)
+{
+    static const struct test_case cases[] = {
+        CASE(million_rows),    CASE(urls),         CASE(values),  CASE(placeholders),
+        CASE(statement_cache), CASE(transactions), CASE(batches),
+    };
+    run_cases(cases, BASE_COUNT_OF(cases));
+}
