@@ -4,6 +4,9 @@ kv_machine_sources = files('command/batch.c', 'command/command.c', 'command/comm
   'machine/exec_expire.c', 'machine/exec_float.c', 'machine/exec_key.c', 'machine/exec_look.c', 'machine/exec_scan.c', 'machine/exec_script.c', 'machine/exec_set.c', 'machine/exec_watch.c', 'machine/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c',
   'script/script_compile.c', 'script/script_lex.c', 'script/script_lib.c', 'script/script_run.c', 'script/script_value.c')
+kv_machine_sources += files('machine/exec_stream.c', 'machine/exec_stream_claim.c', 'machine/exec_stream_group.c',
+  'machine/exec_stream_info.c', 'machine/exec_stream_read.c', 'machine/exec_stream_shared.c', 'machine/stream.c',
+  'machine/stream_group.c')
 kv_machine_sources += files('command/command_keys.c', 'machine/exec_args.c', 'machine/exec_block.c',
   'machine/exec_hash.c', 'machine/exec_list.c', 'machine/exec_pop.c', 'machine/collection.c', 'machine/exec_members.c',
   'machine/exec_combine.c', 'machine/exec_random.c', 'machine/exec_zset.c', 'machine/exec_zset_range.c',

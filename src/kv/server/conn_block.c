@@ -1,0 +1,341 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A connection in a blocking command (kv/server/blocking.h):
+ *
+ *   attempt --> a reply: done
+ *      ^  \---> KV_BLOCKED: wait for the turn, the timeout, CLIENT UNBLOCK or a disconnect
+ *      |                              |
+ *      +------------------------------+
+ *
+ * A second fiber reads from the client meanwhile, because only a read notices a disconnect.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "kv/machine/exec.h"
+#include "kv/machine/stream.h"
+#include "kv/server/blocking.h"
+#include "kv/server/conn.h"
+#include "skein/error.h"
+
+#define MS_NS UINT64_C(1000000)
+/* A first attempt usually ends sooner, and then no read is started. It also lets a client that has
+ * closed only its sending side get an immediate reply. */
+#define WATCH_AFTER_NS (100 * MS_NS)
+/* An attempt that this node has not applied by then may have been skipped by a snapshot. */
+#define PENDING_NS (1000 * MS_NS)
+#define RETRY_NS (20 * MS_NS)
+#define CANCEL_NS (500 * MS_NS)
+#define SESSION_TTL_MS 120000
+/* A session that was idle for longer is abandoned, so that none expires while it is in use. */
+#define SESSION_IDLE_NS (30000 * MS_NS)
+#define AHEAD_BYTES_MAX ((size_t)256 << 10)
+#define ID_TEXT_BYTES 44
+
+struct kv_block {
+    struct kv_conn *conn;
+    const struct kv_command *command;
+    uint32_t group;
+    struct kv_waiter waiter;
+    struct keyspace_waiter wanted;
+    struct bytes batch;
+    uint64_t deadline_ns;
+    bool has_waited, is_gone;
+    enum { NOT_UNBLOCKED, UNBLOCKED_TIMEOUT, UNBLOCKED_ERROR } unblocked;
+    struct skein_waitq waiting; /* the reading fiber waits here for has_waited */
+};
+
+/* The position of an option of XREAD or XREADGROUP; 0 if it is not there. */
+static uint32_t
+find_option(const struct kv_arg *argv, uint32_t argc, const char *name)
+{
+    uint32_t found = 0;
+    for (uint32_t at = 1; at + 2 < argc && !kv_exec_is(argv[at], "streams");
+         at += kv_exec_is(argv[at], "group")   ? 3
+               : kv_exec_is(argv[at], "noack") ? 1
+                                               : 2)
+        found = kv_exec_is(argv[at], name) ? at : found;
+    return found;
+}
+
+bool
+kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    return command->blocks && (command->name[0] != 'x' || find_option(argv, argc, "block"));
+}
+
+static struct keyspace_waiter
+wanted_by(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_arg *argv = conn->parser.argv;
+    struct kv_key_range keys = kv_command_keys(command, argv, conn->parser.argc);
+    struct keyspace_waiter wanted = {.db = conn->db,
+                                     .type = command->name[1] == 'z' ? KV_ZSET : KV_LIST,
+                                     .keys = argv + keys.first,
+                                     .key_count = kv_key_count(keys)};
+    if (command->last_key == 2) /* a move waits only for its source */
+        wanted.key_count = 1;
+    if (command->name[0] == 'x') {
+        uint32_t group = find_option(argv, conn->parser.argc, "group");
+        wanted.type = command->kind == KV_WRITE ? KV_STREAM : KV_NONE;
+        wanted.group = group ? argv[group + 1] : wanted.group;
+    }
+    return wanted;
+}
+
+/* Without @argv, the batch says that the client has stopped waiting. */
+static void
+build_batch(struct kv_block *block, const struct kv_arg *argv, uint32_t argc)
+{
+    static const uint8_t name = KV_INTERNAL_WAITER;
+    const struct kv_arg head[] = {{&name, 1}, {(const uint8_t *)&block->waiter.id, 8}, {&name, 0}};
+    struct wire_writer out = {0};
+    kv_batch_begin(&out, &block->conn->face->options.limits);
+    kv_batch_add(&out, head, argv ? 2 : 3);
+    if (argv)
+        kv_batch_add_in(&out, kv_conn_context(block->conn), argv, argc);
+    bytes_unref(&block->batch);
+    block->batch = bytes_copy(out.data, out.count);
+    wire_writer_deinit(&out);
+}
+
+/* XREAD's "$" means the last id at the first attempt, which that attempt reported in @ids. */
+static void
+pin_ids(struct kv_block *block, const uint8_t *ids)
+{
+    uint32_t argc = block->conn->parser.argc, count = block->wanted.key_count;
+    struct kv_arg *argv = mem_alloc(argc * sizeof(*argv));
+    char *texts = mem_alloc((size_t)count * ID_TEXT_BYTES);
+    memcpy(argv, block->conn->parser.argv, argc * sizeof(*argv));
+    for (size_t i = 0; i < count; i++, ids += STREAM_ID_BYTES) {
+        char *text = texts + i * ID_TEXT_BYTES;
+        int bytes = snprintf(text, ID_TEXT_BYTES, "%" PRIu64 "-%" PRIu64, wire_load(ids, 8),
+                             wire_load(ids + 8, 8));
+        argv[argc - count + i] = (struct kv_arg){(const uint8_t *)text, (size_t)bytes};
+    }
+    build_batch(block, argv, argc);
+    mem_free(texts);
+    mem_free(argv);
+}
+
+static void
+read_ahead(void *arg)
+{
+    struct kv_block *block = arg;
+    struct kv_conn *conn = block->conn;
+    uint8_t piece[1024];
+    ssize_t n = 1;
+    if (!block->has_waited &&
+        skein_wait(&block->waiting, skein_deadline_in(WATCH_AFTER_NS)) == -SKEIN_ECANCELED)
+        return;
+    while (conn->ahead.count < AHEAD_BYTES_MAX &&
+           (n = skein_stream_read(conn->stream, piece, sizeof(piece), SKEIN_NEVER)) > 0)
+        wire_put_raw(&conn->ahead, piece, (size_t)n);
+    if (n > 0 || skein_cancelled())
+        return;
+    /* This also withdraws an attempt that is still waiting for a leader. */
+    block->is_gone = true;
+    skein_scope_cancel(&conn->scope);
+}
+
+/* In a session, an attempt is repeated at the next leader and gets its reply from there. Without
+ * one, a leader that died after the commit would take the popped element with it. */
+static int
+submit_once(struct kv_block *block, struct bytes *out_reply)
+{
+    struct kv_face *face = block->conn->face;
+    struct replica *replica = kv_face_group(face, block->group);
+    struct kv_blocking *blocking = face->blocking[block->group];
+    struct kv_lent_session session;
+    uint64_t now_ns = skein_coarse_now_ns(),
+             deadline_ns = now_ns + face->options.command_timeout_ns;
+    int rc = 0;
+    if (!kv_blocking_borrow(blocking, &session) || now_ns - session.used_ns > SESSION_IDLE_NS) {
+        session = (struct kv_lent_session){0};
+        rc = replica_session_open(replica, SESSION_TTL_MS, deadline_ns, &session.id);
+    }
+    if (rc == -SKEIN_EBUSY)
+        return kv_conn_submit(block->conn, block->group, true, block->batch, out_reply);
+    if (rc < 0)
+        return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
+    rc = replica_submit_once(replica, session.id, ++session.sequence, block->batch, deadline_ns,
+                             out_reply);
+    kv_face_metrics_batch(face, true, skein_coarse_now_ns() - now_ns);
+    session.used_ns = now_ns;
+    if (rc == 0)
+        kv_blocking_return(blocking, &session);
+    return rc == -SKEIN_ESESSION || rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
+}
+
+/* Returns whether the client has its reply. */
+static bool
+attempt(struct kv_block *block)
+{
+    struct kv_conn *conn = block->conn;
+    struct kv_face *face = conn->face;
+    struct bytes reply = {0};
+    bool reads = block->command->kind == KV_READ;
+    uint64_t begun_ns = skein_now_ns();
+    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY
+             : reads ? kv_conn_submit(conn, block->group, false, block->batch, &reply)
+                     : submit_once(block, &reply);
+    face->stats.batches++;
+    face->stats.failed_batches += rc < 0;
+    if (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY)) {
+        block->waiter.go = true;
+        (void)skein_sleep(skein_deadline_in(RETRY_NS));
+        return false;
+    }
+    if (rc < 0) {
+        kv_conn_error(conn_buffer_out(conn), rc, reads, face->options.command_timeout_ns);
+        return true;
+    }
+    if (reply.count < KV_BLOCKED_BYTES || reply.data[0] != KV_BLOCKED) {
+        conn_buffer_reply(conn, reply);
+        return true;
+    }
+    if (!block->has_waited) {
+        uint64_t timeout_ms = wire_load(reply.data + 1, 8);
+        if (timeout_ms > 0 && timeout_ms < (SKEIN_NEVER - begun_ns) / MS_NS)
+            block->deadline_ns = begun_ns + timeout_ms * MS_NS;
+        if (reads &&
+            reply.count == KV_BLOCKED_BYTES + (size_t)block->wanted.key_count * STREAM_ID_BYTES)
+            pin_ids(block, reply.data + KV_BLOCKED_BYTES);
+        block->has_waited = true;
+        face->blocked_count++;
+        skein_wake_one(&block->waiting);
+    }
+    bytes_unref(&reply);
+    return false;
+}
+
+/* Returns false if the wait ended for another reason than the client's turn. */
+static bool
+await_turn(struct kv_block *block)
+{
+    struct kv_waiter *waiter = &block->waiter;
+    struct kv_conn *conn = block->conn;
+    uint64_t look_ns = waiter->pending ? skein_deadline_in(PENDING_NS) : SKEIN_NEVER;
+    for (;;) {
+        uint64_t now_ns = skein_now_ns();
+        if (now_ns >= block->deadline_ns || block->unblocked || conn->face->stopping ||
+            skein_cancelled())
+            return false;
+        if (waiter->go) {
+            waiter->go = false;
+            return true;
+        }
+        if (waiter->poked || now_ns >= look_ns) {
+            if (waiter->pending && now_ns >= look_ns)
+                kv_blocking_enqueue(waiter, &block->wanted);
+            uint64_t again_ns = kv_blocking_dispatch(waiter, now_ns);
+            look_ns = waiter->pending && look_ns < again_ns ? look_ns : again_ns;
+            continue;
+        }
+        conn->receiving = true;
+        int rc =
+            skein_wait(&waiter->wake, look_ns < block->deadline_ns ? look_ns : block->deadline_ns);
+        conn->receiving = false;
+        if (rc == -SKEIN_ECANCELED)
+            return false;
+    }
+}
+
+/* Other nodes know when a waiter times out. They are told if it leaves earlier, so that their
+ * clients need not wait for it. */
+static void
+give_up(struct kv_block *block)
+{
+    struct kv_conn *conn = block->conn;
+    struct bytes reply = {0};
+    if (conn->face->stopping) {
+        kv_conn_error(conn_buffer_out(conn), -SKEIN_ECLOSED, true, 0);
+        return;
+    }
+    if (block->unblocked == UNBLOCKED_ERROR)
+        kv_reply_error(conn_buffer_out(conn), "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    else
+        wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
+    if (block->command->kind == KV_READ || skein_now_ns() >= block->deadline_ns)
+        return;
+    build_batch(block, NULL, 0);
+    skein_shield(true);
+    if (replica_submit(kv_face_group(conn->face, block->group), REPLICA_WRITE, block->batch,
+                       skein_deadline_in(CANCEL_NS), &reply) == 0)
+        bytes_unref(&reply);
+    skein_shield(false);
+}
+
+static void
+serve(struct kv_block *block)
+{
+    bool answered;
+    kv_blocking_enter(block->conn->face->blocking[block->group], &block->waiter);
+    build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
+    /* Reads do not pass through the log. Enqueued before the first, they miss no later write. */
+    if (block->wanted.type == KV_NONE)
+        kv_blocking_enqueue(&block->waiter, &block->wanted);
+    while (!(answered = attempt(block)) && await_turn(block))
+        ;
+    kv_blocking_leave(&block->waiter);
+    block->conn->face->blocked_count -= block->has_waited;
+    block->has_waited = false;
+    if (!answered)
+        give_up(block);
+    bytes_unref(&block->batch);
+}
+
+int
+kv_conn_block(struct kv_conn *conn, uint32_t group, const struct kv_command *command)
+{
+    struct kv_block block = {.conn = conn,
+                             .command = command,
+                             .group = group,
+                             .wanted = wanted_by(conn, command),
+                             .deadline_ns = SKEIN_NEVER};
+    struct skein_scope scope;
+    int rc = conn_buffer_send(conn, skein_deadline_in(conn->face->options.send_timeout_ns));
+    if (rc < 0)
+        return rc;
+    skein_waitq_init(&block.waiting);
+    skein_scope_init(&scope);
+    if (skein_spawn(&scope, "blocked client", read_ahead, &block, SKEIN_STACK_SMALL) < 0) {
+        kv_conn_error(conn_buffer_out(conn), -SKEIN_EBUSY, true, 0);
+        return 0;
+    }
+    conn->block = &block;
+    serve(&block);
+    conn->block = NULL;
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    return block.is_gone || skein_cancelled() ? -SKEIN_ECLOSED : 0;
+}
+
+bool
+kv_conn_is_blocked(const struct kv_conn *conn)
+{
+    return conn->block && conn->block->has_waited;
+}
+
+bool
+kv_conn_unblock(struct kv_conn *conn, bool with_error)
+{
+    if (!kv_conn_is_blocked(conn))
+        return false;
+    conn->block->unblocked = with_error ? UNBLOCKED_ERROR : UNBLOCKED_TIMEOUT;
+    skein_wake_one(&conn->block->waiter.wake);
+    return true;
+}
+
+size_t
+kv_conn_take_ahead(struct kv_conn *conn, uint8_t *to, size_t room_bytes)
+{
+    struct wire_writer *ahead = &conn->ahead;
+    size_t count = ahead->count < room_bytes ? ahead->count : room_bytes;
+    memcpy(to, ahead->data, count);
+    ahead->count -= count;
+    memmove(ahead->data, ahead->data + count, ahead->count);
+    if (ahead->count == 0)
+        wire_writer_deinit(ahead);
+    return count;
+}
