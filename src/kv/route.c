@@ -49,6 +49,23 @@ kv_slot_group(uint32_t slot, uint32_t group_count)
     return slot * group_count / KV_SLOT_COUNT;
 }
 
+/* SORT reads other keys through BY and GET patterns. Their group is known only if a {tag} comes
+ * before the pattern's star. */
+static kv_groups
+route_patterns(const struct kv_arg *argv, uint32_t argc, uint32_t group_count)
+{
+    kv_groups groups = 0;
+    for (uint32_t i = 3; i < argc; i++) {
+        const uint8_t *star = argv[i].count ? memchr(argv[i].data, '*', argv[i].count) : NULL;
+        struct kv_arg tag = hashed_part(argv[i]);
+        if (star && tag.data + tag.count > star)
+            return kv_route_all(group_count);
+        if (star)
+            groups |= UINT32_C(1) << kv_slot_group(kv_slot(argv[i]), group_count);
+    }
+    return groups;
+}
+
 kv_groups
 kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
          uint32_t group_count)
@@ -58,6 +75,8 @@ kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t a
         return 1;
     if (!kv_command_has_keys(command))
         return kv_route_all(group_count);
+    if (strncmp(command->name, "sort", 4) == 0)
+        groups = route_patterns(argv, argc, group_count);
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
     if (kv_key_count(keys) == 0) /* a script without keys */
         return 1;

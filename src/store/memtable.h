@@ -45,8 +45,10 @@ void memtable_record_drop(struct memtable *table, struct record *record);
 /* memtable_reclaim - free at most @node_count_max pending nodes. */
 void memtable_reclaim(struct memtable *table, size_t node_count_max);
 
-/* The tree's two changes (store/memtable_change.c). */
+/* The tree's changes (store/memtable_change.c). */
 int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
+int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
+                  uint8_t **out_data);
 int memtable_remove(struct store_table *base, const void *key, size_t key_bytes);
 
 /* store/memtable_prefetch.c */

@@ -203,6 +203,37 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
     return 0;
 }
 
+int
+memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
+              uint8_t **out_data)
+{
+    struct memtable *table = memtable_of(base);
+    struct way way;
+    bool found;
+    skein_assert(value_bytes <= STORE_VALUE_BYTES_MAX);
+    descend(table, &way, key, key_bytes, false);
+    table->version++;
+    struct node *leaf = way.nodes[way.depth];
+    uint16_t at = node_search(leaf, 0, key, key_bytes, &found);
+    if (!found)
+        return -SKEIN_ENOTFOUND;
+    size_t old_bytes = record_value(leaf->records[at]).count;
+    skein_assert(value_bytes >= old_bytes);
+    *out_data = record_extend(leaf->records[at], value_bytes);
+    if (!*out_data) {
+        /* A value that grows will probably grow again. */
+        size_t spare_bytes = value_bytes > old_bytes ? value_bytes / 4 : 0;
+        struct record *record = record_copy(leaf->records[at], value_bytes + spare_bytes);
+        if (!record)
+            return -SKEIN_ENOMEM;
+        table->memory_bytes += record_memory_bytes(record);
+        replace(table, leaf, at, record);
+        *out_data = record_extend(record, value_bytes);
+    }
+    table->data_bytes += value_bytes - old_bytes;
+    return 0;
+}
+
 /* Join the children @at and @at + 1 of @parent, or share their entries evenly. */
 static void
 rebalance_pair(struct memtable *table, struct node *parent, uint16_t at)

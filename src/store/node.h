@@ -92,6 +92,12 @@ struct record *record_new(const void *key, size_t key_bytes, struct bytes value)
 /* record_overwrite - put @value in place of the record's; false: it does not fit or somebody else
  * reads it. */
 bool record_overwrite(struct record *record, struct bytes value);
+/* record_extend - the value's bytes, extended to @value_bytes; NULL: they do not fit or somebody
+ * else reads them. */
+uint8_t *record_extend(struct record *record, size_t value_bytes);
+/* record_copy - a record with the same key and value, and room for a value of @room_bytes. NULL: no
+ * memory. */
+struct record *record_copy(const struct record *record, size_t room_bytes) SKEIN_MUST_CHECK;
 /* record_value - a borrowed view of the value. Its buf is set: bytes_ref keeps the value alive. */
 struct bytes record_value(const struct record *record);
 /* record_memory_bytes - what the record occupies, a referenced value included. */

@@ -56,6 +56,33 @@ record_overwrite(struct record *record, struct bytes value)
     return true;
 }
 
+uint8_t *
+record_extend(struct record *record, size_t value_bytes)
+{
+    struct bytes_buf *buf = record_buf(record);
+    if (record->value_bytes == RECORD_EXTERNAL || record->node_refs > 1 || buf->refs > 1 ||
+        sizeof(*record) + record->key_bytes + value_bytes > buf->capacity_bytes)
+        return NULL;
+    record->value_bytes = (uint32_t)value_bytes;
+    return record->data + record->key_bytes;
+}
+
+struct record *
+record_copy(const struct record *record, size_t room_bytes)
+{
+    struct bytes value = record_value(record);
+    skein_assert(room_bytes >= value.count);
+    struct bytes_buf *buf = bytes_try_new(sizeof(*record) + record->key_bytes + room_bytes);
+    if (!buf)
+        return NULL;
+    struct record *copy = (struct record *)(void *)buf->data;
+    *copy = (struct record){
+        .node_refs = 1, .key_bytes = record->key_bytes, .value_bytes = (uint32_t)value.count};
+    memcpy(copy->data, record_key(record), record->key_bytes);
+    memcpy(copy->data + record->key_bytes, value.data, value.count);
+    return copy;
+}
+
 struct bytes
 record_value(const struct record *record)
 {

@@ -100,6 +100,14 @@ struct store_ops {
      * counts. A help: nothing depends on it. NULL: there is nothing to gain.
      */
     void (*prefetch)(struct store_table *table, const struct bytes *keys, size_t key_count);
+    /*
+     * edit - make an existing value writable, and extend it to @value_bytes, at least its size; the
+     * new bytes are undefined. *@out_data is valid until the next call on the table. Amortised
+     * O(1), because the value is copied only if a reader or a snapshot shares it. 0 or
+     * -SKEIN_ENOTFOUND. NULL: use put.
+     */
+    int (*edit)(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+                uint8_t **out_data);
     /* remove - 0 or -SKEIN_ENOTFOUND. */
     int (*remove)(struct store_table *table, const void *key, size_t key_bytes);
     /* clear - remove every key. O(1) for the caller; memory is given back in steps. */

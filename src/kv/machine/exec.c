@@ -138,10 +138,14 @@ void
 kv_exec_double(struct kv_exec *exec, double value)
 {
     char text[KV_DOUBLE_BYTES_MAX];
-    if (!kv_exec_replying(exec))
-        return;
-    size_t count = kv_exec_format_double(value, text);
-    if (!exec->resp3) {
+    if (kv_exec_replying(exec))
+        kv_exec_number(exec, text, kv_exec_format_double(value, text));
+}
+
+void
+kv_exec_number(struct kv_exec *exec, const char *text, size_t count)
+{
+    if (!exec->resp3 || !exec->out) {
         kv_exec_bulk(exec, text, count);
         return;
     }

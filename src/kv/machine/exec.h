@@ -58,6 +58,7 @@ void kv_exec_arg(struct kv_exec *exec, struct kv_arg arg); /* as a bulk string *
 void kv_exec_map(struct kv_exec *exec, uint64_t count);
 void kv_exec_set(struct kv_exec *exec, uint64_t count);
 void kv_exec_double(struct kv_exec *exec, double value);
+void kv_exec_number(struct kv_exec *exec, const char *text, size_t count); /* a formatted double */
 /* kv_exec_replying - is a reply still being built? If not, a read can stop. */
 bool kv_exec_replying(const struct kv_exec *exec);
 /* kv_exec_mark and kv_exec_array_at - put the head of an array before elements already replied. */
@@ -120,8 +121,8 @@ bool kv_exec_elements_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32
  */
 #define KV_BLOCKED '!'
 #define KV_BLOCKED_BYTES 9u
-bool kv_exec_block(struct kv_exec *exec, const struct kv_arg *keys, uint32_t key_count,
-                   struct kv_arg group, uint64_t timeout_ms);
+bool kv_exec_block(struct kv_exec *exec, enum kv_type type, const struct kv_arg *keys,
+                   uint32_t key_count, struct kv_arg group, uint64_t timeout_ms);
 /* kv_exec_timeout_arg - a timeout in seconds, with a fraction. */
 bool kv_exec_timeout_arg(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_ms);
 

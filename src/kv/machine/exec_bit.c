@@ -38,19 +38,16 @@ kv_exec_cmd_getbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
 }
 
 static void
-put_bit(struct kv_exec *exec, struct kv_arg key, const struct keyspace_entry *old, int64_t offset,
+put_bit(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *old, int64_t offset,
         bool value)
 {
+    struct keyspace_edit edit;
     size_t at = (size_t)(offset >> 3);
-    size_t count = at < old->value_bytes ? old->value_bytes : at + 1;
     uint8_t mask = (uint8_t)(1u << (7 - (offset & 7)));
-    uint8_t *patched = kv_keyspace_grown(exec->keys, old, at + 1);
-    if (!patched)
+    if (!kv_keyspace_edit(exec->keys, key, old, at + 1, &edit))
         return;
-    patched[at] = (uint8_t)(value ? patched[at] | mask : patched[at] & ~mask);
-    kv_keyspace_put(exec->keys, key, (struct kv_arg){patched, count}, (struct kv_arg){0},
-                    old->expiry_ms);
-    mem_free(patched);
+    edit.data[at] = (uint8_t)(value ? edit.data[at] | mask : edit.data[at] & ~mask);
+    kv_keyspace_commit(exec->keys, key, &edit);
     kv_keyspace_event(exec->keys, '$', "setbit", key);
 }
 

@@ -14,13 +14,14 @@ KV_EXEC_COMMAND(waiter)
 }
 
 bool
-kv_exec_block(struct kv_exec *exec, const struct kv_arg *keys, uint32_t key_count,
-              struct kv_arg group, uint64_t timeout_ms)
+kv_exec_block(struct kv_exec *exec, enum kv_type type, const struct kv_arg *keys,
+              uint32_t key_count, struct kv_arg group, uint64_t timeout_ms)
 {
     struct keyspace_observer *observer = exec->keys->observer;
     const struct keyspace_waiter waiter = {.id = exec->waiter,
                                            .timeout_ms = timeout_ms,
                                            .db = exec->keys->db,
+                                           .type = type,
                                            .keys = keys,
                                            .key_count = key_count,
                                            .group = group};

@@ -85,8 +85,7 @@ without_nan(double score)
     return isnan(score) ? 0 : score;
 }
 
-/* Not inlined, so that no compiler fuses a weight's product with this sum on some members only. */
-static __attribute__((noinline)) double
+static double
 aggregate(enum aggregate how, double a, double b)
 {
     if (how == SUM)

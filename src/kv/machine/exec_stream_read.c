@@ -258,7 +258,7 @@ serve(struct kv_exec *exec, const struct read *read, const struct stream_id *aft
         if (exec->out && exec->resp3)
             exec->out->data[mark] = '%';
     } else if (read->timeout_ms < 0 ||
-               !kv_exec_block(exec, read->keys, read->key_count,
+               !kv_exec_block(exec, KV_STREAM, read->keys, read->key_count,
                               read->group ? *read->group : (struct kv_arg){0},
                               (uint64_t)read->timeout_ms)) {
         kv_exec_null_array(exec);

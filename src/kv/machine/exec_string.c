@@ -46,19 +46,29 @@ kv_exec_cmd_strlen(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     kv_keyspace_entry_deinit(&entry);
 }
 
+/* Lays @patch over the value at @offset, with zeros between. The command's name is its event. */
+static void
+put_patched(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *old, size_t offset,
+            struct kv_arg patch)
+{
+    struct keyspace_edit edit;
+    if (!kv_exec_sizes_ok(exec, key, (uint64_t)offset + patch.count) ||
+        !kv_keyspace_edit(exec->keys, key, old, offset + patch.count, &edit))
+        return;
+    if (patch.count)
+        memcpy(edit.data + offset, patch.data, patch.count);
+    kv_keyspace_commit(exec->keys, key, &edit);
+    kv_keyspace_event(exec->keys, '$', exec->command->name, key);
+    kv_exec_integer(exec, (int64_t)edit.count);
+}
+
 void
 kv_exec_cmd_append(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
-    struct keyspace_entry old = {0};
+    struct keyspace_entry old;
     if (!kv_exec_get_string(exec, argv[1], &old))
         return;
-    uint64_t value_bytes = (uint64_t)old.value_bytes + argv[2].count;
-    if (kv_exec_sizes_ok(exec, argv[1], value_bytes)) {
-        kv_keyspace_put(exec->keys, argv[1], (struct kv_arg){old.value, old.value_bytes}, argv[2],
-                        old.expiry_ms);
-        kv_keyspace_event(exec->keys, '$', "append", argv[1]);
-        kv_exec_integer(exec, (int64_t)value_bytes);
-    }
+    put_patched(exec, argv[1], &old, old.value_bytes, argv[2]);
     kv_keyspace_entry_deinit(&old);
 }
 
@@ -146,24 +156,6 @@ kv_exec_cmd_getrange(struct kv_exec *exec, const struct kv_arg *argv, uint32_t a
     kv_keyspace_entry_deinit(&entry);
 }
 
-/* The value with @patch laid over it at @offset, zeros between. */
-static void
-put_patched(struct kv_exec *exec, struct kv_arg key, const struct keyspace_entry *old,
-            size_t offset, struct kv_arg patch)
-{
-    size_t end = offset + patch.count;
-    size_t count = end > old->value_bytes ? end : old->value_bytes;
-    uint8_t *value = kv_keyspace_grown(exec->keys, old, end);
-    if (!value)
-        return;
-    memcpy(value + offset, patch.data, patch.count);
-    kv_keyspace_put(exec->keys, key, (struct kv_arg){value, count}, (struct kv_arg){0},
-                    old->expiry_ms);
-    mem_free(value);
-    kv_keyspace_event(exec->keys, '$', "setrange", key);
-    kv_exec_integer(exec, (int64_t)count);
-}
-
 void
 kv_exec_cmd_setrange(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
@@ -179,7 +171,7 @@ kv_exec_cmd_setrange(struct kv_exec *exec, const struct kv_arg *argv, uint32_t a
         return;
     if (argv[3].count == 0)
         kv_exec_integer(exec, (int64_t)old.value_bytes);
-    else if (kv_exec_sizes_ok(exec, argv[1], (uint64_t)offset + argv[3].count))
+    else
         put_patched(exec, argv[1], &old, (size_t)offset, argv[3]);
     kv_keyspace_entry_deinit(&old);
 }

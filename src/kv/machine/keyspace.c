@@ -206,7 +206,7 @@ write_row(struct keyspace *keys, struct kv_arg key, enum kv_type type, struct kv
     }
     wire_store(to, keys->extended ? expiry_ms | ROW_TYPED : expiry_ms, 8);
     if (keys->extended)
-        wire_store(to + 8, (keys->command_count + 1) << 8 | type, 8);
+        wire_store(to + 8, kv_row_stamp(keys, type), 8);
     if (head.count)
         memcpy(to + at, head.data, head.count);
     if (tail.count)
@@ -285,21 +285,6 @@ kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, const struct ke
 {
     struct kv_arg value = {entry->value, entry->value_bytes};
     kv_keyspace_update(keys, key, entry, entry->type, value, (struct kv_arg){0}, expiry_ms);
-}
-
-uint8_t *
-kv_keyspace_grown(struct keyspace *keys, const struct keyspace_entry *entry, size_t bytes)
-{
-    size_t count = bytes > entry->value_bytes ? bytes : entry->value_bytes;
-    uint8_t *value = mem_try_alloc(count);
-    if (!value) {
-        kv_row_note(keys, -SKEIN_ENOMEM);
-        return NULL;
-    }
-    if (entry->value_bytes)
-        memcpy(value, entry->value, entry->value_bytes);
-    memset(value + entry->value_bytes, 0, count - entry->value_bytes);
-    return value;
 }
 
 static uint64_t

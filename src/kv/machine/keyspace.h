@@ -68,6 +68,7 @@ struct keyspace_waiter {
     uint64_t id;
     uint64_t timeout_ms; /* 0: none */
     uint8_t db;
+    enum kv_type type;
     const struct kv_arg *keys;
     uint32_t key_count;
     struct kv_arg group; /* the consumer group; empty for lists and sorted sets */
@@ -112,6 +113,7 @@ struct keyspace {
     struct keyspace_deletion deletions[KEYSPACE_DELETIONS];
 
     /* The rest is not replicated. */
+    bool loading;   /* a snapshot is half loaded, so the table must not be read */
     uint64_t drawn; /* random numbers that reads have used */
     /* Of values written, or read to their end: what a script pays for. */
     uint64_t worked_bytes;
@@ -183,10 +185,21 @@ void kv_keyspace_unlink(struct keyspace *keys, struct kv_arg key,
  * deletions are known. */
 bool kv_keyspace_deleted_since(const struct keyspace *keys, struct kv_arg key,
                                uint64_t command_count);
-/* kv_keyspace_grown - a copy of @entry's value to be changed and put, of @bytes if that is more,
- * with zeros behind it. NULL: there is no memory, and the keyspace has failed. **Ownership**:
- * mem_free. */
-uint8_t *kv_keyspace_grown(struct keyspace *keys, const struct keyspace_entry *entry, size_t bytes);
+
+/* A string that is being changed. */
+struct keyspace_edit {
+    uint8_t *data;
+    size_t count;
+    uint64_t expiry_ms;
+    bool in_place;
+};
+/* kv_keyspace_edit - make the string that was read as @old (zeroed: absent) writable, and pad it
+ * with zeros to at least @bytes. This releases @old. The keyspace must not be used until the
+ * commit. false: the keyspace has failed. */
+bool kv_keyspace_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *old,
+                      size_t bytes, struct keyspace_edit *out_edit);
+void kv_keyspace_commit(struct keyspace *keys, struct kv_arg key, const struct keyspace_edit *edit);
+
 /* kv_keyspace_remove - false: it was absent. */
 bool kv_keyspace_remove(struct keyspace *keys, struct kv_arg key);
 /* kv_keyspace_clear - remove the keys of all databases. Rows that are no keys remain. */

@@ -268,7 +268,9 @@ kv_machine_snapshot_load(void *opaque, struct replica_source *source)
 {
     struct machine *machine = kv_machine_of(opaque);
     kv_keyspace_reset(&machine->keys);
+    machine->keys.loading = true;
     int rc = load(machine, source);
+    machine->keys.loading = false;
     if (rc)
         kv_keyspace_reset(&machine->keys);
     if (machine->keys.observer)

@@ -68,6 +68,13 @@ kv_row_remove(struct keyspace *keys, const uint8_t *key, size_t key_bytes)
     kv_row_note(keys, rc == -SKEIN_ENOTFOUND ? -SKEIN_ECORRUPT : rc);
 }
 
+/* The type and version of a value that is written now. */
+static inline uint64_t
+kv_row_stamp(const struct keyspace *keys, enum kv_type type)
+{
+    return (keys->command_count + 1) << 8 | type;
+}
+
 static inline bool
 kv_row_is_expired(const struct keyspace *keys, uint64_t expiry_ms)
 {

@@ -262,7 +262,7 @@ count_available(struct keyspace *keys, const struct queue *queue)
 static void
 forget_node(struct kv_blocking *blocking, uint64_t node)
 {
-    list_for_each_safe (link, next, &blocking->remote) {
+    list_for_each_safe (link, &blocking->remote) {
         struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_waiter, link);
         if (waiter->id >> 32 == node)
             forget(waiter);
@@ -350,7 +350,7 @@ kv_blocking_close(struct kv_blocking *blocking)
 {
     if (!blocking)
         return;
-    list_for_each_safe (link, next, &blocking->remote)
+    list_for_each_safe (link, &blocking->remote)
         forget(LIST_ENTRY(link, struct kv_waiter, link));
     skein_assert(blocking->local_place_count == 0);
     blocking->keys->observer = NULL;

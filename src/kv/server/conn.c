@@ -121,7 +121,8 @@ end_turn(struct kv_conn *conn, struct kv_turn *turn)
 }
 
 static int
-add_to_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_command_kind kind, uint32_t group)
+add_to_turn(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+            uint32_t group)
 {
     struct kv_face *face = conn->face;
     struct wire_writer *batch = &face->batches[group];
@@ -144,9 +145,9 @@ add_to_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_command_kind kin
         turn->groups |= bit;
     }
     kv_batch_add_in(batch, kv_conn_context(conn), parser->argv, parser->argc);
-    if (kind == KV_WRITE)
+    if (command->kind == KV_WRITE || command->timed)
         turn->writes |= bit;
-    else
+    if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
     if (face->group_count > 1)
         turn->group_of[turn->count] = (uint8_t)group;
@@ -230,13 +231,15 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     kv_groups groups = kv_route(command, parser->argv, parser->argc, group_count);
     int one = kv_route_one(groups);
     bool too_new = is_too_new(conn->face, parser->argv, parser->argc);
-    if (one >= 0 && !too_new)
-        return add_to_turn(conn, turn, command->kind, (uint32_t)one);
+    bool blocks = command->blocks && kv_conn_may_block(command, parser->argv, parser->argc);
+    if (one >= 0 && !too_new && !blocks)
+        return add_to_turn(conn, turn, command, (uint32_t)one);
     int rc = end_turn(conn, turn);
     if (rc < 0 || kv_conn_too_new(conn, parser->argv, parser->argc))
         return rc;
     if (one >= 0)
-        return add_to_turn(conn, turn, command->kind, (uint32_t)one);
+        return blocks ? kv_conn_block(conn, (uint32_t)one, command)
+                      : add_to_turn(conn, turn, command, (uint32_t)one);
     if (conn->watch && command->first_key)
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
     else
@@ -346,9 +349,11 @@ receive(struct kv_conn *conn)
     bool big = conn_buffer_is_big(conn);
     uint64_t deadline_ns = conn->guest_until_ns ? conn->guest_until_ns : SKEIN_NEVER;
     conn->receiving = true;
-    ssize_t n =
-        skein_stream_read(conn->stream, conn->in + conn->in_end, conn->in_capacity - conn->in_end,
-                          big ? skein_deadline_in(SECOND_NS) : deadline_ns);
+    size_t room_bytes = conn->in_capacity - conn->in_end;
+    ssize_t n = conn->ahead.count
+                    ? (ssize_t)kv_conn_take_ahead(conn, conn->in + conn->in_end, room_bytes)
+                    : skein_stream_read(conn->stream, conn->in + conn->in_end, room_bytes,
+                                        big ? skein_deadline_in(SECOND_NS) : deadline_ns);
     if (n == -SKEIN_ETIMEDOUT && big && !conn->closing) {
         conn->receiving = false;
         conn_buffer_shrink(conn);

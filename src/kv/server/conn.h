@@ -86,6 +86,8 @@ struct kv_conn {
     uint64_t stale_ns;
     uint8_t db; /* SELECT */
     struct kv_conn_multi multi;
+    struct kv_block *block;      /* during a blocking command */
+    struct wire_writer ahead;    /* received during one, and not yet moved to `in` */
     struct kv_conn_watch *watch; /* NULL: no key is watched */
     char name[KV_CONN_NAME_BYTES_MAX + 1];
     char lib_name[KV_CONN_NAME_BYTES_MAX + 1];
@@ -174,6 +176,19 @@ bool kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply);
 /* kv_conn_script - of a command just parsed: keep an EVAL's text, and make a known EVALSHA the EVAL
  * that it stands for (local_script.c). Returns the command that it is now. */
 const struct kv_command *kv_conn_script(struct kv_conn *conn, const struct kv_command *command);
+
+/* Blocking commands (conn_block.c). kv_conn_may_block - can this command make its client wait? */
+bool kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_block - execute the command just parsed, and put one reply into the buffer. Suspends.
+ * Negative: the connection is broken. */
+int kv_conn_block(struct kv_conn *conn, uint32_t group,
+                  const struct kv_command *command) SKEIN_MUST_CHECK;
+bool kv_conn_is_blocked(const struct kv_conn *conn);
+/* kv_conn_unblock - end the wait as a timeout or with an error. false: the client is not blocked.
+ */
+bool kv_conn_unblock(struct kv_conn *conn, bool with_error);
+/* kv_conn_take_ahead - move bytes out of conn->ahead, which is not empty. Returns how many. */
+size_t kv_conn_take_ahead(struct kv_conn *conn, uint8_t *to, size_t room_bytes);
 
 /* kv_conn_error - the reply to one command that replica_submit answered with @rc (conn_error.c).
  * @read: the command is a READ; @timeout_ns: how long was waited. */

@@ -17,6 +17,7 @@
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 #define MS_NS UINT64_C(1000000)
 /* A first attempt usually ends sooner, and then no read is started. It also lets a client that has

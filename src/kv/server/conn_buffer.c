@@ -96,6 +96,7 @@ conn_buffer_deinit(struct kv_conn *conn)
 {
     drop_pending(conn);
     wire_writer_deinit(&conn->out);
+    wire_writer_deinit(&conn->ahead);
     drop_in(conn);
     bytes_unref(&conn->script);
 }

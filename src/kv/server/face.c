@@ -8,6 +8,8 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
+#include "kv/machine/machine.h"
+#include "kv/server/blocking.h"
 #include "kv/server/conn.h"
 #include "net/addr.h"
 #include "net/listen.h"
@@ -215,6 +217,10 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
         mem_free(face);
         return rc;
     }
+    uint32_t node = (uint32_t)kv_keyspace_hash((struct kv_arg){(const uint8_t *)face->run_id, 40});
+    for (uint32_t i = 0; i < face->group_count; i++)
+        face->blocking[i] =
+            kv_blocking_open(kv_machine_keys(replica_machine(kv_face_group(face, i))), node);
     *out_face = face;
     return 0;
 }
@@ -284,8 +290,10 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     cancel_conns(face, true);
     wait_empty(face, SKEIN_NEVER);
     end_fibers(face);
-    for (uint32_t i = 0; i < face->group_count; i++)
+    for (uint32_t i = 0; i < face->group_count; i++) {
         wire_writer_deinit(&face->batches[i]);
+        kv_blocking_close(face->blocking[i]);
+    }
     while (face->spare_count > 0)
         mem_free(face->spares[--face->spare_count]);
     kv_scripts_clear(&face->scripts);

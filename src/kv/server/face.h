@@ -83,6 +83,8 @@ struct kv_face {
     uint32_t conn_count;
     uint64_t next_id;
     uint64_t opened_ns;
+    struct kv_blocking *blocking[KV_GROUPS_MAX];
+    uint32_t blocked_count;  /* clients that wait in a blocking command */
     uint32_t snapshot_count; /* being sent */
     uint64_t query_bytes;    /* held by all receive buffers */
     uint64_t reply_bytes;    /* of all replies being sent */

@@ -46,8 +46,9 @@ info_server(struct wire_writer *text, const struct view *view)
 static void
 info_clients(struct wire_writer *text, const struct view *view)
 {
-    kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:0\r\n",
-                    view->face->conn_count, view->face->options.client_count_max);
+    kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
+                    view->face->conn_count, view->face->options.client_count_max,
+                    view->face->blocked_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",
                     view->face->query_bytes, view->face->reply_bytes);
 }

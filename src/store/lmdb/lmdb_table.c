@@ -101,6 +101,30 @@ lmdb_table_put(struct store_table *base, const void *key, size_t key_bytes, stru
     return 0;
 }
 
+/* A value from below is first copied into the active level. */
+static int
+lmdb_table_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
+                uint8_t **out_data)
+{
+    struct lmdb_table *table = lmdb_table_of(base);
+    struct store_table *puts = table->active->puts;
+    struct bytes view = bytes_borrow(key, key_bytes), old = {0};
+    int rc = level_get(table->active, view, &old);
+    if (rc == 1) {
+        rc = below_get(table, view, &old);
+        if (rc == 0)
+            rc = puts->ops->put(puts, key, key_bytes, old);
+    }
+    size_t old_bytes = old.count;
+    bytes_unref(&old);
+    table->version++;
+    if (rc == 0)
+        rc = puts->ops->edit(puts, key, key_bytes, value_bytes, out_data);
+    if (rc == 0)
+        table->data_bytes += value_bytes - old_bytes;
+    return rc;
+}
+
 static int
 lmdb_table_remove(struct store_table *base, const void *key, size_t key_bytes)
 {
@@ -257,6 +281,7 @@ static const struct store_ops lmdb_ops = {
     .close = lmdb_table_close,
     .get = lmdb_table_get,
     .put = lmdb_table_put,
+    .edit = lmdb_table_edit,
     .remove = lmdb_table_remove,
     .clear = lmdb_table_clear,
     .stats = lmdb_table_stats,
