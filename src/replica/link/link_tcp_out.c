@@ -243,13 +243,13 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     struct link_tcp *tcp = out->tcp;
     struct skein_dns_addresses addresses;
     int rc = link_tcp_resolve(tcp, peer, &addresses, skein_deadline_in(LINK_TCP_HELLO_NS / 2));
+    skein_assert(rc < 0 || addresses.count > 0);
     if (rc == 0 && peer->host[0] && out->channel == LINK_PLAIN && tcp->loopback_only &&
         !net_addr_is_loopback(&addresses.list[attempt % addresses.count]))
         rc = -SKEIN_EREFUSED;
     report_lookup(out, rc);
     if (rc < 0)
         return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EAGAIN; /* reported already */
-    skein_assert(addresses.count > 0);
     if (out->channel != LINK_PLAIN && !tcp->base.keys->over_tcp)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
                                 out_stream, deadline_ns);
