@@ -267,12 +267,13 @@ refused 1 "$dir/data.*(cluster|belongs)" serve --cluster other "${least[@]}" --d
 refused 1 "$dir/data.*(node|belongs)" serve --node 2 --listen 127.0.0.1:0 \
     --peers "1=127.0.0.1:$peer_port,2=127.0.0.1:$((peer_port + 9))" --data "$dir/data"
 
-# --- a disk that fills up while it serves
+# --- a disk that fills up while it serves, with the reserve switched off
+unguarded=(--segment-bytes 1M --checkpoint-log-bytes 64G --disk-reserve-bytes 0)
 if [ "$(id -u)" -eq 0 ] && mkdir "$dir/small" &&
     mount -t tmpfs -o size=6m tmpfs "$dir/small" 2>/dev/null; then
     mounts+=("$dir/small")
     checks=$((checks + 1))
-    if start small --data "$dir/small/data" --segment-bytes 1M --checkpoint-log-bytes 64G; then
+    if start small --data "$dir/small/data" "${unguarded[@]}"; then
         value=$(head -c 100000 /dev/zero | tr '\0' v)
         for i in $(seq 200); do
             "$skein" set --connect "127.0.0.1:$port" --timeout-ms 2000 "key$i" "$value" >/dev/null 2>&1 ||
@@ -286,7 +287,7 @@ if [ "$(id -u)" -eq 0 ] && mkdir "$dir/small" &&
             fault "full disk: $(tail -n 1 "$dir/small.log")"
         # with space, and started again, it has what it acknowledged
         mount -o remount,size=12m "$dir/small"
-        if start small --data "$dir/small/data" --segment-bytes 1M --checkpoint-log-bytes 64G; then
+        if start small --data "$dir/small/data" "${unguarded[@]}"; then
             for k in 1 $((i - 1)); do
                 [ "$("$skein" get --connect "127.0.0.1:$port" "key$k")" = "$value" ] ||
                     fault "key$k is gone after a full disk"
@@ -312,7 +313,7 @@ if [ "$(id -u)" -eq 0 ] && mkdir "$dir/tight" &&
     mounts+=("$dir/tight")
     checks=$((checks + 1))
     if start tight --data "$dir/tight/data" --segment-bytes 1M --checkpoint-log-bytes 2M \
-        --keep-log-bytes 0; then
+        --keep-log-bytes 0 --disk-reserve-bytes 0; then
         value=$(head -c 100000 /dev/zero | tr '\0' v)
         for i in $(seq 96); do
             [ "$i" -ne 60 ] || head -c 6000000 /dev/zero >"$dir/tight/filler"

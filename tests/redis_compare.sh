@@ -59,7 +59,7 @@ start_skein() {
     local peer_port
     for try in 1 2 3 4 5 6 7 8; do
         peer_port=$((20000 + ($$ * 3 + try * 97) % 9000))
-        "$skein" serve --node 1 --peers "1=127.0.0.1:$peer_port" --listen 127.0.0.1:0 --tick-ms 10 \
+        "$skein" serve --maxmemory 0 --node 1 --peers "1=127.0.0.1:$peer_port" --listen 127.0.0.1:0 --tick-ms 10 \
             --data "$dir/data" >/dev/null 2>"$dir/skein.log" </dev/null &
         pid=$!
         pids+=("$pid")

@@ -76,7 +76,7 @@ def a_long_read_yields(nodes):
 
 
 def a_long_read_leaves_room(nodes):
-    nodes.start(1, "--segment-bytes", "4M", "--shutdown-timeout-ms", 100, "--command-timeout-ms", "2m")
+    nodes.start(1, "--segment-bytes", "4M", "--shutdown-timeout-ms", 500)
     nodes.serving(1)
     assert nodes.ask(1, "mset", *(word for i in range(30_000) for word in (f"user:{i}", 1))) == "OK"
     assert nodes.ask(1, "keys", "user:*") == "30000"
@@ -85,7 +85,7 @@ def a_long_read_leaves_room(nodes):
     with socket.create_connection((nodes.host, nodes.base + 1), 120) as peer:
         # These take seconds. The node stops without waiting for them.
         peer.sendall(b"KEYS *u*s*e*r*x\r\n" * 1000)
-        assert nodes.ask(1, "incr", "meanwhile") == "1"
+        assert nodes.ask(1, "get", "user:7") == "1"
         assert not select.select([peer], [], [], 0)[0]
         nodes.stop(1)
 

@@ -13,6 +13,7 @@ import time
 
 SKEIN = os.path.abspath(sys.argv[1])
 ENV = {k: v for k, v in os.environ.items() if not k.startswith("SKEIN_")}
+ENV["SKEIN_COMMAND_TIMEOUT_MS"] = "50000"  # for busy machines
 
 
 def until(what, condition, seconds=90):

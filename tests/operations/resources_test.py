@@ -34,19 +34,20 @@ def resident_mib(process):
 
 def one_short_voter_stops_growth(nodes):
     nodes.peers = nodes.list_of(1, 2, 3)
-    nodes.start(1, *SMALL_LOG)
-    nodes.start(2, *SMALL_LOG)
-    nodes.start(3, *SMALL_LOG, "--maxmemory", "2MB", "--priority", 0)
+    flags = [*SMALL_LOG, "--election-ticks", 40]
+    nodes.start(1, *flags)
+    nodes.start(2, *flags)
+    nodes.start(3, *flags, "--maxmemory", "500KB", "--priority", 0)
     nodes.serving(1, 2, 3)
-    stored = fill(nodes, 1, "-OOM", count=10)
-    assert "Node 3" in nodes.ask(1, "set", "more", 1)
+    assert nodes.ask(1, "set", "big", "v" * 900_000) == "OK"
+    until("node 1 refuses too", lambda: "Node 3" in nodes.ask(1, "set", "probe", 2))
     assert nodes.ask(3, "eval", "return redis.call('set', 'more', 1)", 0).startswith("OOM")
-    assert nodes.info(1, "shortage") == "memory"
-    replies = nodes.pipeline(3, ["MULTI", "DEL key:0", "SET more 1", "EXEC", "STRLEN key:0"])
-    assert [reply.split()[0] for reply in replies] == ["+OK", "+QUEUED", "-OOM", "-EXECABORT", ":10000"]
+    assert nodes.info(3, "shortage") == "memory"
+    replies = nodes.pipeline(3, ["MULTI", "DEL big", "SET more 1", "EXEC", "STRLEN big"])
+    assert [reply.split()[0] for reply in replies] == ["+OK", "+QUEUED", "-OOM", "-EXECABORT", ":900000"]
     # The short node has applied all that the others have.
-    assert nodes.pipeline(3, ["SKEIN READ FOLLOWER", "DBSIZE"])[1] == f":{len(stored) + 1}"
-    assert set(nodes.pipeline(2, [f"DEL {key}" for key in stored])) == {":1"}
+    assert nodes.pipeline(3, ["SKEIN READ FOLLOWER", "DBSIZE"])[1] == ":2"
+    assert nodes.ask(2, "del", "big") == "1"
     nodes.serving(1, 2, 3)
 
 
