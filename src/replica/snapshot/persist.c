@@ -70,7 +70,9 @@ persist_take(struct replica *replica, const struct checkpoint_info *info)
 {
     struct note_sink note = {.base.write = write_note};
     uint8_t unit[CHECKPOINT_UNIT_BYTES];
-    skein_assert(persist_is_machines(replica) && info->snapshot.index == replica->applied_index);
+    skein_assert(persist_is_machines(replica));
+    /* A snapshot that is being installed is persisted before the replica moves to its index. */
+    skein_assert(info->snapshot.index == replica->applied_index || replica->load);
     replica->persist_wanted = false;
     replica->checkpoint_log_bytes = replica->log_bytes;
     replica->persisted_index = info->snapshot.index;
