@@ -130,6 +130,10 @@ struct raft_progress {
     bool recent_active;
     bool learner;
     bool witness;
+    /* witnesses_trail: the leader's last index of round_ticks ago, until the peer has matched it */
+    uint64_t round_index;
+    uint32_t round_ticks;
+    bool lags;
     bool paused;         /* PROBE: one is on its way; REPLICATE: as much as may be is on its way */
     bool needs_snapshot; /* said so itself */
     struct raft_inflights inflights;

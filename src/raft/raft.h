@@ -229,6 +229,9 @@ struct raft_options {
      * a follower learns what is committed with the next entries or heartbeat, at once only when it
      * asked for a read or a configuration comes into force. */
     bool eager_sends;
+    /* A witness gets an entry only after a full voter besides the leader has it, unless all of
+     * those are an election timeout behind. It then never blocks the election of one of them. */
+    bool witnesses_trail;
     /* etcd's rules to the letter. Else, beyond them:
      * - requests for votes wait until the candidate's own term, vote and log are durable: forgotten
      *   in a crash, they would be made again in the same term, for a shorter log;

@@ -97,6 +97,20 @@ strip(struct raft_entry *entries, size_t count)
     }
 }
 
+/* How far the best full voter is that keeps up; UINT64_MAX if there is none besides the leader. */
+static uint64_t
+second_copy_end(const struct raft *raft)
+{
+    uint64_t end = UINT64_MAX;
+    for (uint32_t i = 0; raft->options.witnesses_trail && i < raft->config.count; i++) {
+        const struct raft_progress *q = &raft->peers[i];
+        if (q->id != raft->id && (raft->config.roles[i] & RAFT_VOTER) && !q->witness && !q->lags &&
+            (end == UINT64_MAX || q->match > end))
+            end = q->match;
+    }
+    return end;
+}
+
 /*
  * The last entry that @p may be told of. A witness votes for nobody who lacks what it remembers, so
  * that has to be on the disk of somebody who may lead: else this node's crash could leave a group
@@ -107,8 +121,10 @@ end_for(const struct raft *raft, const struct raft_progress *p)
 {
     if (!p->witness)
         return raft_log_last(&raft->log);
-    if (!raft->leaving_index)
-        return raft->log.stable;
+    if (!raft->leaving_index) {
+        uint64_t second = second_copy_end(raft);
+        return second < raft->log.stable ? second : raft->log.stable;
+    }
     uint64_t end = raft->leaving_index - 1;
     for (uint32_t i = 0; i < raft->config.count; i++) {
         const struct raft_progress *q = &raft->peers[i];

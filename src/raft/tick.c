@@ -23,9 +23,30 @@ raft_report_busy(struct raft *raft, uint64_t peer)
         p->recent_active = true;
 }
 
+/* A peer lags once a round of replication takes it an election timeout, and until one takes it
+ * half of that. */
+static void
+watch_laggards(struct raft *raft)
+{
+    for (uint32_t i = 0; i < raft->config.count; i++) {
+        struct raft_progress *p = &raft->peers[i];
+        if (p->match >= p->round_index) {
+            p->lags &= 2 * p->round_ticks >= raft->options.election_ticks;
+            p->round_index = raft_log_last(&raft->log);
+            p->round_ticks = 0;
+        } else if (p->round_ticks < raft->options.election_ticks &&
+                   ++p->round_ticks == raft->options.election_ticks) {
+            p->lags = true;
+            raft_send_appends(raft);
+        }
+    }
+}
+
 static void
 tick_leader(struct raft *raft)
 {
+    if (raft->options.witnesses_trail && raft_config_count(&raft->config, RAFT_WITNESS))
+        watch_laggards(raft);
     raft->heartbeat_elapsed++;
     if (raft_quiesce_tick(raft))
         return;

@@ -49,6 +49,43 @@ test_commits_without_data(void **state)
     testnet_deinit(&net);
 }
 
+/* The loss of the leader alone must not stop the group, and neither must that of the follower. */
+static void
+test_a_trailing_witness_is_never_ahead(void **state)
+{
+    for (int loses_leader = 0; loses_leader < 2; loses_leader++) {
+        struct testnet net;
+        begin(&net);
+        net.options.witnesses_trail = true;
+        for (uint64_t id = 1; id <= 3; id++) {
+            testnet_crash(&net, id);
+            testnet_start(&net, id);
+        }
+        testnet_campaign(&net, 1);
+        testnet_tick(&net, 3);
+        testnet_isolate(&net, 2, true);
+        propose(&net, 1, "on the leader only");
+        uint64_t last = testnet_status(&net, 1).last_index;
+        assert_true(testnet_status(&net, 3).last_index < last);
+        if (loses_leader) {
+            testnet_crash(&net, 1);
+            testnet_isolate(&net, 2, false);
+            testnet_tick(&net, 100);
+            assert_int_equal(testnet_leader(&net), 2);
+        } else {
+            testnet_tick(&net, 12);
+            assert_int_equal(testnet_commit(&net, 1), last);
+            testnet_isolate(&net, 2, false);
+            testnet_tick(&net, 5);
+            testnet_isolate(&net, 2, true);
+            propose(&net, 1, "the follower counts again");
+            assert_int_equal(testnet_commit(&net, 1), last);
+        }
+        testnet_check(&net);
+        testnet_deinit(&net);
+    }
+}
+
 /* What only the leader and the witness have is not lost: the witness votes for nobody without it.
  */
 static void
@@ -255,6 +292,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_commits_without_data),
+        cmocka_unit_test(test_a_trailing_witness_is_never_ahead),
         cmocka_unit_test(test_votes_by_what_it_remembers),
         cmocka_unit_test(test_a_leader_that_forgets),
         cmocka_unit_test(test_a_leader_that_goes),

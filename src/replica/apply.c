@@ -177,7 +177,7 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         struct proposal *proposal = claim(replica, entry);
         if (raft_entry_is_config(entry->type))
             apply_config(replica, entry);
-        else if (entry->type == RAFT_ENTRY_NORMAL)
+        else if (entry->type == RAFT_ENTRY_NORMAL && !replica->host->options.witness)
             apply_commands(replica, entry, proposal);
         if (replica->phase == REPLICA_FAILED)
             return;

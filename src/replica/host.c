@@ -268,6 +268,8 @@ load_identity(struct host *host, const char *name, uint32_t node, char out_why[5
         if (rc < 0)
             return rc;
         identity_draw(identity, name, node);
+        if (host->options.witness)
+            identity_make_witness(identity);
         identity->group_count = host->group_count;
         rc = identity_write(host->data_dir, identity);
         if (rc < 0)
@@ -277,6 +279,17 @@ load_identity(struct host *host, const char *name, uint32_t node, char out_why[5
     }
     if (rc < 0)
         return rc;
+    if (witness_is(identity->incarnation) != host->options.witness) {
+        snprintf(
+            out_why, 512,
+            host->options.witness
+                ? "%.300s: holds data, so it cannot become a witness's; leave out --witness, "
+                  "or give an empty directory"
+                : "%.300s: belongs to a witness and holds no data; give --witness, or an empty "
+                  "directory",
+            host->data_dir);
+        return -SKEIN_EIDENTITY;
+    }
     if (identity->group_count != host->group_count) {
         snprintf(out_why, 512,
                  "%.200s: was founded with %u groups, and that cannot be changed; start it with "

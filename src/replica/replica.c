@@ -17,7 +17,7 @@ replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t
     const struct peer *peer = host_peer(host, node);
     uint32_t voters = 0, before = 0;
     for (uint32_t i = 0; peer && i < config->count; i++) {
-        if (config->roles[i] & RAFT_OUTGOING)
+        if (config->roles[i] & (RAFT_OUTGOING | RAFT_WITNESS))
             return false;
         if (!(config->roles[i] & RAFT_VOTER))
             continue;

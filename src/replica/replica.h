@@ -57,6 +57,9 @@ struct replica_options {
      * disk. */
     bool refuse_damaged;
     bool join; /* a new directory waits to be let in, and founds no cluster with others */
+    /* This node votes but holds no data, never leads and refuses all requests with -EOPNOTSUPP. It
+     * is fixed when the directory is made (replica/membership/witness.h). */
+    bool witness;
     const char *data_dir; /* created when absent; its parent must exist */
     /* 0: 1. Groups, each with a machine and a leader of its own, on one log and one link; fixed
      * when the directory is made, and the same on all nodes. At most REPLICA_GROUPS_MAX. */
@@ -312,7 +315,8 @@ uint8_t replica_peer_shortage(struct replica *replica, uint32_t *out_node);
 struct replica_node {
     uint32_t node;
     struct skein_addr client; /* port 0: it has not advertised one */
-    bool is_up;               /* it was heard within the last seconds */
+    bool is_witness;
+    bool is_up; /* it was heard within the last seconds */
 };
 /* replica_nodes - this node, followed by the other members. Returns their number. */
 uint32_t replica_nodes(struct replica *replica,

@@ -9,6 +9,7 @@
 #include "replica/log_clock.h"
 #include "replica/membership/member_change.h"
 #include "replica/request/timing.h"
+#include "replica/membership/witness.h"
 #include "replica/session/sessions.h"
 
 /*
@@ -304,7 +305,8 @@ void replica_signal(struct replica *replica);
 /* replica_view - NULL: @node is no peer. */
 struct peer_view *replica_view(struct replica *replica, uint32_t node);
 /* replica_has_quorum_before - this node and the voters of a lower rank than @node's are a quorum.
- * @ranks: beside host.peers. Never in a joint configuration, nor when @node is no peer. */
+ * @ranks: beside host.peers. Never in a joint configuration or with witnesses, nor when @node is no
+ * peer. */
 bool replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks);
 bool replica_is_leader(const struct replica *replica);
 

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
+
 #include <inttypes.h>
 
 #include "kv/command/command.h"
@@ -39,6 +41,10 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
     case -SKEIN_ETOOBIG:
         kv_reply_error(out,
                        "ERR the command is larger than a log entry may be; it was not applied");
+        return;
+    case -EOPNOTSUPP:
+        kv_reply_error(out, "WITNESS this node is a witness and holds no data; the command was not "
+                            "applied, use another node");
         return;
     case -SKEIN_ELATCHED:
         kv_reply_error(out, "DISKFAILED the disk of this node failed and it serves nothing more; "

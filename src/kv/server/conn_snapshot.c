@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -119,6 +120,10 @@ send_snapshot(struct kv_conn *conn)
 {
     struct backup backup = {.count = 0};
     int rc = catch_up(conn->face);
+    if (rc == -EOPNOTSUPP) {
+        kv_reply_error(conn_buffer_out(conn), "WITNESS this node holds no data; use another node");
+        return 0;
+    }
     if (rc < 0) {
         kv_reply_errorf(conn_buffer_out(conn),
                         "ERR no majority confirms that this node has every write (%s); save again "

@@ -88,7 +88,7 @@ look(const struct kv_face *face, struct shard *shard)
     shard->term = status.raft.hard_state.term;
     add_place(face, shard, &nodes[master], master == 0);
     for (uint32_t i = 0; i < count; i++)
-        if (i != master && nodes[i].client.port)
+        if (i != master && nodes[i].client.port && !nodes[i].is_witness)
             add_place(face, shard, &nodes[i], i == 0);
 }
 

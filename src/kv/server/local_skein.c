@@ -180,6 +180,8 @@ role_name(uint8_t roles)
 {
     if (roles & RAFT_LEARNER)
         return "learner";
+    if (roles & RAFT_WITNESS)
+        return "witness";
     if (!(roles & RAFT_OUTGOING))
         return roles ? "voter" : "none";
     return roles & RAFT_VOTER ? "voter" : roles & RAFT_LEARNER_NEXT ? "learner-next" : "outgoing";

@@ -375,6 +375,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         snprintf(tcp->self.host, sizeof tcp->self.host, "%s", options->listen_host);
     tcp->base.listen_port = tcp->self.addr.port;
     tcp->loopback_only = options->loopback_only;
+    tcp->locate = options->locate;
+    tcp->locate_arg = options->locate_arg;
     if (options->key) {
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);

@@ -45,7 +45,10 @@ struct link_tcp_options {
     bool loopback_only; /* never dial in plaintext a name that resolves to another machine */
     const struct skein_key *key;          /* NULL: plaintext only */
     const struct skein_key *previous_key; /* during a rotation, or NULL */
-    bool migrating, over_tcp;             /* as in struct replica_keys */
+    /* Called before each connection attempt; it may replace *@addr with where @key is now. */
+    void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
+    void *locate_arg;
+    bool migrating, over_tcp; /* as in struct replica_keys */
 };
 
 /* link_tcp_open - everything is copied; nothing happens before start (which gives -EADDRINUSE).

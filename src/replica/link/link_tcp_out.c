@@ -250,6 +250,8 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     report_lookup(out, rc);
     if (rc < 0)
         return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EAGAIN; /* reported already */
+    if (tcp->locate)
+        tcp->locate(tcp->locate_arg, &peer->key, &addresses.list[0]);
     if (out->channel != LINK_PLAIN && !tcp->base.keys->over_tcp)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
                                 out_stream, deadline_ns);

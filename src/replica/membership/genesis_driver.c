@@ -162,8 +162,11 @@ let_in(struct replica *replica, uint64_t applicant)
     int old = members_find(replica, replica_raft_node(applicant));
     if (old >= 0 && answers(replica, replica->config.ids[old]))
         return; /* it was emptied just now, or its number is given twice: twin.h */
-    struct raft_conf_change change = {
-        .v1 = true, .changes = {{RAFT_CHANGE_ADD_VOTER, applicant}}, .change_count = 1};
+    if (old >= 0 && replica->config.roles[old] == RAFT_LEARNER && witness_is(applicant))
+        return; /* the operator has to remove the learner first */
+    enum raft_change_type add =
+        witness_is(applicant) ? RAFT_CHANGE_ADD_WITNESS : RAFT_CHANGE_ADD_VOTER;
+    struct raft_conf_change change = {.v1 = true, .changes = {{add, applicant}}, .change_count = 1};
     if (old >= 0)
         change.changes[0] = (struct raft_change){RAFT_CHANGE_REMOVE, replica->config.ids[old]};
     if (old >= 0 && replica->config.roles[old] == RAFT_LEARNER) {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replica/membership/witness.h"
 #include "replica/replica.h"
 #include "skein/shard.h"
 #include "disk/smallfile.h"
@@ -112,6 +113,12 @@ identity_draw(struct identity *identity, const char *name, uint32_t node)
 {
     *identity = (struct identity){.node = node, .group_count = 1};
     snprintf(identity->name, sizeof identity->name, "%s", name);
-    while (identity->incarnation == 0)
+    while (identity->incarnation == 0 || witness_is(identity->incarnation))
         identity->incarnation = skein_random() & ((UINT64_C(1) << 48) - 1);
+}
+
+void
+identity_make_witness(struct identity *identity)
+{
+    identity->incarnation = WITNESS_MARK << 24 | (identity->incarnation & 0xffffff);
 }

@@ -45,5 +45,7 @@ int identity_read(const char *dir, struct identity *out_identity,
 int identity_decode(struct wire_reader *in, struct identity *out_identity) SKEIN_MUST_CHECK;
 /* identity_draw - a new unborn disk. Draws entropy. */
 void identity_draw(struct identity *identity, const char *name, uint32_t node);
+/* identity_make_witness - mark an identity that was just drawn. */
+void identity_make_witness(struct identity *identity);
 
 #endif

@@ -123,6 +123,7 @@ find_behind(const struct replica *replica, const struct raft_config *config)
             config->ids[i] == replica->host->raft_id || (peer && peer->state == RAFT_REPLICATE);
         if (!(config->roles[i] & RAFT_VOTER))
             continue;
+        follows |= !peer && (config->roles[i] & RAFT_WITNESS); /* a new one needs no state */
         voters++;
         ready += follows;
         if (!follows)
@@ -235,9 +236,18 @@ take_in(struct replica *replica)
             note(change, "there would be more than %d nodes", REPLICA_NODES_MAX);
             return -SKEIN_EINVALID;
         }
-        note(change, "takes node %u in as a learner", peer->node);
-        return propose(replica, &(struct raft_change){RAFT_CHANGE_ADD_LEARNER, candidate}, 1,
-                       &roster);
+        struct raft_change add = {RAFT_CHANGE_ADD_LEARNER, candidate};
+        if (witness_is(candidate) && change->target_roles[i] != RAFT_VOTER && !peer->to_promote) {
+            note(change, "node %u is a witness, which cannot be a learner", peer->node);
+            return -SKEIN_EINVALID;
+        }
+        if (witness_is(candidate)) {
+            add.type = RAFT_CHANGE_ADD_WITNESS;
+            change->target_roles[i] = RAFT_VOTER;
+        }
+        note(change, "takes node %u in as a %s", peer->node,
+             witness_is(candidate) ? "witness" : "learner");
+        return propose(replica, &add, 1, &roster);
     }
     return 1;
 }
@@ -307,7 +317,7 @@ list_changes(const struct replica *replica, struct raft_change *out_changes)
             continue;
         }
         uint8_t role = change->target_roles[wanted - change->target.peers];
-        if (role != replica->config.roles[i])
+        if (role != (replica->config.roles[i] & ~RAFT_WITNESS))
             out_changes[count++] = (struct raft_change){
                 role == RAFT_VOTER ? RAFT_CHANGE_ADD_VOTER : RAFT_CHANGE_ADD_LEARNER, id};
     }
@@ -332,7 +342,7 @@ find_heir(struct replica *replica, bool *out_waits)
         const struct replica_peer *wanted = roster_find(&change->target, node);
         if (!wanted || change->target_roles[wanted - change->target.peers] != RAFT_VOTER ||
             peer->id == replica->host->raft_id || !members_answers(replica, node) ||
-            !raft_config_is(&replica->config, peer->id, RAFT_VOTER))
+            !raft_config_is(&replica->config, peer->id, RAFT_VOTER) || witness_is(peer->id))
             continue;
         if (peer->state != RAFT_REPLICATE)
             *out_waits = true;

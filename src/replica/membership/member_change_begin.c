@@ -331,6 +331,8 @@ replica_transfer(struct replica *replica, uint32_t node, char out_why[512])
         snprintf(out_why, 512, "node %u is no member", node);
     else if (node && !(replica->config.roles[at] & RAFT_VOTER))
         snprintf(out_why, 512, "node %u is a learner: promote it first", node);
+    else if (node && witness_is(replica->config.ids[at]))
+        snprintf(out_why, 512, "node %u is a witness, which cannot lead", node);
     else if (node && !members_answers(replica, node))
         snprintf(out_why, 512, "node %u does not answer", node);
     else if (raft_transfer(replica->raft, node ? replica->config.ids[at] : RAFT_NONE) < 0)

@@ -116,7 +116,10 @@ lets_go(const struct replica *other, const struct raft_change *changes, uint32_t
 {
     for (uint32_t i = 0; i < count; i++) {
         int at = members_find(other, replica_raft_node(changes[i].node));
-        if (at >= 0 && (other->config.roles[at] & (RAFT_VOTER | RAFT_OUTGOING)))
+        /* A witness cannot become a learner first. It leads no group, and keeps running while one
+         * counts on its vote. */
+        if (at >= 0 && (other->config.roles[at] & (RAFT_VOTER | RAFT_OUTGOING)) &&
+            !witness_is(changes[i].node))
             return false;
     }
     return !raft_config_joint(&other->config);
@@ -151,7 +154,7 @@ members_take_stage(struct replica *first, struct raft_change *changes, uint32_t 
     if (mutation_on(MUTATION_REMOVED_TOO_SOON))
         return 0;
     for (uint32_t i = 0; i < *count; i++) {
-        if (changes[i].type == RAFT_CHANGE_REMOVE &&
+        if (changes[i].type == RAFT_CHANGE_REMOVE && !witness_is(changes[i].node) &&
             raft_config_is(&first->config, changes[i].node, RAFT_VOTER))
             changes[i].type = RAFT_CHANGE_ADD_LEARNER;
         if (changes[i].type != RAFT_CHANGE_REMOVE)

@@ -161,15 +161,19 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
     const struct host *host = replica->host;
     uint64_t now_ns = skein_now_ns();
     uint32_t count = 0;
-    out_nodes[count++] = (struct replica_node){
-        .node = host->options.node, .client = host->client_addr, .is_up = true};
+    out_nodes[count++] = (struct replica_node){.node = host->options.node,
+                                               .client = host->client_addr,
+                                               .is_witness = host->options.witness,
+                                               .is_up = true};
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = &host->peers[i];
         if (peer->gone || !peer->has_card || members_find(replica, peer->node) < 0)
             continue;
-        out_nodes[count++] = (struct replica_node){.node = peer->node,
-                                                   .client = peer->client_addr,
-                                                   .is_up = now_ns - peer->card_ns < SILENT_NS};
+        out_nodes[count++] = (struct replica_node){
+            .node = peer->node,
+            .client = peer->client_addr,
+            .is_witness = witness_is(replica->config.ids[members_find(replica, peer->node)]),
+            .is_up = now_ns - peer->card_ns < SILENT_NS};
     }
     return count;
 }

@@ -85,6 +85,8 @@ become_new(struct host *host, const struct skein_names *names)
     if (rc == 0)
         rc = move_all(host, names);
     identity_draw(&next, host->identity.name, host->identity.node);
+    if (host->options.witness)
+        identity_make_witness(&next);
     next.group_count = host->identity.group_count;
     next.rejoined = true;
     return rc == 0 ? identity_write(host->data_dir, &next) : rc;

@@ -236,6 +236,12 @@ look_and_make(struct rescue *rescue)
     }
     if (rc < 0)
         return rc;
+    if (witness_is(host->identity.incarnation)) {
+        snprintf(rescue->why, 512,
+                 "%.400s: belongs to a witness and holds no data; use a data node's",
+                 rescue->options->data_dir);
+        return -SKEIN_ENOTFOUND;
+    }
     memcpy(report->cluster_name, host->identity.name, sizeof report->cluster_name);
     memcpy(report->cluster, host->identity.map.cluster, sizeof report->cluster);
     report->node = host->identity.node;

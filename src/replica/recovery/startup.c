@@ -33,7 +33,7 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     }
     if (rc == -SKEIN_ENOTFOUND) {
         out_snapshot->config =
-            raft_config_of(replica->host->identity.map.ids, replica->host->identity.map.count);
+            witness_config_of(replica->host->identity.map.ids, replica->host->identity.map.count);
         replica->config = out_snapshot->config;
         return 0;
     }
@@ -247,6 +247,7 @@ open_raft(struct replica *replica, struct wal_group_recovery *log,
                                    .uncommitted_bytes_max = uncommitted_bytes_max(replica->host),
                                    .read_count_max = 65536,
                                    .write_before_apply = true,
+                                   .witnesses_trail = true,
                                    .pre_vote = true,
                                    .check_quorum = true,
                                    .step_down_on_removal = true,

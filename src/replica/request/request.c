@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests: how they come in, wait and are answered. */
+#include <errno.h>
+
 #include "base/mem.h"
 #include "skein/shard.h"
 #include "replica/control/control.h"
@@ -168,6 +170,8 @@ admit(struct replica *replica, struct bytes command)
         return host_refusal(replica->host);
     if (replica->host->stopping || replica->host->groups[0]->removed_ns)
         return -SKEIN_ECLOSED;
+    if (replica->host->options.witness)
+        return -EOPNOTSUPP;
     if (command.count > replica->host->options.command_bytes_max)
         return -SKEIN_ETOOBIG;
     if (replica->host->pending_bytes + command.count + REPLICA_REQUEST_BYTES >

@@ -39,6 +39,8 @@ int
 replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_backup_file *out_file)
 {
     uint64_t wanted = replica->applied_index;
+    if (witness_is_self(replica))
+        return -EOPNOTSUPP;
     if (wanted == 0)
         return -SKEIN_ENOTFOUND;
     while (!replica->host->ending && replica->phase != REPLICA_FAILED) {

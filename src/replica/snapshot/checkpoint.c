@@ -66,8 +66,11 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
 static int
 save(struct replica *replica, struct save_sink *save)
 {
-    int rc = sessions_save(replica->sessions, replica->host->options.machine_ops, replica->machine,
-                           &save->base);
+    /* A witness's file has no content at all, so that nobody can take it for an empty store. */
+    int rc = witness_is_self(replica)
+                 ? 0
+                 : sessions_save(replica->sessions, replica->host->options.machine_ops,
+                                 replica->machine, &save->base);
     if (rc == 0)
         rc = create(save);
     if (rc < 0) {

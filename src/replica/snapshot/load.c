@@ -63,9 +63,10 @@ read_file(struct replica *replica, const char *path, struct loaded *out_loaded, 
         checkpoint_close(source.reader);
         return -SKEIN_ECORRUPT;
     }
-    rc = sessions_load(replica->sessions, replica->host->options.machine_ops, replica->machine,
-                       &source.base);
-    if (rc == 0)
+    if (witness_is_self(replica))
+        rc = checkpoint_verify(source.reader);
+    else if ((rc = sessions_load(replica->sessions, replica->host->options.machine_ops,
+                                 replica->machine, &source.base)) == 0)
         rc = checkpoint_finish(source.reader);
     const char *why = checkpoint_reader_why(source.reader);
     if (rc < 0 && why[0])

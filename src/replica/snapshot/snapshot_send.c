@@ -244,7 +244,9 @@ send_file(struct snapshot_send *send)
 {
     char path[4096];
     checkpoint_path(send->replica->dir, send->snapshot.index, path, sizeof path);
-    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    int handle = witness_is(send->message.to)
+                     ? witness_open_snapshot(send->replica, send->node, path)
+                     : skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
         return handle;
     uint8_t *buffer = mem_alloc(chunk_bytes(send->replica));
@@ -350,7 +352,7 @@ run(void *arg)
     set_silent(send, false);
     skein_assert(replica->host->sends_active > replica->host->sends_silent);
     replica->host->sends_active--;
-    if (rc == 0 && still_wanted(send) && !core_goes_on(send))
+    if (rc == 0 && still_wanted(send) && !core_goes_on(send) && !witness_is(send->message.to))
         rc = snapshot_tail_send(replica, &send->message);
     if (replica->raft)
         raft_report_snapshot(replica->raft, send->message.to, rc == 0);
