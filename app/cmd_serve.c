@@ -24,6 +24,7 @@
 
 /* Between two looks for names that do not resolve yet. */
 #define NAMES_NS UINT64_C(1000000000)
+#define SEAT_NS UINT64_C(100000000)
 
 /* What ends a node: a signal, or its replica's failure. */
 struct serve {
@@ -211,6 +212,34 @@ await_names(struct serve *serve)
     return serve->signal ? 0 : rc;
 }
 
+/* Until this node is a founder or is invited, or a signal comes. A standby stays here. */
+static int
+await_seat(struct serve *serve)
+{
+    int rc = serve_cluster_open(serve->config, serve->why);
+    if (rc < 0)
+        return rc;
+    for (bool said = false; !serve->signal; said = true) {
+        if ((rc = serve_cluster_take_seat(serve->config, serve->why)) != -SKEIN_EAGAIN)
+            return rc;
+        if (!said)
+            notify_manager("READY=1");
+        (void)!skein_wait(&serve->ended, skein_deadline_in(SEAT_NS));
+    }
+    return 0;
+}
+
+static void
+watch_cluster(void *arg)
+{
+    struct serve *serve = arg;
+    int rc = serve_cluster_run(serve->config, serve->node, serve->why);
+    if (rc == 0)
+        return;
+    serve->failure = rc;
+    skein_wake_all(&serve->ended);
+}
+
 static int
 open_node(struct serve *serve)
 {
@@ -223,6 +252,7 @@ open_node(struct serve *serve)
     link.listen = serve->config->peer_listen.port ? &serve->config->peer_listen : NULL;
     link.loopback_only = !serve->config->allow_plaintext;
     serve_keys_apply(serve->config, &link);
+    serve_cluster_apply(&serve->config->cluster, &link);
     int rc = link_tcp_open(&options->replica.link, &link);
     if (rc < 0)
         return rc;
@@ -394,6 +424,8 @@ serve_main(void *arg)
         rc = serve_keys_load(serve->config, serve->why);
     if (rc == 0 && serve->config->names.count > 0)
         rc = await_names(serve);
+    if (rc == 0 && serve->config->cluster.discover)
+        rc = await_seat(serve);
     if (rc == 0 && !serve->signal)
         open_telemetry(serve);
     if (rc == 0 && !serve->signal)
@@ -418,17 +450,21 @@ serve_main(void *arg)
         rc = skein_host_metrics_open(&serve->host_metrics, serve->config->node.replica.data_dir);
     if (rc == 0)
         rc = skein_spawn(&watch, "reload", watch_reloads, serve, SKEIN_STACK_LARGE);
+    if (rc == 0 && serve->config->cluster.discover)
+        rc = skein_spawn(&watch, "cluster", watch_cluster, serve, SKEIN_STACK_LARGE);
     while (rc == 0 && !serve->signal && !serve->failure)
         rc = skein_wait(&serve->ended, SKEIN_NEVER);
     if (rc == 0)
         rc = serve->failure;
     skein_scope_cancel(&watch);
     skein_scope_join(&watch);
+    rc = serve_cluster_on_end(serve->config, kv_node_replica(serve->node), rc, serve->why);
     notify_manager("STOPPING=1");
     stop_node(serve);
 end:
     skein_telemetry_close(serve->telemetry, 0);
     skein_host_metrics_close(serve->host_metrics);
+    serve_cluster_close(&serve->config->cluster);
     serve_keys_deinit(&serve->config->keys);
     if (rc < 0)
         status = fail(serve, rc);

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program. The executable itself is made in the root, so that it lands in build/skein.
 app_flag_sources = files('flags.c', 'serve_access.c', 'serve_admin.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
+app_flag_sources += files('serve_cluster_check.c')
 app_sources = app_flag_sources + files(
   'cmd_check_history.c',
   'cluster_invite.c',
@@ -27,6 +28,11 @@ if jansson.found()
   app_args += '-DSKEIN_HAVE_ADMIN'
 else
   app_sources += files('manage/off.c')
+endif
+app_sources += files('serve_cluster.c')
+if have_cluster
+  app_args += '-DSKEIN_HAVE_CLUSTER'
+  app_dependencies += recovery
 endif
 
 if have_msg

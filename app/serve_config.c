@@ -85,6 +85,7 @@ static const struct flags_row rows[] = {
     {"ticket-file", "FILE", NULL,
      "Read the ticket from a file, which keeps it out of the process list.", flags_parse_text,
      FIELD(keys.ticket_path), .max = 4096},
+    SERVE_CLUSTER_ROWS,
     {"refuse-damaged", NULL, NULL,
      "Refuse to start if the data directory has corruption that peers cannot repair in place. By "
      "default, if there are other voters, the node quarantines its state as *.damaged (delete "
@@ -238,7 +239,8 @@ const struct flags_command serve_command = {
                "and the fix, and exits with 1.\n"
                "\n"
                "One node:     skein serve --node 1 --peers 1=127.0.0.1:7101 --data DIR\n"
-               "Three nodes:  skein dev",
+               "Three nodes:  skein dev\n"
+               "Any machine:  skein serve --discover dns:NAME --expect 3 --secret-file FILE",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .schema = {.presets = presets,
@@ -353,7 +355,7 @@ check_plaintext(const struct serve_config *config, char out_why[256])
     char text[NET_ADDR_TEXT_BYTES];
     const struct skein_addr *open_addr = NULL;
     bool keyed = (config->keys.key_path || config->keys.ticket.count) && !config->keys.migrate;
-    if (config->allow_plaintext || keyed)
+    if (config->allow_plaintext || keyed || config->cluster.discover)
         return 0;
     for (uint32_t i = 0; i < config->peers.count && !open_addr; i++) {
         const struct replica_peer *peer = &config->peers.list[i];
@@ -432,8 +434,9 @@ check_lease(const struct serve_config *config, char out_why[256])
 /* These are independent of each other, so that all their problems can be reported at once. A node
  * with a ticket has no peers yet, and is checked again when the ticket has been read. */
 static int (*const checks[])(const struct serve_config *config, char out_why[256]) = {
-    serve_keys_check, check_self,         check_command_room, check_query_room,
-    check_lease,      serve_access_check, serve_admin_check,  check_plaintext,
+    serve_cluster_check, serve_keys_check,  check_self,
+    check_command_room,  check_query_room,  check_lease,
+    serve_access_check,  serve_admin_check, check_plaintext,
 };
 
 /* Fill the fields that follow from others. */

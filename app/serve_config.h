@@ -4,6 +4,7 @@
 
 #include "app/flags.h"
 #include "app/serve_admin.h"
+#include "app/serve_cluster.h"
 #include "app/serve_keys.h"
 #include "app/serve_names.h"
 #include "kv/node.h"
@@ -28,6 +29,7 @@ struct serve_config {
     struct serve_names names;      /* of peers that were given by name */
     struct skein_addr peer_listen; /* port 0: at this node's entry in peers */
     struct serve_keys keys;
+    struct serve_cluster cluster;
     struct skein_log_levels log_levels;
     struct serve_metrics metrics;
     struct serve_admin admin;

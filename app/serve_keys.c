@@ -66,8 +66,8 @@ serve_keys_check(const struct serve_config *config, char out_why[256])
     const struct serve_keys *keys = &config->keys;
     struct replica_peers peers = config->peers;
     char why[256];
-    if (keys->ticket.count)
-        return 0; /* loaded: the rest is from the ticket */
+    if (keys->ticket.count || config->cluster.discover)
+        return 0; /* the rest is from the ticket, or from the other nodes */
     const char *objection = object(config);
     if (objection) {
         snprintf(out_why, 256, "%s", objection);
@@ -175,7 +175,7 @@ serve_keys_load(struct serve_config *config, char out_why[512])
                             : load_or_make_key(config->node.replica.data_dir, &keys->key, out_why);
     if (rc == 0 && keys->previous_path)
         rc = load_key("--previous-key", keys->previous_path, &keys->previous, out_why);
-    if (rc < 0)
+    if (rc < 0 || config->cluster.discover)
         return rc;
     obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", config->node.replica.node,
             skein_public_key_format(&keys->key.public_key, text), config->node.replica.data_dir);

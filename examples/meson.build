@@ -71,3 +71,8 @@ if have_msg
       dependencies: msg)
   endforeach
 endif
+
+if have_cluster
+  example_cluster = executable('cluster_hello', 'cluster_hello.c', include_directories: example_inc,
+    dependencies: cluster)
+endif

@@ -8,6 +8,7 @@
 
 #include "skein/error.h"
 #include "skein/key.h"
+#include "skein/shard.h"
 #include "skein/socket.h"
 
 #ifdef __cplusplus
@@ -41,7 +42,7 @@ struct skein_cluster;
 struct skein_dns;
 
 #define SKEIN_CLUSTER_WHY_BYTES 512
-#define SKEIN_CLUSTER_PORT 7201
+#define SKEIN_CLUSTER_PORT 7301
 #define SKEIN_CLUSTER_NAME_BYTES 64  /* of a cluster, a node or a zone, with the NUL */
 #define SKEIN_CLUSTER_TAGS_BYTES 256 /* all tags of a node, with the NUL */
 #define SKEIN_CLUSTER_SECRET_BYTES_MIN 16
@@ -93,7 +94,7 @@ struct skein_cluster_options {
     /* For the key, known peers, the founders and the outbox. Created if absent. Default: none. */
     const char *data_dir;
     const struct skein_key *key; /* default: kept in data_dir, or else new at every start */
-    const char *listen;          /* "0.0.0.0:7201"; port 0 picks a free one */
+    const char *listen;          /* "0.0.0.0:7301"; port 0 picks a free one */
     /* Where the others reach this node. Default: `listen`, or if that is a wildcard, the address of
      * the first connection with another node. */
     const char *advertise;

@@ -3,3 +3,4 @@
 subdir('gossip')
 subdir('node')
 subdir('admin')
+subdir('recovery')

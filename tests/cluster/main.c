@@ -4,5 +4,5 @@
 int
 main(void)
 {
-    return source_cases() + formation_cases() + node_cases() > 0;
+    return source_cases() + formation_cases() + recovery_cases() + node_cases() > 0;
 }

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 test('cluster/library', executable('cluster_test', 'main.c', 'formation_cases.c', 'node_cases.c',
-  'source_cases.c', dependencies: [cluster, cmocka]), suite: 'unit', timeout: 180)
+  'recovery_cases.c', 'source_cases.c', dependencies: [recovery, cmocka]), suite: 'unit', timeout: 180)
 
 # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
 cluster_sim_test = executable('cluster_sim_test', 'sim_test.c', dependencies: [cluster, sim_user])
@@ -12,3 +12,11 @@ foreach scenario : ['formation', 'messages']
   test('cluster/soak_' + scenario, cluster_sim_test, args: [scenario, '1', '200'], suite: 'soak',
     timeout: 3600)
 endforeach
+
+foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
+    'return': 'soak', 'witness': 'soak', 'witness_by_hand': 'soak', 'example': 'soak',
+    'compose': 'soak', 'kubernetes': 'soak'}
+  test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
+    depends: example_cluster, suite: ['program', tier], timeout: 600)
+endforeach
+test('cluster/deploy', find_program('deploy_test.sh'), suite: 'soak', timeout: 600)

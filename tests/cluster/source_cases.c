@@ -10,7 +10,7 @@ static void
 test_bad_sources_name_the_cause(void **state)
 {
     static const char *const cases[][2] = {
-        {"", "names no source"},       {" ; ", "names no source"},  {"db-1:7201", "write seeds:"},
+        {"", "names no source"},       {" ; ", "names no source"},  {"db-1:7301", "write seeds:"},
         {"dns:", "write seeds:"},      {"mdns:x", "write seeds:"},  {"seeds:a:0", "1 to 65535"},
         {"seeds:a:65536", "1 to 655"}, {"seeds:a:-1", "1 to 655"},  {"seeds:::1", "brackets"},
         {"seeds:[x]:1", "IPv6"},       {"seeds:a,,b", "host name"}, {"dns:a b", "host name"},

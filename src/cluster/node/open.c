@@ -163,7 +163,7 @@ static int
 open_ports(struct skein_cluster *cluster, const struct skein_cluster_options *options,
            char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
-    const char *listen = options->listen ? options->listen : "0.0.0.0:7201";
+    const char *listen = options->listen ? options->listen : "0.0.0.0:7301";
     struct skein_addr addr, *own = &cluster->self.member.addr;
     char reason[128] = "it needs an address and a port that others can connect to";
     if (net_addr_parse(listen, &addr, reason) < 0)

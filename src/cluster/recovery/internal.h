@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLUSTER_RECOVERY_INTERNAL_H
+#define CLUSTER_RECOVERY_INTERNAL_H
+
+#include "cluster/node/node.h"
+#include "cluster/recovery/pilot.h"
+
+/* What a node's tags say: "raft=STAGE,port=P,node=N[,learner]" */
+enum stage {
+    STAGE_OTHER,   /* not a node of the store */
+    STAGE_STANDBY, /* it has no seat */
+    STAGE_SEATED,  /* its replica is starting */
+    STAGE_JOINING, /* it was invited, and has received nothing */
+    STAGE_MEMBER,
+};
+
+struct profile {
+    struct skein_cluster_member member;
+    enum stage stage;
+    uint32_t node;
+    struct skein_addr peer_addr;
+    bool wants_data;
+};
+
+struct pilot {
+    struct pilot_options options;
+    struct skein_cluster *cluster;
+    struct seat seat;  /* kind 0: it never had one */
+    struct seat offer; /* the leader's latest */
+    bool said_standby;
+
+    /* on the leader */
+    struct {
+        uint32_t node;
+        uint64_t since_ns;
+    } silent[REPLICA_NODES_MAX];
+    uint64_t change_id;
+    struct replica_peer subject; /* the node that this change adds */
+    char refusal[512];           /* logged when it changes */
+};
+
+void profile_read(const struct gossip_member *member, struct profile *out_profile);
+bool profile_find(const struct pilot *pilot, const struct skein_public_key *key,
+                  struct profile *out_profile);
+
+/* lead_turn - one look at the members by the leader. */
+void lead_turn(struct pilot *pilot, struct replica *replica);
+
+#endif

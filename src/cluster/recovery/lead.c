@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The leader's part. It only begins ordinary membership changes and never forces one, so the
+ * replica's quorum checks apply. Nothing is remembered that the next leader would need.
+ */
+#include <stdio.h>
+
+#include "cluster/recovery/internal.h"
+#include "cluster/recovery/plan.h"
+#include "obs/log.h"
+#include "replica/membership/member_change.h"
+#include "replica/membership/witness.h"
+
+#define SPARES_MAX 48u
+
+/* The members come first. */
+struct survey {
+    struct plan_node nodes[RAFT_MEMBERS_MAX + SPARES_MAX];
+    struct replica_peer peers[RAFT_MEMBERS_MAX + SPARES_MAX]; /* where gossip sees them now */
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count, member_count;
+    uint32_t highest_node;
+};
+
+static uint64_t
+silent_since_ns(const struct pilot *pilot, uint32_t node)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(pilot->silent); i++)
+        if (pilot->silent[i].node == node)
+            return pilot->silent[i].since_ns;
+    return skein_now_ns();
+}
+
+/* A member counts as silent only while Raft and gossip both miss it. */
+static void
+survey_members(struct pilot *pilot, struct replica *replica, struct survey *survey)
+{
+    uint64_t since_ns[REPLICA_NODES_MAX] = {0}, after_ns = pilot->options.replace_after_ns;
+    survey->count = survey->member_count = replica_members(replica, survey->members);
+    for (uint32_t i = 0; i < survey->count; i++) {
+        const struct replica_member *member = &survey->members[i];
+        struct profile profile = {0};
+        bool known = profile_find(pilot, &member->key, &profile);
+        bool alive = known && profile.member.state == SKEIN_CLUSTER_ALIVE;
+        if (!member->answers && !alive)
+            since_ns[i] = silent_since_ns(pilot, member->node);
+        survey->peers[i] = (struct replica_peer){.node = member->node,
+                                                 .addr = alive ? profile.peer_addr : member->addr,
+                                                 .key = member->key};
+        survey->nodes[i] = (struct plan_node){
+            .placement = {.zone = placement_zone(profile.member.zone),
+                          .witness = witness_is(member->raft_id),
+                          .votes = !(member->roles & RAFT_LEARNER),
+                          .eligible = alive && member->answers,
+                          .has_data = true},
+            .is_member = true,
+            .is_dead = after_ns && since_ns[i] && skein_now_ns() - since_ns[i] >= after_ns};
+        survey->highest_node = member->node;
+    }
+    for (uint32_t i = 0; i < REPLICA_NODES_MAX; i++) {
+        pilot->silent[i].node = since_ns[i] ? survey->members[i].node : 0;
+        pilot->silent[i].since_ns = since_ns[i];
+    }
+}
+
+static void
+survey_spares(const struct pilot *pilot, struct survey *survey)
+{
+    const struct gossip *gossip = pilot->cluster->gossip;
+    for (uint32_t i = 0; i < gossip_count(gossip); i++) {
+        struct profile profile;
+        if (!profile_find(pilot, &gossip_at(gossip, i)->id, &profile))
+            continue;
+        if (profile.node > survey->highest_node)
+            survey->highest_node = profile.node;
+        bool is_spare = (profile.stage == STAGE_STANDBY || profile.stage == STAGE_JOINING) &&
+                        profile.member.state == SKEIN_CLUSTER_ALIVE;
+        for (uint32_t m = 0; m < survey->member_count; m++) {
+            is_spare &= !skein_public_key_equal(&survey->members[m].key, &profile.member.id);
+            if (profile.node == survey->members[m].node)
+                profile.node = 0;
+        }
+        if (!is_spare || survey->count == BASE_COUNT_OF(survey->nodes))
+            continue;
+        survey->peers[survey->count] = (struct replica_peer){
+            .node = profile.node, .addr = profile.peer_addr, .key = profile.member.id};
+        survey->nodes[survey->count++] =
+            (struct plan_node){.placement = {.zone = placement_zone(profile.member.zone),
+                                             .witness = profile.member.witness,
+                                             .eligible = true},
+                               .wants_data = profile.wants_data};
+    }
+}
+
+static uint32_t
+free_number(const struct survey *survey)
+{
+    uint32_t node = survey->highest_node % UINT16_MAX + 1;
+    for (uint32_t i = 0; i < survey->member_count; i++) /* ascending */
+        node += survey->members[i].node == node;
+    return node;
+}
+
+/* Sent at every turn until the node's tags show the number, so a lost packet does no harm. */
+static void
+offer_seat(struct pilot *pilot, const struct survey *survey, const struct replica_peer *peer)
+{
+    struct seat seat = {.kind = SEAT_INVITED, .node = peer->node};
+    struct wire_writer out = {0};
+    struct profile profile;
+    if (!profile_find(pilot, &peer->key, &profile) || profile.node == peer->node ||
+        profile.stage == STAGE_MEMBER || profile.member.state != SKEIN_CLUSTER_ALIVE)
+        return;
+    (void)roster_put(&seat.roster, peer);
+    for (uint32_t i = 0; i < survey->member_count; i++)
+        if (replica_key_is_set(&survey->peers[i].key))
+            (void)roster_put(&seat.roster, &survey->peers[i]);
+    seat_encode(&out, &seat);
+    cluster_send_direct(pilot->cluster, &peer->key, CLUSTER_TOPIC_SEAT,
+                        bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+}
+
+static bool
+begin(struct pilot *pilot, struct replica *replica, const char *what,
+      const struct replica_change *change)
+{
+    const struct replica_peer *last = &change->peers[change->peer_count - 1];
+    char why[512], quoted[600];
+    int rc = replica_change_begin(replica, change, &pilot->change_id, why);
+    if (rc == 0) {
+        pilot->subject = *last;
+        obs_log(OBS_INFO, "cluster", what, change->peer_count == 2 ? "node=%u by=%u" : "node=%u",
+                change->peers[0].node, last->node);
+    } else if (rc != -SKEIN_EBUSY && strcmp(why, pilot->refusal) != 0) {
+        memcpy(pilot->refusal, why, sizeof why);
+        obs_log(OBS_WARN, "cluster", "recovery waits", "for=\"%s\" why=%s", what,
+                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    }
+    return rc == 0;
+}
+
+static bool
+follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *survey)
+{
+    static const struct {
+        enum replica_change_kind kind;
+        const char *what;
+    } actions[] = {
+        [PLAN_REMOVE] = {REPLICA_REMOVE, "removing a dead member"},
+        [PLAN_REPLACE] = {REPLICA_REPLACE, "replacing a dead voter"},
+        [PLAN_ADD_VOTER] = {REPLICA_ADD, "adding a voter"},
+        [PLAN_ADD_LEARNER] = {REPLICA_ADD_LEARNER, "adding a learner"},
+    };
+    struct skein_cluster_founders founders = {.count = pilot->options.voter_count};
+    if (!founders.count &&
+        (!pilot->cluster->self.formed || skein_cluster_founders(pilot->cluster, &founders, 0) < 0))
+        return false;
+    struct plan plan = plan_next(survey->nodes, survey->count, founders.count);
+    if (plan.action == PLAN_NOTHING)
+        return false;
+    struct replica_change change = {.kind = actions[plan.action].kind};
+    struct replica_peer added = survey->peers[plan.new];
+    added.node = added.node ? added.node : free_number(survey);
+    /* A node that has inherited a dead voter's address can only take that voter's place. */
+    for (uint32_t i = 0; plan.action == PLAN_REPLACE && i < survey->member_count; i++)
+        if (survey->nodes[i].is_dead && cluster_same_addr(&survey->peers[i].addr, &added.addr) &&
+            !survey->nodes[plan.new].placement.witness)
+            plan.old = i;
+    if (plan.action == PLAN_REMOVE || plan.action == PLAN_REPLACE)
+        change.peers[change.peer_count++] = survey->peers[plan.old];
+    if (plan.action != PLAN_REMOVE)
+        change.peers[change.peer_count++] = added;
+    return begin(pilot, replica, actions[plan.action].what, &change);
+}
+
+/* Nodes dial the address that gossip has, but tickets and operators see the member list. */
+static void
+record_addresses(struct pilot *pilot, struct replica *replica, const struct survey *survey)
+{
+    for (uint32_t i = 0; i < survey->member_count; i++) {
+        struct replica_change change = {
+            .kind = survey->nodes[i].placement.votes ? REPLICA_ADD : REPLICA_ADD_LEARNER,
+            .peers = {survey->peers[i]},
+            .peer_count = 1};
+        if (survey->members[i].answers &&
+            !cluster_same_addr(&survey->peers[i].addr, &survey->members[i].addr) &&
+            begin(pilot, replica, "recording a new address", &change))
+            return;
+    }
+}
+
+void
+lead_turn(struct pilot *pilot, struct replica *replica)
+{
+    struct survey survey = {.count = 0};
+    struct replica_change_status status;
+    struct profile subject;
+    survey_members(pilot, replica, &survey);
+    survey_spares(pilot, &survey);
+    /* A member that kept its key and lost its directory gets its old number again. */
+    for (uint32_t i = 0; i < survey.member_count; i++)
+        offer_seat(pilot, &survey, &survey.peers[i]);
+    replica_change_status(replica, &status);
+    if (status.state == REPLICA_CHANGE_RUNNING) {
+        if (status.id != pilot->change_id)
+            return; /* the operator's */
+        if (profile_find(pilot, &pilot->subject.key, &subject) &&
+            subject.member.state <= SKEIN_CLUSTER_SUSPECT) {
+            offer_seat(pilot, &survey, &pilot->subject);
+            return;
+        }
+    }
+    if (!follow_plan(pilot, replica, &survey) && status.state != REPLICA_CHANGE_RUNNING)
+        record_addresses(pilot, replica, &survey);
+}

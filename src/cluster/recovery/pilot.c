@@ -1,0 +1,342 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* This node's own seat, and what it tells the others about it. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cluster/recovery/internal.h"
+#include "net/addr.h"
+#include "obs/log.h"
+#include "replica/recovery/aside.h"
+#include "skein/file.h"
+
+#define SEAT_FILE "seat"
+#define TURN_NS (CLUSTER_SECOND_NS / 4)
+
+static const char *const stage_tags[] = {[STAGE_STANDBY] = "raft=standby",
+                                         [STAGE_SEATED] = "raft=seated",
+                                         [STAGE_JOINING] = "raft=joining",
+                                         [STAGE_MEMBER] = "raft=member"};
+
+void
+seat_encode(struct wire_writer *out, const struct seat *seat)
+{
+    wire_put_u8(out, (uint8_t)seat->kind);
+    wire_put_u16(out, (uint16_t)seat->node);
+    roster_encode(out, &seat->roster);
+}
+
+bool
+seat_decode(struct bytes data, struct seat *out_seat)
+{
+    struct wire_reader in = wire_reader_of(data.data, data.count);
+    out_seat->kind = wire_get_u8(&in);
+    out_seat->node = wire_get_u16(&in);
+    return !in.failed && out_seat->kind >= SEAT_FOUNDER && out_seat->kind <= SEAT_VACATED &&
+           roster_decode(bytes_borrow(in.at, wire_left(&in)), &out_seat->roster) == 0 &&
+           roster_find(&out_seat->roster, out_seat->node);
+}
+
+static uint16_t
+number_after(const char *tags, const char *prefix)
+{
+    const char *at = strstr(tags, prefix);
+    return at ? (uint16_t)strtoul(at + strlen(prefix), NULL, 10) : 0;
+}
+
+void
+profile_read(const struct gossip_member *member, struct profile *out_profile)
+{
+    struct cluster_meta meta;
+    cluster_describe(member, &meta);
+    *out_profile = (struct profile){.member = meta.member,
+                                    .node = number_after(meta.member.tags, ",node="),
+                                    .peer_addr = member->addr,
+                                    .wants_data = skein_cluster_has_tag(&meta.member, "learner")};
+    out_profile->peer_addr.port = number_after(meta.member.tags, ",port=");
+    for (size_t stage = STAGE_STANDBY; stage < BASE_COUNT_OF(stage_tags); stage++)
+        if (skein_cluster_has_tag(&meta.member, stage_tags[stage]))
+            out_profile->stage = (enum stage)stage;
+}
+
+bool
+profile_find(const struct pilot *pilot, const struct skein_public_key *key,
+             struct profile *out_profile)
+{
+    const struct gossip_member *member = gossip_find(pilot->cluster->gossip, key);
+    if (member)
+        profile_read(member, out_profile);
+    return member && out_profile->stage != STAGE_OTHER && !net_addr_is_unspecified(&member->addr);
+}
+
+static bool
+is_seated(const struct pilot *pilot)
+{
+    return pilot->seat.kind == SEAT_FOUNDER || pilot->seat.kind == SEAT_INVITED;
+}
+
+static void
+publish(struct pilot *pilot, enum stage stage)
+{
+    char tags[SKEIN_CLUSTER_TAGS_BYTES];
+    snprintf(tags, sizeof tags, "%s,port=%u,node=%u%s", stage_tags[stage], pilot->options.peer_port,
+             is_seated(pilot) ? pilot->seat.node : 0, pilot->options.wants_data ? ",learner" : "");
+    int rc = skein_cluster_set_tags(pilot->cluster, tags);
+    skein_assert(rc == 0);
+}
+
+static void
+log_events(struct pilot *pilot)
+{
+    struct skein_cluster_event event;
+    char addr[NET_ADDR_TEXT_BYTES], zone[4 * SKEIN_CLUSTER_NAME_BYTES + 8];
+    while (pilot->cluster->event_count > 0 &&
+           skein_cluster_event_next(pilot->cluster, &event, 0) == 0) {
+        const struct skein_cluster_member *member = &event.member;
+        enum skein_cluster_event_kind kind = event.kind;
+        obs_log(kind == SKEIN_CLUSTER_ON_FAILED    ? OBS_WARN
+                : kind == SKEIN_CLUSTER_ON_UPDATED ? OBS_DEBUG
+                                                   : OBS_INFO,
+                "cluster", "gossip", "event=%s id=%08x addr=%s zone=%s node=%u",
+                skein_cluster_event_name(kind),
+                __builtin_bswap32((uint32_t)wire_load(member->id.bytes, 4)),
+                net_addr_format(&member->addr, addr),
+                obs_quote(zone, sizeof zone, member->zone, strlen(member->zone)),
+                number_after(member->tags, ",node="));
+    }
+}
+
+static int
+store_seat(struct pilot *pilot, const struct seat *seat)
+{
+    struct wire_writer out = {0};
+    seat_encode(&out, seat);
+    int rc =
+        cluster_file_store(pilot->cluster->data_dir, SEAT_FILE, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+    if (rc == 0)
+        pilot->seat = *seat;
+    return rc;
+}
+
+int
+pilot_retire(struct pilot *pilot)
+{
+    struct seat seat = pilot->seat;
+    seat.kind = SEAT_RETIRED;
+    return store_seat(pilot, &seat);
+}
+
+static int
+move_state(const struct pilot *pilot, const char *to_dir)
+{
+    const char *dir = pilot->options.data_dir;
+    char from[CLUSTER_PATH_BYTES], to[CLUSTER_PATH_BYTES];
+    struct skein_names names = {0};
+    int rc = skein_file_list(dir, &names);
+    for (size_t i = 0; rc == 0 && i < names.count; i++) {
+        const char *name = names.names[i];
+        if (!aside_is_state(pilot->options.machine_ops, name) && strcmp(name, "identity") != 0)
+            continue;
+        snprintf(from, sizeof from, "%s/%s", dir, name);
+        snprintf(to, sizeof to, "%s/%s", to_dir, name);
+        rc = skein_file_rename(from, to);
+    }
+    skein_names_deinit(&names);
+    return rc == 0 ? skein_file_sync_directory(dir) : rc;
+}
+
+/* The old state is kept for the operator, but only that of the latest removal. */
+static int
+vacate(struct pilot *pilot, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    char removed[CLUSTER_PATH_BYTES - 300];
+    struct seat seat = pilot->seat;
+    seat.kind = SEAT_VACATED;
+    snprintf(removed, sizeof removed, "%s/removed", pilot->options.data_dir);
+    (void)!skein_file_remove_tree(removed);
+    int rc = cluster_make_directory(removed);
+    if (rc == 0 && (rc = move_state(pilot, removed)) == 0)
+        rc = store_seat(pilot, &seat);
+    if (rc < 0)
+        return cluster_explain(out_why, rc, "%s: %s", removed, skein_error_text(rc));
+    obs_log(OBS_WARN, "cluster", "moved the removed member's data away", "was_node=%u to=%.300s",
+            seat.node, removed);
+    return 0;
+}
+
+static int
+load_seat(struct pilot *pilot, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    struct bytes data = {0};
+    int rc = cluster_file_load(pilot->cluster->data_dir, SEAT_FILE, &data, out_why);
+    if (rc == 0 && !seat_decode(data, &pilot->seat))
+        rc = cluster_explain(out_why, -SKEIN_ECORRUPT, "%s/" SEAT_FILE " is malformed",
+                             pilot->cluster->data_dir);
+    bytes_unref(&data);
+    if (rc == -ENOENT)
+        return 0;
+    return rc == 0 && pilot->seat.kind == SEAT_RETIRED ? vacate(pilot, out_why) : rc;
+}
+
+static void
+on_seat(void *arg, struct bytes data)
+{
+    struct pilot *pilot = arg;
+    struct seat seat;
+    if (seat_decode(data, &seat) && seat.kind == SEAT_INVITED &&
+        skein_public_key_equal(&roster_find(&seat.roster, seat.node)->key,
+                               &pilot->cluster->key.public_key))
+        pilot->offer = seat;
+}
+
+static bool
+exists(const char *dir, const char *name)
+{
+    char path[CLUSTER_PATH_BYTES];
+    struct skein_stat stat;
+    snprintf(path, sizeof path, "%s/%s", dir, name);
+    return skein_file_stat(path, &stat) == 0;
+}
+
+int
+pilot_open(struct pilot **out_pilot, const struct pilot_options *options,
+           char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    char dir[CLUSTER_PATH_BYTES];
+    struct skein_cluster_options cluster = options->cluster;
+    snprintf(dir, sizeof dir, "%s/cluster", options->data_dir);
+    if (exists(options->data_dir, "identity") && !exists(dir, SEAT_FILE))
+        return cluster_explain(
+            out_why, -SKEIN_EIDENTITY,
+            "%.300s belongs to a node that was started with --peers or a ticket; "
+            "start it that way, or give an empty directory",
+            options->data_dir);
+    struct pilot *pilot = mem_zalloc(sizeof *pilot);
+    pilot->options = *options;
+    cluster.data_dir = dir;
+    int rc = skein_cluster_open(&pilot->cluster, &cluster, out_why);
+    if (rc == 0)
+        rc = load_seat(pilot, out_why);
+    if (rc < 0) {
+        pilot_close(pilot);
+        return rc;
+    }
+    pilot->cluster->on_seat = on_seat;
+    pilot->cluster->seat_arg = pilot;
+    /* Until the replica is open, a node with a seat may be anything but a spare. */
+    publish(pilot, is_seated(pilot) ? STAGE_SEATED : STAGE_STANDBY);
+    *out_pilot = pilot;
+    return 0;
+}
+
+void
+pilot_close(struct pilot *pilot)
+{
+    if (!pilot)
+        return;
+    skein_cluster_close(pilot->cluster);
+    mem_free(pilot);
+}
+
+const struct skein_key *
+pilot_key(const struct pilot *pilot)
+{
+    return &pilot->cluster->key;
+}
+
+void
+pilot_locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr)
+{
+    struct profile profile;
+    if (profile_find(arg, key, &profile))
+        *addr = profile.peer_addr;
+}
+
+static bool
+is_raft_running(const struct pilot *pilot)
+{
+    struct profile profile = {0};
+    for (uint32_t i = 0; i < gossip_count(pilot->cluster->gossip); i++) {
+        profile_read(gossip_at(pilot->cluster->gossip, i), &profile);
+        if (profile.stage == STAGE_MEMBER)
+            return true;
+    }
+    return false;
+}
+
+/* Raft starts only when every founder has its seat. A founder that finds it running has therefore
+ * lost its directory, and waits for the leader like any standby. */
+static bool
+derive_seat(struct pilot *pilot, struct seat *out_seat)
+{
+    struct skein_cluster_founders founders;
+    struct profile profile;
+    if (!pilot->cluster->self.formed || skein_cluster_founders(pilot->cluster, &founders, 0) < 0)
+        return false;
+    *out_seat = (struct seat){.kind = SEAT_FOUNDER};
+    for (uint32_t i = 0; i < founders.count; i++) {
+        if (skein_public_key_equal(&founders.keys[i], &pilot->cluster->key.public_key))
+            out_seat->node = i + 1;
+        if (profile_find(pilot, &founders.keys[i], &profile))
+            (void)roster_put(&out_seat->roster, &(struct replica_peer){.node = i + 1,
+                                                                       .addr = profile.peer_addr,
+                                                                       .key = founders.keys[i]});
+    }
+    if (out_seat->node && !pilot->seat.kind && !is_raft_running(pilot))
+        return out_seat->roster.count == founders.count;
+    if (!pilot->said_standby)
+        obs_log(OBS_INFO, "cluster", "standing by",
+                "why=\"the cluster has its voters; the leader adds this node when it is needed\"");
+    pilot->said_standby = true;
+    return false;
+}
+
+int
+pilot_take_seat(struct pilot *pilot, struct seat *out_seat, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    log_events(pilot);
+    if (!is_seated(pilot)) {
+        if (pilot->offer.kind)
+            *out_seat = pilot->offer;
+        else if (!derive_seat(pilot, out_seat))
+            return -SKEIN_EAGAIN;
+        int rc = store_seat(pilot, out_seat);
+        if (rc < 0)
+            return cluster_explain(out_why, rc, "%s/" SEAT_FILE ": %s", pilot->cluster->data_dir,
+                                   skein_error_text(rc));
+        publish(pilot, STAGE_SEATED);
+    }
+    *out_seat = pilot->seat;
+    return 0;
+}
+
+int
+pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port)
+{
+    struct skein_addr advertised = {0};
+    do {
+        struct skein_addr own = pilot->cluster->self.member.addr;
+        struct replica_status status;
+        own.port = client_port;
+        if (client_port && !net_addr_is_unspecified(&own) &&
+            !cluster_same_addr(&own, &advertised)) {
+            advertised = own;
+            replica_advertise(replica, &own);
+        }
+        replica_status(replica, &status);
+        bool is_blank = status.phase != REPLICA_RUNNING && status.raft.last_index == 0;
+        publish(pilot, !is_blank                          ? STAGE_MEMBER
+                       : pilot->seat.kind == SEAT_INVITED ? STAGE_JOINING
+                                                          : STAGE_SEATED);
+        log_events(pilot);
+        /* Two leaders in a row can offer one number to two nodes. */
+        if (is_blank && pilot->offer.kind && pilot->offer.node != pilot->seat.node)
+            return -SKEIN_EREMOVED;
+        if (replica_leads(replica))
+            lead_turn(pilot, replica);
+        else
+            memset(pilot->silent, 0, sizeof pilot->silent);
+    } while (skein_sleep(skein_deadline_in(TURN_NS)) == 0);
+    return 0;
+}

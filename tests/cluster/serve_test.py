@@ -1,0 +1,420 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: nodes of `skein serve` with identical command lines form a cluster and repair it.
+
+    serve_test.py SKEIN SCENARIO
+
+Every node has a network namespace and a working directory of its own. A bridge joins them, inside
+one more namespace that this test creates, so nothing reaches the machine's network.
+"""
+import json
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+SKIP = 77
+TOP = pathlib.Path(__file__).resolve().parents[2]
+SECRET = "0123456789abcdef0123456789abcdef"
+OPEN = ["--listen", "0.0.0.0:7001", "--allow-plaintext", "--allow-unauthenticated"]
+SMALL = ["--segment-bytes", "1M", "--disk-reserve-bytes", "0"]
+SEEDS = "seeds:10.9.0.11:7301,10.9.0.12:7301,10.9.0.13:7301"
+UNSHARE = ["unshare", "--user", "--map-root-user", "--net", "--mount", "--pid", "--fork",
+           "--kill-child"]
+
+processes = []
+
+
+def sh(command):
+    subprocess.run(command.split(), check=True)
+
+
+def until(what, condition):
+    deadline = time.monotonic() + 120
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"timed out: {what}"
+        time.sleep(0.1)
+    return value
+
+
+def read_reply(stream):
+    line = stream.readline()
+    if not line:
+        raise ConnectionError
+    kind, text = line[:1], line[1:-2].decode()
+    if kind == b"*":
+        return [read_reply(stream) for _ in range(int(text))]
+    if kind == b"$":
+        return None if text == "-1" else stream.read(int(text) + 2)[:-2].decode()
+    return "-" + text if kind == b"-" else text
+
+
+class Node:
+    def __init__(self, index, arguments, secret=SECRET, program=None):
+        self.name, self.ip, self.arguments = f"n{index}", f"10.9.0.{10 + index}", arguments
+        self.program = program or [skein, "serve", *OPEN, *SMALL]
+        self.dir = pathlib.Path(self.name)
+        self.dir.mkdir()
+        (self.dir / "secret").write_bytes(secret.encode())
+        sh(f"ip netns add {self.name}")
+        sh(f"ip link add v{self.name} master lan up type veth peer name eth netns {self.name}")
+        sh(f"ip -n {self.name} address add {self.ip}/24 dev eth")
+        sh(f"ip -n {self.name} link set eth up")
+        sh(f"ip -n {self.name} link set lo up")
+        self.start()
+
+    def start(self):
+        with open(self.dir / "log", "ab") as log:
+            self.process = subprocess.Popen(
+                ["nsenter", f"--net=/run/netns/{self.name}", *self.program, *self.arguments],
+                cwd=self.dir, stdout=log, stderr=log)
+        processes.append(self.process)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def move(self, ip):
+        sh(f"ip -n {self.name} address flush dev eth")
+        sh(f"ip -n {self.name} address add {ip}/24 dev eth")
+        self.ip = ip
+
+    def log(self):
+        return (self.dir / "log").read_text()
+
+    def call(self, *words):
+        """The reply, or an empty text if the node is not there."""
+        request = f"*{len(words)}\r\n" + "".join(f"${len(w)}\r\n{w}\r\n" for w in words)
+        try:
+            with socket.create_connection((self.ip, 7001), timeout=10) as connection:
+                connection.sendall(request.encode())
+                return read_reply(connection.makefile("rb"))
+        except OSError:
+            return ""
+
+    def leads(self):
+        return "raft_role:leader" in self.call("INFO")
+
+    def cluster(self, *words):
+        return subprocess.run([skein, "cluster", "--connect", f"{self.ip}:7001", *words],
+                              capture_output=True, text=True, check=False, timeout=120)
+
+    def roles(self):
+        """The role of each member, by its IP address."""
+        result = self.cluster("members", "--json")
+        members = json.loads(result.stdout)["members"] if result.returncode == 0 else []
+        return {m["address"].split(":")[0]: m["role"] for m in members}
+
+
+class Writer(threading.Thread):
+    """Writes to any node that answers, and remembers what was acknowledged."""
+
+    def __init__(self, nodes, value="v"):
+        super().__init__(daemon=True)
+        self.nodes, self.value, self.keys, self.stopped = nodes, value, [], False
+        self.start()
+
+    def run(self):
+        count = 0
+        while not self.stopped:
+            count += 1
+            if self.nodes[count % len(self.nodes)].call("SET", f"k{count}", self.value) == "OK":
+                self.keys.append(f"k{count}")
+            time.sleep(0.003)
+
+    def progress(self, count=20):
+        goal = len(self.keys) + count
+        until("writes", lambda: len(self.keys) >= goal)
+
+    def check(self, node):
+        """The node's own copy must have every acknowledged write."""
+        self.stopped = True
+        self.join()
+        def ask():
+            with socket.create_connection((node.ip, 7001), timeout=60) as connection:
+                stream = connection.makefile("rb")
+                connection.sendall(b"SKEIN READ FOLLOWER\r\n")
+                assert read_reply(stream) == "OK"
+                connection.sendall("".join(f"GET {key}\r\n" for key in self.keys).encode())
+                replies = [read_reply(stream) for _ in self.keys]
+            assert None not in replies, "an acknowledged write is lost"
+            return set(replies) == {self.value}
+        until("reads", lambda: node.call("PING") and ask())
+        print(f"{len(self.keys)} acknowledged writes, none lost")
+
+
+def discover(source, *more):
+    return ["--discover", source, "--expect", "3", "--secret-file", "secret", *more]
+
+
+def await_roles(asked, wanted):
+    until(f"roles {wanted}", lambda: asked.roles() == wanted)
+
+
+def await_cluster(nodes):
+    for count, node in enumerate(nodes, 1):
+        until("a write", lambda node=node, n=count: node.call("SET", f"formed{n}", "1") == "OK")
+    assert until("a read", lambda: nodes[0].call("GET", f"formed{len(nodes)}") == "1")
+    await_roles(nodes[0], {node.ip: "voter" for node in nodes})
+    print(f"{len(nodes)} nodes formed one cluster")
+
+
+def leader_of(nodes):
+    return until("a leader", lambda: next((node for node in nodes if node.leads()), None))
+
+
+def name_server(*records):
+    if not shutil.which("dnsmasq"):
+        sys.exit(SKIP)
+    processes.append(subprocess.Popen(
+        ["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
+         "--local=/test/", "--listen-address=10.9.0.1", "--bind-interfaces", *records],
+        stderr=subprocess.DEVNULL))
+    return processes[-1]
+
+
+def test_dns():
+    """Also: a wrong secret stays out, and a standby replaces the killed leader."""
+    name_server(*(f"--host-record=db.test,10.9.0.{10 + i}" for i in range(1, 6)))
+    arguments = discover("dns:db.test", "--replace-after-ms", "1000")
+    intruder = Node(5, arguments, secret="another secret of enough bytes")
+    nodes = [Node(1, arguments), Node(2, arguments, secret=SECRET + "\n"),
+             Node(3, arguments, secret="\ufeff" + SECRET + "\r\n")]
+    await_cluster(nodes)
+    standby = Node(4, arguments)
+    until("the standby", lambda: "standing by" in standby.log())
+    writer = Writer([*nodes, standby])
+    writer.progress()
+    dead = leader_of(nodes)
+    dead.kill()
+    voters = [node for node in [*nodes, standby] if node is not dead]
+    await_roles(voters[0], {node.ip: "voter" for node in voters})
+    print("the standby replaced the killed leader")
+    voters[0].kill()  # the standby is now needed for every majority
+    writer.progress()
+    writer.check(standby)
+    assert "another secret or cluster name" in intruder.log() and not intruder.call("PING")
+    assert "event=joined" not in intruder.log()
+    print("the node with the wrong secret stayed out")
+
+
+def test_mdns():
+    try:
+        import zeroconf
+    except ImportError:
+        sys.exit(SKIP)
+    nodes = [Node(i, discover("mdns")) for i in (1, 2, 3)]
+    await_cluster(nodes)
+    service, names = "_skein._udp.local.", set()
+
+    def on_change(zeroconf, service_type, name, state_change):
+        (names.discard if state_change.name == "Removed" else names.add)(name)
+
+    peer = zeroconf.Zeroconf(interfaces=["10.9.0.1"])
+    zeroconf.ServiceBrowser(peer, service, handlers=[on_change])
+    until("zeroconf's browser", lambda: len(names) == 3)
+    infos = [until(name, lambda name=name: peer.get_service_info(service, name)) for name in names]
+    assert {info.parsed_addresses()[0] for info in infos} == {node.ip for node in nodes}
+    assert all(info.port == 7301 and info.properties[b"cluster"] == b"skein" for info in infos)
+    print("zeroconf sees", *sorted(names))
+    nodes[0].process.terminate()
+    assert nodes[0].process.wait() == 0
+    until("the goodbye", lambda: len(names) == 2)
+    peer.close()
+
+
+def test_seeds():
+    nodes = [Node(i, discover(SEEDS)) for i in (1, 2, 3)]
+    await_cluster(nodes)
+    until("the leader's address",
+          lambda: f"leader_addr:{leader_of(nodes).ip}:7001" in nodes[0].call("INFO"))
+
+
+def test_moving():
+    """Every node comes back at another address, as pods do. They are found through SRV records."""
+    def records(base):
+        return [option for i in (1, 2, 3) for option in
+                (f"--srv-host=_skein._udp.test,db{i}.test,7301",
+                 f"--host-record=db{i}.test,10.9.0.{base + i}")]
+    server = name_server(*records(10))
+    nodes = [Node(i, discover("srv:_skein._udp.test")) for i in (1, 2, 3)]
+    await_cluster(nodes)
+    server.kill()
+    server.wait()
+    for i, node in enumerate(nodes, 1):
+        node.kill()
+        node.move(f"10.9.0.{20 + i}")
+    name_server(*records(20))
+    for node in nodes:
+        node.start()
+    assert until("the data", lambda: nodes[0].call("GET", "formed3") == "1")
+    await_cluster(nodes)
+
+
+def test_return():
+    """Learners, zones and several groups; the replaced voter returns as a spare."""
+    def arguments(zone):
+        return discover(SEEDS, "--replace-after-ms", "1000", "--spare-learner", "--groups", "3",
+                        "--zone", zone)
+    nodes = [Node(i, arguments(zone)) for i, zone in enumerate("abc", 1)]
+    await_cluster(nodes)
+    nodes += [Node(4, arguments("a")), Node(5, arguments("c"))]
+    roles = {node.ip: "voter" if i < 3 else "learner" for i, node in enumerate(nodes)}
+    await_roles(nodes[0], roles)
+    writer = Writer(nodes)
+    writer.progress()
+    nodes[2].kill()
+    del roles[nodes[2].ip]
+    await_roles(nodes[0], roles | {nodes[4].ip: "voter"})
+    nodes[2].start()
+    assert nodes[2].process.wait(timeout=120) == 1
+    nodes[2].start()
+    await_roles(nodes[0], roles | {nodes[4].ip: "voter", nodes[2].ip: "learner"})
+    assert (nodes[2].dir / "skein-node/removed/identity").exists()
+    writer.check(nodes[2])
+
+
+def survive_each_failure(nodes, witness):
+    data = [node for node in nodes if node is not witness]
+    await_roles(data[0], {node.ip: "witness" if node is witness else "voter" for node in nodes})
+    assert until("the witness", lambda: witness.call("GET", "a")).startswith("-WITNESS")
+    writer = Writer(data, "a secret value " * 100)
+    for role in ("witness", "leader", "follower", "leader"):
+        writer.progress()
+        leader = leader_of(data)
+        victim = {"leader": leader, "witness": witness}.get(role) or data[data[0] is leader]
+        victim.kill()
+        writer.progress(200 if victim is witness else 20)
+        victim.start()
+        if victim is not witness:
+            until("its return", lambda victim=victim: victim.call("SET", "back", "1") == "OK")
+        time.sleep(2)  # the leader relies on a node again once that has kept up for a round
+        print(f"writes went on without the {role}")
+    writer.check(data[0])
+    assert "snapshot installed" in witness.log()
+    assert not any(b"a secret value" in path.read_bytes()
+                   for path in witness.dir.rglob("*") if path.is_file())
+
+
+COMPACT = ["--checkpoint-entries", "50", "--keep-log-bytes", "0"]
+
+
+def test_witness():
+    """A dead witness is replaced too."""
+    arguments = discover(SEEDS, *COMPACT, "--groups", "2", "--replace-after-ms", "8000")
+    nodes = [Node(1, [*arguments, "--witness"]), Node(2, arguments), Node(3, arguments)]
+    survive_each_failure(nodes, nodes[0])
+    spare = Node(4, [*arguments, "--witness"])
+    nodes[0].kill()
+    await_roles(nodes[1], {spare.ip: "witness", nodes[1].ip: "voter", nodes[2].ip: "voter"})
+
+
+def test_witness_by_hand():
+    """With --peers and LMDB: an emptied witness rejoins, and a directory keeps its role."""
+    def arguments(number):
+        return ["--node", str(number), "--data", "data", "--store", "lmdb", *COMPACT, "--peers",
+                ",".join(f"{i}=10.9.0.{10 + i}:7101" for i in (1, 2, 3))]
+    nodes = [Node(1, arguments(1)), Node(2, arguments(2)), Node(3, [*arguments(3), "--witness"])]
+    witness = nodes[2]
+    survive_each_failure(nodes, witness)
+    assert "cannot lead" in leader_of(nodes).cluster("transfer", "3").stderr
+    witness.kill()
+    witness.arguments.pop()
+    witness.start()
+    assert witness.process.wait() == 1 and "belongs to a witness" in witness.log()
+    shutil.rmtree(witness.dir / "data")
+    witness.arguments.append("--witness")
+    witness.start()
+    until("the new disk", lambda: "let in" in witness.log())
+    await_roles(nodes[0], {nodes[0].ip: "voter", nodes[1].ip: "voter", witness.ip: "witness"})
+
+
+def test_example():
+    os.environ["CLUSTER_SECRET"] = SECRET
+    program = [os.path.join(os.path.dirname(skein), "examples/cluster_hello")]
+    nodes = [Node(i, [name, "0.0.0.0:7301", "seeds:10.9.0.11"], program=program)
+             for i, name in enumerate(["alice", "bob", "carol"], 1)]
+    until("the greetings", lambda: all(node.log().count("delivered") == 2 for node in nodes))
+    assert "received: hello from carol" in nodes[1].log()
+    nodes[0].kill()
+    until("the failure", lambda: "alice failed" in nodes[2].log())
+
+
+def read_deployment(name):
+    try:
+        import yaml
+    except ImportError:
+        sys.exit(SKIP)
+    return list(yaml.safe_load_all((TOP / "deploy" / name).read_text()))[-1]
+
+
+def deployed(count, arguments):
+    """Start nodes with a command line from deploy/."""
+    for folder in ("/run/secrets", "/run/secrets/skein"):
+        os.mkdir(folder)
+        pathlib.Path(folder, "cluster").write_text(SECRET)
+        pathlib.Path(folder, "password").write_text("sesame")
+    return [Node(i, [*arguments, *SMALL], program=[skein]) for i in range(1, count + 1)]
+
+
+def succeeds(node, *command):
+    return subprocess.run(["nsenter", f"--net=/run/netns/{node.name}", *command],
+                          capture_output=True, check=False).returncode == 0
+
+
+def test_compose():
+    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3)))
+    service = read_deployment("compose.yaml")["services"]["db1"]
+    for node in deployed(3, service["command"]):
+        until("the health check",
+              lambda node=node: succeeds(node, skein, *service["healthcheck"]["test"][2:]))
+
+
+def test_kubernetes():
+    name_server(*(f"--host-record=skein-peers.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
+    pod = read_deployment("kubernetes.yaml")["spec"]["template"]["spec"]
+    nodes = deployed(4, pod["containers"][0]["args"])
+    for node in nodes:
+        for path in ("healthz", "readyz"):
+            url = f"http://{node.ip}:7201/{path}"
+            until(url, lambda url=url: succeeds(nodes[0], "curl", "-f", "--noproxy", "*", url))
+
+
+def main():
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    if os.getpid() != 1:
+        if not shutil.which("ip") or subprocess.run([*UNSHARE, "true"], check=False).returncode:
+            return SKIP
+        os.execvp("unshare", [*UNSHARE, sys.executable, *sys.argv])
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with tempfile.TemporaryDirectory() as scratch:
+        os.chdir(scratch)
+        pathlib.Path("resolv.conf").write_text("nameserver 10.9.0.1\nsearch test\n")
+        try:
+            for command in ("mount --bind resolv.conf /etc/resolv.conf", "mount -t tmpfs none /run",
+                            "ip link set lo up", "ip link add lan up type bridge mcast_snooping 0",
+                            "ip address add 10.9.0.1/24 dev lan"):
+                sh(command)
+        except subprocess.CalledProcessError:
+            return SKIP
+        try:
+            globals()["test_" + sys.argv[2]]()
+        except Exception:
+            for log in sorted(pathlib.Path().glob("*/log")):
+                print(f"---- {log}", *log.read_text().splitlines()[-40:], sep="\n")
+            raise
+        finally:
+            for process in processes:
+                process.kill()
+                process.wait()
+    return 0
+
+
+skein = os.path.abspath(sys.argv[1])
+sys.exit(main())
