@@ -31,11 +31,13 @@ log_in(struct kv_guard *guard, const struct kv_face *face, struct kv_arg token,
 static enum skein_role
 role_of(const struct kv_face *face, uint64_t token_id)
 {
-    enum skein_role role = face->options.guard->last_anonymous;
+    struct kv_admin *admin = BASE_CONTAINER_OF(face->options.guard, struct kv_admin, guard);
+    enum skein_role role = SKEIN_ROLE_ADMIN; /* of a cluster that has not formed yet */
     if (token_id)
         return access_token_role(face->options.replica, token_id);
-    if (access_anonymous_role(face->options.replica, &role))
-        face->options.guard->last_anonymous = role;
+    if (admin->admin)
+        return admin_anonymous_role(admin->admin);
+    (void)access_anonymous_role(face->options.replica, &role);
     return role;
 }
 
@@ -97,7 +99,6 @@ report_usage(void *arg, struct skein_admin_usage *usage)
                                                    : "writes are refused: the disk is nearly full";
     if (admin->has_token_clients)
         end_revoked_clients(face);
-    (void)role_of(face, 0);
 }
 
 /* As on the RESP port, a write that finds no room never enters the log. */
@@ -182,7 +183,7 @@ call_keys(void *arg, struct skein_admin_key_call *call)
 void
 kv_admin_init(struct kv_admin *admin, struct kv_node_options *options)
 {
-    *admin = (struct kv_admin){.guard = {log_in, role_of, audit, SKEIN_ROLE_ADMIN}};
+    *admin = (struct kv_admin){.guard = {log_in, role_of, audit}};
     options->guard = &admin->guard;
 }
 

@@ -4,7 +4,7 @@
 
     api_test.py SKEIN GROUP...
 
-The group "node" needs one node and no waiting; "cluster" and "guarded" kill and restart nodes.
+The groups "node" and "guarded" need one node; "cluster" and "witness" need several.
 """
 import base64
 import contextlib
@@ -286,6 +286,19 @@ def several():
         a_failure_shows_and_events_go_on(cluster)
 
 
+def witnessed():
+    """A witness shows the cluster and follows the anonymous role, and sends the rest elsewhere."""
+    with Cluster(SKEIN, 3, node_flags={3: ["--witness"]}) as cluster:
+        assert cluster.api(3, "GET", "cluster")["members"][2]["role"] == "witness"
+        assert cluster.http(3, "GET", "/api/v1/keys/k").json["error"] == "witness"
+        token = cluster.api(1, "POST", "access/tokens", {"name": "ops", "role": "admin"})["token"]
+        cluster.run("api", "--connect", f"{cluster.url(3)},{cluster.url(2)}", "--token", token,
+                    "--timeout-ms", 60000, "set-anonymous", "role=none")
+        until(lambda: cluster.http(3, "GET", "/api/v1/cluster").status == 401, "the witness closes")
+        with cluster.resp(3) as resp:
+            assert resp("SKEIN", "MEMBERS").startswith("-NOPERM")
+
+
 def guarded():
     """Passwords close HTTP too, and roles survive restarts, with the state on disk."""
     with Cluster(SKEIN, 1, "--requirepass", "s3cret", "--store", "lmdb", keyed=False) as cluster:
@@ -315,5 +328,5 @@ def guarded():
 
 
 for group in sys.argv[2:]:
-    {"node": node, "cluster": several, "guarded": guarded}[group]()
+    {"node": node, "cluster": several, "witness": witnessed, "guarded": guarded}[group]()
     print(f"{group}: passed")

@@ -94,16 +94,16 @@ class Resp:
 
 
 class Cluster:
-    def __init__(self, skein, count, *flags, keyed=True):
+    def __init__(self, skein, count, *flags, keyed=True, node_flags=None):
         self.skein, self.count, self.flags, self.keyed = str(skein), count, flags, keyed
         self.base, self.lock = reserve_ports()
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="skein-admin-"))
-        self.processes, self.keys = {}, {}
+        self.processes, self.keys, self.node_flags = {}, {}, node_flags or {}
 
     def __enter__(self):
         try:
             for node in range(1, self.count + 1):
-                self.start(node)
+                self.start(node, *self.node_flags.get(node, []))
             for node in self.processes:
                 self.await_ready(node)
         except BaseException as error:

@@ -7,8 +7,8 @@ test('admin/node', admin_api_test, args: [skein_exe, 'node', 'guarded'], suite: 
   timeout: 300)
 test('admin/roles', find_program('roles_test.py'), args: skein_exe, suite: ['program', 'long'],
   timeout: 600)
-test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster'], suite: ['program', 'long'],
-  timeout: 600)
+test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],
+  suite: ['program', 'long'], timeout: 600)
 test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suite: 'soak',
   timeout: 1800)
 test('admin/browser', find_program('browser_test.py'), args: skein_exe, suite: 'soak', timeout: 600)

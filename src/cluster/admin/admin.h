@@ -10,6 +10,9 @@
 int admin_open(struct skein_admin **out_admin, struct replica *replica,
                const struct skein_admin_options *options, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* admin_anonymous_role - like access_anonymous_role, but also on a node without a registry. */
+enum skein_role admin_anonymous_role(struct skein_admin *admin);
+
 /* admin_audit_command - record a change that arrived by another protocol. Does not suspend.
  * @arguments: any bytes. @done: false if the change was refused, which is only logged. */
 void admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,

@@ -166,7 +166,8 @@ write_some(struct skein_admin *admin)
     skein_scope_join(&scope);
     for (size_t i = 0; i < count; i++) {
         /* After an unknown outcome the record is written again: twice is better than never. */
-        if (writes[i].rc < 0 && writes[i].rc != -SKEIN_ETOOBIG) {
+        if (writes[i].rc < 0 && writes[i].rc != -SKEIN_ETOOBIG &&
+            !control_is_witness(admin->replica)) {
             kept++;
             continue;
         }

@@ -106,6 +106,19 @@ admin_group(struct admin_call *call)
 
 /* ---- roles ---- */
 
+/* Without a registry, the leader's word counts, and without that what was last known. */
+enum skein_role
+admin_anonymous_role(struct skein_admin *admin)
+{
+    if (access_anonymous_role(admin->replica, &admin->anonymous_role))
+        return admin->anonymous_role;
+    const json_t *report = admin_report_of(admin, control_figures(admin->replica).leader, false);
+    int role = access_role_find(admin_text(report, "anonymous"));
+    if (role >= 0)
+        admin->anonymous_role = (enum skein_role)role;
+    return admin->anonymous_role;
+}
+
 static int
 identify_token(const struct replica *replica, struct admin_caller *caller)
 {
@@ -149,9 +162,7 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
         break;
     }
     snprintf(caller->name, sizeof(caller->name), "anonymous");
-    /* A node that is forming or loading a snapshot still shows its status. */
-    if (!access_anonymous_role(admin->replica, &caller->role))
-        caller->role = admin->anonymous_role;
+    caller->role = admin_anonymous_role(admin);
     if (caller->role > caller->ceiling)
         caller->role = caller->ceiling;
     return 0;
@@ -162,6 +173,11 @@ refuse(struct admin_call *call, int rc)
 {
     const struct admin_caller *caller = &call->caller;
     const char *needed = skein_role_name(call->operation->role);
+    if (rc == -SKEIN_EAGAIN && control_is_witness(call->admin->replica)) {
+        admin_fail(call, 503, "witness",
+                   "this node is a witness, which has no roles or data; ask another");
+        return;
+    }
     if (rc == -SKEIN_EAGAIN) {
         admin_fail(call, 503, "busy", "this node has not loaded its state yet; ask another");
         return;
@@ -193,7 +209,10 @@ admin_authorize(struct admin_call *call)
     int rc = identify(admin, caller);
     bool allowed = rc == 0 && caller->role >= needed;
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY);
-    if (may_be_new || (allowed && needed > SKEIN_ROLE_MONITOR)) {
+    bool privileged = allowed && needed > SKEIN_ROLE_MONITOR;
+    if (privileged && control_is_witness(admin->replica)) {
+        rc = -SKEIN_EAGAIN;
+    } else if (may_be_new || privileged) {
         uint64_t deadline_ns = allowed ? call->deadline_ns : skein_deadline_in(LEARN_NS);
         int caught_up = control_catch_up(admin->replica, deadline_ns);
         if (caught_up == 0) {

@@ -38,6 +38,12 @@ skein_admin_publish(struct skein_admin *admin, const char *type, const char *mes
     return -EOPNOTSUPP;
 }
 
+enum skein_role
+admin_anonymous_role(struct skein_admin *admin)
+{
+    return SKEIN_ROLE_NONE;
+}
+
 void
 admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
                     const char *operation, struct bytes arguments, bool done)

@@ -41,7 +41,7 @@ admin_health(struct skein_admin *admin, bool ready, json_t *checks)
         for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
             const struct replica *group = replica_group(admin->replica, i);
             led &= control_figures(group).leader != 0;
-            loading |= !control_registry(group);
+            loading |= !control_registry(group) && !control_is_witness(group);
         }
         ok &= check(checks, "member", SKEIN_HEALTH_READY,
                     status.phase == REPLICA_FORMING   ? "the cluster has not formed yet"

@@ -204,6 +204,8 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         admin_json_count(resources->disk_free_bytes), "disk_total_bytes",
         admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
         silent_members(admin), "troubles", troubles(admin));
+    json_object_set_new(report, "anonymous",
+                        json_string(skein_role_name(admin_anonymous_role(admin))));
     add_usage(report, admin, meter);
     return report;
 }

@@ -22,6 +22,8 @@ struct view {
 static const char *
 role_name(uint8_t roles)
 {
+    if (roles & RAFT_WITNESS)
+        return "witness";
     if (roles & RAFT_LEARNER)
         return "learner";
     if (!(roles & RAFT_OUTGOING))
@@ -124,6 +126,7 @@ describe_node(struct view *view, const struct replica_member *member)
     const char *state = !reachable                                  ? "unreachable"
                         : admin_integer(described, "groups_led")    ? "leader"
                         : phase[0] && strcmp(phase, "running") != 0 ? phase
+                        : member->roles & RAFT_WITNESS              ? "witness"
                         : member->roles & RAFT_LEARNER              ? "learner"
                                                                     : "follower";
     json_object_update_new(described, json_pack("{s:s,s:b,s:s?,s:o}", "state", state, "reachable",

@@ -25,7 +25,6 @@ struct kv_guard {
     enum skein_role (*role)(const struct kv_face *face, uint64_t token_id);
     void (*audit)(struct kv_guard *guard, const char *actor, const char *operation,
                   struct bytes arguments, bool done);
-    enum skein_role last_anonymous; /* counts while a snapshot is replacing the registry */
 };
 
 /* kv_guard_is_token - whether @password has the form of a token, and the server accepts tokens. */

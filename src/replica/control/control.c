@@ -121,7 +121,9 @@ struct store_table *
 control_registry(const struct replica *replica)
 {
     /* Before the core exists, the checkpoint may still be loading. */
-    return replica->raft && !replica->load ? replica->sessions->table : NULL;
+    return replica->raft && !replica->load && !control_is_witness(replica)
+               ? replica->sessions->table
+               : NULL;
 }
 
 int

@@ -59,8 +59,8 @@ int control_write(struct replica *replica, const struct skein_proposal_metadata 
                   struct bytes command, uint64_t deadline_ns,
                   struct bytes *out_reply) SKEIN_MUST_CHECK;
 
-/* control_registry - this node's copy; NULL while a snapshot is replacing it. Do not keep it across
- * a suspension. */
+/* control_registry - this node's copy; NULL on a witness, and while a snapshot is replacing it. Do
+ * not keep it across a suspension. */
 struct store_table *control_registry(const struct replica *replica);
 
 /* control_take - execute a committed control command. **Returns** as sessions_take. */
@@ -93,6 +93,7 @@ const struct raft_entry *control_entry(const struct replica *replica, uint64_t i
 /* control_compact - drop the entries that the last checkpoint covers, including those that were
  * kept for lagging followers. */
 void control_compact(struct replica *replica);
+bool control_is_witness(const struct replica *replica);
 const char *control_data_dir(const struct replica *replica);
 const char *control_cluster_name(const struct replica *replica);
 /* control_quic - the endpoint of the node's peer port; NULL if it has none. */

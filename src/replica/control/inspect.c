@@ -40,6 +40,12 @@ control_compact(struct replica *replica)
     checkpoint_forget_marks(replica, from);
 }
 
+bool
+control_is_witness(const struct replica *replica)
+{
+    return replica->host->options.witness;
+}
+
 const char *
 control_data_dir(const struct replica *replica)
 {

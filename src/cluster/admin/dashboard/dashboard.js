@@ -87,7 +87,9 @@ function meter(text, used, total) {
 }
 
 function stateBadge(node) {
-  const tones = { leader: "leader", follower: "ok", learner: "plain", unreachable: "critical" };
+  const tones = {
+    leader: "leader", follower: "ok", learner: "plain", witness: "plain", unreachable: "critical",
+  };
   const several = node.state === "leader" && state.cluster.partitions.length > 1;
   return element("span", `badge ${tones[node.state] ?? "warning"}`,
     several ? `leader of ${node.groups_led}` : node.state);
