@@ -138,7 +138,7 @@ def comparable(words, reply, old):
             reply = [row[:2] + row[3:] for row in values]
     if "geo-out" in words:
         return rounded(reply, 9)
-    return rounded(reply, 17) if old or b"-0" in repr(reply).encode() else reply
+    return rounded(reply, 17) if old or name == "ZSCAN" or "b'-0'" in repr(reply) else reply
 
 
 def scan(client, words):
