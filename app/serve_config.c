@@ -27,6 +27,21 @@ parse_slowlog(const struct flags_row *row, const char *text, void *field, char o
     return 0;
 }
 
+static int
+parse_policy(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    for (enum kv_evict_policy policy = 0; policy < KV_EVICT_POLICY_COUNT; policy++) {
+        if (strcasecmp(text, kv_evict_policy_name(policy)) == 0) {
+            *(enum kv_evict_policy *)field = policy;
+            return 0;
+        }
+    }
+    snprintf(out_why, 256,
+             "one of noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
+             "volatile-lfu, volatile-random, volatile-ttl");
+    return -SKEIN_EINVALID;
+}
+
 static const struct flags_row rows[] = {
     {"config", "FILE", NULL,
      "Read options from a TOML, YAML or JSON file, whose keys are the names of these flags. Flags "
@@ -136,9 +151,10 @@ static const struct flags_row rows[] = {
     SERVE_ACCESS_ROWS,
     {"key-bytes-max", "BYTES", "64K", "The longest key that this node's clients may use.",
      flags_parse_bytes, FIELD(node.limits.key_bytes_max), 1, 64 * KIB},
-    {"value-bytes-max", "BYTES", "1M",
+    {"value-bytes-max", "BYTES", "16M",
      "The longest value that this node's clients may write. Raising it also raises "
-     "--command-bytes-max and --query-bytes-max, unless they are set.",
+     "--command-bytes-max and --query-bytes-max, unless they are set. If they are set lower, they "
+     "lower the default.",
      flags_parse_bytes, FIELD(node.limits.value_bytes_max), 1, 62 * MIB},
     {"reply-bytes-max", "BYTES", "64M",
      "The longest reply to this node's clients; a longer one becomes an error.", flags_parse_bytes,
@@ -153,6 +169,12 @@ static const struct flags_row rows[] = {
      "Refuse writes that add data, with OOM, while the keys take this much memory. auto is at "
      "most half of the cgroup's or the process's memory limit, if there is one. 0 means no limit.",
      serve_parse_limit, FIELD(node.resources.maxmemory_bytes), 0, (GIB << 20), .live = true},
+    {"maxmemory-policy", "NAME", "noeviction",
+     "Which keys to evict near --maxmemory: noeviction, allkeys-lru, allkeys-lfu, allkeys-random, "
+     "volatile-lru, volatile-lfu, volatile-random or volatile-ttl.",
+     parse_policy, FIELD(node.resources.policy), .live = true,
+     .notes = "The volatile policies evict only keys that have an expiry. Give every node the same "
+              "policy and limit."},
     {"disk-reserve-bytes", "BYTES", "auto",
      "Refuse writes that add data, with NOSPACE, while less than this would be free on the disk "
      "after the next checkpoint. auto is one log segment and 16M. 0 disables the check.",
@@ -439,13 +461,28 @@ static int (*const checks[])(const struct serve_config *config, char out_why[256
     serve_access_check,  serve_admin_check, check_plaintext,
 };
 
+/* Settings that had room for the earlier default of 1 MiB remain valid. */
+static void
+fit_value_limit(struct kv_node_options *node, uint64_t room_bytes)
+{
+    uint64_t largest = largest_set_bytes(node), value_bytes = node->limits.value_bytes_max;
+    if (room_bytes < largest)
+        node->limits.value_bytes_max =
+            largest - room_bytes < value_bytes - MIB ? value_bytes - (largest - room_bytes) : MIB;
+}
+
 /* Fill the fields that follow from others. */
 static void
 derive(struct serve_config *config)
 {
     struct kv_node_options *node = &config->node, defaults;
-    uint64_t largest = largest_set_bytes(node);
     kv_node_options_init(&defaults);
+    if (node->limits.value_bytes_max == defaults.limits.value_bytes_max) {
+        if (node->replica.command_bytes_max != defaults.replica.command_bytes_max)
+            fit_value_limit(node, node->replica.command_bytes_max);
+        fit_value_limit(node, node->query_bytes_max);
+    }
+    uint64_t largest = largest_set_bytes(node);
     if (node->replica.command_bytes_max == defaults.replica.command_bytes_max &&
         largest > defaults.replica.command_bytes_max)
         node->replica.command_bytes_max = largest;

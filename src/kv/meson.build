@@ -8,7 +8,8 @@ kv_machine_sources += files('machine/exec_stream.c', 'machine/exec_stream_claim.
   'machine/exec_stream_info.c', 'machine/exec_stream_read.c', 'machine/exec_stream_shared.c', 'machine/stream.c',
   'machine/stream_group.c')
 kv_machine_sources += files('machine/exec_bitmap.c', 'machine/exec_geo.c', 'machine/exec_geo_search.c',
-  'machine/exec_hyperloglog.c', 'machine/exec_lcs.c', 'machine/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c')
+  'machine/exec_hyperloglog.c', 'machine/exec_lcs.c', 'machine/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c',
+  'machine/exec_evict.c', 'machine/usage.c')
 kv_machine_sources += files('command/command_keys.c', 'machine/exec_args.c', 'machine/exec_block.c',
   'machine/exec_hash.c', 'machine/exec_list.c', 'machine/exec_pop.c', 'machine/collection.c', 'machine/exec_members.c',
   'machine/exec_combine.c', 'machine/exec_random.c', 'machine/exec_zset.c', 'machine/exec_zset_range.c',
@@ -20,7 +21,7 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn.c', 
   'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local_client.c', 'server/local_cluster.c', 'server/local_command.c', 'server/local_config.c', 'server/local_info.c',
   'server/local_script.c', 'server/local_session.c', 'server/local_skein.c', 'node.c', 'node_metrics.c',
   'route.c', 'server/scrape.c', 'script/script_cache.c')
-kv_face_sources += files('server/blocking.c', 'server/conn_block.c')
+kv_face_sources += files('server/blocking.c', 'server/conn_block.c', 'server/conn_evict.c')
 kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c')

@@ -22,6 +22,7 @@
 /* Tree nodes of 64 keys that are freed without yielding: about a millisecond. */
 #define RECLAIM_NODES 128u
 #define TRIM_BYTES_PER_MS (2 * MIB)
+#define MEMORY_BYTES_PER_ROW 56u
 #define CHECKPOINT_BYTES_PER_KEY 16u
 
 static uint64_t
@@ -80,6 +81,10 @@ kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *
     if (shortage->disk_reserve_bytes == KV_LIMIT_AUTO)
         shortage->disk_reserve_bytes = 16 * MIB + shortage->options->segment_bytes;
     shortage->allowance_bytes = 0;
+    shortage->policy = resources->policy;
+    for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)
+        kv_usage_track(kv_machine_keys(replica_machine(replica_group(shortage->replica, i))),
+                       shortage->policy);
 }
 
 /* ---- measuring ---- */
@@ -147,6 +152,12 @@ judge(struct kv_shortage *shortage)
     /* A table on disk bounds its own memory, by holding writers back. */
     bool limited = shortage->maxmemory_bytes && !stats.on_disk;
     shortage->memory_bytes = stats.table.memory_bytes;
+    shortage->evicts = limited && shortage->policy != KV_EVICT_NONE;
+    /* Eviction frees nothing that a checkpoint in progress still holds, so that does not count. */
+    if (shortage->evicts && stats.table.snapshot_count > 0)
+        shortage->memory_bytes =
+            smaller(shortage->memory_bytes,
+                    stats.table.data_bytes + stats.table.key_count * MEMORY_BYTES_PER_ROW);
     uint64_t memory_room =
         limited ? less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
     shortage->disk_room_bytes = disk_room(shortage, &stats);

@@ -2,6 +2,7 @@
 #ifndef KV_SHORTAGE_H
 #define KV_SHORTAGE_H
 
+#include "kv/machine/evict.h"
 #include "replica/replica.h"
 #include "skein/fiber.h"
 
@@ -30,6 +31,7 @@ struct kv_disk_space {
 /* What a program knows of its machine. The simulator's nodes leave it zeroed. */
 struct kv_resources {
     uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
+    enum kv_evict_policy policy; /* what happens near that limit */
     uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
     uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
     uint64_t address_bytes;      /* free address space; 0: plenty */
@@ -51,6 +53,8 @@ struct kv_shortage {
     void (*measure)(struct kv_shortage *shortage);
     /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
     uint64_t maxmemory_bytes, disk_reserve_bytes;
+    enum kv_evict_policy policy;
+    bool evicts; /* there is a policy, and a limit that applies to this store */
 
     /* The rest is private. */
     struct replica *replica;

@@ -253,6 +253,8 @@ static const struct kv_command internal_commands[] = {
                            .exec = kv_exec_cmd_guard,
                            .internal = true},
     [KV_INTERNAL_WAITER] = INTERNAL("waiter", -2, KV_READ, waiter),
+    [KV_INTERNAL_EVICT] = INTERNAL("evict", -2, KV_WRITE, evict),
+    [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 
 /* An open-addressed hash table of row numbers plus one. Every command is looked up several times on

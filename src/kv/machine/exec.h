@@ -149,6 +149,7 @@ enum {
      * There is no reply. */
     KV_INTERNAL_WAITER,
     KV_INTERNAL_EVICT,
+    KV_INTERNAL_VICTIMS, /* evict.h */
 };
 
 /*

@@ -196,7 +196,11 @@ describe_progress(struct kv_exec *exec, struct kv_stream *stream, const struct s
     int64_t read = group->read_count;
     id_field(exec, "last-delivered-id", group->last_id);
     optional_field(exec, "entries-read", read >= 0, read);
-    if (stream->added_count == 0 || read < 0 || kv_stream_has_holes(stream, group->last_id))
+    struct stream_id first_id = kv_stream_end_id(stream, false);
+    if (stream->length == 0 || (kv_stream_id_compare(group->last_id, first_id) < 0 &&
+                                kv_stream_id_compare(stream->max_deleted_id, first_id) < 0))
+        read = (int64_t)(stream->added_count - stream->length);
+    else if (read < 0 || kv_stream_has_holes(stream, group->last_id))
         read = kv_stream_read_count_at(stream, group->last_id);
     optional_field(exec, "lag", read >= 0, (int64_t)(stream->added_count - (uint64_t)read));
 }

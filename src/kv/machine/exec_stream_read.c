@@ -149,13 +149,15 @@ deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *str
                                      .delivery_count = 1,
                                      .consumer_number = consumer->number,
                                      .consumer_name = consumer->name};
+    struct stream_id first_id = kv_stream_end_id(stream, false);
     uint64_t count = 0;
     for (; left > 0 && count < read->count && kv_exec_may_deliver(exec); count++, left--) {
         /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
         uint64_t rank = stream->object.count - left;
         pending.id = id_at(stream, rank);
         kv_exec_entries(exec, stream, (struct stream_range){rank, 1}, false);
-        if (group->read_count >= 0 && !kv_stream_has_holes(stream, pending.id))
+        if (group->read_count >= 0 && kv_stream_id_compare(group->last_id, first_id) >= 0 &&
+            !kv_stream_has_holes(stream, group->last_id))
             group->read_count += group->read_count < INT64_MAX;
         else if (stream->added_count > 0)
             group->read_count = kv_stream_read_count_at(stream, pending.id);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/machine/evict.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
 #include "skein/error.h"
@@ -149,6 +150,8 @@ kv_row_read_key(struct keyspace *keys, struct kv_arg key, struct keyspace_entry 
     size_t key_bytes = make_key(keys, key);
     if (!key_bytes || !kv_row_get(keys, keys->scratch, key_bytes, &stored))
         return false;
+    if (keys->usage)
+        kv_usage_touch(keys, key);
     if (kv_row_decode(stored, out_entry))
         return true;
     kv_row_note(keys, -SKEIN_ECORRUPT);
@@ -240,7 +243,8 @@ replace(struct keyspace *keys, struct kv_arg key, enum kv_type type, struct kv_a
     struct keyspace_db *db = &keys->dbs[keys->db];
     struct keyspace_entry old;
     uint64_t old_expiry_ms = 0;
-    if ((db->expiring_count > 0 || keys->object_count > 0) && kv_row_read_key(keys, key, &old)) {
+    bool may_matter = db->expiring_count > 0 || keys->object_count > 0;
+    if (may_matter && kv_row_read_key(keys, key, &old)) {
         old_expiry_ms = old.expiry_ms;
         kv_tree_discard(keys, &old);
         kv_keyspace_entry_deinit(&old);
@@ -254,6 +258,8 @@ replace(struct keyspace *keys, struct kv_arg key, enum kv_type type, struct kv_a
     bool added = row_count(keys) > before;
     db->key_count += added;
     move_in_index(keys, key, old_expiry_ms, expiry_ms);
+    if (keys->usage && (added || !may_matter))
+        kv_usage_touch(keys, key);
     if (added || was_expired)
         kv_keyspace_event(keys, 'n', "new", key);
     report_change(keys, key);

@@ -251,6 +251,11 @@ void kv_keyspace_cursor_close(struct keyspace_cursor *cursor);
 uint64_t kv_keyspace_first_expiring(struct keyspace *keys, uint64_t from_ms,
                                     struct wire_writer *out_key);
 
+/* kv_keyspace_each_expiring - visit keys in order of expiry, until @visit returns false. */
+void kv_keyspace_each_expiring(struct keyspace *keys,
+                               bool (*visit)(void *owner, struct kv_arg key, uint64_t expiry_ms),
+                               void *owner);
+
 /* ---- saving and loading (keyspace_state.c) ---- */
 
 /* kv_keyspace_reset - the state of a new keyspace. */

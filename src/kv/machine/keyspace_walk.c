@@ -81,6 +81,20 @@ kv_keyspace_first_expiring(struct keyspace *keys, uint64_t from_ms, struct wire_
 }
 
 void
+kv_keyspace_each_expiring(struct keyspace *keys,
+                          bool (*visit)(void *owner, struct kv_arg key, uint64_t expiry_ms),
+                          void *owner)
+{
+    struct store_cursor *cursor = open_index(keys, keys->time_ms + 1);
+    struct kv_arg key;
+    uint64_t expiry_ms;
+    while ((expiry_ms = next_in_index(keys, cursor, &key)) != UINT64_MAX &&
+           visit(owner, key, expiry_ms))
+        ;
+    keys->table->ops->cursor_close(cursor);
+}
+
+void
 kv_keyspace_expire(struct keyspace *keys, size_t count_max)
 {
     struct wire_writer key = {0};

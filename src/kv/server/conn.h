@@ -177,6 +177,9 @@ bool kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply);
  * that it stands for (local_script.c). Returns the command that it is now. */
 const struct kv_command *kv_conn_script(struct kv_conn *conn, const struct kv_command *command);
 
+/* kv_conn_evict - evict keys if the last measurement calls for it (conn_evict.c). Suspends. */
+void kv_conn_evict(struct kv_conn *conn);
+
 /* Blocking commands (conn_block.c). kv_conn_may_block - can this command make its client wait? */
 bool kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_block - execute the command just parsed, and put one reply into the buffer. Suspends.

@@ -59,6 +59,7 @@ kv_conn_refuse_growth(struct kv_conn *conn)
 {
     struct kv_shortage *shortage = conn->face->options.shortage;
     shortage->measure(shortage);
+    kv_conn_evict(conn);
     uint8_t lack = shortage->own ? shortage->own : shortage->peers;
     if (!lack) {
         /* This write was not counted. Without an allowance the next one measures again. */

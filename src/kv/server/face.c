@@ -205,6 +205,7 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     skein_scope_init(&face->scope);
     skein_waitq_init(&face->reaper_q);
     skein_waitq_init(&face->empty_q);
+    skein_waitq_init(&face->evicted_q);
     list_init(&face->conns);
     list_init(&face->done);
     list_init(&face->slowlog.entries);

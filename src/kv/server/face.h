@@ -84,6 +84,8 @@ struct kv_face {
     uint64_t next_id;
     uint64_t opened_ns;
     struct kv_blocking *blocking[KV_GROUPS_MAX];
+    bool evicting, eviction_freed; /* one client evicts, and the others wait for its result */
+    struct skein_waitq evicted_q;
     uint32_t blocked_count;  /* clients that wait in a blocking command */
     uint32_t snapshot_count; /* being sent */
     uint64_t query_bytes;    /* held by all receive buffers */

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * When or how often keys were used, for eviction. It is an array of four-byte slots indexed by a
+ * key's hash, so a read writes nothing to the table. Keys that share a slot look as useful as the
+ * best of them.
+ */
+#include "kv/machine/evict.h"
+
+#define SLOTS_MIN 4096u
+#define SLOTS_PER_KEY 2
+/* A frequency is a logarithmic counter in the low byte (Morris 1978), which loses one per minute.
+ * The minute of its last use is above it. */
+#define COUNTER_NEW 5u
+#define COUNTER_FACTOR 10u
+#define MINUTE_MS 60000u
+
+struct keyspace_usage {
+    bool by_frequency;
+    uint32_t clock; /* counts uses, and may wrap around */
+    uint64_t slot_count;
+    uint32_t slots[];
+};
+
+void
+kv_usage_track(struct keyspace *keys, enum kv_evict_policy policy)
+{
+    bool by_frequency = policy == KV_EVICT_ALLKEYS_LFU || policy == KV_EVICT_VOLATILE_LFU;
+    bool wanted = by_frequency || policy == KV_EVICT_ALLKEYS_LRU || policy == KV_EVICT_VOLATILE_LRU;
+    if (wanted && keys->usage && keys->usage->by_frequency == by_frequency)
+        return;
+    mem_free(keys->usage);
+    keys->usage = NULL;
+    if (!wanted)
+        return;
+    keys->usage = mem_zalloc(sizeof(*keys->usage) + SLOTS_MIN * sizeof(uint32_t));
+    keys->usage->by_frequency = by_frequency;
+    keys->usage->slot_count = SLOTS_MIN;
+}
+
+/* Each key's new slot is its old one or the copy of that. */
+static void
+grow(struct keyspace *keys)
+{
+    size_t bytes = keys->usage->slot_count * sizeof(uint32_t);
+    struct keyspace_usage *usage = mem_try_realloc(keys->usage, sizeof(*usage) + 2 * bytes);
+    if (!usage)
+        return;
+    memcpy(usage->slots + usage->slot_count, usage->slots, bytes);
+    usage->slot_count *= 2;
+    keys->usage = usage;
+}
+
+static uint32_t
+minute_of(const struct keyspace *keys)
+{
+    return (uint32_t)(keys->time_ms / MINUTE_MS) << 8;
+}
+
+static uint32_t
+counter_of(const struct keyspace *keys, uint32_t slot)
+{
+    uint32_t minutes = (minute_of(keys) - (slot & ~0xffu)) >> 8, counter = slot & 0xff;
+    return counter > minutes ? counter - minutes : 0;
+}
+
+void
+kv_usage_touch(struct keyspace *keys, struct kv_arg key)
+{
+    if (keys->dbs[keys->db].key_count * SLOTS_PER_KEY > keys->usage->slot_count)
+        grow(keys);
+    struct keyspace_usage *usage = keys->usage;
+    uint32_t *slot = &usage->slots[kv_keyspace_hash(key) & (usage->slot_count - 1)];
+    usage->clock++;
+    if (!usage->by_frequency) {
+        *slot = usage->clock;
+        return;
+    }
+    uint32_t counter = counter_of(keys, *slot);
+    if (counter < COUNTER_NEW)
+        counter = COUNTER_NEW;
+    else if (counter < 0xff)
+        counter +=
+            kv_keyspace_mix(usage->clock) % ((counter - COUNTER_NEW) * COUNTER_FACTOR + 1) == 0;
+    *slot = minute_of(keys) | counter;
+}
+
+uint64_t
+kv_usage_worth(const struct keyspace *keys, const struct keyspace_item *item)
+{
+    const struct keyspace_usage *usage = keys->usage;
+    /* The time of the last write breaks ties, such as after a restart. */
+    uint64_t age = keys->command_count + 1 - item->version;
+    uint64_t written = age < UINT32_MAX ? UINT32_MAX - age : 0;
+    if (!usage)
+        return written;
+    uint32_t slot = usage->slots[item->hash & (usage->slot_count - 1)];
+    uint32_t used =
+        usage->by_frequency ? counter_of(keys, slot) : UINT32_MAX - (usage->clock - slot);
+    return (uint64_t)used << 32 | written;
+}
