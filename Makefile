@@ -54,6 +54,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/runtime
 	@bench/profiles
 	@bench/store
+	@bench/types
 	@bench/wal
 	@bench/tls
 	@bench/tracing

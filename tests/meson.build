@@ -67,6 +67,16 @@ if build_tests
     ]
     test(t[0], bash, args: [files(t[1]), skein_exe] + t[2], suite: ['program'] + t[3], timeout: 300)
   endforeach
+  foreach t : [
+      ['redis_types', 'redis_types.py', ['1', '1000'], []],
+      ['redis_types_resp3_lmdb', 'redis_types.py', ['6', '3000'], ['long']],
+      ['redis_blocking', 'redis_blocking.py', [], ['long']],
+      ['redis_eviction', 'redis_eviction.py', [], ['soak']],
+      ['redis_queue_drill', 'redis_queue_drill.py', ['20'], ['soak']],
+      ['redis_queue_drill_lmdb', 'redis_queue_drill.py', ['20', '--store', 'lmdb'], ['soak']],
+    ]
+    test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 600)
+  endforeach
   test('redis_random', find_program('redis_random.py'), args: [skein_exe, '1', '3000'],
     suite: 'program', timeout: 300)
 endif

@@ -101,8 +101,10 @@ def reserve_ports():
 class Servers:
     """Starts `count` nodes, numbered from 1, and ends everything that it started."""
 
-    def __init__(self, skein, count=1, flags=()):
+    def __init__(self, skein, count=1, flags=(), small=True):
         self.skein, self.count, self.flags = os.path.abspath(skein), count, list(flags)
+        if small:
+            self.flags += ["--command-timeout-ms", "60000", "--segment-bytes", "4M"]
         self.directory = tempfile.mkdtemp()
         self.base, self.lock = reserve_ports()
         self.processes = {}
@@ -133,11 +135,10 @@ class Servers:
         peers = ",".join(f"{n}=127.0.0.1:{self.base + 100 + n}" for n in range(1, self.count + 1))
         self.spawn(node, [self.skein, "serve", "--node", str(node), "--peers", peers, "--listen",
                           f"127.0.0.1:{self.base + node}", "--data", f"{self.directory}/{node}",
-                          "--command-timeout-ms", "60000", "--segment-bytes", "4M",
                           *(["--tick-ms", "10"] if self.count == 1 else []), *self.flags])
 
     def await_node(self, node):
-        until(lambda: self.client(node).call("LPOP", "nothing") is None, f"node {node} serves")
+        until(lambda: self.client(node).call("DEL", "nothing") == 0, f"node {node} serves")
 
     def kill(self, name):
         process = self.processes.pop(name)

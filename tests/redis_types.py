@@ -126,7 +126,8 @@ def timeless(reply, old):
 def comparable(words, reply, old):
     name, values = words[0], items(reply)
     if isinstance(reply, Error):
-        return "ERR" if old and re.search("Unbalanced|out of range|WITHDIST|timeout", reply) else reply
+        changed = "Unbalanced|out of range|WITHDIST|timeout" + ("|ERR" if "RANK" in name else "")
+        return "ERR" if old and re.search(changed, reply) else reply
     if isinstance(values, list):
         if name == "HGETALL":
             reply = (type(reply), sorted(pairs(values)))
@@ -176,7 +177,10 @@ def exchange(redis, skein, words):
         chosen = [pair[0] for pair in (chosen if isinstance(chosen[0], list) else pairs(chosen))]
     if name == "SPOP" and chosen:
         count = min(int(words[2]) if words[2:] else 1, redis.call("SCARD", words[1]))
-        return (count, count), (len(chosen), redis.call("SREM", words[1], *chosen))
+        removed = redis.call("SREM", words[1], *chosen)
+        # They are put back, so that the rest of the run depends only on the seed.
+        return ((count, count, redis.call("SADD", words[1], *chosen)),
+                (len(chosen), removed, skein.call("SADD", words[1], *chosen)))
     absent = [m for m in chosen if redis.call(RANDOM[name], words[1], m) in (0, None)]
     repeated = len(set(chosen)) < len(chosen) and int(words[2]) > 0
     return (shape(redis.call(*words)), [], False), (shape(got), absent, repeated)
