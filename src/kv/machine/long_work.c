@@ -24,6 +24,7 @@
 /* How many elements a command visits. */
 enum reach {
     WHOLE,    /* all of each of its keys */
+    EDIT,     /* a few in place, but a table on disk copies the whole string */
     RANKS,    /* from the rank in argv[2] to that in argv[3], unless these are scores */
     RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
     NUMBER,   /* as many as argv[2] says */
@@ -38,11 +39,14 @@ static const struct row {
 } rows[] = {
     {"append", WHOLE},
     {"bitcount", WHOLE},
-    {"bitfield", WHOLE},
+    {"bitfield", EDIT},
     {"bitop", WHOLE},
     {"bitpos", WHOLE},
     {"copy", WHOLE},
     {"dump", WHOLE},
+    {"georadius_ro", WHOLE},
+    {"georadiusbymember_ro", WHOLE},
+    {"geosearch", WHOLE},
     {"hgetall", WHOLE},
     {"hkeys", WHOLE},
     {"hrandfield", NUMBER},
@@ -58,8 +62,8 @@ static const struct row {
     {"scan", CURSOR},
     {"sdiff", WHOLE},
     {"sdiffstore", WHOLE},
-    {"setbit", WHOLE},
-    {"setrange", WHOLE},
+    {"setbit", EDIT},
+    {"setrange", EDIT},
     {"sinter", WHOLE},
     {"sintercard", WHOLE},
     {"sinterstore", WHOLE},
@@ -202,6 +206,8 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum reach 
         for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)
             size += size_of(keys, argv[kv_key_at(range, n)]);
         return size;
+    case EDIT:
+        return keys->table->ops->disk ? size_of(keys, argv[1]) : 0;
     case RANKS:
     case RANGE:
         size = size_of(keys, argv[1]);

@@ -16,24 +16,22 @@ may_grow(const struct kv_command *command)
            strcmp(command->name, "fcall") == 0;
 }
 
-/* A few bytes of these commands can make a value of the largest size. */
-static bool
-amplifies(const char *name)
+/* A few bytes of some commands can make a value of up to @bytes_max. Returns how large. */
+static uint64_t
+amplified_bytes(const char *name, const struct kv_arg *argv, uint64_t bytes_max)
 {
-    switch (name[0]) {
-    case 'b':
-        return name[1] == 'i'; /* BITOP, BITFIELD; BITCOUNT is no write */
-    case 'c':
-        return strcmp(name, "copy") == 0;
-    case 's':
-        if (name[1] == 'e')
-            return name[3] == 'r' || name[3] == 'b'; /* SETRANGE, SETBIT */
-        return name[1] == 'o' || strstr(name, "store") != NULL;
-    case 'z':
-        return strstr(name, "store") != NULL;
-    default:
-        return false;
+    int64_t offset;
+    if (strncmp(name, "set", 3) == 0) {
+        bool is_bit = strcmp(name + 3, "bit") == 0;
+        if ((!is_bit && strcmp(name + 3, "range") != 0) ||
+            !kv_resp_integer(argv[2].data, argv[2].count, &offset) || offset < 0)
+            return 0;
+        uint64_t bytes = (uint64_t)offset / (is_bit ? 8 : 1);
+        return bytes < bytes_max ? bytes : bytes_max;
     }
+    bool amplifies = strncmp(name, "bit", 3) == 0 || strcmp(name, "copy") == 0 ||
+                     strcmp(name, "sort") == 0 || strstr(name, "store");
+    return amplifies ? bytes_max : 0;
 }
 
 bool
@@ -46,8 +44,8 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
     uint64_t bytes = OVERHEAD_BYTES;
     for (uint32_t i = 1; i < argc; i++)
         bytes += argv[i].count + 16;
-    if (amplifies(command->name))
-        bytes += conn->face->options.limits.value_bytes_max;
+    if (strlen(command->name) > 3) /* SET and DEL need no look */
+        bytes += amplified_bytes(command->name, argv, conn->face->options.limits.value_bytes_max);
     if (bytes > shortage->allowance_bytes)
         return !may_grow(command);
     shortage->allowance_bytes -= bytes;
