@@ -21,7 +21,7 @@
 struct sim_flags {
     uint64_t seed, seeds, start, nodes, groups, seconds, clients, fault_steps, jobs;
     const char *trace, *history, *html, *faults, *set, *plan, *mutation, *scenario;
-    bool json, log, first, shuffle, shrink, members, quiesce, list_scenarios;
+    bool json, log, first, shuffle, shrink, members, partitions, quiesce, list_scenarios;
     enum kv_store store;
 };
 
@@ -172,6 +172,10 @@ static const struct flags_row rows[] = {
      .help = "Start with three of six nodes, and change the membership during the faults.",
      .parse = flags_parse_switch,
      FLAGS_FIELD(struct sim_flags, members)},
+    {.name = "partitions",
+     .help = "Simulate counters on partitions that split and move, with several shards per node.",
+     .parse = flags_parse_switch,
+     FLAGS_FIELD(struct sim_flags, partitions)},
     {.name = "shuffle",
      .help = "Run ready fibers in a random order derived from the seed.",
      .parse = flags_parse_switch,
@@ -217,7 +221,7 @@ static void
 print_command(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed)
 {
     printf("skein sim%s%s%s --seed %" PRIu64, flags->shuffle ? " --shuffle" : "",
-           run->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
+           run->partitions ? " --partitions" : run->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
     if (run->node_count)
         printf(" --nodes %" PRIu32, run->node_count);
     if (run->group_count)
@@ -382,6 +386,8 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
            " leaders moved, the busiest node led %" PRIu32 " %%; %" PRIu64 " nodes upgraded\n",
            result.group_count, result.slept, result.leaders_moved, result.busiest_per_mille / 10,
            result.upgrades);
+    if (result.map_epoch)
+        printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n", result.group_count, result.map_epoch);
     if (result.impostors_refused)
         printf("  %" PRIu64 " keys rotated, %" PRIu64 " tickets redeemed, %" PRIu64
                " tickets and %" PRIu64 " impostors refused\n",
@@ -617,6 +623,7 @@ cmd_sim(int argc, char **argv)
                                   .seconds = flags.seconds,
                                   .shuffle = flags.shuffle,
                                   .members = flags.members,
+.partitions = flags.partitions,
                                   .group_count = (uint32_t)flags.groups,
                                   .quiesce = flags.quiesce,
                                   .client_count = (uint32_t)flags.clients,

@@ -6,6 +6,7 @@
 
 #include "replica/state.h"
 #include "sim/faults.h"
+#include "sim/partitions.h"
 
 #define PHASE_SECONDS 30
 /* Runs have some 5000 events a second; a storm has millions. */
@@ -345,6 +346,10 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
 {
     struct sim_cluster cluster;
     *out_result = (struct sim_run_result){0};
+    if (options->partitions) {
+        sim_partitions_run(options, out_result);
+        return;
+    }
     open_cluster(&cluster, options);
     sim_faults_start(&cluster);
     run_until(&cluster, SIM_TIME_START + cluster.plan.safety_ns);

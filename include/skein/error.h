@@ -47,6 +47,7 @@ enum skein_error {
     SKEIN_ESESSION,         /* no such session, or it expired; this attempt was not applied */
     SKEIN_ESTALE,           /* this node cannot prove its state fresh enough for the read */
     SKEIN_EREPEATED,        /* the sequence was applied or skipped, and no reply is kept */
+    SKEIN_EMOVED,           /* the partition's keys have changed; nothing was applied */
 };
 
 /*

@@ -32,6 +32,7 @@ static const struct {
     {SKEIN_ESESSION, "ESESSION", "no such session, or it has expired"},
     {SKEIN_ESTALE, "ESTALE", "this node cannot show that its state is fresh enough"},
     {SKEIN_EREPEATED, "EREPEATED", "carried out before, and the reply is not kept any more"},
+    {SKEIN_EMOVED, "EMOVED", "the key has moved to another partition"},
 };
 
 const char *

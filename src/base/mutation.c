@@ -51,6 +51,9 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_REPLACED_WRITE_COUNTS] = "replaced-write-counts",
     [MUTATION_VOTE_DURING_REPAIR] = "vote-during-repair",
     [MUTATION_WATCH_UNCHECKED] = "watch-unchecked",
+    [MUTATION_TWO_OWNERS] = "two-owners",
+    [MUTATION_LOST_TAIL] = "lost-tail",
+    [MUTATION_STALE_MAP] = "stale-map",
 };
 
 const char *

@@ -58,6 +58,9 @@ enum mutation {
     MUTATION_VOTE_DURING_REPAIR, /* a node votes by its damaged log, not by what it had acknowledged
                                   */
     MUTATION_WATCH_UNCHECKED,    /* a transaction is applied although a watched key has changed */
+    MUTATION_TWO_OWNERS,         /* a partition takes writes for keys that it has handed over */
+    MUTATION_LOST_TAIL,          /* a split leaves the last entries before the fence behind */
+    MUTATION_STALE_MAP,          /* a partition answers reads that were routed by an older map */
     MUTATION_COUNT
 };
 

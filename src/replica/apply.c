@@ -185,6 +185,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         replica->applied_term = entry->term;
         replica->entries_applied++;
         raft_applied(replica->raft, entry->index);
+        if (replica->fence.tap)
+            replica->fence.tap->on_entry(replica->fence.tap, entry);
         if (proposal) {
             propose_answered(replica, proposal);
             finish_proposal(replica, proposal, -SKEIN_EUNKNOWN);
@@ -193,6 +195,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
     }
     if (replica->host->reply.capacity > ENVELOPE_FORWARD_BYTES_MAX)
         wire_writer_deinit(&replica->host->reply);
+    if (count > 0 && replica->fence.holds_writes && !list_is_empty(&replica->queue))
+        replica_signal(replica);
     if (count > 0)
         apply_reads(replica);
 }
@@ -236,13 +240,19 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
         replica->fresh_ns = batch->begun_boot_ns;
     struct wire_writer *out = &replica->host->reply;
     uint64_t now_ns = skein_now_ns();
-    uint32_t count = 0;
+    uint32_t count = 0, generation = fence_generation(replica);
     while (!list_is_empty(&batch->requests)) {
         if (*bytes >= TURN_REPLY_BYTES)
             return;
         struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
         skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
         request->timing.committed_ns = now_ns;
+        /* An empty query only waits for this node to catch up. */
+        if (request->generation != generation && request->command.count > 0 &&
+            !mutation_on(MUTATION_STALE_MAP)) {
+            request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
+            continue;
+        }
         struct replica_command command = {.index = replica->applied_index,
                                           .time_ms = replica->log_time_ms,
                                           .data = request->command};

@@ -131,7 +131,8 @@ host_create(const struct replica_options *options)
     host->groups = mem_alloc(host->group_count * sizeof(host->groups[0]));
     for (uint32_t i = 0; i < host->group_count; i++)
         host->groups[i] = replica_create(host, i);
-    host_metrics_open(host);
+    if (!options->no_metrics)
+        host_metrics_open(host);
     return host;
 }
 

@@ -107,6 +107,7 @@ struct replica_options {
     /* The ticket that this node joins with (replica/keys/ticket.h), decoded from its text; copied.
      * Empty: none. */
     struct bytes ticket;
+    bool no_metrics; /* the process has several hosts, and their metrics would collide */
 };
 
 /*
@@ -235,6 +236,7 @@ struct replica_call {
     enum replica_level level; /* of a read; REPLICA_LEASE only when replica_has_leases */
     uint64_t stale_ns;
     uint64_t session, sequence; /* of a write, as replica_submit_once; session 0: in none */
+    uint32_t generation;        /* of the group, by the sender's partition map (control/fence.h) */
     struct bytes command;       /* borrowed for the call */
     int status;                 /* set: as replica_submit, _read and _submit_once return */
     struct bytes reply;         /* set when status is 0. **Ownership**: bytes_unref */
@@ -245,6 +247,8 @@ struct replica_call {
  * **Runs on** the replicas' shard, in a fiber, suspends.
  */
 void replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline_ns);
+/* replica_submit_any - the same, and a call may also open or close its session. */
+void replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline_ns);
 
 enum replica_phase {
     REPLICA_FORMING, /* unborn; waiting for the other nodes' first start */

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "replica/edition.h"
+#include "replica/control/fence.h"
 #include "replica/host.h"
 #include "replica/log_clock.h"
 #include "replica/membership/member_change.h"
@@ -55,10 +56,11 @@ struct request {
     enum replica_kind kind;
     enum replica_level level; /* of a read */
     uint64_t stale_ns;
-    bool in_session; /* a write, its command as sessions_encode makes it */
-    bool doubtful;   /* it was handed on before, and may have been carried out then */
-    bool is_control; /* marked as in_session, but never resent (control/control.h) */
-    bool is_barrier; /* a read that asks the machine nothing */
+    bool in_session;     /* a write, its command as sessions_encode makes it */
+    bool doubtful;       /* it was handed on before, and may have been carried out then */
+    bool is_control;     /* marked as in_session, but never resent (control/control.h) */
+    bool is_barrier;     /* a read that asks the machine nothing */
+    uint32_t generation; /* control/fence.h */
     struct bytes command;
     uint64_t deadline_ns;
     uint32_t ordinal;                /* in its entry */
@@ -249,6 +251,7 @@ struct replica {
     struct log_clock clock;
     struct replica_edition edition; /* as of the last applied entry */
     uint64_t next_edition_ns;
+    struct fence fence;
     bool wants_control;                /* REPLICA_EDITION_CONTROL is to be set */
     uint64_t edition_awaited_until_ns; /* see edition_holds_sessions; 0: not begun */
 

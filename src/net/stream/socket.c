@@ -34,7 +34,8 @@ socket_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 socket_close(struct skein_stream *stream)
 {
-    skein_close(handle_of(stream));
+    if (handle_of(stream) >= 0)
+        skein_close(handle_of(stream));
     mem_free(stream);
 }
 
@@ -69,6 +70,15 @@ socket_stream_borrow(struct socket_stream *stream, int handle)
 {
     skein_stream_init(&stream->base, &socket_ops);
     stream->handle = handle;
+}
+
+int
+socket_stream_take(struct skein_stream *stream)
+{
+    skein_assert(stream->ops == &socket_ops);
+    int handle = handle_of(stream);
+    BASE_CONTAINER_OF(stream, struct socket_stream, base)->handle = -1;
+    return handle;
 }
 
 struct skein_stream *

@@ -14,4 +14,8 @@ struct socket_stream {
  * must not be closed. */
 void socket_stream_borrow(struct socket_stream *stream, int handle);
 
+/* socket_stream_take - take the handle out of a stream of skein_stream_from_socket, which can then
+ * only be closed. */
+int socket_stream_take(struct skein_stream *stream);
+
 #endif

@@ -211,11 +211,19 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
     return -SKEIN_EINVALID;
 }
 
-static int
-open_inner(struct skein_replica *replica, const struct skein_replica_options *options,
-           const struct replica_peers *peers, struct bytes ticket,
-           char out_why[SKEIN_REPLICA_WHY_BYTES])
+int
+api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
+            const struct replica_peers *peers, struct replica_options *out_options,
+            char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    int rc = check(options, peers, out_why);
+    if (rc < 0)
+        return rc;
+    replica->ops = options->machine;
+    replica->inner_ops = adapter_ops;
+    replica->inner_ops.name = options->machine->name;
+    replica->inner_ops.edition = options->machine->edition;
+    replica->config = options->machine_config;
     struct link_tcp_options link = {.cluster_name = options->cluster_name,
                                     .node = options->node,
                                     .peers = peers->list,
@@ -238,7 +246,6 @@ open_inner(struct skein_replica *replica, const struct skein_replica_options *op
                                     .election_ticks = options->election_ticks,
                                     .election_rank = options->election_rank,
                                     .join = options->join,
-                                    .ticket = ticket,
                                     .segment_bytes = options->segment_bytes,
                                     .scrub_period_ns = UINT64_C(86400000000000), /* a day */
                                     .checkpoint_log_bytes = options->checkpoint_log_bytes,
@@ -261,12 +268,13 @@ open_inner(struct skein_replica *replica, const struct skein_replica_options *op
     }
     link.listen = options->peer_listen ? &listen.addr : NULL;
     link.listen_host = listen.host;
-    int rc = link_tcp_open(&inner.link, &link);
+    rc = link_tcp_open(&inner.link, &link);
     if (rc < 0) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the list of peers cannot be used");
         return rc;
     }
-    return replica_open(&replica->replica, &inner, out_why);
+    *out_options = inner;
+    return 0;
 }
 
 static struct skein_replica *
@@ -290,16 +298,12 @@ open_checked(struct skein_replica **out_replica, const struct skein_replica_opti
              const struct replica_peers *peers, struct bytes ticket,
              char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    int rc = check(options, peers, out_why);
-    if (rc < 0)
-        return rc;
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
-    replica->ops = options->machine;
-    replica->inner_ops = adapter_ops;
-    replica->inner_ops.name = options->machine->name;
-    replica->inner_ops.edition = options->machine->edition;
-    replica->config = options->machine_config;
-    rc = open_inner(replica, options, peers, ticket, out_why);
+    struct replica_options inner;
+    int rc = api_prepare(replica, options, peers, &inner, out_why);
+    inner.ticket = ticket;
+    if (rc == 0)
+        rc = replica_open(&replica->replica, &inner, out_why);
     if (rc < 0)
         mem_free(replica);
     else

@@ -26,6 +26,13 @@ struct skein_replica {
     _Atomic uint64_t remote_count; /* calls from other shards that are in flight */
 };
 
+struct replica_peers;
+/* api_prepare - check @options, and make those of the inner replica with an unstarted link.
+ * @replica, zeroed, then adapts the user's machine and must outlive all that use the options. */
+int api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
+                const struct replica_peers *peers, struct replica_options *out_options,
+                char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
 /* api_replica - what is behind a handle of skein/replica.h. **Runs on** the replica's shard. */
 struct replica *api_replica(const struct skein_replica *replica);
 

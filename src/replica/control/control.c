@@ -74,19 +74,26 @@ submit(struct replica *replica, enum control_kind kind, struct wire_writer *body
 }
 
 int
-control_update(struct replica *replica, const struct registry_update *update, uint64_t deadline_ns)
+control_change(struct replica *replica, enum control_kind kind, struct wire_writer *body,
+               uint64_t deadline_ns)
 {
-    struct wire_writer body = {0};
     struct bytes reply = {0};
-    if (!registry_encode(&body, update))
-        return -SKEIN_ETOOBIG;
-    int rc = submit(replica, CONTROL_UPDATE, &body, deadline_ns, &reply);
+    int rc = submit(replica, kind, body, deadline_ns, &reply);
     if (rc == 0)
         rc = reply.count == 1 && reply.data[0] < BASE_COUNT_OF(update_results)
                  ? update_results[reply.data[0]]
                  : -SKEIN_EUNKNOWN;
     bytes_unref(&reply);
     return rc;
+}
+
+int
+control_update(struct replica *replica, const struct registry_update *update, uint64_t deadline_ns)
+{
+    struct wire_writer body = {0};
+    return registry_encode(&body, update)
+               ? control_change(replica, CONTROL_UPDATE, &body, deadline_ns)
+               : -SKEIN_ETOOBIG;
 }
 
 static bool
@@ -137,12 +144,14 @@ control_take(struct replica *replica, struct replica_command *command, struct by
     }
     if (control_untag(data, NULL, &command->data))
         return 1;
-    if (wire_load(data.data + 8, 8) != CONTROL_UPDATE)
+    uint64_t kind = wire_load(data.data + 8, 8);
+    struct bytes body =
+        bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES);
+    if (kind != CONTROL_UPDATE && kind != CONTROL_FENCE && kind != CONTROL_MAP)
         return -SKEIN_EINVALID;
-    int rc = registry_apply(
-        replica->sessions->table,
-        bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES),
-        command->time_ms);
+    int rc = kind == CONTROL_UPDATE
+                 ? registry_apply(replica->sessions->table, body, command->time_ms)
+                 : fence_take(replica, kind, body);
     for (size_t i = 0; i < BASE_COUNT_OF(update_results); i++)
         if (update_results[i] == rc)
             *out_reply = bytes_copy(&(uint8_t){(uint8_t)i}, 1);

@@ -18,7 +18,9 @@
 enum control_kind {
     CONTROL_PROBE,  /* asks the leader to raise the log edition */
     CONTROL_UPDATE, /* a struct registry_update */
-    CONTROL_TAGGED  /* proposal metadata, then a command of the state machine */
+    CONTROL_TAGGED, /* proposal metadata, then a command of the state machine */
+    CONTROL_FENCE,  /* these two: control/fence.h */
+    CONTROL_MAP
 };
 
 /* ---- commands (command.c) ---- */
@@ -52,6 +54,10 @@ void control_want_edition(struct replica *replica);
 /* control_update - change the registry. **Returns** as registry_apply and replica_submit;
  * -SKEIN_EFORMAT, with nothing changed, if some member has not shown that it knows the command. */
 int control_update(struct replica *replica, const struct registry_update *update,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* control_change - submit a command that answers as control_update does. Frees @body. */
+int control_change(struct replica *replica, enum control_kind kind, struct wire_writer *body,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* control_write - like replica_submit of a write. **Returns** also as skein_replica_propose. */

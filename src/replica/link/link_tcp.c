@@ -75,7 +75,7 @@ tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
     skein_assert(!tcp->started);
     tcp->handler = handler;
     struct skein_dns_addresses own;
-    int rc = link_tcp_resolve(tcp, &tcp->self, &own, skein_deadline_in(LINK_TCP_HELLO_NS));
+    int rc = link_resolve(&tcp->dns, &tcp->self, &own, skein_deadline_in(LINK_TCP_HELLO_NS));
     if (rc == 0)
         rc = net_listen(&own.list[0], 64);
     if (rc < 0)
@@ -347,6 +347,13 @@ static const struct replica_link_ops tcp_ops = {.name = "tcp",
                                                 .stats = tcp_stats,
                                                 .stop = tcp_stop,
                                                 .peer_key = tcp_peer_key};
+
+void
+link_tcp_share_port(struct replica_link *link, struct link_guest *guest)
+{
+    if (link->ops == &tcp_ops)
+        of_link(link)->guest = guest;
+}
 
 int
 link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *options)

@@ -57,4 +57,24 @@ struct link_tcp_options {
 int link_tcp_open(struct replica_link **out_link,
                   const struct link_tcp_options *options) SKEIN_MUST_CHECK;
 
+/* A first frame that begins with this is no hello: its connection is for another protocol. */
+#define LINK_GUEST_MAGIC UINT64_C(0x545345554745494b)
+
+struct link_guest {
+    /* It owns @handle, on which nothing after @frame has been read if the dialler waits for an
+     * answer. */
+    void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
+};
+
+/* link_tcp_share_port - give such connections to @guest; NULL refuses them. Does nothing if @link
+ * is of another kind. */
+void link_tcp_share_port(struct replica_link *link, struct link_guest *guest);
+
+/* link_resolve - the addresses to try for @peer, at least one, IPv4 first. @dns is opened when it
+ * is first needed. Suspends. **Returns** 0, or an error of skein_dns_lookup. */
+struct skein_dns;
+struct skein_dns_addresses;
+int link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
+                 struct skein_dns_addresses *out_addresses, uint64_t deadline_ns);
+
 #endif

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/wire.h"
+#include "net/stream/socket.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
@@ -96,6 +97,18 @@ deny(struct link_tcp_conn *conn, uint32_t node, enum link_verdict verdict)
             conn->tcp->node, node, key, link_verdict_text(verdict));
 }
 
+static bool
+give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
+{
+    struct link_tcp_inbound *in = BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn);
+    struct link_guest *guest = conn->tcp->guest;
+    if (!guest || !in->is_socket || replica_key_is_set(&conn->key) || payload.count < 8 ||
+        wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
+        return false;
+    guest->on_connection(guest, socket_stream_take(in->innermost), payload);
+    return true;
+}
+
 /* The verdict goes back as one frame; a hello that is none gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
@@ -104,6 +117,8 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     uint32_t node = 0;
     uint16_t version = 0;
     struct link_answer answer;
+    if (give_to_guest(conn, payload))
+        return -SKEIN_ECLOSED;
     judge(conn, payload, &answer, &node, &version);
     if (answer.verdict == LINK_VERDICT_END) {
         link_tcp_refuse(conn, "not a hello");
@@ -208,6 +223,7 @@ begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket)
     skein_scope_init(&in->scope);
     link_tcp_conn_init(&in->conn, tcp, &in->scope, stream);
     in->is_socket = is_socket;
+    in->innermost = stream;
     list_push_back(&tcp->inbounds, &in->link);
     tcp->inbound_count++;
     int rc = skein_spawn(&in->scope, "link-read", read_inbound, in, link_tcp_stack(tcp));

@@ -77,7 +77,8 @@ struct link_tcp_inbound {
     struct skein_list link;
     struct skein_scope scope;
     struct link_tcp_conn conn;
-    bool is_socket; /* from the TCP port, and not a QUIC stream */
+    bool is_socket;                 /* from the TCP port, and not a QUIC stream */
+    struct skein_stream *innermost; /* of conn.stream, which may have been wrapped */
     bool done;
 };
 
@@ -91,6 +92,7 @@ struct link_tcp {
     struct link_secure *secure; /* NULL: plaintext only */
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
+    struct link_guest *guest;
     struct skein_scope scope;
     struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
     bool started, loopback_only;
@@ -137,10 +139,6 @@ struct link_tcp_outbound *link_tcp_find(struct link_tcp *tcp, uint32_t node,
                                         enum link_channel channel);
 /* link_tcp_stack - for the link's fibers: cryptography needs more than plaintext. */
 enum skein_stack_class link_tcp_stack(const struct link_tcp *tcp);
-/* link_tcp_resolve - the addresses to try for @peer, at least one, IPv4 first. Suspends.
- * **Returns** 0, or an error of skein_dns_lookup. */
-int link_tcp_resolve(struct link_tcp *tcp, const struct replica_peer *peer,
-                     struct skein_dns_addresses *out_addresses, uint64_t deadline_ns);
 /* link_tcp_on_stream, link_tcp_knows_key - for struct link_secure_handler. */
 void link_tcp_on_stream(void *owner, struct skein_stream *stream);
 bool link_tcp_knows_key(void *owner, const struct skein_public_key *key);

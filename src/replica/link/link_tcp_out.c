@@ -181,31 +181,31 @@ serve(struct link_tcp_outbound *out, struct skein_stream *stream,
 }
 
 static int
-open_resolver(struct link_tcp *tcp)
+open_resolver(struct skein_dns **out_dns)
 {
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns *dns;
     /* A name is looked up only after a connection has failed, so the node may well have moved. */
     options.ttl_ns_max = options.negative_ns_max = LINK_TCP_BACKOFF_MAX_NS;
     int rc = skein_dns_open(&dns, &options);
-    if (rc == 0 && tcp->dns) /* another dialler was faster */
+    if (rc == 0 && *out_dns) /* another dialler was faster */
         skein_dns_close(dns);
     else if (rc == 0)
-        tcp->dns = dns;
+        *out_dns = dns;
     return rc;
 }
 
 int
-link_tcp_resolve(struct link_tcp *tcp, const struct replica_peer *peer,
-                 struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
+link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
+             struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
 {
     struct skein_dns_addresses found = {.count = 0};
     *out_addresses = (struct skein_dns_addresses){.count = 1, .list = {peer->addr}};
     if (!peer->host[0])
         return 0;
-    int rc = tcp->dns ? 0 : open_resolver(tcp);
+    int rc = *dns ? 0 : open_resolver(dns);
     if (rc == 0)
-        rc = skein_dns_lookup(tcp->dns, peer->host, SKEIN_DNS_ANY, &found, deadline_ns);
+        rc = skein_dns_lookup(*dns, peer->host, SKEIN_DNS_ANY, &found, deadline_ns);
     if (rc < 0)
         return net_addr_is_unspecified(&peer->addr) ? rc : 0;
     /* The resolver puts IPv6 first, but more networks carry IPv4 between all nodes. */
@@ -242,7 +242,7 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
 {
     struct link_tcp *tcp = out->tcp;
     struct skein_dns_addresses addresses;
-    int rc = link_tcp_resolve(tcp, peer, &addresses, skein_deadline_in(LINK_TCP_HELLO_NS / 2));
+    int rc = link_resolve(&tcp->dns, peer, &addresses, skein_deadline_in(LINK_TCP_HELLO_NS / 2));
     skein_assert(rc < 0 || addresses.count > 0);
     if (rc == 0 && peer->host[0] && out->channel == LINK_PLAIN && tcp->loopback_only &&
         !net_addr_is_loopback(&addresses.list[attempt % addresses.count]))

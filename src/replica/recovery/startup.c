@@ -9,6 +9,7 @@
 #include "obs/log.h"
 #include "replica/recovery/log_repair.h"
 #include "skein/error.h"
+#include "skein/metrics.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -90,6 +91,8 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
     for (uint32_t i = 0; i < 16; i++)
         options.identity.cluster[i] = host->identity.map.cluster[i];
     rc = wal_open(&host->wal, &options, &host->wal_scope, out_recovery, out_why);
+    if (rc == 0 && host->options.no_metrics)
+        skein_metrics_remove(skein_shard_metrics(), host->wal);
     if (rc < 0 || host->identity.log_begun)
         return rc;
     struct identity next = host->identity;

@@ -51,6 +51,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     struct envelope_forward item = {.group = replica->group,
                                     .id = ++host->next_attempt,
                                     .kind = kind_of(request),
+                                    .generation = request->generation,
                                     .command = request->command};
     if (request->deadline_ns == SKEIN_NEVER)
         item.left_ns = SKEIN_NEVER;
@@ -148,6 +149,9 @@ take_reply(struct request *request, const struct envelope_reply *reply)
         return;
     case ENVELOPE_INVALID:
         request_finish(replica, request, -SKEIN_EINVALID, NULL, 0);
+        return;
+    case ENVELOPE_MOVED:
+        request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
         return;
     case ENVELOPE_SESSION:
     case ENVELOPE_OUTCOME_END:

@@ -51,6 +51,8 @@ outcome_of(int status)
         return ENVELOPE_REPEATED;
     case -SKEIN_EINVALID:
         return ENVELOPE_INVALID;
+    case -SKEIN_EMOVED:
+        return ENVELOPE_MOVED;
     case -SKEIN_ETOOBIG: /* another node's answer, handed back */
         return ENVELOPE_TOO_BIG;
     }
@@ -149,6 +151,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .level = item->kind == ENVELOPE_LEASE_READ ? REPLICA_LEASE : REPLICA_LINEARIZABLE,
         .in_session = item->kind == ENVELOPE_SESSION_WRITE,
         .is_control = item->kind == ENVELOPE_SESSION_WRITE && control_is(item->command),
+        .generation = item->generation,
         .command = bytes_ref(item->command),
         .deadline_ns = item->left_ns > SKEIN_NEVER - now_ns ? SKEIN_NEVER : now_ns + item->left_ns,
         .origin = peer->node,

@@ -33,6 +33,8 @@ measure(const struct replica *replica, size_t *out_bytes)
             break;
         bytes += more;
         count++;
+        if (fence_is_request(request))
+            break;
     }
     *out_bytes = bytes;
     return count;
@@ -69,6 +71,10 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
         request->proposal = proposal;
+        if (fence_is_request(request)) {
+            replica->fence.proposed_index = proposal->index;
+            replica->fence.proposed_term = proposal->term;
+        }
         list_push_back(&proposal->requests, &request->link);
     }
     skein_assert(ordinal == count);
@@ -109,7 +115,7 @@ static int
 propose_entry(struct replica *replica, uint64_t now_ns)
 {
     size_t bytes;
-    uint32_t count = measure(replica, &bytes);
+    uint32_t count = fence_admits_writes(replica) ? measure(replica, &bytes) : 0;
     if (count == 0 || is_early(replica, count, bytes, now_ns))
         return 0;
     struct bytes data = build(replica, count, bytes);

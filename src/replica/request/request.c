@@ -315,6 +315,7 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
         .kind = call->kind,
         .level = call->level,
         .stale_ns = call->stale_ns,
+        .generation = call->generation,
         .in_session = call->session != 0,
         .command = call->session == 0 ? bytes_ref(call->command)
                                       : sessions_encode(call->session, call->sequence,
@@ -322,9 +323,8 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
         .deadline_ns = deadline_ns};
 }
 
-/* Without looking at what a call's sequence means. */
-static void
-carry_out_all(struct replica_call *calls, uint32_t count, uint64_t deadline_ns)
+void
+replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline_ns)
 {
     struct request *requests = mem_alloc(count * sizeof(*requests));
     int rc = 0;
@@ -353,7 +353,7 @@ replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline
                      (calls[i].sequence != SESSIONS_OPEN && calls[i].sequence != SESSIONS_CLOSE));
         skein_assert(calls[i].level != REPLICA_LEASE || replica_has_leases(calls[i].replica));
     }
-    carry_out_all(calls, count, deadline_ns);
+    replica_submit_any(calls, count, deadline_ns);
 }
 
 /* Opens or closes @session in every group. The first failure. */
@@ -370,7 +370,7 @@ in_all_groups(struct replica *any, uint64_t session, uint64_t sequence, struct b
                                          .session = session,
                                          .sequence = sequence,
                                          .command = command};
-    carry_out_all(calls, host->group_count, deadline_ns);
+    replica_submit_any(calls, host->group_count, deadline_ns);
     for (uint32_t i = 0; i < host->group_count; i++) {
         bytes_unref(&calls[i].reply);
         rc = rc < 0 ? rc : calls[i].status;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
+#include "replica/control/fence.h"
 #include "replica/control/registry.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
@@ -12,7 +13,8 @@
 #define MAGIC "SKEINSE1"
 #define MAGIC_BYTES 8u
 /* More than a record of SESSIONS_WINDOW sequences with all the bytes they may have. */
-#define VALUE_BYTES_MAX (SESSIONS_REPLY_BYTES_MAX + 1024)
+#define VALUE_BYTES_MAX (FENCE_MAP_BYTES_MAX + 1024)
+_Static_assert(SESSIONS_REPLY_BYTES_MAX <= FENCE_MAP_BYTES_MAX, "a session's record fits too");
 
 /* The machine captures its state before its first byte, and writing may suspend: so the sessions,
  * captured before, are written when that byte comes. */
@@ -87,7 +89,7 @@ check_entry(void *context, struct bytes key, struct bytes value)
 {
     struct loading *loading = context;
     struct sessions *sessions = loading->sessions;
-    if (registry_owns(key, value))
+    if (registry_owns(key, value) || fence_owns(key, value))
         return 0;
     if (key.count == 9 && key.data[0] == 's') {
         if (sessions_record_decode(value, &sessions->record) < 0)

@@ -8,6 +8,7 @@
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
+#define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
@@ -85,7 +86,9 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
     wire_put_u32(out, item->group);
     wire_put_u64(out, item->id);
     wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
-                               (item->trace ? FORWARD_HAS_TRACE : 0)));
+                               (item->trace ? FORWARD_HAS_TRACE : 0) | (item->generation ? FORWARD_HAS_GENERATION : 0)));
+    if (item->generation)
+        wire_put_u32(out, item->generation);
     wire_put_u64(out, item->left_ns);
     wire_put_u32(out, (uint32_t)item->command.count);
     wire_put_raw(out, item->command.data, item->command.count);
@@ -143,9 +146,10 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
     struct envelope_forward item = {.group = wire_get_u32(&items->in)};
     item.id = wire_get_u64(&items->in);
     uint8_t kind = wire_get_u8(&items->in);
+    item.generation = kind & FORWARD_HAS_GENERATION ? wire_get_u32(&items->in) : 0;
     item.left_ns = wire_get_u64(&items->in);
     item.wants_stages = kind & FORWARD_WANTS_STAGES;
-    item.kind = kind & ~(FORWARD_WANTS_STAGES | FORWARD_HAS_TRACE);
+    item.kind = kind & ~(FORWARD_HAS_GENERATION | FORWARD_WANTS_STAGES | FORWARD_HAS_TRACE);
     if (get_view(items, &item.command) == 0 && (kind & FORWARD_HAS_TRACE))
         item.trace = (const void *)wire_get_raw(&items->in, sizeof(*item.trace));
     if (items->in.failed || item.id == 0 || item.kind >= ENVELOPE_REQUEST_END)

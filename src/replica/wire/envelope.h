@@ -79,6 +79,7 @@ struct envelope_forward {
     uint32_t group;
     uint64_t id;
     enum envelope_request kind;
+    uint32_t generation; /* unless it is 0, it follows the kind, which then has bit 5 set */
     uint64_t left_ns;
     struct bytes command;
     /* Only for a peer whose status message has takes_timing. Each sets a high bit of the kind. */
@@ -99,6 +100,7 @@ enum envelope_outcome {
     ENVELOPE_NO_SESSION, /* -SKEIN_ESESSION */
     ENVELOPE_REPEATED,   /* -SKEIN_EREPEATED */
     ENVELOPE_INVALID,    /* -SKEIN_EINVALID: of a session, not applied */
+    ENVELOPE_MOVED,      /* -SKEIN_EMOVED: not applied */
     ENVELOPE_OUTCOME_END
 };
 

@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * How the map reaches a node. Each node keeps a poll open at the root's leader, which answers when
+ * the map changes or after a second, and so also learns which nodes are up. Members of the root
+ * also watch their own copy. The newest map is kept in a file, so that partitions start without the
+ * root.
+ *
+ *   poll: u32 epoch | the node's description      reply: u8 is leader | a newer map
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "disk/smallfile.h"
+#include "obs/log.h"
+#include "replica/membership/roster.h"
+#include "replica/state.h"
+#include "skein/file.h"
+
+#define FILE_NAME "map"
+#define FILE_VERSION 1
+#define HOLD_NS PARTITION_SECOND
+#define POLL_NS (3 * PARTITION_SECOND)
+#define RETRY_NS (50 * PARTITION_MS)
+#define TURN_NS (100 * PARTITION_MS)
+
+static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
+
+struct delivery {
+    struct partition_host *host;
+    struct bytes encoded;
+};
+
+static int64_t
+install_here(void *arg)
+{
+    const struct delivery *delivery = arg;
+    partition_install(delivery->host->shards[skein_shard_index()], delivery->encoded);
+    return 0;
+}
+
+static void
+keep(struct partition_host *host, struct bytes encoded)
+{
+    int rc = partition_make_dir(host);
+    if (rc == 0)
+        rc = smallfile_write(host->data_dir, FILE_NAME, magic, FILE_VERSION, encoded.data,
+                             encoded.count);
+    if (rc < 0 && rc != -SKEIN_ECANCELED)
+        obs_log(OBS_WARN, "partition", "cannot save the partition map", "node=%u error=%s",
+                host->options.replica.node, skein_error_name(rc));
+}
+
+/* Gives a newer map to all shards. The file is written by keep_main, so that nothing waits for it.
+ */
+static void
+spread(struct partition_host *host, struct bytes encoded)
+{
+    struct delivery delivery = {host, bytes_borrow(encoded.data, encoded.count)};
+    for (unsigned i = 0; encoded.count > 0 && i < host->shard_count; i++)
+        partition_on_shard(i, install_here, &delivery);
+}
+
+static void
+keep_main(void *arg)
+{
+    struct partition_host *host = arg;
+    struct partition_shard *shard = host->shards[0];
+    for (uint32_t kept = 0; !skein_cancelled();) {
+        if (!shard->map || shard->map->epoch == kept) {
+            (void)!skein_wait(&shard->map_changed, SKEIN_NEVER);
+            continue;
+        }
+        struct wire_writer out = {0};
+        kept = shard->map->epoch;
+        partition_map_encode(&out, shard->map);
+        /* Shard 0 may have learnt it from a call of its own. */
+        spread(host, bytes_borrow(out.data, out.count));
+        keep(host, bytes_borrow(out.data, out.count));
+        wire_writer_deinit(&out);
+    }
+}
+
+static void
+watch_main(void *arg)
+{
+    struct partition_host *host = arg;
+    struct replica *root = host->options.root;
+    struct partition_shard *shard = host->shards[0];
+    while (!skein_cancelled()) {
+        struct bytes stored = {0};
+        uint32_t epoch = fence_map(root, NULL);
+        if (epoch > (shard->map ? shard->map->epoch : 0) && fence_map(root, &stored))
+            spread(host, stored);
+        bytes_unref(&stored);
+        controller_turn(host);
+        bool idle = shard->map ? partition_map_is_settled(shard->map) : !host->options.creates_map;
+        if (fence_map(root, NULL) == epoch)
+            (void)!skein_wait(&host->root_changed, skein_deadline_in(idle ? 5 * TURN_NS : TURN_NS));
+    }
+}
+
+static void
+poll_once(struct partition_host *host)
+{
+    struct partition_shard *shard = host->shards[0];
+    struct wire_writer out = {0};
+    wire_put_u32(&out, shard->map ? shard->map->epoch : 0);
+    partition_node_encode(&out, &host->options.self);
+    struct partition_call call = {
+        PARTITION_POLL,
+        PARTITION_DIRECTORY,
+        0,
+        {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
+    struct bytes *reply = &call.call.reply;
+    bool answered = call_one(shard, &call, skein_deadline_in(POLL_NS)) == 0 && reply->count > 0;
+    if (answered)
+        spread(host, bytes_borrow(reply->data + 1, reply->count - 1));
+    if (!answered || !reply->data[0])
+        (void)!skein_sleep(skein_deadline_in(RETRY_NS));
+    bytes_unref(reply);
+    wire_writer_deinit(&out);
+}
+
+static void
+poll_main(void *arg)
+{
+    struct partition_host *host = arg;
+    while (!skein_cancelled()) {
+        if (host->options.root && !host->shards[0]->map)
+            (void)!skein_wait(&host->shards[0]->map_changed, SKEIN_NEVER);
+        else
+            poll_once(host);
+    }
+}
+
+/* The root's member list decides the address and key of its members. */
+static int
+edit_described(struct partition_map *map, void *arg)
+{
+    const struct partition_node *said = arg;
+    struct partition_node *node = partition_map_node(map, said->peer.node);
+    bool is_member = node && (node->flags & PARTITION_NODE_ROOT);
+    uint8_t no_data = said->flags & PARTITION_NODE_NO_DATA;
+    if (node && strcmp(node->zone, said->zone) == 0 && strcmp(node->client, said->client) == 0 &&
+        (node->flags & PARTITION_NODE_NO_DATA) == no_data &&
+        (is_member || roster_same_place(&node->peer, &said->peer)))
+        return 0;
+    if (map->epoch == 0 || (!node && (said->flags & PARTITION_NODE_ROOT)))
+        return -SKEIN_ENOLEADER; /* the controller adds members */
+    if (!node && !(node = partition_map_add_node(map, said->peer.node)))
+        return -SKEIN_ETOOBIG;
+    if (!is_member)
+        node->peer = said->peer;
+    node->flags = (node->flags & (uint8_t)~PARTITION_NODE_NO_DATA) | no_data;
+    memcpy(node->zone, said->zone, sizeof node->zone);
+    memcpy(node->client, said->client, sizeof node->client);
+    return 1;
+}
+
+static bool
+is_described(const struct partition_map *map, struct partition_node *said)
+{
+    const struct partition_node *listed = partition_map_node(map, said->peer.node);
+    if (!listed)
+        return false;
+    struct partition_node copy = *listed;
+    struct partition_map one = {.epoch = map->epoch, .node_count = 1, .nodes = &copy};
+    return edit_described(&one, said) == 0;
+}
+
+int
+agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
+                  struct wire_writer *reply, uint64_t deadline_ns)
+{
+    struct partition_shard *shard = host->shards[0];
+    struct wire_reader in = wire_reader_of(request.data, request.count);
+    struct partition_node said;
+    uint32_t epoch = wire_get_u32(&in);
+    if (!partition_node_decode(&in, &said) || said.peer.node != from)
+        return -SKEIN_EPROTO;
+    int rc = !shard->map ? -SKEIN_ENOLEADER
+             : is_described(shard->map, &said)
+                 ? 0
+                 : partition_update(shard, edit_described, &said, deadline_ns);
+    if (rc < 0)
+        return rc;
+    bool leads = replica_leads(host->options.root);
+    uint64_t until_ns = skein_deadline_in(HOLD_NS);
+    if (leads)
+        controller_heard(host, from);
+    while (leads && rc == 0 && shard->map->epoch <= epoch)
+        rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);
+    wire_put_u8(reply, leads);
+    if (shard->map->epoch > epoch)
+        partition_map_encode(reply, shard->map);
+    return 0;
+}
+
+static void
+load(struct partition_host *host)
+{
+    struct bytes stored = {0};
+    char why[512], quoted[600];
+    int rc = smallfile_read(host->data_dir, FILE_NAME, magic, FILE_VERSION, PARTITION_MAP_BYTES_MAX,
+                            &stored, why);
+    if (rc < 0 && rc != -ENOENT)
+        obs_log(OBS_WARN, "partition", "ignoring the saved partition map", "node=%u why=%s",
+                host->options.replica.node, obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    struct partition_map *map = rc == 0 ? partition_map_decode(stored) : NULL;
+    if (map) {
+        cells_sweep(host, map);
+        spread(host, stored);
+    }
+    partition_map_unref(map);
+    bytes_unref(&stored);
+}
+
+int
+agent_start(struct partition_host *host)
+{
+    load(host);
+    int rc = skein_spawn(&host->agent, "partition-keep", keep_main, host, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&host->agent, "partition-poll", poll_main, host, SKEIN_STACK_LARGE);
+    if (rc < 0 || !host->options.root)
+        return rc;
+    host->options.root->fence.map_changed = &host->root_changed;
+    return skein_spawn(&host->agent, "partition-watch", watch_main, host, SKEIN_STACK_LARGE);
+}

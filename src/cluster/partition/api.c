@@ -1,0 +1,404 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein/partition.h: the user's machine behind a byte that tells its commands from the library's.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "cluster/partition/node.h"
+#include "replica/api/api.h"
+#include "replica/session/sessions.h"
+#include "skein/call.h"
+#include "skein/file.h"
+
+enum command_kind {
+    COMMAND_USER,
+    COMMAND_DROP /* u8 scheme | u8 endless | start | end, each bound as u8 count and 63 bytes */
+};
+#define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
+
+struct skein_partitions {
+    struct skein_partitions_options options;
+    struct skein_machine_ops user_ops, ops;
+    struct skein_replica adapter;
+    struct replica *root;
+    struct partition_host *host;
+    int lock; /* of the directory of a node without a root */
+};
+
+struct machine {
+    const struct skein_partitions *node;
+    void *user;
+};
+
+static int
+machine_open(void **out_machine, void *config)
+{
+    struct machine *machine = mem_alloc(sizeof *machine);
+    machine->node = config;
+    int rc =
+        machine->node->user_ops.open(&machine->user, machine->node->options.replica.machine_config);
+    if (rc < 0)
+        mem_free(machine);
+    else
+        *out_machine = machine;
+    return rc;
+}
+
+static bool
+unwrap(const struct skein_command *command, struct skein_command *out_command)
+{
+    const uint8_t *data = command->data;
+    if (command->count == 0 || data[0] != COMMAND_USER)
+        return false;
+    *out_command =
+        (struct skein_command){command->index, command->time_ms, data + 1, command->count - 1};
+    return true;
+}
+
+static void
+machine_apply(void *arg, const struct skein_command *command, struct skein_reply *reply)
+{
+    const struct machine *machine = arg;
+    const uint8_t *data = command->data;
+    struct skein_command own;
+    if (unwrap(command, &own)) {
+        machine->node->user_ops.apply(machine->user, &own, reply);
+    } else if (command->count == DROP_BYTES && data[0] == COMMAND_DROP) {
+        struct skein_partition_range keep = {.scheme = data[1], .endless = data[2]};
+        memcpy(&keep.start, data + 3, sizeof keep.start);
+        memcpy(&keep.end, data + 3 + sizeof keep.start, sizeof keep.end);
+        keep.start.count &= SKEIN_PARTITION_BOUND_BYTES;
+        keep.end.count &= SKEIN_PARTITION_BOUND_BYTES;
+        uint8_t done = machine->node->options.drop(machine->user, &keep);
+        skein_reply_put(reply, &done, 1);
+    }
+}
+
+static void
+machine_query(void *arg, const struct skein_command *command, struct skein_reply *reply)
+{
+    const struct machine *machine = arg;
+    struct skein_command own;
+    if (unwrap(command, &own))
+        machine->node->user_ops.query(machine->user, &own, reply);
+}
+
+static int
+machine_save(void *arg, struct skein_sink *sink)
+{
+    const struct machine *machine = arg;
+    return machine->node->user_ops.snapshot_save(machine->user, sink);
+}
+
+static int
+machine_load(void *arg, struct skein_source *source)
+{
+    const struct machine *machine = arg;
+    return machine->node->user_ops.snapshot_load(machine->user, source);
+}
+
+static void
+machine_close(void *arg)
+{
+    struct machine *machine = arg;
+    machine->node->user_ops.close(machine->user);
+    mem_free(machine);
+}
+
+static int
+prune(void *owner, struct replica *replica, uint32_t generation,
+      const struct skein_partition_range *keep, struct wire_writer *cursor, uint64_t deadline_ns)
+{
+    uint8_t command[DROP_BYTES] = {COMMAND_DROP, (uint8_t)keep->scheme, keep->endless};
+    memcpy(command + 3, &keep->start, sizeof keep->start);
+    memcpy(command + 3 + sizeof keep->start, &keep->end, sizeof keep->end);
+    struct replica_call call = {.replica = replica,
+                                .kind = REPLICA_WRITE,
+                                .generation = generation,
+                                .command = bytes_copy(command, sizeof command)};
+    replica_submit_all(&call, 1, deadline_ns);
+    int rc = call.status < 0 ? call.status : call.reply.count == 1 && call.reply.data[0];
+    bytes_unref(&call.reply);
+    bytes_unref(&call.command);
+    return rc;
+}
+
+static bool
+admit(void *owner, uint32_t number, const struct skein_public_key *key)
+{
+    const struct skein_partitions_options *options = &((struct skein_partitions *)owner)->options;
+    return options->admit ? options->admit(options->admit_arg, number, key)
+                          : !replica_key_is_set(key);
+}
+
+/* ---- opening ---- */
+
+static const char *
+objection(const struct skein_partitions_options *options)
+{
+    const struct skein_machine_ops *ops = options->replica.machine;
+    if (!ops || !ops->open || !ops->apply || !ops->query || !ops->snapshot_save ||
+        !ops->snapshot_load || !ops->close || !options->drop)
+        return "the machine's six callbacks and `drop` are all required";
+    if (options->replica.group_count > 1 || options->replica.ticket)
+        return "group_count and ticket cannot be used with partitions";
+    if ((unsigned)options->scheme > SKEIN_PARTITION_RANGES)
+        return "there is no such scheme";
+    for (size_t i = 0; options->zone && options->zone[i]; i++)
+        if (i + 1 == SKEIN_PARTITION_ZONE_BYTES || (uint8_t)options->zone[i] <= ' ' ||
+            options->zone[i] == 0x7f)
+            return "a zone has at most 63 bytes, and no spaces";
+    if (skein_shard_index() != 0)
+        return "call skein_partitions_open on shard 0";
+    return partition_policy_objection(&options->policy);
+}
+
+/* Sets @out_own to the peers of this node's link, which without a root is this node alone. */
+static int
+read_peers(const struct skein_partitions_options *given, struct partition_options *options,
+           struct replica_peers *out_own, char out_why[512])
+{
+    char reason[256];
+    if (replica_peers_parse(given->replica.peers ? given->replica.peers : "", &options->seeds,
+                            reason) < 0) {
+        snprintf(out_why, 512, "the peers are not %s", reason);
+        return -SKEIN_EINVALID;
+    }
+    *out_own = options->seeds;
+    for (uint32_t i = 0; i < options->seeds.count; i++)
+        if (options->seeds.list[i].node == given->replica.node)
+            return 1;
+    struct replica_peer *self = &options->self.peer;
+    self->node = given->replica.node;
+    if (given->replica.key)
+        self->key = given->replica.key->public_key;
+    if (self->node == 0 || self->node > UINT16_MAX || !given->address ||
+        replica_place_parse(given->address, self, reason) < 0) {
+        snprintf(out_why, 512,
+                 "a node that is not among the peers needs a number from 1 to 65535, and an "
+                 "`address` such as \"10.0.0.4:7101\"");
+        return -SKEIN_EINVALID;
+    }
+    *out_own = (struct replica_peers){{*self}, 1};
+    return 0;
+}
+
+static int
+lock_directory(struct skein_partitions *node, const char *dir, char out_why[512])
+{
+    char path[4096];
+    int rc = skein_file_make_path(dir, 0755);
+    snprintf(path, sizeof path, "%.4000s/..", dir);
+    if (rc == 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
+        rc = 0; /* a parent that may not be read did not get the directory from us */
+    snprintf(path, sizeof path, "%.4000s/LOCK", dir);
+    if (rc == 0)
+        rc = node->lock = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0644);
+    if (rc >= 0 && skein_file_lock(node->lock) < 0)
+        rc = -SKEIN_EBUSY;
+    if (rc < 0)
+        snprintf(out_why, 512, "%.300s: cannot be locked: %s", dir, skein_error_text(rc));
+    return rc < 0 ? rc : 0;
+}
+
+static int
+start(struct skein_partitions *node, char out_why[512])
+{
+    static const struct partition_hooks hooks = {.prune = prune, .admit = admit};
+    const struct skein_partitions_options *given = &node->options;
+    struct skein_replica_options wrapped = given->replica;
+    struct partition_options options = {.key = wrapped.key,
+                                        .creates_map = true,
+                                        .scheme = given->scheme,
+                                        .policy = given->policy,
+                                        .hooks = &hooks,
+                                        .owner = node};
+    struct replica_peers own;
+    snprintf(options.self.zone, sizeof options.self.zone, "%s", given->zone ? given->zone : "");
+    wrapped.machine = &node->ops;
+    wrapped.machine_config = node;
+    int is_member = read_peers(given, &options, &own, out_why);
+    int rc = is_member < 0 ? is_member
+                           : api_prepare(&node->adapter, &wrapped, &own, &options.replica, out_why);
+    if (rc < 0)
+        return rc;
+    options.link = options.replica.link;
+    if (is_member)
+        rc = replica_open(&node->root, &options.replica, out_why);
+    else if ((rc = lock_directory(node, wrapped.data_dir, out_why)) < 0)
+        options.link->ops->stop(options.link);
+    options.root = node->root;
+    return rc < 0 ? rc : partition_host_open(&node->host, &options, out_why);
+}
+
+int
+skein_partitions_open(struct skein_partitions **out_node,
+                      const struct skein_partitions_options *options,
+                      char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    const char *why = objection(options);
+    if (why) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", why);
+        return -SKEIN_EINVALID;
+    }
+    struct skein_partitions *node = mem_zalloc(sizeof *node);
+    node->options = *options;
+    node->user_ops = *options->replica.machine;
+    node->ops = (struct skein_machine_ops){
+        node->user_ops.name, machine_open, machine_apply, machine_query,
+        machine_save,        machine_load, machine_close, node->user_ops.edition};
+    node->lock = -1;
+    int rc = start(node, out_why);
+    if (rc < 0)
+        skein_partitions_stop(node, 0);
+    else
+        *out_node = node;
+    return rc;
+}
+
+void
+skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
+{
+    if (!node)
+        return;
+    if (node->host)
+        partition_host_stop(node->host, deadline_ns);
+    if (node->root)
+        replica_stop(node->root, deadline_ns);
+    if (node->lock >= 0)
+        skein_close(node->lock);
+    mem_free(node);
+}
+
+struct root_failure {
+    struct replica *root;
+    char *why;
+};
+
+static int64_t
+read_root_failure(void *arg)
+{
+    const struct root_failure *failure = arg;
+    return -(int64_t)replica_failure(failure->root, failure->why);
+}
+
+int
+skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct root_failure failure = {node->root, out_why};
+    int rc = partition_host_failure(node->host, out_why);
+    if (rc < 0 || !node->root)
+        return rc;
+    int64_t code = skein_shard_index() == 0
+                       ? read_root_failure(&failure)
+                       : skein_call(0, read_root_failure, &failure, SKEIN_NEVER);
+    return code > 0 ? (int)-code : 0;
+}
+
+/* ---- commands ---- */
+
+static struct bytes
+wrap(const void *command, size_t count)
+{
+    struct bytes_buf *buf = bytes_new(1 + count);
+    buf->data[0] = COMMAND_USER;
+    if (count)
+        memcpy(buf->data + 1, command, count);
+    return bytes_of(buf, 1 + count);
+}
+
+ssize_t
+skein_partitions_request(struct skein_partitions *node,
+                         const struct skein_partition_request *request, void *reply,
+                         size_t capacity, uint64_t deadline_ns)
+{
+    struct partition_shard *shard = partition_host_shard(node->host);
+    bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
+    if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
+        (request->session && (!request->write || bad_sequence)))
+        return -SKEIN_EINVALID;
+    int rc = 0;
+    while (!partition_shard_map(shard) && rc == 0)
+        rc = partition_await_map(shard, 0, deadline_ns);
+    if (rc < 0)
+        return rc;
+    struct partition_bound position =
+        partition_position(partition_shard_map(shard)->scheme, request->key, request->key_bytes);
+    struct replica_call call = {.kind = request->write ? REPLICA_WRITE : REPLICA_READ,
+                                .level = (enum replica_level)request->level,
+                                .stale_ns = request->stale_ns,
+                                .session = request->session,
+                                .sequence = request->sequence,
+                                .command = wrap(request->command, request->command_bytes)};
+    ssize_t n = partition_route(shard, &position, &call, deadline_ns);
+    if (n == 0 && (n = (ssize_t)call.reply.count) > 0 && capacity > 0)
+        memcpy(reply, call.reply.data, call.reply.count < capacity ? call.reply.count : capacity);
+    bytes_unref(&call.reply);
+    bytes_unref(&call.command);
+    return n;
+}
+
+ssize_t
+skein_partitions_write(struct skein_partitions *node, const void *key, size_t key_bytes,
+                       const void *command, size_t count, void *reply, size_t capacity,
+                       uint64_t deadline_ns)
+{
+    struct skein_partition_request request = {key, command, key_bytes, count, .write = true};
+    return skein_partitions_request(node, &request, reply, capacity, deadline_ns);
+}
+
+ssize_t
+skein_partitions_read(struct skein_partitions *node, const void *key, size_t key_bytes,
+                      const void *command, size_t count, void *reply, size_t capacity,
+                      uint64_t deadline_ns)
+{
+    struct skein_partition_request request = {key, command, key_bytes, count, .write = false};
+    return skein_partitions_request(node, &request, reply, capacity, deadline_ns);
+}
+
+struct visitor {
+    void (*visit)(void *arg, const void *reply, size_t reply_bytes);
+    void *arg;
+};
+
+static void
+visit_reply(void *arg, struct bytes reply)
+{
+    const struct visitor *visitor = arg;
+    visitor->visit(visitor->arg, reply.data, reply.count);
+}
+
+int
+skein_partitions_read_all(struct skein_partitions *node, const void *command, size_t count,
+                          void (*visit)(void *arg, const void *reply, size_t reply_bytes),
+                          void *arg, uint64_t deadline_ns)
+{
+    struct replica_call call = {.kind = REPLICA_READ, .command = wrap(command, count)};
+    int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
+                                 &(struct visitor){visit, arg}, deadline_ns);
+    bytes_unref(&call.command);
+    return rc;
+}
+
+int
+skein_partitions_session_open(struct skein_partitions *node, uint64_t ttl_ms, uint64_t *out_session,
+                              uint64_t deadline_ns)
+{
+    return partition_session_open(partition_host_shard(node->host), ttl_ms, deadline_ns,
+                                  out_session);
+}
+
+int
+skein_partitions_session_close(struct skein_partitions *node, uint64_t session,
+                               uint64_t deadline_ns)
+{
+    return partition_session_close(partition_host_shard(node->host), session, deadline_ns);
+}
+
+struct partition_shard *
+partition_api_shard(struct skein_partitions *node)
+{
+    return partition_host_shard(node->host);
+}

@@ -1,0 +1,368 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
+#include "cluster/partition/internal.h"
+#include "replica/state.h"
+
+/* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
+#define ATTEMPT_NS (500 * PARTITION_MS)
+#define POLL_ATTEMPT_NS (1500 * PARTITION_MS)
+#define PAUSE_NS_MIN (2 * PARTITION_MS)
+#define PAUSE_NS_MAX (50 * PARTITION_MS)
+#define SUSPECT_NS PARTITION_SECOND
+#define STACK_CALL_COUNT 8u
+
+/* One call while it is being made. */
+struct attempt {
+    struct skein_list link;
+    struct partition_call *call;
+    enum { ATTEMPT_NONE, ATTEMPT_LOCAL, ATTEMPT_SENT, ATTEMPT_ANSWERED, ATTEMPT_FINAL } state;
+    uint64_t id, until_ns;
+    uint32_t node;
+    uint32_t count;
+    bool doubtful; /* an earlier attempt may have been applied */
+    struct skein_waitq answered;
+};
+
+static bool
+is_repeatable(const struct partition_call *call)
+{
+    return call->call.kind == REPLICA_READ || call->call.session != 0;
+}
+
+static uint32_t
+hint_of(const struct partition_shard *shard, uint32_t partition)
+{
+    uint32_t at = partition % PARTITION_HINT_COUNT;
+    return shard->hints[at].partition == partition ? shard->hints[at].leader : 0;
+}
+
+static void
+set_hint(struct partition_shard *shard, uint32_t partition, uint32_t leader)
+{
+    shard->hints[partition % PARTITION_HINT_COUNT].partition = partition;
+    shard->hints[partition % PARTITION_HINT_COUNT].leader = leader;
+}
+
+uint32_t
+partition_leader(struct partition_shard *shard, const struct partition *partition)
+{
+    struct replica *replica = partition_local(shard, partition->id);
+    if (replica && replica->raft)
+        return replica_raft_node(raft_leader(replica->raft));
+    uint32_t hint = hint_of(shard, partition->id);
+    return hint || !partition->holder_count ? hint : partition->holders[0].node;
+}
+
+/* ---- choosing ---- */
+
+struct choices {
+    uint32_t nodes[2 * REPLICA_NODES_MAX];
+    uint32_t count, lane;
+};
+
+static void
+add_choice(struct choices *choices, uint32_t node)
+{
+    if (choices->count < BASE_COUNT_OF(choices->nodes))
+        choices->nodes[choices->count++] = node;
+}
+
+static void
+prefer(struct choices *choices, uint32_t node)
+{
+    for (uint32_t i = 1; i < choices->count; i++) {
+        if (choices->nodes[i] == node) {
+            choices->nodes[i] = choices->nodes[0];
+            choices->nodes[0] = node;
+        }
+    }
+}
+
+static void
+list_root(const struct partition_shard *shard, struct choices *choices)
+{
+    const struct partition_options *options = &shard->host->options;
+    const struct partition_map *map = shard->map;
+    if (options->root)
+        add_choice(choices, shard->node);
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        if (map->nodes[i].flags & PARTITION_NODE_ROOT && map->nodes[i].peer.node != shard->node)
+            add_choice(choices, map->nodes[i].peer.node);
+    for (uint32_t i = 0; !map && !options->root && i < options->seeds.count; i++)
+        add_choice(choices, options->seeds.list[i].node);
+}
+
+static void
+list_choices(struct partition_shard *shard, const struct partition_call *call,
+             struct choices *choices)
+{
+    const struct partition *partition =
+        shard->map ? partition_map_find(shard->map, call->partition) : NULL;
+    bool anywhere = call->call.kind == REPLICA_READ && call->call.level >= REPLICA_FOLLOWER;
+    *choices = (struct choices){.lane = partition ? partition->lane : 0};
+    if (call->node) {
+        add_choice(choices, call->node);
+        return;
+    }
+    if (!partition || !partition->holder_count)
+        list_root(shard, choices);
+    for (uint32_t i = 0; partition && i < partition->holder_count; i++) {
+        add_choice(choices, partition->holders[i].node);
+        if (anywhere && partition->holders[i].role == PARTITION_LEARNER)
+            prefer(choices, partition->holders[i].node);
+    }
+    if (anywhere)
+        prefer(choices, shard->node);
+    else if (call->op != PARTITION_MAP_READ || !shard->host->options.root)
+        prefer(choices, hint_of(shard, call->partition));
+}
+
+static uint32_t
+choose(struct partition_shard *shard, const struct choices *choices, uint32_t attempt_count)
+{
+    uint64_t now_ns = skein_now_ns();
+    uint32_t suspect = 0;
+    /* Every other attempt goes to the best choice, and those in between to each of the rest. */
+    uint32_t first = attempt_count % 2 ? attempt_count / 2 + 1 : 0;
+    for (uint32_t i = 0; i < choices->count; i++) {
+        uint32_t node = choices->nodes[(first + i) % choices->count];
+        if (!mesh_connected(shard, node))
+            continue;
+        if (node == shard->node || mesh_peer(shard, node)->suspect_until_ns <= now_ns)
+            return node;
+        suspect = suspect ? suspect : node;
+    }
+    return suspect;
+}
+
+/* A replica on this shard forwards by itself, at less cost. */
+static struct replica *
+local_replica(struct partition_shard *shard, const struct attempt *attempt)
+{
+    const struct partition_call *call = attempt->call;
+    struct cell *cell = call->op == PARTITION_SUBMIT && !call->node && attempt->count % 2 == 0
+                            ? cell_find(shard, call->partition)
+                            : NULL;
+    struct replica *replica = cell ? cell->replica : NULL;
+    if (!replica || replica->phase != REPLICA_RUNNING || raft_leader(replica->raft) == RAFT_NONE ||
+        (call->call.level == REPLICA_LEASE && !replica_has_leases(replica)))
+        return NULL;
+    struct partition *partition = cell_partition(cell, shard->map);
+    bool stays = cell->is_home ||
+                 (partition && partition_holder(partition, shard->node)->role != PARTITION_LEAVING);
+    return stays ? replica : NULL;
+}
+
+/* ---- one attempt ---- */
+
+static void
+send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
+{
+    const struct partition_call *outer = attempt->call;
+    const struct replica_call *call = &outer->call;
+    struct choices choices;
+    uint8_t head[CALL_HEAD_BYTES];
+    list_choices(shard, outer, &choices);
+    attempt->node = choose(shard, &choices, attempt->count);
+    attempt->id = ++shard->last_call_id;
+    /* The other side gives up a little earlier, so that it can still say "not applied". */
+    uint64_t left_ns = attempt->until_ns - now_ns;
+    wire_store(head, attempt->id, 8);
+    wire_store(head + 8, shard->index, 2);
+    head[10] = (uint8_t)outer->op;
+    head[11] = (uint8_t)call->kind;
+    head[12] = (uint8_t)call->level;
+    wire_store(head + 13, call->generation, 4);
+    wire_store(head + 17, call->stale_ns, 8);
+    wire_store(head + 25, call->session, 8);
+    wire_store(head + 33, call->sequence, 8);
+    wire_store(head + 41, left_ns - left_ns / 8, 8);
+    struct mesh_head to = {MESH_CALL, shard->node, choices.lane, outer->partition};
+    int rc = attempt->node ? mesh_send(shard, attempt->node, &to, bytes_borrow(head, sizeof head),
+                                       call->command, false)
+                           : -SKEIN_ENOLEADER;
+    attempt->call->call.status = rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc;
+    attempt->state = rc < 0 ? ATTEMPT_ANSWERED : ATTEMPT_SENT;
+    if (rc == 0)
+        list_push_back(&shard->calls[attempt->id % PARTITION_CALL_BUCKETS], &attempt->link);
+}
+
+static void
+begin(struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_ns)
+{
+    struct partition_call *call = attempt->call;
+    uint64_t now_ns = skein_now_ns();
+    uint64_t patience_ns = call->op == PARTITION_POLL
+                               ? POLL_ATTEMPT_NS
+                               : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
+    bool is_brief = is_repeatable(call) && call->op != PARTITION_SERVE;
+    attempt->until_ns =
+        is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
+    call->call.reply = (struct bytes){0};
+    call->call.replica = local_replica(shard, attempt);
+    if (now_ns >= deadline_ns) {
+        call->call.status = -SKEIN_ENOLEADER;
+        attempt->state = ATTEMPT_ANSWERED;
+    } else if (call->call.replica) {
+        attempt->state = ATTEMPT_LOCAL;
+    } else {
+        send_call(shard, attempt, now_ns);
+    }
+}
+
+static void
+answer(struct attempt *attempt, int status)
+{
+    list_remove(&attempt->link);
+    attempt->call->call.status = status;
+    attempt->state = ATTEMPT_ANSWERED;
+    skein_wake_all(&attempt->answered);
+}
+
+static int
+unanswered_status(const struct attempt *attempt)
+{
+    return attempt->call->call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
+}
+
+void
+call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+{
+    if (body.count < REPLY_HEAD_BYTES)
+        return;
+    uint64_t id = wire_load(body.data, 8);
+    list_for_each (link, &shard->calls[id % PARTITION_CALL_BUCKETS]) {
+        struct attempt *attempt = LIST_ENTRY(link, struct attempt, link);
+        if (attempt->id != id || attempt->node != head->from)
+            continue;
+        int status = -(int)wire_load(body.data + 8, 2);
+        set_hint(shard, attempt->call->partition, (uint32_t)wire_load(body.data + 10, 2));
+        if (status == 0)
+            attempt->call->call.reply =
+                bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
+        answer(attempt, status);
+        return;
+    }
+}
+
+void
+call_on_lost(struct partition_shard *shard, uint32_t node)
+{
+    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
+        list_for_each_safe (link, &shard->calls[i]) {
+            struct attempt *attempt = LIST_ENTRY(link, struct attempt, link);
+            if (attempt->node == node)
+                answer(attempt, unanswered_status(attempt));
+        }
+    }
+}
+
+static void
+await(struct partition_shard *shard, struct attempt *attempt)
+{
+    int rc = 0;
+    skein_hurry(true);
+    while (attempt->state == ATTEMPT_SENT && rc == 0)
+        rc = skein_wait(&attempt->answered, attempt->until_ns);
+    skein_hurry(false);
+    if (attempt->state != ATTEMPT_SENT)
+        return;
+    answer(attempt, rc == -SKEIN_ECANCELED ? rc : unanswered_status(attempt));
+    if (rc != -SKEIN_ECANCELED && attempt->node != shard->node)
+        mesh_peer(shard, attempt->node)->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
+}
+
+/* Decides whether the attempt's status is the call's. */
+static void
+judge(struct attempt *attempt, uint64_t deadline_ns)
+{
+    struct replica_call *call = &attempt->call->call;
+    int status = call->status;
+    bool elsewhere = status == -SKEIN_ENOLEADER || status == -SKEIN_ENOTLEADER ||
+                     status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED ||
+                     status == -SKEIN_ESTALE;
+    bool again = elsewhere || (status == -SKEIN_EUNKNOWN && is_repeatable(attempt->call));
+    attempt->doubtful |= status == -SKEIN_EUNKNOWN;
+    attempt->count++;
+    attempt->state = again && skein_now_ns() < deadline_ns ? ATTEMPT_NONE : ATTEMPT_FINAL;
+    if (elsewhere && status != -SKEIN_ESTALE)
+        call->status = -SKEIN_ENOLEADER;
+    if (attempt->doubtful && status < 0 && status != -SKEIN_EREPEATED && status != -SKEIN_ECANCELED)
+        call->status = -SKEIN_EUNKNOWN;
+}
+
+/* ---- rounds ---- */
+
+static void
+submit_local(struct attempt *attempts, uint32_t count)
+{
+    struct replica_call on_stack[STACK_CALL_COUNT];
+    struct replica_call *calls =
+        count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof *calls);
+    uint64_t until_ns = 0;
+    uint32_t local_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (attempts[i].state != ATTEMPT_LOCAL)
+            continue;
+        calls[local_count++] = attempts[i].call->call;
+        until_ns = attempts[i].until_ns > until_ns ? attempts[i].until_ns : until_ns;
+    }
+    if (local_count > 0)
+        replica_submit_any(calls, local_count, until_ns);
+    for (uint32_t i = 0, at = 0; i < count && at < local_count; i++) {
+        if (attempts[i].state == ATTEMPT_LOCAL) {
+            attempts[i].call->call = calls[at++];
+            attempts[i].state = ATTEMPT_ANSWERED;
+        }
+    }
+    if (calls != on_stack)
+        mem_free(calls);
+}
+
+/* **Returns** whether a call is to be made again. */
+static bool
+run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
+          uint64_t deadline_ns)
+{
+    bool again = false;
+    for (uint32_t i = 0; i < count; i++)
+        if (attempts[i].state == ATTEMPT_NONE)
+            begin(shard, &attempts[i], deadline_ns);
+    submit_local(attempts, count);
+    for (uint32_t i = 0; i < count; i++) {
+        if (attempts[i].state == ATTEMPT_SENT)
+            await(shard, &attempts[i]);
+        if (attempts[i].state == ATTEMPT_ANSWERED)
+            judge(&attempts[i], deadline_ns);
+        again |= attempts[i].state == ATTEMPT_NONE;
+    }
+    return again;
+}
+
+void
+partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
+                   uint64_t deadline_ns)
+{
+    struct attempt on_stack[STACK_CALL_COUNT];
+    struct attempt *attempts =
+        count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof *attempts);
+    for (uint32_t i = 0; i < count; i++) {
+        attempts[i] = (struct attempt){.call = &calls[i]};
+        skein_waitq_init(&attempts[i].answered);
+    }
+    for (uint64_t pause_ns = PAUSE_NS_MIN; run_round(shard, attempts, count, deadline_ns);) {
+        uint64_t until_ns = skein_deadline_in(pause_ns);
+        if (skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns) < 0)
+            break;
+        pause_ns = 2 * pause_ns < PAUSE_NS_MAX ? 2 * pause_ns : PAUSE_NS_MAX;
+    }
+    if (attempts != on_stack)
+        mem_free(attempts);
+}
+
+int
+call_one(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns)
+{
+    partition_call_all(shard, call, 1, deadline_ns);
+    return call->call.status;
+}

@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The life of a cell on one node: opened when the map lists it, and removed when it no longer does.
+ * A new directory only ever joins. The one founder of a cell is the copy that a split makes.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/crc32c.h"
+#include "cluster/partition/internal.h"
+#include "obs/log.h"
+#include "replica/state.h"
+#include "skein/file.h"
+
+#define TURN_NS (50 * PARTITION_MS)
+#define IDLE_TURN_NS (250 * PARTITION_MS)
+#define CLOSE_NS PARTITION_SECOND
+#define REOPEN_AFTER_NS (2 * PARTITION_SECOND)
+/* A node has many cells, so each gets a smaller log than the root. */
+#define SEGMENT_BYTES_MAX (UINT64_C(8) << 20)
+#define CHECKPOINT_LOG_BYTES_MAX (UINT64_C(32) << 20)
+#define KEEP_LOG_BYTES_MAX (UINT64_C(4) << 20)
+
+char *
+partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since)
+{
+    size_t bytes = strlen(data_dir) + 64;
+    char *dir = mem_alloc(bytes);
+    snprintf(dir, bytes, "%s/partitions/%u-%u", data_dir, id, since);
+    return dir;
+}
+
+/* Member lists need distinct addresses, and the real ones may change. */
+struct replica_peer
+cell_peer(uint32_t node)
+{
+    return (struct replica_peer){.node = node, .addr.port = (uint16_t)node};
+}
+
+struct cell *
+cell_find(struct partition_shard *shard, uint32_t id)
+{
+    /* From the back, because an earlier replica of the partition may still be closing. */
+    for (struct skein_list *link = shard->cells.prev; link != &shard->cells; link = link->prev)
+        if (LIST_ENTRY(link, struct cell, link)->id == id)
+            return LIST_ENTRY(link, struct cell, link);
+    return NULL;
+}
+
+struct replica *
+partition_local(struct partition_shard *shard, uint32_t id)
+{
+    struct cell *cell = cell_find(shard, id);
+    return cell ? cell->replica : NULL;
+}
+
+struct partition *
+cell_partition(const struct cell *cell, struct partition_map *map)
+{
+    struct partition *partition = partition_map_find(map, cell->id);
+    if (!partition || cell->is_home)
+        return partition;
+    const struct partition_holder *holder = partition_holder(partition, cell->shard->node);
+    return holder && holder->since == cell->since ? partition : NULL;
+}
+
+static bool
+is_wanted(const struct cell *cell)
+{
+    struct partition *partition = cell_partition(cell, cell->shard->map);
+    return partition && (cell->is_home ||
+                         partition_holder(partition, cell->shard->node)->role != PARTITION_LEAVING);
+}
+
+static uint32_t
+holders_checksum(const struct partition *partition)
+{
+    uint32_t sum = 0;
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        sum += crc32c(0, &partition->holders[i].node, sizeof partition->holders[i].node);
+    return sum;
+}
+
+static uint64_t
+at_most(uint64_t value, uint64_t limit)
+{
+    return value < limit ? value : limit;
+}
+
+static int
+open_replica(struct cell *cell, const struct partition *partition, bool is_founder,
+             char out_why[512])
+{
+    const struct partition_options *given = &cell->shard->host->options;
+    struct replica_options options = given->replica;
+    struct replica_peer peers[PARTITION_HOLDERS_MAX] = {cell_peer(cell->shard->node)};
+    char name[32];
+    snprintf(name, sizeof name, "partition-%u", cell->id);
+    /* Until the first change of members, these peers are the member list. */
+    options.peer_count = is_founder ? 1 : partition->holder_count;
+    for (uint32_t i = 0; !is_founder && i < partition->holder_count; i++)
+        peers[i] = cell_peer(partition->holders[i].node);
+    cell->opened_with = is_founder ? 0 : holders_checksum(partition);
+    options.peers = peers;
+    options.cluster_name = name;
+    options.data_dir = cell->dir;
+    options.join = options.no_metrics = true;
+    options.group_count = 1;
+    options.election_rank = 0;
+    options.balance_load = 0;
+    options.ticket = (struct bytes){0};
+    options.segment_bytes = at_most(options.segment_bytes, SEGMENT_BYTES_MAX);
+    options.checkpoint_log_bytes = at_most(options.checkpoint_log_bytes, CHECKPOINT_LOG_BYTES_MAX);
+    options.keep_log_bytes = at_most(options.keep_log_bytes, KEEP_LOG_BYTES_MAX);
+    options.link = cell_link_open(cell, &options);
+    struct replica *replica = NULL;
+    skein_shield(true);
+    int rc = given->hooks->open
+                 ? given->hooks->open(given->owner, cell->id, &options, &replica, out_why)
+                 : replica_open(&replica, &options, out_why);
+    skein_shield(false);
+    cell->replica = rc == 0 ? replica : NULL;
+    cell->opened_ns = skein_now_ns();
+    return rc;
+}
+
+/* Opens the replica if there is, or should be, one. **Returns** 0 also if there is none yet. */
+static int
+try_to_open(struct cell *cell, char out_why[512])
+{
+    struct identity identity;
+    int found = identity_read(cell->dir, &identity, out_why);
+    struct partition_map *map = cell->shard->map;
+    const struct partition *partition = cell_partition(cell, map);
+    if (!partition || skein_cancelled())
+        return 0;
+    bool is_seed =
+        partition == &map->split.child && partition->holders[0].node == cell->shard->node;
+    if (found == -ENOENT && (is_seed || !is_wanted(cell)))
+        return 0;
+    if (found < 0 && found != -ENOENT && found != -SKEIN_ECORRUPT)
+        return found;
+    return open_replica(cell, partition, found == 0 && identity.state == GENESIS_MEMBER, out_why);
+}
+
+static void
+close_replica(struct cell *cell)
+{
+    const struct partition_options *options = &cell->shard->host->options;
+    struct replica *replica = cell->replica;
+    uint64_t deadline_ns = skein_deadline_in(CLOSE_NS);
+    if (!replica)
+        return;
+    cell->replica = NULL;
+    skein_shield(true);
+    if (cell->shard->stopping)
+        deadline_ns = at_most(deadline_ns, cell->shard->stop_deadline_ns);
+    while (cell->user_count > 0 && skein_now_ns() < deadline_ns)
+        (void)!skein_sleep(skein_deadline_in(5 * PARTITION_MS));
+    skein_scope_cancel(&cell->users);
+    skein_scope_join(&cell->users);
+    skein_scope_init(&cell->users);
+    if (!cell->is_home && options->hooks->close)
+        options->hooks->close(options->owner, cell->id, replica);
+    if (!cell->is_home)
+        replica_stop(replica, cell->shard->stopping ? cell->shard->stop_deadline_ns
+                                                    : skein_deadline_in(CLOSE_NS));
+    skein_shield(false);
+}
+
+/* A replica that has not joined yet knows only the peers that it was opened with. */
+static bool
+has_outdated_peers(const struct cell *cell)
+{
+    return !cell->is_home && cell->replica->phase != REPLICA_RUNNING && is_wanted(cell) &&
+           skein_now_ns() - cell->opened_ns > REOPEN_AFTER_NS &&
+           cell->opened_with != holders_checksum(cell_partition(cell, cell->shard->map));
+}
+
+static void
+follow_rate(struct cell *cell)
+{
+    struct throttle *throttle = &cell->replica->host->snapshot_throttle;
+    uint64_t rate = cell->shard->map->policy.move_bytes_per_second;
+    if (rate == 0)
+        rate = cell->shard->host->options.replica.snapshot_bytes_per_second;
+    if (!cell->is_home && rate != throttle->bytes_per_second)
+        throttle_init(throttle, rate, skein_now_ns());
+}
+
+/* **Returns** 0 when the cell is no longer listed or is cancelled, or else its failure. */
+static int
+run(struct cell *cell, char out_why[512])
+{
+    struct partition_shard *shard = cell->shard;
+    bool removed = false;
+    while (!skein_cancelled() && cell_partition(cell, shard->map)) {
+        uint32_t epoch = shard->map->epoch;
+        int rc = cell->replica || removed ? 0 : try_to_open(cell, out_why);
+        if (rc == 0 && cell->replica && !cell->is_home)
+            rc = replica_failure(cell->replica, out_why);
+        if (rc < 0 && rc != -SKEIN_EREMOVED)
+            return rc;
+        removed |= rc == -SKEIN_EREMOVED;
+        if (cell->replica && (removed || has_outdated_peers(cell))) {
+            close_replica(cell);
+            continue;
+        }
+        if (cell->replica) {
+            follow_rate(cell);
+            split_follow_map(cell);
+            if (cell_lead(cell))
+                continue;
+        }
+        const struct partition *partition = cell_partition(cell, shard->map);
+        bool busy = partition && (partition->moving || partition == &shard->map->split.child);
+        if (shard->map->epoch == epoch)
+            (void)!skein_wait(&shard->map_changed,
+                              skein_deadline_in(busy ? TURN_NS : IDLE_TURN_NS));
+    }
+    return 0;
+}
+
+static void
+cell_main(void *arg)
+{
+    struct cell *cell = arg;
+    struct partition_shard *shard = cell->shard;
+    char why[512] = "";
+    int rc = cell->is_home ? 0 : partition_make_dir(shard->host);
+    if (rc < 0)
+        snprintf(why, sizeof why, "cannot create %.300s: %s", shard->host->data_dir,
+                 skein_error_text(rc));
+    else
+        rc = run(cell, why);
+    close_replica(cell);
+    if (!cell_partition(cell, shard->map)) {
+        obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node,
+                cell->id);
+        (void)!skein_file_remove_tree(cell->dir); /* or else cells_sweep does */
+    } else if (rc < 0 && !skein_cancelled()) {
+        partition_fail(shard->host, rc, why);
+        (void)!skein_sleep(SKEIN_NEVER); /* it stays listed, so that it is not started again */
+    }
+    list_remove(&cell->link);
+    wire_writer_deinit(&cell->prune_cursor);
+    mem_free(cell->dir);
+    mem_free(cell);
+}
+
+static void
+start_if_missing(struct partition_shard *shard, struct partition *partition)
+{
+    struct partition_host *host = shard->host;
+    bool is_home = partition_is_home(shard->map, partition);
+    const struct partition_holder *holder = partition_holder(partition, shard->node);
+    struct replica *home = is_home && host->options.root && shard->index == 0
+                               ? replica_group(host->options.root, partition->id)
+                               : NULL;
+    if (!home && !(holder && partition_shard_of(host, partition->lane) == shard->index))
+        return;
+    struct cell *cell = cell_find(shard, partition->id);
+    if (cell && cell_partition(cell, shard->map))
+        return;
+    cell = mem_alloc(sizeof *cell);
+    *cell = (struct cell){.shard = shard,
+                          .id = partition->id,
+                          .since = home ? 0 : holder->since,
+                          .is_home = is_home,
+                          .replica = home};
+    skein_scope_init(&cell->users);
+    int rc = skein_spawn(&shard->cell_fibers, "cell", cell_main, cell, SKEIN_STACK_LARGE);
+    if (rc < 0) {
+        mem_free(cell);
+        partition_fail(host, rc, "no room for the fiber of another partition");
+        return;
+    }
+    cell->dir = partition_cell_dir(host->options.replica.data_dir, cell->id, cell->since);
+    list_push_back(&shard->cells, &cell->link);
+}
+
+void
+cells_follow_map(struct partition_shard *shard)
+{
+    struct partition_map *map = shard->map;
+    if (shard->stopping)
+        return;
+    for (uint32_t i = 0; i < map->count; i++)
+        start_if_missing(shard, &map->partitions[i]);
+    if (map->split.pending)
+        start_if_missing(shard, &map->split.child);
+}
+
+void
+cells_sweep(struct partition_host *host, struct partition_map *map)
+{
+    struct skein_names names = {0};
+    if (skein_file_list(host->data_dir, &names) < 0)
+        return;
+    for (size_t i = 0; i < names.count; i++) {
+        char *end, path[4096];
+        unsigned long id = strtoul(names.names[i], &end, 10);
+        if (end == names.names[i] || *end != '-')
+            continue;
+        unsigned long since = strtoul(end + 1, &end, 10);
+        struct partition *partition = partition_map_find(map, (uint32_t)id);
+        const struct partition_holder *holder =
+            partition ? partition_holder(partition, host->options.replica.node) : NULL;
+        snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names.names[i]);
+        if (strcmp(end, ".copy") == 0)
+            (void)!skein_file_unlink(path, 0);
+        else if (!*end && since <= map->epoch && !(holder && holder->since == since))
+            (void)!skein_file_remove_tree(path);
+    }
+    skein_names_deinit(&names);
+}

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The leader of a partition makes it match the map: generation, members, data and leadership. */
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "replica/membership/member_change.h"
+#include "replica/state.h"
+
+#define STEP_NS (2 * PARTITION_SECOND)
+#define TRANSFER_PAUSE_NS (3 * PARTITION_SECOND)
+/* A follower within so many entries of the leader can take over without a noticeable pause. */
+#define CAUGHT_UP_ENTRIES 64u
+
+struct goal {
+    struct roster roster;
+    uint8_t roles[REPLICA_NODES_MAX];
+};
+
+static void
+goal_of(struct partition *partition, struct goal *out_goal)
+{
+    *out_goal = (struct goal){0};
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        struct replica_peer peer = cell_peer(partition->holders[i].node);
+        if (partition->holders[i].role != PARTITION_LEAVING)
+            (void)roster_put(&out_goal->roster, &peer);
+    }
+    for (uint32_t i = 0; i < out_goal->roster.count; i++) {
+        uint8_t role = partition_holder(partition, out_goal->roster.peers[i].node)->role;
+        out_goal->roles[i] = role == PARTITION_VOTER ? RAFT_VOTER : RAFT_LEARNER;
+    }
+}
+
+static bool
+is_changing_to(const struct replica *replica, const struct goal *goal)
+{
+    return replica->change.status.state == REPLICA_CHANGE_RUNNING &&
+           roster_equal(&replica->change.target, &goal->roster) &&
+           memcmp(replica->change.target_roles, goal->roles, goal->roster.count) == 0;
+}
+
+static bool
+has_reached(const struct replica *replica, const struct goal *goal)
+{
+    const struct raft_config *config = &replica->config;
+    bool reached = replica->change.status.state != REPLICA_CHANGE_RUNNING &&
+                   config->count == goal->roster.count &&
+                   members_roster(replica)->count == goal->roster.count;
+    for (uint32_t i = 0; reached && i < goal->roster.count; i++) {
+        int at = members_find(replica, goal->roster.peers[i].node);
+        reached = at >= 0 && config->roles[at] == goal->roles[i];
+    }
+    return reached;
+}
+
+static int
+edit_arrived(struct partition_map *map, void *arg)
+{
+    struct partition *seen = arg, *now = partition_map_find(map, seen->id);
+    if (!now || !now->moving || now->holder_count != seen->holder_count)
+        return 0;
+    for (uint32_t i = 0; i < now->holder_count; i++) {
+        const struct partition_holder *was = partition_holder(seen, now->holders[i].node);
+        if (!was || was->role != now->holders[i].role || was->since != now->holders[i].since)
+            return 0;
+    }
+    uint8_t count = 0;
+    for (uint32_t i = 0; i < now->holder_count; i++)
+        if (now->holders[i].role != PARTITION_LEAVING)
+            now->holders[count++] = now->holders[i];
+    now->holder_count = count;
+    now->moving = false;
+    return 1;
+}
+
+static void
+move_members(struct cell *cell, struct partition *known)
+{
+    struct replica *replica = cell->replica;
+    struct partition_map *map;
+    struct goal goal;
+    uint64_t term = raft_term(replica->raft), deadline_ns = skein_deadline_in(STEP_NS);
+    goal_of(known, &goal);
+    /* An outdated map would undo a move that an earlier leader has finished. */
+    if (is_changing_to(replica, &goal) || partition_read_map(cell->shard, deadline_ns, &map) < 0)
+        return;
+    struct partition *partition = cell_partition(cell, map);
+    if (partition && partition->moving && replica_leads(replica) &&
+        raft_term(replica->raft) == term && !raft_config_joint(&replica->config)) {
+        goal_of(partition, &goal);
+        if (has_reached(replica, &goal))
+            (void)!partition_update(cell->shard, edit_arrived, partition, deadline_ns);
+        else if (!is_changing_to(replica, &goal))
+            (void)members_begin(replica, &goal.roster, goal.roles, false);
+    }
+    partition_map_unref(map);
+}
+
+static int
+edit_pruned(struct partition_map *map, void *arg)
+{
+    const struct partition *seen = arg;
+    struct partition *now = partition_map_find(map, seen->id);
+    if (!now || !now->pruning || now->generation != seen->generation)
+        return 0;
+    now->pruning = false;
+    return 1;
+}
+
+static bool
+prune(struct cell *cell, const struct partition_map *map, struct partition *partition)
+{
+    const struct partition_options *options = &cell->shard->host->options;
+    struct skein_partition_range keep = partition_range(map, partition);
+    uint64_t deadline_ns = skein_deadline_in(STEP_NS);
+    if (cell->prune_generation != partition->generation)
+        cell->prune_cursor.count = 0;
+    cell->prune_generation = partition->generation;
+    int rc = options->hooks->prune(options->owner, cell->replica, partition->generation, &keep,
+                                   &cell->prune_cursor, deadline_ns);
+    if (rc == 1)
+        (void)!partition_update(cell->shard, edit_pruned, partition, deadline_ns);
+    return rc == 0;
+}
+
+static void
+yield_to(struct cell *cell, uint32_t node)
+{
+    struct replica *replica = cell->replica;
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    char why[512];
+    if (skein_now_ns() < cell->transfer_after_ns)
+        return;
+    uint32_t count = replica_members(replica, members);
+    for (uint32_t i = 0; i < count; i++) {
+        if (members[i].node != node || !members[i].answers || members[i].state != RAFT_REPLICATE ||
+            members[i].match + CAUGHT_UP_ENTRIES < replica->applied_index)
+            continue;
+        cell->transfer_after_ns = skein_deadline_in(TRANSFER_PAUSE_NS);
+        (void)!replica_transfer(replica, node, why);
+    }
+}
+
+bool
+cell_lead(struct cell *cell)
+{
+    struct replica *replica = cell->replica;
+    if (!replica_leads(replica)) {
+        /* A leader that was just elected probably replaces one that is failing. */
+        cell->transfer_after_ns = skein_deadline_in(PARTITION_SECOND);
+        return false;
+    }
+    struct partition_map *map = partition_map_ref(cell->shard->map);
+    struct partition *partition = cell_partition(cell, map);
+    bool more = false;
+    if (partition == &map->split.child) {
+        if (partition->moving)
+            move_members(cell, partition);
+    } else if (partition && fence_generation(replica) < partition->generation) {
+        more = fence_raise(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
+    } else if (partition) {
+        if (partition->moving)
+            move_members(cell, partition);
+        if (partition->pruning)
+            more = prune(cell, map, partition);
+        else if (!partition->moving && !cell->is_home &&
+                 partition->holders[0].node != cell->shard->node)
+            yield_to(cell, partition->holders[0].node);
+    }
+    partition_map_unref(map);
+    return more;
+}

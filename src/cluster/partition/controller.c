@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * On the root's leader: keep the map's nodes in step with the root's members, judge which nodes are
+ * up, and store what the planner decides. All its progress is in the map, so a new leader goes on.
+ */
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "cluster/partition/plan.h"
+#include "replica/state.h"
+
+/* Nodes poll at least once a second. */
+#define SILENCE_NS (3 * PARTITION_SECOND)
+#define DOWN_NS_DEFAULT (300 * PARTITION_SECOND)
+#define STORE_NS (2 * PARTITION_SECOND)
+
+struct sighting {
+    uint32_t node;
+    uint64_t since_ns, heard_ns;
+    bool counted; /* the map has been rebalanced since it came up */
+};
+
+struct controller {
+    uint64_t term;
+    uint32_t count;
+    struct sighting sightings[SKEIN_PARTITION_NODES_MAX];
+};
+
+static struct sighting *
+sighting_of(struct partition_host *host, uint32_t node)
+{
+    struct controller *controller = host->controller;
+    uint64_t term = raft_term(host->options.root->raft);
+    if (!controller)
+        controller = host->controller = mem_zalloc(sizeof *controller);
+    if (controller->term != term)
+        controller->count = 0;
+    controller->term = term;
+    struct sighting *oldest = controller->sightings;
+    for (uint32_t i = 0; i < controller->count; i++) {
+        struct sighting *sighting = &controller->sightings[i];
+        if (sighting->node == node)
+            return sighting;
+        if (sighting->heard_ns < oldest->heard_ns)
+            oldest = sighting;
+    }
+    if (controller->count < SKEIN_PARTITION_NODES_MAX)
+        oldest = &controller->sightings[controller->count++];
+    *oldest = (struct sighting){.node = node, .since_ns = skein_now_ns()};
+    return oldest;
+}
+
+void
+controller_heard(struct partition_host *host, uint32_t node)
+{
+    struct sighting *sighting = sighting_of(host, node);
+    if (sighting->heard_ns == 0)
+        skein_wake_all(&host->root_changed);
+    sighting->heard_ns = skein_now_ns();
+}
+
+static bool
+follow_roster(struct partition_map *map, const struct roster *roster)
+{
+    bool changed = false;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct partition_node *node = &map->nodes[i];
+        if ((node->flags & PARTITION_NODE_ROOT) && !roster_find(roster, node->peer.node)) {
+            node->flags = PARTITION_NODE_GONE;
+            map->rebalancing |= !map->policy.manual;
+            changed = true;
+        }
+    }
+    for (const struct replica_peer *peer = roster->peers; peer < roster->peers + roster->count;
+         peer++) {
+        struct partition_node *node = partition_map_add_node(map, peer->node);
+        if (!node || ((node->flags & PARTITION_NODE_ROOT) && roster_same_place(&node->peer, peer) &&
+                      skein_public_key_equal(&node->peer.key, &peer->key)))
+            continue;
+        node->peer = *peer;
+        node->flags = (node->flags & (uint8_t)~PARTITION_NODE_GONE) | PARTITION_NODE_ROOT;
+        changed = true;
+    }
+    return changed;
+}
+
+struct partition_map *
+controller_first_map(struct partition_host *host)
+{
+    const struct partition_options *options = &host->options;
+    struct partition_map *map = partition_map_create(skein_random() | 1, options->scheme,
+                                                     replica_group_count(options->root));
+    map->policy = options->policy;
+    map->policy.manual |= !options->creates_map;
+    map->rebalancing = options->creates_map;
+    if (options->count_max)
+        map->count_max = options->count_max;
+    (void)follow_roster(map, members_roster(options->root));
+    return map;
+}
+
+/* **Returns** false while a node has had too little time to report to this leader. */
+static bool
+judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out_health,
+            bool *out_has_newcomer)
+{
+    uint64_t now_ns = skein_now_ns();
+    uint64_t down_ns = map->policy.down_ns ? map->policy.down_ns : DOWN_NS_DEFAULT;
+    bool known = true;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct sighting *sighting = sighting_of(host, map->nodes[i].peer.node);
+        uint64_t silent_ns =
+            now_ns - (sighting->heard_ns ? sighting->heard_ns : sighting->since_ns);
+        known &= sighting->heard_ns || silent_ns >= SILENCE_NS;
+        out_health[i] = silent_ns < SILENCE_NS ? PARTITION_UP
+                        : silent_ns < down_ns  ? PARTITION_SILENT
+                                               : PARTITION_DEAD;
+        sighting->counted &= out_health[i] == PARTITION_UP;
+        *out_has_newcomer |= out_health[i] == PARTITION_UP && !sighting->counted;
+    }
+    return known;
+}
+
+static void
+count_newcomers(struct partition_host *host, const struct partition_map *map, const uint8_t *health)
+{
+    for (uint32_t i = 0; i < map->node_count; i++)
+        sighting_of(host, map->nodes[i].peer.node)->counted = health[i] == PARTITION_UP;
+}
+
+static bool
+decide(struct partition_host *host, struct partition_map *map)
+{
+    uint8_t health[SKEIN_PARTITION_NODES_MAX];
+    bool has_newcomer = false;
+    if (follow_roster(map, members_roster(host->options.root)))
+        return true;
+    if (!judge_nodes(host, map, health, &has_newcomer))
+        return false;
+    if (has_newcomer && !map->policy.manual && !map->rebalancing)
+        return map->rebalancing = true;
+    count_newcomers(host, map, health);
+    return partition_plan(map, health);
+}
+
+void
+controller_turn(struct partition_host *host)
+{
+    struct replica *root = host->options.root;
+    struct bytes stored = {0};
+    if (!replica_leads(root))
+        return;
+    bool exists = fence_map(root, &stored) > 0;
+    struct partition_map *map = exists                      ? partition_map_decode(stored)
+                                : host->options.creates_map ? controller_first_map(host)
+                                                            : NULL;
+    if (map && (!exists || decide(host, map)))
+        (void)directory_store(host->shards[0], map, skein_deadline_in(STORE_NS));
+    partition_map_unref(map);
+    bytes_unref(&stored);
+}

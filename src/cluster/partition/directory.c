@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The map in the root: read by any node, and replaced by compare-and-swap on its epoch. */
+#include "cluster/partition/internal.h"
+#include "replica/control/control.h"
+#include "replica/state.h"
+
+#define RETRY_NS (10 * PARTITION_MS)
+
+/* Without a map, the reply is the first one that the cluster would get, at epoch 0. */
+static int
+serve_read(struct partition_host *host, struct wire_writer *reply, uint64_t deadline_ns)
+{
+    struct replica *root = host->options.root;
+    struct bytes stored = {0};
+    int rc = control_catch_up(root, deadline_ns);
+    if (rc < 0 || root->load)
+        return rc < 0 ? rc : -SKEIN_ENOLEADER;
+    if (fence_map(root, &stored) == 0) {
+        struct partition_map *first = controller_first_map(host);
+        partition_map_encode(reply, first);
+        partition_map_unref(first);
+    }
+    wire_put_raw(reply, stored.data, stored.count);
+    bytes_unref(&stored);
+    return 0;
+}
+
+int
+directory_serve(struct partition_host *host, uint32_t from, enum partition_op op,
+                struct bytes request, struct wire_writer *reply, uint64_t deadline_ns)
+{
+    if (op == PARTITION_POLL)
+        return agent_answer_poll(host, from, request, reply, deadline_ns);
+    if (op == PARTITION_MAP_READ)
+        return serve_read(host, reply, deadline_ns);
+    struct partition_map *map = op == PARTITION_MAP_STORE ? partition_map_decode(request) : NULL;
+    if (!map)
+        return -SKEIN_EPROTO;
+    uint32_t epoch = map->epoch;
+    partition_map_unref(map);
+    return fence_store_map(host->options.root, epoch, request, deadline_ns);
+}
+
+static int
+read_any(struct partition_shard *shard, uint64_t deadline_ns, struct partition_map **out_map)
+{
+    struct partition_call call = {
+        PARTITION_MAP_READ, PARTITION_DIRECTORY, 0, {.kind = REPLICA_READ}};
+    int rc = call_one(shard, &call, deadline_ns);
+    if (rc < 0)
+        return rc;
+    partition_install(shard, call.call.reply);
+    *out_map = partition_map_decode(call.call.reply);
+    bytes_unref(&call.call.reply);
+    return *out_map ? 0 : -SKEIN_EFORMAT;
+}
+
+int
+partition_read_map(struct partition_shard *shard, uint64_t deadline_ns,
+                   struct partition_map **out_map)
+{
+    int rc = read_any(shard, deadline_ns, out_map);
+    if (rc < 0 || (*out_map)->epoch > 0)
+        return rc;
+    partition_map_unref(*out_map);
+    return -SKEIN_ENOTFOUND;
+}
+
+int
+directory_store(struct partition_shard *shard, struct partition_map *map, uint64_t deadline_ns)
+{
+    struct wire_writer out = {0};
+    map->epoch++;
+    partition_map_encode(&out, map);
+    struct partition_call call = {
+        PARTITION_MAP_STORE,
+        PARTITION_DIRECTORY,
+        0,
+        {.kind = REPLICA_WRITE, .command = bytes_borrow(out.data, out.count)}};
+    int rc = call_one(shard, &call, deadline_ns);
+    if (rc == 0)
+        partition_install(shard, call.call.command);
+    bytes_unref(&call.call.reply);
+    wire_writer_deinit(&out);
+    return rc;
+}
+
+int
+partition_update(struct partition_shard *shard, partition_edit *edit, void *arg,
+                 uint64_t deadline_ns)
+{
+    for (;;) {
+        struct partition_map *map;
+        int rc = read_any(shard, deadline_ns, &map);
+        if (rc < 0)
+            return rc;
+        rc = edit(map, arg);
+        bool stores = rc > 0;
+        if (stores)
+            rc = directory_store(shard, map, deadline_ns);
+        partition_map_unref(map);
+        if (!stores || (rc != -SKEIN_EAGAIN && rc != -SKEIN_EUNKNOWN))
+            return rc;
+        if ((rc = skein_sleep(skein_deadline_in(skein_random() % RETRY_NS))) < 0)
+            return rc;
+    }
+}

@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Opening and stopping a node on all its shards. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "obs/log.h"
+#include "replica/state.h"
+#include "skein/file.h"
+
+/* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
+#define MAP_WAIT_NS (20 * PARTITION_MS)
+
+void
+partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
+{
+    skein_shield(true);
+    if (shard == skein_shard_index()) {
+        (void)fn(arg);
+    } else {
+        /* The functions return 0, so anything else means that there was no room for a fiber. */
+        while (skein_call(shard, fn, arg, SKEIN_NEVER) < 0)
+            (void)!skein_sleep(skein_deadline_in(PARTITION_MS));
+    }
+    skein_shield(false);
+}
+
+struct partition_shard *
+partition_host_shard(struct partition_host *host)
+{
+    return host->shards[skein_shard_index()];
+}
+
+struct partition_map *
+partition_shard_map(struct partition_shard *shard)
+{
+    return shard->map;
+}
+
+uint64_t
+partition_sent_bytes(const struct partition_shard *shard)
+{
+    return shard->mesh.sent_bytes;
+}
+
+void
+partition_install(struct partition_shard *shard, struct bytes encoded)
+{
+    const struct partition_options *options = &shard->host->options;
+    struct partition_map *map = partition_map_decode(encoded);
+    if (map && shard->map && map->id != shard->map->id && map->epoch > 0)
+        partition_fail(
+            shard->host, -SKEIN_EIDENTITY,
+            "the folder \"partitions\" in the data directory belongs to another cluster; "
+            "empty the whole data directory to join again");
+    if (!map || map->epoch <= (shard->map ? shard->map->epoch : 0) ||
+        (shard->map && map->id != shard->map->id)) {
+        partition_map_unref(map);
+        return;
+    }
+    partition_map_unref(shard->map);
+    shard->map = map;
+    cells_follow_map(shard);
+    skein_wake_all(&shard->map_changed);
+    if (options->hooks->on_map)
+        options->hooks->on_map(options->owner, shard);
+}
+
+int
+partition_await_map(struct partition_shard *shard, uint32_t epoch, uint64_t deadline_ns)
+{
+    uint64_t until_ns = skein_deadline_in(MAP_WAIT_NS);
+    if (skein_now_ns() >= deadline_ns)
+        return -SKEIN_ENOLEADER;
+    if (shard->map && shard->map->epoch > epoch)
+        return 0;
+    int rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);
+    return rc == -SKEIN_ECANCELED ? rc : 0;
+}
+
+int
+partition_make_dir(struct partition_host *host)
+{
+    int rc = skein_file_mkdir(host->data_dir, 0755);
+    return rc < 0 && rc != -EEXIST ? rc : skein_file_sync_directory(host->root_dir);
+}
+
+void
+partition_fail(struct partition_host *host, int code, const char *why)
+{
+    char quoted[600];
+    if (atomic_exchange(&host->failing, true))
+        return;
+    snprintf(host->why, sizeof host->why, "%s", why);
+    obs_log(OBS_ERROR, "partition", "failed", "node=%u error=%s why=%s", host->options.replica.node,
+            skein_error_name(code), obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    atomic_store(&host->failure, code);
+}
+
+int
+partition_host_failure(struct partition_host *host, char out_why[512])
+{
+    int rc = atomic_load(&host->failure);
+    if (rc < 0)
+        snprintf(out_why, 512, "%s", host->why);
+    return rc;
+}
+
+static int64_t
+open_shard(void *arg)
+{
+    struct partition_host *host = arg;
+    struct partition_shard *shard = mem_zalloc(sizeof *shard);
+    shard->host = host;
+    shard->index = skein_shard_index();
+    shard->node = host->options.replica.node;
+    shard->last_call_id = skein_random() >> 1; /* a reply to an earlier process matches no call */
+    skein_waitq_init(&shard->map_changed);
+    list_init(&shard->cells);
+    skein_scope_init(&shard->cell_fibers);
+    skein_scope_init(&shard->serving);
+    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++)
+        list_init(&shard->calls[i]);
+    host->shards[shard->index] = shard;
+    int rc = mesh_init(shard);
+    if (rc < 0)
+        partition_fail(host, rc, "cannot use this node's key for TLS");
+    return 0;
+}
+
+/* A link without a root has no peers, and is there only for its port. */
+static enum link_verdict
+refuse(void *owner, uint32_t node, const struct skein_public_key *key, struct bytes credential)
+{
+    return LINK_WRONG_NODE;
+}
+
+static int
+start(struct partition_host *host, char out_why[512])
+{
+    struct replica_link *link = host->options.link;
+    for (unsigned i = 0; i < host->shard_count; i++)
+        partition_on_shard(i, open_shard, host);
+    int rc = partition_host_failure(host, out_why);
+    if (rc < 0)
+        return rc;
+    host->guest.on_connection = mesh_on_connection;
+    host->link_handler.admit = refuse;
+    link_tcp_share_port(link, &host->guest);
+    if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0)
+        snprintf(out_why, 512, "cannot listen for peers on port %u: %s", link->listen_port,
+                 skein_error_text(rc));
+    else if ((rc = agent_start(host)) < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc;
+}
+
+int
+partition_host_open(struct partition_host **out_host, const struct partition_options *options,
+                    char out_why[512])
+{
+    struct partition_host *host = mem_zalloc(sizeof *host);
+    size_t dir_bytes = strlen(options->replica.data_dir) + sizeof "/partitions";
+    skein_assert(skein_shard_index() == 0);
+    host->options = *options;
+    snprintf(host->cluster_name, sizeof host->cluster_name, "%s", options->replica.cluster_name);
+    host->options.replica.data_dir = host->root_dir = mem_strdup(options->replica.data_dir);
+    host->data_dir = mem_alloc(dir_bytes);
+    snprintf(host->data_dir, dir_bytes, "%s/partitions", host->root_dir);
+    if (options->key) {
+        host->key = *options->key;
+        host->options.key = &host->key;
+    }
+    if (options->root) {
+        host->options.self.peer = cell_peer(options->replica.node);
+        host->options.self.flags |= PARTITION_NODE_ROOT;
+    }
+    host->shard_count = skein_shard_count();
+    host->shards = mem_zalloc(host->shard_count * sizeof(struct partition_shard *));
+    skein_scope_init(&host->agent);
+    skein_waitq_init(&host->root_changed);
+    int rc = start(host, out_why);
+    if (rc < 0)
+        partition_host_stop(host, 0);
+    else
+        *out_host = host;
+    return rc;
+}
+
+struct stop {
+    struct partition_host *host;
+    uint64_t deadline_ns;
+};
+
+static int64_t
+begin_stop(void *arg)
+{
+    const struct stop *stop = arg;
+    struct partition_shard *shard = partition_host_shard(stop->host);
+    shard->stopping = true;
+    shard->stop_deadline_ns = stop->deadline_ns;
+    skein_scope_cancel(&shard->cell_fibers);
+    skein_scope_cancel(&shard->serving);
+    return 0;
+}
+
+static int64_t
+await_cells(void *arg)
+{
+    struct partition_shard *shard = partition_host_shard(arg);
+    skein_scope_join(&shard->cell_fibers);
+    skein_scope_join(&shard->serving);
+    return 0;
+}
+
+static int64_t
+stop_mesh(void *arg)
+{
+    mesh_stop(&partition_host_shard(arg)->mesh);
+    return 0;
+}
+
+static int64_t
+free_shard(void *arg)
+{
+    struct partition_shard *shard = partition_host_shard(arg);
+    mesh_deinit(&shard->mesh);
+    partition_map_unref(shard->map);
+    mem_free(shard);
+    return 0;
+}
+
+void
+partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
+{
+    /* Cells need the mesh of every shard to hand their leadership over. */
+    int64_t (*const phases[])(void *) = {await_cells, stop_mesh, free_shard};
+    struct replica *root = host->options.root;
+    skein_scope_cancel(&host->agent);
+    skein_scope_join(&host->agent);
+    if (root)
+        root->fence.map_changed = NULL;
+    for (unsigned i = 0; i < host->shard_count; i++)
+        partition_on_shard(i, begin_stop, &(struct stop){host, deadline_ns});
+    for (size_t phase = 0; phase < BASE_COUNT_OF(phases); phase++) {
+        if (phases[phase] == stop_mesh)
+            link_tcp_share_port(host->options.link, NULL);
+        for (unsigned i = 0; i < host->shard_count; i++)
+            partition_on_shard(i, phases[phase], host);
+    }
+    if (!root)
+        host->options.link->ops->stop(host->options.link);
+    explicit_bzero(&host->key, sizeof host->key);
+    mem_free(host->controller);
+    mem_free(host->shards);
+    mem_free(host->data_dir);
+    mem_free(host->root_dir);
+    mem_free(host);
+}

@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/partition/map.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+
+struct partition_map *
+partition_map_create(uint64_t id, enum skein_partition_scheme scheme, uint32_t home_count)
+{
+    skein_assert(home_count == 1 || scheme == SKEIN_PARTITION_SLOTS);
+    struct partition_map *map = mem_alloc(sizeof *map);
+    *map = (struct partition_map){.refs = 1,
+                                  .id = id,
+                                  .scheme = scheme,
+                                  .count_max = SKEIN_PARTITION_COUNT_MAX,
+                                  .home_count = home_count,
+                                  .next_id = home_count,
+                                  .count = home_count,
+                                  .partitions = mem_zalloc(home_count * sizeof(struct partition))};
+    for (uint32_t i = 0; i < home_count; i++) {
+        /* Group i has the slots s for which s * home_count / SKEIN_PARTITION_SLOT_COUNT is i. */
+        uint64_t slot = ((uint64_t)i * SKEIN_PARTITION_SLOT_COUNT + home_count - 1) / home_count;
+        map->partitions[i].id = i;
+        if (scheme != SKEIN_PARTITION_RANGES)
+            map->partitions[i].start = partition_bound_of_number(slot << PARTITION_SLOT_SHIFT);
+    }
+    return map;
+}
+
+struct partition_map *
+partition_map_ref(struct partition_map *map)
+{
+    map->refs++;
+    return map;
+}
+
+void
+partition_map_unref(struct partition_map *map)
+{
+    if (!map || --map->refs > 0)
+        return;
+    mem_free(map->nodes);
+    mem_free(map->partitions);
+    mem_free(map);
+}
+
+struct partition *
+partition_map_owner(const struct partition_map *map, const struct partition_bound *position)
+{
+    uint32_t low = 0, high = map->count;
+    while (high - low > 1) {
+        uint32_t middle = low + (high - low) / 2;
+        if (partition_bound_compare(&map->partitions[middle].start, position) <= 0)
+            low = middle;
+        else
+            high = middle;
+    }
+    return &map->partitions[low];
+}
+
+struct partition *
+partition_map_find(struct partition_map *map, uint32_t id)
+{
+    for (uint32_t i = 0; i < map->count; i++)
+        if (map->partitions[i].id == id)
+            return &map->partitions[i];
+    return map->split.pending && map->split.child.id == id ? &map->split.child : NULL;
+}
+
+struct partition_node *
+partition_map_node(const struct partition_map *map, uint32_t node)
+{
+    uint32_t low = 0, high = map->node_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (map->nodes[middle].peer.node < node)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low < map->node_count && map->nodes[low].peer.node == node ? &map->nodes[low] : NULL;
+}
+
+struct partition_node *
+partition_map_add_node(struct partition_map *map, uint32_t node)
+{
+    struct partition_node *known = partition_map_node(map, node);
+    if (known || map->node_count == SKEIN_PARTITION_NODES_MAX)
+        return known;
+    map->nodes = mem_realloc(map->nodes, (map->node_count + 1) * sizeof *map->nodes);
+    uint32_t at = map->node_count++;
+    for (; at > 0 && map->nodes[at - 1].peer.node > node; at--)
+        map->nodes[at] = map->nodes[at - 1];
+    map->nodes[at] = (struct partition_node){.peer.node = node};
+    return &map->nodes[at];
+}
+
+struct partition_holder *
+partition_holder(struct partition *partition, uint32_t node)
+{
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        if (partition->holders[i].node == node)
+            return &partition->holders[i];
+    return NULL;
+}
+
+uint32_t
+partition_map_holds(const struct partition_map *map, uint32_t node)
+{
+    struct partition child = map->split.child;
+    uint32_t count = map->split.pending && partition_holder(&child, node);
+    for (uint32_t i = 0; i < map->count; i++)
+        count += partition_holder(&map->partitions[i], node) != NULL;
+    return count;
+}
+
+bool
+partition_map_is_settled(const struct partition_map *map)
+{
+    for (uint32_t i = 0; i < map->count; i++)
+        if (map->partitions[i].moving || map->partitions[i].pruning)
+            return false;
+    return !map->split.pending && !map->rebalancing;
+}
+
+struct skein_partition_range
+partition_range(const struct partition_map *map, const struct partition *partition)
+{
+    skein_assert(partition >= map->partitions && partition < map->partitions + map->count);
+    bool endless = partition + 1 == map->partitions + map->count;
+    return (struct skein_partition_range){map->scheme, partition->start,
+                                          endless ? partition->start : partition[1].start, endless};
+}
+
+bool
+partition_is_empty(const struct partition_map *map, const struct partition *partition)
+{
+    return partition + 1 < map->partitions + map->count &&
+           partition_bound_compare(&partition->start, &partition[1].start) == 0;
+}
+
+uint32_t
+partition_map_owning_count(const struct partition_map *map)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map->count; i++)
+        count += !partition_is_empty(map, &map->partitions[i]);
+    return count;
+}
+
+double
+partition_share(const struct partition_map *map, const struct partition *partition)
+{
+    if (partition_is_empty(map, partition))
+        return 0;
+    if (map->scheme == SKEIN_PARTITION_RANGES)
+        return 1.0 / partition_map_owning_count(map);
+    bool last = partition + 1 == map->partitions + map->count;
+    double end = last ? 0x1p64 : (double)partition_bound_number(&partition[1].start);
+    return (end - (double)partition_bound_number(&partition->start)) / 0x1p64;
+}
+
+void
+partition_map_commit_split(struct partition_map *map)
+{
+    skein_assert(map->split.pending);
+    map->partitions = mem_realloc(map->partitions, (map->count + 1) * sizeof *map->partitions);
+    struct partition *parent = partition_map_find(map, map->split.parent), *child = parent + 1;
+    memmove(child + 1, child, (size_t)(map->partitions + map->count++ - child) * sizeof *child);
+    *child = map->split.child;
+    child->generation = ++parent->generation;
+    parent->pruning = true;
+    child->pruning = !partition_is_empty(map, parent);
+    map->split = (struct partition_split){0};
+}
+
+void
+partition_map_abort_split(struct partition_map *map)
+{
+    skein_assert(map->split.pending);
+    /* Past the generation of the fence, whether or not that has been or will be written. */
+    partition_map_find(map, map->split.parent)->generation += 2;
+    map->split = (struct partition_split){0};
+}

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_MAP_H
+#define PARTITION_MAP_H
+
+#include "base/wire.h"
+#include "replica/membership/peers.h"
+#include "skein/partition.h"
+
+/*
+ * The partition map: which partition owns which keys, and which nodes hold it
+ * (docs/design/0045-partitions.md). Everything here is pure.
+ *
+ * A scheme turns a key into a position, and a partition owns the positions from its start up to the
+ * next partition's. Partitions below home_count are the Raft groups of the root, the cluster that
+ * also stores the map. Every other partition is a cell: a Raft cluster with members of its own.
+ */
+
+#define PARTITION_HOLDERS_MAX REPLICA_NODES_MAX
+#define PARTITION_MAP_BYTES_MAX (256u << 10)
+#define PARTITION_SLOT_SHIFT 50
+
+/* Positions compare as byte strings. Those of the hashed schemes are 8 bytes, big-endian. */
+struct partition_bound {
+    uint8_t count;
+    uint8_t data[SKEIN_PARTITION_BOUND_BYTES];
+};
+
+struct skein_partition_range {
+    enum skein_partition_scheme scheme;
+    struct partition_bound start, end;
+    bool endless;
+};
+
+enum partition_role { PARTITION_VOTER, PARTITION_LEARNER, PARTITION_LEAVING };
+
+/* A node that has or may have a replica. It never returns from LEAVING to another role. */
+struct partition_holder {
+    uint16_t node;
+    uint8_t role;
+    uint32_t since; /* the epoch at which it was added, which names its directory */
+};
+
+struct partition {
+    uint32_t id;
+    uint32_t generation; /* rises whenever its range may have changed (replica/control/fence.h) */
+    uint16_t lane;       /* modulo a node's shard count: the shard that runs it */
+    bool moving;         /* its Raft members are not yet the holders that are wanted */
+    bool pruning;        /* it still has data outside its range */
+    struct partition_bound start;
+    uint8_t holder_count;                                   /* 0 for a group of the root */
+    struct partition_holder holders[PARTITION_HOLDERS_MAX]; /* the first one should lead */
+};
+
+enum partition_node_flag {
+    PARTITION_NODE_ROOT = 1,     /* a member of the root */
+    PARTITION_NODE_DRAINING = 2, /* its replicas are to move elsewhere */
+    PARTITION_NODE_GONE = 4,     /* removed: it is refused, and listed only while it is a holder */
+    PARTITION_NODE_NO_DATA = 8   /* it offers no storage, like a witness */
+};
+
+struct partition_node {
+    struct replica_peer peer;
+    uint8_t flags;
+    char zone[SKEIN_PARTITION_ZONE_BYTES];
+    char client[REPLICA_PLACE_BYTES]; /* where its clients connect; may be empty */
+};
+
+/* At most one split is in progress. */
+struct partition_split {
+    bool pending;
+    uint32_t parent;
+    struct partition
+        child; /* its first holder, the seed, also holds the parent and does the work */
+};
+
+struct partition_map {
+    uint32_t refs;
+    uint64_t id; /* random; tells the maps of different clusters apart */
+    uint32_t epoch;
+    enum skein_partition_scheme scheme;
+    struct skein_partition_policy policy;
+    uint32_t count_max; /* of partitions that own keys */
+    bool rebalancing;
+    uint32_t home_count, next_id;
+    struct partition_split split;
+    uint32_t node_count, count;
+    struct partition_node *nodes; /* by number */
+    struct partition *partitions; /* by start; one that equals its successor's owns nothing */
+};
+
+/* ---- scheme.c ---- */
+uint32_t partition_slot(const void *key, size_t count);
+struct partition_bound partition_position(enum skein_partition_scheme scheme, const void *key,
+                                          size_t count);
+struct partition_bound partition_bound_of_number(uint64_t number);
+uint64_t partition_bound_number(const struct partition_bound *bound);
+int partition_bound_compare(const struct partition_bound *a, const struct partition_bound *b);
+
+/* ---- map.c ---- */
+/* partition_map_create - epoch 0, no nodes, and the positions divided among the root's groups. */
+struct partition_map *partition_map_create(uint64_t id, enum skein_partition_scheme scheme,
+                                           uint32_t home_count);
+struct partition_map *partition_map_ref(struct partition_map *map);
+/* partition_map_unref - @map may be NULL. */
+void partition_map_unref(struct partition_map *map);
+
+/* partition_map_owner - the partition that owns @position. */
+struct partition *partition_map_owner(const struct partition_map *map,
+                                      const struct partition_bound *position);
+/* partition_map_find - also finds the child of a pending split. NULL if there is none. */
+struct partition *partition_map_find(struct partition_map *map, uint32_t id);
+struct partition_node *partition_map_node(const struct partition_map *map, uint32_t node);
+/* partition_map_add_node - the node's entry, new if need be; NULL if the table is full. */
+struct partition_node *partition_map_add_node(struct partition_map *map, uint32_t node);
+/* partition_map_holds - how many partitions list @node. */
+uint32_t partition_map_holds(const struct partition_map *map, uint32_t node);
+/* partition_map_is_settled - no split, move, pruning or rebalancing is in progress. */
+bool partition_map_is_settled(const struct partition_map *map);
+/* partition_map_owning_count - the number of partitions that own keys. */
+uint32_t partition_map_owning_count(const struct partition_map *map);
+
+/* These three take an element of map->partitions. */
+struct skein_partition_range partition_range(const struct partition_map *map,
+                                             const struct partition *partition);
+bool partition_is_empty(const struct partition_map *map, const struct partition *partition);
+/* partition_share - its part of all positions; with key ranges, 1 / the number of partitions. */
+double partition_share(const struct partition_map *map, const struct partition *partition);
+
+static inline bool
+partition_is_home(const struct partition_map *map, const struct partition *partition)
+{
+    return partition->id < map->home_count;
+}
+/* partition_holder - NULL if @node is not listed. */
+struct partition_holder *partition_holder(struct partition *partition, uint32_t node);
+
+/* partition_map_commit_split, partition_map_abort_split - the two ends of a pending split. */
+void partition_map_commit_split(struct partition_map *map);
+void partition_map_abort_split(struct partition_map *map);
+
+/* ---- map_codec.c ---- */
+void partition_map_encode(struct wire_writer *out, const struct partition_map *map);
+/* partition_map_decode - any bytes. NULL if they are not a valid map. */
+struct partition_map *partition_map_decode(struct bytes data);
+void partition_node_encode(struct wire_writer *out, const struct partition_node *node);
+bool partition_node_decode(struct wire_reader *in, struct partition_node *out_node);
+/* partition_policy_objection - what is wrong with @policy, or NULL. */
+const char *partition_policy_objection(const struct skein_partition_policy *policy);
+
+#endif

@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Queueing, hops between shards, and delivery. */
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "skein/dns.h"
+#include "skein/group.h"
+#include "skein/tls.h"
+
+#define QUEUE_BYTES_MAX ((size_t)64 << 20)
+#define CONGESTED_BYTES ((size_t)128 << 10)
+#define KEPT_BYTES_MAX ((size_t)1 << 20)
+
+static void
+queue_init(struct mesh_queue *queue, struct partition_shard *shard, uint32_t target)
+{
+    *queue = (struct mesh_queue){.shard = shard, .target = target};
+    skein_waitq_init(&queue->wake);
+}
+
+int
+mesh_init(struct partition_shard *shard)
+{
+    struct mesh *mesh = &shard->mesh;
+    const struct partition_host *host = shard->host;
+    skein_scope_init(&mesh->fibers);
+    for (uint32_t i = 0; i < MESH_BUCKETS; i++)
+        list_init(&mesh->peers[i]);
+    mesh->hops = mem_alloc(host->shard_count * sizeof *mesh->hops);
+    for (unsigned i = 0; i < host->shard_count; i++)
+        queue_init(&mesh->hops[i], shard, i);
+    if (!host->options.key)
+        return 0;
+    return skein_tls_open(&mesh->tls, &(struct skein_tls_options){.key = host->options.key}, NULL);
+}
+
+void
+mesh_stop(struct mesh *mesh)
+{
+    mesh->closed = true;
+    skein_scope_cancel(&mesh->fibers);
+    skein_scope_join(&mesh->fibers);
+}
+
+void
+mesh_deinit(struct mesh *mesh)
+{
+    for (uint32_t i = 0; i < MESH_BUCKETS; i++) {
+        list_for_each_safe (link, &mesh->peers[i]) {
+            struct mesh_peer *peer = LIST_ENTRY(link, struct mesh_peer, link);
+            wire_writer_deinit(&peer->queues[0].frames);
+            wire_writer_deinit(&peer->queues[1].frames);
+            mem_free(peer);
+        }
+    }
+    for (unsigned i = 0; i < mesh->hops->shard->host->shard_count; i++)
+        wire_writer_deinit(&mesh->hops[i].frames);
+    mem_free(mesh->hops);
+    skein_dns_close(mesh->dns);
+    skein_tls_close(mesh->tls);
+}
+
+struct mesh_peer *
+mesh_peer(struct partition_shard *shard, uint32_t node)
+{
+    struct skein_list *bucket = &shard->mesh.peers[node % MESH_BUCKETS];
+    list_for_each (link, bucket)
+        if (LIST_ENTRY(link, struct mesh_peer, link)->queues[0].target == node)
+            return LIST_ENTRY(link, struct mesh_peer, link);
+    struct mesh_peer *peer = mem_zalloc(sizeof *peer);
+    queue_init(&peer->queues[0], shard, node);
+    queue_init(&peer->queues[1], shard, node);
+    list_push_back(bucket, &peer->link);
+    return peer;
+}
+
+static void
+want(struct mesh_queue *queue, void (*carry)(void *arg))
+{
+    struct mesh *mesh = &queue->shard->mesh;
+    if (queue->up || mesh->closed)
+        return;
+    queue->wanted_ns = skein_now_ns();
+    if (!queue->running)
+        queue->running = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh", carry,
+                                        queue, SKEIN_STACK_LARGE) == 0;
+}
+
+bool
+mesh_connected(struct partition_shard *shard, uint32_t node)
+{
+    if (node == shard->node)
+        return true;
+    struct mesh_queue *queue = &mesh_peer(shard, node)->queues[0];
+    want(queue, mesh_dial);
+    return queue->up;
+}
+
+/* ---- hops ---- */
+
+struct hop {
+    struct partition_shard *target;
+    struct wire_writer frames;
+};
+
+static int64_t
+arrive(void *arg)
+{
+    const struct hop *hop = arg;
+    struct link_frame_parser parser = {.limit_bytes = MESH_MESSAGE_BYTES_MAX, .trusted = true};
+    if (!hop->target->mesh.closed)
+        (void)mesh_receive(hop->target, &parser, 0, hop->frames.data, hop->frames.count);
+    link_frame_parser_deinit(&parser);
+    return 0;
+}
+
+/* What is queued while one batch is away becomes the next batch. */
+static void
+carry_hops(void *arg)
+{
+    struct mesh_queue *queue = arg;
+    struct hop hop = {.target = queue->shard->host->shards[queue->target]};
+    queue->up = true;
+    while (!skein_cancelled() &&
+           (queue->frames.count || skein_wait(&queue->wake, SKEIN_NEVER) == 0)) {
+        struct wire_writer spare = hop.frames;
+        hop.frames = queue->frames;
+        queue->frames = spare;
+        partition_on_shard(queue->target, arrive, &hop);
+        hop.frames.count = 0;
+        if (hop.frames.capacity > KEPT_BYTES_MAX)
+            wire_writer_deinit(&hop.frames);
+    }
+    wire_writer_deinit(&hop.frames);
+}
+
+/* ---- sending and receiving ---- */
+
+static int
+put(struct mesh_queue *queue, const struct mesh_head *head, struct bytes first, struct bytes rest)
+{
+    struct wire_writer *out = &queue->frames;
+    size_t start = out->count, count = MESH_HEAD_BYTES + first.count + rest.count;
+    if (count > MESH_MESSAGE_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    if (start > 0 && start + count > QUEUE_BYTES_MAX)
+        return -SKEIN_EAGAIN;
+    wire_put_space(out, LINK_FRAME_HEADER_BYTES);
+    wire_put_u8(out, (uint8_t)head->type);
+    wire_put_u16(out, (uint16_t)head->from);
+    wire_put_u16(out, (uint16_t)head->lane);
+    wire_put_u32(out, head->partition);
+    wire_put_raw(out, first.data, first.count);
+    wire_put_raw(out, rest.data, rest.count);
+    link_frame_header(out->data + start, out->data + start + LINK_FRAME_HEADER_BYTES, count);
+    skein_wake_all(&queue->wake);
+    return 0;
+}
+
+int
+mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *head,
+          struct bytes first, struct bytes rest, bool ahead)
+{
+    if (node == shard->node) {
+        struct mesh_queue *hop = &shard->mesh.hops[partition_shard_of(shard->host, head->lane)];
+        want(hop, carry_hops);
+        return put(hop, head, first, rest);
+    }
+    struct mesh_queue *queues = mesh_peer(shard, node)->queues;
+    want(&queues[0], mesh_dial);
+    /* One connection is cheaper, so the second is used only while the first is congested. */
+    bool overtakes = ahead && queues[0].frames.count + queues[0].writing_bytes > CONGESTED_BYTES;
+    if (ahead)
+        want(&queues[1], mesh_dial);
+    return put(&queues[overtakes && queues[1].up], head, first, rest);
+}
+
+static int
+deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
+{
+    struct wire_reader in = wire_reader_of(message.data, message.count);
+    struct mesh_head head = {.type = wire_get_u8(&in)};
+    head.from = wire_get_u16(&in);
+    head.lane = wire_get_u16(&in);
+    head.partition = wire_get_u32(&in);
+    if (in.failed || wire_left(&in) == 0 || (node != 0 && head.from != node))
+        return -SKEIN_EPROTO;
+    message.data += MESH_HEAD_BYTES;
+    message.count -= MESH_HEAD_BYTES;
+    if (partition_shard_of(shard->host, head.lane) != shard->index) {
+        (void)mesh_send(shard, shard->node, &head, message, (struct bytes){0}, false);
+    } else if (head.type == MESH_CALL) {
+        serve_on_call(shard, &head, message);
+    } else if (head.type == MESH_REPLY) {
+        call_on_reply(shard, &head, message);
+    } else if (head.type == MESH_RAFT) {
+        struct cell *cell = cell_find(shard, head.partition);
+        if (cell && cell->peers)
+            cell_link_on_message(cell->peers, head.from, message);
+    }
+    return 0;
+}
+
+int
+mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser, uint32_t node,
+             const uint8_t *data, size_t count)
+{
+    struct bytes message;
+    int rc;
+    while ((rc = link_frame_feed(parser, &data, &count, &message)) == 1) {
+        rc = deliver(shard, node, message);
+        bytes_unref(&message);
+        if (rc < 0)
+            break;
+    }
+    return rc;
+}
+
+void
+mesh_on_lost(struct partition_shard *shard, uint32_t node)
+{
+    call_on_lost(shard, node);
+    list_for_each (link, &shard->cells) {
+        struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        if (cell->peers)
+            cell_link_on_lost(cell->peers, node);
+    }
+}

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_MESH_H
+#define PARTITION_MESH_H
+
+#include "base/list.h"
+#include "base/wire.h"
+#include "replica/link.h"
+#include "skein/fiber.h"
+
+/*
+ * Messages between the shards of all nodes: at most once, from an authenticated node. Each shard
+ * dials each node that it talks to, on that node's peer port, and only sends on that connection.
+ * The connection ends on the shard with the same number, modulo the shard count, so a message
+ * between two replicas of a partition usually needs no hop between shards.
+ *
+ * A message is a frame of replica/link/link_frame.h that begins with
+ *
+ *   u8 type | u16 sender | u16 lane, which selects the shard | u32 partition
+ */
+
+#define MESH_HEAD_BYTES 9u
+#define MESH_MESSAGE_BYTES_MAX (REPLICA_MESSAGE_BYTES_MAX + 4096u)
+#define MESH_VERSION 1
+#define MESH_HANDSHAKE_NS UINT64_C(5000000000)
+#define MESH_BUCKETS 64u
+
+enum mesh_type { MESH_RAFT, MESH_CALL, MESH_REPLY, MESH_TYPE_END };
+
+struct mesh_head {
+    enum mesh_type type;
+    uint32_t from, lane, partition;
+};
+
+struct partition_shard;
+struct link_guest;
+
+/* Frames for one connection or one shard, and the fiber that takes them there. */
+struct mesh_queue {
+    struct partition_shard *shard;
+    uint32_t target; /* a node, or for a hop a shard */
+    struct wire_writer frames;
+    size_t writing_bytes;
+    struct skein_waitq wake;
+    bool running, up;
+    uint64_t wanted_ns;
+    struct skein_stream *stream;
+};
+
+struct mesh_peer {
+    struct skein_list link;
+    /* Heartbeats and votes use the second, so that they never wait behind long messages. */
+    struct mesh_queue queues[2];
+    uint64_t suspect_until_ns; /* it has left a call unanswered */
+};
+
+struct mesh {
+    struct skein_scope fibers;
+    bool closed;
+    struct skein_list peers[MESH_BUCKETS];
+    struct mesh_queue *hops; /* by shard */
+    struct skein_dns *dns;
+    struct skein_tls *tls; /* NULL without a key */
+    uint32_t inbound_count;
+    uint64_t sent_bytes;
+};
+
+/* ---- mesh.c ---- */
+int mesh_init(struct partition_shard *shard) SKEIN_MUST_CHECK;
+/* mesh_stop - end its fibers. mesh_deinit follows once every shard has done that. */
+void mesh_stop(struct mesh *mesh);
+void mesh_deinit(struct mesh *mesh);
+struct mesh_peer *mesh_peer(struct partition_shard *shard, uint32_t node);
+/* mesh_connected - whether a message can leave for @node now. If not, it is dialled. */
+bool mesh_connected(struct partition_shard *shard, uint32_t node);
+/* mesh_send - queue the message @first + @rest, also while dialling. @node may be this node.
+ * **Returns** 0; -SKEIN_EAGAIN if the queue is full; -SKEIN_ETOOBIG. */
+int mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *head,
+              struct bytes first, struct bytes rest, bool ahead);
+/* mesh_receive - take frames from @node's connection; 0 for a hop. Negative if they are malformed.
+ */
+int mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser, uint32_t node,
+                 const uint8_t *data, size_t count);
+void mesh_on_lost(struct partition_shard *shard, uint32_t node);
+
+/* ---- mesh_dial.c ---- */
+/* mesh_dial - the fiber of a queue for a node (arg). */
+void mesh_dial(void *arg);
+/* mesh_listed - the address and key of @node, by the map or the seeds; NULL if it is unknown or
+ * removed. The key counts only if mesh_is_keyed. */
+const struct replica_peer *mesh_listed(struct partition_shard *shard, uint32_t node);
+bool mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer);
+/* mesh_watch - let the kernel notice a peer that has vanished. */
+void mesh_watch(int handle);
+
+/* ---- mesh_accept.c ---- */
+void mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame);
+
+#endif

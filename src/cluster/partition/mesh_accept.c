@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The receiving end of a connection (mesh_dial.c has the handshake). */
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "obs/log.h"
+#include "skein/file.h"
+#include "skein/group.h"
+#include "skein/socket.h"
+#include "skein/stream.h"
+#include "skein/tls.h"
+
+#define RECEIVE_BYTES ((size_t)64 << 10)
+/* On one shard, of connections whose node has not been admitted yet. */
+#define HANDSHAKE_COUNT_MAX 256u
+
+struct inbound {
+    struct partition_shard *shard;
+    int handle;
+    uint32_t node;
+    bool keyed;
+    uint64_t map_id;
+    struct skein_public_key key; /* that it has proved; all zero in plaintext */
+};
+
+static const char *
+objection(const struct inbound *in)
+{
+    struct partition_shard *shard = in->shard;
+    const struct partition_options *options = &shard->host->options;
+    const struct replica_peer *peer = mesh_listed(shard, in->node);
+    if (shard->map && in->map_id && in->map_id != shard->map->id)
+        return "it belongs to another cluster";
+    if (peer && !mesh_is_keyed(shard, peer))
+        return NULL;
+    if (peer)
+        return skein_public_key_equal(&peer->key, &in->key) ? NULL
+                                                            : "its key is not the listed one";
+    if (shard->map && partition_map_node(shard->map, in->node))
+        return "it was removed";
+    bool admitted = options->hooks->admit && in->keyed == (options->key != NULL) &&
+                    options->hooks->admit(options->owner, in->node, &in->key);
+    return admitted ? NULL : "the partition map does not list it";
+}
+
+static int
+shake_hands(struct inbound *in, struct skein_stream **stream)
+{
+    struct mesh *mesh = &in->shard->mesh;
+    uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
+    struct skein_identity identity;
+    int rc = skein_stream_write(*stream, "\1", 1, deadline_ns);
+    if (rc == 0 && in->keyed)
+        rc = mesh->tls ? skein_tls_accept(mesh->tls, stream, NULL, deadline_ns) : -SKEIN_EIDENTITY;
+    if (rc < 0)
+        return rc;
+    skein_stream_identity(*stream, &identity);
+    if (identity.kind == SKEIN_IDENTITY_KEY)
+        memcpy(in->key.bytes, identity.key, sizeof in->key.bytes);
+    const char *why = objection(in);
+    if (!why)
+        return skein_stream_write(*stream, "\1", 1, deadline_ns);
+    /* Without a map, this node is the one that lags. */
+    obs_log(in->shard->map ? OBS_WARN : OBS_DEBUG, "partition", "connection refused",
+            "node=%u from=%u why=\"%s\"", in->shard->node, in->node, why);
+    return -SKEIN_EIDENTITY;
+}
+
+static void
+read_frames(struct inbound *in, struct skein_stream *stream)
+{
+    struct partition_shard *shard = in->shard;
+    struct link_frame_parser parser = {.limit_bytes = MESH_MESSAGE_BYTES_MAX, .trusted = in->keyed};
+    uint8_t *buffer = mem_alloc(RECEIVE_BYTES);
+    uint32_t judged_epoch = 0;
+    ssize_t n;
+    while ((n = skein_stream_read(stream, buffer, RECEIVE_BYTES, SKEIN_NEVER)) > 0) {
+        if (shard->map && shard->map->epoch != judged_epoch) {
+            judged_epoch = shard->map->epoch;
+            if (objection(in))
+                break;
+        }
+        if (mesh_receive(shard, &parser, in->node, buffer, (size_t)n) < 0)
+            break;
+        if ((size_t)n == RECEIVE_BYTES)
+            skein_yield();
+    }
+    link_frame_parser_deinit(&parser);
+    mem_free(buffer);
+    call_on_lost(shard, in->node);
+}
+
+static void
+inbound_main(void *arg)
+{
+    struct inbound *in = arg;
+    struct skein_stream *stream = skein_stream_from_socket(in->handle);
+    mesh_watch(in->handle);
+    int rc = shake_hands(in, &stream);
+    in->shard->mesh.inbound_count--;
+    if (rc == 0)
+        read_frames(in, stream);
+    skein_stream_close(stream);
+    mem_free(in);
+}
+
+static void
+turn_away(struct inbound *in)
+{
+    skein_close(in->handle);
+    mem_free(in);
+}
+
+static int64_t
+adopt(void *arg)
+{
+    struct inbound *in = arg;
+    struct mesh *mesh = &in->shard->mesh;
+    if (mesh->closed || mesh->inbound_count >= HANDSHAKE_COUNT_MAX ||
+        skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh-read", inbound_main, in,
+                       SKEIN_STACK_LARGE) < 0)
+        turn_away(in);
+    else
+        mesh->inbound_count++;
+    return 0;
+}
+
+static void
+hand_over(void *arg)
+{
+    struct inbound *in = arg;
+    uint8_t early;
+    if (in->shard->index != 0 && skein_socket_release(in->handle, &early, 1) != 0)
+        turn_away(in);
+    else
+        partition_on_shard(in->shard->index, adopt, in);
+}
+
+void
+mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame)
+{
+    struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
+    struct wire_reader hello = wire_reader_of(frame.data + 8, frame.count - 8);
+    struct inbound *in = mem_zalloc(sizeof *in);
+    uint8_t version = wire_get_u8(&hello);
+    in->handle = handle;
+    in->node = wire_get_u16(&hello);
+    uint32_t to = wire_get_u16(&hello);
+    in->shard = host->shards[partition_shard_of(host, wire_get_u16(&hello))];
+    in->keyed = wire_get_u8(&hello);
+    in->map_id = wire_get_u64(&hello);
+    bool fits = !hello.failed && version == MESH_VERSION && to == in->shard->node &&
+                in->node != to && in->node != 0 &&
+                wire_left(&hello) == strlen(host->cluster_name) &&
+                memcmp(hello.at, host->cluster_name, wire_left(&hello)) == 0;
+    if (!fits || skein_spawn(&host->shards[0]->mesh.fibers, "mesh-accept", hand_over, in,
+                             SKEIN_STACK_SMALL) < 0)
+        turn_away(in);
+}

@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The sending end of a connection.
+ *
+ *   dialler: u64 magic | u8 version | u16 from | u16 to | u16 shard | u8 keyed | u64 map id | name
+ *   acceptor: one byte;  then TLS with raw keys, if keyed;  acceptor: one byte, if it admits the
+ * node
+ */
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "obs/log.h"
+#include "skein/dial.h"
+#include "skein/group.h"
+#include "skein/stream.h"
+#include "skein/tls.h"
+
+#define BACKOFF_NS_MIN (20 * PARTITION_MS)
+#define BACKOFF_NS_MAX (500 * PARTITION_MS)
+#define CONNECT_NS PARTITION_SECOND
+/* A node that nothing has asked for in this time is no longer dialled. */
+#define UNWANTED_NS (5 * PARTITION_SECOND)
+#define SILENCE_NS (10 * PARTITION_SECOND)
+#define PIECE_BYTES ((size_t)1 << 20)
+
+const struct replica_peer *
+mesh_listed(struct partition_shard *shard, uint32_t node)
+{
+    const struct replica_peers *seeds = &shard->host->options.seeds;
+    const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
+    if (listed)
+        return listed->flags & PARTITION_NODE_GONE ? NULL : &listed->peer;
+    for (uint32_t i = 0; !shard->map && i < seeds->count; i++)
+        if (seeds->list[i].node == node)
+            return &seeds->list[i];
+    return NULL;
+}
+
+/* While a cluster migrates to keys, a pair uses them once the map has recorded both. */
+bool
+mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer)
+{
+    const struct replica_peer *self = mesh_listed(shard, shard->node);
+    return shard->mesh.tls && replica_key_is_set(&peer->key) &&
+           (!self || replica_key_is_set(&self->key));
+}
+
+void
+mesh_watch(int handle)
+{
+    static const struct skein_socket_option options[] = {
+        {SKEIN_SOCKET_USER_TIMEOUT_MS, SILENCE_NS / PARTITION_MS},
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 5},
+        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, 2},
+        {SKEIN_SOCKET_KEEPALIVE, 1}};
+    for (size_t i = 0; i < BASE_COUNT_OF(options); i++)
+        (void)!skein_net_set(handle, options[i].name, options[i].value);
+}
+
+static int
+say_hello(struct mesh_queue *queue, bool keyed, uint64_t deadline_ns)
+{
+    struct partition_shard *shard = queue->shard;
+    struct wire_writer out = {0};
+    wire_put_space(&out, LINK_FRAME_HEADER_BYTES);
+    wire_put_u64(&out, LINK_GUEST_MAGIC);
+    wire_put_u8(&out, MESH_VERSION);
+    wire_put_u16(&out, (uint16_t)shard->node);
+    wire_put_u16(&out, (uint16_t)queue->target);
+    wire_put_u16(&out, (uint16_t)shard->index);
+    wire_put_u8(&out, keyed);
+    wire_put_u64(&out, shard->map ? shard->map->id : 0);
+    wire_put_raw(&out, shard->host->cluster_name, strlen(shard->host->cluster_name));
+    link_frame_header(out.data, out.data + LINK_FRAME_HEADER_BYTES,
+                      out.count - LINK_FRAME_HEADER_BYTES);
+    int rc = skein_stream_write(queue->stream, out.data, out.count, deadline_ns);
+    wire_writer_deinit(&out);
+    return rc;
+}
+
+static int
+open_stream(struct mesh_queue *queue)
+{
+    struct partition_shard *shard = queue->shard;
+    const struct replica_peer *listed = mesh_listed(shard, queue->target);
+    if (!listed)
+        return -SKEIN_ENOTFOUND;
+    const struct replica_peer peer = *listed;
+    bool keyed = mesh_is_keyed(shard, &peer);
+    uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
+    struct skein_dns_addresses addresses;
+    uint8_t answer;
+    int rc = link_resolve(&shard->mesh.dns, &peer, &addresses, deadline_ns);
+    if (rc == 0)
+        rc = skein_dial_any(addresses.list, addresses.count, NULL, NULL,
+                            skein_deadline_in(CONNECT_NS));
+    if (rc < 0)
+        return rc;
+    queue->stream = skein_stream_from_socket(rc);
+    mesh_watch(rc);
+    rc = say_hello(queue, keyed, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+    if (rc == 0 && keyed)
+        rc = skein_tls_connect(shard->mesh.tls, &queue->stream,
+                               &(struct skein_tls_peer){.key = &peer.key}, NULL, deadline_ns);
+    return rc < 0 ? rc : skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+}
+
+/* Nothing arrives on this connection, so a read returns only at its end. */
+static void
+await_end(void *arg)
+{
+    struct mesh_queue *queue = arg;
+    uint8_t byte;
+    (void)!skein_stream_read(queue->stream, &byte, 1, SKEIN_NEVER);
+    queue->up = false;
+    skein_wake_all(&queue->wake);
+}
+
+static void
+write_frames(struct mesh_queue *queue)
+{
+    struct wire_writer frames = {0};
+    int rc = 0;
+    while (rc == 0 && queue->up && mesh_listed(queue->shard, queue->target)) {
+        if (queue->frames.count == 0) {
+            rc = skein_wait(&queue->wake, SKEIN_NEVER);
+            continue;
+        }
+        struct wire_writer spare = frames;
+        frames = queue->frames;
+        queue->frames = spare;
+        queue->writing_bytes = frames.count;
+        queue->shard->mesh.sent_bytes += frames.count;
+        for (size_t at = 0; at < frames.count && rc == 0; at += PIECE_BYTES)
+            rc = skein_stream_write(queue->stream, frames.data + at,
+                                    frames.count - at < PIECE_BYTES ? frames.count - at
+                                                                    : PIECE_BYTES,
+                                    skein_deadline_in(SILENCE_NS));
+        frames.count = queue->writing_bytes = 0;
+        if (frames.capacity > PIECE_BYTES)
+            wire_writer_deinit(&frames);
+    }
+    wire_writer_deinit(&frames);
+}
+
+static void
+use_stream(struct mesh_queue *queue)
+{
+    struct skein_scope watcher;
+    skein_scope_init(&watcher);
+    queue->up = skein_spawn(&watcher, "mesh-watch", await_end, queue, SKEIN_STACK_LARGE) == 0;
+    write_frames(queue);
+    queue->up = false;
+    queue->wanted_ns = skein_now_ns();
+    mesh_on_lost(queue->shard, queue->target);
+    skein_scope_cancel(&watcher);
+    skein_scope_join(&watcher);
+}
+
+void
+mesh_dial(void *arg)
+{
+    struct mesh_queue *queue = arg;
+    uint64_t backoff_ns = BACKOFF_NS_MIN;
+    int last_rc = 0;
+    do {
+        int rc = open_stream(queue);
+        if (rc == 0)
+            use_stream(queue);
+        else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)
+            obs_log(OBS_WARN, "partition", "cannot connect to a node", "node=%u peer=%u error=%s",
+                    queue->shard->node, queue->target, skein_error_name(last_rc = rc));
+        skein_stream_close(queue->stream);
+        queue->stream = NULL;
+        wire_writer_deinit(&queue->frames);
+        backoff_ns = rc == 0 ? BACKOFF_NS_MIN : 2 * backoff_ns;
+        if (backoff_ns > BACKOFF_NS_MAX)
+            backoff_ns = BACKOFF_NS_MAX;
+    } while (skein_sleep(skein_deadline_in(backoff_ns)) == 0 &&
+             skein_now_ns() - queue->wanted_ns < UNWANTED_NS);
+    queue->running = false;
+}

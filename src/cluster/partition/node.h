@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_NODE_H
+#define PARTITION_NODE_H
+
+#include "cluster/partition/map.h"
+#include "replica/replica.h"
+
+/*
+ * A node of a partitioned cluster, as skein/partition.h and the store use it
+ * (docs/design/0045-partitions.md).
+ *
+ *   shard 0      root (optional) -- agent: fetches the map; on the root's leader, the controller
+ *   every shard  its copy of the map, its cells, its connections to other nodes, its calls
+ *
+ * While the root has no map, nothing runs but one fiber that waits for one.
+ */
+
+struct partition_host;  /* the node */
+struct partition_shard; /* its part on one shard */
+
+/* Each hook runs on the shard concerned, so `owner` is shared between threads. */
+struct partition_hooks {
+    /* Open the replica of cell @id, after adjusting @options. NULL means replica_open. */
+    int (*open)(void *owner, uint32_t id, struct replica_options *options,
+                struct replica **out_replica, char out_why[512]);
+    /* The replica of a cell is about to be stopped. It may suspend, and may be NULL. */
+    void (*close)(void *owner, uint32_t id, struct replica *replica);
+    /* On the leader: remove some of the data outside @keep, with writes of @generation. @cursor is
+     * empty at first and is kept between calls. Returns 1 when done, 0 for more, or an error. */
+    int (*prune)(void *owner, struct replica *replica, uint32_t generation,
+                 const struct skein_partition_range *keep, struct wire_writer *cursor,
+                 uint64_t deadline_ns);
+    /* Answer a PARTITION_SERVE. It may suspend, is cancelled if the replica closes, and returns 0
+     * or the call's status. -SKEIN_ENOTLEADER makes the caller try the leader. */
+    int (*serve)(void *owner, uint32_t id, struct replica *replica, struct bytes request,
+                 struct wire_writer *reply, uint64_t deadline_ns);
+    /* Whether a node that is not in the map may connect. NULL admits none. */
+    bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
+    /* This shard has a newer map. It must not suspend, and may be NULL. */
+    void (*on_map)(void *owner, struct partition_shard *shard);
+};
+
+struct partition_options {
+    /* Group 0 of this node's member of the root; NULL on other nodes. It outlives the host. */
+    struct replica *root;
+    /* The root's link, whose port is shared. Without a root, it is started and stopped here. */
+    struct replica_link *link;
+    /* The template for cells, with cluster_name, node and data_dir; the first two are copied. */
+    struct replica_options replica;
+    struct replica_peers seeds; /* members of the root, for a node that has no map yet */
+    /* This node. A member of the root needs only the zone, the client address and the flag NO_DATA.
+     */
+    struct partition_node self;
+    const struct skein_key *key; /* copied; NULL for plaintext */
+    /* Whether the root's leader creates a map by itself. Otherwise the first partition_update does,
+     * with a manual policy. */
+    bool creates_map;
+    enum skein_partition_scheme scheme;
+    struct skein_partition_policy policy;
+    uint32_t count_max; /* 0 means SKEIN_PARTITION_COUNT_MAX */
+    const struct partition_hooks *hooks;
+    void *owner;
+};
+
+/* partition_host_open, partition_host_stop - run on shard 0 and suspend. Open takes the link if
+ * there is no root, also on failure. */
+int partition_host_open(struct partition_host **out_host, const struct partition_options *options,
+                        char out_why[512]) SKEIN_MUST_CHECK;
+void partition_host_stop(struct partition_host *host, uint64_t deadline_ns);
+/* partition_host_failure - 0, or why one of its cells has failed. Runs on any shard. */
+int partition_host_failure(struct partition_host *host, char out_why[512]);
+
+/* Everything below runs on the shard that this returns. */
+struct partition_shard *partition_host_shard(struct partition_host *host);
+
+/* partition_shard_map - NULL before there is one. Take a reference to keep it across a suspension.
+ */
+struct partition_map *partition_shard_map(struct partition_shard *shard);
+/* partition_await_map - wait a short while for a map whose epoch is above @epoch, as after
+ * -SKEIN_EMOVED. **Returns** 0, whether one came or not; -SKEIN_ENOLEADER at @deadline_ns;
+ * -SKEIN_ECANCELED. */
+int partition_await_map(struct partition_shard *shard, uint32_t epoch,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* partition_local - the open replica of partition @id on this shard, or NULL. The pointer is valid
+ * until the caller suspends. */
+struct replica *partition_local(struct partition_shard *shard, uint32_t id);
+/* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
+uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
+uint64_t partition_sent_bytes(const struct partition_shard *shard);
+
+/* ---- calls (call.c) ---- */
+
+enum partition_op {
+    PARTITION_SUBMIT, /* a command for the state machine, or the opening or closing of a session */
+    PARTITION_SERVE,  /* a request for hooks->serve; it is repeated only if its kind is a read */
+    /* The rest is the library's own. */
+    PARTITION_GENERATION,
+    PARTITION_FEED,
+    PARTITION_MAP_READ,
+    PARTITION_MAP_STORE,
+    PARTITION_POLL,
+    PARTITION_OP_END
+};
+
+struct partition_call {
+    enum partition_op op;
+    uint32_t partition;
+    uint32_t node; /* that must answer; 0 lets the library choose */
+    /* As for replica_submit_all, without the replica. Set the generation from the map. */
+    struct replica_call call;
+};
+
+/*
+ * partition_call_all - make the calls concurrently, wherever their partitions are, and wait for
+ * all. Calls for one partition are not ordered. A call is repeated on other nodes as long as that
+ * is safe. Each status is as of replica_submit_all, or -SKEIN_EMOVED: not applied, so call
+ * partition_await_map and route it again. A write in a session that may have been applied before
+ * it met -SKEIN_EMOVED ends with -SKEIN_EUNKNOWN.
+ */
+void partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
+                        uint64_t deadline_ns);
+
+/* ---- routing (route.c) ---- */
+
+/* partition_route - make @call on the partition that owns @position, through any change of the map.
+ * **Returns** its status. */
+int partition_route(struct partition_shard *shard, const struct partition_bound *position,
+                    struct replica_call *call, uint64_t deadline_ns);
+
+/* partition_route_all - make @call on every partition in turn, each when it has only its own keys,
+ * and give @visit the replies. **Returns** 0 or the first failure. */
+int partition_route_all(struct partition_shard *shard, const struct replica_call *call,
+                        void (*visit)(void *arg, struct bytes reply), void *arg,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* As replica_session_open_all and replica_session_close_all. */
+int partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint64_t deadline_ns,
+                           uint64_t *out_session) SKEIN_MUST_CHECK;
+int partition_session_close(struct partition_shard *shard, uint64_t session,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- reading and changing the map (directory.c, change.c) ---- */
+
+/* partition_read_map - the current map. **Ownership**: partition_map_unref. **Returns** 0;
+ * -SKEIN_ENOTFOUND if the cluster has none; as replica_submit. */
+int partition_read_map(struct partition_shard *shard, uint64_t deadline_ns,
+                       struct partition_map **out_map) SKEIN_MUST_CHECK;
+
+/* Edits a private copy of the current map. It is repeated after a conflict or an unknown outcome.
+ * Returns 1 if it changed the map, 0 if there is nothing to do, or an error. */
+typedef int partition_edit(struct partition_map *map, void *arg);
+/* partition_update - **Returns** 0; the edit's error; -SKEIN_EFORMAT if a member of the root runs
+ * an older version; -SKEIN_ENOLEADER, in which case the change may have been stored. */
+int partition_update(struct partition_shard *shard, partition_edit *edit, void *arg,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* An operator's request, as in skein/partition.h. */
+struct partition_change {
+    enum {
+        PARTITION_SPLIT,
+        PARTITION_MOVE,
+        PARTITION_REBALANCE,
+        PARTITION_USE,
+        PARTITION_POLICY
+    } kind;
+    uint32_t partition;
+    const struct partition_bound *at; /* NULL: the middle */
+    uint32_t node, to;
+    enum skein_partition_use use;
+    struct skein_partition_policy policy;
+};
+/* partition_change - **Returns** 0, or with @out_why -SKEIN_EREFUSED or as partition_update. */
+int partition_change(struct partition_shard *shard, const struct partition_change *change,
+                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* partition_cell_dir - where this node keeps its replica of cell @id, of which it has been a holder
+ * since epoch @since. **Ownership**: mem_free. */
+char *partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since);
+/* partition_api_shard - the current shard's part of a node of skein/partition.h. */
+struct partition_shard *partition_api_shard(struct skein_partitions *node);
+
+#endif

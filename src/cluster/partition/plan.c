@@ -1,0 +1,438 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/partition/plan.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+
+#define MOVE_COUNT_DEFAULT 2u
+/* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */
+#define REPLICAS_PER_NODE 4u
+#define EPSILON 1e-9
+
+struct planner {
+    struct partition_map *map;
+    const uint8_t *health;
+    uint32_t eligible_count;
+    uint32_t wanted[2];                      /* replicas of a partition, by role */
+    double loads[SKEIN_PARTITION_NODES_MAX]; /* by place in map->nodes */
+    uint32_t led[SKEIN_PARTITION_NODES_MAX];
+};
+
+static uint32_t
+smaller(uint32_t a, uint32_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint32_t
+place_of(const struct planner *p, uint32_t node)
+{
+    return (uint32_t)(partition_map_node(p->map, node) - p->map->nodes);
+}
+
+static bool
+is_up(const struct planner *p, uint32_t place)
+{
+    return !p->health || p->health[place] == PARTITION_UP;
+}
+
+static bool
+is_eligible(const struct planner *p, uint32_t place)
+{
+    uint8_t barred = PARTITION_NODE_DRAINING | PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA;
+    return !(p->map->nodes[place].flags & barred) &&
+           (!p->health || p->health[place] != PARTITION_DEAD);
+}
+
+static struct planner *
+planner_open(struct partition_map *map, const uint8_t *health)
+{
+    struct planner *p = mem_zalloc(sizeof *p);
+    uint32_t member_count = 0;
+    p->map = map;
+    p->health = health;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        p->eligible_count += is_eligible(p, i);
+        member_count += !map->nodes[i].flags || map->nodes[i].flags == PARTITION_NODE_ROOT;
+    }
+    /* Dead nodes count, so that an outage never lowers the replication factor. */
+    uint32_t replicas = map->policy.replica_count;
+    p->wanted[PARTITION_VOTER] =
+        smaller(replicas ? replicas : SKEIN_PARTITION_REPLICAS_MAX, member_count);
+    p->wanted[PARTITION_LEARNER] =
+        smaller(map->policy.read_replica_count, member_count - p->wanted[PARTITION_VOTER]);
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        double share = partition_share(map, one);
+        for (uint32_t i = 0; i < one->holder_count; i++)
+            if (one->holders[i].role != PARTITION_LEAVING)
+                p->loads[place_of(p, one->holders[i].node)] += share;
+        if (one->holder_count)
+            p->led[place_of(p, one->holders[0].node)]++;
+    }
+    return p;
+}
+
+static uint32_t
+role_count(const struct partition *partition, uint8_t role)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        count += partition->holders[i].role == role;
+    return count;
+}
+
+/* How many holders of @role, apart from node @except, are in the zone of the node at @place. */
+static uint32_t
+zone_mates(const struct planner *p, const struct partition *partition, uint8_t role, uint32_t place,
+           uint32_t except)
+{
+    const char *zone = p->map->nodes[place].zone;
+    uint32_t count = 0;
+    for (uint32_t i = 0; zone[0] && i < partition->holder_count; i++) {
+        const struct partition_holder *holder = &partition->holders[i];
+        count += holder->role == role && holder->node != except &&
+                 strcmp(partition_map_node(p->map, holder->node)->zone, zone) == 0;
+    }
+    return count;
+}
+
+/* The place of the best node for a new replica that replaces @except; -1 if there is none. */
+static int
+best_node(const struct planner *p, struct partition *partition, uint8_t role, uint32_t except)
+{
+    int best = -1;
+    uint32_t best_mates = 0;
+    for (uint32_t i = 0; i < p->map->node_count; i++) {
+        if (partition->holder_count == PARTITION_HOLDERS_MAX || !is_eligible(p, i) ||
+            !is_up(p, i) || partition_holder(partition, p->map->nodes[i].peer.node))
+            continue;
+        uint32_t mates = zone_mates(p, partition, role, i, except);
+        if (best < 0 || mates < best_mates ||
+            (mates == best_mates && p->loads[i] < p->loads[best] - EPSILON)) {
+            best = (int)i;
+            best_mates = mates;
+        }
+    }
+    return best;
+}
+
+static void
+add_holder(const struct partition_map *map, struct partition *partition, uint32_t node,
+           uint8_t role)
+{
+    skein_assert(partition->holder_count < PARTITION_HOLDERS_MAX);
+    partition->holders[partition->holder_count++] =
+        (struct partition_holder){(uint16_t)node, role, map->epoch + 1};
+    partition->moving = true;
+}
+
+static void
+make_first(struct partition *partition, struct partition_holder *holder)
+{
+    struct partition_holder first = partition->holders[0];
+    partition->holders[0] = *holder;
+    *holder = first;
+}
+
+static void
+retire_holder(struct partition *partition, struct partition_holder *holder)
+{
+    holder->role = PARTITION_LEAVING;
+    partition->moving = true;
+    for (uint32_t i = 1; partition->holders[0].role != PARTITION_VOTER; i++) {
+        skein_assert(i < partition->holder_count);
+        if (partition->holders[i].role == PARTITION_VOTER)
+            make_first(partition, &partition->holders[i]);
+    }
+}
+
+static void
+replace_holder(const struct partition_map *map, struct partition *partition,
+               struct partition_holder *holder, uint32_t to)
+{
+    add_holder(map, partition, to, holder->role);
+    retire_holder(partition, holder);
+}
+
+static bool
+is_splitting(const struct partition_map *map, const struct partition *partition)
+{
+    return map->split.pending && map->split.parent == partition->id;
+}
+
+const char *
+partition_plan_move(struct partition_map *map, struct partition *partition, uint32_t from,
+                    uint32_t to)
+{
+    struct partition_holder *holder = partition_holder(partition, from);
+    const struct partition_node *target = partition_map_node(map, to);
+    if (partition_is_home(map, partition))
+        return "this partition is still on every node; rebalance first";
+    if (partition->moving || is_splitting(map, partition) || partition == &map->split.child)
+        return "this partition is being moved or split; wait for that";
+    if (!holder)
+        return "the first node has no replica of this partition";
+    if (!target || (target->flags & ~PARTITION_NODE_ROOT))
+        return "the second node is unknown, draining or without storage";
+    if (partition_holder(partition, to) || partition->holder_count == PARTITION_HOLDERS_MAX)
+        return "the second node has a replica of this partition already";
+    replace_holder(map, partition, holder, to);
+    return NULL;
+}
+
+/* One step towards the wanted number of replicas in @role, all on eligible nodes. */
+static bool
+repair(const struct planner *p, struct partition *partition, uint8_t role)
+{
+    uint32_t count = role_count(partition, role);
+    struct partition_holder *worst = NULL;
+    bool barred = false;
+    for (uint32_t i = 0; i < partition->holder_count && !barred; i++) {
+        struct partition_holder *holder = &partition->holders[i];
+        uint32_t place = place_of(p, holder->node);
+        if (holder->role != role)
+            continue;
+        barred = !is_eligible(p, place);
+        if (barred || !worst || p->loads[place] > p->loads[place_of(p, worst->node)])
+            worst = holder;
+    }
+    if (partition->moving && !barred)
+        return false;
+    if (count > p->wanted[role] && (count > 1 || role == PARTITION_LEARNER)) {
+        retire_holder(partition, worst);
+        return true;
+    }
+    int to = barred || count < p->wanted[role]
+                 ? best_node(p, partition, role, barred ? worst->node : 0)
+                 : -1;
+    if (to >= 0 && barred)
+        replace_holder(p->map, partition, worst, p->map->nodes[to].peer.node);
+    else if (to >= 0)
+        add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
+    return to >= 0;
+}
+
+/* A node that has the parent's data, is up, and if possible may keep the child. */
+static int
+choose_seed(const struct planner *p, struct partition *parent)
+{
+    int best = -1;
+    for (uint32_t i = 0; i < p->map->node_count; i++) {
+        const struct partition_node *node = &p->map->nodes[i];
+        const struct partition_holder *holder = partition_holder(parent, node->peer.node);
+        bool has_data = partition_is_home(p->map, parent)
+                            ? (node->flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT
+                            : holder && holder->role == PARTITION_VOTER;
+        if (has_data && is_up(p, i) &&
+            (best < 0 || is_eligible(p, i) > is_eligible(p, (uint32_t)best) ||
+             (is_eligible(p, i) && p->led[i] < p->led[best])))
+            best = (int)i;
+    }
+    return best;
+}
+
+static const char *
+find_middle(const struct skein_partition_range *range, struct partition_bound *out_at)
+{
+    if (range->scheme == SKEIN_PARTITION_RANGES)
+        return "a key range has no middle; name the key at which to split";
+    uint64_t start = partition_bound_number(&range->start);
+    uint64_t last = range->endless ? UINT64_MAX : partition_bound_number(&range->end) - 1;
+    uint64_t middle = start + (last - start) / 2 + 1;
+    if (range->scheme == SKEIN_PARTITION_SLOTS)
+        middle = middle >> PARTITION_SLOT_SHIFT << PARTITION_SLOT_SHIFT;
+    *out_at = partition_bound_of_number(middle);
+    return middle > start && middle <= last ? NULL : "this partition is too small to split";
+}
+
+static const char *
+begin_split(const struct planner *p, struct partition *parent, const struct partition_bound *at)
+{
+    struct partition_map *map = p->map;
+    struct partition child = {.id = map->next_id, .generation = parent->generation, .start = *at};
+    bool whole = partition_bound_compare(at, &parent->start) == 0;
+    int seed = choose_seed(p, parent), place;
+    if (partition_map_owner(map, at) != parent || (whole && !partition_is_home(map, parent)))
+        return "that is not a point inside this partition";
+    if (!whole && partition_map_owning_count(map) >= map->count_max)
+        return "the cluster has as many partitions as it can have";
+    if (seed < 0)
+        return "no node that has this partition is up";
+    child.lane = (uint16_t)(map->count - map->home_count);
+    add_holder(map, &child, map->nodes[seed].peer.node, PARTITION_VOTER);
+    while (child.holder_count < p->wanted[PARTITION_VOTER] &&
+           (place = best_node(p, &child, PARTITION_VOTER, 0)) >= 0)
+        add_holder(map, &child, map->nodes[place].peer.node, PARTITION_VOTER);
+    if (child.holder_count < p->wanted[PARTITION_VOTER])
+        return "too few nodes are up to give the new partition all its replicas";
+    child.moving = child.holder_count > 1;
+    map->split = (struct partition_split){true, parent->id, child};
+    map->next_id++;
+    return NULL;
+}
+
+const char *
+partition_plan_split(struct partition_map *map, const uint8_t *health, struct partition *parent,
+                     const struct partition_bound *at)
+{
+    if (map->split.pending || parent->moving || parent->pruning)
+        return "a split or move is in progress; wait for that";
+    if (partition_is_empty(map, parent))
+        return "this partition owns no keys";
+    struct skein_partition_range range = partition_range(map, parent);
+    struct partition_bound middle;
+    const char *objection = at ? NULL : find_middle(&range, &middle);
+    if (objection)
+        return objection;
+    struct planner *p = planner_open(map, health);
+    objection = begin_split(p, parent, at ? at : &middle);
+    mem_free(p);
+    return objection;
+}
+
+static uint32_t
+wanted_partition_count(const struct planner *p)
+{
+    uint32_t copies = p->wanted[PARTITION_VOTER] + p->wanted[PARTITION_LEARNER], count = 1;
+    if (p->map->scheme == SKEIN_PARTITION_RANGES)
+        return 1;
+    /* A power of two, because halving then leaves all partitions the same size. */
+    while (copies && p->eligible_count > copies &&
+           count * copies < REPLICAS_PER_NODE * p->eligible_count)
+        count *= 2;
+    uint32_t asked = p->map->policy.partition_count;
+    return smaller(count > asked ? count : asked, p->map->count_max);
+}
+
+/* The partition that rebalancing should split next, or NULL. */
+static struct partition *
+next_to_split(const struct planner *p)
+{
+    struct partition_map *map = p->map;
+    struct partition *widest = NULL;
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        if (partition_is_home(map, one) && !partition_is_empty(map, one))
+            return one;
+        if (!widest || partition_share(map, one) > partition_share(map, widest) + EPSILON)
+            widest = one;
+    }
+    return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
+}
+
+/* The move that most improves the spread over zones, or else the nodes' shares. */
+static bool
+balance_replicas(const struct planner *p)
+{
+    struct partition_map *map = p->map;
+    struct partition *best = NULL;
+    struct partition_holder *from = NULL;
+    double best_gain = EPSILON;
+    int to = -1;
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        for (uint32_t i = 0; !one->moving && i < one->holder_count; i++) {
+            struct partition_holder *holder = &one->holders[i];
+            uint32_t here = place_of(p, holder->node);
+            int there = best_node(p, one, holder->role, holder->node);
+            if (there < 0)
+                continue;
+            double zones = (double)zone_mates(p, one, holder->role, here, holder->node) -
+                           zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
+            double gain = 4 * zones + p->loads[here] - p->loads[there] - partition_share(map, one);
+            if (gain > best_gain) {
+                best_gain = gain;
+                best = one;
+                from = holder;
+                to = there;
+            }
+        }
+    }
+    if (best)
+        replace_holder(map, best, from, map->nodes[to].peer.node);
+    return best != NULL;
+}
+
+static bool
+balance_leaders(struct planner *p)
+{
+    struct partition_map *map = p->map;
+    bool changed = false;
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        for (uint32_t i = 1; i < one->holder_count; i++) {
+            uint32_t first = place_of(p, one->holders[0].node);
+            uint32_t other = place_of(p, one->holders[i].node);
+            if (one->holders[i].role != PARTITION_VOTER || !is_up(p, other) ||
+                p->led[first] <= p->led[other] + 1)
+                continue;
+            make_first(one, &one->holders[i]);
+            p->led[first]--;
+            p->led[other]++;
+            changed = true;
+        }
+    }
+    return changed;
+}
+
+static bool
+rebalance(struct planner *p, uint32_t moving_count, bool may_move)
+{
+    struct partition_map *map = p->map;
+    struct partition *parent = next_to_split(p);
+    if (map->split.pending)
+        return false;
+    if (parent)
+        return !partition_plan_split(map, p->health, parent,
+                                     partition_is_home(map, parent) ? &parent->start : NULL);
+    if (may_move && balance_replicas(p))
+        return true;
+    if (moving_count > 0)
+        return false;
+    map->rebalancing = balance_leaders(p);
+    return true;
+}
+
+static bool
+forget_a_removed_node(struct partition_map *map)
+{
+    for (struct partition_node *node = map->nodes; node < map->nodes + map->node_count; node++) {
+        if ((node->flags & PARTITION_NODE_GONE) && !partition_map_holds(map, node->peer.node)) {
+            memmove(node, node + 1, (size_t)(map->nodes + --map->node_count - node) * sizeof *node);
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool
+plan(struct planner *p)
+{
+    struct partition_map *map = p->map;
+    uint32_t moving_count = 0, limit = map->policy.move_count_max;
+    if (map->split.pending) {
+        /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
+        for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
+            uint32_t place = place_of(p, map->split.child.holders[i].node);
+            if (!is_up(p, place) || (map->nodes[place].flags & PARTITION_NODE_GONE)) {
+                partition_map_abort_split(map);
+                return true;
+            }
+        }
+    }
+    for (uint32_t i = 0; i < map->count; i++)
+        moving_count += map->partitions[i].moving;
+    bool may_move = moving_count < (limit ? limit : MOVE_COUNT_DEFAULT);
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (one->holder_count && (may_move || one->moving) && !is_splitting(map, one) &&
+            (repair(p, one, PARTITION_VOTER) || repair(p, one, PARTITION_LEARNER)))
+            return true;
+    return (map->rebalancing && rebalance(p, moving_count, may_move)) || forget_a_removed_node(map);
+}
+
+bool
+partition_plan(struct partition_map *map, const uint8_t *health)
+{
+    struct planner *p = planner_open(map, health);
+    bool changed = plan(p);
+    mem_free(p);
+    return changed;
+}

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_PLAN_H
+#define PARTITION_PLAN_H
+
+#include "cluster/partition/map.h"
+
+/* Placement. Pure: each function edits a map, which its caller then stores as the next epoch. */
+
+enum partition_health { PARTITION_UP, PARTITION_SILENT, PARTITION_DEAD };
+
+/*
+ * partition_plan - begin whatever should happen next: replace replicas on nodes that are draining,
+ * removed or dead, and while the map is rebalancing, split and move towards equal shares.
+ * @health: by place in map->nodes. **Returns** whether it changed the map.
+ */
+bool partition_plan(struct partition_map *map, const uint8_t *health);
+
+/* partition_plan_split - the positions from @at on are to become a new partition. A NULL @at is the
+ * middle. @health may be NULL. **Returns** NULL, or the objection. */
+const char *partition_plan_split(struct partition_map *map, const uint8_t *health,
+                                 struct partition *parent, const struct partition_bound *at);
+
+/* partition_plan_move - the replica on @from is to move to @to. **Returns** NULL or the objection.
+ */
+const char *partition_plan_move(struct partition_map *map, struct partition *partition,
+                                uint32_t from, uint32_t to);
+
+#endif

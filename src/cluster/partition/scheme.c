@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* From keys to positions. These functions are part of the stored format, and never change. */
+#include <endian.h>
+#include <string.h>
+
+#include "cluster/partition/map.h"
+
+/* CRC-16/XMODEM, four bits at a time because keys are short. */
+static uint16_t
+crc16(const uint8_t *data, size_t count)
+{
+    static const uint16_t nibbles[16] = {0x0000, 0x1021, 0x2042, 0x3063, 0x4084, 0x50a5,
+                                         0x60c6, 0x70e7, 0x8108, 0x9129, 0xa14a, 0xb16b,
+                                         0xc18c, 0xd1ad, 0xe1ce, 0xf1ef};
+    uint16_t crc = 0;
+    for (size_t i = 0; i < count; i++) {
+        crc = (uint16_t)(crc << 4) ^ nibbles[(crc >> 12) ^ (data[i] >> 4)];
+        crc = (uint16_t)(crc << 4) ^ nibbles[(crc >> 12) ^ (data[i] & 15)];
+    }
+    return crc;
+}
+
+/* The text between the first brace and the next closing one, unless that is empty. */
+static struct bytes
+hashed_part(const uint8_t *key, size_t count)
+{
+    const uint8_t *open = count ? memchr(key, '{', count) : NULL;
+    size_t left = open ? (size_t)(key + count - open) - 1 : 0;
+    const uint8_t *close = left ? memchr(open + 1, '}', left) : NULL;
+    return close && close > open + 1 ? bytes_borrow(open + 1, (size_t)(close - open) - 1)
+                                     : bytes_borrow(key, count);
+}
+
+uint32_t
+partition_slot(const void *key, size_t count)
+{
+    struct bytes part = hashed_part(key, count);
+    return crc16(part.data, part.count) % SKEIN_PARTITION_SLOT_COUNT;
+}
+
+/* FNV-1a, with a finalizer because the high bits decide and FNV mixes those poorly. */
+static uint64_t
+ring_position(struct bytes part)
+{
+    uint64_t hash = UINT64_C(0xcbf29ce484222325);
+    for (size_t i = 0; i < part.count; i++)
+        hash = (hash ^ part.data[i]) * UINT64_C(0x100000001b3);
+    hash = (hash ^ hash >> 32) * UINT64_C(0xd6e8feb86659fd93);
+    hash = (hash ^ hash >> 32) * UINT64_C(0xd6e8feb86659fd93);
+    return hash ^ hash >> 32;
+}
+
+struct partition_bound
+partition_bound_of_number(uint64_t number)
+{
+    struct partition_bound bound = {.count = 8};
+    wire_store(bound.data, htobe64(number), 8);
+    return bound;
+}
+
+uint64_t
+partition_bound_number(const struct partition_bound *bound)
+{
+    return bound->count == 8 ? be64toh(wire_load(bound->data, 8)) : 0;
+}
+
+struct partition_bound
+partition_position(enum skein_partition_scheme scheme, const void *key, size_t count)
+{
+    if (scheme == SKEIN_PARTITION_SLOTS)
+        return partition_bound_of_number((uint64_t)partition_slot(key, count)
+                                         << PARTITION_SLOT_SHIFT);
+    if (scheme == SKEIN_PARTITION_RING)
+        return partition_bound_of_number(ring_position(hashed_part(key, count)));
+    /* No bound is longer, so the rest of the key cannot change a comparison's outcome. */
+    struct partition_bound bound = {.count = sizeof bound.data};
+    if (count < sizeof bound.data)
+        bound.count = (uint8_t)count;
+    if (count)
+        memcpy(bound.data, key, bound.count);
+    return bound;
+}
+
+int
+partition_bound_compare(const struct partition_bound *a, const struct partition_bound *b)
+{
+    int order = memcmp(a->data, b->data, a->count < b->count ? a->count : b->count);
+    return order ? order : a->count - b->count;
+}
+
+bool
+skein_partition_contains(const struct skein_partition_range *range, const void *key, size_t count)
+{
+    struct partition_bound position = partition_position(range->scheme, key, count);
+    return partition_bound_compare(&position, &range->start) >= 0 &&
+           (range->endless || partition_bound_compare(&position, &range->end) < 0);
+}
+
+uint32_t
+skein_partition_slot(const void *key, size_t count)
+{
+    return partition_slot(key, count);
+}

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The answering side of a call: one fiber for each. */
+#include "cluster/partition/internal.h"
+#include "replica/control/control.h"
+#include "replica/state.h"
+
+struct served {
+    struct partition_shard *shard;
+    struct cell *cell; /* NULL for the directory */
+    struct replica *replica;
+    uint32_t from, from_shard;
+    uint64_t id, deadline_ns;
+    struct partition_call call;
+};
+
+static void
+reply(const struct served *served, int status, struct bytes body)
+{
+    const struct replica *replica = served->replica;
+    struct mesh_head to = {MESH_REPLY, served->shard->node, served->from_shard,
+                           served->call.partition};
+    uint8_t head[REPLY_HEAD_BYTES];
+    bool is_write = served->call.call.kind == REPLICA_WRITE;
+    if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - REPLY_HEAD_BYTES)
+        status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ETOOBIG;
+    if (status == -SKEIN_ECANCELED)
+        status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED;
+    wire_store(head, served->id, 8);
+    wire_store(head + 8, (uint64_t)-status, 2);
+    wire_store(head + 10,
+               replica && replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0, 2);
+    (void)mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head),
+                    status == 0 ? body : (struct bytes){0}, false);
+}
+
+static int
+submit(struct served *served)
+{
+    struct replica_call *call = &served->call.call;
+    if (call->level == REPLICA_LEASE && !replica_has_leases(served->replica))
+        return -SKEIN_EREFUSED;
+    call->replica = served->replica;
+    replica_submit_any(call, 1, served->deadline_ns);
+    return call->status;
+}
+
+static int
+carry_out(struct served *served, struct wire_writer *out)
+{
+    const struct partition_options *options = &served->shard->host->options;
+    struct replica *replica = served->replica;
+    struct bytes request = served->call.call.command;
+    if (!served->cell)
+        return directory_serve(served->shard->host, served->from, served->call.op, request, out,
+                               served->deadline_ns);
+    if (served->call.op == PARTITION_SUBMIT)
+        return submit(served);
+    if (served->call.op == PARTITION_SERVE && options->hooks->serve)
+        return options->hooks->serve(options->owner, served->cell->id, replica, request, out,
+                                     served->deadline_ns);
+    if (served->call.op == PARTITION_FEED && served->from == served->shard->node)
+        return split_serve_feed(replica, request, out, served->deadline_ns);
+    if (served->call.op != PARTITION_GENERATION)
+        return -SKEIN_EPROTO;
+    int rc = control_catch_up(replica, served->deadline_ns);
+    wire_put_u32(out, fence_generation(replica));
+    return rc == 0 && replica->load ? -SKEIN_ENOLEADER : rc;
+}
+
+static void
+serve_main(void *arg)
+{
+    struct served *served = arg;
+    struct replica_call *call = &served->call.call;
+    struct wire_writer out = {0};
+    int status = carry_out(served, &out);
+    reply(served, status, call->reply.count ? call->reply : bytes_borrow(out.data, out.count));
+    if (served->cell)
+        served->cell->user_count--;
+    wire_writer_deinit(&out);
+    bytes_unref(&call->reply);
+    bytes_unref(&call->command);
+    mem_free(served);
+}
+
+static bool
+decode(struct bytes body, struct served *served)
+{
+    struct replica_call *call = &served->call.call;
+    struct wire_reader in = wire_reader_of(body.data, body.count);
+    served->id = wire_get_u64(&in);
+    served->from_shard = wire_get_u16(&in);
+    uint8_t op = wire_get_u8(&in), kind = wire_get_u8(&in), level = wire_get_u8(&in);
+    call->generation = wire_get_u32(&in);
+    call->stale_ns = wire_get_u64(&in);
+    call->session = wire_get_u64(&in);
+    call->sequence = wire_get_u64(&in);
+    served->deadline_ns = skein_deadline_in(wire_get_u64(&in));
+    if (in.failed || op >= PARTITION_OP_END || kind > REPLICA_READ || level > REPLICA_STALE ||
+        (kind == REPLICA_READ ? call->session != 0 : level != REPLICA_LINEARIZABLE))
+        return false;
+    served->call.op = op;
+    call->kind = kind;
+    call->level = level;
+    return true;
+}
+
+/* **Returns** the scope for its fiber, or NULL if this shard cannot answer it. */
+static struct skein_scope *
+find_replica(struct served *served)
+{
+    struct partition_shard *shard = served->shard;
+    if (served->call.partition == PARTITION_DIRECTORY) {
+        served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
+        return served->replica ? &shard->serving : NULL;
+    }
+    served->cell = cell_find(shard, served->call.partition);
+    served->replica = served->cell ? served->cell->replica : NULL;
+    /* Without a leader it could only keep the call waiting, while another node may know one. */
+    bool serves = served->replica && served->replica->phase == REPLICA_RUNNING &&
+                  (raft_leader(served->replica->raft) != RAFT_NONE ||
+                   served->call.call.level == REPLICA_STALE);
+    return serves ? &served->cell->users : NULL;
+}
+
+void
+serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+{
+    struct served *served = mem_alloc(sizeof *served);
+    *served =
+        (struct served){.shard = shard, .from = head->from, .call.partition = head->partition};
+    if (!decode(body, served)) {
+        mem_free(served);
+        return;
+    }
+    struct skein_scope *scope = find_replica(served);
+    if (!scope || skein_spawn(scope, "partition-call", serve_main, served, SKEIN_STACK_LARGE) < 0) {
+        reply(served, scope ? -SKEIN_EBUSY : -SKEIN_ENOTLEADER, (struct bytes){0});
+        mem_free(served);
+        return;
+    }
+    served->call.call.command = bytes_slice(body, CALL_HEAD_BYTES, body.count - CALL_HEAD_BYTES);
+    if (served->cell)
+        served->cell->user_count++;
+}

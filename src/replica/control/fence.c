@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/control/fence.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/mutation.h"
+#include "replica/control/control.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/state.h"
+#include "store/table.h"
+
+#define GENERATION_KEY "pg"
+#define MAP_KEY "pm"
+#define KEY_BYTES 2u
+#define NUMBER_BYTES 4u
+
+/* The number at the start of a record, and in @out_rest, if given, what follows it. */
+static uint32_t
+get(struct store_table *table, const char *key, struct bytes *out_rest)
+{
+    struct bytes value;
+    if (!table || table->ops->get(table, key, KEY_BYTES, &value) < 0)
+        return 0;
+    uint32_t number = (uint32_t)wire_load(value.data, NUMBER_BYTES);
+    if (out_rest)
+        *out_rest = bytes_copy(value.data + NUMBER_BYTES, value.count - NUMBER_BYTES);
+    bytes_unref(&value);
+    return number;
+}
+
+uint32_t
+fence_generation(const struct replica *replica)
+{
+    bool possible = replica->edition.log >= REPLICA_EDITION_CONTROL;
+    return possible ? get(control_registry(replica), GENERATION_KEY, NULL) : 0;
+}
+
+uint32_t
+fence_map(const struct replica *replica, struct bytes *out_map)
+{
+    return get(control_registry(replica), MAP_KEY, out_map);
+}
+
+int
+fence_raise(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
+{
+    struct wire_writer body = {0};
+    wire_put_u32(&body, generation);
+    return control_change(replica, CONTROL_FENCE, &body, deadline_ns);
+}
+
+int
+fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map, uint64_t deadline_ns)
+{
+    struct wire_writer body = {0};
+    if (map.count > FENCE_MAP_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    wire_put_u32(&body, epoch);
+    wire_put_raw(&body, map.data, map.count);
+    return control_change(replica, CONTROL_MAP, &body, deadline_ns);
+}
+
+bool
+fence_owns(struct bytes key, struct bytes value)
+{
+    if (key.count != KEY_BYTES || value.count < NUMBER_BYTES)
+        return false;
+    if (memcmp(key.data, MAP_KEY, KEY_BYTES) == 0)
+        return value.count <= NUMBER_BYTES + FENCE_MAP_BYTES_MAX;
+    return memcmp(key.data, GENERATION_KEY, KEY_BYTES) == 0 && value.count == NUMBER_BYTES;
+}
+
+int
+fence_take(struct replica *replica, uint64_t kind, struct bytes body)
+{
+    struct store_table *table = replica->sessions->table;
+    const char *key = kind == CONTROL_MAP ? MAP_KEY : GENERATION_KEY;
+    if (!fence_owns(bytes_borrow(key, KEY_BYTES), body))
+        return -SKEIN_EINVALID;
+    uint32_t stored = get(table, key, NULL), number = (uint32_t)wire_load(body.data, NUMBER_BYTES);
+    if (kind == CONTROL_MAP && number != stored + 1)
+        return -SKEIN_EAGAIN;
+    if (number <= stored)
+        return 0;
+    struct bytes value = bytes_copy(body.data, body.count);
+    if (table->ops->put(table, key, KEY_BYTES, value) != 0)
+        mem_exhausted("out of memory while a committed command was applied");
+    bytes_unref(&value);
+    if (kind == CONTROL_MAP && replica->fence.map_changed)
+        skein_wake_all(replica->fence.map_changed);
+    return 0;
+}
+
+int
+fence_feed(struct replica *replica, uint64_t term, struct bytes entry, uint64_t *out_index)
+{
+    if (!replica_leads(replica) || raft_term(replica->raft) != term)
+        return -SKEIN_ENOTLEADER;
+    replica_signal(replica);
+    return raft_propose(replica->raft, entry, out_index, &term);
+}
+
+/* A command in a session begins with the session and the sequence, which is a control's kind. */
+static uint64_t
+sequence_of(const struct request *request)
+{
+    bool has_one = request->in_session && request->command.count >= SESSIONS_HEAD_BYTES;
+    return has_one ? wire_load(request->command.data + 8, 8) : SESSIONS_OPEN;
+}
+
+bool
+fence_is_request(const struct request *request)
+{
+    return request->is_control && sequence_of(request) == CONTROL_FENCE;
+}
+
+static bool
+is_for_machine(const struct request *request)
+{
+    uint64_t sequence = sequence_of(request);
+    if (request->is_control)
+        return sequence == CONTROL_TAGGED;
+    return !request->in_session || (sequence != SESSIONS_OPEN && sequence != SESSIONS_CLOSE);
+}
+
+bool
+fence_admits_writes(struct replica *replica)
+{
+    struct fence *fence = &replica->fence;
+    bool fence_in_flight = fence->proposed_index > replica->applied_index &&
+                           fence->proposed_term == raft_term(replica->raft);
+    fence->holds_writes = fence_in_flight || !replica_leads(replica);
+    if (fence->holds_writes)
+        return false;
+    uint32_t generation = fence_generation(replica);
+    list_for_each_safe (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->generation != generation && request->kind == REPLICA_WRITE &&
+            is_for_machine(request) && !mutation_on(MUTATION_TWO_OWNERS))
+            request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
+    }
+    return true;
+}

@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_FENCE_H
+#define REPLICA_FENCE_H
+
+#include "replica/replica.h"
+
+/*
+ * What partitioning needs of a replica (docs/design/0045-partitions.md). Everything runs on the
+ * replica's shard, and the functions that take a deadline suspend.
+ *
+ * Each Raft group has a generation, which begins at 0, and each request names the generation that
+ * its sender's partition map shows. If they differ, the request fails with -SKEIN_EMOVED and has no
+ * effect. A fence is the log entry that raises the generation. Reads are checked when they are
+ * answered. Writes are checked before they enter the log, so a leader proposes nothing while its
+ * log may hold a fence that it has not applied.
+ *
+ * The generation and the partition map are kept in the table of the sessions:
+ *
+ *   'p' 'g' -> u32 generation
+ *   'p' 'm' -> u32 epoch | the map, which is opaque here
+ */
+
+#define FENCE_MAP_BYTES_MAX (256u << 10)
+
+struct request;
+
+/* Sees each entry right after it was applied. It must not suspend. */
+struct fence_tap {
+    void (*on_entry)(struct fence_tap *tap, const struct raft_entry *entry);
+};
+
+struct fence {
+    uint64_t proposed_index, proposed_term; /* of the last fence that this node proposed */
+    bool holds_writes;                      /* until more is applied */
+    struct fence_tap *tap;
+    struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
+};
+
+/* fence_generation - as of the last applied entry; 0 while a snapshot is being loaded. */
+uint32_t fence_generation(const struct replica *replica);
+/* fence_raise - raise the generation to at least @generation. **Returns** as control_update. */
+int fence_raise(struct replica *replica, uint32_t generation,
+                uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* fence_map - this node's copy of the map. **Returns** its epoch, or 0 if there is none.
+ * @out_map may be NULL. **Ownership**: bytes_unref. */
+uint32_t fence_map(const struct replica *replica, struct bytes *out_map);
+/* fence_store_map - store @map if the stored epoch is the one before @epoch. **Returns** as
+ * control_update; -SKEIN_EAGAIN if it is another. */
+int fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* fence_feed - append an entry of another group's log to this one's, as its leader in @term.
+ * **Returns** 0; -SKEIN_ENOTLEADER; as raft_propose. */
+int fence_feed(struct replica *replica, uint64_t term, struct bytes entry,
+               uint64_t *out_index) SKEIN_MUST_CHECK;
+
+/* ---- for the rest of the replica ---- */
+
+/* fence_admits_writes - on the leader: refuse the queued writes of other generations.
+ * **Returns** whether the others may be proposed now. */
+bool fence_admits_writes(struct replica *replica);
+bool fence_is_request(const struct request *request);
+/* fence_take - execute a committed CONTROL_FENCE or CONTROL_MAP. **Returns** as registry_apply. */
+int fence_take(struct replica *replica, uint64_t kind, struct bytes body) SKEIN_MUST_CHECK;
+/* fence_owns - whether a pair from a checkpoint is one of the two above. */
+bool fence_owns(struct bytes key, struct bytes value);
+
+#endif
