@@ -221,7 +221,10 @@ static void
 print_command(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed)
 {
     printf("skein sim%s%s%s --seed %" PRIu64, flags->shuffle ? " --shuffle" : "",
-           run->partitions ? " --partitions" : run->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
+           run->partitions ? " --partitions"
+           : run->members  ? " --members"
+                           : "",
+           flags->quiesce ? " --quiesce" : "", seed);
     if (run->node_count)
         printf(" --nodes %" PRIu32, run->node_count);
     if (run->group_count)
@@ -387,7 +390,8 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
            result.group_count, result.slept, result.leaders_moved, result.busiest_per_mille / 10,
            result.upgrades);
     if (result.map_epoch)
-        printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n", result.group_count, result.map_epoch);
+        printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n",
+               result.group_count, result.map_epoch);
     if (result.impostors_refused)
         printf("  %" PRIu64 " keys rotated, %" PRIu64 " tickets redeemed, %" PRIu64
                " tickets and %" PRIu64 " impostors refused\n",
@@ -623,7 +627,7 @@ cmd_sim(int argc, char **argv)
                                   .seconds = flags.seconds,
                                   .shuffle = flags.shuffle,
                                   .members = flags.members,
-.partitions = flags.partitions,
+                                  .partitions = flags.partitions,
                                   .group_count = (uint32_t)flags.groups,
                                   .quiesce = flags.quiesce,
                                   .client_count = (uint32_t)flags.clients,

@@ -31,11 +31,11 @@ struct sim_run_options {
     bool log;                     /* the nodes' log lines to standard error */
     uint32_t group_count;         /* of each node; 0: by seed, mostly 1 */
     bool quiesce;                 /* idle groups sleep, whatever the seed says */
-    bool members;  /* three nodes of six begin, and an operator changes the members */
+    bool members;    /* three nodes of six begin, and an operator changes the members */
     bool partitions; /* another simulation altogether: sim/partitions.h */
-    bool shuffle;  /* ready fibers run in an order drawn from the seed */
-    FILE *history; /* where the clients' history goes; NULL: nowhere */
-    FILE *report;  /* where a history that does not fit is explained; NULL: nowhere */
+    bool shuffle;    /* ready fibers run in an order drawn from the seed */
+    FILE *history;   /* where the clients' history goes; NULL: nowhere */
+    FILE *report;    /* where a history that does not fit is explained; NULL: nowhere */
 };
 
 struct sim_run_result {
@@ -55,7 +55,7 @@ struct sim_run_result {
     uint64_t upgrades; /* nodes that were replaced by newer ones */
     uint64_t rotations, tickets_redeemed, tickets_refused, impostors_refused; /* with keys */
     uint32_t group_count;
-    uint64_t map_epoch; /* with partitions */
+    uint64_t map_epoch;         /* with partitions */
     uint64_t leaders_moved;     /* for balance, by the processes of the end */
     uint32_t busiest_per_mille; /* of the leaders' work, while faults may happen */
     uint64_t slept;             /* groups that were seen asleep, at each look */

@@ -262,7 +262,7 @@ chunks_take(struct h1_chunks *chunks, char c)
             return false;
         if (c == '\r')
             return enter(chunks, H1_CHUNK_SIZE_LF);
-        /* fall through */
+        __attribute__((fallthrough));
     case H1_CHUNK_SPACE:
         if (c == ' ' || c == '\t')
             return enter(chunks, H1_CHUNK_SPACE);

@@ -86,7 +86,8 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
     wire_put_u32(out, item->group);
     wire_put_u64(out, item->id);
     wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
-                               (item->trace ? FORWARD_HAS_TRACE : 0) | (item->generation ? FORWARD_HAS_GENERATION : 0)));
+                               (item->trace ? FORWARD_HAS_TRACE : 0) |
+                               (item->generation ? FORWARD_HAS_GENERATION : 0)));
     if (item->generation)
         wire_put_u32(out, item->generation);
     wire_put_u64(out, item->left_ns);
