@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "sim/user.h"
 #include "skein/call.h"
 #include "skein/sim.h"
 
@@ -284,7 +283,6 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     char why[SKEIN_REPLICA_WHY_BYTES];
     bool restarts = process.ledger->options->faults_off == 0;
     process.ledger->sim = sim;
-    sim->world.log = process.ledger->options->log;
     if (open_node(&process) < 0)
         return 1;
     skein_scope_init(&scope);

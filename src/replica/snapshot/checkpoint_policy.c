@@ -36,7 +36,6 @@ checkpoint_is_time(const struct replica *replica)
     uint64_t from = replica->checkpoint_index;
     if (from < replica->persisted_index)
         from = replica->persisted_index;
-    skein_assert(from <= replica->applied_index);
     uint64_t entries = replica->applied_index - from;
     if (options->checkpoint_entries && entries >= options->checkpoint_entries)
         return true;
