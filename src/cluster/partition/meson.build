@@ -6,3 +6,8 @@ partition_lib = static_library('skein_partition',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: replica)
 libskein_parts += partition_lib
+
+if build_tests
+  test('partition/map', executable('partition_map_test', 'map_test.c',
+    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 300)
+endif

@@ -1,0 +1,223 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: keys keep their positions, a stored map stays readable, malformed maps are refused, and the
+ * planner reaches equal shares across zones without ever lowering the replication factor. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "base/mem.h"
+#include "cluster/partition/plan.h"
+
+static uint8_t health[SKEIN_PARTITION_NODES_MAX];
+
+static void
+add_nodes(struct partition_map *map, uint32_t first, uint32_t last, uint32_t zone_count)
+{
+    for (uint32_t number = first; number <= last; number++) {
+        struct partition_node *node = partition_map_add_node(map, number);
+        char text[32], reason[128];
+        snprintf(text, sizeof text, "db-%u:7101", number);
+        assert_int_equal(replica_place_parse(text, &node->peer, reason), 0);
+        node->flags = number <= 3 ? PARTITION_NODE_ROOT : 0;
+        if (zone_count)
+            snprintf(node->zone, sizeof node->zone, "zone-%u", number % zone_count);
+    }
+}
+
+static struct partition_map *
+cluster_of(uint32_t home_count, uint32_t node_count, uint32_t zone_count)
+{
+    struct partition_map *map = partition_map_create(7, SKEIN_PARTITION_SLOTS, home_count);
+    memset(health, PARTITION_UP, sizeof health);
+    map->policy.replica_count = 3;
+    add_nodes(map, 1, node_count, zone_count);
+    return map;
+}
+
+/* Does at once what the partitions' leaders would. **Returns** the number of replicas removed. */
+static uint32_t
+carry_out(struct partition_map *map)
+{
+    uint32_t removed = 0;
+    if (map->split.pending)
+        partition_map_commit_split(map);
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        uint8_t count = 0, voters = 0;
+        for (uint32_t i = 0; i < one->holder_count; i++) {
+            voters += one->holders[i].role == PARTITION_VOTER;
+            if (one->holders[i].role != PARTITION_LEAVING)
+                one->holders[count++] = one->holders[i];
+        }
+        assert_true(one->holder_count == 0 || voters == 3);
+        removed += (uint32_t)(one->holder_count - count);
+        one->holder_count = count;
+        one->moving = one->pruning = false;
+    }
+    return removed;
+}
+
+static uint32_t
+settle(struct partition_map *map)
+{
+    uint32_t moves = 0;
+    map->rebalancing = true;
+    for (uint32_t steps = 0; partition_plan(map, health); steps++) {
+        assert_true(steps < 5000);
+        map->epoch++;
+        moves += carry_out(map);
+    }
+    assert_true(partition_map_is_settled(map));
+    return moves;
+}
+
+static void
+expect_holdings(const struct partition_map *map, uint32_t first, uint32_t last, uint32_t least,
+                uint32_t most)
+{
+    for (uint32_t node = first; node <= last; node++)
+        assert_in_range(partition_map_holds(map, node), least, most);
+}
+
+static void
+positions_never_change(void **state)
+{
+    assert_int_equal(skein_partition_slot("123456789", 9), 0x31c3);
+    assert_int_equal(skein_partition_slot("x{123456789}y", 13), 0x31c3);
+    assert_int_not_equal(skein_partition_slot("{}123456789", 11), 0x31c3);
+    struct partition_bound ring = partition_position(SKEIN_PARTITION_RING, "{alice}:cart", 12);
+    assert_int_equal(partition_bound_number(&ring), UINT64_C(0xeb6d8ba8135e2007));
+}
+
+static void
+the_root_keeps_the_slots_of_its_groups(void **state)
+{
+    for (uint32_t count = 1; count <= 32; count++) {
+        struct partition_map *map = cluster_of(count, 3, 0);
+        for (uint64_t slot = 0; slot < SKEIN_PARTITION_SLOT_COUNT; slot++) {
+            struct partition_bound at = partition_bound_of_number(slot << PARTITION_SLOT_SHIFT);
+            assert_int_equal(partition_map_owner(map, &at)->id,
+                             slot * count / SKEIN_PARTITION_SLOT_COUNT);
+        }
+        partition_map_unref(map);
+    }
+}
+
+static void
+a_cluster_grows_and_shrinks(void **state)
+{
+    struct partition_map *map = cluster_of(1, 3, 0);
+    assert_int_equal(settle(map), 0);
+    assert_int_equal(partition_map_owning_count(map), 1);
+    add_nodes(map, 4, 6, 0);
+    settle(map);
+    expect_holdings(map, 1, 6, 4, 4);
+    add_nodes(map, 7, 8, 0);
+    settle(map);
+    expect_holdings(map, 1, 8, 6, 6);
+    for (uint32_t node = 4; node <= 8; node++)
+        partition_map_node(map, node)->flags = PARTITION_NODE_DRAINING;
+    assert_int_equal(settle(map), 30); /* only what has to move */
+    expect_holdings(map, 1, 3, 16, 16);
+    partition_map_unref(map);
+}
+
+static void
+a_hundred_nodes_in_three_zones(void **state)
+{
+    struct partition_map *map = cluster_of(4, 100, 3);
+    settle(map);
+    assert_int_equal(partition_map_owning_count(map), 256);
+    expect_holdings(map, 1, 100, 7, 8);
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (one->holder_count)
+            assert_int_equal(1 << one->holders[0].node % 3 | 1 << one->holders[1].node % 3 |
+                                 1 << one->holders[2].node % 3,
+                             7);
+    partition_map_unref(map);
+}
+
+static void
+only_a_dead_node_is_replaced(void **state)
+{
+    struct partition_map *map = cluster_of(1, 4, 0);
+    settle(map);
+    health[3] = PARTITION_SILENT;
+    assert_false(partition_plan(map, health));
+    health[3] = PARTITION_DEAD;
+    settle(map);
+    expect_holdings(map, 4, 4, 0, 0);
+    health[2] = PARTITION_DEAD; /* nowhere to go */
+    assert_false(partition_plan(map, health));
+    partition_map_unref(map);
+}
+
+static void
+an_aborted_split_passes_its_fence(void **state)
+{
+    struct partition_map *map = cluster_of(1, 3, 0);
+    assert_null(partition_plan_split(map, health, &map->partitions[0], NULL));
+    assert_non_null(partition_plan_split(map, health, &map->partitions[0], NULL));
+    health[1] = PARTITION_SILENT;
+    assert_true(partition_plan(map, health));
+    assert_false(map->split.pending);
+    assert_int_equal(map->partitions[0].generation, 2);
+    assert_non_null(
+        strstr(partition_plan_split(map, health, &map->partitions[0], NULL), "too few"));
+    partition_map_unref(map);
+}
+
+/* Version 1: three nodes, the root's emptied group, one cell, and a pending split of that. */
+static const char stored[] =
+    "01070000000000000002000000000403000000000000000000000000000000000000000000000000000000000000"
+    "0000040000010000000300000003000100010964622d313a37313031000000000000000000000000000000000000"
+    "0000000000000000000000000000067a6f6e652d31000200010964622d323a373130310000000000000000000000"
+    "000000000000000000000000000000000000000000067a6f6e652d32000300010964622d333a3731303100000000"
+    "00000000000000000000000000000000000000000000000000000000067a6f6e652d300002000000000001000000"
+    "00000008000000000000000000010000000100000000000008000000000000000003010000010000000200000100"
+    "00000300000100000001000000020000000100000001000108800000000000000003020000030000000100000300"
+    "000003000003000000";
+
+static void
+the_stored_form(void **state)
+{
+    uint8_t data[sizeof stored / 2];
+    struct wire_writer again = {0};
+    for (size_t i = 0; i < sizeof data; i++)
+        data[i] = (uint8_t)strtoul((char[]){stored[2 * i], stored[2 * i + 1], 0}, NULL, 16);
+    struct partition_map *map = partition_map_decode(bytes_borrow(data, sizeof data));
+    assert_non_null(map);
+    assert_string_equal(map->nodes[2].peer.host, "db-3");
+    assert_true(map->count == 2 && map->split.pending && map->split.parent == 1);
+    assert_int_equal(partition_bound_number(&map->split.child.start), UINT64_C(1) << 63);
+    partition_map_encode(&again, map);
+    assert_int_equal(again.count, sizeof data);
+    assert_memory_equal(again.data, data, sizeof data);
+    wire_writer_deinit(&again);
+    partition_map_unref(map);
+    for (size_t count = 0; count < sizeof data; count++)
+        assert_null(partition_map_decode(bytes_borrow(data, count)));
+    for (size_t bit = 0; bit < 8 * sizeof data; bit++) {
+        data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+        if ((map = partition_map_decode(bytes_borrow(data, sizeof data))))
+            (void)partition_plan(map, health);
+        partition_map_unref(map);
+        data[bit / 8] ^= (uint8_t)(1 << bit % 8);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(positions_never_change),
+                                       cmocka_unit_test(the_root_keeps_the_slots_of_its_groups),
+                                       cmocka_unit_test(a_cluster_grows_and_shrinks),
+                                       cmocka_unit_test(a_hundred_nodes_in_three_zones),
+                                       cmocka_unit_test(only_a_dead_node_is_replaced),
+                                       cmocka_unit_test(an_aborted_split_passes_its_fence),
+                                       cmocka_unit_test(the_stored_form)};
+    return cmocka_run_group_tests_name("partition map", tests, NULL, NULL);
+}
