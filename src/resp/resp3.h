@@ -8,10 +8,8 @@
 /*
  * RESP3, for clients that ask for it (HELLO 3).
  *
- * Replies of the machine are RESP2: the same bytes for whoever waits, on every node. Of what its
- * commands reply only the null differs in RESP3, "_" for "$-1" and "*-1", so the face puts it into
- * a connection's replies when it sends them. Maps, sets and texts are replies of the face's own
- * commands, which make them (kv/server/local.h).
+ * The state machine and the server's own commands write maps, sets and doubles themselves, but
+ * always RESP2's nulls, "$-1" and "*-1". The server turns those into "_" when it sends them.
  */
 
 /* kv_resp3_null - where the first null of RESP2 at or behind @at is in the replies @data, which
