@@ -63,6 +63,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/msg
 	@bench/quic
 	@bench/peer-transport
+	@bench/management
 	@bench/rpc
 	@bench/kit
 	@bench/gossip

@@ -13,6 +13,7 @@
 
 #define PAUSE_NS UINT64_C(100000000)
 /* A node that hangs must leave time for the next one, if the request may be repeated. */
+#define CONNECT_NS UINT64_C(2000000000)
 #define READ_NS UINT64_C(6000000000)
 
 static struct {
@@ -107,9 +108,13 @@ manage_send_to(uint32_t node, const struct admin_request *request, struct manage
     *result = (struct manage_result){.node = node};
     result->status =
         admin_client_send(run.client, &target, request, &result->response, why, deadline_ns);
+    const char *doubt = result->status != -SKEIN_EUNKNOWN ? ""
+                        : strcmp(request->operation->method, "GET") == 0
+                            ? "; check the scheme and the port in --connect"
+                            : "; the change may or may not have been made";
     if (result->status < 0)
-        snprintf(result->why, sizeof(result->why), "%.200s:%u: %s", target.host, target.addr.port,
-                 why);
+        snprintf(result->why, sizeof(result->why), "%.200s:%u: %.400s%s", target.host,
+                 target.addr.port, why, doubt);
     if (result->status < 300)
         return result->status > 0;
     json_t *error = admin_response_json(result->response, deadline_ns);
@@ -130,13 +135,15 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
             uint64_t deadline_ns)
 {
     bool reads = strcmp(request->operation->method, "GET") == 0;
+    struct admin_request limited = *request;
+    limited.connect_ns = CONNECT_NS;
     for (;;) {
-        bool reached = false;
+        bool reached = false, slow = false;
         for (uint32_t i = 0; i < run.nodes->count; i++) {
             uint32_t node = (run.last + i) % run.nodes->count;
             uint64_t limit_ns = reads ? skein_deadline_in(READ_NS) : deadline_ns;
             struct manage_result result;
-            manage_send_to(node, request, &result, limit_ns < deadline_ns ? limit_ns : deadline_ns);
+            manage_send_to(node, &limited, &result, limit_ns < deadline_ns ? limit_ns : deadline_ns);
             bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
                                strcmp(result.code, "failed") != 0;
             bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);
@@ -148,10 +155,11 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
                 return result.response != NULL;
             }
             reached |= unavailable;
+            slow |= result.status == -SKEIN_ETIMEDOUT || skein_now_ns() >= limit_ns;
             if (skein_now_ns() >= deadline_ns || skein_cancelled())
                 return false;
         }
-        if (!reached || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 ||
+        if ((!reached && !slow) || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 ||
             skein_deadline_in(PAUSE_NS) >= deadline_ns)
             return false;
     }
@@ -208,10 +216,9 @@ int
 manage_complain(const struct manage_result *result)
 {
     fprintf(stderr, "skein %s: %s%s\n", run.command, result->why,
-            result->status == -ECONNREFUSED     ? "; does a node serve --http there (skein dev)?"
-            : result->status == -SKEIN_EUNKNOWN ? "; a change may or may not have been made"
-            : result->status == 401             ? " (--token, --token-file)"
-                                                : "");
+            result->status == -ECONNREFUSED ? "; does a node serve --http there (skein dev)?"
+            : result->status == 401         ? " (--token, --token-file)"
+                                            : "");
     return 1;
 }
 

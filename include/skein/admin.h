@@ -43,9 +43,11 @@ enum skein_role {
 /* skein_role_name - "none", "observer", "monitor", "member-manager" or "admin". Runs anywhere. */
 const char *skein_role_name(enum skein_role role);
 
+enum skein_admin_action { SKEIN_ADMIN_GET, SKEIN_ADMIN_PUT, SKEIN_ADMIN_DELETE };
+
 /* A request to /api/v1/keys. */
 struct skein_admin_key_call {
-    enum { SKEIN_ADMIN_GET, SKEIN_ADMIN_PUT, SKEIN_ADMIN_DELETE } action;
+    enum skein_admin_action action;
     const char *key;   /* UTF-8 without control characters */
     const void *value; /* to put */
     size_t value_bytes;

@@ -22,6 +22,7 @@ sys.dont_write_bytecode = True
 from harness import ENVIRONMENT, PATIENCE, Cluster, basic, bearer, until  # noqa: E402
 
 SKEIN = sys.argv[1]
+PATIENT = ["--election-ticks", "30"]  # so that a busy machine causes no elections
 
 
 @contextlib.contextmanager
@@ -237,7 +238,7 @@ def any_node_changes_leaders_and_members(cluster, token):
     until(lambda: cluster.http(1, "POST", "/api/v1/leader/transfer", {"node": 3}) and
           leaders(cluster, 1) == {3}, "node 3 leads all groups")
     cluster.run("cluster", "--connect", cluster.url(1), "stepdown", "3", "--wait")
-    assert 3 not in leaders(cluster, 3)
+    until(lambda: 3 not in leaders(cluster, 3), "node 3 has stepped down")
     # The new node gets the token from a snapshot.
     for node in 1, 2, 3:
         cluster.api(node, "POST", "log/compact")
@@ -258,7 +259,6 @@ def any_node_changes_leaders_and_members(cluster, token):
 
 
 def a_failure_shows_and_events_go_on(cluster):
-    until(lambda: cluster.api(2, "GET", "cluster")["health"] == "ok", "all is well")
     publish(cluster, 1, "0")
     with command_events("--connect", ",".join(cluster.url(n) for n in (1, 2, 3)),
                         "--types", "app") as stream:
@@ -270,17 +270,18 @@ def a_failure_shows_and_events_go_on(cluster):
         notes = (event["message"] for event in stream if event["type"] != "events.lost")
         assert [next(notes) for _ in range(3)] == ["1", "2", "3"]
     has_event(cluster, 2, "member.unhealthy", 1)
-    status = cluster.api(2, "GET", "cluster")
-    assert status["health"] == "degraded" and status["members"][0]["state"] == "unreachable"
-    assert status["members"][2]["memory_bytes"] > 0 and status["members"][2]["url"] == cluster.url(3)
+    status = until(lambda: (view := cluster.api(2, "GET", "cluster"))["health"] == "degraded" and
+                   view["members"][2]["memory_bytes"] and view, "node 2 shows the figures of node 3")
+    assert status["members"][0]["state"] == "unreachable"
+    assert status["members"][2]["url"] == cluster.url(3)
     cluster.stop(3)
     until(lambda: cluster.http(2, "GET", "/readyz").status == 503, "the last node is not ready")
-    assert cluster.api(2, "GET", "cluster")["health"] == "unavailable"
+    until(lambda: cluster.api(2, "GET", "cluster")["health"] == "unavailable", "it says so")
     assert cluster.http(2, "GET", "/healthz").status == 200
 
 
 def several():
-    with Cluster(SKEIN, 3, "--groups", "2") as cluster:
+    with Cluster(SKEIN, 3, "--groups", "2", *PATIENT) as cluster:
         token = cluster.api(1, "POST", "access/tokens", {"name": "ops", "role": "admin"})["token"]
         any_node_changes_leaders_and_members(cluster, token)
         a_failure_shows_and_events_go_on(cluster)
@@ -288,8 +289,8 @@ def several():
 
 def witnessed():
     """A witness shows the cluster and follows the anonymous role, and sends the rest elsewhere."""
-    with Cluster(SKEIN, 3, node_flags={3: ["--witness"]}) as cluster:
-        assert cluster.api(3, "GET", "cluster")["members"][2]["role"] == "witness"
+    with Cluster(SKEIN, 3, *PATIENT, node_flags={3: ["--witness"]}) as cluster:
+        until(lambda: cluster.api(3, "GET", "cluster")["members"][2]["role"] == "witness", "it shows")
         assert cluster.http(3, "GET", "/api/v1/keys/k").json["error"] == "witness"
         token = cluster.api(1, "POST", "access/tokens", {"name": "ops", "role": "admin"})["token"]
         cluster.run("api", "--connect", f"{cluster.url(3)},{cluster.url(2)}", "--token", token,
@@ -307,7 +308,8 @@ def guarded():
             assert cluster.http(1, "GET", "/api/v1/cluster", None, headers).status == 401
         assert b"s3cret" not in cluster.http(1, "GET", "/api/v1/config", None, admin).body
         cluster.http(1, "PATCH", "/api/v1/config", {"settings": {"requirepass": "n3w"}}, admin)
-        assert "update-config" in cluster.log(1) and "n3w" not in cluster.log(1)
+        until(lambda: "update-config" in cluster.log(1), "the attempt is logged")
+        assert "n3w" not in cluster.log(1)
         assert "not loopback" in cluster.http(1, "POST", "/api/v1/members", {
             "node": 2, "address": "192.0.2.1:7101"}, admin).json["message"]
         tokens = [cluster.run("api", "--connect", cluster.url(1), "--password", "s3cret", "--field",

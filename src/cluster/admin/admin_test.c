@@ -156,6 +156,18 @@ struct service {
 };
 
 static void
+choose_address(char out_text[NET_ADDR_TEXT_BYTES])
+{
+    char why[128];
+    struct skein_addr addr;
+    skein_assert(net_addr_parse("127.0.0.1:0", &addr, why) == 0);
+    int probe = skein_socket_listen(&addr, 1);
+    skein_assert(probe >= 0 && skein_socket_local_addr(probe, &addr) == 0);
+    skein_close(probe);
+    net_addr_format(&addr, out_text);
+}
+
+static void
 service_open(struct service *service, const char *dir)
 {
     static const struct skein_machine_ops ops = {"sum",    sum_open, sum_apply, sum_query,
@@ -163,12 +175,6 @@ service_open(struct service *service, const char *dir)
     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     struct skein_admin *second;
     char peers[NET_ADDR_TEXT_BYTES + 2] = "1=", why[SKEIN_REPLICA_WHY_BYTES];
-    struct skein_addr addr;
-    skein_assert(net_addr_parse("127.0.0.1:0", &addr, why) == 0);
-    int probe = skein_socket_listen(&addr, 1);
-    skein_assert(probe >= 0 && skein_socket_local_addr(probe, &addr) == 0);
-    skein_close(probe);
-    net_addr_format(&addr, peers + 2);
     const struct skein_replica_options replica = {.cluster_name = "sum",
                                                   .node = 1,
                                                   .peers = peers,
@@ -176,7 +182,11 @@ service_open(struct service *service, const char *dir)
                                                   .machine = &ops,
                                                   .tick_ns = 2000000,
                                                   .segment_bytes = 1 << 16};
-    skein_assert(skein_replica_open(&service->replica, &replica, why) == 0);
+    int rc;
+    do /* another program may take the port first */
+        choose_address(peers + 2);
+    while ((rc = skein_replica_open(&service->replica, &replica, why)) == -EADDRINUSE);
+    skein_assert(rc == 0);
     options.http_listen = "127.0.0.1:0";
     options.timeout_ns = PATIENCE_NS;
     options.health = service->health = skein_health_open();
@@ -205,10 +215,6 @@ answers(struct service *service, const char *operation, int status, const char *
     int rc = admin_client_send(client, &service->target,
                                &(struct admin_request){admin_operation_find(operation)}, &response,
                                why, skein_deadline_in(PATIENCE_NS));
-    if (rc == -SKEIN_ETIMEDOUT) { /* connecting, on a busy machine */
-        admin_client_close(client);
-        return false;
-    }
     skein_assert(rc > 0);
     json_t *result = admin_response_json(response, SKEIN_NEVER);
     char *body = json_dumps(result, JSON_COMPACT);

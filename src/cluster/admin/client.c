@@ -12,8 +12,6 @@
 
 #define LINE_BYTES_MAX ((size_t)64 << 10)
 #define JSON_BYTES_MAX ((size_t)64 << 20)
-/* A node that is down must not use up the time that is meant for the next one. */
-#define CONNECT_NS UINT64_C(2000000000)
 #define LINGER_NS UINT64_C(100000000)
 
 struct admin_client {
@@ -52,9 +50,9 @@ admin_client_close(struct admin_client *client)
 }
 
 static uint64_t
-connect_deadline(uint64_t deadline_ns)
+connect_deadline(const struct admin_request *request, uint64_t deadline_ns)
 {
-    uint64_t limit_ns = skein_deadline_in(CONNECT_NS);
+    uint64_t limit_ns = request->connect_ns ? skein_deadline_in(request->connect_ns) : SKEIN_NEVER;
     return limit_ns < deadline_ns ? limit_ns : deadline_ns;
 }
 
@@ -104,7 +102,7 @@ send_quic(struct admin_client *client, const struct admin_target *target,
     int rc = client->pool ? 0 : open_endpoint(client);
     if (rc == 0)
         rc = skein_quic_pool_stream(client->pool, &peer, ADMIN_PROTOCOL, &response->stream, &error,
-                                    connect_deadline(deadline_ns));
+                                    connect_deadline(request, deadline_ns));
     if (rc < 0)
         return explain(rc, &error, out_why);
     json_t *head =
@@ -232,7 +230,7 @@ send_http(struct admin_client *client, const struct admin_target *target,
 {
     struct wire_writer url = {0}, body = {0};
     char authorization[1024] = "";
-    int rc = connect_http(client, target, response, out_why, connect_deadline(deadline_ns));
+    int rc = connect_http(client, target, response, out_why, connect_deadline(request, deadline_ns));
     if (rc < 0)
         return rc;
     make_url(target, request, &url, &body);

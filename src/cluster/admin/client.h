@@ -31,6 +31,7 @@ struct admin_request {
     json_t *args; /* borrowed; may be NULL */
     struct bytes value;
     bool follow;
+    uint64_t connect_ns; /* the most time for connecting; 0: until the deadline */
 };
 
 struct admin_response;

@@ -105,17 +105,17 @@ begin_change(struct admin_call *call)
         admin_fail_with(call, rc, why);
 }
 
-/* Follows the change in the result of @call for a moment. Returns whether it was lost with its
- * leader, as happens whenever the leader itself has to leave. */
+/* Follows the change that @leader has begun, which is the result of @call. Returns whether it was
+ * lost with that leader's office, as happens whenever the leader itself has to leave. */
 static bool
-was_lost(struct admin_call *call)
+was_lost(struct admin_call *call, uint32_t leader, uint64_t until_ns)
 {
     json_t *change = json_incref(call->json), *none = json_object();
-    uint64_t until_ns = skein_deadline_in(SETTLE_NS);
-    uint32_t leader = control_figures(call->admin->replica).leader;
-    while (strcmp(admin_text(change, "state"), "running") == 0 && skein_now_ns() < until_ns &&
-           skein_sleep(skein_deadline_in(POLL_NS)) == 0) {
-        admin_ask(call, leader, "list-members", none, until_ns);
+    bool deposed = false;
+    while (strcmp(admin_text(change, "state"), "running") == 0 && !deposed &&
+           skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(POLL_NS)) == 0) {
+        deposed = control_figures(call->admin->replica).leader != leader;
+        admin_ask(call, leader, "list-members", none, skein_deadline_in(VIEW_NS));
         json_t *now = json_object_get(call->json, "change");
         if (strcmp(admin_text(now, "id"), admin_text(change, "id")) != 0)
             continue;
@@ -124,7 +124,8 @@ was_lost(struct admin_call *call)
     }
     json_decref(none);
     admin_reply(call, change);
-    return strcmp(admin_text(change, "failure"), "ENOTLEADER") == 0;
+    return strcmp(admin_text(change, "failure"), "ENOTLEADER") == 0 ||
+           (deposed && strcmp(admin_text(change, "state"), "running") == 0);
 }
 
 /* **Ownership**: takes @nodes. */
@@ -133,9 +134,21 @@ change_members(struct admin_call *call, const char *action, json_t *nodes)
 {
     json_t *args = json_pack("{s:s,s:o,s:b}", "action", action, "nodes", nodes, "force",
                              admin_is_true(call->args, "force"));
-    do
-        admin_ask_leader(call, "change-members", args);
-    while (call->status < 400 && was_lost(call) && skein_now_ns() < call->deadline_ns);
+    bool removes = strcmp(action, "remove") == 0;
+    /* The others may wait for a node to start and to catch up. */
+    bool is_quick = removes || strcmp(action, "demote") == 0;
+    for (bool again = false;; again = true) {
+        uint32_t leader = admin_ask_leader(call, "change-members", args);
+        if (again && removes && admin_failed_as(call, "not_found")) /* the last attempt did it */
+            admin_reply(call, json_pack("{s:s,s:s,s:s,s:s}", "id", "", "state", "done", "failure", "",
+                                        "note", "the members are as wanted"));
+        else if (again && call->status == 503)
+            admin_fail_with(call, -SKEIN_EUNKNOWN, "");
+        uint64_t until_ns = is_quick ? call->deadline_ns : skein_deadline_in(SETTLE_NS);
+        if (call->status >= 400 || !was_lost(call, leader, until_ns) ||
+            skein_now_ns() >= call->deadline_ns)
+            break;
+    }
     json_decref(args);
     if (strcmp(admin_text(call->json, "state"), "failed") == 0)
         admin_fail(call, 409, "change_failed", "%s", admin_text(call->json, "note"));

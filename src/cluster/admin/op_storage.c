@@ -99,7 +99,7 @@ admin_list_entries(struct admin_call *call)
 static bool
 take_checkpoint(struct admin_call *call, struct replica *group)
 {
-    struct control_figures before = control_figures(group), now = before;
+    struct control_figures before = control_figures(group);
     uint64_t deadline_ns = skein_deadline_in(CHECKPOINT_NS);
     struct replica_backup_file file;
     int rc = -SKEIN_ETIMEDOUT;
@@ -107,7 +107,7 @@ take_checkpoint(struct admin_call *call, struct replica *group)
         rc = replica_backup(group, skein_deadline_in(ADMIN_SECOND_NS), &file);
         if (rc == 0)
             replica_backup_close(group, &file);
-        now = control_figures(group);
+        struct control_figures now = control_figures(group);
         if (now.file_index >= before.applied_index)
             return true;
         if (now.checkpoint_failure_count > before.checkpoint_failure_count &&

@@ -123,11 +123,12 @@ admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t 
     json_decref(ask.answer);
 }
 
-void
+uint32_t
 admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
 {
+    uint32_t leader;
     do {
-        uint32_t leader = control_figures(call->admin->replica).leader;
+        leader = control_figures(call->admin->replica).leader;
         if (leader)
             admin_ask(call, leader, operation, args, call->deadline_ns);
         else
@@ -135,6 +136,7 @@ admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
     } while ((admin_failed_as(call, "no_leader") || admin_failed_as(call, "not_leader")) &&
              skein_deadline_in(2 * PAUSE_NS) < call->deadline_ns &&
              skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
+    return leader;
 }
 
 /* ---- receiving ---- */

@@ -29,7 +29,8 @@ control_untag(struct bytes command, struct control_metadata *out_metadata,
               struct bytes *out_command)
 {
     struct wire_reader in = wire_reader_of(command.data, command.count);
-    if (wire_get_u64(&in) != 0 || wire_get_u64(&in) != CONTROL_TAGGED)
+    uint64_t session = wire_get_u64(&in), kind = wire_get_u64(&in);
+    if (session != 0 || kind != CONTROL_TAGGED)
         return false;
     uint8_t priority = wire_get_u8(&in);
     get_text(&in, out_metadata ? out_metadata->origin : NULL);
