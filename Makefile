@@ -65,6 +65,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/peer-transport
 	@bench/management
 	@bench/rpc
+	@bench/db
 	@bench/kit
 	@bench/gossip
 

@@ -48,3 +48,6 @@ endif
 executable('bench_http_bare', 'http_bare.c', build_by_default: false)
 executable('bench_gossip', 'gossip.c', gossip_net, dependencies: [gossip, cc.find_library('m')],
   build_by_default: false)
+if have_redis
+  executable('bench_db', 'db.c', dependencies: db, build_by_default: false)
+endif

@@ -76,3 +76,9 @@ if have_cluster
   example_cluster = executable('cluster_hello', 'cluster_hello.c', include_directories: example_inc,
     dependencies: cluster)
 endif
+
+install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')
+if jansson.found()
+  example_notes = executable('db_notes', 'notes/notes.c', include_directories: example_inc,
+    dependencies: [http, db])
+endif

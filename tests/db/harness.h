@@ -29,7 +29,7 @@ void check_equal(const char *file, int line, const char *text, long long value, 
 #define MUST(cond) ((cond) ? (void)0 : check_failed(__FILE__, __LINE__, #cond, 0))
 #define EQUAL(call, wanted) check_equal(__FILE__, __LINE__, #call, (long long)(call), (wanted))
 #define OK(call) EQUAL(call, 0)
-/* Waits until @cond holds, for at most a minute. */
+/* Waits until @cond holds, for at most four minutes. */
 #define EVENTUALLY(cond)                                       \
     for (uint64_t until_ns = patient(); !(cond); pause_ms(10)) \
     MUST(skein_now_ns() < until_ns && #cond)

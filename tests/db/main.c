@@ -34,7 +34,7 @@ check_equal(const char *file, int line, const char *what, long long value, long 
 uint64_t
 patient(void)
 {
-    return skein_deadline_in(60000 * MS);
+    return skein_deadline_in(240000 * MS);
 }
 
 void

@@ -19,3 +19,7 @@ if have_redis
       suite: ['program', tier], timeout: 600)
   endforeach
 endif
+if 'postgres' in db_drivers and jansson.found()
+  test('db/notes', bash, args: [files('notes_test.sh'), example_notes], suite: ['program', 'soak'],
+    timeout: 300)
+endif
