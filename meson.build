@@ -36,12 +36,15 @@ if get_option('b_lto')
   add_project_arguments(cc.get_supported_arguments('-ffat-lto-objects'), language: 'c')
 endif
 
+# The program, the simulator and tools/pack-libraries need Linux and GNU's tools.
+libraries_only = get_option('libraries_only') or host_machine.system() != 'linux'
 # A project that wraps Skein gets the libraries alone.
-build_tests = get_option('tests') and not meson.is_subproject()
+build_tests = get_option('tests') and not meson.is_subproject() and not libraries_only
 
 inc = include_directories('include', 'src', '.')
 threads = dependency('threads')
-liburing = dependency('liburing')
+want_io_uring = host_machine.system() == 'linux' and not get_option('portable')
+liburing = dependency(want_io_uring ? 'liburing' : '', required: want_io_uring ? get_option('io_uring') : false)
 cmocka = dependency('cmocka', required: build_tests)
 
 fs = import('fs')
@@ -56,10 +59,14 @@ libskein_sim_parts = []
 libskein_deps = []
 subdir('tests/support')
 subdir('src')
-subdir('sim')
-subdir('testkit')
 libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, store_lib, replica_lib]
 libskein_deps += [threads, liburing, libdw, cc.find_library('m')]
+if libraries_only
+  subdir('packaging/portable')
+  subdir_done()
+endif
+subdir('sim')
+subdir('testkit')
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.

@@ -47,7 +47,7 @@ pkgconfig.generate(name: 'skein-sim', requires: 'skein',
 pkgconfig.generate(name: 'skein-test', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-test'],
   description: 'Property tests, load generation, network emulation and fault injection')
-runtime_libraries = ['-luring', '-lm'] + (libdw.found() ? ['-ldw'] : [])
+runtime_libraries = (liburing.found() ? ['-luring'] : []) + ['-lm'] + (libdw.found() ? ['-ldw'] : [])
 pkgconfig.generate(name: 'skein-runtime', extra_cflags: consumer_args,
   libraries: ['-L${libdir}', '-l:libskein.a', '-pthread'] + runtime_libraries,
   description: 'Skein linked statically, for programs that use no layer with outside libraries')

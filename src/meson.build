@@ -11,9 +11,13 @@ subdir('store')
 subdir('resp')
 subdir('http')
 subdir('msg')
-subdir('rpc')
-subdir('telemetry')
+if not libraries_only
+  subdir('rpc')
+  subdir('telemetry')
+endif
 subdir('db')
 subdir('replica')
-subdir('cluster')
-subdir('kv')
+if not libraries_only
+  subdir('cluster')
+  subdir('kv')
+endif

@@ -11,22 +11,24 @@ extern "C" {
 #endif
 
 /*
- * The I/O backend under a shard: io_uring, epoll or poll. All three behave alike and differ only in
- * cost. Each shard has one backend, opened on the shard's thread. skein_runtime_run opens backends
- * for you.
+ * The I/O backend under a shard: io_uring, epoll, kqueue or poll. All behave alike and differ only
+ * in cost. Each shard has one backend, opened on the shard's thread. skein_runtime_run opens
+ * backends for you.
  *
  * - io_uring makes one system call per turn and none per receive. All its features need Linux 6.1.
  * - epoll works on any Linux, with one system call per receive or send. Files use helper threads.
- * - poll is like epoll, but scans every waiting descriptor in each turn.
+ * - kqueue is the same for macOS and FreeBSD.
+ * - poll works everywhere, but scans every waiting descriptor in each turn.
  */
 
 struct backend;
 
 enum skein_backend_kind {
-    SKEIN_BACKEND_AUTO, /* io_uring, or epoll if the kernel refuses it */
+    SKEIN_BACKEND_AUTO, /* the first of io_uring, epoll, kqueue and poll that is available */
     SKEIN_BACKEND_IO_URING,
     SKEIN_BACKEND_EPOLL,
-    SKEIN_BACKEND_POLL
+    SKEIN_BACKEND_POLL,
+    SKEIN_BACKEND_KQUEUE
 };
 
 /* Values for gather_ns. */
@@ -55,7 +57,7 @@ struct skein_backend_choice {
  * skein_backend_open - open a backend for the calling thread. @out_choice is filled in even on
  * failure.
  * **Returns** 0; -ENOSYS or -EPERM if io_uring was requested by name and the kernel refuses it;
- * -EMFILE or -ENOMEM at the limits of the process, also with AUTO.
+ * -EOPNOTSUPP if this build lacks the requested kind; -EMFILE or -ENOMEM at the process's limits.
  */
 int skein_backend_open(struct backend **out_backend, const struct skein_backend_options *options,
                        struct skein_backend_choice *out_choice) SKEIN_MUST_CHECK;
@@ -63,7 +65,7 @@ int skein_backend_open(struct backend **out_backend, const struct skein_backend_
 /* skein_backend_close - close a backend after its shard, and join its helper threads. */
 void skein_backend_close(struct backend *backend);
 
-/* skein_backend_kind_name - get the name of @kind: "auto", "io_uring", "epoll" or "poll". */
+/* skein_backend_kind_name - get the name of @kind: "auto", "io_uring", "epoll" and so on. */
 const char *skein_backend_kind_name(enum skein_backend_kind kind);
 
 /*

@@ -9,7 +9,9 @@
 #include <wmmintrin.h>
 #elif defined(__aarch64__)
 #include <arm_acle.h>
+#ifdef __linux__
 #include <sys/auxv.h>
+#endif
 #endif
 
 #define POLYNOMIAL 0x82f63b78u
@@ -128,8 +130,15 @@ crc32c_hardware(uint32_t seed, const void *data, size_t count)
 uint32_t
 crc32c(uint32_t seed, const void *data, size_t count)
 {
+#if defined(__ARM_FEATURE_CRC32)
+    return crc32c_hardware(seed, data, count);
+#elif defined(__linux__)
     return getauxval(AT_HWCAP) & HWCAP_CRC32 ? crc32c_hardware(seed, data, count)
                                              : crc32c_portable(seed, data, count);
+#else
+    (void)crc32c_hardware;
+    return crc32c_portable(seed, data, count);
+#endif
 }
 #else
 uint32_t

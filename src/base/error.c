@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "skein/error.h"
 
+#include <errno.h>
 #include <string.h>
+
+#include "base/have.h"
 
 static const struct {
     int code;
@@ -35,6 +38,50 @@ static const struct {
     {SKEIN_EMOVED, "EMOVED", "the key has moved to another partition"},
 };
 
+#if HAVE_STRERRORNAME
+#define errno_name strerrorname_np
+#define errno_text strerrordesc_np
+#else
+#define NAMED(code) \
+    {               \
+        code, #code \
+    }
+
+/* Only glibc knows the names, so these are the ones that Skein's calls can return. */
+static const char *
+errno_name(int code)
+{
+    static const struct {
+        int code;
+        const char *name;
+    } names[] = {
+        NAMED(EACCES),       NAMED(EADDRINUSE),   NAMED(EADDRNOTAVAIL), NAMED(EAFNOSUPPORT),
+        NAMED(EAGAIN),       NAMED(EBADF),        NAMED(EBUSY),         NAMED(ECHILD),
+        NAMED(ECONNABORTED), NAMED(ECONNREFUSED), NAMED(ECONNRESET),    NAMED(EDQUOT),
+        NAMED(EEXIST),       NAMED(EFAULT),       NAMED(EFBIG),         NAMED(EHOSTUNREACH),
+        NAMED(EINPROGRESS),  NAMED(EINTR),        NAMED(EINVAL),        NAMED(EIO),
+        NAMED(EISDIR),       NAMED(ELOOP),        NAMED(EMFILE),        NAMED(EMSGSIZE),
+        NAMED(ENAMETOOLONG), NAMED(ENETDOWN),     NAMED(ENETUNREACH),   NAMED(ENFILE),
+        NAMED(ENOBUFS),      NAMED(ENODATA),      NAMED(ENODEV),        NAMED(ENOENT),
+        NAMED(ENOMEM),       NAMED(ENOPROTOOPT),  NAMED(ENOSPC),        NAMED(ENOSYS),
+        NAMED(ENOTCONN),     NAMED(ENOTDIR),      NAMED(ENOTEMPTY),     NAMED(ENOTSOCK),
+        NAMED(EOPNOTSUPP),   NAMED(EPERM),        NAMED(EPIPE),         NAMED(ERANGE),
+        NAMED(EROFS),        NAMED(ESPIPE),       NAMED(ESRCH),         NAMED(ETIMEDOUT),
+        NAMED(EXDEV),
+    };
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        if (names[i].code == code)
+            return names[i].name;
+    return NULL;
+}
+
+static const char *
+errno_text(int code)
+{
+    return code == ENODATA ? "No data available" : strerror(code);
+}
+#endif
+
 const char *
 skein_error_name(int code)
 {
@@ -43,7 +90,7 @@ skein_error_name(int code)
     for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++)
         if (errors[i].code == code)
             return errors[i].name;
-    const char *name = code < 4096 ? strerrorname_np(code) : NULL;
+    const char *name = code < 4096 ? errno_name(code) : NULL;
     return name ? name : "E?";
 }
 
@@ -55,6 +102,6 @@ skein_error_text(int code)
     for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++)
         if (errors[i].code == code)
             return errors[i].text;
-    const char *text = code < 4096 ? strerrordesc_np(code) : NULL;
+    const char *text = code < 4096 ? errno_text(code) : NULL;
     return text ? text : "an unknown error";
 }

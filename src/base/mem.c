@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 
-#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "base/arena.h"
+#include "base/have.h"
+
+#if HAVE_HUGE_PAGES && HAVE_MALLOPT
+#include <malloc.h>
+#endif
 
 #define ZERO_BY_HAND_BYTES_MAX 1024
 #define HUGE_PAGE_BYTES ((size_t)2 << 20)
@@ -60,21 +64,27 @@ static __thread uintptr_t heap_begin, heap_end;
 void
 mem_prefer_huge_pages(void)
 {
+#if HAVE_HUGE_PAGES && HAVE_MALLOPT
     /* A huge page is only given where all of it is mapped when it is first touched. Setting the
      * step stops malloc from raising the other two by itself. */
     if (mallopt(M_TOP_PAD, HEAP_STEP_BYTES) && mallopt(M_MMAP_THRESHOLD, HEAP_STEP_BYTES) &&
         mallopt(M_TRIM_THRESHOLD, 2 * HEAP_STEP_BYTES))
         heap_begin = ((uintptr_t)sbrk(0) | (HUGE_PAGE_BYTES - 1)) + 1;
+#endif
 }
 
 /* What the heap grows by does not inherit the advice. */
 static void
 follow_heap(void)
 {
+#if HAVE_HUGE_PAGES && HAVE_MALLOPT
     uintptr_t end = (uintptr_t)sbrk(0);
     if (end > heap_end && end > heap_begin)
         (void)madvise((void *)heap_begin, end - heap_begin, MADV_HUGEPAGE);
     heap_end = end;
+#else
+    (void)heap_end;
+#endif
 }
 
 static void *
@@ -173,8 +183,10 @@ mem_alloc_contiguous(size_t bytes)
     if (current_arena || bytes < HUGE_PAGE_BYTES / 2 ||
         posix_memalign(&p, HUGE_PAGE_BYTES, HUGE_PAGE_BYTES) != 0)
         return mem_alloc_aligned(4096, bytes);
+#if HAVE_HUGE_PAGES
     (void)madvise(p, HUGE_PAGE_BYTES, MADV_HUGEPAGE);
     (void)madvise(p, HUGE_PAGE_BYTES, MADV_DONTNEED); /* small pages of an earlier use */
+#endif
     return p;
 }
 

@@ -1,4 +1,45 @@
 # SPDX-License-Identifier: Apache-2.0
+# base/have.h says what the system has; each HAVE_ is 0 or 1. A row is a header, a symbol that it
+# must declare, and whether -Dportable=true does without it, so that its fallback can run on Linux.
+on_linux = host_machine.system() == 'linux'
+features = configuration_data()
+foreach name, check : {
+    'ACCEPT4': ['sys/socket.h', 'accept4', true],
+    'EPOLL_PWAIT2': ['sys/epoll.h', 'epoll_pwait2', true],
+    'EXPLICIT_BZERO': ['strings.h', 'explicit_bzero', false],
+    'GETATTR_NP': ['pthread.h', 'pthread_getattr_np', true],
+    'KQUEUE': ['sys/event.h', 'kqueue', false],
+    'MALLOPT': ['malloc.h', 'M_TOP_PAD', true],
+    'MEMBARRIER': ['linux/membarrier.h', 'MEMBARRIER_CMD_PRIVATE_EXPEDITED', true],
+    'MEMPOLICY': ['linux/mempolicy.h', 'MPOL_PREFERRED', true],
+    'MEMRCHR': ['string.h', 'memrchr', false],
+    'PPOLL': ['poll.h', 'ppoll', true],
+    'PWRITEV2': ['sys/uio.h', 'pwritev2', true],
+    'STATX': ['linux/stat.h', 'STATX_DIOALIGN', true],
+    'STRERRORNAME': ['string.h', 'strerrorname_np', true],
+    'UDP_OFFLOAD': ['netinet/udp.h', 'UDP_GRO', true],
+  }
+  features.set10('HAVE_' + name, not (check[2] and get_option('portable')) and
+    cc.has_header_symbol(check[0], check[1], args: '-D_GNU_SOURCE',
+      prefix: '#include <string.h>\n#include <sys/types.h>\n#include <netinet/in.h>'))
+endforeach
+# Every Linux that Skein supports has these. Other systems reuse some of the names with other rules.
+foreach name : ['ABSTRACT_SOCKETS', 'AFFINITY', 'EPOLL', 'EVENTFD', 'FALLOCATE', 'HUGE_PAGES', 'INOTIFY',
+    'LINUX_MADVISE', 'PIDFD', 'SENDMMSG', 'SIGNALFD', 'SPLICE', 'THREAD_TIMERS']
+  features.set10('HAVE_' + name, on_linux and not get_option('portable'))
+endforeach
+features.set10('HAVE_IO_URING', liburing.found())
+configure_file(output: 'have.h', configuration: features)
+if not on_linux
+  add_project_arguments('-include', meson.current_source_dir() / 'compat.h',
+    cc.get_supported_arguments('-Wno-gnu-variable-sized-type-not-at-end',
+      '-Wno-implicit-fallthrough'), '-I' + meson.current_build_dir() / '..', language: 'c')
+  if host_machine.system() == 'darwin'
+    add_project_arguments('-I' + meson.current_source_dir() / 'compat', '-D__APPLE_USE_RFC_3542',
+      language: 'c')
+  endif
+endif
+
 base_lib = static_library('skein_base',
   'arena.c', 'base64.c', 'sha1.c', 'utf8.c', 'bytes.c', 'crc32c.c', 'die.c', 'error.c', 'mem.c', 'mutation.c', 'prng.c', 'version.c',
   include_directories: inc)

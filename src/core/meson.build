@@ -7,12 +7,18 @@ core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/ma
   'mem/slice.c', 'mem/slice_chain.c', 'mem/slice_travel.c')
 
 # Backends and files.
-backend_sources = files('backend/epoll.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
-  'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c', 'io/io_file_watch.c',
+backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend/kqueue.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
+  'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c',
+  features.get('HAVE_INOTIFY') == 1 ? 'io/io_file_watch.c' : 'io/io_file_poll.c',
   'io/io_file_whole.c', 'io/io_file_writer.c',
-  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c',
-  'backend/uring.c', 'backend/uring_buffers.c', 'backend/uring_gather.c',
-  'backend/uring_prepare.c', 'backend/uring_stream.c')
+  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c')
+if liburing.found()
+  backend_sources += files('backend/uring.c', 'backend/uring_buffers.c', 'backend/uring_gather.c',
+    'backend/uring_prepare.c', 'backend/uring_stream.c')
+endif
+if features.get('HAVE_EPOLL') == 1
+  backend_sources += files('backend/epoll.c')
+endif
 # valgrind is told where stacks are, when its header is there.
 core_args = cc.has_header('valgrind/valgrind.h') ? ['-DSKEIN_VALGRIND=1'] : []
 # Waiting: skein/sync.h and skein/channel.h.
@@ -44,7 +50,8 @@ core = declare_dependency(link_with: core_lib, include_directories: inc,
 
 if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']
-  core_tests_sched = ['backend/uring_gather', 'backend/splice', 'backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/watch']
+  core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/splice'] : []
+  core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers
     test('core/' + fs.name(t),

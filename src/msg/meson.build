@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
-have_msg = true
-msg_libraries = []
-foreach name : ['zlib', 'libzstd', 'liblz4', 'snappy', 'libsodium']
-  library = dependency(name, required: get_option('msg'))
-  have_msg = have_msg and library.found()
-  msg_libraries += library
-endforeach
+have_msg = get_option('msg').allowed()
 if not have_msg
   subdir_done()
 endif
+msg_libraries = []
+have_compression = true
+foreach name : ['zlib', 'libzstd', 'liblz4', 'snappy']
+  library = dependency(name, required: get_option('compression'))
+  have_compression = have_compression and library.found()
+  msg_libraries += library
+endforeach
+sodium = dependency('libsodium', required: get_option('sodium'))
+msg_libraries += sodium
 
 msg_sources = files(
   'endpoint.c',
@@ -38,16 +41,20 @@ msg_sources = files(
   'transport/socket.c',
   'transport/tls.c',
   'transport/ws.c',
-  'wire/compress.c',
-  'wire/curve.c',
-  'wire/curve_handshake.c',
+  have_compression ? 'wire/compress.c' : 'wire/compress_off.c',
   'wire/native.c',
   'wire/sp.c',
   'wire/zmtp.c',
   'wire/zmtp_greet.c',
   'wire/zmtp_handshake.c',
 )
-msg_sources += files('auth/challenge.c', 'auth/curve_keys.c', 'auth/token.c',
+if sodium.found()
+  msg_sources += files('auth/challenge.c', 'auth/curve_keys.c', 'auth/token.c', 'wire/curve.c',
+    'wire/curve_handshake.c')
+else
+  msg_sources += files('wire/curve_off.c')
+endif
+msg_sources += files(
   'thread/background.c', 'thread/calls.c', 'thread/handoff.c', 'thread/pump.c', 'thread/socket.c')
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)

@@ -5,6 +5,9 @@ store_lib = static_library('skein_store',
 store = declare_dependency(link_with: store_lib, include_directories: inc, dependencies: base)
 
 # The table on disk by itself: who uses libskein does not need LMDB.
+if libraries_only
+  subdir_done()
+endif
 lmdb = dependency('lmdb')
 store_lmdb_lib = static_library('skein_store_lmdb',
   'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_length.c', 'lmdb/lmdb_level.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',

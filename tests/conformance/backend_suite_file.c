@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "conformance/backend_suite.h"
 #include "skein/error.h"
@@ -372,7 +373,8 @@ backend_suite_watches(struct backend_suite_run *run)
     CHECK(check, number > 0);
     uint64_t soon_ns = skein_deadline_in(1000000);
     CHECK(check, skein_watch_next(watch, &event, soon_ns) == -SKEIN_ETIMEDOUT);
-    watchers_share(run, watch);
+    if (HAVE_INOTIFY) /* scanning misses what is gone again by the next scan */
+        watchers_share(run, watch);
     int handle = create(run, "one");
     cancelled_watchers_end(check, watch);
     CHECK(check, comes(watch, number, SKEIN_WATCH_CREATED, "one"));

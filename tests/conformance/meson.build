@@ -18,7 +18,10 @@ backend_kernel_test = executable('conformance_backend_kernel_test', 'backend_ker
   include_directories: conformance_inc, link_with: backend_suite, dependencies: [net, core, cmocka])
 # A million connections: the short form here, the long one by `make soak`.
 backend_soak = executable('backend_soak', 'backend_soak.c', dependencies: core)
-foreach kind : ['io_uring', 'epoll', 'poll']
+foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
+  if features.get('HAVE_' + kind.to_upper(), 1) == 0
+    continue
+  endif
   test('conformance/backend_soak_' + kind, backend_soak, args: [kind, '8000'],
     suite: 'conformance', protocol: 'exitcode', timeout: 120)
   test('conformance/backend_' + kind, backend_kernel_test, args: kind,

@@ -2,15 +2,23 @@
 #include "core/backend/epoll.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/backend/io_ready.h"
 #include "skein/shard.h"
 
 #define EVENT_COUNT 256
+
+_Static_assert(EPOLLIN == POLLIN, "one event for both");
+_Static_assert(EPOLLOUT == POLLOUT, "one event for both");
+_Static_assert(EPOLLRDHUP == POLLRDHUP, "one event for both");
+_Static_assert(EPOLLHUP == POLLHUP, "one event for both");
+_Static_assert(EPOLLERR == POLLERR, "one event for both");
 
 struct epoll {
     struct ready ready; /* first */
@@ -52,6 +60,7 @@ wait_events(struct epoll *epoll, struct epoll_event *events, uint64_t timeout_ns
     bool forever = timeout_ns == SKEIN_NEVER;
     if (timeout_ns == 0 || forever)
         return epoll_wait(epoll->epoll_fd, events, EVENT_COUNT, forever ? -1 : 0);
+#if HAVE_EPOLL_PWAIT2
     if (!epoll->without_nanoseconds) {
         struct timespec ts = {.tv_sec = (time_t)(timeout_ns / 1000000000u),
                               .tv_nsec = (long)(timeout_ns % 1000000000u)};
@@ -60,6 +69,7 @@ wait_events(struct epoll *epoll, struct epoll_event *events, uint64_t timeout_ns
         if (!epoll->without_nanoseconds)
             return n;
     }
+#endif
     uint64_t timeout_ms = (timeout_ns + 999999) / 1000000;
     return epoll_wait(epoll->epoll_fd, events, EVENT_COUNT,
                       timeout_ms > 1000000 ? 1000000 : (int)timeout_ms);

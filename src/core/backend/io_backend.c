@@ -6,17 +6,18 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/have.h"
 #include "core/backend/epoll.h"
+#include "core/backend/kqueue.h"
 #include "core/backend/poll.h"
 #include "core/backend/uring.h"
 
 #define HELPER_COUNT_DEFAULT 2
 
 static const char *const names[] = {
-    [SKEIN_BACKEND_AUTO] = "auto",
-    [SKEIN_BACKEND_IO_URING] = "io_uring",
-    [SKEIN_BACKEND_EPOLL] = "epoll",
-    [SKEIN_BACKEND_POLL] = "poll",
+    [SKEIN_BACKEND_AUTO] = "auto",     [SKEIN_BACKEND_IO_URING] = "io_uring",
+    [SKEIN_BACKEND_EPOLL] = "epoll",   [SKEIN_BACKEND_POLL] = "poll",
+    [SKEIN_BACKEND_KQUEUE] = "kqueue",
 };
 
 const char *
@@ -49,6 +50,8 @@ remedy(int rc)
     case -EACCES:
         return "the kernel refuses io_uring to this process (sysctl kernel.io_uring_disabled, or a "
                "seccomp filter)";
+    case -EOPNOTSUPP:
+        return "this build of Skein does not have it";
     case -EMFILE:
     case -ENFILE:
         return "too many open files; raise the limit (ulimit -n)";
@@ -62,27 +65,36 @@ remedy(int rc)
 static int
 open_kind(struct backend **out_backend, enum skein_backend_kind kind, unsigned helper_count)
 {
+#if HAVE_IO_URING
     if (kind == SKEIN_BACKEND_IO_URING)
         return uring_open(out_backend, helper_count);
+#endif
+#if HAVE_EPOLL
     if (kind == SKEIN_BACKEND_EPOLL)
         return epoll_open(out_backend, helper_count);
-    skein_assert(kind == SKEIN_BACKEND_POLL);
-    return poll_open(out_backend, helper_count);
+#endif
+#if HAVE_KQUEUE
+    if (kind == SKEIN_BACKEND_KQUEUE)
+        return kqueue_open(out_backend, helper_count);
+#endif
+    return kind == SKEIN_BACKEND_POLL ? poll_open(out_backend, helper_count) : -EOPNOTSUPP;
 }
 
 static int
 open_best(struct backend **out_backend, unsigned helper_count, struct skein_backend_choice *choice)
 {
-    int rc = uring_open(out_backend, helper_count);
+    int rc = open_kind(out_backend, SKEIN_BACKEND_IO_URING, helper_count);
     choice->kind = SKEIN_BACKEND_IO_URING;
-    choice->refusal = rc;
+    choice->refusal = HAVE_IO_URING ? rc : 0;
     if (rc == 0) {
         snprintf(choice->why, sizeof(choice->why), "the kernel has it");
         return 0;
     }
     snprintf(choice->why, sizeof(choice->why), "io_uring: %s", remedy(rc));
-    choice->kind = SKEIN_BACKEND_EPOLL;
-    return epoll_open(out_backend, helper_count);
+    choice->kind = HAVE_EPOLL    ? SKEIN_BACKEND_EPOLL
+                   : HAVE_KQUEUE ? SKEIN_BACKEND_KQUEUE
+                                 : SKEIN_BACKEND_POLL;
+    return open_kind(out_backend, choice->kind, helper_count);
 }
 
 int
@@ -102,8 +114,10 @@ skein_backend_open(struct backend **out_backend, const struct skein_backend_opti
         else
             snprintf(out_choice->why, sizeof(out_choice->why), "asked for");
     }
+#if HAVE_IO_URING
     if (rc == 0 && out_choice->kind == SKEIN_BACKEND_IO_URING && options->gather_ns)
         uring_set_gather(*out_backend, options->gather_ns);
+#endif
     return rc;
 }
 

@@ -33,7 +33,7 @@ struct helper_pool {
     int event_fd;
 };
 
-/* helper_init - @helper_count: 1 to HELPER_COUNT_MAX. @event_fd: an eventfd, borrowed. */
+/* helper_init - @helper_count: 1 to HELPER_COUNT_MAX. @event_fd: borrowed; it is written to. */
 void helper_init(struct helper_pool *pool, unsigned helper_count, int event_fd);
 /* helper_deinit - waits for what runs. */
 void helper_deinit(struct helper_pool *pool);

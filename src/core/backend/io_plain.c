@@ -8,10 +8,11 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/random.h>
-#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/have.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
 
 static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
@@ -34,7 +35,11 @@ plain_monotonic_ns(void)
 uint64_t
 plain_boot_ns(void)
 {
+#ifdef __linux__
     return read_clock(CLOCK_BOOTTIME);
+#else
+    return read_clock(CLOCK_MONOTONIC);
+#endif
 }
 
 uint64_t
@@ -48,13 +53,11 @@ plain_entropy(void *data, size_t count)
 {
     char *at = data;
     while (count > 0) {
-        ssize_t n = getrandom(at, count, 0);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
+        size_t n = count < 256 ? count : 256; /* the most that one call gives */
+        if (getentropy(at, n) < 0)
             base_die(__FILE__, __LINE__, "the kernel gives no random bytes");
         at += n;
-        count -= (size_t)n;
+        count -= n;
     }
 }
 
@@ -91,11 +94,11 @@ plain_from_sockaddr(const union plain_sockaddr *from, struct skein_addr *out)
 }
 
 int
-plain_open_socket(int family, int flags)
+plain_open_socket(int family, bool nonblocking)
 {
-    int fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
+    int fd = descriptor_socket(family, SOCK_STREAM, nonblocking);
     if (fd < 0)
-        return -errno;
+        return fd;
     int on = 1;
     if (family != AF_UNIX && setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)) < 0) {
         int rc = -errno;
@@ -113,7 +116,9 @@ plain_open_flags(uint32_t flags)
     out |= flags & SKEIN_FILE_EXCLUSIVE ? O_EXCL : 0;
     out |= flags & SKEIN_FILE_TRUNC ? O_TRUNC : 0;
     out |= flags & SKEIN_FILE_DIRECTORY ? O_DIRECTORY : 0;
+#if HAVE_FALLOCATE /* otherwise the zeros that stand in for fallocate are not aligned */
     out |= flags & SKEIN_FILE_DIRECT ? O_DIRECT : 0;
+#endif
     return out;
 }
 
@@ -131,6 +136,15 @@ plain_at_once(struct backend_op *op)
 
 /* The C library's send and recv make themselves points of cancellation, on each call, as soon as a
  * process has two threads; nobody cancels a shard's thread. */
+#if HAVE_EPOLL
+#include <sys/syscall.h>
+#define send_raw(...) syscall(SYS_sendto, __VA_ARGS__, NULL, 0)
+#define recv_raw(...) syscall(SYS_recvfrom, __VA_ARGS__, NULL, NULL)
+#else
+#define send_raw send
+#define recv_raw recv
+#endif
+
 int64_t
 plain_send_now(const struct backend_op *op)
 {
@@ -139,8 +153,7 @@ plain_send_now(const struct backend_op *op)
     ssize_t n;
     do {
         if (op->iov_count == 1)
-            n = syscall(SYS_sendto, op->handle, op->iov->iov_base, op->iov->iov_len, flags, NULL,
-                        0);
+            n = send_raw(op->handle, op->iov->iov_base, op->iov->iov_len, flags);
         else
             n = sendmsg(op->handle, &message, flags);
     } while (n < 0 && errno == EINTR);
@@ -154,8 +167,7 @@ plain_recv_now(const struct backend_op *op)
     ssize_t n;
     do {
         if (op->iov_count == 1)
-            n = syscall(SYS_recvfrom, op->handle, op->iov->iov_base, op->iov->iov_len, MSG_DONTWAIT,
-                        NULL, NULL);
+            n = recv_raw(op->handle, op->iov->iov_base, op->iov->iov_len, MSG_DONTWAIT);
         else
             n = recvmsg(op->handle, &message, MSG_DONTWAIT);
     } while (n < 0 && errno == EINTR);
@@ -169,10 +181,10 @@ plain_accept_now(struct backend_op *op)
     socklen_t sa_bytes = sizeof(sa);
     int fd;
     do {
-        fd = accept4(op->handle, &sa.any, &sa_bytes, SOCK_CLOEXEC);
-    } while (fd < 0 && errno == EINTR);
+        fd = descriptor_accept(op->handle, &sa.any, &sa_bytes);
+    } while (fd == -EINTR);
     if (fd < 0)
-        return -errno;
+        return fd;
     socket_address_read(&sa, sa_bytes, &op->addr, op->unix_addr);
     return fd;
 }
@@ -194,7 +206,8 @@ plain_may_release(int fd)
 {
     int listens = 0;
     socklen_t bytes = sizeof(listens);
-    if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &bytes) < 0)
+    /* macOS does not tell. */
+    if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &bytes) < 0 && errno != ENOPROTOOPT)
         return -errno;
     return listens ? -EOPNOTSUPP : 0;
 }

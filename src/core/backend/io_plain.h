@@ -36,9 +36,8 @@ socklen_t plain_to_sockaddr(const struct skein_addr *addr, union plain_sockaddr 
 void plain_from_sockaddr(const union plain_sockaddr *from, struct skein_addr *out);
 
 /* plain_open_socket - a stream socket; TCP with TCP_NODELAY, and a listener hands that on to what
- * it accepts. To connect: socket_connecting of core/backend/socket_call.h. @flags: 0 or
- * SOCK_NONBLOCK. */
-int plain_open_socket(int family, int flags) SKEIN_MUST_CHECK;
+ * it accepts. To connect: socket_connecting of core/backend/socket_call.h. */
+int plain_open_socket(int family, bool nonblocking) SKEIN_MUST_CHECK;
 /* plain_open_flags - of open(2), for the SKEIN_FILE_... of an op. */
 int plain_open_flags(uint32_t flags);
 

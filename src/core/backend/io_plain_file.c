@@ -10,7 +10,12 @@
 
 #include "base/mem.h"
 #include "core/backend/io_plain.h"
+#include "core/backend/io_storage.h"
 #include "skein/error.h"
+
+#ifdef __APPLE__
+#define st_mtim st_mtimespec
+#endif
 
 /* A directory with more names is not ours to read. */
 #define LIST_NAME_COUNT_MAX ((size_t)1 << 20)
@@ -96,42 +101,15 @@ open_file(const struct backend_op *op)
 {
     int flags = plain_open_flags(op->flags);
     int fd = open(op->path, flags, op->mode);
-    if (fd < 0 && errno == EINVAL && (flags & O_DIRECT)) /* the file system has none */
-        fd = open(op->path, flags & ~O_DIRECT, op->mode);
+    if (fd < 0 && errno == EINVAL && (op->flags & SKEIN_FILE_DIRECT)) /* the file system has none */
+        fd = open(op->path, plain_open_flags(op->flags & ~SKEIN_FILE_DIRECT), op->mode);
     return fd < 0 ? -errno : fd;
-}
-
-/* What cannot be positioned (a pipe) is read and written in order. */
-static int64_t
-transfer(const struct backend_op *op)
-{
-    int flags = op->flags & SKEIN_FILE_DSYNC ? RWF_DSYNC : 0;
-    off_t offset = (off_t)op->offset;
-    bool writes = op->kind == BACKEND_WRITE;
-    if (!backend_op_in_range(op))
-        return -EINVAL;
-    ssize_t n = writes ? pwritev2(op->handle, op->iov, op->iov_count, offset, flags)
-                       : preadv2(op->handle, op->iov, op->iov_count, offset, 0);
-    if (n < 0 && errno == ESPIPE)
-        n = writes ? writev(op->handle, op->iov, op->iov_count)
-                   : readv(op->handle, op->iov, op->iov_count);
-    return n < 0 ? -errno : n;
 }
 
 static int
 zero_or_errno(int rc)
 {
     return rc < 0 ? -errno : 0;
-}
-
-int
-plain_allocate_mode(uint32_t flags)
-{
-    if (flags & SKEIN_FILE_PUNCH)
-        return FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
-    if (flags & SKEIN_FILE_ZERO)
-        return FALLOC_FL_ZERO_RANGE;
-    return flags & SKEIN_FILE_RESERVE ? FALLOC_FL_KEEP_SIZE : 0;
 }
 
 static int64_t
@@ -144,13 +122,11 @@ run_once(struct backend_op *op)
         return zero_or_errno(close(op->handle));
     case BACKEND_READ:
     case BACKEND_WRITE:
-        return transfer(op);
+        return storage_transfer(op);
     case BACKEND_SYNC:
-        return zero_or_errno(op->flags & SKEIN_FILE_DATA_ONLY ? fdatasync(op->handle)
-                                                              : fsync(op->handle));
+        return storage_sync(op->handle, op->flags & SKEIN_FILE_DATA_ONLY);
     case BACKEND_ALLOCATE:
-        return zero_or_errno(fallocate(op->handle, plain_allocate_mode(op->flags),
-                                       (off_t)op->offset, (off_t)op->bytes));
+        return storage_allocate(op);
     case BACKEND_TRUNCATE:
         return zero_or_errno(ftruncate(op->handle, (off_t)op->bytes));
     case BACKEND_STAT:

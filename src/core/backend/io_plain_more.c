@@ -1,16 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/stat.h>
-#include <sys/inotify.h>
 #include <sys/mman.h>
-#include <sys/sendfile.h>
-#include <sys/syscall.h>
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "core/backend/io_plain.h"
 #include "skein/file_watch.h"
+
+#if HAVE_SPLICE
+#include <sys/sendfile.h>
+#endif
+
+#if HAVE_INOTIFY
+#include <sys/inotify.h>
+#endif
+
+#if HAVE_STATX
+#include <linux/stat.h>
+#include <sys/syscall.h>
+#endif
 
 /* Where the kernel does not say: every disk in use. */
 #define ALIGNMENT_BYTES_DEFAULT 4096u
@@ -22,6 +32,7 @@
 int
 plain_file_alignment(int fd, struct skein_file_alignment *out)
 {
+#if HAVE_STATX
     struct statx st = {0};
     *out = (struct skein_file_alignment){ALIGNMENT_BYTES_DEFAULT, ALIGNMENT_BYTES_DEFAULT};
     if (syscall(SYS_statx, fd, "", AT_EMPTY_PATH, STATX_DIOALIGN, &st) < 0)
@@ -29,11 +40,16 @@ plain_file_alignment(int fd, struct skein_file_alignment *out)
     if ((st.stx_mask & STATX_DIOALIGN) && st.stx_dio_mem_align && st.stx_dio_offset_align)
         *out = (struct skein_file_alignment){st.stx_dio_mem_align, st.stx_dio_offset_align};
     return 0;
+#else
+    *out = (struct skein_file_alignment){ALIGNMENT_BYTES_DEFAULT, ALIGNMENT_BYTES_DEFAULT};
+    return fcntl(fd, F_GETFD) < 0 ? -errno : 0;
+#endif
 }
 
 int64_t
 plain_send_file(const struct backend_op *op)
 {
+#if HAVE_SPLICE
     struct timeval before, wait = {.tv_usec = SEND_FILE_WAIT_US};
     socklen_t before_bytes = sizeof(before);
     off_t offset = (off_t)op->offset;
@@ -48,6 +64,9 @@ plain_send_file(const struct backend_op *op)
     if (rc == -EINVAL) /* this file system cannot */
         rc = -EOPNOTSUPP;
     return rc < 0 ? rc : n;
+#else
+    return -EOPNOTSUPP;
+#endif
 }
 
 int
@@ -64,6 +83,7 @@ plain_map(struct backend_op *op)
 int
 plain_watch_add(const struct backend_op *op)
 {
+#if HAVE_INOTIFY
     static const struct {
         uint32_t ours, kernels;
     } kinds[] = {
@@ -78,6 +98,9 @@ plain_watch_add(const struct backend_op *op)
         mask |= op->flags & kinds[i].ours ? kinds[i].kernels : 0;
     int number = inotify_add_watch(op->handle, op->path, mask);
     return number < 0 ? -errno : number;
+#else
+    return -EOPNOTSUPP;
+#endif
 }
 
 size_t
@@ -101,6 +124,7 @@ plain_moved_bytes(const struct backend_op *op)
 bool
 plain_watch_now(struct backend_op *op)
 {
+#if HAVE_INOTIFY
     int64_t result;
     if (op->kind == BACKEND_WATCH_OPEN)
         result = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
@@ -112,4 +136,7 @@ plain_watch_now(struct backend_op *op)
         return false;
     op->result = result < 0 ? -errno : result;
     return true;
+#else
+    return false; /* io/io_file_poll.c asks for none of these */
+#endif
 }

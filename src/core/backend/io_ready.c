@@ -4,17 +4,23 @@
 #include <errno.h>
 #include <poll.h>
 #include <string.h>
-#include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/io_ready_try.h"
 #include "core/fiber/overflow.h"
 #include "skein/error.h"
 #include "skein/shard.h"
+
+/* Without POLLRDHUP, the peer's end shows as input or as a hang-up. */
+#if HAVE_EPOLL
+#define READY_PEER_ENDED POLLRDHUP
+#else
+#define READY_PEER_ENDED 0
+#endif
 
 #define READY_MAGIC 0x736b726561647931ull
 /* What try_now does between two waits; more waits its turn. */
@@ -151,11 +157,18 @@ serve(struct ready *ready, struct ready_slot *slot, struct skein_list *waiters)
     let_go(ready, slot);
 }
 
-_Static_assert(EPOLLIN == POLLIN, "one event for both");
-_Static_assert(EPOLLOUT == POLLOUT, "one event for both");
-_Static_assert(EPOLLRDHUP == POLLRDHUP, "one event for both");
-_Static_assert(EPOLLHUP == POLLHUP, "one event for both");
-_Static_assert(EPOLLERR == POLLERR, "one event for both");
+short
+ready_wanted(const struct ready *ready, const struct ready_slot *slot)
+{
+    short events = slot->fd == ready->wakeup.read_fd ? POLLIN : 0;
+    events |= list_is_empty(&slot->readers) ? 0 : POLLIN | READY_PEER_ENDED;
+    events |= list_is_empty(&slot->writers) ? 0 : POLLOUT;
+    list_for_each (link, &slot->readers) {
+        const struct backend_op *op = LIST_ENTRY(link, struct backend_op, link);
+        events |= op->kind == BACKEND_POLL && (op->flags & SKEIN_WRITABLE) ? POLLOUT : 0;
+    }
+    return events;
+}
 
 void
 ready_on_event(struct ready *ready, int fd, uint32_t what)
@@ -164,7 +177,7 @@ ready_on_event(struct ready *ready, int fd, uint32_t what)
     if (!slot)
         return;
     bool trouble = what & (POLLHUP | POLLERR | POLLNVAL);
-    bool ended = trouble || (what & POLLRDHUP);
+    bool ended = trouble || (what & READY_PEER_ENDED);
     if (ended || (what & POLLIN))
         slot->dry = false;
     slot->ended = slot->ended || ended;
@@ -360,8 +373,7 @@ deliver(struct ready *ready)
 static void
 take_event(struct ready *ready)
 {
-    uint64_t value;
-    if (read(ready->event_fd, &value, sizeof(value)) == sizeof(value))
+    if (wakeup_take(&ready->wakeup))
         helper_collect(&ready->helpers, &ready->done);
 }
 
@@ -386,7 +398,7 @@ on_wait(struct backend *backend, uint64_t deadline_ns)
 static void
 on_wake(struct backend *backend)
 {
-    helper_announce(((struct ready *)(void *)backend)->event_fd);
+    helper_announce(((struct ready *)(void *)backend)->wakeup.write_fd);
 }
 
 /* ---- life ---- */
@@ -406,22 +418,21 @@ static const struct backend_ops ready_ops = {
 int
 ready_init(struct ready *ready, const struct ready_poller *poller, unsigned helper_count)
 {
-    int event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (event_fd < 0)
-        return -errno;
+    int rc = wakeup_open(&ready->wakeup);
+    if (rc < 0)
+        return rc;
     ready->ops = ready_ops;
     ready->ops.name = poller->name;
     ready->ops.close = poller->close;
     ready->base.ops = &ready->ops;
     ready->magic = READY_MAGIC;
     ready->poller = poller;
-    ready->event_fd = event_fd;
     list_init(&ready->done);
-    helper_init(&ready->helpers, helper_count, event_fd);
-    struct ready_slot *slot = find_or_open(ready, event_fd);
+    helper_init(&ready->helpers, helper_count, ready->wakeup.write_fd);
+    struct ready_slot *slot = find_or_open(ready, ready->wakeup.read_fd);
     slot->kept = true;
     ready->signal_stack = overflow_watch();
-    int rc = poller->watch(ready, slot);
+    rc = poller->watch(ready, slot);
     if (rc < 0)
         ready_deinit(ready);
     return rc;
@@ -437,7 +448,7 @@ ready_deinit(struct ready *ready)
             free_slot(ready, ready->slots[fd]);
     mem_free(ready->slots);
     splice_deinit(&ready->pipes);
-    close(ready->event_fd);
+    wakeup_close(&ready->wakeup);
     overflow_unwatch(ready->signal_stack);
     ready->magic = 0;
 }

@@ -3,11 +3,12 @@
 #define CORE_IO_READY_H
 
 #include "core/backend.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/io_helper.h"
 #include "core/backend/splice.h"
 
 /*
- * A backend over a kernel that says which descriptors are ready (epoll, poll): what the two share.
+ * A backend over a kernel that says which descriptors are ready (epoll, kqueue, poll).
  *
  *   submit --> socket op: tried at once --> done
  *          |                 \-> -EAGAIN: waits in its descriptor's slot --event--> tried again
@@ -33,7 +34,7 @@ struct ready_slot {
 
 struct ready;
 
-/* What tells epoll from poll. */
+/* What differs between epoll, kqueue and poll. */
 struct ready_poller {
     const char *name;
     void (*close)(struct backend *backend);
@@ -53,8 +54,8 @@ struct ready {
     struct ready_slot **slots; /* by descriptor */
     size_t slot_capacity;
     struct skein_list done;
-    uint64_t op_count; /* submitted and not yet completed */
-    int event_fd;      /* readable: a wake, or helpers have finished something */
+    uint64_t op_count;    /* submitted and not yet completed */
+    struct wakeup wakeup; /* readable: a wake, or helpers have finished something */
     unsigned inline_count;
     size_t inline_bytes;
     struct helper_pool helpers;
@@ -69,6 +70,8 @@ int ready_init(struct ready *ready, const struct ready_poller *poller,
 void ready_deinit(struct ready *ready);
 /* ready_on_event - what the kernel said of @fd: POLLIN ..., which EPOLLIN ... are, too. */
 void ready_on_event(struct ready *ready, int fd, uint32_t what);
+/* ready_wanted - the events that the waiters of @slot need: POLLIN ... */
+short ready_wanted(const struct ready *ready, const struct ready_slot *slot);
 struct ready *ready_of(struct backend *backend);
 
 #endif

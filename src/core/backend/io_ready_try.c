@@ -29,7 +29,7 @@ begin_connect(struct backend_op *op)
     struct ready_op *mine = ready_op_of(op);
     union plain_sockaddr sa;
     socklen_t bytes;
-    int fd = socket_connecting(op, SOCK_NONBLOCK, &sa, &bytes);
+    int fd = socket_connecting(op, true, &sa, &bytes);
     if (fd < 0)
         return fd;
     if (connect(fd, &sa.any, bytes) < 0 && errno != EINPROGRESS && errno != EINTR) {

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <time.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/backend/io_ready.h"
 #include "skein/shard.h"
@@ -26,54 +27,40 @@ poll_of(struct ready *ready)
 static int
 watch(struct ready *ready, struct ready_slot *slot)
 {
-    struct poll_backend *poll = poll_of(ready);
+    struct poll_backend *own = poll_of(ready);
     if (slot->watched)
         return 0;
-    mem_grow(&poll->watched, &poll->watched_capacity, poll->watched_count,
-             sizeof(poll->watched[0]));
-    slot->position = poll->watched_count;
+    mem_grow(&own->watched, &own->watched_capacity, own->watched_count, sizeof(own->watched[0]));
+    slot->position = own->watched_count;
     slot->watched = true;
-    poll->watched[poll->watched_count++] = slot;
+    own->watched[own->watched_count++] = slot;
     return 0;
 }
 
 static void
 forget(struct ready *ready, struct ready_slot *slot)
 {
-    struct poll_backend *poll = poll_of(ready);
-    struct ready_slot *last = poll->watched[--poll->watched_count];
-    skein_assert(poll->watched[slot->position] == slot || slot == last);
-    poll->watched[slot->position] = last;
+    struct poll_backend *own = poll_of(ready);
+    struct ready_slot *last = own->watched[--own->watched_count];
+    skein_assert(own->watched[slot->position] == slot || slot == last);
+    own->watched[slot->position] = last;
     last->position = slot->position;
     slot->watched = false;
 }
 
-static short
-wanted(const struct ready *ready, const struct ready_slot *slot)
-{
-    short events = slot->fd == ready->event_fd ? POLLIN : 0;
-    events |= list_is_empty(&slot->readers) ? 0 : POLLIN | POLLRDHUP;
-    events |= list_is_empty(&slot->writers) ? 0 : POLLOUT;
-    list_for_each (link, &slot->readers) {
-        const struct backend_op *op = LIST_ENTRY(link, struct backend_op, link);
-        events |= op->kind == BACKEND_POLL && (op->flags & SKEIN_WRITABLE) ? POLLOUT : 0;
-    }
-    return events;
-}
-
 static size_t
-make_entries(struct poll_backend *poll)
+make_entries(struct poll_backend *own)
 {
     size_t count = 0;
-    while (count < poll->watched_count) {
-        struct ready_slot *slot = poll->watched[count];
-        short events = wanted(&poll->ready, slot);
+    while (count < own->watched_count) {
+        struct ready_slot *slot = own->watched[count];
+        short events = ready_wanted(&own->ready, slot);
         if (events == 0) {
-            forget(&poll->ready, slot); /* another takes its place */
+            forget(&own->ready, slot); /* another takes its place */
             continue;
         }
-        mem_grow(&poll->entries, &poll->entry_capacity, count, sizeof(poll->entries[0]));
-        poll->entries[count++] = (struct pollfd){.fd = slot->fd, .events = events};
+        mem_grow(&own->entries, &own->entry_capacity, count, sizeof(own->entries[0]));
+        own->entries[count++] = (struct pollfd){.fd = slot->fd, .events = events};
     }
     return count;
 }
@@ -81,25 +68,31 @@ make_entries(struct poll_backend *poll)
 static void
 sleep_for(struct ready *ready, uint64_t timeout_ns)
 {
-    struct poll_backend *poll = poll_of(ready);
-    size_t count = make_entries(poll);
+    struct poll_backend *own = poll_of(ready);
+    size_t count = make_entries(own);
+#if HAVE_PPOLL
     struct timespec ts = {.tv_sec = (time_t)(timeout_ns / 1000000000u),
                           .tv_nsec = (long)(timeout_ns % 1000000000u)};
-    int n = ppoll(poll->entries, count, timeout_ns == SKEIN_NEVER ? NULL : &ts, NULL);
+    int n = ppoll(own->entries, count, timeout_ns == SKEIN_NEVER ? NULL : &ts, NULL);
+#else
+    int timeout_ms =
+        timeout_ns > UINT64_C(1000000000000) ? 1000000 : (int)((timeout_ns + 999999) / 1000000);
+    int n = poll(own->entries, count, timeout_ms);
+#endif
     skein_assert(n >= 0 || errno == EINTR || errno == ENOMEM);
     for (size_t i = 0; n > 0 && i < count; i++)
-        if (poll->entries[i].revents)
-            ready_on_event(ready, poll->entries[i].fd, (uint32_t)poll->entries[i].revents);
+        if (own->entries[i].revents)
+            ready_on_event(ready, own->entries[i].fd, (uint32_t)own->entries[i].revents);
 }
 
 static void
 close_poll(struct backend *backend)
 {
-    struct poll_backend *poll = poll_of(ready_of(backend));
-    ready_deinit(&poll->ready);
-    mem_free(poll->watched);
-    mem_free(poll->entries);
-    mem_free(poll);
+    struct poll_backend *own = poll_of(ready_of(backend));
+    ready_deinit(&own->ready);
+    mem_free(own->watched);
+    mem_free(own->entries);
+    mem_free(own);
 }
 
 static const struct ready_poller poller = {
@@ -108,13 +101,13 @@ static const struct ready_poller poller = {
 int
 poll_open(struct backend **out_backend, unsigned helper_count)
 {
-    struct poll_backend *poll = mem_zalloc(sizeof(*poll));
-    int rc = ready_init(&poll->ready, &poller, helper_count);
+    struct poll_backend *own = mem_zalloc(sizeof(*own));
+    int rc = ready_init(&own->ready, &poller, helper_count);
     if (rc < 0) {
-        mem_free(poll->watched);
-        mem_free(poll);
+        mem_free(own->watched);
+        mem_free(own);
         return rc;
     }
-    *out_backend = &poll->ready.base;
+    *out_backend = &own->ready.base;
     return 0;
 }

@@ -2,7 +2,7 @@
 #include "core/backend/quiet.h"
 
 #include <errno.h>
-#include <time.h>
+#include <pthread.h>
 
 void
 quiet_begin(struct quiet *quiet)
@@ -17,14 +17,13 @@ quiet_begin(struct quiet *quiet)
 void
 quiet_end(const struct quiet *quiet, bool raised)
 {
-    struct timespec now = {0};
-    sigset_t pipe_signal;
-    int failure = errno;
+    sigset_t pipe_signal, pending;
+    int failure = errno, number;
     sigemptyset(&pipe_signal);
     sigaddset(&pipe_signal, SIGPIPE);
-    if (raised && !quiet->pending)
-        while (sigtimedwait(&pipe_signal, NULL, &now) < 0 && errno == EINTR)
-            ;
+    /* The signal is pending for this thread, so the wait returns at once. */
+    if (raised && !quiet->pending && sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE))
+        sigwait(&pipe_signal, &number);
     pthread_sigmask(SIG_SETMASK, &quiet->before, NULL);
     errno = failure;
 }

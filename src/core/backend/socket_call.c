@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/have.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
 
 #include <errno.h>
@@ -13,8 +15,10 @@ static int
 write_unix(const struct skein_unix_addr *from, union plain_sockaddr *out)
 {
     size_t count = strnlen(from->path, SKEIN_UNIX_PATH_BYTES);
-    if (count == SKEIN_UNIX_PATH_BYTES)
+    if (count >= sizeof(out->local.sun_path))
         return -SKEIN_EINVALID;
+    if (from->path[0] == '@' && !HAVE_ABSTRACT_SOCKETS)
+        return -EOPNOTSUPP;
     out->local.sun_family = AF_UNIX;
     memcpy(out->local.sun_path, from->path, count);
     int head_bytes = (int)offsetof(struct sockaddr_un, sun_path);
@@ -42,10 +46,10 @@ read_unix(const union plain_sockaddr *from, socklen_t bytes, struct skein_unix_a
     memset(out, 0, sizeof(*out));
     if (count == 0)
         return;
-    if (count > SKEIN_UNIX_PATH_BYTES - 1)
-        count = SKEIN_UNIX_PATH_BYTES - 1;
+    if (count > sizeof(from->local.sun_path) - 1)
+        count = sizeof(from->local.sun_path) - 1;
     memcpy(out->path, from->local.sun_path, count);
-    if (out->path[0] == '\0')
+    if (out->path[0] == '\0' && HAVE_ABSTRACT_SOCKETS)
         out->path[0] = '@';
 }
 
@@ -70,13 +74,13 @@ fail_and_close(int fd, int rc)
 }
 
 int
-socket_connecting(const struct backend_op *op, int flags, union plain_sockaddr *out_address,
+socket_connecting(const struct backend_op *op, bool nonblocking, union plain_sockaddr *out_address,
                   socklen_t *out_bytes)
 {
     int bytes = socket_address_write(&op->addr, op->unix_addr, out_address);
     if (bytes < 0)
         return bytes;
-    int fd = plain_open_socket(out_address->any.sa_family, flags);
+    int fd = plain_open_socket(out_address->any.sa_family, nonblocking);
     if (fd < 0)
         return fd;
     int rc = socket_options_set(fd, op->options, op->option_count);
@@ -94,7 +98,7 @@ is_stale(const union plain_sockaddr *address, socklen_t bytes)
     if (address->any.sa_family != AF_UNIX || address->local.sun_path[0] == '\0' ||
         lstat(address->local.sun_path, &st) < 0 || !S_ISSOCK(st.st_mode))
         return false;
-    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    int fd = descriptor_socket(AF_UNIX, SOCK_STREAM, true);
     if (fd < 0)
         return false;
     bool refused = connect(fd, &address->any, bytes) < 0 && errno == ECONNREFUSED;
@@ -123,7 +127,7 @@ listen_at(const struct backend_op *op)
     int bytes = socket_address_write(&op->addr, op->unix_addr, &address);
     if (bytes < 0)
         return bytes;
-    int fd = plain_open_socket(address.any.sa_family, 0);
+    int fd = plain_open_socket(address.any.sa_family, false);
     if (fd < 0)
         return fd;
     int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) < 0 ? -errno : 0;
@@ -149,9 +153,9 @@ open_datagram(const struct backend_op *op)
                                           op->peer->is_unix ? &op->peer->unix_addr : NULL, &peer);
     if (peer_bytes < 0)
         return peer_bytes;
-    int fd = socket(address.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    int fd = descriptor_socket(address.any.sa_family, SOCK_DGRAM, false);
     if (fd < 0)
-        return -errno;
+        return fd;
     int rc = socket_options_set(fd, op->options, op->option_count);
     bool unnamed = op->unix_addr && op->unix_addr->path[0] == '\0';
     if (rc == 0 && !unnamed)
@@ -189,20 +193,25 @@ peer_name(int fd, struct sockaddr *out, socklen_t *bytes)
 static int
 credentials_of(const struct backend_op *op)
 {
+    int domain = descriptor_family(op->handle);
+    if (domain != AF_UNIX)
+        return domain < 0 ? domain : -EOPNOTSUPP;
+#ifdef __linux__
     struct ucred credentials;
     socklen_t bytes = sizeof(credentials);
-    int domain = 0;
-    socklen_t domain_bytes = sizeof(domain);
-    if (getsockopt(op->handle, SOL_SOCKET, SO_DOMAIN, &domain, &domain_bytes) < 0)
-        return -errno;
-    if (domain != AF_UNIX)
-        return -EOPNOTSUPP;
     if (getsockopt(op->handle, SOL_SOCKET, SO_PEERCRED, &credentials, &bytes) < 0)
         return -errno;
     if (credentials.pid == 0)
         return -ENOTCONN;
     *op->credentials = (struct skein_credentials){
         .process_id = credentials.pid, .user_id = credentials.uid, .group_id = credentials.gid};
+#else
+    uid_t user;
+    gid_t group;
+    if (getpeereid(op->handle, &user, &group) < 0)
+        return -errno;
+    *op->credentials = (struct skein_credentials){.user_id = user, .group_id = group};
+#endif
     return 0;
 }
 

@@ -4,6 +4,13 @@
 
 #include "core/backend/io_plain.h"
 
+/* The option, and the control message, for an IPv4 datagram's local address. */
+#ifdef IP_PKTINFO
+#define IP_LOCAL_ADDRESS IP_PKTINFO
+#else
+#define IP_LOCAL_ADDRESS IP_RECVDSTADDR
+#endif
+
 /*
  * The socket ops that the real backends carry out alike: plain calls that never wait, whether the
  * descriptor is in blocking mode or not. What waits (connect, accept, streams, poll) is
@@ -15,10 +22,10 @@
 bool socket_call(struct backend_op *op);
 
 /* socket_connecting - a new stream socket with the op's options, not yet connected.
- * @flags: 0 or SOCK_NONBLOCK. @out_address: whom to connect to; its size comes back in @out_bytes.
+ * @out_address: whom to connect to; its size comes back in @out_bytes.
  * **Returns** a descriptor; -errno; -SKEIN_EINVALID. */
-int socket_connecting(const struct backend_op *op, int flags, union plain_sockaddr *out_address,
-                      socklen_t *out_bytes) SKEIN_MUST_CHECK;
+int socket_connecting(const struct backend_op *op, bool nonblocking,
+                      union plain_sockaddr *out_address, socklen_t *out_bytes) SKEIN_MUST_CHECK;
 
 /* socket_address_write - **Returns** its size in bytes; -SKEIN_EINVALID: a Unix path without an
  * end. @unix_addr: NULL: an IP address. */

@@ -1,19 +1,48 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <netinet/in.h>
 #include <netinet/udp.h>
 #include <string.h>
 
+#include "base/have.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
 
 /* Messages of one system call; larger batches take several. Their records are on the stack. */
 #define BATCH_COUNT 16
 
+#if HAVE_SENDMMSG
+#define MESSAGE_TRUNC MSG_TRUNC /* report the length before truncation */
+#else
+#define MESSAGE_TRUNC 0
+#define mmsghdr one_message
+#define sendmmsg(fd, messages, count, flags) one_by_one(fd, messages, count, flags, true)
+#define recvmmsg(fd, messages, count, flags, timeout) one_by_one(fd, messages, count, flags, false)
+
+struct one_message {
+    struct msghdr msg_hdr;
+    unsigned msg_len;
+};
+
+static int
+one_by_one(int fd, struct one_message *messages, unsigned count, int flags, bool send)
+{
+    for (unsigned i = 0; i < count; i++) {
+        struct msghdr *header = &messages[i].msg_hdr;
+        ssize_t n = send ? sendmsg(fd, header, flags) : recvmsg(fd, header, flags);
+        if (n < 0)
+            return i > 0 ? (int)i : -1;
+        messages[i].msg_len = (unsigned)n;
+    }
+    return (int)count;
+}
+#endif
+
 static const uint8_t v4_mapped[12] = {[10] = 0xff, [11] = 0xff};
 
 struct control {
     _Alignas(struct cmsghdr)
-        uint8_t bytes[CMSG_SPACE(sizeof(struct in6_pktinfo)) +
-                      CMSG_SPACE(sizeof(struct in_pktinfo)) + CMSG_SPACE(sizeof(int))];
+        uint8_t bytes[2 * CMSG_SPACE(sizeof(struct in6_pktinfo)) + CMSG_SPACE(sizeof(int))];
 };
 
 struct batch {
@@ -35,22 +64,18 @@ add_control(struct msghdr *header, struct control *control, int level, int type,
     header->msg_controllen += CMSG_SPACE(bytes);
 }
 
-static int
-domain_of(int fd)
-{
-    int domain = 0;
-    socklen_t bytes = sizeof(domain);
-    return getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &bytes) < 0 ? -errno : domain;
-}
-
 static void
 add_local(struct msghdr *header, struct control *control, const struct skein_datagram *message,
           int domain)
 {
     if (domain == AF_INET) {
+#ifdef IP_PKTINFO
         struct in_pktinfo info = {.ipi_ifindex = (int)message->interface_index};
         memcpy(&info.ipi_spec_dst, message->local.ip + 12, 4);
         add_control(header, control, IPPROTO_IP, IP_PKTINFO, &info, sizeof(info));
+#else
+        add_control(header, control, IPPROTO_IP, IP_SENDSRCADDR, message->local.ip + 12, 4);
+#endif
     } else {
         struct in6_pktinfo info = {.ipi6_ifindex = message->interface_index};
         memcpy(&info.ipi6_addr, message->local.ip, 16);
@@ -100,9 +125,14 @@ prepare_send(struct batch *batch, int index, const struct skein_datagram *messag
     }
     if (message->has_local && domain != AF_UNIX)
         add_local(header, &batch->controls[index], message, domain);
+#if HAVE_UDP_OFFLOAD
     if (message->segment_bytes > 0)
         add_control(header, &batch->controls[index], IPPROTO_UDP, UDP_SEGMENT,
                     &message->segment_bytes, sizeof(message->segment_bytes));
+#else
+    if (message->segment_bytes > 0)
+        return -EIO; /* as on Linux where the device cannot; the caller sends them one by one */
+#endif
     return 0;
 }
 
@@ -129,14 +159,14 @@ socket_messages_send(int fd, struct skein_datagram *messages, int count)
     int domain = AF_UNSPEC, sent = 0;
     /* A connected socket reports an earlier error once, which a second try would lose. */
     for (int i = 0; i < count && domain == AF_UNSPEC; i++)
-        if (!messages[i].has_addr && (domain = domain_of(fd)) < 0)
+        if (!messages[i].has_addr && (domain = descriptor_family(fd)) < 0)
             return domain;
     while (sent < count) {
         int wanted = count - sent < BATCH_COUNT ? count - sent : BATCH_COUNT;
         int rc = send_batch(fd, domain, messages + sent, wanted);
         /* Asking for the family costs a system call, so that is done only after a failure. */
         if (rc < 0 && rc != -EAGAIN && rc != -ECONNREFUSED && domain == AF_UNSPEC) {
-            if ((domain = domain_of(fd)) < 0)
+            if ((domain = descriptor_family(fd)) < 0)
                 return domain;
             continue;
         }
@@ -153,12 +183,16 @@ static void
 read_control(struct msghdr *header, struct skein_datagram *message)
 {
     for (struct cmsghdr *c = CMSG_FIRSTHDR(header); c; c = CMSG_NXTHDR(header, c)) {
-        if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
+        if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_LOCAL_ADDRESS) {
+            memcpy(message->local.ip, v4_mapped, sizeof(v4_mapped));
+#ifdef IP_PKTINFO
             struct in_pktinfo info;
             memcpy(&info, CMSG_DATA(c), sizeof(info));
-            memcpy(message->local.ip, v4_mapped, sizeof(v4_mapped));
             memcpy(message->local.ip + 12, &info.ipi_addr, 4);
             message->interface_index = (uint32_t)info.ipi_ifindex;
+#else
+            memcpy(message->local.ip + 12, CMSG_DATA(c), 4);
+#endif
             message->has_local = true;
         } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
             struct in6_pktinfo info;
@@ -166,10 +200,12 @@ read_control(struct msghdr *header, struct skein_datagram *message)
             memcpy(message->local.ip, &info.ipi6_addr, 16);
             message->interface_index = info.ipi6_ifindex;
             message->has_local = true;
+#if HAVE_UDP_OFFLOAD
         } else if (c->cmsg_level == IPPROTO_UDP && c->cmsg_type == UDP_GRO) {
             int bytes;
             memcpy(&bytes, CMSG_DATA(c), sizeof(bytes));
             message->segment_bytes = (uint16_t)bytes;
+#endif
         }
     }
 }
@@ -206,7 +242,7 @@ recv_batch(int fd, struct skein_datagram *messages, int count)
                             .msg_control = batch.controls[i].bytes,
                             .msg_controllen = sizeof(batch.controls[i].bytes)};
     do {
-        rc = recvmmsg(fd, batch.headers, (unsigned)count, MSG_DONTWAIT | MSG_TRUNC, NULL);
+        rc = recvmmsg(fd, batch.headers, (unsigned)count, MSG_DONTWAIT | MESSAGE_TRUNC, NULL);
     } while (rc < 0 && errno == EINTR);
     for (int i = 0; i < rc; i++)
         finish_recv(&batch, i, &messages[i]);

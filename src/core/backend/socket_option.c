@@ -1,9 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <netinet/udp.h>
 
+#include "base/have.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
+
+/* An option that this system lacks fails with -EOPNOTSUPP. */
+#define ABSENT (-1)
+#ifdef __linux__
+#define ON_LINUX(name) name
+#else
+#define ON_LINUX(name) ABSENT
+#endif
+#if !HAVE_UDP_OFFLOAD
+#undef UDP_GRO
+#define UDP_GRO ABSENT
+#endif
+#ifndef TCP_KEEPIDLE
+#define TCP_KEEPIDLE TCP_KEEPALIVE
+#endif
 
 struct option_row {
     int level, name;   /* IPv4, and where there is no difference */
@@ -22,14 +40,14 @@ static const struct option_row rows[] = {
     [SKEIN_SOCKET_LINGER_S] = {SOL_SOCKET, SO_LINGER, 0, 0, -1, 32767},
     [SKEIN_SOCKET_REUSEADDR] = {SOL_SOCKET, SO_REUSEADDR, 0, 0, 0, 1},
     [SKEIN_SOCKET_REUSEPORT] = {SOL_SOCKET, SO_REUSEPORT, 0, 0, 0, 1},
-    [SKEIN_SOCKET_FASTOPEN] = {IPPROTO_TCP, TCP_FASTOPEN, 0, 0, 0, 65535},
-    [SKEIN_SOCKET_FASTOPEN_CONNECT] = {IPPROTO_TCP, TCP_FASTOPEN_CONNECT, 0, 0, 0, 1},
-    [SKEIN_SOCKET_QUICKACK] = {IPPROTO_TCP, TCP_QUICKACK, 0, 0, 0, 1},
-    [SKEIN_SOCKET_USER_TIMEOUT_MS] = {IPPROTO_TCP, TCP_USER_TIMEOUT, 0, 0, 0, INT32_MAX},
-    [SKEIN_SOCKET_UNSENT_BYTES] = {IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0, 0, 0, UINT32_MAX},
-    [SKEIN_SOCKET_DEFER_ACCEPT_S] = {IPPROTO_TCP, TCP_DEFER_ACCEPT, 0, 0, 0, 32767},
+    [SKEIN_SOCKET_FASTOPEN] = {IPPROTO_TCP, ON_LINUX(TCP_FASTOPEN), 0, 0, 0, 65535},
+    [SKEIN_SOCKET_FASTOPEN_CONNECT] = {IPPROTO_TCP, ON_LINUX(TCP_FASTOPEN_CONNECT), 0, 0, 0, 1},
+    [SKEIN_SOCKET_QUICKACK] = {IPPROTO_TCP, ON_LINUX(TCP_QUICKACK), 0, 0, 0, 1},
+    [SKEIN_SOCKET_USER_TIMEOUT_MS] = {IPPROTO_TCP, ON_LINUX(TCP_USER_TIMEOUT), 0, 0, 0, INT32_MAX},
+    [SKEIN_SOCKET_UNSENT_BYTES] = {IPPROTO_TCP, ON_LINUX(TCP_NOTSENT_LOWAT), 0, 0, 0, UINT32_MAX},
+    [SKEIN_SOCKET_DEFER_ACCEPT_S] = {IPPROTO_TCP, ON_LINUX(TCP_DEFER_ACCEPT), 0, 0, 0, 32767},
     [SKEIN_SOCKET_TOS] = {IPPROTO_IP, IP_TOS, IPPROTO_IPV6, IPV6_TCLASS, 0, 255},
-    [SKEIN_SOCKET_MARK] = {SOL_SOCKET, SO_MARK, 0, 0, 0, UINT32_MAX},
+    [SKEIN_SOCKET_MARK] = {SOL_SOCKET, ON_LINUX(SO_MARK), 0, 0, 0, UINT32_MAX},
     [SKEIN_SOCKET_V6ONLY] = {IPPROTO_IPV6, IPV6_V6ONLY, 0, 0, 0, 1},
     [SKEIN_SOCKET_HOP_LIMIT] = {IPPROTO_IP, IP_TTL, IPPROTO_IPV6, IPV6_UNICAST_HOPS, 1, 255},
     [SKEIN_SOCKET_BROADCAST] = {SOL_SOCKET, SO_BROADCAST, 0, 0, 0, 1},
@@ -38,10 +56,11 @@ static const struct option_row rows[] = {
     [SKEIN_SOCKET_MULTICAST_LOOP] = {IPPROTO_IP, IP_MULTICAST_LOOP, IPPROTO_IPV6,
                                      IPV6_MULTICAST_LOOP, 0, 1},
     [SKEIN_SOCKET_GRO] = {IPPROTO_UDP, UDP_GRO, 0, 0, 0, 1},
-    [SKEIN_SOCKET_PACKET_INFO] = {IPPROTO_IP, IP_PKTINFO, IPPROTO_IPV6, IPV6_RECVPKTINFO, 0, 1},
+    [SKEIN_SOCKET_PACKET_INFO] = {IPPROTO_IP, IP_LOCAL_ADDRESS, IPPROTO_IPV6, IPV6_RECVPKTINFO, 0,
+                                  1},
     [SKEIN_SOCKET_ERROR] = {SOL_SOCKET, SO_ERROR, 0, 0, 1, 0},
-    [SKEIN_SOCKET_RTT_US] = {IPPROTO_TCP, TCP_INFO, 0, 0, 1, 0},
-    [SKEIN_SOCKET_RETRANSMIT_COUNT] = {IPPROTO_TCP, TCP_INFO, 0, 0, 1, 0},
+    [SKEIN_SOCKET_RTT_US] = {IPPROTO_TCP, ON_LINUX(TCP_INFO), 0, 0, 1, 0},
+    [SKEIN_SOCKET_RETRANSMIT_COUNT] = {IPPROTO_TCP, ON_LINUX(TCP_INFO), 0, 0, 1, 0},
 };
 
 _Static_assert(sizeof(rows) / sizeof(rows[0]) == SKEIN_SOCKET_OPTION_COUNT, "one row an option");
@@ -61,11 +80,10 @@ find(int fd, enum skein_socket_option_name which, int *out_level, int *out_name)
     *out_level = row->level;
     *out_name = row->name;
     if (row->level6 == 0)
-        return 0;
-    int domain = 0;
-    socklen_t bytes = sizeof(domain);
-    if (getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &bytes) < 0)
-        return -errno;
+        return row->name == ABSENT ? -EOPNOTSUPP : 0;
+    int domain = descriptor_family(fd);
+    if (domain < 0)
+        return domain;
     if (domain == AF_INET6) {
         *out_level = row->level6;
         *out_name = row->name6;
@@ -119,6 +137,7 @@ socket_option_get(int fd, struct skein_socket_option *option)
         option->value = linger.l_onoff ? linger.l_linger : -1;
         return 0;
     }
+#ifdef __linux__
     if (option->name == SKEIN_SOCKET_RTT_US || option->name == SKEIN_SOCKET_RETRANSMIT_COUNT) {
         struct tcp_info info = {0};
         socklen_t info_bytes = sizeof(info);
@@ -128,14 +147,18 @@ socket_option_get(int fd, struct skein_socket_option *option)
             option->name == SKEIN_SOCKET_RTT_US ? info.tcpi_rtt : info.tcpi_total_retrans;
         return 0;
     }
+#endif
     uint32_t value = 0;
     socklen_t bytes = sizeof(value);
     if (getsockopt(fd, level, name, &value, &bytes) < 0)
         return -errno;
-    option->value = value;
+    /* The BSDs report a flag by its own bit. */
+    option->value = rows[option->name].max == 1 ? value != 0 : value;
+#ifdef __linux__
     /* The kernel counts its own records too, and therefore doubles what it is asked for. */
     if (option->name == SKEIN_SOCKET_RECV_BUFFER_BYTES ||
         option->name == SKEIN_SOCKET_SEND_BUFFER_BYTES)
         option->value /= 2;
+#endif
     return 0;
 }

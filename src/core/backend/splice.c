@@ -6,8 +6,11 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/quiet.h"
+
+#if HAVE_SPLICE
 
 /* Of one op: others want to run, too. The kernel refuses counts above 2 GiB. */
 #define TAKEN_BYTES_MAX ((uint64_t)1 << 20)
@@ -137,6 +140,16 @@ splice_now(struct splice_pipes *pipes, const struct backend_op *op)
         give_pipe_back(pipes, passage->ends);
     return n;
 }
+
+#else
+
+int64_t
+splice_now(struct splice_pipes *pipes, const struct backend_op *op)
+{
+    return -EOPNOTSUPP;
+}
+
+#endif
 
 void
 splice_deinit(struct splice_pipes *pipes)

@@ -64,7 +64,7 @@ prepare_connect(struct io_uring_sqe *sqe, struct backend_op *op)
 {
     struct uring_op *mine = uring_op_of(op);
     if (mine->fd < 0)
-        mine->fd = socket_connecting(op, 0, &mine->peer, &mine->peer_bytes);
+        mine->fd = socket_connecting(op, false, &mine->peer, &mine->peer_bytes);
     if (mine->fd < 0)
         return mine->fd;
     io_uring_prep_connect(sqe, mine->fd, &mine->peer.any, mine->peer_bytes);

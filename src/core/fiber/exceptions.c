@@ -1,6 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/fiber/exceptions.h"
 
+#ifdef __APPLE__
+#include <dlfcn.h>
+
+/* Mach-O's linker wants a definition even of a weak symbol. */
+struct exceptions *
+exceptions_of_thread(void)
+{
+    static __thread struct exceptions none;
+    struct exceptions *(*get)(void) =
+        (struct exceptions * (*)(void)) dlsym(RTLD_DEFAULT, "__cxa_get_globals");
+    return get ? get() : &none;
+}
+#else
 /* Weak, so that a C program does not link the C++ runtime. */
 extern struct exceptions *__cxa_get_globals(void) __attribute__((weak));
 
@@ -10,3 +23,4 @@ exceptions_of_thread(void)
     static __thread struct exceptions none;
     return __cxa_get_globals ? __cxa_get_globals() : &none;
 }
+#endif

@@ -154,7 +154,7 @@ stack_used_bytes(const struct core_stack *stack)
     if (RUNNING_ON_VALGRIND)
         return 0;
 #endif
-    if (mincore(stack->low, page_count * page_bytes(), resident) < 0)
+    if (mincore(stack->low, page_count * page_bytes(), (void *)resident) < 0)
         return 0;
     for (size_t i = 0; i < page_count; i++) {
         const char *low = stack->low + i * page_bytes();

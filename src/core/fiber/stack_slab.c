@@ -3,6 +3,7 @@
 
 #include <sys/mman.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/fiber/context.h"
 
@@ -11,6 +12,12 @@
 #endif
 
 #define MADVISE_GUARD_INSTALL 102 /* Linux 6.13; not in Debian 12's headers */
+/* FreeBSD's MAP_STACK asks for a mapping that grows, which is not meant here. */
+#ifdef __linux__
+#define MAP_HINTS (MAP_NORESERVE | MAP_STACK)
+#else
+#define MAP_HINTS 0
+#endif
 #define COLOUR_BYTES 128
 #define COLOUR_COUNT 8
 
@@ -69,11 +76,13 @@ slab_open(struct skein_stack_pool *pool, enum skein_stack_class stack_class)
 {
     uint32_t count = classes[stack_class].slab_count;
     size_t bytes = count * slab_class_bytes(stack_class);
-    char *base = mmap(NULL, bytes, PROT_READ | PROT_WRITE,
-                      MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
+    char *base =
+        mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_HINTS, -1, 0);
     if (base == MAP_FAILED)
         return NULL;
+#if HAVE_HUGE_PAGES
     madvise(base, bytes, MADV_NOHUGEPAGE);
+#endif
     struct mem_arena *arena = mem_arena_set_current(NULL);
     struct stack_slab *slab = mem_zalloc(sizeof(*slab));
     *slab = (struct stack_slab){.pool = pool, .class = stack_class, .count = count, .base = base};
@@ -108,7 +117,7 @@ guard(struct stack_slab *slab, uint32_t index)
     char *low = slab->base + index * slab_class_bytes(slab->class);
     if (slab->guarded >> index & 1)
         return true;
-    if (pool->options.guard == SKEIN_STACK_GUARD_SPLIT ||
+    if (pool->options.guard == SKEIN_STACK_GUARD_SPLIT || !HAVE_LINUX_MADVISE ||
         madvise(low, STACK_GUARD_BYTES, MADVISE_GUARD_INSTALL) < 0) {
         if (pool->split_count >= STACK_SPLIT_COUNT_MAX ||
             mprotect(low, STACK_GUARD_BYTES, PROT_NONE) < 0)

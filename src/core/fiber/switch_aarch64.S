@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* AAPCS64: x19-x30, sp and the low halves of v8-v15 survive a call. */
+#include "switch.inc"
+
 #if defined(__aarch64__)
 
     .text
-    .globl context_stack_switch
-    .hidden context_stack_switch
-    .type context_stack_switch, %function
-    .p2align 4
-context_stack_switch:             /* x0: where to save sp, x1: the sp to load */
+    BEGIN context_stack_switch /* x0: where to save sp, x1: the sp to load */
     .cfi_startproc
     sub sp, sp, #160
     stp x19, x20, [sp, #0]
@@ -36,20 +34,15 @@ context_stack_switch:             /* x0: where to save sp, x1: the sp to load */
     add sp, sp, #160
     ret
     .cfi_endproc
-    .size context_stack_switch, .-context_stack_switch
+    END context_stack_switch
 
-    .globl context_machine_entry
-    .hidden context_machine_entry
-    .type context_machine_entry, %function
-    .p2align 4
-context_machine_entry:
+    BEGIN context_machine_entry
     .cfi_startproc
     .cfi_undefined x30              /* the bottom of a backtrace */
     mov x0, x19
     blr x20
     brk #1
     .cfi_endproc
-    .size context_machine_entry, .-context_machine_entry
+    END context_machine_entry
 
 #endif
-    .section .note.GNU-stack, "", %progbits

@@ -4,14 +4,12 @@
  * The scheduler's side is inline, in context.h, which also has the offsets.
  * System V ABI: rbx, rbp, r12-r15 survive a call; everything else is the compiler's to save.
  */
+#include "switch.inc"
+
 #if defined(__x86_64__)
 
     .text
-    .globl context_machine_suspend
-    .hidden context_machine_suspend
-    .type context_machine_suspend, @function
-    .p2align 4
-context_machine_suspend:            /* rdi: the context to save, rsi: the one to go on with */
+    BEGIN context_machine_suspend /* rdi: the context to save, rsi: the one to go on with */
     .cfi_startproc
     pushq %rbp
     pushq %rbx
@@ -35,13 +33,9 @@ context_machine_resumed:            /* eax: what to return */
     popq %rcx
     jmpq *%rcx
     .cfi_endproc
-    .size context_machine_suspend, .-context_machine_suspend
+    END context_machine_suspend
 
-    .globl context_machine_entry
-    .hidden context_machine_entry
-    .type context_machine_entry, @function
-    .p2align 4
-context_machine_entry:
+    BEGIN context_machine_entry
     .cfi_startproc
     .cfi_undefined rip              /* the bottom of a backtrace */
     popq %rdi
@@ -50,7 +44,6 @@ context_machine_entry:
     call *%rax
     ud2
     .cfi_endproc
-    .size context_machine_entry, .-context_machine_entry
+    END context_machine_entry
 
 #endif
-    .section .note.GNU-stack, "", %progbits

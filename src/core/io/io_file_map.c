@@ -6,6 +6,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/io/await.h"
 #include "skein/fiber.h"
@@ -157,13 +158,15 @@ skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
     if (map->is_copy || bytes == 0)
         return 0;
     struct range_call call = pages_of(map, offset, bytes, MADV_POPULATE_READ);
-    rc = (int)skein_work(run_advise, &call);
+    rc = HAVE_LINUX_MADVISE ? (int)skein_work(run_advise, &call) : -EINVAL;
     if (rc == -EINVAL) { /* an older kernel: begin to read, and no promise */
         call.advice = MADV_WILLNEED;
         rc = (int)skein_work(run_advise, &call);
     }
+#ifdef EHWPOISON
     if (rc == -EHWPOISON)
         return -EIO;
+#endif
     return rc == -EFAULT ? -ENODATA : rc; /* cut off since we looked */
 }
 
@@ -215,7 +218,12 @@ skein_map_flush(struct skein_map *map, uint64_t offset, uint64_t bytes)
     if (map->is_copy)
         return flush_copy(map, offset, bytes);
     struct range_call call = pages_of(map, offset, bytes, 0);
-    return (int)skein_work(run_sync, &call);
+    int rc = (int)skein_work(run_sync, &call);
+#ifdef __APPLE__ /* msync leaves the data in the drive's cache */
+    if (rc == 0)
+        rc = skein_file_sync(map->handle, 0);
+#endif
+    return rc;
 }
 
 int

@@ -1,24 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <linux/mempolicy.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/arena.h"
+#include "base/have.h"
 #include "base/mem.h"
 #include "base/page.h"
 #include "core/mem/heap.h"
+
+#if HAVE_MEMPOLICY
+#include <linux/mempolicy.h>
+#include <sys/syscall.h>
+#endif
 
 #define CHUNK_MAGIC 0x736b6368756e6b31ull
 
 static void
 bind(void *p, size_t bytes, int node)
 {
+#if HAVE_MEMPOLICY
     unsigned long mask = 1ul << node;
     /* Without the right or the memory it stays where the kernel puts it: slower, not wrong. */
     long rc = syscall(SYS_mbind, p, bytes, MPOL_PREFERRED, &mask, sizeof(mask) * 8, 0);
     (void)rc;
+#endif
 }
 
 void *
@@ -28,8 +34,13 @@ pool_map(size_t bytes, int node, bool reserved)
         return NULL;
     bytes = page_round_up(bytes);
     int flags = MAP_PRIVATE | MAP_ANONYMOUS;
+#if HAVE_HUGE_PAGES
     if (reserved)
         flags |= MAP_HUGETLB | 21 << MAP_HUGE_SHIFT;
+#else
+    if (reserved)
+        return NULL;
+#endif
     size_t more = reserved ? bytes : bytes + POOL_CHUNK_BYTES;
     char *raw = mmap(NULL, more, PROT_READ | PROT_WRITE, flags, -1, 0);
     if (raw == MAP_FAILED)

@@ -2,6 +2,7 @@
 #include <sys/mman.h>
 
 #include "base/assert.h"
+#include "base/have.h"
 #include "core/internal.h"
 #include "core/mem/heap.h"
 
@@ -19,8 +20,10 @@ skein_huge_open(struct skein_huge *out_huge, size_t bytes)
         huge.data = pool_map(huge.bytes, node, false);
     if (!huge.data)
         return -SKEIN_ENOMEM;
+#if HAVE_HUGE_PAGES
     if (!huge.reserved)
         (void)madvise(huge.data, huge.bytes, MADV_HUGEPAGE);
+#endif
     *out_huge = huge;
     return 0;
 }

@@ -8,6 +8,10 @@
 #include <sys/mman.h>
 #include <sys/resource.h>
 
+#ifndef MAP_NORESERVE
+#define MAP_NORESERVE 0
+#endif
+
 /* cgroup v1 reports "no limit" as a number near 2^63. */
 #define NONE_FROM (UINT64_C(1) << 60)
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <pthread.h>
 
+#include "base/have.h"
 #include "core/internal.h"
 #include "core/sched/stall.h"
 #include "core/process/symbol.h"
@@ -11,15 +12,16 @@ static void
 find_stack(const char **out_low, const char **out_high)
 {
     const struct skein_shard *shard = skein_shard_current();
-    pthread_attr_t attributes;
-    void *low;
-    size_t bytes;
     *out_low = *out_high = NULL;
     if (shard && shard->running) {
         *out_low = shard->running->stack->low;
         *out_high = *out_low + shard->running->stack->usable_bytes;
         return;
     }
+#if HAVE_GETATTR_NP
+    pthread_attr_t attributes;
+    void *low;
+    size_t bytes;
     if (pthread_getattr_np(pthread_self(), &attributes) != 0)
         return;
     if (pthread_attr_getstack(&attributes, &low, &bytes) == 0) {
@@ -27,6 +29,7 @@ find_stack(const char **out_low, const char **out_high)
         *out_high = *out_low + bytes;
     }
     pthread_attr_destroy(&attributes);
+#endif
 }
 
 __attribute__((noinline)) size_t

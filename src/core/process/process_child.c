@@ -3,23 +3,34 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
-#include <sys/prctl.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
+#include "core/backend/descriptor.h"
 #include "core/io/await.h"
 #include "core/backend/quiet.h"
 #include "core/internal.h"
 #include "skein/file.h"
 #include "skein/process.h"
 
+#if HAVE_PIDFD
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#endif
+
 /* waitid's P_PIDFD, which older headers lack. */
 #define WAIT_PIDFD ((idtype_t)3)
 /* Reads and writes that need not wait, after which the other fibers run. */
 #define CALLS_AT_ONCE 16u
+/* Without a pidfd, a child's end is noticed by asking this often. */
+#define REAP_NS UINT64_C(5000000)
+
+#if !HAVE_PIDFD
+extern char **environ;
+#endif
 
 struct skein_child {
     pid_t pid;
@@ -55,10 +66,14 @@ prepare_child(const struct launch *launch)
     if (options->group && setpgid(0, 0) < 0)
         return errno;
     if (options->parent_death_signal) {
+#if HAVE_PIDFD
         if (prctl(PR_SET_PDEATHSIG, options->parent_death_signal) < 0)
             return errno;
         if (getppid() != launch->parent)
             return ESRCH;
+#else
+        return EOPNOTSUPP;
+#endif
     }
     if (options->directory && chdir(options->directory) < 0)
         return errno;
@@ -76,6 +91,7 @@ prepare_child(const struct launch *launch)
     return errno;
 }
 
+#if HAVE_PIDFD
 /* vfork: the thread waits until the child has its own memory, which costs less than copying the
  * tables of this one's. The child returns to nowhere. */
 __attribute__((noinline)) static pid_t
@@ -98,6 +114,36 @@ launch_child(struct launch *launch)
         launch->failure = failure;
     return pid;
 }
+
+#else
+/* Elsewhere vfork may be fork, so the child reports a failure through a pipe that exec closes. */
+static pid_t
+launch_child(struct launch *launch)
+{
+    sigset_t all, before;
+    int ends[2], failure = -descriptor_pipe(ends, false);
+    launch->failure = failure;
+    if (failure)
+        return -1;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    pid_t pid = fork();
+    if (pid == 0) {
+        int report = fcntl(ends[1], F_DUPFD_CLOEXEC, 3);
+        failure = prepare_child(launch);
+        (void)!write(report, &failure, sizeof(failure));
+        _exit(127);
+    }
+    failure = pid < 0 ? errno : 0;
+    close(ends[1]);
+    if (pid > 0)
+        (void)!read(ends[0], &failure, sizeof(failure));
+    close(ends[0]);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    launch->failure = failure;
+    return pid;
+}
+#endif
 
 static void
 close_if(int *fd)
@@ -128,8 +174,12 @@ wire(struct skein_child *child, struct launch *launch, int stream, bool *out_own
         *out_own = false;
         return 0;
     case SKEIN_CHILD_PIPE:
-        if (pipe2(both, O_CLOEXEC) < 0)
+        if (descriptor_pipe(both, false) < 0)
             return -errno;
+#ifdef F_SETNOSIGPIPE /* macOS would send the signal to any thread */
+        if (stream == SKEIN_CHILD_STDIN)
+            (void)fcntl(both[1], F_SETNOSIGPIPE, 1);
+#endif
         launch->fds[stream] = both[stream == SKEIN_CHILD_STDIN ? 0 : 1];
         child->pipes[stream] = both[stream == SKEIN_CHILD_STDIN ? 1 : 0];
         return fcntl(child->pipes[stream], F_SETFL, O_NONBLOCK) < 0 ? -errno : 0;
@@ -152,6 +202,7 @@ start(struct skein_child *child, struct launch *launch)
             while (waitpid(child->pid, NULL, 0) < 0 && errno == EINTR)
                 ;
     }
+#if HAVE_PIDFD
     if (rc == 0) {
         child->pidfd = (int)syscall(SYS_pidfd_open, child->pid, 0);
         if (child->pidfd < 0) {
@@ -161,6 +212,7 @@ start(struct skein_child *child, struct launch *launch)
                 ;
         }
     }
+#endif
     for (int i = 0; i < 3; i++)
         if (own[i])
             close_if(&launch->fds[i]);
@@ -309,7 +361,9 @@ reap(struct skein_child *child)
     siginfo_t info = {0};
     if (child->ended)
         return true;
-    if (waitid(WAIT_PIDFD, (id_t)child->pidfd, &info, WEXITED | WNOHANG) < 0 || info.si_pid == 0)
+    id_t id = (id_t)(HAVE_PIDFD ? child->pidfd : child->pid);
+    if (waitid(HAVE_PIDFD ? WAIT_PIDFD : P_PID, id, &info, WEXITED | WNOHANG) < 0 ||
+        info.si_pid == 0)
         return false;
     child->ended = true;
     child->status = (struct skein_child_status){
@@ -325,7 +379,14 @@ skein_child_wait(struct skein_child *child, struct skein_child_status *out_statu
                  uint64_t deadline_ns)
 {
     while (!reap(child)) {
+#if HAVE_PIDFD
         int rc = wait_readable(child->pidfd, deadline_ns);
+#else
+        uint64_t again_ns = skein_deadline_in(REAP_NS);
+        int rc = skein_now_ns() < deadline_ns
+                     ? skein_sleep(again_ns < deadline_ns ? again_ns : deadline_ns)
+                     : -SKEIN_ETIMEDOUT;
+#endif
         if (rc < 0)
             return rc;
     }
@@ -339,7 +400,12 @@ skein_child_kill(struct skein_child *child, int number)
 {
     if (child->ended)
         return 0;
-    if (syscall(SYS_pidfd_send_signal, child->pidfd, number, NULL, 0) == 0 || errno == ESRCH)
+#if HAVE_PIDFD
+    long rc = syscall(SYS_pidfd_send_signal, child->pidfd, number, NULL, 0);
+#else
+    long rc = kill(child->pid, number); /* its number is not reused until it is reaped */
+#endif
+    if (rc == 0 || errno == ESRCH)
         return 0;
     return errno == EINVAL ? -SKEIN_EINVALID : -errno;
 }

@@ -2,8 +2,8 @@
 #include "core/sched/stall.h"
 
 #include <inttypes.h>
+#include <signal.h>
 #include <string.h>
-#include <ucontext.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -41,10 +41,10 @@ size_t
 stall_frames(void *machine, const char *low, const char *high, void *out_frames[STALL_FRAMES_MAX])
 {
     const ucontext_t *context = machine;
-#if defined(__x86_64__)
+#if defined(__linux__) && defined(__x86_64__)
     uintptr_t ip = (uintptr_t)context->uc_mcontext.gregs[REG_RIP];
     uintptr_t fp = (uintptr_t)context->uc_mcontext.gregs[REG_RBP];
-#elif defined(__aarch64__)
+#elif defined(__linux__) && defined(__aarch64__)
     uintptr_t ip = (uintptr_t)context->uc_mcontext.pc;
     uintptr_t fp = (uintptr_t)context->uc_mcontext.regs[29];
 #else

@@ -5,10 +5,10 @@
 #include <pthread.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/internal.h"
 #include "core/sched/stall.h"
@@ -19,6 +19,10 @@
 #else
 #define RUNNING_ON_VALGRIND 0
 #endif
+
+#if HAVE_THREAD_TIMERS
+
+#include <sys/syscall.h>
 
 #define WATCH_SIGNAL SIGURG
 /* After so long a sleep the next will be long, too: then a system call is cheaper than a wake. */
@@ -270,3 +274,48 @@ watch_take_stall(struct skein_shard *shard)
         stall.at_least_ns = now_ns - stall.seen_ns;
     stall_report(shard, &watch->budget, &stall, now_ns);
 }
+
+#else
+
+/* Without a timer that signals one thread, no stall is seen, and each question reads the clock. */
+
+struct watch *
+watch_open(struct skein_shard *shard, uint64_t stall_ns)
+{
+    return NULL;
+}
+
+void
+watch_ask(struct skein_shard *shard)
+{
+    struct shard_watch *own = &shard->watch;
+    if (shard->backend->ops->virtual_time || RUNNING_ON_VALGRIND)
+        return;
+    uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);
+    if (own->until_ns == 0)
+        own->until_ns = now_ns + SKEIN_GROUP_QUOTA_NS;
+    else if (now_ns >= own->until_ns)
+        own->word = WATCH_YIELD;
+}
+
+void
+watch_close(struct watch *watch)
+{
+}
+
+void
+watch_arm(struct skein_shard *shard)
+{
+}
+
+void
+watch_rest(struct skein_shard *shard, uint64_t slept_ns)
+{
+}
+
+void
+watch_take_stall(struct skein_shard *shard)
+{
+}
+
+#endif

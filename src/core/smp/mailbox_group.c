@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <linux/membarrier.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "skein/metrics.h"
+
+#if HAVE_MEMBARRIER
+#include <linux/membarrier.h>
+#include <sys/syscall.h>
+#endif
 
 static const struct skein_metric rows[] = {
     {"skein_mailbox_sent_total", "Calls, messages and answers sent to other shards.", SKEIN_COUNTER,
@@ -31,9 +35,14 @@ group_open(unsigned count, uint32_t call_count_max, enum port_fence fence)
     struct skein_runtime *group = mem_zalloc(sizeof(*group));
     group->count = count;
     group->call_count_max = call_count_max ? call_count_max : CALL_COUNT_DEFAULT;
+#if HAVE_MEMBARRIER
     if (fence == PORT_FENCE_MEMBARRIER &&
         syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0) < 0)
         fence = PORT_FENCE_BOTH;
+#else
+    if (fence == PORT_FENCE_MEMBARRIER)
+        fence = PORT_FENCE_BOTH;
+#endif
     group->fence = fence;
     return group;
 }

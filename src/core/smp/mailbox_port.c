@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/smp/mailbox_port.h"
 
-#include <linux/membarrier.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "core/internal.h"
 #include "core/mem/heap.h"
+
+#if HAVE_MEMBARRIER
+#include <linux/membarrier.h>
+#include <sys/syscall.h>
+#endif
 
 #define INBOX_TAKE_COUNT_MAX 64u
 
@@ -39,8 +43,10 @@ heavy_fence(struct skein_runtime *group)
 {
     if (group->fence == PORT_FENCE_BOTH)
         full_fence();
+#if HAVE_MEMBARRIER
     else if (group->fence == PORT_FENCE_MEMBARRIER)
         skein_assert(syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) == 0);
+#endif
 }
 
 static void

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/have.h"
 
 #define TEXT_BYTES 16384
 
@@ -88,6 +89,13 @@ read_allowed(const char *root, bool *allowed, char *text, char why[SKEIN_WHY_BYT
 {
     static const char path[] = "/proc/self/status";
     static const char key[] = "Cpus_allowed_list:";
+    /* Other systems have no such file, and every processor counts as a core of one node. */
+    if (!HAVE_AFFINITY && !root[0]) {
+        long count = sysconf(_SC_NPROCESSORS_ONLN);
+        for (long i = 0; i < (long)PLACEMENT_CPU_MAX; i++)
+            allowed[i] = i == 0 || i < count;
+        return 0;
+    }
     int rc = read_text(root, path, text, TEXT_BYTES);
     if (rc < 0)
         return refuse(why, root, path, strerror(-rc));

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <sched.h>
 
+#include "base/have.h"
 #include "core/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "core/smp/placement.h"
@@ -75,7 +76,9 @@ void launch_meet(struct launch *launch);
 int launch_pin(struct placement_cpu cpu, int memory_node) SKEIN_MUST_CHECK;
 
 struct launch_affinity {
+#if HAVE_AFFINITY
     cpu_set_t cpus;
+#endif
     bool known;
     int memory_mode;
     unsigned long memory_nodes[PLACEMENT_NODE_MAX / 64];

@@ -1,15 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
-#include <linux/mempolicy.h>
 #include <string.h>
 #include <sys/resource.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 #if defined(__x86_64__)
 #include <cpuid.h>
 #endif
 
+#include "base/have.h"
 #include "core/smp/runtime.h"
+
+#if HAVE_MEMPOLICY
+#include <linux/mempolicy.h>
+#include <sys/syscall.h>
+#endif
+
+#ifndef RUSAGE_THREAD
+#define RUSAGE_THREAD RUSAGE_SELF
+#endif
 
 #define IDLE_POLL_NS_BARE 200000u
 #define IDLE_POLL_NS_VIRTUAL 2000000u
@@ -36,36 +44,48 @@ launch_meet(struct launch *launch)
 int
 launch_pin(struct placement_cpu cpu, int memory_node)
 {
+#if HAVE_AFFINITY
     cpu_set_t set;
     CPU_ZERO(&set);
     CPU_SET(cpu.number, &set);
     if (sched_setaffinity(0, sizeof(set), &set) < 0)
         return -errno;
+#endif
+#if HAVE_MEMPOLICY
     if (memory_node >= 0) {
         unsigned long nodes = 1ul << memory_node;
         /* Refused (a container without the right): memory is where it is first touched. */
         (void)!syscall(SYS_set_mempolicy, MPOL_PREFERRED, &nodes, sizeof(nodes) * 8);
     }
+#endif
     return 0;
 }
 
 void
 launch_affinity_save(struct launch_affinity *affinity)
 {
+#if HAVE_AFFINITY
     affinity->known = sched_getaffinity(0, sizeof(affinity->cpus), &affinity->cpus) == 0;
+#endif
+#if HAVE_MEMPOLICY
     affinity->memory_known =
         syscall(SYS_get_mempolicy, &affinity->memory_mode, affinity->memory_nodes,
                 sizeof(affinity->memory_nodes) * 8, NULL, 0) == 0;
+#endif
 }
 
 void
 launch_affinity_restore(const struct launch_affinity *affinity)
 {
+#if HAVE_AFFINITY
     if (affinity->known)
         (void)sched_setaffinity(0, sizeof(affinity->cpus), &affinity->cpus);
+#endif
+#if HAVE_MEMPOLICY
     if (affinity->memory_known)
         (void)!syscall(SYS_set_mempolicy, affinity->memory_mode, affinity->memory_nodes,
                        sizeof(affinity->memory_nodes) * 8);
+#endif
 }
 
 static bool

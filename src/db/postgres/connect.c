@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connecting to PostgreSQL, and cancelling a statement over a second connection. */
-#include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "core/backend/descriptor.h"
 #include "core/fiber/overflow.h"
 #include "core/io/work.h"
 #include "db/postgres/internal.h"
@@ -130,12 +129,13 @@ int
 postgres_cancel(struct skein_db *db)
 {
     int ends[2];
-    if (pipe2(ends, O_CLOEXEC) < 0)
-        return -errno;
+    int rc = descriptor_pipe(ends, false);
+    if (rc < 0)
+        return rc;
     struct cancel_request *request = malloc(sizeof(*request));
     PGcancel *cancel = PQgetCancel(postgres_of(db)->conn);
     pthread_t thread;
-    int rc = -SKEIN_ENOMEM;
+    rc = -SKEIN_ENOMEM;
     if (request && cancel) {
         sigset_t before;
         *request = (struct cancel_request){cancel, ends[1]};

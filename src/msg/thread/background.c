@@ -3,7 +3,6 @@
 
 #include <pthread.h>
 #include <sched.h>
-#include <semaphore.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +17,9 @@ struct background {
     pthread_t thread;
     size_t ref_count;
     bool inherited;
-    sem_t started; /* posted once `runtime`, or `failure` and `why`, are set */
+    pthread_mutex_t start_lock;
+    pthread_cond_t start_changed;
+    bool started; /* `runtime`, or `failure` and `why`, are set */
     struct skein_runtime *runtime;
     int failure;
     char why[SKEIN_WHY_BYTES];
@@ -55,13 +56,22 @@ watch_forks(void)
     pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 }
 
+static void
+announce_start(struct background *background)
+{
+    pthread_mutex_lock(&background->start_lock);
+    background->started = true;
+    pthread_cond_signal(&background->start_changed);
+    pthread_mutex_unlock(&background->start_lock);
+}
+
 static int
 shard_main(void *arg)
 {
     struct background *background = arg;
     skein_waitq_init(&background->stop);
     background->runtime = skein_runtime_self();
-    sem_post(&background->started);
+    announce_start(background);
     return skein_wait(&background->stop, SKEIN_NEVER);
 }
 
@@ -76,11 +86,13 @@ thread_main(void *arg)
                                             .call_count_max = CALL_COUNT_MAX,
                                             .inbox_count_max = 2 * CALL_COUNT_MAX};
     int result;
+#ifdef __linux__
     pthread_setname_np(pthread_self(), "skein-msg");
+#endif
     int rc = skein_runtime_run(&options, shard_main, background, &result, background->why);
     if (rc < 0) {
         background->failure = rc;
-        sem_post(&background->started);
+        announce_start(background);
     }
     return NULL;
 }
@@ -100,8 +112,10 @@ start(struct background *background, char out_why[SKEIN_WHY_BYTES])
         snprintf(out_why, SKEIN_WHY_BYTES, "cannot start a thread: %s", skein_error_text(rc));
         return rc;
     }
-    while (sem_wait(&background->started) < 0)
-        continue;
+    pthread_mutex_lock(&background->start_lock);
+    while (!background->started)
+        pthread_cond_wait(&background->start_changed, &background->start_lock);
+    pthread_mutex_unlock(&background->start_lock);
     if (background->failure < 0) {
         pthread_join(background->thread, NULL);
         memcpy(out_why, background->why, SKEIN_WHY_BYTES);
@@ -112,7 +126,8 @@ start(struct background *background, char out_why[SKEIN_WHY_BYTES])
 static void
 discard(void)
 {
-    sem_destroy(&current->started);
+    pthread_cond_destroy(&current->start_changed);
+    pthread_mutex_destroy(&current->start_lock);
     mem_free(current);
     current = NULL;
 }
@@ -126,7 +141,8 @@ background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BY
     pthread_mutex_lock(&lock);
     if (!current) {
         current = mem_zalloc(sizeof(*current));
-        sem_init(&current->started, 0, 0);
+        pthread_mutex_init(&current->start_lock, NULL);
+        pthread_cond_init(&current->start_changed, NULL);
         rc = start(current, out_why);
     }
     if (rc < 0)

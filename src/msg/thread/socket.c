@@ -27,10 +27,17 @@ msgt_wait(struct skein_msgt *socket, pthread_cond_t *condition, uint64_t deadlin
 {
     if (deadline_ns == SKEIN_NEVER)
         return -pthread_cond_wait(condition, &socket->lock);
-    if (deadline_ns <= msgt_deadline(0))
+    uint64_t now_ns = msgt_deadline(0);
+    if (deadline_ns <= now_ns)
         return -SKEIN_ETIMEDOUT;
+#ifdef __APPLE__ /* its conditions have no monotonic clock */
+    uint64_t left_ns = deadline_ns - now_ns;
+    struct timespec left = {(time_t)(left_ns / SECOND_NS), (long)(left_ns % SECOND_NS)};
+    pthread_cond_timedwait_relative_np(condition, &socket->lock, &left);
+#else
     struct timespec until = {(time_t)(deadline_ns / SECOND_NS), (long)(deadline_ns % SECOND_NS)};
     pthread_cond_timedwait(condition, &socket->lock, &until);
+#endif
     return 0;
 }
 
@@ -87,7 +94,9 @@ socket_new(enum skein_msg_pattern pattern)
     socket->out.asleep = true;
     pthread_condattr_t monotonic;
     pthread_condattr_init(&monotonic);
+#ifndef __APPLE__
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+#endif
     pthread_cond_init(&socket->out.changed, &monotonic);
     pthread_cond_init(&socket->in.changed, &monotonic);
     pthread_cond_init(&socket->calls_ended, &monotonic);

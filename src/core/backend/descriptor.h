@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_DESCRIPTOR_H
+#define CORE_DESCRIPTOR_H
+
+#include <stdbool.h>
+#include <sys/socket.h>
+
+/*
+ * Making descriptors that close on exec. Linux and FreeBSD do that in one call. Elsewhere it takes
+ * a second one, and a fork in another thread can come between the two. Each function returns a
+ * descriptor or 0, or else -errno.
+ */
+
+/* descriptor_socket - without @nonblocking, callers still pass MSG_DONTWAIT to each call. */
+int descriptor_socket(int family, int type, bool nonblocking);
+int descriptor_accept(int listener, struct sockaddr *out_address, socklen_t *bytes);
+int descriptor_pipe(int out_ends[2], bool nonblocking);
+/* descriptor_family - the address family of a socket. */
+int descriptor_family(int fd);
+
+/* A descriptor that any thread can make readable: an eventfd, or else a pipe. */
+struct wakeup {
+    int read_fd, write_fd;
+};
+
+int wakeup_open(struct wakeup *out_wakeup);
+void wakeup_close(const struct wakeup *wakeup);
+/* wakeup_take - **Returns** whether it was readable, which it then no longer is. */
+bool wakeup_take(const struct wakeup *wakeup);
+
+#endif
