@@ -203,16 +203,12 @@ another_value(const struct flags_row *row)
                    {"config", "/dev/null"},
                    {"preset", "testing"},
                    {"peers", "1=127.0.0.1:9,2=127.0.0.1:8"},
-                   {"listen", "127.0.0.1:9999"},
-                   {"tls-listen", "127.0.0.1:9996"},
-                   {"advertise", "127.0.0.1:9997"},
-                   {"peer-listen", "127.0.0.1:9995"},
-                   {"metrics", "127.0.0.1:9998"},
                    {"io-properties", "disk"},
                    {"log-level", "debug"},
                    {"backend", "poll"},
                    {"peer-transport", "tls"},
                    {"store", "lmdb"},
+                   {"maxmemory-policy", "allkeys-lru"},
                    {"snapshot-sends-max", "3"},
                    {"scrub-hours", "5"},
                    {"allow-plaintext", "1"},
@@ -222,6 +218,8 @@ another_value(const struct flags_row *row)
     for (size_t i = 0; i < BASE_COUNT_OF(special); i++)
         if (strcmp(row->name, special[i].name) == 0)
             return special[i].value;
+    if (row->value && strcmp(row->value, "ADDR:PORT") == 0)
+        return "127.0.0.1:9999";
     snprintf(text, sizeof(text), "%llu", (unsigned long long)row->min + 1);
     return text;
 }
