@@ -19,6 +19,15 @@
 #define FIELD(member) FLAGS_FIELD(struct serve_config, member)
 
 static int
+parse_value_limit(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    struct serve_config *config =
+        BASE_CONTAINER_OF(field, struct serve_config, node.limits.value_bytes_max);
+    config->has_value_limit = text != row->fallback;
+    return flags_parse_bytes(row, text, field, out_why);
+}
+
+static int
 parse_slowlog(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
     if (strcmp(text, "-1") != 0)
@@ -155,7 +164,8 @@ static const struct flags_row rows[] = {
      "The longest value that this node's clients may write. Raising it also raises "
      "--command-bytes-max and --query-bytes-max, unless they are set. If they are set lower, they "
      "lower the default.",
-     flags_parse_bytes, FIELD(node.limits.value_bytes_max), 1, 62 * MIB},
+     parse_value_limit, FIELD(node.limits.value_bytes_max), 1, 62 * MIB,
+     .notes = "Range: 1 to 62M."},
     {"reply-bytes-max", "BYTES", "64M",
      "The longest reply to this node's clients; a longer one becomes an error.", flags_parse_bytes,
      FIELD(node.limits.reply_bytes_max), KIB, GIB, .live = true},
@@ -477,7 +487,7 @@ derive(struct serve_config *config)
 {
     struct kv_node_options *node = &config->node, defaults;
     kv_node_options_init(&defaults);
-    if (node->limits.value_bytes_max == defaults.limits.value_bytes_max) {
+    if (!config->has_value_limit) {
         if (node->replica.command_bytes_max != defaults.replica.command_bytes_max)
             fit_value_limit(node, node->replica.command_bytes_max);
         fit_value_limit(node, node->query_bytes_max);
