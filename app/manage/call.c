@@ -143,7 +143,8 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
             uint32_t node = (run.last + i) % run.nodes->count;
             uint64_t limit_ns = reads ? skein_deadline_in(READ_NS) : deadline_ns;
             struct manage_result result;
-            manage_send_to(node, &limited, &result, limit_ns < deadline_ns ? limit_ns : deadline_ns);
+            manage_send_to(node, &limited, &result,
+                           limit_ns < deadline_ns ? limit_ns : deadline_ns);
             bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
                                strcmp(result.code, "failed") != 0;
             bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);

@@ -230,7 +230,8 @@ send_http(struct admin_client *client, const struct admin_target *target,
 {
     struct wire_writer url = {0}, body = {0};
     char authorization[1024] = "";
-    int rc = connect_http(client, target, response, out_why, connect_deadline(request, deadline_ns));
+    int rc =
+        connect_http(client, target, response, out_why, connect_deadline(request, deadline_ns));
     if (rc < 0)
         return rc;
     make_url(target, request, &url, &body);

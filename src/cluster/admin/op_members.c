@@ -140,8 +140,8 @@ change_members(struct admin_call *call, const char *action, json_t *nodes)
     for (bool again = false;; again = true) {
         uint32_t leader = admin_ask_leader(call, "change-members", args);
         if (again && removes && admin_failed_as(call, "not_found")) /* the last attempt did it */
-            admin_reply(call, json_pack("{s:s,s:s,s:s,s:s}", "id", "", "state", "done", "failure", "",
-                                        "note", "the members are as wanted"));
+            admin_reply(call, json_pack("{s:s,s:s,s:s,s:s}", "id", "", "state", "done", "failure",
+                                        "", "note", "the members are as wanted"));
         else if (again && call->status == 503)
             admin_fail_with(call, -SKEIN_EUNKNOWN, "");
         uint64_t until_ns = is_quick ? call->deadline_ns : skein_deadline_in(SETTLE_NS);
