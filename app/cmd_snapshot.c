@@ -11,6 +11,7 @@
 #include "app/flags.h"
 #include "app/manage/manage.h"
 #include "app/output.h"
+#include "app/snapshot_rdb.h"
 #include "app/world.h"
 #include "base/mem.h"
 #include "disk/explain.h"
@@ -22,6 +23,7 @@
 #include "skein/process.h"
 #include "skein/shard.h"
 #include "kv/machine/machine.h"
+#include "kv/route.h"
 #include "skein/socket.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
@@ -36,7 +38,7 @@ struct snapshot_options {
     struct nodes nodes;
     uint64_t timeout_ns;
     const char *data_dir, *cluster_name;
-    uint32_t node;
+    uint32_t node, group_count;
     bool json, reset_clock;
     const char *path;
     int (*action)(const struct snapshot_options *options);
@@ -55,6 +57,9 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct snapshot_options, node), 1, 65535},
     {"cluster", "NAME", "skein", "restore: the new cluster's name, as in skein serve --cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
+    {"groups", "N", "1",
+     "restore: the number of Raft groups for an RDB file. A backup keeps its own.",
+     flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
     {"reset-clock", NULL, NULL,
      "restore: if a wrong clock has left the backup's log time in the future, set it back to now.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reset_clock)},
@@ -71,7 +76,8 @@ static const struct flags_command snapshot_command = {
     .details = "save writes the leader's state to FILE atomically. verify reads and checks all\n"
                "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
                "that node with skein serve, then start the other nodes on empty directories;\n"
-               "they join by themselves.\n"
+               "they join by themselves. verify and restore also take an RDB file of Redis or\n"
+               "Valkey.\n"
                "\n"
                "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
     .rows = rows,
@@ -367,6 +373,9 @@ verify(const struct snapshot_options *options)
     struct checkpoint_info info;
     uint32_t group_count = 0;
     char why[512] = "";
+    if (snapshot_is_rdb(options->path))
+        return snapshot_import_rdb(&(struct backup_restore){.path = options->path}, 1,
+                                   options->json);
     int rc = check_file(options->path, &info, &group_count, why);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
@@ -389,6 +398,8 @@ restore(const struct snapshot_options *options)
                                     options->node,
                                     &report,
                                     options->reset_clock ? kv_machine_set_snapshot_time : NULL};
+    if (snapshot_is_rdb(options->path))
+        return snapshot_import_rdb(&target, options->group_count, options->json);
     int rc = backup_restore(&target, &info, &group_count, why);
     progress_end(&progress);
     if (rc < 0)

@@ -8,6 +8,7 @@
 
 #include "app/serve_access.h"
 #include "kv/route.h"
+#include "kv/server/pubsub.h"
 #include "net/addr.h"
 #include "replica/options.h"
 #include "skein/error.h"
@@ -48,6 +49,15 @@ parse_policy(const struct flags_row *row, const char *text, void *field, char ou
     snprintf(out_why, 256,
              "one of noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
              "volatile-lfu, volatile-random, volatile-ttl");
+    return -SKEIN_EINVALID;
+}
+
+static int
+parse_events(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    if (kv_events_parse((struct kv_arg){(const uint8_t *)text, strlen(text)}, field))
+        return 0;
+    snprintf(out_why, 256, "some of the letters %s", KV_EVENTS_LETTERS);
     return -SKEIN_EINVALID;
 }
 
@@ -189,6 +199,10 @@ static const struct flags_row rows[] = {
      "Refuse writes that add data, with NOSPACE, while less than this would be free on the disk "
      "after the next checkpoint. auto is one log segment and 16M. 0 disables the check.",
      serve_parse_limit, FIELD(node.resources.disk_reserve_bytes), 0, (GIB << 20), .live = true},
+    {"notify-keyspace-events", "LETTERS", NULL,
+     "The keyspace notifications that this node sends to its subscribers, in Redis' letters, such "
+     "as KEA. By default there are none.",
+     parse_events, FIELD(node.event_mask), .live = true},
     {"clients-max", "N", "10000", "The most client connections; further ones get an error.",
      flags_parse_number, FIELD(node.client_count_max), 1, 1000000, .live = true},
     {"keepalive-ms", "MS", "60000",

@@ -43,7 +43,7 @@ class Client:
             return ("*", None)
         if kind in "$=":
             return self.stream.read(int(rest) + 2)[:-2]
-        if kind in "*~%":
+        if kind in "*~%>":
             items = [self.reply() for _ in range(int(rest) * (2 if kind == "%" else 1))]
             return items if kind == "*" else (kind, items)
         if kind == "-":

@@ -42,7 +42,7 @@ kv_edition_of(const struct kv_arg *argv, uint32_t argc)
         return names_other_db(argv, argc) ? KV_EDITION_TYPES : 1;
     if (argv[0].count && argv[0].data[0] == 0) /* what WATCH stands on */
         return KV_EDITION_WATCH;
-    if (argv[0].count == 4 && is(argv[0], "eval"))
+    if (command && command->counts_keys)
         return KV_EDITION_SCRIPT;
     if (argc < IFEQ_ARGC_MIN || !is(argv[0], "set"))
         return 1;

@@ -7,6 +7,11 @@ add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
     to->key_count += from->key_count;
     to->expiring_key_count += from->expiring_key_count;
     to->expired_total += from->expired_total;
+    to->evicted_total += from->evicted_total;
+    for (size_t i = 0; i < KV_DB_COUNT; i++) {
+        to->dbs[i].key_count += from->dbs[i].key_count;
+        to->dbs[i].expiring_key_count += from->dbs[i].expiring_key_count;
+    }
     to->commands_total += from->commands_total;
     to->table.key_count += from->table.key_count;
     to->table.data_bytes += from->table.data_bytes;

@@ -27,19 +27,30 @@ kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c')
 kv_face_sources += files('server/slowlog.c')
 kv_face_sources += files('admin.c', 'server/guard.c')
+kv_machine_sources += files('machine/exec_dump.c', 'machine/exec_function.c', 'machine/exec_lua.c',
+  'machine/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
+  'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
+  'lua/lib_struct.c', 'lua/library.c', 'lua/pattern.c', 'lua/reply.c', 'lua/sandbox.c', 'lua/vm.c',
+  'rdb/crc64.c', 'rdb/import.c', 'rdb/input.c', 'rdb/packed.c', 'rdb/read_file.c', 'rdb/read_value.c', 'rdb/stream_read.c',
+  'rdb/stream_write.c', 'rdb/write.c')
+kv_face_sources += files('command/docs.c', 'server/conn_push.c', 'server/conn_sync.c', 'server/local_acl.c',
+  'server/local_dispatch.c', 'server/local_docs.c', 'server/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
 
+# As LMDB, these are for the program alone.
+lua = dependency('lua5.1', include_type: 'system')
+lzf = dependency('liblzf', include_type: 'system')
 # Fused multiply-adds would make scores and distances differ between processors.
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc,
-  c_args: '-ffp-contract=off')
+  c_args: '-ffp-contract=off', dependencies: [lua, lzf])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [cc.find_library('m'), base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, lua, lzf, cc.find_library('m'), tls])
 
 if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['machine/exec', 'machine/machine', 'script/script']
+  foreach t : ['lua/vm', 'machine/exec', 'machine/machine', 'script/script']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
       dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach

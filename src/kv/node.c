@@ -66,9 +66,13 @@ open_face(struct kv_node *node, char out_why[512])
 {
     const struct kv_node_options *options = &node->options;
     uint32_t group_count = options->route_keys ? replica_group_count(node->replica) : 1;
+    for (uint32_t i = 0; i < group_count; i++)
+        kv_machine_place(replica_machine(replica_group(node->replica, i)), i, group_count,
+                         skein_now_ns);
     struct kv_face_options face = {.replica = node->replica,
                                    .config = options->config,
                                    .slowlog = options->slowlog,
+                                   .event_mask = options->event_mask,
                                    .group_count = group_count,
                                    .listen = options->listen,
                                    .access = options->access,
@@ -205,6 +209,7 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     face->keepalive_ns = options->keepalive_ns;
     face->slowlog = options->slowlog;
     kv_slowlog_trim(&node->face->slowlog, options->slowlog.entries_max);
+    node->face->pubsub.event_mask = options->event_mask;
     node->expirer.command_timeout_ns = options->command_timeout_ns;
     if (node->options.resources.measure_disk)
         kv_shortage_set_limits(&node->shortage, &options->resources);

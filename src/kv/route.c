@@ -71,7 +71,7 @@ kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t a
          uint32_t group_count)
 {
     kv_groups groups = 0;
-    if (group_count == 1)
+    if (group_count == 1 || command->spread == KV_SPREAD_ANYWHERE)
         return 1;
     if (!kv_command_has_keys(command))
         return kv_route_all(group_count);

@@ -76,8 +76,10 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         rc = control_take(replica, command, &kept);
         in_session = false;
     }
-    if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES)
+    if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES) {
         sessions_compare(replica->sessions, replica->host->options.machine_ops->head_bytes);
+        sessions_set_resolver(replica->sessions, replica->host->options.machine_ops->resolver);
+    }
     if (in_session)
         rc = sessions_take(replica->sessions, command->data, command->time_ms, &command->data,
                            &kept);
@@ -195,7 +197,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
     }
     if (replica->host->reply.capacity > ENVELOPE_FORWARD_BYTES_MAX)
         wire_writer_deinit(&replica->host->reply);
-    if (count > 0 && replica->fence.holds_writes && !list_is_empty(&replica->queue))
+    if (count > 0 && (replica->fence.holds_writes || replica->resolve_waits) &&
+        !list_is_empty(&replica->queue))
         replica_signal(replica);
     if (count > 0)
         apply_reads(replica);

@@ -49,6 +49,37 @@ struct replica_source {
     int (*read)(struct replica_source *source, void *data, size_t count);
 };
 
+/*
+ * Commands that only the leader executes, such as scripts (replica/request/resolve.h). Before such
+ * a command enters the log, the leader runs it on a scratch copy of the state, and proposes a
+ * deterministic command with the same effect in its place. None of these suspends.
+ */
+enum {
+    REPLICA_RESOLVE_NEEDED = 1, /* otherwise the command only precedes one that needs it */
+    REPLICA_RESOLVE_IN_SESSION = 2,
+    REPLICA_RESOLVE_LONG = 4 /* the peers wait for up to long_ms (replica/peer/busy.h) */
+};
+enum replica_resolved {
+    REPLICA_RESOLVED,
+    REPLICA_RESOLVED_LAST,    /* the entry has taken long enough, and ends with this command */
+    REPLICA_RESOLVED_TOO_LONG /* given up: begin again with REPLICA_RESOLVE_LONG */
+};
+struct replica_resolver_ops {
+    uint64_t long_ms;
+    /* is_needed - whether @command, which may be any bytes, must be resolved at this @edition. */
+    bool (*is_needed)(struct bytes command, uint16_t edition);
+    /* begin, end - create the scratch copy of the applied state, and discard it. */
+    void (*begin)(void *machine);
+    void (*end)(void *machine);
+    /* resolve - execute @command on the scratch copy, as apply would. With REPLICA_RESOLVE_NEEDED,
+     * append its replacement to @out. */
+    enum replica_resolved (*resolve)(void *machine, const struct replica_command *command,
+                                     unsigned flags, struct wire_writer *out);
+    /* original_checksum - if @command is a replacement made in a session, get the CRC-32C of
+     * the original behind its head_bytes. Sessions recognize a retry by it. */
+    bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);
+};
+
 struct replica_machine_ops {
     const char *name; /* recorded in the data directory (replica/recovery/machine_name.h) */
     /* The newest edition of commands that apply reads; 0: 1. A command of edition N is submitted
@@ -78,6 +109,8 @@ struct replica_machine_ops {
     void (*close)(void *machine);
 
     /* What not every machine has; NULL else. */
+
+    const struct replica_resolver_ops *resolver;
 
     /* The name in its group's directory under which it keeps its state, if it does. */
     const char *directory;

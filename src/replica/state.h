@@ -49,6 +49,9 @@ enum request_state {
     REQUEST_DONE
 };
 
+/* Whether the leader must resolve a write (replica/request/resolve.h). */
+enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
+
 struct request {
     struct replica *replica;
     struct skein_list link; /* the queue, a proposal, a read batch or the forwarded ones */
@@ -61,6 +64,7 @@ struct request {
     bool is_control;     /* marked as in_session, but never resent (control/control.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     uint32_t generation; /* control/fence.h */
+    enum resolve_need resolve_need;
     struct bytes command;
     uint64_t deadline_ns;
     uint32_t ordinal;                /* in its entry */
@@ -212,8 +216,9 @@ struct replica {
     bool beat_for_all; /* this round's heartbeats are a tick's */
     bool repairing;    /* repair.h */
     bool proof_wanted;
-    bool gathers; /* what is queued waits for more (gather.c) */
-    bool awaits;  /* requests wait for a disk or a peer */
+    bool gathers;       /* what is queued waits for more (gather.c) */
+    bool resolve_waits; /* a write waits until the whole log is applied */
+    bool awaits;        /* requests wait for a disk or a peer */
     uint32_t beat_answer_count;
     uint32_t configured_count;  /* how often its members were looked at anew */
     uint32_t same_count;        /* that and the first group's, when they had the same members */

@@ -394,6 +394,12 @@ replica_backup_pause(struct replica *replica, uint64_t count)
     return 0;
 }
 
+bool
+replica_machine_is_whole(const struct replica *replica)
+{
+    return true;
+}
+
 void *
 replica_machine(struct replica *replica)
 {
@@ -411,7 +417,8 @@ void
 kv_machine_stats(void *machine, struct kv_machine_stats *out_stats)
 {
     skein_assert(machine == the_fake);
-    *out_stats = (struct kv_machine_stats){.key_count = 13, .expiring_key_count = 2};
+    *out_stats =
+        (struct kv_machine_stats){.key_count = 13, .expiring_key_count = 2, .dbs = {{13, 2}}};
 }
 
 static int

@@ -53,7 +53,7 @@ kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct
     uint8_t edition = context.db ? KV_EDITION_TYPES : kv_edition_of(argv, argc);
     kv_batch_require(out, edition);
     /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
-    bool resp3 = context.resp3 && edition >= KV_EDITION_TYPES;
+    bool resp3 = context.resp3 && out->data[0] >= KV_EDITION_TYPES;
     wire_put_u32(out, argc | (context.db | (resp3 ? CONTEXT_RESP3 : 0)) << CONTEXT_SHIFT);
     for (uint32_t i = 0; i < argc; i++) {
         skein_assert(argv[i].count <= UINT32_MAX);

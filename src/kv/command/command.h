@@ -27,7 +27,8 @@ enum kv_spread {
     KV_SPREAD_CONCAT,  /* an array of each part */
     KV_SPREAD_OK,      /* OK of each part */
     KV_SPREAD_ANY,     /* one part's reply, a null only when all are */
-    KV_SPREAD_WALK     /* a cursor: one group after the other */
+    KV_SPREAD_WALK,    /* a cursor: one group after the other */
+    KV_SPREAD_ANYWHERE /* not spread: any one group will do, and by default the first */
 };
 
 struct kv_exec;  /* machine side: state, log time, reply (kv/machine/exec.h) */
@@ -67,8 +68,10 @@ struct kv_command {
     struct kv_key_range (*find_keys)(const struct kv_arg *argv, uint32_t argc);
     uint8_t edition; /* of the command as a whole; 0: kv_edition_of decides */
     bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
-    bool timed; /* a read that reports idle times, and goes through the log to advance log time */
-    bool internal; /* only nodes use it, and it runs even where nobody waits for a reply */
+    bool timed;  /* a read that reports idle times, and goes through the log to advance log time */
+    bool script; /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
+    bool publishes; /* kv/command/publish.h */
+    bool internal;  /* only nodes use it, and it runs even where nobody waits for a reply */
 };
 
 static inline bool

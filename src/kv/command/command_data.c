@@ -23,9 +23,10 @@
         name, arity, kind, flags, keys, KV_SPREAD_REFUSED, kv_exec_cmd_##exec, NULL \
     }
 /* argv[1] is a script, argv[2] the number of keys behind it. */
-#define SCRIPT(name, kind, flags)                                                       \
-    {                                                                                   \
-        name, -3, kind, flags, NO_KEYS, KV_SPREAD_REFUSED, kv_exec_cmd_eval, NULL, true \
+#define SCRIPT(name, kind, flags)                                                        \
+    {                                                                                    \
+        name, -3, kind, flags, NO_KEYS, KV_SPREAD_REFUSED, kv_exec_cmd_eval, NULL, true, \
+            .script = true                                                               \
     }
 /* A command of KV_EDITION_TYPES. Further fields follow by name. */
 #define NEW(name, arity, kind, flags, keys, exec, ...)                         \
@@ -68,14 +69,21 @@ const struct kv_command kv_data_commands[] = {
     ROW("decr", 2, KV_WRITE, "write denyoom fast", ONE, decr),
     ROW("decrby", 3, KV_WRITE, "write denyoom fast", ONE, decrby),
     SPREAD("del", -2, KV_WRITE, "write", ALL, del, KV_SPREAD_SUM),
+    NEW("dump", 2, KV_READ, "readonly", ONE, dump),
     SCRIPT("eval", KV_WRITE, "noscript stale no_mandatory_keys movablekeys"),
     SCRIPT("eval_ro", KV_READ, "readonly noscript stale no_mandatory_keys movablekeys"),
     SPREAD("exists", -2, KV_READ, "readonly fast", ALL, exists, KV_SPREAD_SUM),
     ROW("expire", -3, KV_WRITE, "write fast", ONE, expire),
     ROW("expireat", -3, KV_WRITE, "write fast", ONE, expireat),
     ROW("expiretime", 2, KV_READ, "readonly fast", ONE, expiretime),
+    NEW("fcall", -3, KV_WRITE, "noscript stale no_mandatory_keys movablekeys", NO_KEYS, fcall,
+        .counts_keys = true, .script = true),
+    NEW("fcall_ro", -3, KV_READ, "readonly noscript stale no_mandatory_keys movablekeys", NO_KEYS,
+        fcall, .counts_keys = true, .script = true),
     SPREAD("flushall", -1, KV_WRITE, "write", NO_KEYS, flushall, KV_SPREAD_OK),
     SPREAD("flushdb", -1, KV_WRITE, "write", NO_KEYS, flushdb, KV_SPREAD_OK),
+    {"function", -2, KV_WRITE, "write noscript", NO_KEYS, KV_SPREAD_ANY, kv_exec_cmd_function,
+     .edition = KV_EDITION_TYPES, .script = true},
     NEW("geoadd", -5, KV_WRITE, "write denyoom", ONE, geoadd),
     NEW("geodist", -4, KV_READ, "readonly", ONE, geodist),
     NEW("geohash", -2, KV_READ, "readonly", ONE, geohash),
@@ -143,9 +151,13 @@ const struct kv_command kv_data_commands[] = {
     NEW("pfmerge", -2, KV_WRITE, "write denyoom", ALL, pfmerge),
     ROW("psetex", 4, KV_WRITE, "write denyoom", ONE, psetex),
     ROW("pttl", 2, KV_READ, "readonly fast", ONE, pttl),
+    {"publish", 3, KV_WRITE, "pubsub loading stale fast", NO_KEYS, KV_SPREAD_ANYWHERE,
+     kv_exec_cmd_publish, .edition = KV_EDITION_TYPES, .publishes = true},
     SPREAD("randomkey", 1, KV_READ, "readonly", NO_KEYS, randomkey, KV_SPREAD_ANY),
     ROW("rename", 3, KV_WRITE, "write", TWO, rename),
     ROW("renamenx", 3, KV_WRITE, "write fast", TWO, renamenx),
+    NEW("restore", -4, KV_WRITE, "write denyoom", ONE, restore),
+    NEW("restore-asking", -4, KV_WRITE, "write denyoom asking", ONE, restore),
     NEW("rpop", -2, KV_WRITE, "write fast", ONE, rpop),
     NEW("rpoplpush", 3, KV_WRITE, "write denyoom", TWO, rpoplpush),
     NEW("rpush", -3, KV_WRITE, "write denyoom fast", ONE, rpush),
@@ -171,6 +183,7 @@ const struct kv_command kv_data_commands[] = {
     NEW("sort", -2, KV_WRITE, "write denyoom movablekeys", ONE, sort, .find_keys = kv_keys_sort),
     NEW("sort_ro", -2, KV_READ, "readonly movablekeys", ONE, sort),
     NEW("spop", -2, KV_WRITE, "write fast", ONE, spop),
+    NEW("spublish", 3, KV_WRITE, "pubsub loading stale fast", ONE, publish, .publishes = true),
     NEW("srandmember", -2, KV_READ, "readonly", ONE, srandmember),
     NEW("srem", -3, KV_WRITE, "write fast", ONE, srem),
     NEW("sscan", -3, KV_READ, "readonly", ONE, sscan),
@@ -252,6 +265,16 @@ static const struct kv_command internal_commands[] = {
                            .flags = "",
                            .exec = kv_exec_cmd_guard,
                            .internal = true},
+    [KV_INTERNAL_EFFECTS] = {.name = "effects",
+                             .arity = 4,
+                             .kind = KV_WRITE,
+                             .flags = "",
+                             .exec = kv_exec_cmd_effects,
+                             .edition = KV_EDITION_TYPES,
+                             .script = true,
+                             .internal = true},
+    [KV_INTERNAL_META] = INTERNAL("meta", -2, KV_WRITE, meta),
+    [KV_INTERNAL_PUBLISH] = INTERNAL("publish", 4, KV_WRITE, publish),
     [KV_INTERNAL_WAITER] = INTERNAL("waiter", -2, KV_READ, waiter),
     [KV_INTERNAL_EVICT] = INTERNAL("evict", -2, KV_WRITE, evict),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),

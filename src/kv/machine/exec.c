@@ -16,7 +16,9 @@ kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct
     size_t start = kv_exec_mark(exec);
     exec->command = command;
     exec->too_large = false;
+    exec->keys->reading = command->kind == KV_READ && !command->internal;
     command->exec(exec, argv, argc);
+    exec->keys->reading = false;
     if (exec->too_large && exec->out) {
         exec->out->count = start;
         kv_exec_reply_too_large(exec);

@@ -32,7 +32,8 @@ struct kv_exec {
     bool too_large;
     bool stopped; /* the rest of the batch is not carried out */
     const struct kv_command *command;
-    bool resp3;      /* replies may use maps, sets and doubles; nulls are converted by the server */
+    bool resp3; /* replies may use maps, sets and doubles; nulls are converted by the server */
+    struct kv_scripting *scripting; /* NULL within a script */
     uint64_t waiter; /* the client of this command can wait; 0: blocking commands do not block */
 };
 
@@ -150,6 +151,9 @@ enum {
     KV_INTERNAL_WAITER,
     KV_INTERNAL_EVICT,
     KV_INTERNAL_VICTIMS, /* evict.h */
+    KV_INTERNAL_EFFECTS, /* of a script (scripting.h) */
+    KV_INTERNAL_META,    /* name [value]: put or remove a row that is no key */
+    KV_INTERNAL_PUBLISH, /* kv/command/publish.h */
 };
 
 /*

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* EVAL: a script is carried out by every member, as any other write (kv/script/script.h). */
+/* EVAL as the first release executed it, on every member (kv/script/script.h). It replays that
+ * release's logs and serves during an upgrade, so its behaviour must never change. */
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/machine/exec.h"
+#include "kv/machine/scripting.h"
 #include "kv/script/script_internal.h"
 
 /* Tables within tables in what a script returns. */
@@ -218,7 +219,7 @@ run(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t key
 }
 
 void
-kv_exec_cmd_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+kv_exec_frozen_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     int64_t key_count;
     if (!kv_exec_integer_arg(exec, argv[2], &key_count))

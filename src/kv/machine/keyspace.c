@@ -162,13 +162,14 @@ kv_row_read_key(struct keyspace *keys, struct kv_arg key, struct keyspace_entry 
 bool
 kv_keyspace_get(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry)
 {
-    if (!kv_row_read_key(keys, key, out_entry))
-        return false;
-    if (kv_row_is_expired(keys, out_entry->expiry_ms)) {
+    bool found = kv_row_read_key(keys, key, out_entry);
+    if (found && kv_row_is_expired(keys, out_entry->expiry_ms)) {
         kv_keyspace_entry_deinit(out_entry);
-        return false;
+        found = false;
     }
-    return true;
+    keys->hit_count += keys->reading && found;
+    keys->miss_count += keys->reading && !found;
+    return found;
 }
 
 void

@@ -60,6 +60,9 @@ enum kv_type { KV_NONE, KV_STRING, KV_LIST, KV_SET, KV_ZSET, KV_HASH, KV_STREAM 
 struct keyspace_listener {
     void *owner;
     void (*event)(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key);
+    /* Delivers @message to this node's subscribers, or if it is NULL only counts them. */
+    uint64_t (*publish)(void *owner, bool sharded, struct kv_arg channel,
+                        const struct kv_arg *message);
 };
 
 /* What the server needs to serve blocked clients (kv/server/blocking.h). Nothing that is
@@ -113,8 +116,10 @@ struct keyspace {
     struct keyspace_deletion deletions[KEYSPACE_DELETIONS];
 
     /* The rest is not replicated. */
-    bool loading;   /* a snapshot is half loaded, so the table must not be read */
-    uint64_t drawn; /* random numbers that reads have used */
+    bool loading;                   /* a snapshot is half loaded, so the table must not be read */
+    uint64_t hit_count, miss_count; /* of the keys that read commands looked up */
+    bool reading;                   /* a read command is running */
+    uint64_t drawn;                 /* random numbers that reads have used */
     /* Of values written, or read to their end: what a script pays for. */
     uint64_t worked_bytes;
     uint64_t new_page_count; /* in the current batch */

@@ -8,6 +8,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/object.h"
+#include "kv/machine/scripting.h"
 #include "resp/resp.h"
 #include "store/view.h"
 
@@ -234,6 +235,12 @@ command_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
         return 0;
+    if (command->exec == kv_exec_cmd_effects)
+        return argv[1].count == KV_EFFECTS_HEAD_BYTES
+                   ? wire_load(argv[1].data + 4, 4) / COMMAND_US_MIN * COMMAND_US_MIN
+                   : 0;
+    if (command->exec == kv_exec_cmd_restore)
+        return argv[3].count / COMMAND_US_MIN * COMMAND_US_MIN; /* a microsecond for each byte */
     const struct row *row =
         bsearch(command->name, rows, BASE_COUNT_OF(rows), sizeof rows[0], compare_row);
     uint64_t count = argc < MANY_ARGUMENTS ? 0 : argc;
@@ -297,6 +304,7 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, struct wire_writer *
     copy->keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
     copy->keys.usage = NULL;
     machine->keys.drawn += UINT32_MAX; /* the copy uses up random numbers */
+    copy->scripting = NULL;
     copy->argv = NULL;
     copy->argv_capacity = 0;
     kv_machine_query(copy, &(struct replica_command){.time_ms = copy->keys.time_ms, .data = batch},

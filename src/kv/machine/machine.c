@@ -6,6 +6,7 @@
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/scripting.h"
 #include "skein/error.h"
 #include "store/table_stream.h"
 
@@ -43,6 +44,8 @@ kv_machine_close(void *opaque)
         return;
     struct machine *machine = kv_machine_of(opaque);
     kv_keyspace_deinit(&machine->keys);
+    kv_scripting_deinit(machine->scripting);
+    mem_free(machine->scripting);
     mem_free(machine->argv);
     machine->magic = 0;
     mem_free(machine);
@@ -97,18 +100,22 @@ run_batch(struct machine *machine, struct bytes batch, struct wire_writer *reply
     int rc = kv_batch_open(&reader, batch);
     if (rc < 0)
         return rc;
+    if (machine->replaces && reader.edition < KV_EDITION_TYPES)
+        reader.edition = KV_EDITION_TYPES; /* as its replacement will be */
     size_t start = reply ? reply->count : 0;
     machine->keys.extended |= may_write && reader.edition >= KV_EDITION_TYPES;
     struct kv_exec exec = {.keys = &machine->keys,
                            .limits = &reader.limits,
                            .edition = reader.edition,
+                           .scripting = machine->scripting,
                            .out = reply,
                            .out_bytes_max = start + reader.limits.reply_bytes_max};
     while (!exec.stopped &&
            (rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
         machine->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
-        run_command(machine, &exec, argc, may_write);
+        if (!machine->replaces || !kv_machine_replace(machine, &exec, &reader, argc))
+            run_command(machine, &exec, argc, may_write);
         machine->keys.command_count += may_write;
     }
     machine->keys.db = 0;
@@ -150,7 +157,12 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
 {
     struct machine *machine = kv_machine_of(opaque);
     size_t start = reply ? reply->count : 0;
-    if (run_batch(machine, command->data, reply, false) == 0)
+    if (machine->scripting)
+        kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, KV_SCRIPT_QUERY_STEPS);
+    int rc = run_batch(machine, command->data, reply, false);
+    if (machine->scripting)
+        machine->scripting->mode = KV_SCRIPT_REPLAY;
+    if (rc == 0)
         return;
     if (reply)
         reply->count = start;

@@ -16,6 +16,9 @@ struct machine {
     uint8_t unread;      /* the edition of a batch that it could not; 0: none */
     struct kv_arg *argv;
     size_t argv_capacity;
+    struct kv_scripting *scripting; /* shared with the fork */
+    struct kv_fork *fork;           /* while the leader resolves scripts (machine_resolve.c) */
+    bool replaces;                  /* this is the fork, and the batch has scripts to replace */
 };
 
 struct machine *kv_machine_of(void *opaque);
@@ -28,6 +31,14 @@ void kv_machine_query(void *opaque, const struct replica_command *command,
                       struct wire_writer *reply);
 int kv_machine_snapshot_save(void *opaque, struct replica_sink *sink);
 int kv_machine_snapshot_load(void *opaque, struct replica_source *source);
+
+/* machine_resolve.c */
+struct kv_exec;
+extern const struct replica_resolver_ops kv_machine_resolver;
+/* kv_machine_replace - add the command in machine->argv to the replacement of its batch. Returns
+ * true if it was a script, which has then been executed. */
+bool kv_machine_replace(struct machine *machine, struct kv_exec *exec,
+                        const struct kv_batch_reader *reader, uint32_t argc);
 
 /* machine_prepare.c */
 typedef void kv_machine_key_fn(void *owner, const struct keyspace *keys, struct kv_arg key);

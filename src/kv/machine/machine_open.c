@@ -9,6 +9,7 @@
 #include "kv/edition.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/scripting.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "store/lmdb/lmdb_table.h"
@@ -99,6 +100,7 @@ machine_open(void **out_machine, const char *dir, void *opaque)
         mem_free(machine);
         return rc;
     }
+    machine->scripting = mem_zalloc(sizeof(*machine->scripting));
     *out_machine = machine;
     return 0;
 }
@@ -140,6 +142,7 @@ const struct replica_machine_ops kv_machine_ops = {
     .snapshot_load = kv_machine_snapshot_load,
     .close = kv_machine_close,
     .failure = machine_failure,
+    .resolver = &kv_machine_resolver,
     .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_prepare,
 };
@@ -155,6 +158,7 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .snapshot_load = kv_machine_snapshot_load,
     .close = kv_machine_close,
     .failure = machine_failure,
+    .resolver = &kv_machine_resolver,
     .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_disk_prepare,
     .is_full = kv_machine_disk_is_full,

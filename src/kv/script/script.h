@@ -9,7 +9,10 @@
 #include "kv/command/batch.h"
 
 /*
- * Scripts: a part of Lua 5.1, the part that the scripts of locks, counters and rate limiters are
+ * FROZEN: the interpreter of the first release, kept to replay its logs and to serve until every
+ * node is upgraded. Its results, faults included, must never change. Scripts now run in kv/lua.
+ *
+ * It is a part of Lua 5.1, the part that the scripts of locks, counters and rate limiters are
  * written in (docs/design/0025-scripts.md).
  *
  *   text --script_compile.c--> nodes --script_run.c--> a value

@@ -1,58 +1,100 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/script/script_cache.h"
 
-#include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/sha1.h"
+
+struct kv_cached_script {
+    struct kv_cached_script *next; /* in its bucket */
+    struct skein_list link;
+    char digest[KV_SHA1_DIGITS];
+    struct bytes text;
+};
 
 void
 kv_sha1(const void *data, size_t count, char out[KV_SHA1_DIGITS + 1])
 {
+    static const char digits[] = "0123456789abcdef";
     uint8_t digest[SHA1_BYTES];
     sha1(data, count, digest);
-    for (size_t i = 0; i < SHA1_BYTES; i++)
-        snprintf(out + 2 * i, 3, "%02x", digest[i]);
+    for (size_t i = 0; i < SHA1_BYTES; i++) {
+        out[2 * i] = digits[digest[i] >> 4];
+        out[2 * i + 1] = digits[digest[i] & 15];
+    }
+    out[KV_SHA1_DIGITS] = 0;
 }
 
-static int
-place_of(const struct kv_scripts *scripts, const char *digest)
+/* The pointer to the script, or to the end of its bucket. */
+static struct kv_cached_script **
+place_of(struct kv_scripts *scripts, const char *digest)
 {
-    for (uint32_t i = 0; i < KV_SCRIPTS_MAX; i++)
-        if (scripts->entries[i].text.buf && strcasecmp(scripts->entries[i].digest, digest) == 0)
-            return (int)i;
-    return -1;
+    uint8_t hash = (uint8_t)(digest[0] * 121 + digest[1] * 11 + digest[2]);
+    struct kv_cached_script **place = &scripts->buckets[hash];
+    while (*place && memcmp((*place)->digest, digest, KV_SHA1_DIGITS) != 0)
+        place = &(*place)->next;
+    return place;
+}
+
+static struct kv_cached_script *
+use(struct kv_scripts *scripts, const char *digest)
+{
+    struct kv_cached_script *script = *place_of(scripts, digest);
+    if (script) {
+        list_remove(&script->link);
+        list_push_back(&scripts->by_use, &script->link);
+    }
+    return script;
+}
+
+static void
+drop_oldest(struct kv_scripts *scripts)
+{
+    struct kv_cached_script *script =
+        LIST_ENTRY(list_pop_front(&scripts->by_use), struct kv_cached_script, link);
+    *place_of(scripts, script->digest) = script->next;
+    scripts->count--;
+    scripts->bytes -= script->text.count;
+    bytes_unref(&script->text);
+    mem_free(script);
 }
 
 void
 kv_scripts_add(struct kv_scripts *scripts, struct kv_arg text, char out[KV_SHA1_DIGITS + 1])
 {
     kv_sha1(text.data, text.count, out);
-    if (place_of(scripts, out) >= 0)
+    if (use(scripts, out))
         return;
-    uint32_t at = scripts->next;
-    scripts->next = (at + 1) % KV_SCRIPTS_MAX;
-    bytes_unref(&scripts->entries[at].text);
-    scripts->entries[at].text = bytes_copy(text.data, text.count);
-    memcpy(scripts->entries[at].digest, out, KV_SHA1_DIGITS + 1);
+    while (scripts->count == KV_SCRIPTS_MAX ||
+           (scripts->count && scripts->bytes + text.count > KV_SCRIPTS_BYTES_MAX))
+        drop_oldest(scripts);
+    if (scripts->count++ == 0)
+        list_init(&scripts->by_use);
+    struct kv_cached_script *script = mem_zalloc(sizeof(*script));
+    memcpy(script->digest, out, KV_SHA1_DIGITS);
+    script->text = bytes_copy(text.data, text.count);
+    scripts->bytes += text.count;
+    *place_of(scripts, out) = script;
+    list_push_back(&scripts->by_use, &script->link);
 }
 
 struct bytes
-kv_scripts_find(const struct kv_scripts *scripts, struct kv_arg digest)
+kv_scripts_find(struct kv_scripts *scripts, struct kv_arg digest)
 {
-    char text[KV_SHA1_DIGITS + 1] = "";
+    char lower[KV_SHA1_DIGITS];
     if (digest.count != KV_SHA1_DIGITS)
         return (struct bytes){0};
-    memcpy(text, digest.data, KV_SHA1_DIGITS);
-    int at = place_of(scripts, text);
-    return at < 0 ? (struct bytes){0} : bytes_ref(scripts->entries[at].text);
+    for (size_t i = 0; i < KV_SHA1_DIGITS; i++) {
+        uint8_t digit = digest.data[i];
+        lower[i] = (char)(digit >= 'A' && digit <= 'F' ? digit + ('a' - 'A') : digit);
+    }
+    const struct kv_cached_script *script = use(scripts, lower);
+    return script ? bytes_ref(script->text) : (struct bytes){0};
 }
 
 void
 kv_scripts_clear(struct kv_scripts *scripts)
 {
-    for (uint32_t i = 0; i < KV_SCRIPTS_MAX; i++)
-        bytes_unref(&scripts->entries[i].text);
-    scripts->next = 0;
+    while (scripts->count)
+        drop_oldest(scripts);
 }

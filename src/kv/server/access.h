@@ -53,6 +53,9 @@ void kv_access_close(struct kv_face *face);
 /* kv_access_drop_guest - close the oldest guest. False if there is none. */
 bool kv_access_drop_guest(struct kv_face *face);
 
+/* kv_access_rights_of - KV_RIGHTS_NONE if there is no such user (local_acl.c). */
+enum kv_rights kv_access_rights_of(const struct kv_access *access, struct kv_arg name);
+
 /* kv_conn_log_out - give the connection the rights of a new one. */
 void kv_conn_log_out(struct kv_conn *conn);
 /* kv_conn_log_in - false, with the error replied, if @name or @password is wrong. */
@@ -68,6 +71,8 @@ void kv_conn_deny(struct kv_conn *conn, const struct kv_command *command);
 void kv_conn_check_input(struct kv_conn *conn);
 /* kv_conn_end - close the connection, at once if it is idle, else after its current command. */
 void kv_conn_end(struct kv_conn *conn);
+/* kv_conn_kill - close the connection at once, even if it is blocked. */
+void kv_conn_kill(struct kv_conn *conn);
 /* kv_conn_leave_guests - does nothing if it is no guest. */
 void kv_conn_leave_guests(struct kv_conn *conn);
 

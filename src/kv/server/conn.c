@@ -131,7 +131,9 @@ add_to_turn(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     for (uint32_t i = 0; i < parser->argc; i++)
         bytes += 4 + parser->argv[i].count;
     kv_groups bit = UINT32_C(1) << group;
-    if (turn->count == KV_CONN_BATCH_COMMANDS || (conn->watch && (turn->groups & ~bit)) ||
+    /* A message often announces the writes before it, which other groups must then have. */
+    bool alone = conn->watch || command->publishes;
+    if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && (turn->groups & ~bit)) ||
         (batch->count && batch->count + bytes > KV_CONN_BATCH_BYTES)) {
         int rc = end_turn(conn, turn);
         if (rc < 0)
@@ -144,7 +146,7 @@ add_to_turn(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
             kv_conn_guard(conn, batch, KV_GUARD_LOOK);
         turn->groups |= bit;
     }
-    kv_batch_add_in(batch, kv_conn_context(conn), parser->argv, parser->argc);
+    kv_conn_batch_add(conn, batch, kv_conn_context(conn), command, parser->argv, parser->argc);
     if (command->kind == KV_WRITE || command->timed)
         turn->writes |= bit;
     if (command->kind == KV_READ)
@@ -171,12 +173,27 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
     kv_measure_end_command(&measure, conn);
 }
 
+/* In RESP2 a subscriber could not tell a reply from a message. */
+static bool
+only_listens(const struct kv_conn *conn)
+{
+    return conn->subscriber && !conn->resp3 && kv_conn_subscriptions(conn);
+}
+
 /* Not part of a batch. Suspends. */
 static int
 carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
 {
     const struct kv_arg *argv = conn->parser.argv;
     uint32_t argc = conn->parser.argc;
+    kv_conn_push_flush(conn);
+    if (arity_ok && only_listens(conn) && !kv_conn_allowed_subscribed(command)) {
+        kv_reply_errorf(conn_buffer_out(conn),
+                        "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
+                        "QUIT / RESET are allowed in this context",
+                        command->name);
+        return 0;
+    }
     if (kv_conn_multi_queue(conn, command, arity_ok, argv, argc))
         return 0;
     struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
@@ -290,7 +307,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (ended < 0 || kv_conn_refuse_growth(conn))
             return ended;
     }
-    if (arity_ok && command->kind != KV_LOCAL && !conn->multi.open)
+    if (arity_ok && command->kind != KV_LOCAL && !conn->multi.open && !only_listens(conn))
         return handle_data(conn, turn, command);
     int rc = end_turn(conn, turn);
     if (rc == 0 && !permitted)
@@ -301,6 +318,19 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         return rc;
     /* Replies are longer than commands may be: they do not gather. */
     return conn_buffer_pending(conn) > SEND_BYTES_SOON ? send_pending(conn) : 0;
+}
+
+/* CLIENT REPLY SKIP mutes one command, whose reply must therefore be complete. */
+static int
+count_skipped(struct kv_conn *conn, struct kv_turn *turn)
+{
+    if (conn->replies == KV_REPLIES_SKIP_NEXT) {
+        conn->replies = KV_REPLIES_SKIP;
+        return 0;
+    }
+    int rc = end_turn(conn, turn);
+    conn_buffer_set_replies(conn, KV_REPLIES_ON);
+    return rc;
 }
 
 /* Everything that has been received: commands, then what is wrong with the stream, if anything. */
@@ -319,6 +349,8 @@ handle_received(struct kv_conn *conn)
         if (parsed <= 0)
             break;
         rc = handle_command(conn, &turn);
+        if (rc == 0 && conn->replies >= KV_REPLIES_SKIP_NEXT)
+            rc = count_skipped(conn, &turn);
         if (rc < 0)
             break;
     }
@@ -403,6 +435,7 @@ conn_main(void *arg)
     int rc = kv_conn_secure(conn);
     while (!conn->closing && !face->stopping && rc == 0 && (n = receive(conn)) > 0)
         rc = handle_received(conn);
+    kv_conn_push_close(conn);
     if (rc == 0 && n > 0)
         linger(conn);
     skein_stream_close(conn->stream);

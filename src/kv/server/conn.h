@@ -50,18 +50,27 @@
 /*
  * A transaction: between MULTI and EXEC the commands are kept as a batch, which EXEC submits as
  * one. So it is one entry of the log, and all of it is carried out, or nothing, with nothing in
- * between. A command that cannot be kept (unknown, LOCAL, too much, for another group than those
+ * between. LOCAL commands are kept beside the batch, and run after it at their places in the reply.
+ * A command that cannot be kept (unknown, too much, for another group than those
  * before it) spoils it, and EXEC refuses.
  * Its bytes count as query_bytes of the face.
  */
 #define KV_CONN_MULTI_COMMANDS 65536u
 struct kv_conn_multi {
     bool open, spoilt;
-    bool write; /* there is a WRITE among the commands */
-    uint32_t count;
+    bool write;     /* there is a WRITE among the commands */
+    bool placed;    /* a command has fixed the group */
+    uint8_t db;     /* after the queued SELECTs */
+    uint32_t count; /* in the batch */
     uint32_t group; /* of all of them */
     struct wire_writer batch;
+    /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
+     */
+    struct wire_writer locals, places;
 };
+
+/* CLIENT REPLY */
+enum kv_replies { KV_REPLIES_ON, KV_REPLIES_OFF, KV_REPLIES_SKIP_NEXT, KV_REPLIES_SKIP };
 
 struct kv_conn {
     struct skein_list link; /* face->conns, then face->done */
@@ -86,9 +95,17 @@ struct kv_conn {
     uint64_t stale_ns;
     uint8_t db; /* SELECT */
     struct kv_conn_multi multi;
-    struct kv_block *block;      /* during a blocking command */
-    struct wire_writer ahead;    /* received during one, and not yet moved to `in` */
-    struct kv_conn_watch *watch; /* NULL: no key is watched */
+    struct kv_block *block;           /* during a blocking command */
+    struct wire_writer ahead;         /* received during one, and not yet moved to `in` */
+    struct kv_conn_watch *watch;      /* NULL: no key is watched */
+    struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
+    uint8_t sending;                  /* kv_conn_push_pause */
+    bool killed;
+    enum kv_replies replies;
+    size_t muted_begin; /* unless replies are on, `out` is dropped from here on */
+    struct {
+        bool takes_mark, file_only, functions_only;
+    } sync; /* REPLCONF */
     char name[KV_CONN_NAME_BYTES_MAX + 1];
     char lib_name[KV_CONN_NAME_BYTES_MAX + 1];
     char lib_version[KV_CONN_NAME_BYTES_MAX + 1];
@@ -192,6 +209,11 @@ bool kv_conn_is_blocked(const struct kv_conn *conn);
 bool kv_conn_unblock(struct kv_conn *conn, bool with_error);
 /* kv_conn_take_ahead - move bytes out of conn->ahead, which is not empty. Returns how many. */
 size_t kv_conn_take_ahead(struct kv_conn *conn, uint8_t *to, size_t room_bytes);
+/* kv_conn_batch_add - add a client's command to a batch (local_script.c). */
+void kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_context context,
+                       const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_allowed_subscribed - whether a subscriber may send @command in RESP2. */
+bool kv_conn_allowed_subscribed(const struct kv_command *command);
 
 /* kv_conn_error - the reply to one command that replica_submit answered with @rc (conn_error.c).
  * @read: the command is a READ; @timeout_ns: how long was waited. */
@@ -246,6 +268,8 @@ void conn_buffer_reply(struct kv_conn *conn, struct bytes reply);
 size_t conn_buffer_pending(const struct kv_conn *conn);
 /* conn_buffer_speak - from the next reply on RESP3, or RESP2. */
 void conn_buffer_speak(struct kv_conn *conn, bool resp3);
+/* conn_buffer_set_replies - it applies to the replies that are appended from now on. */
+void conn_buffer_set_replies(struct kv_conn *conn, enum kv_replies replies);
 /* conn_buffer_command - a buffer of at least @bytes for commands on their way to the replica, with
  * one reference: the last that conn_buffer_command_done kept, when it fits. NULL: no memory. */
 struct bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) SKEIN_MUST_CHECK;

@@ -35,6 +35,13 @@ kv_conn_end(struct kv_conn *conn)
         skein_scope_cancel(&conn->scope);
 }
 
+void
+kv_conn_kill(struct kv_conn *conn)
+{
+    conn->closing = conn->killed = true;
+    skein_scope_cancel(&conn->scope);
+}
+
 bool
 kv_access_drop_guest(struct kv_face *face)
 {
@@ -134,16 +141,14 @@ kv_conn_secure(struct kv_conn *conn)
 bool
 kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
 {
-    static const struct kv_arg names[] = {{(const uint8_t *)"eval_ro", 7},
-                                          {(const uint8_t *)"evalsha_ro", 10}};
     struct kv_arg *argv = conn->parser.argv;
     /* The machine then refuses any write that the script attempts. */
-    if (conn->user.rights == KV_RIGHTS_READ && *command) {
-        bool by_digest = strcmp((*command)->name, "evalsha") == 0;
-        if (by_digest || strcmp((*command)->name, "eval") == 0) {
-            argv[0] = names[by_digest];
-            *command = kv_command_find(argv[0]);
-        }
+    const char *name = conn->user.rights == KV_RIGHTS_READ && *command
+                           ? kv_command_read_only_name(*command)
+                           : NULL;
+    if (name) {
+        argv[0] = (struct kv_arg){(const uint8_t *)name, strlen(name)};
+        *command = kv_command_find(argv[0]);
     }
     return kv_guard_permits(conn, *command) &&
            (conn->user.rights == KV_RIGHTS_ADMIN ||

@@ -75,7 +75,7 @@ drop_pending(struct kv_conn *conn)
 {
     bytes_unref(&conn->reply);
     conn->out.count = 0;
-    conn->resp3_begin = 0;
+    conn->resp3_begin = conn->muted_begin = 0;
 }
 
 void
@@ -152,6 +152,24 @@ conn_buffer_pending(const struct kv_conn *conn)
     return conn->reply.count + conn->out.count;
 }
 
+static void
+drop_muted(struct kv_conn *conn)
+{
+    if (conn->replies == KV_REPLIES_ON)
+        return;
+    conn_buffer_out(conn)->count = conn->muted_begin;
+    if (conn->resp3_begin > conn->muted_begin)
+        conn->resp3_begin = conn->muted_begin;
+}
+
+void
+conn_buffer_set_replies(struct kv_conn *conn, enum kv_replies replies)
+{
+    drop_muted(conn);
+    conn->replies = replies;
+    conn->muted_begin = conn_buffer_out(conn)->count;
+}
+
 /* A reply without nulls goes out as it came: others may hold it, too. */
 static void
 convert(struct kv_conn *conn)
@@ -168,9 +186,11 @@ conn_buffer_speak(struct kv_conn *conn, bool resp3)
 {
     if (conn->resp3 == resp3)
         return;
+    drop_muted(conn);
     if (conn->resp3)
         convert(conn);
     conn->resp3 = resp3;
+    conn->muted_begin = conn_buffer_out(conn)->count;
     conn->resp3_begin = conn_buffer_out(conn)->count;
 }
 
@@ -186,14 +206,20 @@ int
 conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
 {
     struct kv_face *face = conn->face;
+    drop_muted(conn);
     if (conn->resp3)
         convert(conn);
     size_t bytes = conn_buffer_pending(conn);
-    if (!bytes)
+    if (!bytes) {
+        kv_conn_push_wake(conn);
         return 0;
+    }
     const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
     count_replies(face, bytes, 0);
-    int rc = skein_stream_write(conn->stream, data, bytes, deadline_ns);
+    int rc = kv_conn_push_pause(conn, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_write(conn->stream, data, bytes, deadline_ns);
+    kv_conn_push_resume(conn);
     count_replies(face, 0, bytes);
     drop_pending(conn);
     if (rc == 0)

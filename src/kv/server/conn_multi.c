@@ -4,20 +4,31 @@
 
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
+#include "kv/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/server/guard.h"
 #include "kv/server/local.h"
+#include "resp/resp_reply.h"
 #include "skein/error.h"
 
 /* What stands around a command and an argument in a batch. */
 #define FRAME_BYTES 4
 
+static size_t
+held_bytes(const struct kv_conn_multi *multi)
+{
+    return multi->batch.count + multi->locals.count + multi->places.count;
+}
+
 void
 kv_conn_multi_reset(struct kv_conn *conn)
 {
     struct kv_conn_multi *multi = &conn->multi;
-    skein_assert(conn->face->query_bytes >= multi->batch.count);
-    conn->face->query_bytes -= multi->batch.count;
+    skein_assert(conn->face->query_bytes >= held_bytes(multi));
+    conn->face->query_bytes -= held_bytes(multi);
     wire_writer_deinit(&multi->batch);
+    wire_writer_deinit(&multi->locals);
+    wire_writer_deinit(&multi->places);
     *multi = (struct kv_conn_multi){0};
 }
 
@@ -45,12 +56,12 @@ refusal(const struct kv_conn *conn, size_t bytes, int group)
 {
     const struct kv_face *face = conn->face;
     uint64_t bytes_max = face->options.query_bytes_max;
-    if (group < 0 || (conn->multi.count && (uint32_t)group != conn->multi.group) ||
+    if (group < 0 || (conn->multi.placed && (uint32_t)group != conn->multi.group) ||
         (conn->watch && !kv_conn_watches(conn, (uint32_t)group)))
         return KV_REPLY_CROSSSLOT;
-    if (conn->multi.count == KV_CONN_MULTI_COMMANDS)
+    if (conn->multi.count + kv_batch_count(&conn->multi.locals) == KV_CONN_MULTI_COMMANDS)
         return "ERR the transaction has too many commands";
-    if (conn->multi.batch.count + bytes > bytes_max)
+    if (held_bytes(&conn->multi) + bytes > bytes_max)
         return "ERR the transaction is larger than a command may be (--query-bytes-max)";
     if (face->query_bytes + bytes > bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
         return "ERR the memory of this node for unfinished commands is used up";
@@ -65,13 +76,42 @@ begin(struct kv_conn *conn)
         kv_conn_guard(conn, &conn->multi.batch, KV_GUARD_STOP);
 }
 
+/* The group for a command that any group can take. */
+static uint32_t
+usual_group(const struct kv_conn *conn)
+{
+    for (uint32_t group = 0; conn->watch && group < conn->face->group_count; group++)
+        if (kv_conn_watches(conn, group))
+            return group;
+    return conn->multi.group;
+}
+
+static void
+keep_local(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
+           uint32_t argc)
+{
+    struct kv_conn_multi *multi = &conn->multi;
+    int64_t db;
+    if (!multi->locals.count)
+        kv_batch_begin(&multi->locals, &conn->face->options.limits);
+    kv_batch_add(&multi->locals, argv, argc);
+    wire_put_u32(&multi->places, multi->count);
+    if (command->local == kv_local_select && kv_resp_integer(argv[1].data, argv[1].count, &db) &&
+        db >= 0 && db < KV_DB_COUNT)
+        multi->db = (uint8_t)db;
+}
+
 static void
 queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
       uint32_t argc)
 {
     struct kv_conn_multi *multi = &conn->multi;
-    int group = kv_route_one(kv_route(command, argv, argc, conn->face->group_count));
-    if (kv_conn_too_new(conn, argv, argc)) {
+    bool is_local = command->kind == KV_LOCAL;
+    bool anywhere = is_local || command->spread == KV_SPREAD_ANYWHERE;
+    int group = anywhere ? (int)usual_group(conn)
+                         : kv_route_one(kv_route(command, argv, argc, conn->face->group_count));
+    if (!is_local && (kv_conn_too_new(conn, argv, argc) ||
+                      (multi->db && kv_conn_lacks_edition(conn, KV_EDITION_TYPES)))) {
         kv_conn_multi_spoil(conn);
         return;
     }
@@ -84,14 +124,27 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     kv_reply_simple(conn_buffer_out(conn), "QUEUED");
     if (multi->spoilt)
         return;
-    size_t before = multi->batch.count;
-    if (!multi->count)
-        begin(conn);
+    size_t before = held_bytes(multi);
     multi->group = (uint32_t)group;
-    kv_batch_add_in(&multi->batch, kv_conn_context(conn), argv, argc);
-    conn->face->query_bytes += multi->batch.count - before;
-    multi->count++;
-    multi->write = multi->write || command->kind == KV_WRITE;
+    multi->placed = multi->placed || !anywhere;
+    if (is_local) {
+        keep_local(conn, command, argv, argc);
+    } else {
+        if (multi->count++ == 0)
+            begin(conn);
+        kv_conn_batch_add(conn, &multi->batch, (struct kv_context){multi->db, conn->resp3}, command,
+                          argv, argc);
+        multi->write = multi->write || command->kind == KV_WRITE;
+    }
+    conn->face->query_bytes += held_bytes(multi) - before;
+}
+
+/* These would change how the reply of EXEC is sent, in the middle of it. */
+static bool
+may_queue(const struct kv_command *command, const struct kv_arg *argv)
+{
+    return !strstr(command->flags, "no_multi") &&
+           !(command->local == kv_local_client && kv_local_is(&argv[1], "reply"));
 }
 
 /* In a transaction these are carried out at once. */
@@ -115,7 +168,7 @@ kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool
     }
     if (!conn->multi.open || (arity_ok && ends_transaction(command)))
         return false;
-    if (arity_ok && command->kind != KV_LOCAL) {
+    if (arity_ok && may_queue(command, argv)) {
         queue(conn, command, argv, argc);
         return true;
     }
@@ -137,6 +190,7 @@ kv_local_multi(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     local->conn->multi.open = true;
+    local->conn->multi.db = local->conn->db;
     kv_reply_simple(local->out, "OK");
 }
 
@@ -172,11 +226,50 @@ kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 bool
 kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command)
 {
-    return command->local == kv_local_exec && conn->multi.count > 0;
+    return command->local == kv_local_exec && held_bytes(&conn->multi) > 0;
+}
+
+/* The LOCAL commands of a transaction, which outlive it until its reply is made. */
+struct locals {
+    struct wire_writer batch, places;
+};
+
+static void
+put_next_reply(struct kv_conn *conn, struct wire_reader *replies)
+{
+    struct kv_reply_scan scan = {.resp3 = true};
+    size_t left = wire_left(replies);
+    size_t bytes = kv_reply_scan(&scan, replies->at, left, left) == 1 ? scan.position : left;
+    wire_put_raw(conn_buffer_out(conn), wire_get_raw(replies, bytes), bytes);
+}
+
+/* Runs each LOCAL command at its place among the @replies of the batch. */
+static void
+interleave(struct kv_conn *conn, const struct locals *locals, struct bytes replies)
+{
+    struct wire_reader places = wire_reader_of(locals->places.data, locals->places.count);
+    struct wire_reader rest = wire_reader_of(replies.data, replies.count);
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0, end_max = conn_buffer_pending(conn) + replies.count +
+                                   conn->face->options.limits.reply_bytes_max;
+    uint32_t argc, passed = 0;
+    int rc = kv_batch_open(&reader, bytes_borrow(locals->batch.data, locals->batch.count));
+    while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
+        for (uint32_t place = wire_get_u32(&places); passed < place; passed++)
+            put_next_reply(conn, &rest);
+        struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+        if (local.out->count > end_max)
+            kv_reply_too_large(local.out, &conn->face->options.limits);
+        else
+            kv_guard_run(&local, kv_command_find(argv[0]), argv, argc);
+    }
+    wire_put_raw(conn_buffer_out(conn), rest.at, wire_left(&rest));
+    mem_free(argv);
 }
 
 static void
-submit(struct kv_conn *conn)
+submit(struct kv_conn *conn, const struct locals *locals)
 {
     struct kv_face *face = conn->face;
     uint32_t count = conn->multi.count;
@@ -204,16 +297,36 @@ submit(struct kv_conn *conn)
         bytes_unref(&reply);
         return;
     }
-    kv_reply_array(conn_buffer_out(conn), count);
-    conn_buffer_reply(conn, reply);
+    kv_reply_array(conn_buffer_out(conn), count + kv_batch_count(&locals->batch));
+    if (locals->batch.count) {
+        interleave(conn, locals, reply);
+        bytes_unref(&reply);
+    } else {
+        conn_buffer_reply(conn, reply);
+    }
 }
 
 void
 kv_conn_exec(struct kv_conn *conn)
 {
-    if (conn->watch && kv_conn_exec_stopped(conn, NULL))
+    struct kv_conn_multi *multi = &conn->multi;
+    struct locals locals = {multi->locals, multi->places};
+    conn->face->query_bytes -= held_bytes(multi);
+    multi->locals = multi->places = (struct wire_writer){0};
+    /* Without a command for the machine, the watched keys must still be checked. */
+    if (!multi->count && conn->watch)
+        begin(conn);
+    conn->face->query_bytes += held_bytes(multi);
+    if (conn->watch && kv_conn_exec_stopped(conn, NULL)) {
         kv_conn_multi_reset(conn);
-    else
-        submit(conn);
+    } else if (multi->batch.count) {
+        submit(conn, &locals);
+    } else {
+        kv_conn_multi_reset(conn);
+        kv_reply_array(conn_buffer_out(conn), kv_batch_count(&locals.batch));
+        interleave(conn, &locals, (struct bytes){0});
+    }
     kv_conn_unwatch(conn);
+    wire_writer_deinit(&locals.batch);
+    wire_writer_deinit(&locals.places);
 }

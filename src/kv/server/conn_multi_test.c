@@ -35,7 +35,7 @@ misuse_body(struct fake *fake)
     fake_exchange(fake, "multi\r\nget\r\nexec\r\n",
                   OK "-ERR wrong number of arguments for 'get' command\r\n" ABORTED);
     fake_exchange(fake, "multi\r\nexec x\r\nexec\r\n", OK WRONG_EXEC "-ERR EXEC without MULTI\r\n");
-    fake_exchange(fake, "multi\r\nping\r\nexec\r\nping\r\n", OK FORBIDDEN ABORTED "+PONG\r\n");
+    fake_exchange(fake, "multi\r\nhello 3\r\nexec\r\nping\r\n", OK FORBIDDEN ABORTED "+PONG\r\n");
     fake_exchange(fake, "multi\r\nskein once 1 1 set a b\r\nskein snapshot\r\nexec\r\n",
                   OK FORBIDDEN FORBIDDEN ABORTED);
     CHECK(&fake->check, fake->batch_count == 0);

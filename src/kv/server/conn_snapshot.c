@@ -15,8 +15,6 @@
 #include "skein/socket.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
-/* So many are sent at a time: each holds a piece, and a file that may be gone otherwise. */
-#define SNAPSHOTS_MAX 4u
 /* A checkpoint of a large state takes its time. */
 #define CHECKPOINT_NS (600 * UINT64_C(1000000000))
 
@@ -79,8 +77,8 @@ send_all(struct kv_conn *conn, const struct backup *backup)
 
 /* This node has what was acknowledged before when it can answer a read of its own. To lead is not
  * enough: it may have been elected, or deposed, a moment ago. */
-static int
-catch_up(const struct kv_face *face)
+int
+kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns)
 {
     struct replica_call calls[KV_GROUPS_MAX] = {{NULL}};
     struct wire_writer out = {0};
@@ -93,8 +91,7 @@ catch_up(const struct kv_face *face)
                                          .kind = REPLICA_READ,
                                          .level = REPLICA_FOLLOWER,
                                          .command = command};
-    replica_submit_all(calls, face->group_count,
-                       skein_deadline_in(face->options.command_timeout_ns));
+    replica_submit_all(calls, face->group_count, skein_deadline_in(timeout_ns));
     for (uint32_t i = 0; i < face->group_count; i++) {
         bytes_unref(&calls[i].reply);
         rc = rc < 0 ? rc : calls[i].status;
@@ -119,7 +116,7 @@ static int
 send_snapshot(struct kv_conn *conn)
 {
     struct backup backup = {.count = 0};
-    int rc = catch_up(conn->face);
+    int rc = kv_face_catch_up(conn->face, conn->face->options.command_timeout_ns);
     if (rc == -EOPNOTSUPP) {
         kv_reply_error(conn_buffer_out(conn), "WITNESS this node holds no data; use another node");
         return 0;
@@ -150,13 +147,16 @@ int
 kv_conn_send_snapshot(struct kv_conn *conn)
 {
     struct kv_face *face = conn->face;
-    if (face->snapshot_count >= SNAPSHOTS_MAX) {
+    if (face->snapshot_count >= KV_FACE_SNAPSHOTS_MAX) {
         kv_reply_errorf(conn_buffer_out(conn), "BUSY %u snapshots are being sent already",
-                        SNAPSHOTS_MAX);
+                        KV_FACE_SNAPSHOTS_MAX);
         return 0;
     }
     face->snapshot_count++;
-    int rc = send_snapshot(conn);
+    int rc = kv_conn_push_pause(conn, skein_deadline_in(face->options.send_timeout_ns));
+    if (rc == 0)
+        rc = send_snapshot(conn);
+    kv_conn_push_resume(conn);
     face->snapshot_count--;
     return rc;
 }

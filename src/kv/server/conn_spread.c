@@ -290,6 +290,7 @@ put_parts(const struct spread *spread, struct cursor *parts, struct wire_writer 
     case KV_SPREAD_ANY:
         return put_any(spread, parts, out);
     case KV_SPREAD_OK:
+    case KV_SPREAD_ANYWHERE:
     case KV_SPREAD_REFUSED:
         break;
     }

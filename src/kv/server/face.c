@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
+#include "kv/lua/vm.h"
 #include "kv/machine/machine.h"
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
@@ -222,6 +223,9 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     for (uint32_t i = 0; i < face->group_count; i++)
         face->blocking[i] =
             kv_blocking_open(kv_machine_keys(replica_machine(kv_face_group(face, i))), node);
+    face->pubsub.outbox_bytes_max = KV_PUBSUB_OUTBOX_BYTES;
+    face->pubsub.event_mask = options->event_mask;
+    kv_notify_attach(face);
     *out_face = face;
     return 0;
 }
@@ -299,6 +303,10 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
         mem_free(face->spares[--face->spare_count]);
     kv_scripts_clear(&face->scripts);
     kv_slowlog_trim(&face->slowlog, 0);
+    kv_lua_close(face->compiler);
+    kv_notify_detach(face);
+    kv_pubsub_deinit(&face->pubsub);
+    mem_free(face->info_base);
     kv_face_metrics_close(face);
     mem_free(face);
     skein_shield(false);

@@ -13,6 +13,7 @@
 #include "kv/server/access.h"
 #include "kv/server/face_metrics.h"
 #include "kv/server/slowlog.h"
+#include "kv/server/pubsub.h"
 #include "kv/script/script_cache.h"
 #include "kv/route.h"
 #include "replica/replica.h"
@@ -37,6 +38,8 @@
 
 #define KV_FACE_QUERY_COMMANDS_MAX 16
 #define KV_FACE_REPLY_BYTES_MAX ((uint64_t)1 << 30)
+/* Sent at a time. Each holds a buffer, and an old state that would be gone otherwise. */
+#define KV_FACE_SNAPSHOTS_MAX 4u
 
 struct kv_face_options {
     struct replica *replica; /* borrowed */
@@ -58,6 +61,7 @@ struct kv_face_options {
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
     struct kv_guard *guard;      /* kv/server/guard.h; NULL: there are no roles */
+    uint32_t event_mask;         /* of keyspace notifications (kv/server/pubsub.h) */
     struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
 };
 
@@ -104,6 +108,9 @@ struct kv_face {
      * hold anything. */
     struct wire_writer batches[KV_GROUPS_MAX];
     struct kv_scripts scripts;
+    struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
+    struct kv_pubsub pubsub;
+    struct kv_info_base *info_base; /* the counters at CONFIG RESETSTAT; may be NULL */
     /* A stack of small buffers for commands: the top is in the cache, whoever had it. */
     uint32_t spare_count;
     struct bytes_buf *spares[1024];
@@ -122,6 +129,9 @@ struct skein_acceptor *kv_face_acceptor(struct kv_face *face, bool tls);
 struct replica *kv_face_group(const struct kv_face *face, uint32_t group);
 /* kv_face_edition - of commands that every node reads, in every group (kv/edition.h). */
 uint32_t kv_face_edition(const struct kv_face *face);
+/* kv_face_catch_up - wait until this node has applied every write that was acknowledged before the
+ * call (conn_snapshot.c). Suspends. Returns as replica_read. */
+int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST_CHECK;
 /* kv_face_count_command - statistics, at @now_ns. */
 void kv_face_count_command(struct kv_face *face, uint64_t now_ns);
 /* kv_face_commands_per_second - of the last full second. */

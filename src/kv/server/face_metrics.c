@@ -29,6 +29,14 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_face, query_bytes)},
     {"skein_kv_reply_buffer_bytes", "Replies being sent.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_face, reply_bytes)},
+    {"skein_kv_subscribers", "Clients with a subscription.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct kv_face, pubsub.client_count)},
+    {"skein_kv_subscriber_buffer_bytes", "Messages that subscribers have not yet been sent.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct kv_face, pubsub.outbox_bytes)},
+    {"skein_kv_messages_total", "Messages queued for subscribers.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_face, pubsub.delivered_count)},
+    {"skein_kv_subscribers_dropped_total", "Subscribers closed for reading too slowly.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct kv_face, pubsub.overflow_count)},
 };
 
 static const struct skein_metric command_row = {

@@ -7,6 +7,7 @@
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "kv/server/face.h"
+#include "kv/version.h"
 
 /*
  * The commands that the face answers itself, on the node the client is connected to.
@@ -17,12 +18,15 @@
  *   local_client.c    CLIENT ...
  *   local_cluster.c   CLUSTER ... READONLY READWRITE WAIT
  *   local_command.c   COMMAND ...
- *   local_config.c    CONFIG GET
+ *   local_config.c    CONFIG ...
+ *   local_acl.c       ACL ...
+ *   local_pubsub.c    SUBSCRIBE UNSUBSCRIBE ... PUBSUB
+ *   conn_sync.c       REPLCONF SYNC
  *   local_info.c      INFO
  *   local_script.c    SCRIPT ... EVALSHA
  *   local_skein.c     SKEIN ...
  *
- * Each handler appends exactly one reply to @local->out and does not suspend.
+ * Each handler appends its reply to @local->out. Some suspend.
  */
 
 struct kv_local {
@@ -30,9 +34,6 @@ struct kv_local {
     struct kv_conn *conn;
     struct wire_writer *out;
 };
-
-/* The Redis release whose replies are followed; clients choose features by it. */
-#define KV_REDIS_VERSION "7.0.15"
 
 void kv_local_ping(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_echo(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
@@ -59,6 +60,36 @@ void kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_
 void kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_acl(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_pubsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_replconf(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+
+struct kv_subcommand {
+    const char *name; /* lower case */
+    int arity;        /* as a command's, with the command's name */
+    void (*run)(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+    const char *usage, *summary; /* for HELP */
+};
+/* kv_local_dispatch - run the subcommand in argv[1], or HELP. @command: in upper case. */
+void kv_local_dispatch(struct kv_local *local, const char *command,
+                       const struct kv_subcommand *rows, size_t count, const struct kv_arg *argv,
+                       uint32_t argc);
+void kv_local_bulk(struct kv_local *local, const char *text);
+/* kv_local_error_about - an error that quotes the start of @arg. */
+void kv_local_error_about(struct kv_local *local, const char *before, const struct kv_arg *arg,
+                          const char *after);
+/* kv_local_command_names - the commands in any of @categories (kv/command/docs.h) that match
+ * @pattern, which may be NULL. */
+void kv_local_command_names(struct kv_local *local, uint32_t categories,
+                            const struct kv_arg *pattern);
+/* kv_local_doc - a command's name and its entry of COMMAND DOCS; false if it has none. */
+bool kv_local_doc(struct kv_local *local, const struct kv_command *command);
+/* kv_info_reset - INFO counts from here on. The metrics go on. */
+void kv_info_reset(struct kv_face *face);
 
 /* What the handlers share (local_session.c). */
 /* kv_local_is - whether @arg is @word, in any case. */

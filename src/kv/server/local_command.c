@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
+#include "kv/command/docs.h"
+#include "kv/command/glob.h"
 #include "kv/server/local.h"
 
 /* Names asked about in one COMMAND INFO: each costs about twenty times its own bytes. */
@@ -30,7 +32,7 @@ put_flags(struct kv_local *local, const char *flags)
     }
 }
 
-/* The ten elements of Redis 7; categories, tips, key specifications and subcommands are empty. */
+/* The ten elements of Redis 7; tips, key specifications and subcommands are empty. */
 static void
 put_command(struct kv_local *local, const struct kv_command *command)
 {
@@ -42,7 +44,12 @@ put_command(struct kv_local *local, const struct kv_command *command)
     kv_reply_integer(out, command->first_key);
     kv_reply_integer(out, command->last_key);
     kv_reply_integer(out, command->key_step);
-    for (int i = 0; i < 4; i++)
+    uint32_t categories = kv_command_categories(command);
+    kv_local_set(local, (uint64_t)__builtin_popcount(categories));
+    for (size_t i = 0; i < KV_CATEGORY_COUNT; i++)
+        if (categories >> i & 1)
+            kv_reply_simplef(out, "@%s", kv_category_names[i]);
+    for (int i = 0; i < 3; i++)
         kv_local_set(local, 0);
 }
 
@@ -55,34 +62,64 @@ command_count(void)
     return count;
 }
 
-static void
-command_all(struct kv_local *local, bool names_only)
+static bool
+is_listed(const struct kv_command *command, uint32_t categories, const struct kv_arg *pattern)
 {
-    uint64_t count = command_count();
+    return (kv_command_categories(command) & categories) &&
+           (!pattern ||
+            kv_glob_match(pattern->data, pattern->count, command->name, strlen(command->name)));
+}
+
+void
+kv_local_command_names(struct kv_local *local, uint32_t categories, const struct kv_arg *pattern)
+{
+    const struct kv_command *command;
+    uint64_t count = 0;
+    for (size_t i = 0; (command = kv_command_at(i)); i++)
+        count += is_listed(command, categories, pattern);
     kv_reply_array(local->out, count);
-    for (size_t i = 0; i < count; i++) {
-        const struct kv_command *command = kv_command_at(i);
-        if (names_only)
-            kv_reply_bulk(local->out, command->name, strlen(command->name));
-        else
-            put_command(local, command);
-    }
+    for (size_t i = 0; (command = kv_command_at(i)); i++)
+        if (is_listed(command, categories, pattern))
+            kv_local_bulk(local, command->name);
 }
 
 static void
-command_info(struct kv_local *local, const struct kv_arg *names, uint32_t count)
+command_list(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    if (!count) {
-        command_all(local, false);
+    bool filtered = argc == 5 && kv_local_is(&argv[2], "filterby");
+    int category = filtered ? kv_category_find(argv[4]) : -1;
+    if (argc == 2)
+        kv_local_command_names(local, UINT32_MAX, NULL);
+    else if (filtered && kv_local_is(&argv[3], "pattern"))
+        kv_local_command_names(local, UINT32_MAX, &argv[4]);
+    else if (filtered && kv_local_is(&argv[3], "aclcat"))
+        kv_local_command_names(local, category < 0 ? 0 : UINT32_C(1) << category, NULL);
+    else if (filtered && kv_local_is(&argv[3], "module"))
+        kv_reply_array(local->out, 0);
+    else
+        kv_reply_error(local->out, "ERR syntax error");
+}
+
+static bool
+has_too_many_names(struct kv_local *local, const char *subcommand, uint32_t argc)
+{
+    if (argc <= 2 + INFO_NAMES_MAX)
+        return false;
+    kv_reply_errorf(local->out, "ERR COMMAND %s takes at most %d names", subcommand,
+                    INFO_NAMES_MAX);
+    return true;
+}
+
+static void
+command_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t count = argc > 2 ? argc - 2 : command_count();
+    if (has_too_many_names(local, "INFO", argc))
         return;
-    }
-    if (count > INFO_NAMES_MAX) {
-        kv_reply_errorf(local->out, "ERR COMMAND INFO takes at most %d names", INFO_NAMES_MAX);
-        return;
-    }
     kv_reply_array(local->out, count);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct kv_command *command = kv_command_find(names[i]);
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_command *command =
+            argc > 2 ? kv_command_find(argv[2 + i]) : kv_command_at(i);
         if (command)
             put_command(local, command);
         else
@@ -90,38 +127,74 @@ command_info(struct kv_local *local, const struct kv_arg *names, uint32_t count)
     }
 }
 
-static const char *const help[] = {
-    "COMMAND <subcommand> [<arg> ...]. Subcommands are:",
-    "(no subcommand)",
-    "    Return details about all commands.",
-    "COUNT",
-    "    Return the total number of commands in this server.",
-    "INFO [<command-name> ...]",
-    "    Return details about multiple commands, or all.",
-    "LIST",
-    "    Return a list of all commands in this server.",
-    "HELP",
-    "    Print this help.",
-};
+static void
+command_docs(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t asked = argc > 2 ? argc - 2 : command_count(), count = 0;
+    struct wire_writer docs = {0};
+    struct kv_local inner = {.face = local->face, .conn = local->conn, .out = &docs};
+    if (has_too_many_names(local, "DOCS", argc))
+        return;
+    for (size_t i = 0; i < asked; i++) {
+        const struct kv_command *command =
+            argc > 2 ? kv_command_find(argv[2 + i]) : kv_command_at(i);
+        count += command && kv_local_doc(&inner, command);
+    }
+    kv_local_map(local, count);
+    wire_put_raw(local->out, docs.data, docs.count);
+    wire_writer_deinit(&docs);
+}
 
-/* DOCS is none of them: redis-cli takes its own texts then, for HELP and for hints. */
+static void
+command_getkeys(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_command_find(argv[2]);
+    argv += 2;
+    argc -= 2;
+    if (!command) {
+        kv_reply_error(local->out, "ERR Invalid command specified");
+        return;
+    }
+    if (!command->first_key && !strstr(command->flags, "movablekeys")) {
+        kv_reply_error(local->out, "ERR The command has no key arguments");
+        return;
+    }
+    if (!kv_command_arity_ok(command, argc)) {
+        kv_reply_error(local->out, "ERR Invalid number of arguments specified for command");
+        return;
+    }
+    struct kv_key_range keys = kv_command_keys(command, argv, argc);
+    struct wire_writer names = {0};
+    uint32_t count = 0;
+    for (; count < kv_key_count(keys); count++)
+        kv_reply_bulk(&names, argv[kv_key_at(keys, count)].data,
+                      argv[kv_key_at(keys, count)].count);
+    if (count || strstr(command->flags, "no_mandatory_keys"))
+        kv_reply_array(local->out, count);
+    else
+        kv_reply_error(local->out, "ERR Invalid arguments specified for command");
+    wire_put_raw(local->out, names.data, names.count);
+    wire_writer_deinit(&names);
+}
+
+static void
+command_total(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_integer(local->out, (int64_t)command_count());
+}
+
 void
 kv_local_command(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
+    static const struct kv_subcommand rows[] = {
+        {"count", 2, command_total, "", "Count the commands."},
+        {"docs", -2, command_docs, "[<command> ...]", "Return the syntax of commands, or of all."},
+        {"getkeys", -3, command_getkeys, "<command> [<arg> ...]", "Return the keys in a command."},
+        {"info", -2, command_info, "[<command> ...]", "Return details about commands, or all."},
+        {"list", -2, command_list, "[FILTERBY ACLCAT <category> | FILTERBY PATTERN <pattern>]",
+         "List the names of the commands."}};
     if (argc == 1)
-        command_all(local, false);
-    else if (kv_local_is(&argv[1], "info"))
-        command_info(local, argv + 2, argc - 2);
-    else if (kv_local_is(&argv[1], "count") && argc == 2)
-        kv_reply_integer(local->out, (int64_t)command_count());
-    else if (kv_local_is(&argv[1], "count"))
-        kv_local_wrong_arity(local, "command", "count");
-    else if (kv_local_is(&argv[1], "list") && argc == 2)
-        command_all(local, true);
-    else if (kv_local_is(&argv[1], "list"))
-        kv_reply_error(local->out, "ERR syntax error");
-    else if (kv_local_is(&argv[1], "help"))
-        kv_local_help(local, help, BASE_COUNT_OF(help));
+        command_info(local, argv, argc);
     else
-        kv_local_unknown_subcommand(local, &argv[1], "COMMAND");
+        kv_local_dispatch(local, "COMMAND", rows, BASE_COUNT_OF(rows), argv, argc);
 }

@@ -1,173 +1,405 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * CONFIG GET and SET, of this node: Redis' settings under Redis' names, and for admins every option
+ * of `skein serve` under its own. GET always reports what is true here, also for a setting that SET
+ * accepts and ignores.
+ */
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
+#include "kv/shortage.h"
 #include "obs/log.h"
+#include "skein/config.h"
 
-/*
- * CONFIG GET: the settings of Redis that clients and redis-benchmark ask for, with the values that
- * are true here. CONFIG SET: loglevel, in Skein's own words (skein/log.h); nothing else can be set:
- * a node is configured by its command line.
- */
+#define VALUE_BYTES SKEIN_LOG_LEVELS_BYTES /* the longest value */
+#define CHANGES_MAX 16
+#define PATTERNS_MAX 256
+
+/* What one CONFIG SET changes. It is applied only if all of it is valid. */
+struct changes {
+    struct skein_setting options[CHANGES_MAX];
+    char names[CHANGES_MAX][64], values[CHANGES_MAX][VALUE_BYTES];
+    size_t option_count;
+    uint32_t event_mask;
+    uint64_t outbox_bytes_max;
+    bool sets_levels;
+    struct skein_log_levels levels;
+    char why[512];
+};
 
 struct setting {
     const char *name;
-    const char *value; /* NULL: the face knows */
+    const char *value; /* a constant, or the value while there is no such option */
+    bool ignored;      /* SET accepts any value, because that is harmless */
+    const char *option;
+    void (*get)(const struct kv_face *face, char out[VALUE_BYTES]);
+    /* Checks @value, and may rewrite it for the option. On failure it sets changes->why. */
+    bool (*set)(struct changes *changes, char value[VALUE_BYTES]);
 };
 
-static const struct setting settings[] = {
-    {"appendfsync", "always"}, /* every write is durable before it is acknowledged */
-    {"appendonly", "yes"},
-    {"client-query-buffer-limit", NULL},
-    {"databases", "1"},
-    {"loglevel", NULL},
-    {"maxclients", NULL},
-    {"maxmemory", "0"},
-    {"maxmemory-policy", "noeviction"},
-    {"port", NULL},
-    {"proto-max-bulk-len", NULL},
-    {"requirepass", NULL},
-    {"save", ""},
-    {"timeout", "0"},
-};
+#define NUMBER_GETTER(NAME, EXPRESSION)                                       \
+    static void get_##NAME(const struct kv_face *face, char out[VALUE_BYTES]) \
+    {                                                                         \
+        snprintf(out, VALUE_BYTES, "%" PRIu64, (uint64_t)(EXPRESSION));       \
+    }
+NUMBER_GETTER(query_bytes, face->options.query_bytes_max)
+NUMBER_GETTER(clients, face->options.client_count_max)
+NUMBER_GETTER(port, face->addr.port)
+NUMBER_GETTER(memory, face->options.shortage ? face->options.shortage->maxmemory_bytes : 0)
+NUMBER_GETTER(keepalive, face->options.keepalive_ns / 1000000000)
 
-static const char *
-setting_value(const struct kv_face *face, const struct setting *setting,
-              char out[SKEIN_LOG_LEVELS_BYTES])
+static void
+get_password(const struct kv_face *face, char out[VALUE_BYTES])
 {
-    if (setting->value)
-        return setting->value;
-    if (strcmp(setting->name, "requirepass") == 0)
-        return face->access.users.count > 0 ? "(hidden)" : "";
+    snprintf(out, VALUE_BYTES, "%s", face->access.users.count > 0 ? SKEIN_CONFIG_MASK : "");
+}
+
+static void
+get_levels(const struct kv_face *face, char out[VALUE_BYTES])
+{
     struct skein_log_levels levels = {.fallback = SKEIN_LOG_OFF};
-    if (strcmp(setting->name, "loglevel") == 0) {
-        (void)skein_log_get_levels(&levels);
-        return skein_log_levels_text(&levels, out);
-    }
-    uint64_t value = face->options.query_bytes_max;
-    if (strcmp(setting->name, "maxclients") == 0)
-        value = face->options.client_count_max;
-    else if (strcmp(setting->name, "port") == 0)
-        value = face->addr.port;
-    snprintf(out, 32, "%" PRIu64, value);
-    return out;
-}
-
-/* The names are lower case and match in any case. */
-static void
-choose(struct kv_arg pattern, bool *chosen)
-{
-    uint8_t *lower = mem_alloc(pattern.count + 1);
-    for (size_t i = 0; i < pattern.count; i++) {
-        uint8_t c = pattern.data[i];
-        lower[i] = (uint8_t)(c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
-    }
-    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
-        chosen[i] |=
-            kv_glob_match(lower, pattern.count, settings[i].name, strlen(settings[i].name));
-    mem_free(lower);
-}
-
-static void
-config_get(struct kv_local *local, const struct kv_arg *patterns, uint32_t count)
-{
-    bool chosen[BASE_COUNT_OF(settings)] = {false};
-    uint64_t found = 0;
-    for (uint32_t i = 0; i < count; i++)
-        choose(patterns[i], chosen);
-    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
-        found += chosen[i];
-    kv_local_map(local, found);
-    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++) {
-        char number[SKEIN_LOG_LEVELS_BYTES];
-        if (!chosen[i])
-            continue;
-        const char *value = setting_value(local->face, &settings[i], number);
-        kv_reply_bulk(local->out, settings[i].name, strlen(settings[i].name));
-        kv_reply_bulk(local->out, value, strlen(value));
-    }
+    (void)skein_log_get_levels(&levels);
+    skein_log_levels_text(&levels, out);
 }
 
 static bool
-is_setting(const struct kv_arg *name)
+set_levels(struct changes *changes, char value[VALUE_BYTES])
 {
-    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
-        if (kv_local_is(name, settings[i].name))
-            return true;
+    static const char *const words[][2] = {
+        {"verbose", "debug"}, {"notice", "info"}, {"warning", "warn"}, {"nothing", "off"}};
+    const char *text = value;
+    char why[256];
+    for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
+        text = strcasecmp(value, words[i][0]) == 0 ? words[i][1] : text;
+    (void)skein_log_get_levels(&changes->levels);
+    changes->sets_levels = skein_log_levels_parse(&changes->levels, text, why) == 0;
+    if (changes->sets_levels)
+        skein_log_levels_text(&changes->levels, value);
+    else
+        snprintf(changes->why, sizeof(changes->why), "argument must be %s", why);
+    return changes->sets_levels;
+}
+
+static void
+get_events(const struct kv_face *face, char out[VALUE_BYTES])
+{
+    kv_events_format(face->pubsub.event_mask, out);
+}
+
+static bool
+set_events(struct changes *changes, char value[VALUE_BYTES])
+{
+    snprintf(changes->why, sizeof(changes->why), "Invalid event class character. Use '%s'.",
+             KV_EVENTS_LETTERS);
+    return kv_events_parse((struct kv_arg){(const uint8_t *)value, strlen(value)},
+                           &changes->event_mask);
+}
+
+/* Redis' sizes: "1k" is 1000 and "1kb" is 1024. */
+static bool
+parse_size(const char *text, uint64_t *out_bytes)
+{
+    static const struct {
+        const char *suffix;
+        uint64_t bytes;
+    } units[] = {{"", 1},        {"b", 1},        {"k", 1000},       {"kb", 1 << 10},
+                 {"m", 1000000}, {"mb", 1 << 20}, {"g", 1000000000}, {"gb", 1 << 30}};
+    size_t digits = strspn(text, "0123456789");
+    int64_t number;
+    for (size_t i = 0; i < BASE_COUNT_OF(units); i++)
+        if (strcasecmp(text + digits, units[i].suffix) == 0)
+            return kv_resp_integer(text, digits, &number) &&
+                   !__builtin_mul_overflow((uint64_t)number, units[i].bytes, out_bytes);
     return false;
 }
 
-/* Of the node's shard, from the next line on. */
-static void
-set_log_levels(struct kv_local *local, const struct kv_arg *value)
+/* Any other text is left to the option's own parser. */
+static bool
+set_size(struct changes *changes, char value[VALUE_BYTES])
 {
-    struct skein_log_levels levels = {0};
-    char text[SKEIN_LOG_LEVELS_BYTES] = "", why[256] = "a shorter text";
-    int rc = -SKEIN_EINVALID;
-    (void)skein_log_get_levels(&levels);
-    if (value->count < sizeof(text) && !memchr(value->data, 0, value->count)) {
-        memcpy(text, value->data, value->count);
-        rc = skein_log_levels_parse(&levels, text, why);
+    uint64_t bytes;
+    if (parse_size(value, &bytes))
+        snprintf(value, VALUE_BYTES, "%" PRIu64, bytes);
+    return true;
+}
+
+static void
+get_buffer_limit(const struct kv_face *face, char out[VALUE_BYTES])
+{
+    snprintf(out, VALUE_BYTES, "normal 0 0 0 slave 0 0 0 pubsub %" PRIu64 " 0 0",
+             face->pubsub.outbox_bytes_max);
+}
+
+/* "class hard soft seconds ...", of which the hard limit of pubsub counts. */
+static bool
+set_buffer_limit(struct changes *changes, char value[VALUE_BYTES])
+{
+    char kind[16], hard[32], soft[32], seconds[32];
+    uint64_t bytes = 0;
+    int used = 0;
+    snprintf(changes->why, sizeof(changes->why),
+             "Wrong number of arguments in buffer limit configuration.");
+    do {
+        if (sscanf(value, "%15s %31s %31s %31s %n", kind, hard, soft, seconds, &used) != 4 ||
+            !parse_size(hard, &bytes))
+            return false;
+        if (strcasecmp(kind, "pubsub") == 0)
+            changes->outbox_bytes_max = bytes && bytes < KV_PUBSUB_ALL_OUTBOX_BYTES_MAX
+                                            ? bytes
+                                            : KV_PUBSUB_ALL_OUTBOX_BYTES_MAX;
+        value += used;
+    } while (*value);
+    return true;
+}
+
+static const struct setting settings[] = {
+    {"activedefrag", "no", true},
+    {"activerehashing", "no", true},
+    {"appendfsync", "always", true}, /* every write is durable before it is acknowledged */
+    {"appendonly", "yes", true},
+    {"busy-reply-threshold", "5000", true},
+    {"client-output-buffer-limit", .get = get_buffer_limit, .set = set_buffer_limit},
+    {"client-query-buffer-limit", .get = get_query_bytes},
+    {"databases", "16"},
+    {"dynamic-hz", "no", true},
+    {"hash-max-listpack-entries", "128", true},
+    {"hash-max-listpack-value", "64", true},
+    {"hash-max-ziplist-entries", "128", true},
+    {"hash-max-ziplist-value", "64", true},
+    {"hll-sparse-max-bytes", "3000", true},
+    {"hz", "10", true},
+    {"latency-monitor-threshold", "0", true},
+    {"latency-tracking", "no", true},
+    {"lazyfree-lazy-eviction", "yes", true},
+    {"lazyfree-lazy-expire", "yes", true},
+    {"lazyfree-lazy-server-del", "yes", true},
+    {"lazyfree-lazy-user-del", "yes", true},
+    {"lazyfree-lazy-user-flush", "yes", true},
+    {"list-compress-depth", "0", true},
+    {"list-max-listpack-size", "128", true},
+    {"list-max-ziplist-size", "128", true},
+    {"loglevel", .option = "log-level", .get = get_levels, .set = set_levels},
+    {"lua-time-limit", "5000", true},
+    {"maxclients", .option = "clients-max", .get = get_clients},
+    {"maxmemory", .option = "maxmemory", .get = get_memory, .set = set_size},
+    {"maxmemory-policy", "noeviction", .option = "maxmemory-policy"},
+    {"maxmemory-samples", "5", true},
+    {"notify-keyspace-events", .option = "notify-keyspace-events", .get = get_events,
+     .set = set_events},
+    {"port", .get = get_port},
+    {"proto-max-bulk-len", .get = get_query_bytes},
+    {"rdbchecksum", "yes", true},
+    {"rdbcompression", "no", true},
+    {"repl-diskless-sync", "yes", true},
+    {"repl-diskless-sync-delay", "0", true},
+    {"requirepass", .get = get_password},
+    {"save", "", true},
+    {"set-max-intset-entries", "512", true},
+    {"set-max-listpack-entries", "128", true},
+    {"set-max-listpack-value", "64", true},
+    {"slowlog-log-slower-than", "10000", .option = "slowlog-us"},
+    {"slowlog-max-len", "128", .option = "slowlog-entries"},
+    {"stop-writes-on-bgsave-error", "yes", true},
+    {"stream-node-max-bytes", "4096", true},
+    {"stream-node-max-entries", "100", true},
+    {"tcp-keepalive", .ignored = true, .get = get_keepalive},
+    {"timeout", "0"},
+    {"zset-max-listpack-entries", "128", true},
+    {"zset-max-listpack-value", "64", true},
+    {"zset-max-ziplist-entries", "128", true},
+    {"zset-max-ziplist-value", "64", true},
+};
+
+static const struct setting *
+find_setting(const char *name)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
+        if (strcmp(name, settings[i].name) == 0)
+            return &settings[i];
+    return NULL;
+}
+
+static bool
+find_option(const struct kv_face *face, const char *name, struct skein_config_entry *out_entry)
+{
+    return name && face->options.config &&
+           skein_config_get(face->options.config, name, out_entry) == 0;
+}
+
+static const char *
+value_of(const struct kv_face *face, const struct setting *setting, char out[VALUE_BYTES])
+{
+    struct skein_config_entry entry;
+    if (setting->get) {
+        setting->get(face, out);
+        return out;
     }
-    if (rc < 0) {
-        kv_reply_errorf(local->out,
-                        "ERR CONFIG SET failed (possibly related to argument 'loglevel') - "
-                        "argument must be %s",
-                        why);
+    return find_option(face, setting->option, &entry) && entry.value ? entry.value : setting->value;
+}
+
+/* False if @arg does not fit or holds a zero byte. */
+static bool
+copy_text(const struct kv_arg *arg, char *out, size_t capacity, bool lower)
+{
+    if (arg->count >= capacity || memchr(arg->data, 0, arg->count))
+        return false;
+    for (size_t i = 0; i < arg->count; i++)
+        out[i] = (char)(lower ? tolower(arg->data[i]) : arg->data[i]);
+    out[arg->count] = 0;
+    return true;
+}
+
+static uint64_t
+put_if_wanted(struct wire_writer *pairs, const struct kv_arg *argv, uint32_t argc, const char *name,
+              const char *value)
+{
+    for (uint32_t i = 2; i < argc; i++) {
+        char pattern[VALUE_BYTES];
+        if (!copy_text(&argv[i], pattern, sizeof(pattern), true) ||
+            !kv_glob_match(pattern, argv[i].count, name, strlen(name)))
+            continue;
+        kv_reply_bulk(pairs, name, strlen(name));
+        kv_reply_bulk(pairs, value, strlen(value));
+        return 1;
+    }
+    return 0;
+}
+
+static void
+config_get(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct skein_config *config = local->face->options.config;
+    struct skein_config_entry entry;
+    struct wire_writer pairs = {0};
+    char value[VALUE_BYTES];
+    uint64_t count = 0;
+    if (argc - 2 > PATTERNS_MAX) {
+        kv_reply_errorf(local->out, "ERR CONFIG GET takes at most %d patterns", PATTERNS_MAX);
         return;
     }
-    if (skein_log_set_levels(&levels) == 0)
+    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
+        count += put_if_wanted(&pairs, argv, argc, settings[i].name,
+                               value_of(local->face, &settings[i], value));
+    bool sees_options = config && local->conn->user.rights == KV_RIGHTS_ADMIN;
+    for (size_t i = 0; sees_options && skein_config_at(config, i, &entry); i++)
+        if (!find_setting(entry.option->name))
+            count += put_if_wanted(&pairs, argv, argc, entry.option->name,
+                                   entry.value ? entry.value : "");
+    kv_local_map(local, count);
+    wire_put_raw(local->out, pairs.data, pairs.count);
+    wire_writer_deinit(&pairs);
+}
+
+static bool
+refuse(struct kv_local *local, const struct kv_arg *name, const char *why)
+{
+    kv_reply_errorf(local->out, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                    (int)name->count, (const char *)name->data, why);
+    return false;
+}
+
+/* The pair @index of the command. False, with the error replied, if it cannot be set. */
+static bool
+add_change(struct kv_local *local, struct changes *changes, size_t index, const struct kv_arg *pair)
+{
+    char *name = changes->names[index], *value = changes->values[index], now[VALUE_BYTES];
+    struct skein_config_entry entry;
+    bool named = copy_text(pair, name, sizeof(changes->names[index]), true);
+    const struct setting *setting = named ? find_setting(name) : NULL;
+    bool is_option = named && find_option(local->face, setting ? setting->option : name, &entry);
+    if (!setting && !is_option) {
+        kv_local_error_about(local, "ERR Unknown option or number of arguments for CONFIG SET - '",
+                             pair, "'");
+        return false;
+    }
+    for (size_t i = 0; i < index; i++)
+        if (strcmp(changes->names[i], name) == 0)
+            return refuse(local, pair, "duplicate parameter");
+    if (!copy_text(pair + 1, value, VALUE_BYTES, false))
+        return refuse(local, pair, "argument must be a shorter text");
+    if (setting && setting->set && !setting->set(changes, value))
+        return refuse(local, pair, changes->why);
+    if (is_option) {
+        changes->options[changes->option_count++] =
+            (struct skein_setting){entry.option->name, value};
+        return true;
+    }
+    /* A hidden password must not look as if it had been set. */
+    bool unchanged = strcasecmp(value, value_of(local->face, setting, now)) == 0 &&
+                     strcmp(value, SKEIN_CONFIG_MASK) != 0;
+    if (setting->ignored || unchanged || (setting->set && setting->set != set_size))
+        return true;
+    return refuse(local, pair, "can't set immutable config");
+}
+
+static void
+apply_changes(struct kv_local *local, struct changes *changes, const struct kv_arg *first_name)
+{
+    struct kv_face *face = local->face;
+    char text[SKEIN_LOG_LEVELS_BYTES];
+    if (changes->option_count && skein_config_set(face->options.config, changes->options,
+                                                  changes->option_count, changes->why) < 0) {
+        refuse(local, first_name, changes->why);
+        return;
+    }
+    face->pubsub.event_mask = changes->event_mask;
+    face->pubsub.outbox_bytes_max = changes->outbox_bytes_max;
+    if (changes->sets_levels && skein_log_set_levels(&changes->levels) == 0)
         obs_log(OBS_INFO, "kv", "log levels changed", "levels=%s",
-                skein_log_levels_text(&levels, text));
+                skein_log_levels_text(&changes->levels, text));
     kv_reply_simple(local->out, "OK");
 }
 
 static void
 config_set(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    if (argc == 2 && kv_local_is(&argv[0], "loglevel")) {
-        set_log_levels(local, &argv[1]);
+    size_t count = (argc - 2) / 2;
+    if (argc % 2) {
+        kv_reply_error(local->out, "ERR syntax error");
         return;
     }
-    int bytes = argv[0].count < 128 ? (int)argv[0].count : 128;
-    const char *name = (const char *)argv[0].data;
-    if (argc % 2 == 0 && is_setting(&argv[0]))
-        kv_reply_errorf(local->out,
-                        "ERR CONFIG SET failed (possibly related to argument '%.*s') - can't set "
-                        "immutable config",
-                        bytes, name);
-    else
-        kv_reply_errorf(local->out,
-                        "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'", bytes,
-                        name);
+    if (count > CHANGES_MAX) {
+        kv_reply_errorf(local->out, "ERR CONFIG SET takes at most %d settings", CHANGES_MAX);
+        return;
+    }
+    struct changes *changes = mem_zalloc(sizeof(*changes));
+    changes->event_mask = local->face->pubsub.event_mask;
+    changes->outbox_bytes_max = local->face->pubsub.outbox_bytes_max;
+    bool ok = true;
+    for (size_t i = 0; i < count && ok; i++)
+        ok = add_change(local, changes, i, &argv[2 + 2 * i]);
+    if (ok)
+        apply_changes(local, changes, &argv[2]);
+    mem_free(changes);
 }
 
-static const char *const help[] = {
-    "CONFIG <subcommand> [<arg> ...]. Subcommands are:",
-    "GET <pattern> ...",
-    "    Return parameters matching the glob-like <pattern> and their values.",
-    "SET <directive> <value>",
-    "    Set the configuration <directive> to <value>.",
-    "HELP",
-    "    Print this help.",
-};
+static void
+config_resetstat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_info_reset(local->face);
+    kv_reply_simple(local->out, "OK");
+}
+
+static void
+config_rewrite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_error(local->out, "ERR the server never writes its configuration file; edit the file "
+                               "and send SIGHUP");
+}
 
 void
 kv_local_config(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    if (kv_local_is(&argv[1], "get") && argc < 3)
-        kv_local_wrong_arity(local, "config", "get");
-    else if (kv_local_is(&argv[1], "get"))
-        config_get(local, argv + 2, argc - 2);
-    else if (kv_local_is(&argv[1], "set") && argc < 4)
-        kv_local_wrong_arity(local, "config", "set");
-    else if (kv_local_is(&argv[1], "set"))
-        config_set(local, argv + 2, argc - 2);
-    else if (kv_local_is(&argv[1], "help"))
-        kv_local_help(local, help, BASE_COUNT_OF(help));
-    else
-        kv_local_unknown_subcommand(local, &argv[1], "CONFIG");
+    static const struct kv_subcommand rows[] = {
+        {"get", -3, config_get, "<pattern> ...", "Return the matching settings of this node."},
+        {"resetstat", 2, config_resetstat, "", "Restart the counters of INFO from zero."},
+        {"rewrite", 2, config_rewrite, "", "Refused; edit the configuration file instead."},
+        {"set", -4, config_set, "<name> <value> [<name> <value> ...]",
+         "Change settings of this node until it restarts."}};
+    kv_local_dispatch(local, "CONFIG", rows, BASE_COUNT_OF(rows), argv, argc);
 }

@@ -5,6 +5,7 @@
 #include "skein/shard.h"
 #include "kv/group_stats.h"
 #include "kv/server/local.h"
+#include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/shortage.h"
 #include "net/addr.h"
@@ -23,7 +24,7 @@
 #define SECOND_NS UINT64_C(1000000000)
 
 struct view {
-    const struct kv_face *face;
+    struct kv_face *face;
     struct replica_status status;
     struct kv_machine_stats machine; /* of all groups */
     uint32_t led_count;
@@ -31,12 +32,91 @@ struct view {
     uint64_t now_ns;
 };
 
+/* The counters that CONFIG RESETSTAT sets back. */
+enum counter {
+    CONNECTIONS,
+    COMMANDS,
+    INPUT_BYTES,
+    OUTPUT_BYTES,
+    REJECTED,
+    EXPIRED,
+    EVICTED,
+    HITS,
+    MISSES,
+    OVERFLOWS,
+    AUTH_FAILURES,
+    DENIED,
+    COUNTER_COUNT
+};
+
+struct kv_info_base {
+    uint64_t counters[COUNTER_COUNT];
+    uint64_t calls[]; /* in the order of kv_command_at */
+};
+
+static void
+read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
+{
+    const struct kv_face_stats *stats = &face->stats;
+    uint64_t counters[COUNTER_COUNT] = {[CONNECTIONS] = stats->connections,
+                                        [COMMANDS] = stats->commands,
+                                        [INPUT_BYTES] = stats->input_bytes,
+                                        [OUTPUT_BYTES] = stats->output_bytes,
+                                        [REJECTED] = stats->rejected,
+                                        [OVERFLOWS] = face->pubsub.overflow_count,
+                                        [AUTH_FAILURES] = face->access.auth_failure_count,
+                                        [DENIED] = face->access.denied_count};
+    for (uint32_t i = 0; i < face->group_count; i++) {
+        const struct keyspace *keys = kv_machine_keys(replica_machine(kv_face_group(face, i)));
+        counters[EXPIRED] += keys->expired_total;
+        counters[EVICTED] += keys->evicted_total;
+        counters[HITS] += keys->hit_count;
+        counters[MISSES] += keys->miss_count;
+    }
+    memcpy(out, counters, sizeof(counters));
+}
+
+static uint64_t
+calls_of(const struct kv_face *face, const struct kv_command *command)
+{
+    return command->kind == KV_LOCAL ? face->metrics.local[command - kv_local_commands]
+                                     : face->metrics.data[command - kv_data_commands];
+}
+
+void
+kv_info_reset(struct kv_face *face)
+{
+    size_t count = kv_data_command_count + kv_local_command_count;
+    if (!face->info_base)
+        face->info_base = mem_alloc(sizeof(*face->info_base) + count * sizeof(uint64_t));
+    read_counters(face, face->info_base->counters);
+    for (size_t i = 0; i < count; i++)
+        face->info_base->calls[i] = calls_of(face, kv_command_at(i));
+}
+
+/* As Redis writes sizes: "1.50M". */
+static void
+put_size(struct wire_writer *text, const char *name, uint64_t bytes)
+{
+    double size = (double)bytes / 1024;
+    const char *unit = "KMGTPE";
+    for (; size >= 1024; unit++)
+        size /= 1024;
+    kv_local_printf(text, "%s:%" PRIu64 "\r\n", name, bytes);
+    if (bytes < 1024)
+        kv_local_printf(text, "%s_human:%" PRIu64 "B\r\n", name, bytes);
+    else
+        kv_local_printf(text, "%s_human:%.2f%c\r\n", name, size, *unit);
+}
+
 static void
 info_server(struct wire_writer *text, const struct view *view)
 {
     uint64_t uptime = (view->now_ns - view->face->opened_ns) / SECOND_NS;
     kv_local_printf(text, "redis_version:%s\r\nredis_mode:standalone\r\nserver_name:skein\r\n",
                     KV_REDIS_VERSION);
+    kv_local_printf(text, "arch_bits:%zu\r\nserver_time_usec:%" PRIu64 "\r\n", 8 * sizeof(void *),
+                    skein_wall_ns() / 1000);
     kv_local_printf(text, "run_id:%s\r\ntcp_port:%u\r\n", view->face->run_id,
                     view->face->addr.port);
     kv_local_printf(text, "uptime_in_seconds:%" PRIu64 "\r\nuptime_in_days:%" PRIu64 "\r\n", uptime,
@@ -49,6 +129,7 @@ info_clients(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
                     view->face->conn_count, view->face->options.client_count_max,
                     view->face->blocked_count);
+    kv_local_printf(text, "pubsub_clients:%u\r\n", view->face->pubsub.client_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",
                     view->face->query_bytes, view->face->reply_bytes);
 }
@@ -57,8 +138,9 @@ static void
 info_memory(struct wire_writer *text, const struct view *view)
 {
     const struct store_stats *table = &view->machine.table;
-    kv_local_printf(text, "used_memory:%" PRIu64 "\r\nused_memory_dataset:%" PRIu64 "\r\n",
-                    table->memory_bytes, table->data_bytes);
+    put_size(text, "used_memory", table->memory_bytes);
+    kv_local_printf(text, "used_memory_dataset:%" PRIu64 "\r\nnumber_of_cached_scripts:%u\r\n",
+                    table->data_bytes, view->face->scripts.count);
     const struct kv_shortage *shortage = view->face->options.shortage;
     uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
     kv_local_printf(text, "maxmemory:%" PRIu64 "\r\nshortage:%s\r\n",
@@ -80,17 +162,49 @@ info_persistence(struct wire_writer *text, const struct view *view)
 static void
 info_stats(struct wire_writer *text, const struct view *view)
 {
-    const struct kv_face_stats *stats = &view->face->stats;
+    static const char *const names[COUNTER_COUNT] = {
+        [CONNECTIONS] = "total_connections_received",
+        [COMMANDS] = "total_commands_processed",
+        [INPUT_BYTES] = "total_net_input_bytes",
+        [OUTPUT_BYTES] = "total_net_output_bytes",
+        [REJECTED] = "rejected_connections",
+        [EXPIRED] = "expired_keys",
+        [EVICTED] = "evicted_keys",
+        [HITS] = "keyspace_hits",
+        [MISSES] = "keyspace_misses",
+        [OVERFLOWS] = "client_output_buffer_limit_disconnections",
+        [AUTH_FAILURES] = "acl_access_denied_auth",
+        [DENIED] = "acl_access_denied_cmd"};
+    struct kv_face *face = view->face;
+    uint64_t counters[COUNTER_COUNT];
+    read_counters(face, counters);
+    for (size_t i = 0; i < COUNTER_COUNT; i++) {
+        uint64_t base = face->info_base ? face->info_base->counters[i] : 0;
+        kv_local_printf(text, "%s:%" PRIu64 "\r\n", names[i],
+                        counters[i] > base ? counters[i] - base : 0);
+    }
+    kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
+                    kv_face_commands_per_second(face, view->now_ns));
     kv_local_printf(text,
-                    "total_connections_received:%" PRIu64 "\r\ntotal_commands_processed:%" PRIu64
-                    "\r\ninstantaneous_ops_per_sec:%" PRIu64 "\r\n",
-                    stats->connections, stats->commands,
-                    kv_face_commands_per_second(view->face, view->now_ns));
-    kv_local_printf(text,
-                    "total_net_input_bytes:%" PRIu64 "\r\ntotal_net_output_bytes:%" PRIu64
-                    "\r\nrejected_connections:%" PRIu64 "\r\nexpired_keys:%" PRIu64 "\r\n",
-                    stats->input_bytes, stats->output_bytes, stats->rejected,
-                    view->machine.expired_total);
+                    "pubsub_channels:%" PRIu64 "\r\npubsub_patterns:%" PRIu64
+                    "\r\npubsubshard_channels:%" PRIu64 "\r\n",
+                    kv_pubsub_topic_count(&face->pubsub, KV_CHANNEL),
+                    kv_pubsub_topic_count(&face->pubsub, KV_PATTERN),
+                    kv_pubsub_topic_count(&face->pubsub, KV_SHARD_CHANNEL));
+}
+
+/* Commands run in batches and are not timed one by one, but parsers need the fields. */
+static void
+info_commandstats(struct wire_writer *text, const struct view *view)
+{
+    const struct kv_info_base *base = view->face->info_base;
+    const struct kv_command *command;
+    for (size_t i = 0; (command = kv_command_at(i)); i++) {
+        uint64_t calls = calls_of(view->face, command) - (base ? base->calls[i] : 0);
+        if (calls)
+            kv_local_printf(text, "cmdstat_%s:calls=%" PRIu64 ",usec=0,usec_per_call=0.00\r\n",
+                            command->name, calls);
+    }
 }
 
 static void
@@ -111,9 +225,11 @@ info_cluster(struct wire_writer *text, const struct view *view)
 static void
 info_keyspace(struct wire_writer *text, const struct view *view)
 {
-    if (view->machine.key_count)
-        kv_local_printf(text, "db0:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n",
-                        view->machine.key_count, view->machine.expiring_key_count);
+    for (size_t i = 0; i < KV_DB_COUNT; i++)
+        if (view->machine.dbs[i].key_count)
+            kv_local_printf(text, "db%zu:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", i,
+                            view->machine.dbs[i].key_count,
+                            view->machine.dbs[i].expiring_key_count);
 }
 
 static void
@@ -237,21 +353,28 @@ static const struct section {
     const char *title;
     void (*put)(struct wire_writer *text, const struct view *view);
 } sections[] = {
-    {"server", "Server", info_server},    {"clients", "Clients", info_clients},
-    {"memory", "Memory", info_memory},    {"persistence", "Persistence", info_persistence},
-    {"stats", "Stats", info_stats},       {"replication", "Replication", info_replication},
-    {"cluster", "Cluster", info_cluster}, {"keyspace", "Keyspace", info_keyspace},
+    {"server", "Server", info_server},
+    {"clients", "Clients", info_clients},
+    {"memory", "Memory", info_memory},
+    {"persistence", "Persistence", info_persistence},
+    {"stats", "Stats", info_stats},
+    {"replication", "Replication", info_replication},
+    {"cluster", "Cluster", info_cluster},
+    {"keyspace", "Keyspace", info_keyspace},
+    {"commandstats", "Commandstats", info_commandstats},
     {"skein", "Skein", info_skein},
 };
 
 static bool
 section_wanted(const struct section *section, const struct kv_arg *names, uint32_t count)
 {
+    bool by_default = section->put != info_commandstats;
     for (uint32_t i = 0; i < count; i++)
         if (kv_local_is(&names[i], section->name) || kv_local_is(&names[i], "all") ||
-            kv_local_is(&names[i], "default") || kv_local_is(&names[i], "everything"))
+            (by_default && kv_local_is(&names[i], "default")) ||
+            kv_local_is(&names[i], "everything"))
             return true;
-    return count == 0;
+    return count == 0 && by_default;
 }
 
 static void

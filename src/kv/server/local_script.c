@@ -3,9 +3,12 @@
  * (kv/script/script_cache.h). */
 #include <string.h>
 
+#include "kv/command/publish.h"
+#include "kv/edition.h"
+#include "kv/lua/vm.h"
 #include "kv/server/local.h"
-#include "kv/script/script.h"
 
+#define COMPILE_STEPS_MAX 40000000
 #define NOSCRIPT "NOSCRIPT No matching script. Please use EVAL."
 
 const struct kv_command *
@@ -16,13 +19,13 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
     struct kv_scripts *scripts = &conn->face->scripts;
     struct kv_arg *argv = conn->parser.argv;
     char digest[KV_SHA1_DIGITS + 1];
-    if (command->counts_keys) {
-        if (argv[1].count <= SCRIPT_TEXT_BYTES_MAX)
+    if (command->name[0] != 'e' || strncmp(command->name, "eval", 4) != 0)
+        return command;
+    if (command->local != kv_local_evalsha) {
+        if (argv[1].count <= KV_LUA_TEXT_BYTES_MAX)
             kv_scripts_add(scripts, argv[1], digest);
         return command;
     }
-    if (command->local != kv_local_evalsha)
-        return command;
     struct bytes text = kv_scripts_find(scripts, argv[1]);
     if (!text.buf)
         return command;
@@ -35,67 +38,81 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
 }
 
 void
+kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_context context,
+                  const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (command->publishes) {
+        struct kv_publish publish;
+        bool sharded = command->first_key != 0;
+        kv_publish_init(&publish, sharded, argv,
+                        kv_pubsub_publish(&conn->face->pubsub, sharded, argv[1], NULL));
+        kv_batch_add_in(batch, context, publish.argv, BASE_COUNT_OF(publish.argv));
+        return;
+    }
+    /* Until every node has real Lua, a script runs in the frozen interpreter. */
+    if (command->script && kv_face_edition(conn->face) >= KV_EDITION_TYPES)
+        kv_batch_require(batch, KV_EDITION_TYPES);
+    kv_batch_add_in(batch, context, argv, argc);
+}
+
+void
 kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     kv_reply_error(local->out, NOSCRIPT);
 }
 
-static const char *const help[] = {
-    "SCRIPT <subcommand> [<arg> ...]. Subcommands are:",
-    "EXISTS <sha1> [<sha1> ...]",
-    "    Return information about the existence of the scripts in the script cache.",
-    "FLUSH [ASYNC|SYNC]",
-    "    Forget the scripts of this node's clients.",
-    "LOAD <script>",
-    "    Load a script into the scripts cache without executing it.",
-    "HELP",
-    "    Print this help.",
-};
-
 static void
-script_load(struct kv_local *local, struct kv_arg text)
+script_load(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
+    struct kv_face *face = local->face;
+    struct kv_lua_run run = {.out = local->out, .steps_max = COMPILE_STEPS_MAX};
     char digest[KV_SHA1_DIGITS + 1];
-    if (text.count > SCRIPT_TEXT_BYTES_MAX) {
-        kv_reply_errorf(local->out, "ERR a script has at most %zu bytes", SCRIPT_TEXT_BYTES_MAX);
+    if (!face->compiler)
+        face->compiler = kv_lua_open();
+    if (!kv_lua_compile(face->compiler, &run, argv[2]))
         return;
-    }
-    kv_scripts_add(&local->face->scripts, text, digest);
+    kv_scripts_add(&face->scripts, argv[2], digest);
     kv_reply_bulk(local->out, digest, KV_SHA1_DIGITS);
 }
 
 static void
-script_exists(struct kv_local *local, const struct kv_arg *digests, uint32_t count)
+script_exists(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_reply_array(local->out, count);
-    for (uint32_t i = 0; i < count; i++) {
-        struct bytes text = kv_scripts_find(&local->face->scripts, digests[i]);
+    kv_reply_array(local->out, argc - 2);
+    for (uint32_t i = 2; i < argc; i++) {
+        struct bytes text = kv_scripts_find(&local->face->scripts, argv[i]);
         kv_reply_integer(local->out, text.buf != NULL);
         bytes_unref(&text);
     }
 }
 
+static void
+script_flush(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    if (argc > 3 ||
+        (argc == 3 && !kv_local_is(&argv[2], "sync") && !kv_local_is(&argv[2], "async"))) {
+        kv_reply_error(local->out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+        return;
+    }
+    kv_scripts_clear(&local->face->scripts);
+    kv_reply_simple(local->out, "OK");
+}
+
+/* A node answers no command while it runs a script, which ends by itself at its limits. */
+static void
+script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_error(local->out, "NOTBUSY No scripts in execution right now.");
+}
+
 void
 kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    bool load = kv_local_is(&argv[1], "load"), exists = kv_local_is(&argv[1], "exists");
-    if (load && argc == 3) {
-        script_load(local, argv[2]);
-    } else if (exists && argc > 2) {
-        script_exists(local, argv + 2, argc - 2);
-    } else if (load || exists) {
-        kv_local_wrong_arity(local, "script", load ? "load" : "exists");
-    } else if (kv_local_is(&argv[1], "flush")) {
-        if (argc == 2 ||
-            (argc == 3 && (kv_local_is(&argv[2], "sync") || kv_local_is(&argv[2], "async")))) {
-            kv_scripts_clear(&local->face->scripts);
-            kv_reply_simple(local->out, "OK");
-        } else {
-            kv_reply_error(local->out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
-        }
-    } else if (kv_local_is(&argv[1], "help")) {
-        kv_local_help(local, help, BASE_COUNT_OF(help));
-    } else {
-        kv_local_unknown_subcommand(local, &argv[1], "SCRIPT");
-    }
+    static const struct kv_subcommand rows[] = {
+        {"exists", -3, script_exists, "<sha1> [<sha1> ...]",
+         "Report which of the scripts this node has."},
+        {"flush", -2, script_flush, "[ASYNC|SYNC]", "Forget the scripts of this node's clients."},
+        {"kill", 2, script_kill, "", "Always NOTBUSY, because scripts stop at their limits."},
+        {"load", 3, script_load, "<script>", "Check a script and keep it for EVALSHA."}};
+    kv_local_dispatch(local, "SCRIPT", rows, BASE_COUNT_OF(rows), argv, argc);
 }

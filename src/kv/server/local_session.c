@@ -75,11 +75,21 @@ kv_local_printf(struct wire_writer *text, const char *format, ...)
     wire_put_raw(text, line, (size_t)bytes < sizeof(line) ? (size_t)bytes : sizeof(line) - 1);
 }
 
+static void
+pong_as_message(struct kv_local *local, struct kv_arg text)
+{
+    kv_reply_array(local->out, 2);
+    kv_local_bulk(local, "pong");
+    kv_reply_bulk(local->out, text.data, text.count);
+}
+
 void
 kv_local_ping(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     if (argc > 2)
         kv_reply_wrong_arity(local->out, kv_command_find(argv[0]));
+    else if (!local->conn->resp3 && kv_conn_subscriptions(local->conn))
+        pong_as_message(local, argc == 2 ? argv[1] : (struct kv_arg){argv[0].data, 0});
     else if (argc == 2)
         kv_reply_bulk(local->out, argv[1].data, argv[1].count);
     else
@@ -111,6 +121,8 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     struct kv_conn *conn = local->conn;
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
+    kv_pubsub_remove_all(conn);
+    conn_buffer_set_replies(conn, KV_REPLIES_ON);
     conn_buffer_speak(conn, false);
     kv_conn_log_out(conn);
     conn->name[0] = 0;
@@ -118,6 +130,18 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     conn->level = REPLICA_LINEARIZABLE;
     conn->stale_ns = 0;
     kv_reply_simple(local->out, "RESET");
+}
+
+/* Every node takes writes. None is listed as a replica, or clients would treat it as read-only. */
+void
+kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct replica_status status;
+    replica_status(local->face->options.replica, &status);
+    kv_reply_array(local->out, 3);
+    kv_local_bulk(local, "master");
+    kv_reply_integer(local->out, (int64_t)status.raft.applied);
+    kv_reply_array(local->out, 0);
 }
 
 void

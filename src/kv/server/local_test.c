@@ -76,7 +76,7 @@ hello(void **state)
 }
 
 #define HELLO_OF(HEAD, PROTO)                                                                      \
-    HEAD "$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$6\r\n7.0.15\r\n$5\r\nproto\r\n:" PROTO  \
+    HEAD "$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.2.0\r\n$5\r\nproto\r\n:" PROTO   \
          "\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n" \
          "$7\r\nmodules\r\n*0\r\n"
 
@@ -91,9 +91,10 @@ resp3_body(struct fake *fake)
         "$-1\r\n" HELLO_OF(
             "%7\r\n",
             "3") "_\r\n$2\r\n-1\r\n"
-                 "%1\r\n$9\r\ndatabases\r\n$1\r\n1\r\n"
+                 "%1\r\n$9\r\ndatabases\r\n$2\r\n16\r\n"
                  "*2\r\n*10\r\n$3\r\nget\r\n:2\r\n~2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n"
-                 "~0\r\n~0\r\n~0\r\n~0\r\n_\r\n" HELLO_OF("*14\r\n", "2") "$-1\r\n");
+                 "~3\r\n+@read\r\n+@string\r\n+@fast\r\n~0\r\n~0\r\n~0\r\n_\r\n" HELLO_OF(
+                     "*14\r\n", "2") "$-1\r\n");
     fake_exchange(fake, "hello 3 setname\r\nclient getname\r\n",
                   "-ERR Syntax error in HELLO option 'setname'\r\n$-1\r\n");
     char *got;
@@ -207,23 +208,23 @@ config_body(struct fake *fake)
                   "-ERR wrong number of arguments for 'config|get' command\r\n"
                   "-ERR wrong number of arguments for 'config|set' command\r\n"
                   "-ERR unknown subcommand 'reset'. Try CONFIG HELP.\r\n");
-    fake_exchange(fake, "config set a b\r\nconfig set port 1\r\nconfig set loglevel a b c\r\n",
+    fake_exchange(fake, "config set a b\r\nconfig set port 1\r\nconfig set databases 3 b c\r\n",
                   "-ERR Unknown option or number of arguments for CONFIG SET - 'a'\r\n"
                   "-ERR CONFIG SET failed (possibly related to argument 'port') - can't set "
                   "immutable config\r\n"
-                  "-ERR CONFIG SET failed (possibly related to argument 'loglevel') - can't set "
+                  "-ERR CONFIG SET failed (possibly related to argument 'databases') - can't set "
                   "immutable config\r\n");
     /* The test's thread has no sink: nothing is logged. */
     fake_exchange(fake, "config get loglevel\r\nconfig set loglevel raft=debug\r\n",
                   "*2\r\n$8\r\nloglevel\r\n$3\r\noff\r\n+OK\r\n");
-    fake_exchange(fake, "config set loglevel verbose\r\n",
+    fake_exchange(fake, "config set loglevel loud\r\n",
                   "-ERR CONFIG SET failed (possibly related to argument 'loglevel') - argument "
                   "must be debug, info, warn, error or off, and module=level for at most 32 "
                   "modules, separated by commas\r\n");
     fake_exchange(fake, "config get nothing\r\n", "*0\r\n");
     fake_exchange(fake, "CONFIG GET save\r\nconfig get APP*nly\r\n",
                   "*2\r\n$4\r\nsave\r\n$0\r\n\r\n*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n");
-    fake_exchange(fake, "config get proto-max-bulk-len max*s\r\n",
+    fake_exchange(fake, "config get proto-max-bulk-len maxc*s\r\n",
                   "*4\r\n$10\r\nmaxclients\r\n$3\r\n100\r\n"
                   "$18\r\nproto-max-bulk-len\r\n$7\r\n4194304\r\n");
 }
@@ -238,17 +239,19 @@ static void
 command_body(struct fake *fake)
 {
     fake_exchange(fake, "command foo\r\n", "-ERR unknown subcommand 'foo'. Try COMMAND HELP.\r\n");
-    fake_exchange(fake, "command count\r\ncommand docs\r\n",
-                  ":36\r\n-ERR unknown subcommand 'docs'. Try COMMAND HELP.\r\n");
+    fake_exchange(fake, "command docs get\r\n",
+                  "*2\r\n$3\r\nget\r\n*6\r\n$7\r\nsummary\r\n$13\r\nGet a string.\r\n"
+                  "$5\r\ngroup\r\n$6\r\nstring\r\n$9\r\narguments\r\n*1\r\n"
+                  "*4\r\n$4\r\nname\r\n$3\r\nkey\r\n$4\r\ntype\r\n$3\r\nkey\r\n");
     fake_exchange(fake, "command info get nothing\r\n",
                   "*2\r\n*10\r\n$3\r\nget\r\n:2\r\n*2\r\n+readonly\r\n+fast\r\n:1\r\n:1\r\n:1\r\n"
-                  "*0\r\n*0\r\n*0\r\n*0\r\n*-1\r\n");
+                  "*3\r\n+@read\r\n+@string\r\n+@fast\r\n*0\r\n*0\r\n*0\r\n*-1\r\n");
     struct kv_client *client = fake_client(fake);
     static const char *const list[] = {"COMMAND", "LIST"};
     static const char *const all[] = {"COMMAND"};
     struct kv_reply reply = {0};
     CHECK(&fake->check, kv_client_call(client, &reply, fake_soon(), 2, list) == 0);
-    CHECK(&fake->check, reply.element_count == 36);
+    CHECK(&fake->check, reply.element_count == kv_data_command_count + kv_local_command_count);
     for (size_t i = 1; i < reply.element_count; i++) {
         const struct bytes *before = &reply.elements[i - 1].text, *text = &reply.elements[i].text;
         size_t common = before->count < text->count ? before->count : text->count;
@@ -257,7 +260,7 @@ command_body(struct fake *fake)
     }
     kv_reply_deinit(&reply);
     CHECK(&fake->check, kv_client_call(client, &reply, fake_soon(), 1, all) == 0);
-    CHECK(&fake->check, reply.element_count == 36);
+    CHECK(&fake->check, reply.element_count == kv_data_command_count + kv_local_command_count);
     kv_reply_deinit(&reply);
     kv_client_close(client);
 }

@@ -11,10 +11,13 @@
 static const struct {
     const char *name;
     enum kv_rights rights;
-    const char *subcommands[6]; /* none: the whole command */
+    const char *subcommands[10]; /* none: the whole command */
 } local_rights[] = {
+    {"acl", KV_RIGHTS_READ, {"cat", "genpass", "help", "whoami"}},
     {"auth", KV_RIGHTS_NONE},
-    {"client", KV_RIGHTS_READ, {"getname", "help", "id", "info", "setinfo", "setname"}},
+    {"client",
+     KV_RIGHTS_READ,
+     {"getname", "getredir", "help", "id", "info", "no-evict", "reply", "setinfo", "setname"}},
     {"cluster", KV_RIGHTS_READ},
     {"command", KV_RIGHTS_READ},
     {"config", KV_RIGHTS_READ, {"get", "help"}},
@@ -23,19 +26,28 @@ static const struct {
     {"evalsha", KV_RIGHTS_READ},
     {"evalsha_ro", KV_RIGHTS_READ},
     {"exec", KV_RIGHTS_READ},
+    {"function", KV_RIGHTS_READ, {"dump", "help", "list", "stats"}},
     {"hello", KV_RIGHTS_NONE},
     {"info", KV_RIGHTS_READ},
     {"multi", KV_RIGHTS_READ},
     {"ping", KV_RIGHTS_READ},
+    {"psubscribe", KV_RIGHTS_READ},
+    {"pubsub", KV_RIGHTS_READ},
+    {"punsubscribe", KV_RIGHTS_READ},
     {"quit", KV_RIGHTS_NONE},
     {"readonly", KV_RIGHTS_READ},
     {"readwrite", KV_RIGHTS_READ},
     {"reset", KV_RIGHTS_NONE},
+    {"role", KV_RIGHTS_READ},
     {"script", KV_RIGHTS_READ, {"exists", "help", "load"}},
     {"select", KV_RIGHTS_READ},
     {"skein", KV_RIGHTS_READ, {"help", "leader", "members", "read", "slot"}},
     {"skein", KV_RIGHTS_WRITE, {"once", "session"}},
+    {"ssubscribe", KV_RIGHTS_READ},
+    {"subscribe", KV_RIGHTS_READ},
+    {"sunsubscribe", KV_RIGHTS_READ},
     {"time", KV_RIGHTS_READ},
+    {"unsubscribe", KV_RIGHTS_READ},
     {"unwatch", KV_RIGHTS_READ},
     {"wait", KV_RIGHTS_READ},
     {"watch", KV_RIGHTS_READ},
@@ -47,7 +59,7 @@ for_data(const struct kv_command *command)
     if (command->kind == KV_READ)
         return KV_RIGHTS_READ;
     /* A write that names no keys, such as FLUSHALL, affects them all. Scripts cannot call one. */
-    return kv_command_has_keys(command) ? KV_RIGHTS_WRITE : KV_RIGHTS_ADMIN;
+    return kv_command_has_keys(command) || command->publishes ? KV_RIGHTS_WRITE : KV_RIGHTS_ADMIN;
 }
 
 static enum kv_rights
@@ -66,12 +78,23 @@ for_local(const struct kv_command *command, const struct kv_arg *argv, uint32_t 
     return KV_RIGHTS_ADMIN;
 }
 
+const char *
+kv_command_read_only_name(const struct kv_command *command)
+{
+    static const char *const names[][2] = {
+        {"eval", "eval_ro"}, {"evalsha", "evalsha_ro"}, {"fcall", "fcall_ro"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        if (strcmp(command->name, names[i][0]) == 0)
+            return names[i][1];
+    return NULL;
+}
+
 enum kv_rights
 kv_rights_needed(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     if (!command)
         return KV_RIGHTS_READ;
-    if (command->kind != KV_LOCAL)
+    if (command->kind != KV_LOCAL && !(command->script && !command->counts_keys)) /* FUNCTION */
         return for_data(command);
     if (argc > ONCE_COMMAND_INDEX && kv_conn_is_session(argv, argc)) {
         const struct kv_command *inner = kv_command_find(argv[ONCE_COMMAND_INDEX]);

@@ -56,6 +56,9 @@ const struct kv_user *kv_users_find(const struct kv_users *users, struct kv_arg 
 bool kv_users_has(const struct kv_users *users, const struct kv_user *user);
 
 const char *kv_rights_name(enum kv_rights rights);
+/* kv_command_read_only_name - what a read-only user's script command becomes; NULL if it is none.
+ */
+const char *kv_command_read_only_name(const struct kv_command *command);
 /* kv_rights_needed - the least rights for a command, whose arity may be wrong. @command is NULL if
  * it is unknown. */
 enum kv_rights kv_rights_needed(const struct kv_command *command, const struct kv_arg *argv,

@@ -4,6 +4,7 @@
 #include "skein/shard.h"
 #include "replica/wire/entry.h"
 #include "replica/request/relay.h"
+#include "replica/request/resolve.h"
 #include "replica/state.h"
 #include "skein/error.h"
 
@@ -118,7 +119,11 @@ propose_entry(struct replica *replica, uint64_t now_ns)
     uint32_t count = fence_admits_writes(replica) ? measure(replica, &bytes) : 0;
     if (count == 0 || is_early(replica, count, bytes, now_ns))
         return 0;
-    struct bytes data = build(replica, count, bytes);
+    uint32_t resolved_count = resolve_count(replica, count);
+    struct bytes data = resolved_count ? resolve_build(replica, resolved_count, &count)
+                                       : build(replica, count, bytes);
+    if (!data.count)
+        return 0;
     struct proposal *proposal = mem_zalloc(sizeof *proposal);
     int rc = raft_propose(replica->raft, data, &proposal->index, &proposal->term);
     bytes_unref(&data);

@@ -237,13 +237,21 @@ sessions_compare(struct sessions *sessions, uint32_t head_bytes)
     sessions->head_bytes = head_bytes;
 }
 
+void
+sessions_set_resolver(struct sessions *sessions, const struct replica_resolver_ops *resolver)
+{
+    sessions->resolver = resolver;
+}
+
 static uint32_t
 print_of(const struct sessions *sessions, struct bytes body)
 {
     size_t head = sessions->head_bytes < body.count ? sessions->head_bytes : body.count;
     if (!sessions->compares)
         return 0;
-    uint32_t print = crc32c(0, body.data + head, body.count - head);
+    uint32_t print;
+    if (!sessions->resolver || !sessions->resolver->original_checksum(body, &print))
+        print = crc32c(0, body.data + head, body.count - head);
     return print ? print : 1;
 }
 

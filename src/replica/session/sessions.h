@@ -65,6 +65,8 @@ void sessions_close(struct sessions *sessions);
  * @head_bytes of a command, which may differ when the same one comes by way of another node.
  * Members begin at the same entry (replica/edition.h). */
 void sessions_compare(struct sessions *sessions, uint32_t head_bytes);
+/* sessions_set_resolver - a command that the leader resolved is compared by its original. */
+void sessions_set_resolver(struct sessions *sessions, const struct replica_resolver_ops *resolver);
 
 /*
  * sessions_take - what becomes of @data, a committed command in a session, at @time_ms of the log.

@@ -33,7 +33,8 @@ struct sessions {
     /* The command taken last, until its reply is kept. */
     uint64_t taken_id, taken_sequence;
     uint32_t taken_print;
-    bool compares; /* sessions_compare */
+    const struct replica_resolver_ops *resolver; /* may be NULL */
+    bool compares;                               /* sessions_compare */
     uint32_t head_bytes;
     struct sessions_record record;
     struct wire_writer scratch;

@@ -326,3 +326,65 @@ backup_restore(const struct backup_restore *restore, struct checkpoint_info *out
     return rc < 0 ? disk_explain(rc, "cannot write the identity in", restore->data_dir, out_why)
                   : 0;
 }
+
+struct file_sink {
+    struct replica_sink base;
+    struct checkpoint_writer *writer;
+};
+
+static int
+write_to_file(struct replica_sink *sink, const void *data, size_t count)
+{
+    return checkpoint_write(BASE_CONTAINER_OF(sink, struct file_sink, base)->writer, data, count);
+}
+
+static int
+create_group(const struct backup_state *state, uint32_t group, const char *dir,
+             const struct identity *identity)
+{
+    struct checkpoint_info info = {
+        .snapshot = {.index = 1, .term = 1, .config = raft_config_of(identity->map.ids, 1)},
+        .time_ms = state->time_ms,
+        .edition = edition_pack((struct replica_edition){1, state->edition})};
+    struct file_sink sink = {{write_to_file}};
+    struct sessions *sessions = NULL;
+    memcpy(info.cluster, identity->map.cluster, sizeof info.cluster);
+    int rc = checkpoint_create(&sink.writer, dir, &info);
+    if (rc < 0)
+        return rc;
+    rc = sessions_open(&sessions);
+    if (rc == 0)
+        rc = sessions_save(sessions, state->ops, state->machines[group], &sink.base);
+    sessions_close(sessions);
+    if (rc == 0)
+        return checkpoint_commit(sink.writer);
+    checkpoint_abort(sink.writer);
+    return rc;
+}
+
+int
+backup_create(const struct backup_restore *restore, const struct backup_state *state,
+              char out_why[512])
+{
+    struct identity identity;
+    char dir[4096], groups[4096];
+    int rc = target_make(restore->data_dir, out_why);
+    if (rc < 0)
+        return rc;
+    draw_identity(restore, state->group_count, &identity);
+    snprintf(groups, sizeof groups, "%.4000s/groups", restore->data_dir);
+    if (state->group_count > 1)
+        rc = skein_file_mkdir(groups, 0755);
+    for (uint32_t i = 0; rc == 0 && i < state->group_count; i++) {
+        rc = make_group_dir(restore->data_dir, i, dir);
+        if (rc == 0)
+            rc = create_group(state, i, dir, &identity);
+    }
+    if (rc == 0 && state->group_count > 1)
+        rc = skein_file_sync_directory(groups);
+    if (rc == 0)
+        rc = skein_file_sync_directory(restore->data_dir);
+    if (rc == 0)
+        rc = identity_write(restore->data_dir, &identity);
+    return rc < 0 ? disk_explain(rc, "cannot write the state to", restore->data_dir, out_why) : 0;
+}

@@ -4,6 +4,7 @@
 
 #include "disk/checkpoint/checkpoint.h"
 #include "replica/link.h"
+#include "replica/machine.h"
 
 /*
  * Backups are checkpoint files, or one file of those of several groups
@@ -80,5 +81,17 @@ struct backup_restore {
  */
 int backup_restore(const struct backup_restore *restore, struct checkpoint_info *out_info,
                    uint32_t *out_group_count, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* A state that no cluster has had yet, such as imported data. */
+struct backup_state {
+    const struct replica_machine_ops *ops;
+    void *const *machines; /* one for each Raft group */
+    uint32_t group_count;
+    uint16_t edition; /* of the machine, that the state needs */
+    uint64_t time_ms;
+};
+/* backup_create - as backup_restore, from @state in place of restore->path. */
+int backup_create(const struct backup_restore *restore, const struct backup_state *state,
+                  char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

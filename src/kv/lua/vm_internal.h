@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_LUA_VM_INTERNAL_H
+#define KV_LUA_VM_INTERNAL_H
+
+#include <lauxlib.h>
+#include <lua.h>
+
+#include "base/prng.h"
+#include "kv/lua/vm.h"
+
+/*
+ * Lua reports errors with longjmp, so a library function owns no memory: what it needs lives in
+ * struct kv_lua or on Lua's stack.
+ */
+
+/* Lua runs on its own stack, larger than any fiber's. Every recursion is bounded: Lua's own to 200
+ * C calls and 200 levels of syntax, and the libraries' by their DEPTH_MAX. vm_test.c measures them
+ * all together. */
+#define VM_STACK_BYTES ((size_t)2 << 20)
+
+/* Fixed places in the registry. */
+enum vm_slot {
+    VM_GLOBALS = 1, /* the table behind the read-only _G */
+    VM_READ_ONLY,   /* each read-only proxy to the table behind it */
+    VM_CACHE,       /* script text to its function, and library code to its functions */
+    VM_LOADING      /* the functions of the library being loaded, or nil */
+};
+
+struct vm_json_settings {
+    int precision, encode_depth, decode_depth;
+    int sparse_ratio, sparse_safe;
+    bool sparse_convert, encode_invalid, decode_invalid;
+};
+
+struct kv_lua {
+    lua_State *state;
+    uint8_t *stack;
+    size_t heap_bytes, cached_bytes;
+    /* Text under construction, used as a stack: a function appends, and then restores count. */
+    struct wire_writer text;
+    struct kv_arg *argv;
+    size_t argv_capacity;
+
+    /* The current run. */
+    struct kv_lua_run *run;
+    const char *abort_reason;
+    bool calls_resp3; /* redis.setresp(3) */
+    bool loading;     /* a library's top level is running */
+    struct prng random;
+    struct vm_json_settings json;
+    struct kv_arg name; /* for error messages: the function, or empty for a script */
+    char error_source[LUA_IDSIZE + 1];
+    int error_line; /* 0: unknown */
+};
+
+struct kv_lua *vm_of(lua_State *state);
+/* vm_charge - account for @steps of work. Raises an error once the run has hit a limit. */
+void vm_charge(lua_State *state, uint64_t steps);
+/* vm_put - append to vm->text, and charge for it. vm_push_text pops everything from @begin on into
+ * a Lua string. */
+void vm_put(lua_State *state, const void *data, size_t count);
+void vm_put_byte(lua_State *state, uint8_t byte);
+void vm_push_text(lua_State *state, size_t begin);
+/* vm_to_int64 - truncate; INT64_MIN if @number is out of range, as x86 converts it. */
+int64_t vm_to_int64(double number);
+
+/* vm_enter - run @body in protected mode for @run, with @arg as a light userdata at index 1.
+ * Returns false, with an error reply appended, if it raised an error or hit a limit. */
+bool vm_enter(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, void *arg);
+/* vm_fail - raise an error that becomes the reply as it is. The format is lua_pushfstring's. */
+int vm_fail(lua_State *state, const char *format, ...);
+/* vm_load - compile source text. Bytecode is refused. Returns as luaL_loadbuffer. */
+int vm_load(lua_State *state, const char *text, size_t count, const char *name);
+/* vm_cache_find - push what is cached for @text, or nil. vm_cache_add stores the top value. */
+void vm_cache_find(lua_State *state, struct kv_arg text);
+void vm_cache_add(lua_State *state, struct kv_arg text);
+void vm_push_array(lua_State *state, const struct kv_arg *items, uint32_t count);
+/* vm_call - call the function below @arg_count arguments, and append its result or its error as the
+ * reply. A script is named in errors by the digest of @text. */
+void vm_call(lua_State *state, int arg_count, struct kv_arg text);
+/* vm_first_line - the "#!" line of @text without its end; empty if there is none. */
+struct kv_arg vm_first_line(struct kv_arg text);
+/* vm_next_word - take the next word, up to one of @separators, off @line. */
+struct kv_arg vm_next_word(struct kv_arg *line, const char *separators);
+bool vm_is(struct kv_arg arg, const char *text);
+/* vm_flag - the kv_lua_flag of that name, or 0. */
+uint32_t vm_flag(struct kv_arg name);
+
+/* sandbox.c: create the globals. */
+void vm_open_sandbox(lua_State *state);
+
+/* reply.c. vm_push_reply converts one RESP reply to Lua, and vm_put_result the top value to RESP.
+ */
+void vm_push_reply(lua_State *state, struct wire_reader *in);
+void vm_put_result(lua_State *state);
+/* vm_push_field - push the table {[@name] = @text}. */
+void vm_push_field(lua_State *state, const char *name, const void *text, size_t count);
+/* vm_put_line - a status or error reply; line breaks become spaces. */
+void vm_put_line(struct wire_writer *out, char type, const char *text, size_t count);
+
+/* The libraries. vm_add_patterns adds to the table at the top, and the others push a new table. */
+void vm_add_patterns(lua_State *state);
+void vm_open_redis(lua_State *state);
+void vm_open_json(lua_State *state);
+void vm_open_msgpack(lua_State *state);
+void vm_open_bit(lua_State *state);
+void vm_open_struct(lua_State *state);
+int vm_json_decode(lua_State *state);
+int vm_register_function(lua_State *state);
+extern const struct vm_json_settings vm_json_defaults;
+
+#endif

@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* EVAL, the commands that a script calls, and the execution of its effects (scripting.h). */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "kv/command/publish.h"
+#include "kv/edition.h"
+#include "kv/machine/scripting.h"
+#include "kv/route.h"
+
+/* Each script of a batch gets so many steps after an earlier one has used up the batch's, until
+ * these too add up to half of the limit. */
+#define SPARE_STEPS 100000u
+#define KEPT_BYTES_MAX ((size_t)1 << 20)
+#define WRITE_STEPS 200u
+#define WORKED_BYTES_PER_STEP 8u
+
+void
+kv_scripting_deinit(struct kv_scripting *scripting)
+{
+    kv_lua_close(scripting->vm);
+    wire_writer_deinit(&scripting->writes);
+    wire_writer_deinit(&scripting->reply);
+    mem_free(scripting->argv);
+}
+
+void
+kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, uint64_t steps_max)
+{
+    scripting->mode = mode;
+    scripting->steps = scripting->deadline_ns = 0;
+    scripting->steps_max = steps_max;
+    scripting->ran_out = false;
+}
+
+static struct kv_script_host *
+host_of(struct kv_lua_run *run)
+{
+    return BASE_CONTAINER_OF(run, struct kv_script_host, run);
+}
+
+/* A write must do the same here and when its effects are applied, so both start alike. */
+static void
+run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
+          const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_exec inner = {.keys = exec->keys,
+                            .limits = exec->limits,
+                            .edition = KV_EDITION_TYPES,
+                            .out = out,
+                            .out_bytes_max = exec->limits->reply_bytes_max,
+                            .resp3 = resp3};
+    kv_exec_run(&inner, command, argv, argc);
+}
+
+static void
+execute(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv,
+        uint32_t argc, bool resp3)
+{
+    struct kv_scripting *scripting = host->scripting;
+    struct keyspace *keys = host->exec->keys;
+    uint64_t worked_bytes = keys->worked_bytes;
+    bool records = command->kind == KV_WRITE && scripting->mode == KV_SCRIPT_RESOLVE;
+    if (records) {
+        size_t bytes = scripting->writes.count + 4;
+        for (uint32_t i = 0; i < argc; i++)
+            bytes += 4 + argv[i].count;
+        host->run.aborted |= bytes > scripting->room_bytes;
+        if (host->run.aborted)
+            return;
+        kv_batch_add_in(&scripting->writes, (struct kv_context){keys->db, resp3}, argv, argc);
+        host->run.out_bytes_max = scripting->room_bytes - bytes;
+    }
+    run_inner(host->exec, &scripting->reply, resp3, command, argv, argc);
+    uint64_t steps = (keys->worked_bytes - worked_bytes) / WORKED_BYTES_PER_STEP;
+    host->run.steps += steps;
+    scripting->write_steps += records ? steps + WRITE_STEPS * (uint64_t)argc : 0;
+}
+
+void
+kv_script_host_write(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc)
+{
+    host->scripting->reply.count = 0;
+    execute(host, kv_data_command_find(argv[0]), argv, argc, false);
+}
+
+static bool
+is_in_group(const struct kv_scripting *scripting, const struct kv_command *command,
+            const struct kv_arg *argv, uint32_t argc)
+{
+    return scripting->group_count <= 1 || command->spread == KV_SPREAD_ANYWHERE ||
+           kv_route(command, argv, argc, scripting->group_count) == UINT32_C(1) << scripting->group;
+}
+
+/* A write without keys, such as FLUSHALL, needs rights that the script's user may lack. */
+static bool
+is_callable(const struct kv_command *command)
+{
+    if (command->kind == KV_LOCAL)
+        return strcmp(command->name, "time") == 0 || strcmp(command->name, "select") == 0 ||
+               strcmp(command->name, "ping") == 0 || strcmp(command->name, "echo") == 0;
+    return !command->script && (command->kind == KV_READ || kv_command_has_keys(command) ||
+                                command->spread == KV_SPREAD_ANYWHERE);
+}
+
+static const char *
+refusal(const struct kv_script_host *host, const struct kv_command *command,
+        const struct kv_arg *argv, uint32_t argc)
+{
+    if (!command || command->internal)
+        return "ERR Unknown Redis command called from script";
+    if (!kv_command_arity_ok(command, argc))
+        return "ERR Wrong number of args calling Redis command from script";
+    if (!is_callable(command))
+        return "ERR This Redis command is not allowed from script";
+    if (command->kind == KV_WRITE && host->run.read_only)
+        return "ERR Write commands are not allowed from read-only scripts.";
+    if (command->kind != KV_LOCAL && !is_in_group(host->scripting, command, argv, argc))
+        return "ERR Script attempted to access a key of another Raft group than its KEYS";
+    return NULL;
+}
+
+static void
+answer_local(struct kv_script_host *host, const struct kv_command *command,
+             const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_exec inner = {.edition = KV_EDITION_TYPES, .out = &host->scripting->reply};
+    struct keyspace *keys = host->exec->keys;
+    char text[24];
+    if (strcmp(command->name, "time") == 0) {
+        const uint64_t parts[] = {keys->time_ms / 1000, keys->time_ms % 1000 * 1000};
+        kv_reply_array(inner.out, 2);
+        for (size_t i = 0; i < 2; i++)
+            kv_reply_bulk(inner.out, text,
+                          (size_t)snprintf(text, sizeof(text), "%" PRIu64, parts[i]));
+    } else if (strcmp(command->name, "select") == 0) {
+        if (kv_exec_db_arg(&inner, argv[1], &keys->db))
+            kv_exec_ok(&inner);
+    } else if (argc > 1) {
+        kv_reply_bulk(inner.out, argv[1].data, argv[1].count);
+    } else {
+        kv_reply_simple(inner.out, "PONG");
+    }
+}
+
+static void
+publish(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv)
+{
+    const struct keyspace_listener *listener = host->scripting->listener;
+    struct kv_publish counted;
+    bool sharded = command->first_key != 0;
+    kv_publish_init(&counted, sharded, argv,
+                    listener->publish ? listener->publish(listener->owner, sharded, argv[1], NULL)
+                                      : 0);
+    kv_script_host_write(host, counted.argv, BASE_COUNT_OF(counted.argv));
+}
+
+static struct kv_arg
+on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool resp3)
+{
+    struct kv_script_host *host = host_of(run);
+    struct wire_writer *reply = &host->scripting->reply;
+    const struct kv_command *command = kv_command_find(argv[0]);
+    const char *why = refusal(host, command, argv, argc);
+    reply->count = 0;
+    if (why)
+        kv_reply_error(reply, why);
+    else if (command->kind == KV_LOCAL)
+        answer_local(host, command, argv, argc);
+    else if (command->publishes)
+        publish(host, command, argv);
+    else
+        execute(host, command, argv, argc, resp3);
+    return (struct kv_arg){reply->data, reply->count};
+}
+
+static int
+on_permits(struct kv_lua_run *run, struct kv_arg name)
+{
+    const struct kv_command *command = kv_command_find(name);
+    if (!command || command->internal)
+        return -1;
+    return is_callable(command) && !(command->kind == KV_WRITE && run->read_only);
+}
+
+bool
+kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
+{
+    struct kv_scripting *scripting = exec->scripting;
+    if (!scripting || scripting->mode == KV_SCRIPT_REPLAY) {
+        kv_exec_error(exec, "ERR the leader has not run this script");
+        return false;
+    }
+    if (!scripting->vm)
+        scripting->vm = kv_lua_open();
+    if (!scripting->deadline_ns && scripting->now_ns)
+        scripting->deadline_ns = scripting->now_ns() + KV_LUA_TIME_NS_MAX;
+    uint64_t used = scripting->steps, limit = scripting->steps_max;
+    uint64_t spare = used < limit + limit / 2 ? SPARE_STEPS : 0;
+    bool resolves = scripting->mode == KV_SCRIPT_RESOLVE;
+    *host = (struct kv_script_host){
+        .run = {.call = on_call,
+                .permits = on_permits,
+                .now_ns = scripting->now_ns,
+                .deadline_ns = scripting->deadline_ns,
+                .seed = exec->keys->time_ms * 1000003 + scripting->run_count++,
+                .read_only = exec->command->kind == KV_READ,
+                .resp3 = exec->resp3,
+                .out = &host->result,
+                .out_bytes_max = resolves ? scripting->room_bytes : kv_exec_room(exec),
+                .steps_max = used + spare < limit ? limit - used : spare},
+        .exec = exec,
+        .scripting = scripting};
+    return true;
+}
+
+void
+kv_script_host_close(struct kv_script_host *host)
+{
+    struct kv_scripting *scripting = host->scripting;
+    scripting->steps += host->run.steps;
+    scripting->ran_out |= host->run.steps > host->run.steps_max || host->run.late;
+    scripting->undo |= host->run.aborted;
+    wire_put_raw(host->exec->out, host->result.data, host->result.count);
+    wire_writer_deinit(&host->result);
+    if (scripting->reply.capacity > KEPT_BYTES_MAX)
+        wire_writer_deinit(&scripting->reply);
+}
+
+bool
+kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc,
+                    const char *not_a_number)
+{
+    int64_t count;
+    const char *why = NULL;
+    if (!kv_exec_parse_integer(argv[2], &count))
+        why = not_a_number;
+    else if (count > (int64_t)argc - 3)
+        why = "ERR Number of keys can't be greater than number of args";
+    else if (count < 0)
+        why = "ERR Number of keys can't be negative";
+    if (why) {
+        kv_reply_error(&host->result, why);
+        return false;
+    }
+    host->run.keys = argv + 3;
+    host->run.key_count = (uint32_t)count;
+    host->run.args = argv + 3 + count;
+    host->run.arg_count = argc - 3 - (uint32_t)count;
+    return true;
+}
+
+void
+kv_exec_cmd_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    enum kv_script_mode mode = exec->scripting ? exec->scripting->mode : KV_SCRIPT_REPLAY;
+    bool upgraded = exec->edition >= KV_EDITION_TYPES || exec->keys->extended;
+    struct kv_script_host host;
+    if (mode == KV_SCRIPT_REPLAY || (mode == KV_SCRIPT_QUERY && !upgraded)) {
+        kv_exec_frozen_eval(exec, argv, argc);
+        return;
+    }
+    if (!kv_script_host_open(&host, exec))
+        return;
+    if (kv_script_host_keys(&host, argv, argc, "ERR value is not an integer or out of range"))
+        kv_lua_eval(host.scripting->vm, &host.run, argv[1]);
+    kv_script_host_close(&host);
+}
+
+/* head, reply, writes */
+void
+kv_exec_cmd_effects(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_scripting *scripting = exec->scripting;
+    struct kv_batch_reader writes;
+    uint32_t count;
+    int rc = scripting ? kv_batch_open(&writes, bytes_borrow(argv[3].data, argv[3].count)) : -1;
+    while (rc == 0 && (rc = kv_batch_next(&writes, &scripting->argv, &scripting->argv_capacity,
+                                          &count)) == 0) {
+        const struct kv_command *command = kv_data_command_find(scripting->argv[0]);
+        exec->keys->db = writes.context.db;
+        if (command && !command->script && kv_command_arity_ok(command, count))
+            run_inner(exec, NULL, writes.context.resp3, command, scripting->argv, count);
+    }
+    if (exec->out)
+        wire_put_raw(exec->out, argv[2].data, argv[2].count);
+}

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The leader runs scripts on a fork of the machine, and replaces each by its effects (scripting.h,
+ * replica/request/resolve.h). */
+#include "base/crc32c.h"
+#include "base/mem.h"
+#include "kv/edition.h"
+#include "kv/machine/machine_internal.h"
+#include "kv/machine/overlay.h"
+#include "kv/machine/scripting.h"
+#include "skein/error.h"
+
+/* The largest command that a replica accepts. */
+#define REPLACEMENT_BYTES_MAX ((size_t)32 << 20)
+/* Kept free for each further command, which may become an error. */
+#define RESERVED_BYTES 160u
+#define KEPT_BYTES_MAX ((size_t)1 << 20)
+#define STEPS_PER_US 100u
+
+struct kv_fork {
+    struct machine machine;
+    uint64_t steps; /* of the whole entry */
+    uint32_t checksum;
+    struct wire_writer batch, reply;
+};
+
+static bool
+is_script(struct kv_arg name)
+{
+    uint8_t first = name.count >= 4 ? name.data[0] | 0x20 : 0;
+    const struct kv_command *command =
+        first == 'e' || first == 'f' ? kv_data_command_find(name) : NULL;
+    return command && command->script;
+}
+
+/* A node that has not yet applied the entry that raised the edition still marks its scripts with
+ * the old one, so the cluster's edition counts as well. */
+static bool
+is_needed(struct bytes batch, uint16_t edition)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    bool found = false;
+    int rc = kv_batch_open(&reader, batch);
+    if (rc < 0 || reader.edition < KV_EDITION_SCRIPT || edition < KV_EDITION_TYPES)
+        return false;
+    while ((rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0)
+        found = found || is_script(argv[0]);
+    mem_free(argv);
+    return found && rc == -SKEIN_ENOTFOUND;
+}
+
+static void
+begin(void *opaque)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    struct kv_fork *fork = machine->fork = mem_alloc(sizeof(*fork));
+    *fork = (struct kv_fork){.machine = *machine};
+    struct keyspace *keys = &fork->machine.keys;
+    keys->listener = (struct keyspace_listener){0};
+    keys->observer = NULL;
+    keys->usage = NULL;
+    fork->machine.argv = NULL;
+    fork->machine.argv_capacity = 0;
+    machine->scripting->listener = &machine->keys.listener;
+    if (kv_overlay_open(&keys->table, machine->keys.table) < 0)
+        mem_exhausted("no memory to run a script");
+}
+
+static void
+end(void *opaque)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    struct kv_fork *fork = machine->fork;
+    struct keyspace *keys = &fork->machine.keys;
+    /* The scripts saw wrong data, and applying the log would meet the same failure. */
+    if (!machine->keys.failure)
+        machine->keys.failure = keys->failure;
+    machine->keys.drawn = keys->drawn;
+    machine->keys.hit_count = keys->hit_count;
+    machine->keys.miss_count = keys->miss_count;
+    keys->table->ops->close(keys->table);
+    wire_writer_deinit(&fork->batch);
+    wire_writer_deinit(&fork->reply);
+    if (machine->scripting->writes.capacity > KEPT_BYTES_MAX)
+        wire_writer_deinit(&machine->scripting->writes);
+    mem_free(fork->machine.argv);
+    mem_free(fork);
+    machine->fork = NULL;
+}
+
+/* Runs the script, and leaves its reply in fork->reply and its writes in scripting->writes. */
+static void
+run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_command *command,
+           uint32_t argc)
+{
+    struct kv_scripting *scripting = fork->machine.scripting;
+    struct keyspace *keys = &fork->machine.keys, before = *keys;
+    struct kv_exec exec = *outer;
+    exec.out = &fork->reply;
+    fork->reply.count = 0;
+    scripting->write_steps = 0;
+    scripting->undo = false;
+    kv_batch_begin(&scripting->writes, exec.limits);
+    kv_overlay_mark(keys->table);
+    scripting->mode = KV_SCRIPT_RESOLVE;
+    kv_exec_run(&exec, command, fork->machine.argv, argc);
+    scripting->mode = KV_SCRIPT_REPLAY;
+    if (!scripting->undo) {
+        kv_overlay_keep(keys->table);
+        return;
+    }
+    int rc = kv_overlay_undo(keys->table);
+    before.failure = keys->failure ? keys->failure : rc;
+    *keys = before;
+    scripting->write_steps = 0;
+    kv_batch_begin(&scripting->writes, exec.limits);
+}
+
+bool
+kv_machine_replace(struct machine *machine, struct kv_exec *exec,
+                   const struct kv_batch_reader *reader, uint32_t argc)
+{
+    struct kv_fork *fork = machine->fork;
+    struct kv_scripting *scripting = machine->scripting;
+    const struct kv_command *command = kv_data_command_find(machine->argv[0]);
+    if (!command || !command->script || !kv_command_arity_ok(command, argc) ||
+        !is_script(machine->argv[0])) {
+        kv_batch_add_in(&fork->batch, reader->context, machine->argv, argc);
+        return false;
+    }
+    size_t taken =
+        fork->batch.count + wire_left(&reader->in) + RESERVED_BYTES * (reader->left + 1ul);
+    scripting->room_bytes = taken < REPLACEMENT_BYTES_MAX ? REPLACEMENT_BYTES_MAX - taken : 0;
+    run_script(fork, exec, command, argc);
+    uint8_t name = KV_INTERNAL_EFFECTS, head[KV_EFFECTS_HEAD_BYTES];
+    wire_store(head, fork->checksum, 4);
+    wire_store(head + 4, scripting->write_steps / STEPS_PER_US, 4);
+    bool wrote = kv_batch_count(&scripting->writes) > 0;
+    const struct kv_arg argv[] = {{&name, 1},
+                                  {head, sizeof(head)},
+                                  {fork->reply.data, fork->reply.count},
+                                  {scripting->writes.data, wrote ? scripting->writes.count : 0}};
+    kv_batch_add_in(&fork->batch, reader->context, argv, BASE_COUNT_OF(argv));
+    return true;
+}
+
+static enum replica_resolved
+resolve(void *opaque, const struct replica_command *command, unsigned flags,
+        struct wire_writer *out)
+{
+    struct kv_fork *fork = kv_machine_of(opaque)->fork;
+    struct kv_scripting *scripting = fork->machine.scripting;
+    struct kv_batch_reader reader;
+    struct bytes batch = command->data;
+    bool is_long = flags & REPLICA_RESOLVE_LONG;
+    fork->machine.replaces = (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(&reader, batch) == 0;
+    if (fork->machine.replaces) {
+        kv_batch_begin(&fork->batch, &reader.limits);
+        kv_batch_require(&fork->batch, KV_EDITION_TYPES);
+        fork->checksum =
+            flags & REPLICA_RESOLVE_IN_SESSION
+                ? crc32c(0, batch.data + KV_BATCH_LIMITS_BYTES, batch.count - KV_BATCH_LIMITS_BYTES)
+                : 0;
+    }
+    kv_scripting_begin(scripting, KV_SCRIPT_REPLAY,
+                       is_long ? KV_LUA_STEPS_MAX : KV_SCRIPT_QUICK_STEPS);
+    if (!is_long && fork->machine.replaces && scripting->now_ns)
+        scripting->deadline_ns = scripting->now_ns() + KV_SCRIPT_QUICK_NS;
+    kv_machine_apply(&fork->machine, command, NULL);
+    if (scripting->ran_out && !is_long)
+        return REPLICA_RESOLVED_TOO_LONG;
+    if (fork->machine.replaces)
+        wire_put_raw(out, fork->batch.data, fork->batch.count);
+    fork->steps += scripting->steps;
+    return fork->steps < KV_SCRIPT_QUICK_STEPS ? REPLICA_RESOLVED : REPLICA_RESOLVED_LAST;
+}
+
+/* A batch in a session has one command. */
+static bool
+original_checksum(struct bytes batch, uint32_t *out_checksum)
+{
+    struct kv_batch_reader reader;
+    if (kv_batch_open(&reader, batch) < 0 || reader.edition < KV_EDITION_TYPES)
+        return false;
+    struct wire_reader *in = &reader.in;
+    wire_get_u32(in); /* argc */
+    if (wire_get_u32(in) != 1 || wire_get_u8(in) != KV_INTERNAL_EFFECTS ||
+        wire_get_u32(in) != KV_EFFECTS_HEAD_BYTES)
+        return false;
+    *out_checksum = wire_get_u32(in);
+    return true;
+}
+
+const struct replica_resolver_ops kv_machine_resolver = {.is_needed = is_needed,
+                                                         .begin = begin,
+                                                         .end = end,
+                                                         .resolve = resolve,
+                                                         .original_checksum = original_checksum,
+                                                         .long_ms = KV_LUA_TIME_NS_MAX / 1000000};
+
+void
+kv_machine_place(void *opaque, uint32_t group, uint32_t group_count, uint64_t (*now_ns)(void))
+{
+    struct kv_scripting *scripting = kv_machine_of(opaque)->scripting;
+    scripting->group = group;
+    scripting->group_count = group_count;
+    scripting->now_ns = now_ns;
+}

@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SCRIPTING_H
+#define KV_SCRIPTING_H
+
+#include "kv/lua/vm.h"
+#include "kv/machine/exec.h"
+
+/*
+ * Scripts and functions in the machine (docs/design/0044-lua-and-pubsub.md).
+ *
+ *   leader:      EVAL ... --Lua, on a fork of the keyspace--> KV_INTERNAL_EFFECTS head reply writes
+ *   every node:  executes the writes, and answers with the reply
+ *
+ * So Lua never runs while the log is applied. A script that only reads may also run in a query.
+ */
+
+enum kv_script_mode {
+    KV_SCRIPT_REPLAY, /* applying the log: an EVAL there is for the frozen interpreter */
+    KV_SCRIPT_QUERY,
+    KV_SCRIPT_RESOLVE /* on the fork */
+};
+
+/* What the scripts of a batch may take before the leader announces long work and starts again. */
+#define KV_SCRIPT_QUICK_STEPS UINT64_C(10000000)
+#define KV_SCRIPT_QUICK_NS UINT64_C(100000000)
+/* The steps of the scripts of one query, which cannot be announced. */
+#define KV_SCRIPT_QUERY_STEPS UINT64_C(40000000)
+/* The head of KV_INTERNAL_EFFECTS: u32 checksum of the original batch | u32 microseconds of work */
+#define KV_EFFECTS_HEAD_BYTES 8u
+
+/* A machine's state for scripts. None of it is replicated. */
+struct kv_scripting {
+    struct kv_lua *vm; /* NULL until the first script */
+    uint32_t group, group_count;
+    uint64_t (*now_ns)(void);
+    const struct keyspace_listener *listener; /* the real keyspace's, while resolving */
+    uint64_t run_count;
+
+    /* The current batch. */
+    enum kv_script_mode mode;
+    uint64_t steps, steps_max, deadline_ns;
+    bool ran_out; /* of steps or time */
+
+    /* The current script, while resolving. */
+    size_t room_bytes;         /* for its writes and its reply together */
+    struct wire_writer writes; /* a batch */
+    uint64_t write_steps;
+    bool undo; /* it failed, and what it wrote is to be taken back */
+
+    struct wire_writer reply; /* of the command that a script called last */
+    struct kv_arg *argv;      /* for executing `writes` */
+    size_t argv_capacity;
+};
+
+/* A running script's view of the machine. */
+struct kv_script_host {
+    struct kv_lua_run run;
+    struct kv_exec *exec;
+    struct kv_scripting *scripting;
+    struct wire_writer result;
+};
+
+void kv_scripting_deinit(struct kv_scripting *scripting);
+/* kv_scripting_begin - before a batch that may run scripts. */
+void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
+                        uint64_t steps_max);
+
+/* kv_script_host_open - false, with the error replied, if no Lua may run here. kv_script_host_close
+ * makes host->result the command's reply. */
+bool kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec);
+void kv_script_host_close(struct kv_script_host *host);
+/* kv_script_host_keys - take the keys and arguments of EVAL or FCALL. False: the error is in
+ * host->result. */
+bool kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc,
+                         const char *not_a_number);
+/* kv_script_host_write - execute a write, and record it for the other nodes. */
+void kv_script_host_write(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc);
+
+/* kv_exec_frozen_eval - EVAL in the interpreter of the first release (exec_script.c). */
+void kv_exec_frozen_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
+
+/* kv_function_import - add a library to a keyspace that is not replicated yet. On failure, append
+ * an error reply to @out_error and return false. */
+bool kv_function_import(struct keyspace *keys, struct kv_scripting *scripting, struct kv_arg code,
+                        struct wire_writer *out_error);
+
+#endif

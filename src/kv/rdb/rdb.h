@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_RDB_H
+#define KV_RDB_H
+
+#include "base/wire.h"
+#include "kv/machine/keyspace.h"
+
+/*
+ * Redis' RDB format, for files and for the payloads of DUMP and RESTORE. It reads what Redis 5 to
+ * 7.4 and Valkey write, except modules' data and hash fields with an expiry. It writes version 10,
+ * which Redis 7.0 and everything later reads. Nothing here does I/O.
+ */
+
+#define RDB_VERSION_WRITTEN 10
+#define RDB_WHY_BYTES 200
+
+/* ---- reading ---- */
+
+struct rdb_reader {
+    struct wire_reader in;
+    const uint8_t *begin;
+    uint64_t key_bytes_max, value_bytes_max; /* the latter also of each element */
+    uint64_t inflate_bytes_left;             /* that compressed strings may still expand to */
+    /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */
+    int failure;
+    size_t failure_offset;
+    char why[RDB_WHY_BYTES];
+};
+
+void rdb_reader_init(struct rdb_reader *reader, const void *data, size_t count,
+                     const struct kv_limits *limits);
+
+/* rdb_is_file - whether @data begins like an RDB file of any version. */
+bool rdb_is_file(const void *data, size_t count);
+
+/* Where the content of a file goes. */
+struct rdb_target {
+    /* The keyspace for @key. Keys that have expired by its time are skipped. */
+    struct keyspace *(*keyspace_of)(struct rdb_target *target, struct kv_arg key);
+    /* Takes a library of functions. On failure it calls rdb_fail. */
+    void (*add_library)(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg code);
+    uint64_t key_count, expired_count, library_count;
+};
+
+/* rdb_read_file - read a whole file. Returns reader->failure; the target then holds a part. */
+int rdb_read_file(struct rdb_reader *reader, struct rdb_target *target) SKEIN_MUST_CHECK;
+
+/* rdb_payload_open - check the version and checksum at the end of a DUMP payload, and remove them
+ * from the reader's input. */
+bool rdb_payload_open(struct rdb_reader *reader);
+/* rdb_read_value - read a value of @type and store it as @key, replacing what is there. On failure
+ * the key is unchanged. If @last, the input must end with the value. */
+bool rdb_read_value(struct rdb_reader *reader, uint8_t type, struct keyspace *keys,
+                    struct kv_arg key, uint64_t expiry_ms, bool last);
+/* rdb_read_library - the next library of a FUNCTION DUMP payload, as a view into the input or into
+ * @buffer. */
+bool rdb_read_library(struct rdb_reader *reader, struct wire_writer *buffer,
+                      struct kv_arg *out_code);
+/* rdb_fail - record a failure at the current offset, unless there was one. Returns false. */
+bool rdb_fail(struct rdb_reader *reader, int failure, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/* ---- writing ---- */
+
+struct rdb_writer {
+    struct wire_writer out;
+    /* Called between elements once `out` has flush_bytes. It takes bytes with rdb_writer_take, or
+     * returns false to stop the writer. It may suspend. */
+    bool (*flush)(struct rdb_writer *writer);
+    size_t flush_bytes;
+    bool stopped;
+    uint64_t checksum; /* of the bytes that were taken */
+};
+
+/* rdb_writer_take - account for the bytes in `out`, which were sent, and empty it. */
+void rdb_writer_take(struct rdb_writer *writer);
+
+/* A file is a head, libraries, databases and an end. Several keyspaces may add to one database. */
+void rdb_write_head(struct rdb_writer *writer);
+void rdb_write_library(struct rdb_writer *writer, struct kv_arg code);
+void rdb_write_database(struct rdb_writer *writer, struct keyspace *keys);
+void rdb_write_end(struct rdb_writer *writer);
+
+/* A payload is a value or some libraries, and then its end. */
+void rdb_write_value(struct rdb_writer *writer, struct keyspace *keys, struct kv_arg key,
+                     const struct keyspace_entry *entry);
+void rdb_write_payload_end(struct rdb_writer *writer);
+
+/* rdb_crc64 - the checksum of both: CRC-64 with the Jones polynomial, reflected, from 0. */
+uint64_t rdb_crc64(uint64_t crc, const void *data, size_t count);
+
+#endif

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A subscriber's outbox, and the fiber that sends it while the connection's own fiber waits for a
+ * command or a reply (kv/server/pubsub.h). */
+#include <inttypes.h>
+
+#include "kv/server/conn.h"
+#include "net/addr.h"
+#include "obs/log.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+/* When all outboxes together are full, a subscriber that is no further behind than this stays. */
+#define BEHIND_BYTES_MIN ((size_t)64 << 10)
+
+uint64_t
+kv_conn_subscriptions(const struct kv_conn *conn)
+{
+    const struct kv_subscriber *subscriber = conn->subscriber;
+    return subscriber ? subscriber->counts[KV_CHANNEL] + subscriber->counts[KV_PATTERN] +
+                            subscriber->counts[KV_SHARD_CHANNEL]
+                      : 0;
+}
+
+static void
+drop(struct kv_conn *conn)
+{
+    struct kv_subscriber *subscriber = conn->subscriber;
+    conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
+    wire_writer_deinit(&subscriber->outbox);
+    subscriber->dropped = true;
+    kv_conn_kill(conn);
+}
+
+static int
+send_outbox(struct kv_conn *conn)
+{
+    struct kv_subscriber *subscriber = conn->subscriber;
+    struct kv_face *face = conn->face;
+    struct wire_writer taken = subscriber->outbox;
+    subscriber->outbox = (struct wire_writer){0};
+    subscriber->sending_bytes = taken.count;
+    int rc = skein_stream_write(conn->stream, taken.data, taken.count,
+                                skein_coarse_now_ns() + face->options.send_timeout_ns);
+    subscriber->sending_bytes = 0;
+    face->pubsub.outbox_bytes -= taken.count;
+    face->stats.output_bytes += rc == 0 ? taken.count : 0;
+    wire_writer_deinit(&taken);
+    if (rc < 0)
+        drop(conn);
+    skein_wake_all(&subscriber->sent);
+    return rc;
+}
+
+static void
+push_main(void *arg)
+{
+    struct kv_conn *conn = arg;
+    struct kv_subscriber *subscriber = conn->subscriber;
+    for (int rc = 0; rc == 0;) {
+        /* A pending reply may confirm the subscription that a message belongs to. */
+        if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn))
+            rc = send_outbox(conn);
+        else
+            rc = skein_wait(&subscriber->wake, SKEIN_NEVER);
+    }
+}
+
+int
+kv_conn_push_open(struct kv_conn *conn)
+{
+    if (conn->subscriber)
+        return 0;
+    struct kv_subscriber *subscriber = conn->subscriber = mem_zalloc(sizeof(*subscriber));
+    skein_waitq_init(&subscriber->wake);
+    skein_waitq_init(&subscriber->sent);
+    skein_scope_init(&subscriber->scope);
+    int rc = skein_spawn(&subscriber->scope, "push", push_main, conn, SKEIN_STACK_SMALL);
+    if (rc < 0) {
+        mem_free(subscriber);
+        conn->subscriber = NULL;
+    }
+    return rc;
+}
+
+void
+kv_conn_push_close(struct kv_conn *conn)
+{
+    struct kv_subscriber *subscriber = conn->subscriber;
+    if (!subscriber)
+        return;
+    kv_pubsub_remove_all(conn);
+    skein_scope_cancel(&subscriber->scope);
+    skein_scope_join(&subscriber->scope);
+    conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
+    wire_writer_deinit(&subscriber->outbox);
+    mem_free(subscriber);
+    conn->subscriber = NULL;
+}
+
+void
+kv_conn_push_head(const struct kv_conn *conn, struct wire_writer *out, size_t count)
+{
+    size_t at = out->count;
+    kv_reply_array(out, count);
+    if (conn->resp3)
+        out->data[at] = '>';
+}
+
+void
+kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count)
+{
+    struct kv_subscriber *subscriber = conn->subscriber;
+    struct kv_pubsub *pubsub = &conn->face->pubsub;
+    struct wire_writer *outbox = &subscriber->outbox;
+    size_t before = outbox->count, behind = before + subscriber->sending_bytes;
+    size_t bytes = parts[count - 1].count;
+    if (subscriber->dropped)
+        return;
+    if ((behind > 0 && behind + bytes > pubsub->outbox_bytes_max) ||
+        (behind + bytes > BEHIND_BYTES_MIN &&
+         pubsub->outbox_bytes > KV_PUBSUB_ALL_OUTBOX_BYTES_MAX)) {
+        char addr[NET_ADDR_TEXT_BYTES];
+        obs_log(OBS_WARN, "kv", "closing a subscriber that reads too slowly",
+                "client=%s unsent_bytes=%zu", net_addr_format(&conn->peer, addr), behind);
+        pubsub->overflow_count++;
+        drop(conn);
+        return;
+    }
+    kv_conn_push_head(conn, outbox, count);
+    for (size_t i = 0; i < count; i++)
+        kv_reply_bulk(outbox, parts[i].data, parts[i].count);
+    pubsub->outbox_bytes += outbox->count - before;
+    pubsub->delivered_count++;
+    if (before == 0)
+        skein_wake_one(&subscriber->wake);
+}
+
+void
+kv_conn_push_flush(struct kv_conn *conn)
+{
+    struct kv_subscriber *subscriber = conn->subscriber;
+    if (!subscriber || !subscriber->outbox.count || conn->replies != KV_REPLIES_ON)
+        return;
+    wire_put_raw(conn_buffer_out(conn), subscriber->outbox.data, subscriber->outbox.count);
+    conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
+    wire_writer_deinit(&subscriber->outbox);
+}
+
+int
+kv_conn_push_pause(struct kv_conn *conn, uint64_t deadline_ns)
+{
+    struct kv_subscriber *subscriber = conn->subscriber;
+    int rc = 0;
+    conn->sending++;
+    while (subscriber && subscriber->sending_bytes && rc == 0)
+        rc = skein_wait(&subscriber->sent, deadline_ns);
+    return subscriber && subscriber->dropped ? -SKEIN_ECANCELED : rc;
+}
+
+void
+kv_conn_push_resume(struct kv_conn *conn)
+{
+    conn->sending--;
+    kv_conn_push_wake(conn);
+}
+
+void
+kv_conn_push_wake(struct kv_conn *conn)
+{
+    if (conn->subscriber && conn->subscriber->outbox.count)
+        skein_wake_one(&conn->subscriber->wake);
+}

@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* REPLCONF and SYNC, as far as `redis-cli --rdb` uses them: one RDB file, and no stream of changes
+ * after it. A Redis replica is refused, because it would silently stay behind. */
+#include <stdio.h>
+
+#include "kv/machine/libraries.h"
+#include "kv/machine/machine.h"
+#include "kv/rdb/rdb.h"
+#include "kv/server/local.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+#include "store/view.h"
+
+#define PIECE_BYTES ((size_t)128 << 10)
+#define MARK_BYTES 40
+
+struct export
+{
+    struct rdb_writer writer;
+    struct kv_conn *conn;
+    struct keyspace views[KV_GROUPS_MAX];
+    int failure;
+};
+
+void
+kv_local_replconf(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_conn *conn = local->conn;
+    if (argc % 2 == 0) {
+        kv_reply_error(local->out, "ERR syntax error");
+        return;
+    }
+    for (uint32_t i = 1; i < argc; i += 2) {
+        if (kv_local_is(&argv[i], "capa")) {
+            conn->sync.takes_mark |= kv_local_is(&argv[i + 1], "eof");
+        } else if (kv_local_is(&argv[i], "rdb-only")) {
+            conn->sync.file_only = kv_local_is(&argv[i + 1], "1");
+        } else if (kv_local_is(&argv[i], "rdb-filter-only") &&
+                   kv_local_is(&argv[i + 1], "functions")) {
+            conn->sync.functions_only = true;
+        } else {
+            kv_local_error_about(local, "ERR Unrecognized REPLCONF option: ", &argv[i], "");
+            return;
+        }
+    }
+    kv_reply_simple(local->out, "OK");
+}
+
+static int
+send_bytes(struct kv_conn *conn, const void *data, size_t count)
+{
+    conn->face->stats.output_bytes += count;
+    return skein_stream_write(conn->stream, data, count,
+                              skein_deadline_in(conn->face->options.send_timeout_ns));
+}
+
+static bool
+flush(struct rdb_writer *writer)
+{
+    struct export *export = BASE_CONTAINER_OF(writer, struct export, writer);
+    export->failure = send_bytes(export->conn, writer->out.data, writer->out.count);
+    rdb_writer_take(writer);
+    return export->failure == 0;
+}
+
+static void
+put_library(void *writer, struct kv_arg name, struct kv_arg code)
+{
+    rdb_write_library(writer, code);
+}
+
+/* The length is not known ahead, so a random mark stands before and behind the file. */
+static int
+send_file(struct export *export)
+{
+    struct kv_conn *conn = export->conn;
+    struct rdb_writer *writer = &export->writer;
+    char mark[MARK_BYTES + 1] = "", head[MARK_BYTES + 8];
+    skein_entropy(mark, MARK_BYTES);
+    for (size_t i = 0; i < MARK_BYTES; i++)
+        mark[i] = "0123456789abcdef"[mark[i] & 15];
+    int rc = send_bytes(conn, head, (size_t)snprintf(head, sizeof(head), "$EOF:%s\r\n", mark));
+    if (rc < 0)
+        return rc;
+    rdb_write_head(writer);
+    kv_keyspace_meta_each(&export->views[0], KV_ROWS_OF(KV_ROW_LIBRARY), put_library, writer);
+    for (uint32_t i = 0; i < conn->face->group_count && rc == 0; i++) {
+        struct keyspace *keys = &export->views[i];
+        for (keys->db = 0; keys->db < KV_DB_COUNT && !conn->sync.functions_only; keys->db++)
+            rdb_write_database(writer, keys);
+        rc = export->failure ? export->failure : keys->failure;
+    }
+    if (rc < 0)
+        return rc;
+    rdb_write_end(writer);
+    wire_put_raw(&writer->out, mark, MARK_BYTES);
+    return send_bytes(conn, writer->out.data, writer->out.count);
+}
+
+static int
+export_all(struct kv_conn *conn)
+{
+    struct kv_face *face = conn->face;
+    struct export *export = mem_zalloc(sizeof(*export));
+    export->writer = (struct rdb_writer){.flush = flush, .flush_bytes = PIECE_BYTES};
+    export->conn = conn;
+    for (uint32_t i = 0; i < face->group_count; i++) {
+        struct keyspace *view = &export->views[i];
+        *view = *kv_machine_keys(replica_machine(kv_face_group(face, i)));
+        view->table = store_view_open(view->table);
+        view->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+        view->listener = (struct keyspace_listener){0};
+        view->usage = NULL;
+    }
+    int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
+    if (rc == 0)
+        rc = send_file(export);
+    for (uint32_t i = 0; i < face->group_count; i++)
+        kv_keyspace_deinit(&export->views[i]);
+    wire_writer_deinit(&export->writer.out);
+    mem_free(export);
+    return rc;
+}
+
+static bool
+is_whole(const struct kv_face *face)
+{
+    for (uint32_t i = 0; i < face->group_count; i++)
+        if (!replica_machine_is_whole(kv_face_group(face, i)))
+            return false;
+    return true;
+}
+
+void
+kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_conn *conn = local->conn;
+    struct kv_face *face = local->face;
+    if (!conn->sync.takes_mark || !conn->sync.file_only || kv_conn_subscriptions(conn)) {
+        kv_reply_error(local->out, "ERR this server takes no Redis replicas; SYNC only serves "
+                                   "redis-cli --rdb of version 6.2 or later");
+        return;
+    }
+    int rc = kv_face_catch_up(face, face->options.command_timeout_ns);
+    if (rc < 0 || !is_whole(face)) {
+        kv_conn_error(local->out, rc < 0 ? rc : -SKEIN_EBUSY, true,
+                      face->options.command_timeout_ns);
+    } else if (face->snapshot_count >= KV_FACE_SNAPSHOTS_MAX) {
+        kv_reply_errorf(local->out, "BUSY %u snapshots are being sent already",
+                        KV_FACE_SNAPSHOTS_MAX);
+    } else {
+        /* After a failure the file lacks its mark, so the client knows from the end of the stream.
+         */
+        face->snapshot_count++;
+        conn->closing = true;
+        (void)!export_all(conn);
+        face->snapshot_count--;
+    }
+}

@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* SUBSCRIBE, UNSUBSCRIBE, their relatives, and PUBSUB (kv/server/pubsub.h). */
+#include <string.h>
+
+#include "kv/command/glob.h"
+#include "kv/server/local.h"
+
+/* Without a leader nothing is published either, so a subscription does not wait long for one. */
+#define CATCH_UP_NS UINT64_C(1000000000)
+
+/* The first letter of the command's name gives the kind. */
+static enum kv_topic_kind
+kind_of(const struct kv_command *command, const char *plain_name)
+{
+    if (strcmp(command->name, plain_name) == 0)
+        return KV_CHANNEL;
+    return command->name[0] == 'p' ? KV_PATTERN : KV_SHARD_CHANNEL;
+}
+
+static void
+confirm(struct kv_local *local, const struct kv_command *command, enum kv_topic_kind kind,
+        const struct kv_arg *name)
+{
+    const struct kv_subscriber *subscriber = local->conn->subscriber;
+    uint64_t sharded = subscriber ? subscriber->counts[KV_SHARD_CHANNEL] : 0;
+    uint64_t count =
+        kind == KV_SHARD_CHANNEL ? sharded : kv_conn_subscriptions(local->conn) - sharded;
+    kv_conn_push_head(local->conn, local->out, 3);
+    kv_reply_bulk(local->out, command->name, strlen(command->name));
+    if (name)
+        kv_reply_bulk(local->out, name->data, name->count);
+    else
+        kv_reply_null(local->out);
+    kv_reply_integer(local->out, (int64_t)count);
+}
+
+void
+kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_command_find(argv[0]);
+    enum kv_topic_kind kind = kind_of(command, "subscribe");
+    for (uint32_t i = 1; i < argc; i++) {
+        if (argv[i].count <= KV_PUBSUB_NAME_BYTES_MAX)
+            continue;
+        kv_reply_errorf(local->out, "ERR a channel or pattern has at most %zu bytes",
+                        KV_PUBSUB_NAME_BYTES_MAX);
+        return;
+    }
+    /* A node that lags would deliver messages that were published before the subscription. */
+    (void)!kv_face_catch_up(local->face, CATCH_UP_NS);
+    bool ok = kv_conn_push_open(local->conn) == 0;
+    for (uint32_t i = 1; i < argc && ok; i++) {
+        ok = kv_pubsub_add(local->conn, kind, argv[i]);
+        if (ok)
+            confirm(local, command, kind, &argv[i]);
+    }
+    if (!ok)
+        kv_reply_error(local->out, "ERR the memory of this node for subscriptions is used up");
+}
+
+void
+kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_command_find(argv[0]);
+    enum kv_topic_kind kind = kind_of(command, "unsubscribe");
+    struct wire_writer first = {0};
+    bool confirmed = argc > 1;
+    for (uint32_t i = 1; i < argc; i++) {
+        kv_pubsub_remove(local->conn, kind, argv[i]);
+        confirm(local, command, kind, &argv[i]);
+    }
+    while (argc == 1 && kv_pubsub_first(local->conn, kind, &first)) {
+        const struct kv_arg name = {first.data, first.count};
+        kv_pubsub_remove(local->conn, kind, name);
+        confirm(local, command, kind, &name);
+        confirmed = true;
+    }
+    if (!confirmed)
+        confirm(local, command, kind, NULL);
+    wire_writer_deinit(&first);
+}
+
+bool
+kv_conn_allowed_subscribed(const struct kv_command *command)
+{
+    return command->local == kv_local_subscribe || command->local == kv_local_unsubscribe ||
+           command->local == kv_local_ping || command->local == kv_local_quit ||
+           command->local == kv_local_reset;
+}
+
+struct listing {
+    const struct kv_arg *pattern; /* NULL: all */
+    bool names;                   /* false: only count */
+    struct wire_writer text;
+    uint64_t count;
+};
+
+static void
+list_topic(void *owner, struct kv_arg name)
+{
+    struct listing *listing = owner;
+    const struct kv_arg *pattern = listing->pattern;
+    if (pattern && !kv_glob_match(pattern->data, pattern->count, name.data, name.count))
+        return;
+    listing->count++;
+    if (listing->names)
+        kv_reply_bulk(&listing->text, name.data, name.count);
+}
+
+static enum kv_topic_kind
+kind_of_subcommand(const struct kv_arg *name)
+{
+    return (name->data[0] | 0x20) == 's' ? KV_SHARD_CHANNEL : KV_CHANNEL;
+}
+
+static void
+pubsub_channels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct listing listing = {.pattern = argc > 2 ? &argv[2] : NULL, .names = true};
+    if (argc > 3) {
+        kv_reply_errorf(local->out,
+                        "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try "
+                        "PUBSUB HELP.",
+                        (int)argv[1].count, (const char *)argv[1].data);
+        return;
+    }
+    kv_pubsub_each_topic(&local->face->pubsub, kind_of_subcommand(&argv[1]), list_topic, &listing);
+    kv_reply_array(local->out, listing.count);
+    wire_put_raw(local->out, listing.text.data, listing.text.count);
+    wire_writer_deinit(&listing.text);
+}
+
+static void
+pubsub_numsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_array(local->out, 2 * (uint64_t)(argc - 2));
+    for (uint32_t i = 2; i < argc; i++) {
+        kv_reply_bulk(local->out, argv[i].data, argv[i].count);
+        kv_reply_integer(
+            local->out,
+            (int64_t)kv_pubsub_count(&local->face->pubsub, kind_of_subcommand(&argv[1]), argv[i]));
+    }
+}
+
+uint64_t
+kv_pubsub_topic_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind)
+{
+    struct listing listing = {0};
+    kv_pubsub_each_topic(pubsub, kind, list_topic, &listing);
+    return listing.count;
+}
+
+static void
+pubsub_numpat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_integer(local->out, (int64_t)kv_pubsub_topic_count(&local->face->pubsub, KV_PATTERN));
+}
+
+void
+kv_local_pubsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    static const struct kv_subcommand rows[] = {
+        {"channels", -2, pubsub_channels, "[<pattern>]",
+         "List the channels with subscribers on this node."},
+        {"numpat", 2, pubsub_numpat, "", "Count the patterns with subscribers on this node."},
+        {"numsub", -2, pubsub_numsub, "[<channel> ...]",
+         "Count the subscribers of each channel on this node."},
+        {"shardchannels", -2, pubsub_channels, "[<pattern>]",
+         "List the shard channels with subscribers on this node."},
+        {"shardnumsub", -2, pubsub_numsub, "[<shardchannel> ...]",
+         "Count the subscribers of each shard channel on this node."}};
+    kv_local_dispatch(local, "PUBSUB", rows, BASE_COUNT_OF(rows), argv, argc);
+}

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the machines report as they apply the log: published messages, and keyspace events. Every
+ * node applies every write, so each node notifies its own subscribers by its own setting. */
+#include <stdio.h>
+#include <string.h>
+
+#include "kv/machine/keyspace.h"
+#include "kv/machine/machine.h"
+#include "kv/server/face.h"
+
+/* A letter's bit is its place here. "A" stands for the first ALL_COUNT. */
+static const char letters[] = "g$lshzxetdnKEm";
+#define ALL_COUNT 10
+#define ALL_MASK ((UINT32_C(1) << ALL_COUNT) - 1)
+
+static uint32_t
+bit_of(char letter)
+{
+    const char *found = letter ? strchr(letters, letter) : NULL;
+    return found ? UINT32_C(1) << (found - letters) : letter == 'A' ? ALL_MASK : 0;
+}
+
+bool
+kv_events_parse(struct kv_arg text, uint32_t *out_mask)
+{
+    uint32_t mask = 0;
+    for (size_t i = 0; i < text.count; i++) {
+        if (!bit_of((char)text.data[i]))
+            return false;
+        mask |= bit_of((char)text.data[i]);
+    }
+    *out_mask = mask;
+    return true;
+}
+
+const char *
+kv_events_format(uint32_t mask, char out[KV_EVENTS_TEXT_BYTES])
+{
+    bool all = (mask & ALL_MASK) == ALL_MASK;
+    size_t count = 0;
+    if (all)
+        out[count++] = 'A';
+    for (size_t i = all ? ALL_COUNT : 0; letters[i]; i++)
+        if (mask >> i & 1)
+            out[count++] = letters[i];
+    out[count] = 0;
+    return out;
+}
+
+static void
+notify(struct kv_pubsub *pubsub, const char *prefix, uint8_t db, struct kv_arg subject,
+       struct kv_arg message)
+{
+    char head[32];
+    struct wire_writer channel = {0};
+    wire_put_raw(&channel, head, (size_t)snprintf(head, sizeof(head), "__%s@%u__:", prefix, db));
+    wire_put_raw(&channel, subject.data, subject.count);
+    kv_pubsub_publish(pubsub, false, (struct kv_arg){channel.data, channel.count}, &message);
+    wire_writer_deinit(&channel);
+}
+
+static void
+on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key)
+{
+    struct kv_pubsub *pubsub = owner;
+    if (!pubsub->client_count || !(pubsub->event_mask & bit_of(kind)))
+        return;
+    struct kv_arg event = {(const uint8_t *)name, strlen(name)};
+    if (pubsub->event_mask & bit_of('K'))
+        notify(pubsub, "keyspace", db, key, event);
+    if (pubsub->event_mask & bit_of('E'))
+        notify(pubsub, "keyevent", db, event, key);
+}
+
+static uint64_t
+on_publish(void *owner, bool sharded, struct kv_arg channel, const struct kv_arg *message)
+{
+    return kv_pubsub_publish(owner, sharded, channel, message);
+}
+
+static void
+set_listener(struct kv_face *face, struct keyspace_listener listener)
+{
+    for (uint32_t i = 0; i < face->group_count; i++)
+        kv_machine_keys(replica_machine(kv_face_group(face, i)))->listener = listener;
+}
+
+void
+kv_notify_attach(struct kv_face *face)
+{
+    set_listener(face, (struct keyspace_listener){
+                           .owner = &face->pubsub, .event = on_event, .publish = on_publish});
+}
+
+void
+kv_notify_detach(struct kv_face *face)
+{
+    set_listener(face, (struct keyspace_listener){0});
+}

@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/pubsub.h"
+
+#include <string.h>
+
+#include "kv/command/glob.h"
+#include "kv/server/conn.h"
+#include "store/table.h"
+
+#define TOPIC_HEAD_BYTES 6
+#define CLIENT_HEAD_BYTES 10
+#define ID_BYTES 8
+/* What a subscription takes besides its name, which is stored twice. */
+#define ROW_BYTES 128
+
+static void
+topic_key(struct kv_pubsub *pubsub, enum kv_topic_kind kind, const struct kv_arg *name)
+{
+    pubsub->key.count = 0;
+    wire_put_u8(&pubsub->key, 't');
+    wire_put_u8(&pubsub->key, (uint8_t)kind);
+    if (!name)
+        return;
+    wire_put_u32(&pubsub->key, (uint32_t)name->count);
+    wire_put_raw(&pubsub->key, name->data, name->count);
+}
+
+static void
+client_key(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
+{
+    struct wire_writer *key = &conn->face->pubsub.key;
+    key->count = 0;
+    wire_put_u8(key, 'c');
+    wire_put_u64(key, conn->id);
+    wire_put_u8(key, (uint8_t)kind);
+    wire_put_raw(key, name.data, name.count);
+}
+
+/* A walk over the rows that begin with pubsub->key, which must not change meanwhile. */
+struct walk {
+    struct kv_pubsub *pubsub;
+    struct store_cursor *cursor;
+    struct bytes key, value;
+};
+
+static struct walk
+walk_open(struct kv_pubsub *pubsub)
+{
+    struct store_table *table = pubsub->table;
+    return (struct walk){pubsub,
+                         table->ops->cursor_open(table, NULL, pubsub->key.data, pubsub->key.count)};
+}
+
+static bool
+walk_next(struct walk *walk)
+{
+    const struct wire_writer *prefix = &walk->pubsub->key;
+    return walk->pubsub->table->ops->cursor_next(walk->cursor, &walk->key, &walk->value) == 0 &&
+           walk->key.count >= prefix->count &&
+           memcmp(walk->key.data, prefix->data, prefix->count) == 0;
+}
+
+static void
+walk_close(struct walk *walk)
+{
+    walk->pubsub->table->ops->cursor_close(walk->cursor);
+}
+
+static struct kv_arg
+walk_topic(const struct walk *walk)
+{
+    return (struct kv_arg){walk->key.data + TOPIC_HEAD_BYTES,
+                           walk->key.count - TOPIC_HEAD_BYTES - ID_BYTES};
+}
+
+static struct kv_conn *
+walk_conn(const struct walk *walk)
+{
+    void *conn;
+    memcpy(&conn, walk->value.data, sizeof(conn));
+    return conn;
+}
+
+void
+kv_pubsub_deinit(struct kv_pubsub *pubsub)
+{
+    if (pubsub->table)
+        pubsub->table->ops->close(pubsub->table);
+    wire_writer_deinit(&pubsub->key);
+}
+
+/* A row that stayed behind would point to a connection that is freed. */
+static void
+remove_row(struct kv_pubsub *pubsub)
+{
+    if (pubsub->table->ops->remove(pubsub->table, pubsub->key.data, pubsub->key.count) < 0)
+        mem_exhausted("no memory to end a subscription");
+}
+
+static bool
+is_subscribed(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
+{
+    struct kv_pubsub *pubsub = &conn->face->pubsub;
+    struct bytes value = {0};
+    if (!conn->subscriber || !conn->subscriber->counts[kind] ||
+        name.count > KV_PUBSUB_NAME_BYTES_MAX)
+        return false;
+    client_key(conn, kind, name);
+    int rc = pubsub->table->ops->get(pubsub->table, pubsub->key.data, pubsub->key.count, &value);
+    bytes_unref(&value);
+    return rc == 0;
+}
+
+bool
+kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
+{
+    struct kv_face *face = conn->face;
+    struct kv_pubsub *pubsub = &face->pubsub;
+    const struct wire_writer *key = &pubsub->key;
+    uint64_t bytes = ROW_BYTES + 2 * name.count;
+    void *pointer = conn;
+    if (is_subscribed(conn, kind, name))
+        return true;
+    /* Half of the memory for input stays free for commands. */
+    if (face->query_bytes + bytes >
+            face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX / 2 ||
+        (!pubsub->table && store_memtable_open(&pubsub->table) < 0))
+        return false;
+    const struct store_ops *ops = pubsub->table->ops;
+    client_key(conn, kind, name);
+    if (ops->put(pubsub->table, key->data, key->count, (struct bytes){0}) < 0)
+        return false;
+    topic_key(pubsub, kind, &name);
+    wire_put_u64(&pubsub->key, conn->id);
+    if (ops->put(pubsub->table, key->data, key->count, bytes_borrow(&pointer, sizeof(pointer))) <
+        0) {
+        client_key(conn, kind, name);
+        remove_row(pubsub);
+        return false;
+    }
+    face->query_bytes += bytes;
+    pubsub->client_count += kv_conn_subscriptions(conn) == 0;
+    pubsub->counts[kind]++;
+    conn->subscriber->counts[kind]++;
+    return true;
+}
+
+void
+kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
+{
+    struct kv_pubsub *pubsub = &conn->face->pubsub;
+    if (!is_subscribed(conn, kind, name))
+        return;
+    client_key(conn, kind, name);
+    remove_row(pubsub);
+    topic_key(pubsub, kind, &name);
+    wire_put_u64(&pubsub->key, conn->id);
+    remove_row(pubsub);
+    conn->face->query_bytes -= ROW_BYTES + 2 * name.count;
+    pubsub->counts[kind]--;
+    conn->subscriber->counts[kind]--;
+    pubsub->client_count -= kv_conn_subscriptions(conn) == 0;
+}
+
+bool
+kv_pubsub_first(struct kv_conn *conn, enum kv_topic_kind kind, struct wire_writer *out_name)
+{
+    if (!conn->subscriber || !conn->subscriber->counts[kind])
+        return false;
+    client_key(conn, kind, (struct kv_arg){0});
+    struct walk walk = walk_open(&conn->face->pubsub);
+    bool found = walk_next(&walk);
+    skein_assert(found);
+    out_name->count = 0;
+    wire_put_raw(out_name, walk.key.data + CLIENT_HEAD_BYTES, walk.key.count - CLIENT_HEAD_BYTES);
+    walk_close(&walk);
+    return true;
+}
+
+void
+kv_pubsub_remove_all(struct kv_conn *conn)
+{
+    struct wire_writer name = {0};
+    for (enum kv_topic_kind kind = 0; kind < KV_TOPIC_KINDS; kind++)
+        while (kv_pubsub_first(conn, kind, &name))
+            kv_pubsub_remove(conn, kind, (struct kv_arg){name.data, name.count});
+    wire_writer_deinit(&name);
+}
+
+void
+kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind,
+                     void (*visit)(void *owner, struct kv_arg name), void *owner)
+{
+    struct wire_writer last = {0};
+    if (!pubsub->counts[kind])
+        return;
+    topic_key(pubsub, kind, NULL);
+    struct walk walk = walk_open(pubsub);
+    while (walk_next(&walk)) {
+        size_t count = walk.key.count - ID_BYTES;
+        if (last.count && count == last.count && memcmp(last.data, walk.key.data, count) == 0)
+            continue;
+        last.count = 0;
+        wire_put_raw(&last, walk.key.data, count);
+        visit(owner, walk_topic(&walk));
+    }
+    walk_close(&walk);
+    wire_writer_deinit(&last);
+}
+
+static struct kv_arg
+text_arg(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+static uint64_t
+deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg channel,
+              const struct kv_arg *message)
+{
+    uint64_t count = 0;
+    if (!pubsub->counts[kind] || channel.count > KV_PUBSUB_NAME_BYTES_MAX)
+        return 0;
+    topic_key(pubsub, kind, &channel);
+    struct walk walk = walk_open(pubsub);
+    for (; walk_next(&walk); count++) {
+        if (!message)
+            continue;
+        const struct kv_arg parts[] = {text_arg(kind == KV_CHANNEL ? "message" : "smessage"),
+                                       channel, *message};
+        kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));
+    }
+    walk_close(&walk);
+    return count;
+}
+
+static uint64_t
+deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct kv_arg *message)
+{
+    uint64_t count = 0;
+    if (!pubsub->counts[KV_PATTERN])
+        return 0;
+    topic_key(pubsub, KV_PATTERN, NULL);
+    struct walk walk = walk_open(pubsub);
+    while (walk_next(&walk)) {
+        struct kv_arg pattern = walk_topic(&walk);
+        if (!kv_glob_match(pattern.data, pattern.count, channel.data, channel.count))
+            continue;
+        count++;
+        if (!message)
+            continue;
+        const struct kv_arg parts[] = {text_arg("pmessage"), pattern, channel, *message};
+        kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));
+    }
+    walk_close(&walk);
+    return count;
+}
+
+uint64_t
+kv_pubsub_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg name)
+{
+    return deliver_exact(pubsub, kind, name, NULL);
+}
+
+uint64_t
+kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
+                  const struct kv_arg *message)
+{
+    if (sharded)
+        return deliver_exact(pubsub, KV_SHARD_CHANNEL, channel, message);
+    uint64_t count = deliver_exact(pubsub, KV_CHANNEL, channel, message);
+    return count + deliver_matching(pubsub, channel, message);
+}

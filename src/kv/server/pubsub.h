@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_PUBSUB_H
+#define KV_PUBSUB_H
+
+#include "base/wire.h"
+#include "resp/arg.h"
+#include "skein/fiber.h"
+
+/*
+ * The subscriptions of this node's clients (docs/design/0044-lua-and-pubsub.md).
+ *
+ *   PUBLISH --> log --> every node applies it --> kv_pubsub_publish --> outbox --> socket
+ *
+ * Each subscriber has an outbox and a fiber that sends it, so delivery never waits for a client. A
+ * subscriber whose outbox overflows is disconnected.
+ */
+
+#define KV_PUBSUB_NAME_BYTES_MAX ((size_t)32 << 10)
+#define KV_PUBSUB_OUTBOX_BYTES ((uint64_t)32 << 20)          /* the default for one subscriber */
+#define KV_PUBSUB_ALL_OUTBOX_BYTES_MAX ((uint64_t)512 << 20) /* of all subscribers together */
+
+enum kv_topic_kind { KV_CHANNEL, KV_PATTERN, KV_SHARD_CHANNEL, KV_TOPIC_KINDS };
+
+struct kv_conn;
+struct kv_face;
+
+struct kv_pubsub {
+    /* Two rows for each subscription, so that both a topic and a client find theirs:
+     *   't' kind u32(length) name id  -> the connection
+     *   'c' id kind name              -> empty
+     * NULL until the first subscription. */
+    struct store_table *table;
+    struct wire_writer key;
+    uint64_t counts[KV_TOPIC_KINDS]; /* subscriptions */
+    uint32_t client_count;           /* connections with any subscription */
+    uint64_t outbox_bytes, outbox_bytes_max;
+    uint32_t event_mask; /* notify-keyspace-events (notify.c) */
+    uint64_t delivered_count, overflow_count;
+};
+
+/* The part of a connection that has ever subscribed. */
+struct kv_subscriber {
+    uint64_t counts[KV_TOPIC_KINDS];
+    struct wire_writer outbox;
+    size_t sending_bytes; /* taken from the outbox, and being written by the fiber */
+    struct skein_waitq wake, sent;
+    struct skein_scope scope;
+    bool dropped;
+};
+
+/* ---- the registry (pubsub.c); nothing suspends ---- */
+
+void kv_pubsub_deinit(struct kv_pubsub *pubsub);
+/* kv_pubsub_add - false if there is no memory for it. Subscribing twice changes nothing. The
+ * connection has a subscriber. */
+bool kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name);
+void kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name);
+/* kv_pubsub_first - replace @out_name by one of the connection's topics; false if it has none. */
+bool kv_pubsub_first(struct kv_conn *conn, enum kv_topic_kind kind, struct wire_writer *out_name);
+void kv_pubsub_remove_all(struct kv_conn *conn);
+/* kv_pubsub_each_topic - visit each topic of @kind that has subscribers, once. */
+void kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind,
+                          void (*visit)(void *owner, struct kv_arg name), void *owner);
+/* kv_pubsub_topic_count - how many topics that is. */
+uint64_t kv_pubsub_topic_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind);
+/* kv_pubsub_count - the subscribers of exactly this topic. */
+uint64_t kv_pubsub_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg name);
+/* kv_pubsub_publish - deliver @message, or if it is NULL only count. Returns the deliveries. */
+uint64_t kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
+                           const struct kv_arg *message);
+
+/* ---- one connection (conn_push.c) ---- */
+
+uint64_t kv_conn_subscriptions(const struct kv_conn *conn);
+/* kv_conn_push_open - give the connection a subscriber, if it has none. Returns as skein_spawn. */
+int kv_conn_push_open(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_conn_push_close - end its subscriptions and its fiber, if any. Suspends. */
+void kv_conn_push_close(struct kv_conn *conn);
+/* kv_conn_push - queue a push of @count bulk strings. */
+void kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count);
+/* kv_conn_push_head - begin a push, which in RESP2 is an array. */
+void kv_conn_push_head(const struct kv_conn *conn, struct wire_writer *out, size_t count);
+/* kv_conn_push_flush - move the outbox behind the pending replies, so that it precedes the next. */
+void kv_conn_push_flush(struct kv_conn *conn);
+/* The connection's own fiber writes to the stream only between these two. pause suspends. */
+int kv_conn_push_pause(struct kv_conn *conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+void kv_conn_push_resume(struct kv_conn *conn);
+/* kv_conn_push_wake - no reply is pending any more. */
+void kv_conn_push_wake(struct kv_conn *conn);
+
+/* ---- keyspace notifications (notify.c) ---- */
+
+#define KV_EVENTS_TEXT_BYTES 20
+#define KV_EVENTS_LETTERS "Ag$lshzxeKEtmdn"
+/* kv_events_parse - the letters of notify-keyspace-events; false if one is unknown. */
+bool kv_events_parse(struct kv_arg text, uint32_t *out_mask);
+const char *kv_events_format(uint32_t mask, char out[KV_EVENTS_TEXT_BYTES]);
+/* kv_notify_attach, kv_notify_detach - begin and end listening to the machines of all groups. */
+void kv_notify_attach(struct kv_face *face);
+void kv_notify_detach(struct kv_face *face);
+
+#endif

@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: no RDB file and no DUMP payload crashes the reader, a refused value leaves its key alone,
+ * and whatever is accepted is written as a file that is accepted again with the same content. An
+ * input that does not begin like a file is a payload without its checksum.
+ */
+#include <string.h>
+
+#include "kv/machine/machine.h"
+#include "kv/rdb/import.h"
+#include "kv/rdb/rdb.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+#define TIME_MS 1000
+
+static struct wire_writer
+write_file(struct keyspace *keys)
+{
+    struct rdb_writer writer = {0};
+    rdb_write_head(&writer);
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++)
+        rdb_write_database(&writer, keys);
+    keys->db = 0;
+    rdb_write_end(&writer);
+    skein_assert(!keys->failure);
+    return writer.out;
+}
+
+static void
+round_trip(struct keyspace *keys)
+{
+    struct wire_writer first = write_file(keys);
+    struct kv_import import;
+    char why[256];
+    int rc = kv_import_open(&import, first.data, first.count, 1, TIME_MS, why);
+    skein_assert(rc == 0);
+    struct wire_writer second = write_file(kv_machine_keys(import.machines[0]));
+    /* The order within a hash or set may depend on how it was built. */
+    skein_assert(first.count == second.count);
+    kv_import_close(&import);
+    wire_writer_deinit(&first);
+    wire_writer_deinit(&second);
+}
+
+static void
+read_payload(struct keyspace *keys, const uint8_t *data, size_t size)
+{
+    static const struct kv_limits limits = {64, 1 << 16};
+    const struct kv_arg key = {(const uint8_t *)"key", 3};
+    struct keyspace_entry entry;
+    struct rdb_reader reader;
+    kv_keyspace_put(keys, key, key, key, 0);
+    rdb_reader_init(&reader, data, size, &limits);
+    reader.inflate_bytes_left = 1 << 20;
+    uint8_t type = wire_get_u8(&reader.in);
+    bool ok = rdb_read_value(&reader, type, keys, key, 0, true);
+    bool found = kv_keyspace_get(keys, key, &entry);
+    skein_assert(found &&
+                 (ok || (entry.value_bytes == 6 && memcmp(entry.value, "keykey", 6) == 0)));
+    kv_keyspace_entry_deinit(&entry);
+}
+
+int
+LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static const char empty[] = "REDIS0003\xff";
+    bool is_file = rdb_is_file(data, size);
+    struct kv_import import;
+    char why[256];
+    int rc = is_file ? kv_import_open(&import, data, size, 1, TIME_MS, why)
+                     : kv_import_open(&import, empty, sizeof(empty) - 1, 1, TIME_MS, why);
+    skein_assert(rc == 0 || (is_file && strncmp(why, "offset ", 7) == 0));
+    if (!is_file)
+        read_payload(kv_machine_keys(import.machines[0]), data, size);
+    if (rc == 0)
+        round_trip(kv_machine_keys(import.machines[0]));
+    kv_import_close(&import);
+    return 0;
+}

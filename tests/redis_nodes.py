@@ -1,0 +1,143 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: on three nodes, messages reach the subscribers of every node in order, a slow subscriber is
+dropped alone, scripts leave the replicas alike through kills and restarts, and a runaway script
+writes nothing. With OLD, the released program, it also upgrades a cluster under scripts.
+
+    tests/redis_nodes.py SKEIN [OLD]
+"""
+import os
+import sys
+
+from redis_peer import OK, Error, Servers, until
+
+NODES = (1, 2, 3)
+RANDOM = "return redis.call('rpush', KEYS[1], tostring({}) .. math.random())"
+LIBRARY = "#!lua name=lib\nredis.register_function('bump', function(k) return redis.call('incr', k[1]) end)"
+
+
+def messages(servers):
+    subscribers = [servers.client(node, resp3=node == 2) for node in NODES]
+    watcher = servers.client(3)
+    assert servers.client(1).call("PUBLISH", "news", "too early") == 0
+    for subscriber in subscribers:
+        subscriber.call("SUBSCRIBE", "news")
+    assert watcher.call("CONFIG", "SET", "notify-keyspace-events", "Ex") == OK
+    watcher.call("SUBSCRIBE", "__keyevent@0__:expired")
+    publishers = [servers.client(node) for node in NODES]
+    for i in range(60):
+        assert publishers[i % 3].call("PUBLISH", "news", i) == 1
+    publishers[0].send(("MULTI",), ("PUBLISH", "news", 60), ("SET", "brief", 1, "PX", 5), ("EXEC",))
+    for subscriber in subscribers:
+        for i in range(61):
+            heard = subscriber.reply()
+            assert (heard[1] if heard[0] == ">" else heard) == [b"message", b"news", b"%d" % i], heard
+    assert watcher.reply()[2] == b"brief"
+
+
+def slow_subscriber(servers):
+    slow, quick, publisher = (servers.client(2) for _ in range(3))
+    assert publisher.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0") == OK
+    slow.call("SUBSCRIBE", "flood")
+    quick.call("SUBSCRIBE", "flood")
+    for _ in range(1000):
+        count = publisher.call("PUBLISH", "flood", b"x" * 200000)
+        assert len(quick.reply()[2]) == 200000
+        if count == 1:
+            break
+    assert publisher.info("client_output_buffer_limit_disconnections") == "1"
+
+
+def replicas_agree(servers, *command):
+    replies = []
+    for node in NODES:
+        client = servers.client(node)
+        assert client.call("SKEIN", "READ", "FOLLOWER") == OK
+        replies.append(client.call(*command))
+    assert replies[0] == replies[1] == replies[2], replies
+    return replies[0]
+
+
+def scripts(servers):
+    assert servers.client(1).call("FUNCTION", "LOAD", LIBRARY) == b"lib"
+    session = servers.client(1).call("SKEIN", "SESSION", "OPEN")
+    once = ("SKEIN", "ONCE", session, 1, "EVAL", RANDOM, 1, "once")
+    assert [servers.client(node).call(*once) for node in NODES] == [1, 1, 1]
+    assert isinstance(servers.client(1).call(*once[:-1], "onc{once}"), Error)
+    for count in (1, 2):
+        clients = [servers.client(node) for node in NODES]
+        for client in clients:
+            client.send(*[("INCR", "n"), ("EVAL", RANDOM, 1, "log"), ("FCALL", "bump", 1, "n")] * 50)
+        replies = [client.reply() for client in clients for _ in range(150)]
+        counted = sorted(replies[0::3] + replies[2::3])
+        assert counted == list(range(count * 300 - 299, count * 300 + 1)), counted
+        leader = servers.leader()
+        servers.kill(leader)
+        servers.start(leader)
+        for node in NODES:
+            servers.await_node(node)
+    assert len(replicas_agree(servers, "LRANGE", "log", 0, -1)) == 300
+
+
+def runaway(servers):
+    reply = servers.client(2).call("EVAL", "redis.call('del', KEYS[1]) while true do end", 1, "n")
+    assert "the script was stopped" in reply, reply
+    assert replicas_agree(servers, "GET", "n") == b"600"
+
+
+def partitions(servers):
+    client = servers.client(2)
+    assert client.call("EVAL", "return redis.call('incr', '{a}other')", 1, "a") == 1
+    assert "another Raft group" in client.call("EVAL", "return redis.call('incr', 'b')", 1, "a")
+    assert "another Raft group" in client.call("EVAL", "return redis.call('keys', '*')", 0)
+    assert client.call("EVAL", "return redis.call('blpop', KEYS[1], 0)", 1, "none") is None
+    assert client.call("EVAL", "return redis.call('echo', 0.1)", 0) == b"0.1"
+    assert "not allowed" in client.call("EVAL", "return redis.call('flushall')", 0)
+
+
+def upgrade(old, new):
+    """The frozen interpreter cannot read 0x10, and real Lua can."""
+    script = "return {redis.call('incr', KEYS[1]), tonumber('0x10')}"
+
+    class Old(Servers):
+        def await_node(self, node):
+            until(lambda: self.client(node).call("EVAL", "return 1", 0) == 1, f"node {node} serves")
+
+        def spawn(self, name, arguments):
+            super().spawn(name, ["4194304" if word == "4M" else word for word in arguments])
+
+    with Old(old, 3) as servers:
+        count = 0
+        servers.skein = os.path.abspath(new)
+        for upgraded in NODES:
+            servers.kill(upgraded)
+            others = [node for node in NODES if node != upgraded]
+            for node in others:
+                servers.await_node(node)
+            for nodes in (others, NODES):
+                for node in nodes:
+                    count += 1
+                    reply = servers.client(node).call("EVAL", script, 1, "n")
+                    assert reply == [count] or (upgraded == 3 and reply == [count, 16]), reply
+                if nodes is others:
+                    servers.start(upgraded)
+                    servers.await_node(upgraded)
+        until(lambda: servers.client(1).call("EVAL", "return tonumber('0x10')", 0) == 16, "Lua is real")
+        servers.kill(2)
+        servers.start(2)
+        servers.await_node(2)
+        assert replicas_agree(servers, "GET", "n") == b"%d" % count
+
+
+def main():
+    with Servers(sys.argv[1], 3, ["--groups", "4"]) as servers:
+        for check in (messages, slow_subscriber, partitions, scripts, runaway):
+            check(servers)
+            print("ok", check.__name__, flush=True)
+    if len(sys.argv) > 2:
+        upgrade(sys.argv[2], sys.argv[1])
+        print("ok upgrade")
+
+
+if __name__ == "__main__":
+    main()
