@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "app/serve_config.h"
+#include "cluster/discovery/source.h"
 #include "skein/error.h"
 
 static const char *
@@ -42,6 +43,15 @@ int
 serve_cluster_check(const struct serve_config *config, char out_why[256])
 {
     const char *objection = object(config);
+#ifdef SKEIN_HAVE_CLUSTER
+    struct sources sources;
+    char why[SKEIN_CLUSTER_WHY_BYTES];
+    if (!objection && config->cluster.discover &&
+        sources_parse(config->cluster.discover, &sources, why) < 0) {
+        snprintf(out_why, 256, "--%.250s", why);
+        return -SKEIN_EINVALID;
+    }
+#endif
     if (objection)
         snprintf(out_why, 256, "%s", objection);
     return objection ? -SKEIN_EINVALID : 0;

@@ -17,7 +17,8 @@ x-node: &node
   cap_drop: [ALL]
   stop_grace_period: 20s
   healthcheck:
-    test: [CMD, skein, client, --connect=127.0.0.1:7001, --password-file=/run/secrets/password, DBSIZE]
+    test: [CMD, skein, cluster, members, --connect=127.0.0.1:7001,
+      --password-file=/run/secrets/password]
     interval: 10s
     start_period: 30s
 

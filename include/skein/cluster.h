@@ -130,7 +130,8 @@ struct skein_cluster_options {
      * Reports what became of a message, once for each addressee. It must not suspend or send.
      * @status is 0 if on_message has accepted it. It was not delivered after -SKEIN_ETIMEDOUT,
      * -SKEIN_ECLOSED or -SKEIN_EREFUSED (the addressee has no on_message). After -SKEIN_EUNKNOWN it
-     * was transmitted but not acknowledged. A durable message may be reported again after a crash.
+     * was not acknowledged, but may have been or may yet be handled. A durable message fails only
+     * in that way, and may be reported again after a crash.
      */
     void (*on_outcome)(void *arg, uint64_t id, const struct skein_public_key *to, int status);
     void *arg;

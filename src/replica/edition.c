@@ -221,5 +221,6 @@ replica_edition_comes(const struct replica *replica, uint32_t machine)
 struct replica_edition
 replica_edition(const struct replica *replica)
 {
-    return replica->edition;
+    /* A witness sees no entry that raises it. Its requests are refused for being a witness's. */
+    return witness_is_self(replica) ? edition_known(replica->host) : replica->edition;
 }

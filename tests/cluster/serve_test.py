@@ -257,6 +257,21 @@ def test_moving():
     await_cluster(nodes)
 
 
+def test_stuck():
+    """A spare whose Raft port is blocked does not keep a healthy one from being used."""
+    arguments = discover(SEEDS, "--replace-after-ms", "1000")
+    nodes = [Node(i, arguments) for i in (1, 2, 3)]
+    await_cluster(nodes)
+    blocked = Node(4, [*arguments, "--zone", "preferred"])
+    for rule in ("to 10.9.0.0/24 ipproto udp sport 7101", "to 10.9.0.0/24 ipproto udp dport 7101"):
+        sh(f"ip -n {blocked.name} rule add {rule} blackhole")
+    healthy = Node(5, arguments)
+    until("the spares", lambda: all("standing by" in node.log() for node in (blocked, healthy)))
+    nodes[2].kill()
+    await_roles(nodes[0], {node.ip: "voter" for node in (nodes[0], nodes[1], healthy)})
+    assert "serve identity" in blocked.log()
+
+
 def test_return():
     """Learners, zones and several groups; the replaced voter returns as a spare."""
     def arguments(zone):

@@ -72,11 +72,9 @@ describe_interface(const struct mdns *mdns, int probe, struct ifreq request,
         (request.ifr_flags & (IFF_UP | IFF_MULTICAST)) != (IFF_UP | IFF_MULTICAST) ||
         ioctl(probe, SIOCGIFNETMASK, &request) < 0)
         return false;
-    out_interface->mask = ipv4_of(&request.ifr_netmask);
-    if (ioctl(probe, SIOCGIFINDEX, &request) < 0)
-        return false;
-    out_interface->index = (uint32_t)request.ifr_ifindex;
-    return true;
+    out_interface->mask = ipv4_of(&request.ifr_addr);
+    out_interface->index = if_nametoindex(request.ifr_name);
+    return out_interface->index != 0;
 }
 
 /* getifaddrs would need a netlink socket, which service managers often forbid. */

@@ -59,7 +59,8 @@ expire(struct channel *channel)
         struct letter *letter = LIST_ENTRY(link, struct letter, link);
         if (!letter->held && letter->expiry_ns <= now_ns)
             finish(channel, letter,
-                   letter->transmitted || letter->position ? -SKEIN_EUNKNOWN : -SKEIN_ETIMEDOUT);
+                   letter->may_have_arrived || letter->position ? -SKEIN_EUNKNOWN
+                                                                : -SKEIN_ETIMEDOUT);
         else if (letter->expiry_ns < channel->expiry_ns)
             channel->expiry_ns = letter->expiry_ns;
     }
@@ -91,12 +92,12 @@ settle(struct channel *channel, uint32_t handled, bool refused)
         letter->position = 0;
         if (position <= handled)
             finish(channel, letter, 0);
-        else if (refused && !letter->transmitted)
+        else if (refused && !letter->may_have_arrived)
             finish(channel, letter, -SKEIN_EREFUSED);
         else if (refused || letter->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
             finish(channel, letter, -SKEIN_EUNKNOWN);
         else
-            letter->transmitted = true;
+            letter->may_have_arrived = true;
     }
 }
 
@@ -112,11 +113,9 @@ transmit(struct channel *channel)
         return;
     int rc = skein_msg_send(channel->socket, out.data, out.count, SKEIN_NEVER);
     wire_writer_deinit(&out);
-    while (rc == 0 && (rc = skein_msg_recv(channel->socket, &reply, skein_deadline_in(LOOK_NS))) ==
-                          -SKEIN_ETIMEDOUT) {
+    while (rc == 0 &&
+           skein_msg_recv(channel->socket, &reply, skein_deadline_in(LOOK_NS)) == -SKEIN_ETIMEDOUT)
         expire(channel);
-        rc = 0;
-    }
     if (reply.status == 0 && reply.body.count == 4)
         handled = (uint32_t)wire_load(reply.body.data, 4);
     settle(channel, handled, reply.status == -EREMOTEIO);
@@ -176,7 +175,7 @@ close_channel(struct channel *channel)
         if (letter->durable)
             channel_drop(channel, letter);
         else
-            finish(channel, letter, letter->transmitted ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED);
+            finish(channel, letter, letter->may_have_arrived ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED);
     }
     list_for_each_safe (link, &channel->spent)
         mem_free(LIST_ENTRY(link, struct letter, link));

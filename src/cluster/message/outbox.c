@@ -97,7 +97,7 @@ load_letter(struct post *post, const char *name, char out_why[SKEIN_CLUSTER_WHY_
                                 .body = {data.buf, message.data, message.count},
                                 .durable = true,
                                 .held = true,
-                                .transmitted = true};
+                                .may_have_arrived = true};
         channel_add(channel, &letter);
         if (post->last_id < message.id)
             post->last_id = message.id;

@@ -117,7 +117,9 @@ send_to(struct post *post, struct addressee *to, size_t count, struct bytes body
         .expiry_ns = skein_deadline_in(options->timeout_ns ? options->timeout_ns : TIMEOUT_NS),
         .body = bytes_copy(body.data, body.count),
         .durable = options->durable,
-        .held = options->durable};
+        .held = options->durable,
+        /* A crash between its report and the deletion of its file could still send it. */
+        .may_have_arrived = options->durable};
     for (size_t i = 0; i < count; i++)
         to[i].letter = channel_add(to[i].channel, &model);
     bytes_unref(&model.body);

@@ -25,7 +25,7 @@ struct letter {
     struct bytes body;
     bool durable;
     bool held; /* being written to the outbox; it blocks those after it */
-    bool transmitted;
+    bool may_have_arrived;
     uint32_t position; /* in the request in flight, from 1; 0: it is not in it */
 };
 

@@ -36,7 +36,9 @@ struct pilot {
     } silent[REPLICA_NODES_MAX];
     uint64_t change_id;
     struct replica_peer subject; /* the node that this change adds */
-    char refusal[512];           /* logged when it changes */
+    struct replica_peer stuck;   /* the last one whose change timed out */
+    uint64_t stuck_until_ns;
+    char refusal[512]; /* logged when it changes */
 };
 
 void profile_read(const struct gossip_member *member, struct profile *out_profile);

@@ -12,6 +12,7 @@
 #include "replica/membership/witness.h"
 
 #define SPARES_MAX 48u
+#define STUCK_NS (120 * CLUSTER_SECOND_NS)
 
 /* The members come first. */
 struct survey {
@@ -89,6 +90,26 @@ survey_spares(const struct pilot *pilot, struct survey *survey)
                                              .witness = profile.member.witness,
                                              .eligible = true},
                                .wants_data = profile.wants_data};
+    }
+}
+
+/* A spare that gossips but never joins must not block the others. Its seat may be too old to list
+ * this leader, so its next attempt is with a new one. */
+static void
+pass_over_stuck(struct pilot *pilot, const struct replica_change_status *status,
+                struct survey *survey)
+{
+    if (status->id == pilot->change_id && status->failure == -SKEIN_ETIMEDOUT) {
+        pilot->stuck = pilot->subject;
+        pilot->stuck_until_ns = skein_deadline_in(STUCK_NS);
+        pilot->change_id = 0;
+    }
+    for (uint32_t i = 0; i < survey->count; i++) {
+        if (!skein_public_key_equal(&survey->peers[i].key, &pilot->stuck.key))
+            continue;
+        survey->nodes[i].placement.eligible &= skein_now_ns() >= pilot->stuck_until_ns;
+        if (i >= survey->member_count && survey->peers[i].node == pilot->stuck.node)
+            survey->peers[i].node = 0;
     }
 }
 
@@ -202,6 +223,7 @@ lead_turn(struct pilot *pilot, struct replica *replica)
     for (uint32_t i = 0; i < survey.member_count; i++)
         offer_seat(pilot, &survey, &survey.peers[i]);
     replica_change_status(replica, &status);
+    pass_over_stuck(pilot, &status, &survey);
     if (status.state == REPLICA_CHANGE_RUNNING) {
         if (status.id != pilot->change_id)
             return; /* the operator's */

@@ -195,7 +195,7 @@ exists(const char *dir, const char *name)
 {
     char path[CLUSTER_PATH_BYTES];
     struct skein_stat stat;
-    snprintf(path, sizeof path, "%s/%s", dir, name);
+    snprintf(path, sizeof path, "%.4100s/%s", dir, name);
     return skein_file_stat(path, &stat) == 0;
 }
 
