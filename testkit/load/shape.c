@@ -5,6 +5,10 @@
 
 #include "testkit/load/load.h"
 
+/* Due times are rounded down to this, so that at high rates several requests share one wake-up,
+ * which costs as much as a request. */
+#define GRID_NS 100000
+
 /* As fractions of the run. */
 #define SPIKE_BEGIN 0.4
 #define SPIKE_END 0.6
@@ -29,8 +33,9 @@ load_due_ns(const struct skein_load_options *options, uint64_t index)
 {
     double duration_ns = (double)options->duration_ns;
     double work = (double)index / ((double)options->rate * duration_ns / 1e9);
-    return (uint64_t)llround(duration_ns *
-                             fmin(1, time_of(options->shape, options->low_percent / 100.0, work)));
+    double fraction = fmin(1, time_of(options->shape, options->low_percent / 100.0, work));
+    uint64_t due_ns = (uint64_t)llround(duration_ns * fraction);
+    return due_ns < options->duration_ns ? due_ns - due_ns % GRID_NS : due_ns;
 }
 
 uint64_t
