@@ -47,7 +47,7 @@ http_disconnect(void *connection)
     mem_free(c);
 }
 
-/* The client dials on demand. A request that is begun and never sent shows that it can. */
+/* The client dials on demand. A request that is begun and never sent makes it connect now. */
 static int
 http_connect(struct skein_load_target *base, void **out_connection, uint64_t deadline_ns,
              char out_why[WHY_BYTES])
@@ -57,7 +57,13 @@ http_connect(struct skein_load_target *base, void **out_connection, uint64_t dea
     struct skein_http_exchange *x = NULL;
     c->target = target;
     int rc = skein_http_client_open(&c->client, &target->options);
-    rc = rc < 0 ? rc : skein_http_begin(c->client, &target->request, &x, deadline_ns);
+    if (rc < 0 && target->tls.ca_file)
+        snprintf(out_why, WHY_BYTES, "%.100s: %s", target->tls.ca_file, skein_error_text(rc));
+    else if (rc == 0 && (rc = skein_http_begin(c->client, &target->request, &x, deadline_ns)) < 0)
+        snprintf(out_why, WHY_BYTES, "%s",
+                 rc == -SKEIN_EIDENTITY  ? "the certificate is not trusted, or is for another name"
+                 : rc == -SKEIN_EINVALID ? "the method or a header is not valid in HTTP"
+                                         : skein_error_text(rc));
     if (rc < 0) {
         http_disconnect(c);
         return rc;

@@ -28,7 +28,7 @@ extern "C" {
  * In a closed loop each connection sends its next request when the last one was answered. That
  * finds the highest rate, but it hides stalls, because a stalled server is sent nothing
  * (coordinated omission). In an open loop requests are due at fixed times, and latency counts from
- * the due time, including any wait for a free connection.
+ * the due time, including any wait for a free connection. Due times are multiples of 100 us.
  *
  * Opening, running and closing happen in a fiber and suspend.
  */
