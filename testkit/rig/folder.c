@@ -122,6 +122,9 @@ sweep_folder(const char *path)
     if (owner >= 0 && read(owner, token, sizeof(token) - 1) == (ssize_t)TOKEN_LENGTH &&
         strncmp(token, TOKEN_PREFIX, strlen(TOKEN_PREFIX)) == 0 &&
         flock(owner, LOCK_EX | LOCK_NB) == 0 && fstat(owner, &status) == 0 && status.st_nlink > 0) {
+        /* Twice, because a process shows no environment while it is in execve. */
+        kill_marked(token);
+        poll(NULL, 0, 20);
         kill_marked(token);
         remove_folder(path);
     }

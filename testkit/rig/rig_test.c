@@ -174,6 +174,8 @@ test_full_disk(void **state)
     assert_int_equal(access(skein_rig_expand(*state, "a", "{dir}/file"), F_OK), 0);
 }
 
+#define DAEMON "sh -c 'echo up; for i in $(seq 300); do sleep 1; done' & wait"
+
 struct started {
     pid_t supervisor;
     char folder[PATH_MAX / 2];
@@ -207,8 +209,7 @@ kill_victim(bool with_supervisor)
     assert_int_equal(pipe(ends), 0);
     pid_t victim = fork();
     if (victim == 0)
-        run_victim(ends[1], with_supervisor ? "setsid sh -c '" IDLE "' & wait"
-                                            : "env -i setsid sh -c '" IDLE "' & wait");
+        run_victim(ends[1], with_supervisor ? "setsid " DAEMON : "env -i setsid " DAEMON);
     close(ends[1]);
     assert_int_equal(read(ends[0], &started, sizeof(started)), sizeof(started));
     /* The pipe ends when the last of the victim's processes does, and with it the namespace. */

@@ -26,12 +26,12 @@ ODD = '<script>"&]]></pre>'
 def skein(*args, status=0):
     done = subprocess.run([SKEIN, *map(str, args)], capture_output=True, text=True, check=False)
     assert done.returncode == status, (args, done)
-    return done.stdout + done.stderr
+    return done.stdout or done.stderr
 
 
 def bench(*args, status=0):
     """Exactly 20 requests, however busy the machine is."""
-    flags = ["--duration-ms", 50, "--rate", 400, "--connections", 2, "--timeout-ms", "60s"]
+    flags = ["--duration-ms", 50, "--rate", 400, "--connections", 2]
     result = json.loads(skein("bench", *args, *flags, "--json", status=status))
     assert (result["ok"], result["errors"]) == ((0, 20) if status else (20, 0)), result
     return result
@@ -165,5 +165,5 @@ def case_finds_loss(folder):
 
 
 with tempfile.TemporaryDirectory() as temporary:
-    os.environ["TMPDIR"] = temporary
+    os.environ |= {"TMPDIR": temporary, "SKEIN_BENCH_TIMEOUT_MS": "60s"}
     globals()["case_" + sys.argv[2]](pathlib.Path(temporary))
