@@ -109,8 +109,12 @@ chaos_wipe_follower(struct chaos *chaos, char *message)
     uint32_t leader = (uint32_t)rc, node = leader % chaos->options.node_count + 1;
     const char *name = chaos_node_name(node);
     uint64_t deadline_ns = skein_deadline_in(CHAOS_PATIENCE_NS);
-    for (rc = 0; rc == 0 && chaos_node_info(chaos, leader, "log_first") <= 1;)
+    rc = 0;
+    for (uint32_t i = 1; rc == 0 && chaos_node_info(chaos, leader, "log_first") <= 1; i++) {
+        /* INFO describes the first Raft group, which the keys of one round may all miss. */
+        chaos->history.round += i % 10 == 0;
         rc = keep_waiting(chaos, deadline_ns, "the leader to compact its log", message);
+    }
     if (rc < 0)
         return rc;
     skein_rig_kill(chaos->rig, name);
