@@ -112,7 +112,7 @@ def clients_leave_descriptors_for_files(nodes):
     for _ in range(20):  # new log segments and checkpoints
         clients[0].sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n" + bytes(500000) + b"\r\n")
         assert clients[0].recv(100) == b"+OK\r\n"
-    assert "EMFILE" not in nodes.log(1)
+    until("a checkpoint is written", lambda: "replica checkpoint" in nodes.log(1))
     for client in clients:
         client.close()
     nodes.serving(1)

@@ -162,7 +162,9 @@ spare_await(struct wal *wal)
             return rc;
         if (wal->spare_handle >= 0 || wal->spare_error == 0)
             continue;
-        bool full = wal->spare_error == -ENOSPC || wal->spare_error == -EDQUOT;
+        /* A burst of connections holds descriptors until each of them has been refused. */
+        bool full = wal->spare_error == -ENOSPC || wal->spare_error == -EDQUOT ||
+                    wal->spare_error == -EMFILE || wal->spare_error == -ENFILE;
         if (!full || wal->closing || tries == WAL_SPACE_TRIES)
             return wal->spare_error;
         rc = skein_sleep(skein_deadline_in(WAL_SPACE_WAIT_NS));
