@@ -148,7 +148,8 @@ info_memory(struct wire_writer *text, const struct view *view)
                     lack & KV_SHORT_OF_MEMORY ? "memory"
                     : lack                    ? "disk"
                                               : "none");
-    kv_local_printf(text, "maxmemory_policy:noeviction\r\n");
+    kv_local_printf(text, "maxmemory_policy:%s\r\n",
+                    kv_evict_policy_name(shortage ? shortage->policy : 0));
 }
 
 static void
