@@ -146,6 +146,17 @@ struct sim_bank {
     uint64_t possible; /* sent, and not known to have failed */
 };
 
+/* The list of one Raft group (workload_queue.c). Moments are values of `clock`; 0 is never. */
+#define SIM_QUEUE_ITEMS_MAX 512
+struct sim_work_queue {
+    uint32_t clock, count;
+    uint32_t open_pops; /* in progress, or with an unknown result */
+    struct sim_item {
+        uint32_t sent, acknowledged, popped, seen;
+        bool refused;
+    } items[SIM_QUEUE_ITEMS_MAX];
+};
+
 struct sim_client;
 
 struct sim_cluster {
@@ -165,6 +176,7 @@ struct sim_cluster {
     size_t event_count, event_capacity;
     uint32_t stale_process;
     struct sim_bank banks[SIM_GROUPS_MAX];
+    struct sim_work_queue queues[SIM_GROUPS_MAX];
     uint32_t epoch; /* of the keys (workload.h) */
     uint64_t epoch_began_ns, epoch_unknown_count;
 

@@ -25,6 +25,7 @@ sim_lib = static_library('skein_sim', draw_page,
   'oracle_history.c', 'oracle_lease.c', 'oracle_log_matching.c', 'oracle_memory.c', 'oracle_progress.c', 'oracle_removal.c',
   'oracle_state.c', 'oracle_state_machine.c', 'oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'partitions.c', 'partitions_machine.c', 'workload_bank.c', 'workload_call.c',
+  'workload_queue.c',
   include_directories: inc)
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_world, sim_user, linear, partition, kv, replica, base])

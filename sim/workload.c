@@ -380,8 +380,11 @@ work(struct sim_client *client)
             return;
         if (!client->connection)
             continue;
-        if (skein_random() % 8 == 0)
+        uint64_t dice = skein_random() % 16;
+        if (dice < 2)
             workload_bank_turn(client);
+        else if (dice == 2)
+            workload_queue_turn(client);
         else
             recorded_turn(client);
         if (skein_sleep(skein_deadline_in(skein_random() % cluster->plan.think_ns_max)) < 0)
@@ -411,7 +414,7 @@ read_group(struct sim_client *client, uint32_t group)
         }
     }
     for (bool audited = client->number > 1; !audited && ensure_connected(client) == 0;)
-        audited = client->connection && workload_bank_audit(client);
+        audited = client->connection && workload_bank_audit(client) && workload_queue_audit(client);
 }
 
 static void

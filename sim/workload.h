@@ -83,4 +83,10 @@ void workload_bank_turn(struct sim_client *client);
 /* workload_bank_audit - false if it was not answered. */
 bool workload_bank_audit(struct sim_client *client);
 
+/* ---- workload_queue.c ---- */
+/* workload_queue_turn - one push, blocking pop or audit on the client's connection. */
+void workload_queue_turn(struct sim_client *client);
+/* workload_queue_audit - false if it was not answered. */
+bool workload_queue_audit(struct sim_client *client);
+
 #endif
