@@ -75,6 +75,8 @@ endif
 if have_cluster
   example_cluster = executable('cluster_hello', 'cluster_hello.c', include_directories: example_inc,
     dependencies: cluster)
+  example_partitions = executable('10_partitions', '10_partitions.c',
+    include_directories: example_inc, dependencies: partition)
 endif
 
 install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')

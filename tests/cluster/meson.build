@@ -20,3 +20,8 @@ foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'movin
     depends: example_cluster, suite: ['program', tier], timeout: 600)
 endforeach
 test('cluster/deploy', find_program('deploy_test.sh'), suite: 'soak', timeout: 600)
+
+foreach mode, tier : {'keys': 'long', 'plaintext': 'soak'}
+  test('partition/processes_' + mode, find_program('partitions_test.py'),
+    args: [example_partitions, skein_exe, mode], suite: ['program', tier], timeout: 600)
+endforeach
