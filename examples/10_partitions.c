@@ -118,6 +118,8 @@ answer(const char *line, FILE *out)
         fprintf(out, "error: %s", why[0] ? why : skein_error_text((int)rc));
     else if (rc > 0)
         fprintf(out, "%" PRIu64, value);
+    else if (ftell(out) == 0)
+        fputs("OK", out);
     fputc('\n', out);
 }
 

@@ -88,7 +88,7 @@ def exercise(cluster):
     cluster.kill_all()
     for n in cluster.ports:
         cluster.start(n)
-    until("the request to drain", lambda: ask(cluster.ports[2], "drain 4") == "0")
+    until("the request to drain", lambda: ask(cluster.ports[2], "drain 4") == "OK")
     cluster.settles("an empty node 4", lambda partitions: all(
         sorted(nodes) == ["1", "2", "3"] for nodes in partitions))
     writer.stop.set()
