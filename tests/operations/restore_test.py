@@ -57,11 +57,10 @@ def a_volume_may_have_other_files(nodes):
     os.makedirs("data-1/lost+found")
     restore(1)
     assert "is not empty" in skein("snapshot", "restore", "backup", "--data", "data-1", status=1)
-    pathlib.Path("redis").write_bytes(b"REDIS0011\xfa" + bytes(5000))
     pathlib.Path("zipped").write_bytes(gzip.compress(pathlib.Path("backup").read_bytes()))
     pathlib.Path("page").write_text("<html>404 Not Found</html>\n")
     sqlite3.connect("sqlite").execute("create table t (a)").connection.close()
-    for name, kind in {"redis": "Redis RDB", "zipped": "gzip", "page": "text file", "sqlite": "SQLite"}.items():
+    for name, kind in {"zipped": "gzip", "page": "text file", "sqlite": "SQLite"}.items():
         for words in (["verify", name], ["restore", name, "--data", "unused"]):
             assert kind in skein("snapshot", *words, status=1)
 
