@@ -3,8 +3,10 @@
 import fcntl
 import os
 import shutil
+import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 
@@ -110,6 +112,7 @@ class Servers:
         self.processes = {}
 
     def __enter__(self):
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit("FAULT: terminated"))
         try:
             for node in range(1, self.count + 1):
                 self.start(node)

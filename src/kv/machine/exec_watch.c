@@ -85,6 +85,7 @@ kv_exec_cmd_guard(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc
     }
     for (uint32_t i = 2; i + 1 < argc && same; i += 2)
         same = is_unchanged(exec->keys, argv[i], argv[i + 1]);
+    same = same || mutation_on(MUTATION_WATCH_UNCHECKED);
     kv_exec_integer(exec, same);
     exec->stopped = !same && mode == KV_GUARD_STOP;
 }
