@@ -277,7 +277,9 @@ serves_defaults_are_the_layers(void **state)
     assert_int_equal(node->replica.scrub_period_ns, layers.replica.scrub_period_ns);
     assert_int_equal(node->replica.snapshot_sends_max, layers.replica.snapshot_sends_max);
     assert_int_equal(node->replica.pending_bytes_max, layers.replica.pending_bytes_max);
-    assert_int_equal(node->replica.command_bytes_max, layers.replica.command_bytes_max);
+    /* It is raised to hold the largest key and value. */
+    assert_int_equal(node->replica.command_bytes_max,
+                     layers.limits.key_bytes_max + layers.limits.value_bytes_max + 1024);
     assert_int_equal(node->limits.key_bytes_max, layers.limits.key_bytes_max);
     assert_int_equal(node->limits.value_bytes_max, layers.limits.value_bytes_max);
     assert_int_equal(node->limits.reply_bytes_max, layers.limits.reply_bytes_max);
