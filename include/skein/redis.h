@@ -161,7 +161,8 @@ struct skein_redis_step {
 /*
  * skein_redis_pipeline - send @count commands at once, and store a reply for each in @out_replies.
  * They are not atomic, and use no session. Only redirects are followed; nothing else is repeated.
- * **Returns** 0, or the code of the first command that failed.
+ * **Returns** 0, or the code of the first command that failed, which may also be -SKEIN_ECLOSED or
+ * an error of connecting.
  */
 int skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *steps,
                          size_t count, struct skein_redis_reply *out_replies,

@@ -46,7 +46,7 @@ crc32c_portable(uint32_t seed, const void *data, size_t count)
 #define SHIFT_ONE_LANE 0x1b3d8f29
 #define SHIFT_TWO_LANES 0xa60ce07b
 
-__attribute__((target("sse4.2,pclmul"))) static uint64_t
+__attribute__((target("crc32,sse4.2,pclmul"))) static uint64_t
 shift(uint64_t crc, uint32_t factor)
 {
     __m128i product =
@@ -54,7 +54,7 @@ shift(uint64_t crc, uint32_t factor)
     return _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(product));
 }
 
-__attribute__((target("sse4.2,pclmul"), always_inline)) static inline uint64_t
+__attribute__((target("crc32,sse4.2,pclmul"), always_inline)) static inline uint64_t
 add_word(uint64_t crc, const uint8_t *p)
 {
     uint64_t word;
@@ -62,7 +62,7 @@ add_word(uint64_t crc, const uint8_t *p)
     return _mm_crc32_u64(crc, word);
 }
 
-__attribute__((target("sse4.2,pclmul"))) static uint64_t
+__attribute__((target("crc32,sse4.2,pclmul"))) static uint64_t
 three_lanes(uint64_t crc, const uint8_t *p)
 {
     uint64_t second = 0, third = 0;
@@ -81,7 +81,7 @@ three_lanes(uint64_t crc, const uint8_t *p)
     return shift(crc, SHIFT_TWO_LANES) ^ shift(second, SHIFT_ONE_LANE) ^ third;
 }
 
-__attribute__((target("sse4.2"))) static uint32_t
+__attribute__((target("crc32,sse4.2"))) static uint32_t
 crc32c_hardware(uint32_t seed, const void *data, size_t count)
 {
     const uint8_t *p = data;

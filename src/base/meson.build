@@ -24,10 +24,11 @@ foreach name, check : {
       prefix: '#include <string.h>\n#include <sys/types.h>\n#include <netinet/in.h>'))
 endforeach
 # Every Linux that Skein supports has these. Other systems reuse some of the names with other rules.
-foreach name : ['ABSTRACT_SOCKETS', 'AFFINITY', 'EPOLL', 'EVENTFD', 'FALLOCATE', 'HUGE_PAGES', 'INOTIFY',
+foreach name : ['AFFINITY', 'EPOLL', 'EVENTFD', 'FALLOCATE', 'HUGE_PAGES', 'INOTIFY',
     'LINUX_MADVISE', 'PIDFD', 'SENDMMSG', 'SIGNALFD', 'SPLICE', 'THREAD_TIMERS']
   features.set10('HAVE_' + name, on_linux and not get_option('portable'))
 endforeach
+features.set10('HAVE_ABSTRACT_SOCKETS', on_linux)
 features.set10('HAVE_IO_URING', liburing.found())
 configure_file(output: 'have.h', configuration: features)
 if not on_linux

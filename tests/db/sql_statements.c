@@ -12,7 +12,12 @@ try_url(const char *address, const char *wanted_text)
     failure_context = error.text;
     int rc = skein_db_open(&db, address, NULL, &error, patient());
     if (rc == 0) {
-        EQUAL(number(db, "SELECT 1"), 1);
+        struct skein_db_row row;
+        static const char big[200000];
+        EQUAL(skein_db_get(db, kind == SKEIN_DB_POSTGRES ? "SELECT $1::bytea" : "SELECT $1",
+                           PARAMS(skein_db_blob(big, sizeof(big))), &row, patient()),
+              1);
+        EQUAL(row.values[0].bytes, sizeof(big));
         skein_db_close(db);
         return 0;
     }

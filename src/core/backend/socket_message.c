@@ -11,10 +11,14 @@
 /* Messages of one system call; larger batches take several. Their records are on the stack. */
 #define BATCH_COUNT 16
 
-#if HAVE_SENDMMSG
-#define MESSAGE_TRUNC MSG_TRUNC /* report the length before truncation */
+/* Only Linux can report the length that a truncated datagram had. */
+#ifdef __linux__
+#define MESSAGE_TRUNC MSG_TRUNC
 #else
 #define MESSAGE_TRUNC 0
+#endif
+
+#if !HAVE_SENDMMSG
 #define mmsghdr one_message
 #define sendmmsg(fd, messages, count, flags) one_by_one(fd, messages, count, flags, true)
 #define recvmmsg(fd, messages, count, flags, timeout) one_by_one(fd, messages, count, flags, false)

@@ -18,6 +18,7 @@
 
 #include <cmocka.h>
 
+#include "base/have.h"
 #include "tests/support/check.h"
 #include "core/internal.h"
 #include "tests/support/clock_world.h"
@@ -148,7 +149,7 @@ signals_of_others_stay_events(void **state)
     assert_int_equal(skein_signals_open(&a, &first, 1), 0);
     assert_int_equal(skein_signals_open(&b, &second, 1), 0);
     skein_signals_close(a);
-    assert_true(!is_blocked(first) && is_blocked(second));
+    assert_true(!is_blocked(first) && is_blocked(second) == HAVE_SIGNALFD);
     skein_signals_close(b);
     assert_true(!is_blocked(first) && !is_blocked(second));
 }
@@ -492,6 +493,8 @@ a_backtrace_names_the_callers(void **state)
 {
     void *frames[16];
     run(trace);
+    if (!HAVE_GETATTR_NP)
+        return;
     assert_true(who_calls(frames) >= 2); /* on the thread's own stack */
     assert_int_equal(skein_backtrace(frames, 1), 1);
 }

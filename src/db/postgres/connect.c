@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connecting to PostgreSQL, and cancelling a statement over a second connection. */
+#include <dlfcn.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -92,6 +93,8 @@ postgres_connect(struct skein_db *db)
             return explain_failure(pg);
         if (status == PGRES_POLLING_OK) {
             db->socket = PQsocket(pg->conn);
+            if (PQsslInUse(pg->conn))
+                pg->ssl_pending = (int (*)(const void *))dlsym(RTLD_DEFAULT, "SSL_pending");
             PQsetErrorVerbosity(pg->conn, PQERRORS_DEFAULT);
             return PQsetnonblocking(pg->conn, 1) == 0 ? 0 : db_lose(db, PQerrorMessage(pg->conn));
         }

@@ -71,6 +71,14 @@ check_result(struct postgres *pg, const PGresult *result)
     return db_fail_server(db, code, state, 0, text);
 }
 
+/* libpq may take only part of a TLS record, and the socket does not show the rest. */
+static bool
+has_decrypted_input(const struct postgres *pg)
+{
+    const void *ssl = pg->ssl_pending ? PQsslStruct(pg->conn, "OpenSSL") : NULL;
+    return ssl && pg->ssl_pending(ssl) > 0;
+}
+
 /* Sends what is queued and waits for the next result, which is NULL after a statement's last. It
  * reads while it sends, because the server may be blocked in sending to us. */
 static int
@@ -82,10 +90,11 @@ next_result(struct postgres *pg, PGresult **out_result)
         int unsent = PQflush(pg->conn);
         if (unsent < 0)
             return lose(pg);
-        /* A flush may have read input, and a TLS layer may hold some that no wait would show. */
+        /* A flush may have read input. */
         if (!PQisBusy(pg->conn))
             break;
-        int rc = db_wait(&pg->base, SKEIN_READABLE | (unsent ? SKEIN_WRITABLE : 0));
+        uint32_t what = SKEIN_READABLE | (unsent ? SKEIN_WRITABLE : 0);
+        int rc = has_decrypted_input(pg) ? 0 : db_wait(&pg->base, what);
         if (rc < 0)
             return rc;
         if (!PQconsumeInput(pg->conn) && PQisBusy(pg->conn))

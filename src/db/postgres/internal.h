@@ -9,10 +9,11 @@
 struct postgres {
     struct skein_db base;
     PGconn *conn;
-    PGresult *row;                  /* holds the bytes of base.values */
-    uint64_t prepared_count;        /* names the statements */
-    struct wire_writer deallocates; /* a script that drops evicted statements */
-    struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
+    int (*ssl_pending)(const void *ssl); /* of the OpenSSL that libpq loaded; NULL: no TLS */
+    PGresult *row;                       /* holds the bytes of base.values */
+    uint64_t prepared_count;             /* names the statements */
+    struct wire_writer deallocates;      /* a script that drops evicted statements */
+    struct wire_writer scratch;          /* the parameters of one statement, as libpq wants them */
 };
 
 struct postgres_statement {

@@ -63,8 +63,12 @@ judge_session_error(struct skein_redis *redis, struct redis_call *call)
     /* A node that is not upgraded yet speaks only of this attempt, not of earlier ones. */
     if (call->doubtful && redis_is_error(reply, "NOTYET"))
         return AGAIN_LATER;
+    /* These refusals also come before the session is consulted. */
+    if (call->doubtful && (redis_is_error(reply, "OOM") || redis_is_error(reply, "NOSPACE") ||
+                           redis_is_error(reply, "NOPERM") || redis_is_error(reply, "NOAUTH")))
+        return -SKEIN_EUNKNOWN;
     if (redis_is_error(reply, "ERR") && strstr(reply->data, "it needs no session")) {
-        call->in_session = false;
+        call->in_session = call->doubtful = false;
         return AGAIN_NOW;
     }
     return -SKEIN_EREFUSED;
@@ -98,7 +102,8 @@ judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_nod
         return AGAIN_NOW;
     }
     bool unknown = redis_is_error(reply, "UNKNOWN");
-    call->doubtful |= unknown && !(call->traits & REDIS_READS);
+    call->doubtful |= (unknown && !(call->traits & REDIS_READS)) ||
+                      ((call->traits & REDIS_SCRIPT) && redis_is_transient(reply));
     if (call->doubtful && !call->in_session)
         return -SKEIN_EUNKNOWN;
     if (unknown || redis_is_transient(reply)) {
@@ -130,11 +135,10 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
          uint64_t deadline_ns)
 {
     struct redis_request *request = &call->request;
-    struct redis_link *link;
+    struct redis_link *link = NULL;
     int rc = 0;
     request->sent = false;
     if (call->in_session && !call->session_id[0]) {
-        link = NULL;
         if (!redis->session.id[0])
             rc = redis_node_link(redis, node, false, &link, &request->reply, deadline_ns);
         if (rc == 0)

@@ -143,7 +143,7 @@ fetch_map(struct skein_redis *redis, struct redis_node *node, uint64_t deadline_
 {
     const struct skein_redis_arg argv[] = {{"CLUSTER", 7}, {"SLOTS", 5}};
     struct redis_request request = {.steps = &(struct skein_redis_step){argv, 2}, .step_count = 1};
-    struct redis_link *link;
+    struct redis_link *link = NULL;
     redis->map_after_ns = skein_deadline_in(MAP_INTERVAL_NS);
     deadline_ns = redis_soon(deadline_ns, redis->options.connect_ns);
     if (redis_node_link(redis, node, false, &link, &request.reply, deadline_ns) == 0) {

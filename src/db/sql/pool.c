@@ -204,7 +204,7 @@ transact_once(struct skein_db_pool *pool, uint32_t flags, int (*fn)(struct skein
 {
     struct skein_db *db;
     int rc = skein_db_acquire(pool, &db, out_error, deadline_ns);
-    if (rc < 0)
+    if (rc != 0)
         return rc;
     rc = skein_db_begin(db, flags, deadline_ns);
     if (rc == 0) {

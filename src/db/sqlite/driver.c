@@ -281,7 +281,7 @@ copy_column(struct sqlite *lite, sqlite3_stmt *stmt, int i)
             return false;
     }
     wire_put_raw(&lite->chunk, &value, sizeof(value));
-    wire_put_raw(&lite->chunk, value.data, value.bytes);
+    wire_put_raw(&lite->chunk, value.data ? value.data : "", value.bytes);
     wire_put_u8(&lite->chunk, 0);
     return true;
 }
