@@ -208,6 +208,7 @@ another_value(const struct flags_row *row)
                    {"backend", "poll"},
                    {"peer-transport", "tls"},
                    {"store", "lmdb"},
+                   {"notify-keyspace-events", "KEA"},
                    {"maxmemory-policy", "allkeys-lru"},
                    {"snapshot-sends-max", "3"},
                    {"scrub-hours", "5"},
@@ -262,6 +263,8 @@ serves_defaults_are_the_layers(void **state)
     serve_defaults(&config);
     kv_node_options_init(&layers);
     assert_int_equal(parse(&serve_command, SERVE_LEAST, &config, NULL), FLAGS_RUN);
+    char why[256];
+    assert_int_equal(serve_config_check(&config, why), 0);
     const struct kv_node_options *node = &config.node;
     assert_int_equal(node->replica.tick_ns, layers.replica.tick_ns);
     assert_int_equal(node->replica.election_ticks, layers.replica.election_ticks);
