@@ -362,9 +362,9 @@ def check_dump(ours, theirs, wanted, both_ways):
         assert ours.call("RESTORE", key, 0, theirs.call("DUMP", key)) == OK, key
         compare(f"RESTORE {key}", value_of(ours, key), value)
         for target in (ours, theirs) if both_ways else (ours,):
-            assert target.call("RESTORE", "copy", 5000, ours.call("DUMP", key), "REPLACE") == OK, key
+            assert target.call("RESTORE", "copy", 10**7, ours.call("DUMP", key), "REPLACE") == OK, key
             compare(f"DUMP {key}", value_of(target, "copy"), value)
-    assert 0 < ours.call("PTTL", "copy") <= 5000 or not ours.call("EXISTS", "copy")
+    assert 0 < ours.call("PTTL", "copy") <= 10**7
     assert ours.call("RESTORE", "copy", 1, ours.call("DUMP", "expiring"), "REPLACE", "ABSTTL") == OK
     assert ours.call("EXISTS", "copy") == 0
     theirs.call("DEL", "copy")

@@ -168,7 +168,10 @@ unpack_number(lua_State *state, struct wire_reader *in, uint8_t tag)
         return tag == 0xca ? single : number;
     if (tag < 0xd0)
         return (double)bits;
-    return (double)((int64_t)(bits << (64 - 8 * bytes)) >> (64 - 8 * bytes));
+    return tag == 0xd0   ? (int8_t)bits
+           : tag == 0xd1 ? (int16_t)bits
+           : tag == 0xd2 ? (int32_t)bits
+                         : (double)(int64_t)bits;
 }
 
 static void
