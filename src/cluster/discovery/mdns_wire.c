@@ -9,6 +9,7 @@
 #define NAME_BYTES 256
 #define HEADER_BYTES 12
 #define RECORDS_MAX 128u
+#define POINTERS_MAX 16u
 #define FLAG_RESPONSE 0x8000u
 #define CLASS_IN 1u
 #define CACHE_FLUSH 0x8000u
@@ -48,11 +49,12 @@ load_be16(const uint8_t *at)
 static size_t
 get_name(struct bytes data, size_t at, char out_name[NAME_BYTES])
 {
-    size_t end = 0, length = 0, limit = at;
+    size_t end = 0, length = 0, limit = at, pointer_count = 0;
     while (at < data.count && data.data[at] != 0) {
         size_t label = data.data[at];
         if (label >= 0xc0) {
-            if (at + 2 > data.count || (load_be16(data.data + at) & 0x3fffu) >= limit)
+            if (++pointer_count > POINTERS_MAX || at + 2 > data.count ||
+                (load_be16(data.data + at) & 0x3fffu) >= limit)
                 return 0;
             end = end ? end : at + 2;
             at = limit = load_be16(data.data + at) & 0x3fffu;

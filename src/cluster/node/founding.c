@@ -101,6 +101,9 @@ refresh_view(struct skein_cluster *cluster)
     founding->obstacle = discovery_listed_count(cluster->discovery, &view->listed_count)
                              ? NULL
                              : "discovery has not answered yet";
+    /* Without discovery's list, late votes would be counted against too small a quorum. */
+    if (founding->obstacle)
+        founding->machine.request.kind = 0;
     view->count = 0;
     for (uint32_t i = 0; i < gossip_count(cluster->gossip); i++) {
         const struct gossip_member *member = gossip_at(cluster->gossip, i);

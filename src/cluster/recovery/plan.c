@@ -23,15 +23,20 @@ choose(const struct plan_node *nodes, size_t count, uint32_t voter_count, bool n
 struct plan
 plan_next(const struct plan_node *nodes, size_t count, uint32_t voter_count)
 {
-    uint32_t members = 0, voters = 0;
+    uint32_t members = 0, voters = 0, witnesses = 0;
     int chosen;
     for (size_t i = 0; i < count; i++) {
         members += nodes[i].is_member;
         voters += nodes[i].placement.votes;
+        witnesses += nodes[i].placement.votes && nodes[i].placement.witness;
     }
-    for (size_t i = 0; i < count; i++)
-        if (nodes[i].is_dead && (!nodes[i].placement.votes || voters > voter_count))
+    for (size_t i = 0; i < count; i++) {
+        /* Witnesses must remain a minority. */
+        bool is_surplus =
+            voters > voter_count && (nodes[i].placement.witness || 2 * witnesses + 1 < voters);
+        if (nodes[i].is_dead && (!nodes[i].placement.votes || is_surplus))
             return (struct plan){PLAN_REMOVE, i};
+    }
     for (size_t i = 0; i < count; i++)
         if (nodes[i].is_dead &&
             (chosen = choose(nodes, count, voter_count, !nodes[i].placement.witness)) >= 0)
