@@ -54,12 +54,11 @@ watch_snapshot(struct skein_admin *admin, uint32_t group, const struct control_f
                const struct control_figures *now)
 {
     if (now->checkpoint_count != before->checkpoint_count)
-        announce(admin,
-                 admin_event("snapshot.done", admin->node,
-                             admin_json_format("node %u wrote a checkpoint at index %" PRIu64,
-                                               admin->node, now->checkpoint_index),
-                             json_pack("{s:i,s:I}", "group", (int)group, "index",
-                                       (json_int_t)now->checkpoint_index)));
+        announce(admin, admin_event("snapshot.done", admin->node,
+                                    admin_json_format("node %u saved group %u at index %" PRIu64,
+                                                      admin->node, group, now->checkpoint_index),
+                                    json_pack("{s:i,s:I}", "group", (int)group, "index",
+                                              (json_int_t)now->checkpoint_index)));
     /* A failed checkpoint is retried every second, and only a new cause is an event. */
     if (now->checkpoint_failure < 0 && now->checkpoint_failure != before->checkpoint_failure)
         announce(admin,
