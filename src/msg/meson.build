@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-have_msg = get_option('msg').allowed()
+# The program's `msg` command uses the hooks that need libsodium.
+have_msg = get_option('msg').allowed() and (libraries_only or get_option('sodium').allowed())
 if not have_msg
   subdir_done()
 endif

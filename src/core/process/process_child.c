@@ -16,7 +16,7 @@
 #include "skein/file.h"
 #include "skein/process.h"
 
-#if HAVE_PIDFD
+#ifdef __linux__
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #endif
@@ -66,7 +66,7 @@ prepare_child(const struct launch *launch)
     if (options->group && setpgid(0, 0) < 0)
         return errno;
     if (options->parent_death_signal) {
-#if HAVE_PIDFD
+#ifdef __linux__
         if (prctl(PR_SET_PDEATHSIG, options->parent_death_signal) < 0)
             return errno;
         if (getppid() != launch->parent)
