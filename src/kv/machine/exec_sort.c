@@ -5,6 +5,9 @@
 
 #include "kv/machine/collection.h"
 
+/* With GET, a short command can copy one long value for every element. */
+#define STORED_BYTES_MAX ((uint64_t)256 << 20)
+
 struct sort {
     struct kv_exec *exec;
     bool descending, alpha, unsorted;
@@ -15,6 +18,7 @@ struct sort {
     struct wire_writer text; /* the elements, and what they are sorted by */
     struct item *items;
     size_t item_count;
+    uint64_t stored_bytes;
 };
 
 struct item {
@@ -151,6 +155,9 @@ emit(struct sort *sort, size_t first, size_t count, struct kv_object *list)
         bool found = look_up(exec->keys, sort->get_count ? sort->gets[i % per_item] : self,
                              name_of(&sort->items[first + i / per_item]), &value);
         if (list) {
+            sort->stored_bytes += value.count + 8;
+            if (sort->stored_bytes > STORED_BYTES_MAX)
+                break;
             kv_list_push(list, KV_RIGHT, (struct kv_arg){value.data, value.count});
             continue;
         }
@@ -192,7 +199,12 @@ run(struct sort *sort, struct kv_object *object)
     } else if (kv_exec_sizes_ok(sort->exec, *sort->store, 0)) {
         kv_object_create(&list, sort->exec->keys, *sort->store, KV_LIST);
         emit(sort, first, count, &list);
-        kv_exec_store(sort->exec, &list, 'l', "sortstore");
+        if (sort->stored_bytes <= STORED_BYTES_MAX) {
+            kv_exec_store(sort->exec, &list, 'l', "sortstore");
+            return;
+        }
+        kv_object_abandon(&list);
+        kv_exec_error(sort->exec, "ERR SORT stores at most 256 MiB; use LIMIT");
     }
 }
 

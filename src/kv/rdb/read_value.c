@@ -9,6 +9,8 @@
 
 #define NODE_PLAIN 1
 #define NODE_PACKED 2
+/* Charged for each element, so that compression cannot multiply the work of a payload. */
+#define ELEMENT_BYTES 16
 
 struct loading {
     struct rdb_reader *reader;
@@ -46,6 +48,11 @@ add(struct loading *loading, struct kv_element element)
         rdb_fail(reader, -SKEIN_ECORRUPT, "a score is not a number");
     if (!rdb_fits(reader, element.name) || !rdb_fits(reader, element.value))
         return;
+    if (reader->inflate_bytes_left < ELEMENT_BYTES) {
+        rdb_fail(reader, -SKEIN_ETOOBIG, "the value expands to too many elements");
+        return;
+    }
+    reader->inflate_bytes_left -= ELEMENT_BYTES;
     if (object->type == KV_LIST)
         kv_list_push(object, KV_RIGHT, element.name);
     else if (object->type == KV_ZSET)
