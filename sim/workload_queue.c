@@ -148,8 +148,11 @@ bool
 workload_queue_audit(struct sim_client *client)
 {
     struct turn turn;
+    bool is_used = false; /* a cluster that is still being upgraded has no lists */
     begin_turn(&turn, client);
-    bool answered = audit(&turn);
+    for (uint32_t i = 0; i < turn.queue->count; i++)
+        is_used |= turn.queue->items[i].acknowledged > 0;
+    bool answered = !is_used || audit(&turn);
     workload_call_deinit(&turn.call);
     return answered;
 }

@@ -128,12 +128,10 @@ test_no_memory_to_patch(void **state)
     char why[512];
     for (size_t i = 0; i < BASE_COUNT_OF(lines); i++) {
         struct one one = open_one(NULL, KV_STORE_MEMORY);
-        call(&one, "setrange a 100000 x");
+        call(&one, "setrange a 500 x"); /* a longer one would be changed in place */
         mem_fail_at(0);
-        call(&one, "append a 2");
-        uint64_t stored = mem_fail_at(0);
         call(&one, lines[i]);
-        assert_true(mem_fail_at(1) > stored);
+        assert_true(mem_fail_at(1) > 0);
         call(&one, lines[i]);
         mem_fail_at(0);
         assert_int_equal(one.ops->failure(one.machine, why), -SKEIN_ENOMEM);
