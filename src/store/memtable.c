@@ -75,6 +75,7 @@ memtable_close(struct store_table *base)
     memtable_node_drop(table, table->root);
     memtable_reclaim(table, SIZE_MAX);
     skein_assert(table->memory_bytes == 0);
+    mem_free(table->hints);
     mem_free(table);
 }
 
@@ -83,14 +84,10 @@ memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct
 {
     struct memtable *table = memtable_of(base);
     memtable_reclaim(table, 1);
-    const struct node *node = table->root;
-    while (!node->is_leaf)
-        node = node->children[node_child_index(node, key, key_bytes)];
-    bool found;
-    uint16_t at = node_search(node, 0, key, key_bytes, &found);
-    if (!found)
+    const struct record *record = memtable_find(table, key, key_bytes);
+    if (!record)
         return -SKEIN_ENOTFOUND;
-    *out_value = bytes_ref(record_value(node->records[at]));
+    *out_value = bytes_ref(record_value(record));
     return 0;
 }
 

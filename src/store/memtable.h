@@ -31,6 +31,7 @@ struct memtable {
     uint64_t snapshot_count;
     uint64_t cursor_count;
     uint64_t version; /* of the current tree: a cursor on it notices that it has become invalid */
+    struct memtable_hint *hints; /* NULL while the table is small */
 };
 
 struct store_snapshot {
@@ -50,6 +51,13 @@ int memtable_put(struct store_table *base, const void *key, size_t key_bytes, st
 int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
                   uint8_t **out_data);
 int memtable_remove(struct store_table *base, const void *key, size_t key_bytes);
+
+/* store/memtable_find.c */
+/* memtable_find - NULL if @key is absent. */
+const struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes);
+/* memtable_find_owned - the leaf of @key, if it was found recently and no snapshot shares it. */
+struct node *memtable_find_owned(const struct memtable *table, const void *key, size_t key_bytes,
+                                 uint16_t *out_at);
 
 /* store/memtable_prefetch.c */
 void memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key_count);

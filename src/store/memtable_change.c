@@ -176,14 +176,18 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
 {
     struct memtable *table = memtable_of(base);
     struct way way;
-    bool found;
+    bool found = true;
+    uint16_t at;
     skein_assert(key_bytes <= STORE_KEY_BYTES_MAX);
     skein_assert(value.count <= STORE_VALUE_BYTES_MAX);
     memtable_reclaim(table, 1);
-    descend(table, &way, key, key_bytes, true);
     table->version++;
-    struct node *leaf = way.nodes[way.depth];
-    uint16_t at = node_search(leaf, 0, key, key_bytes, &found);
+    struct node *leaf = memtable_find_owned(table, key, key_bytes, &at);
+    if (!leaf) {
+        descend(table, &way, key, key_bytes, true);
+        leaf = way.nodes[way.depth];
+        at = node_search(leaf, 0, key, key_bytes, &found);
+    }
     size_t old_bytes = found ? record_value(leaf->records[at]).count : 0;
     if (!found || !record_overwrite(leaf->records[at], value)) {
         struct record *record = record_new(key, key_bytes, value);
