@@ -116,6 +116,41 @@ test_snapshot_costs_what_changed(void **state)
     table->ops->close(table);
 }
 
+/* Returns the value's first byte, or 0. */
+static uint8_t
+get(struct store_table *table, const uint8_t key[4])
+{
+    struct bytes value;
+    if (table->ops->get(table, key, 4, &value) < 0)
+        return 0;
+    uint8_t first = value.data[0];
+    bytes_unref(&value);
+    return first;
+}
+
+static void
+test_hints_respect_snapshots_and_changes(void **state)
+{
+    static const uint8_t key[4] = {0, 0, 1, 5}, before[4] = {0, 0, 1, 4};
+    struct store_table *table = open_table();
+    struct bytes found_key, value;
+    for (uint32_t i = 0; i < 10000; i++)
+        put(table, i, bytes_borrow("v", 1));
+    assert_int_equal(get(table, key), 'v');
+    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    put(table, 0x105, bytes_borrow("w", 1));
+    struct store_cursor *cursor = memtable_cursor_open(table, snapshot, key, 4);
+    assert_true(memtable_cursor_next(cursor, &found_key, &value) >= 0);
+    assert_int_equal(value.data[0], 'v');
+    memtable_cursor_close(cursor);
+    table->ops->snapshot_release(snapshot);
+    assert_int_equal(table->ops->remove(table, before, 4), 0);
+    assert_int_equal(get(table, key), 'w');
+    assert_int_equal(table->ops->remove(table, key, 4), 0);
+    assert_int_equal(get(table, key), 0);
+    table->ops->close(table);
+}
+
 static void
 test_cursor_outlives_its_snapshot(void **state)
 {
@@ -145,6 +180,7 @@ main(void)
         cmocka_unit_test(test_overwrite_in_place_spares_readers),
         cmocka_unit_test(test_clear_gives_back_in_steps),
         cmocka_unit_test(test_snapshot_costs_what_changed),
+        cmocka_unit_test(test_hints_respect_snapshots_and_changes),
         cmocka_unit_test(test_cursor_outlives_its_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

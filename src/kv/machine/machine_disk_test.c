@@ -140,6 +140,19 @@ test_no_memory_to_patch(void **state)
 }
 
 static void
+test_sort_stores_a_bounded_amount(void **state)
+{
+    struct one one = open_one(NULL, KV_STORE_MEMORY);
+    call(&one, "setrange ka 1000000 x");
+    for (int i = 0; i < 50; i++)
+        call(&one, "rpush l a a a a a a");
+    call(&one, "set d kept");
+    assert_non_null(strstr(call(&one, "sort l alpha get k* store d"), "at most 256 MiB"));
+    assert_string_equal(call(&one, "get d"), "$4\r\nkept\r\n");
+    close_one(&one);
+}
+
+static void
 test_restart(void **state)
 {
     char dir[300];
@@ -292,6 +305,7 @@ run(void *arg)
         cmocka_unit_test(test_other_store_is_refused),
         cmocka_unit_test(test_restart),
         cmocka_unit_test(test_snapshot_between_the_two),
+        cmocka_unit_test(test_sort_stores_a_bounded_amount),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
