@@ -35,7 +35,10 @@ def skein_asks(case, transport, listens, mode, flag):
     words = [mode, "--data", "ping", *WAIT]
     skein, nng = link(case, transport, listens, words, [flag, "--data", "pong"])
     assert (nng.line(), skein.line()) == ('"ping"', "pong")
-    skein.stop()
+    if mode == "req":  # it ends by itself, and a signal might arrive when it no longer handles one
+        skein.finish()
+    else:
+        skein.stop()
 
 
 def skein_answers(case, transport, listens, mode, flag):

@@ -31,7 +31,7 @@ describe(const struct partition_map *map, const struct partition *partition,
         if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
             info->node_count < SKEIN_REPLICA_NODES_MAX)
             info->nodes[info->node_count++] = map->nodes[i].peer.node;
-    for (uint8_t role = PARTITION_VOTER; role <= PARTITION_LEARNER; role++) {
+    for (int role = PARTITION_VOTER; role <= PARTITION_LEARNER; role++) {
         info->voter_count = info->node_count;
         for (uint32_t i = 0; i < partition->holder_count; i++)
             if (partition->holders[i].role == role)
