@@ -6,6 +6,8 @@
 #include "sim/disk.h"
 
 #define DIRECT_ALIGN 4096u
+/* Healing a slow disk does not speed up an operation that has begun. */
+#define LATENCY_NS_MAX (5 * SIM_SECOND)
 
 bool
 sim_is_file_op(enum backend_op_kind kind)
@@ -27,7 +29,7 @@ sim_file_latency_ns(struct sim_op *sop)
         sop->stamp = sim_disk_stamp(sop->host->disk);
     if (sop->host->disk)
         latency_ns *= sim_disk_faults(sop->host->disk)->slow_factor;
-    return latency_ns;
+    return latency_ns < LATENCY_NS_MAX ? latency_ns : LATENCY_NS_MAX;
 }
 
 static bool

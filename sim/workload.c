@@ -381,9 +381,10 @@ work(struct sim_client *client)
         if (!client->connection)
             continue;
         uint64_t dice = skein_random() % 16;
-        if (dice < 2)
+        bool plain = skein_now_ns() < client->plain_until_ns;
+        if (dice < 2 && !plain)
             workload_bank_turn(client);
-        else if (dice == 2)
+        else if (dice == 2 && !plain)
             workload_queue_turn(client);
         else
             recorded_turn(client);

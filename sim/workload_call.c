@@ -54,6 +54,9 @@ workload_receive(struct workload_call *call)
     sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",
                    (int)text.count, (const char *)text.data);
     call->broken = true;
+    /* A node that is down holds the edition back, and each such command then waits in vain. */
+    if (text.count >= 6 && memcmp(text.data, "NOTYET", 6) == 0)
+        client->plain_until_ns = skein_deadline_in(20 * SIM_SECOND);
     return text.count >= 7 && memcmp(text.data, "UNKNOWN", 7) == 0 ? WORKLOAD_UNKNOWN
                                                                    : WORKLOAD_REFUSED;
 }
