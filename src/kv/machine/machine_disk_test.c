@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
 #include "skein/error.h"
 #include "skein/runtime.h"
@@ -137,6 +138,40 @@ test_no_memory_to_patch(void **state)
         assert_int_equal(one.ops->failure(one.machine, why), -SKEIN_ENOMEM);
         close_one(&one);
     }
+}
+
+/* Version 2 of the record, as it is stored. It must stay readable. */
+static void
+test_stored_record_2(void **state)
+{
+    /* Time, expired, commands, expiring, evicted, spaces, objects and garbage; for each database
+     * its space, keys and expiring keys; and the hash and version of recent deletions. */
+    uint64_t words[8 + 16 * 3 + 64 * 2] = {1000, 2, 3, 0, 5, 16, 7, 0};
+    struct wire_writer sample = {0};
+    struct bytes note;
+    char dir[300];
+    for (size_t i = 0; i < 16; i++)
+        words[8 + 3 * i] = i;
+    words[9] = 42;
+    wire_put_u8(&sample, 2);
+    for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
+        wire_put_u64(&sample, words[i]);
+    wire_put_raw(&sample, "rest", 4);
+    new_dir(dir);
+    struct one one = open_one(dir, KV_STORE_LMDB);
+    struct store_table *table = kv_machine_keys(one.machine)->table;
+    assert_int_equal(table->ops->disk->persist(table, bytes_borrow(sample.data, sample.count)), 0);
+    close_one(&one);
+
+    one = open_one(dir, KV_STORE_LMDB);
+    assert_int_equal(kv_machine_keys(one.machine)->object_count, 7);
+    assert_string_equal(call(&one, "dbsize"), ":42\r\n");
+    assert_int_equal(one.ops->note(one.machine, &note), 0);
+    assert_int_equal(note.count, 4);
+    assert_memory_equal(note.data, "rest", 4);
+    bytes_unref(&note);
+    wire_writer_deinit(&sample);
+    close_one(&one);
 }
 
 static void
@@ -306,6 +341,7 @@ run(void *arg)
         cmocka_unit_test(test_restart),
         cmocka_unit_test(test_snapshot_between_the_two),
         cmocka_unit_test(test_sort_stores_a_bounded_amount),
+        cmocka_unit_test(test_stored_record_2),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
