@@ -60,7 +60,7 @@ struct request {
     enum replica_level level; /* of a read */
     uint64_t stale_ns;
     bool in_session;     /* a write, its command as sessions_encode makes it */
-    bool doubtful;       /* it was handed on before, and may have been carried out then */
+    bool doubtful;       /* it was handed on before, and may have been executed then */
     bool is_control;     /* marked as in_session, but never resent (control/control.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     uint32_t generation; /* control/fence.h */

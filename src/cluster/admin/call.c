@@ -61,7 +61,7 @@ admin_fail_with(struct admin_call *call, int rc, const char *why)
         const char *code, *text;
     } failures[] = {
         {-SKEIN_ENOTFOUND, 404, "not_found", "there is no such thing"},
-        {-SKEIN_EINVALID, 409, "refused", "the request cannot be carried out"},
+        {-SKEIN_EINVALID, 409, "refused", "the request cannot be executed"},
         {-SKEIN_EREFUSED, 409, "refused", "the request was refused"},
         {-EOPNOTSUPP, 409, "unsupported", "this build lacks a feature that the request needs"},
         {-SKEIN_ETOOBIG, 413, "too_large", "the request exceeds a limit of the cluster"},
