@@ -25,7 +25,7 @@ kv_face_sources += files('server/blocking.c', 'server/conn_block.c', 'server/con
 kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c')
-kv_face_sources += files('server/slowlog.c')
+kv_face_sources += files('server/slowlog.c', 'layout.c')
 kv_face_sources += files('admin.c', 'server/guard.c')
 kv_machine_sources += files('machine/exec_dump.c', 'machine/exec_function.c', 'machine/exec_lua.c',
   'machine/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
@@ -43,7 +43,7 @@ lzf = dependency('liblzf', include_type: 'system')
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc,
   c_args: '-ffp-contract=off', dependencies: [lua, lzf])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, lua, lzf, cc.find_library('m'), tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, partition, lua, lzf, cc.find_library('m'), tls])
 
 if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']

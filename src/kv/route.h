@@ -25,6 +25,40 @@ uint32_t kv_slot(struct kv_arg key);
 /* kv_slot_group - of @slot, below KV_SLOT_COUNT, among @group_count, 1 to KV_GROUPS_MAX. */
 uint32_t kv_slot_group(uint32_t slot, uint32_t group_count);
 
+/* The slots from first to last. A partition is such a range, so the lowest and the highest slot of
+ * a command's keys decide whether one partition has them all. */
+struct kv_slots {
+    uint16_t first, last;
+};
+#define KV_SLOTS_NONE ((struct kv_slots){KV_SLOT_COUNT, 0})
+#define KV_SLOTS_ALL ((struct kv_slots){0, KV_SLOT_COUNT - 1})
+
+static inline bool
+kv_slots_is_empty(struct kv_slots slots)
+{
+    return slots.first > slots.last;
+}
+
+static inline struct kv_slots
+kv_slots_join(struct kv_slots a, struct kv_slots b)
+{
+    return (struct kv_slots){a.first < b.first ? a.first : b.first,
+                             a.last > b.last ? a.last : b.last};
+}
+
+static inline bool
+kv_slots_cover(struct kv_slots outer, struct kv_slots inner)
+{
+    return kv_slots_is_empty(inner) || (outer.first <= inner.first && inner.last <= outer.last);
+}
+
+static inline struct kv_slots
+kv_slots_of(struct kv_arg key)
+{
+    uint16_t slot = (uint16_t)kv_slot(key);
+    return (struct kv_slots){slot, slot};
+}
+
 /* The groups of a command as bits; kv_route_one: the one group whose bit is set alone, or -1. */
 typedef uint32_t kv_groups;
 /* kv_route - where the keys of a command of the machine belong; all groups when it names no key.

@@ -202,6 +202,7 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     face->options = *options;
     face->group_count = options->group_count ? options->group_count : 1;
     skein_assert(face->group_count <= KV_GROUPS_MAX);
+    face->layout = kv_layout_of_groups(face->group_count);
     face->opened_ns = skein_now_ns();
     skein_scope_init(&face->scope);
     skein_waitq_init(&face->reaper_q);
@@ -216,6 +217,7 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     if (rc < 0) {
         end_fibers(face);
         kv_face_metrics_close(face);
+        kv_layout_unref(face->layout);
         mem_free(face);
         return rc;
     }
@@ -307,9 +309,15 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     kv_notify_detach(face);
     kv_pubsub_deinit(&face->pubsub);
     mem_free(face->info_base);
+    kv_layout_unref(face->layout);
     kv_face_metrics_close(face);
     mem_free(face);
     skein_shield(false);
+}
+
+void
+kv_face_gather(struct kv_face *face)
+{
 }
 
 void

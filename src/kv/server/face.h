@@ -15,7 +15,8 @@
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
 #include "kv/script/script_cache.h"
-#include "kv/route.h"
+#include "kv/layout.h"
+#include "kv/machine/machine.h"
 #include "replica/replica.h"
 #include "skein/net.h"
 
@@ -103,7 +104,11 @@ struct kv_face {
     bool stopping;
     bool reaper_ends;
     char run_id[41];
-    uint32_t group_count;
+    uint32_t group_count; /* of the root on this node; 0 on a data node */
+    /* This shard's part of the partition library; NULL if the node runs without it. */
+    struct partition_shard *partitions;
+    struct kv_layout *layout;
+    struct kv_machine_stats cell_stats; /* of this node's cells on all shards: kv_face_gather */
     /* A batch under construction for each group. Connections share them: none suspends while they
      * hold anything. */
     struct wire_writer batches[KV_GROUPS_MAX];
@@ -132,6 +137,8 @@ uint32_t kv_face_edition(const struct kv_face *face);
 /* kv_face_catch_up - wait until this node has applied every write that was acknowledged before the
  * call (conn_snapshot.c). Suspends. Returns as replica_read. */
 int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST_CHECK;
+/* kv_face_gather - on shard 0: refresh what the face knows of the other shards. Suspends. */
+void kv_face_gather(struct kv_face *face);
 /* kv_face_count_command - statistics, at @now_ns. */
 void kv_face_count_command(struct kv_face *face, uint64_t now_ns);
 /* kv_face_commands_per_second - of the last full second. */

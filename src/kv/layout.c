@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/layout.h"
+
+#include "base/mem.h"
+#include "cluster/partition/map.h"
+
+static struct kv_layout *
+create(uint32_t capacity, uint32_t epoch)
+{
+    struct kv_layout *layout = mem_zalloc(sizeof(*layout) + capacity * sizeof(layout->parts[0]));
+    layout->refs = 1;
+    layout->epoch = epoch;
+    return layout;
+}
+
+/* The first slot that kv_slot_group puts into @group. */
+static uint32_t
+first_slot(uint32_t group, uint32_t group_count)
+{
+    return (group * KV_SLOT_COUNT + group_count - 1) / group_count;
+}
+
+struct kv_layout *
+kv_layout_of_groups(uint32_t group_count)
+{
+    struct kv_layout *layout = create(group_count, 0);
+    for (uint32_t i = 0; i < group_count; i++)
+        layout->parts[layout->count++] =
+            (struct kv_part){.id = i,
+                             .slots = {(uint16_t)first_slot(i, group_count),
+                                       (uint16_t)(first_slot(i + 1, group_count) - 1)}};
+    return layout;
+}
+
+static uint32_t
+slot_of(const struct partition *partition)
+{
+    return (uint32_t)(partition_bound_number(&partition->start) >> PARTITION_SLOT_SHIFT);
+}
+
+struct kv_slots
+kv_layout_slots(const struct partition_map *map, const struct partition *partition)
+{
+    bool is_last = partition + 1 == map->partitions + map->count;
+    return (struct kv_slots){(uint16_t)slot_of(partition),
+                             (uint16_t)((is_last ? KV_SLOT_COUNT : slot_of(partition + 1)) - 1)};
+}
+
+struct kv_layout *
+kv_layout_of_map(const struct partition_map *map)
+{
+    struct kv_layout *layout = create(map->count, map->epoch);
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (!partition_is_empty(map, one))
+            layout->parts[layout->count++] = (struct kv_part){
+                one->id, one->generation, kv_layout_slots(map, one), one->pruning, one->moving};
+    return layout;
+}
+
+void
+kv_layout_unref(struct kv_layout *layout)
+{
+    if (layout && --layout->refs == 0)
+        mem_free(layout);
+}
+
+const struct kv_part *
+kv_layout_owner(const struct kv_layout *layout, uint32_t slot)
+{
+    const struct kv_part *part = layout->parts;
+    for (uint32_t count = layout->count; count > 1; count -= count / 2)
+        part += part[count / 2].slots.first <= slot ? count / 2 : 0;
+    skein_assert(part->slots.first <= slot && slot <= part->slots.last);
+    return part;
+}
+
+const struct kv_part *
+kv_layout_find(const struct kv_layout *layout, struct kv_slots slots)
+{
+    if (kv_slots_is_empty(slots))
+        return layout->parts;
+    const struct kv_part *part = kv_layout_owner(layout, slots.first);
+    return slots.last <= part->slots.last ? part : NULL;
+}

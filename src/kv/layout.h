@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_LAYOUT_H
+#define KV_LAYOUT_H
+
+#include "kv/route.h"
+
+/*
+ * The partitions that own keys, as one shard knows them. Without a partition map they are the
+ * root's Raft groups. A layout never changes; take a reference to keep it across a suspension.
+ */
+
+struct kv_part {
+    uint32_t id, generation;
+    struct kv_slots slots;
+    bool pruning; /* it still stores keys outside its slots, which nobody may see */
+    bool moving;
+};
+
+struct kv_layout {
+    uint32_t refs;
+    uint32_t epoch; /* of the map; 0 without one */
+    uint32_t count;
+    struct kv_part parts[]; /* in the order of their slots */
+};
+
+struct partition;
+struct partition_map;
+
+struct kv_layout *kv_layout_of_groups(uint32_t group_count);
+struct kv_layout *kv_layout_of_map(const struct partition_map *map);
+/* kv_layout_slots - of an element of map->partitions that owns keys. */
+struct kv_slots kv_layout_slots(const struct partition_map *map, const struct partition *partition);
+
+static inline struct kv_layout *
+kv_layout_ref(struct kv_layout *layout)
+{
+    layout->refs++;
+    return layout;
+}
+/* kv_layout_unref - @layout may be NULL. */
+void kv_layout_unref(struct kv_layout *layout);
+
+const struct kv_part *kv_layout_owner(const struct kv_layout *layout, uint32_t slot);
+/* kv_layout_find - the partition that has all of @slots, or NULL if they are in several. Commands
+ * that need no slot go to the first. */
+const struct kv_part *kv_layout_find(const struct kv_layout *layout, struct kv_slots slots);
+
+#endif
