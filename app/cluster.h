@@ -5,8 +5,18 @@
 #include "app/nodes.h"
 #include "app/tell.h"
 #include "replica/membership/member_change.h"
+#include "skein/partition.h"
 
 /* skein cluster: what its files share. */
+
+enum cluster_policy {
+    CLUSTER_PARTITIONS,
+    CLUSTER_REPLICAS,
+    CLUSTER_READ_REPLICAS,
+    CLUSTER_BYTES_PER_SECOND,
+    CLUSTER_MOVES,
+    CLUSTER_POLICY_COUNT
+};
 
 struct cluster_options {
     struct nodes nodes;
@@ -16,17 +26,20 @@ struct cluster_options {
     bool accept_loss;
     uint64_t valid_s; /* invite */
     bool learner;
+    uint64_t policy[CLUSTER_POLICY_COUNT]; /* rebalance: the value plus one; 0 if not given */
+    bool no_wait;
 };
 
 struct cluster {
     struct cluster_options options;
     const char *action;
+    bool changes_map;
     const char *argv[3 + REPLICA_NODES_MAX]; /* the SKEIN command; empty: show the members */
     uint32_t argc;
     uint64_t deadline_ns;
     uint32_t leader_at; /* who answered, in options.nodes */
     bool reached;       /* somebody answered */
-    char note[256];
+    char note[384];
     struct tell tell;
 };
 
@@ -34,6 +47,9 @@ struct cluster {
  * **Returns** 0, or as kv_client_call. */
 int cluster_ask(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
                 struct kv_reply *out_reply) SKEIN_MUST_CHECK;
+/* cluster_ask_within - the same with a time limit of its own. */
+int cluster_ask_within(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
+                       struct kv_reply *out_reply, uint64_t timeout_ns) SKEIN_MUST_CHECK;
 /* cluster_members - what SKEIN MEMBERS says at node @at. @out_text: **Ownership**: bytes_unref.
  * **Returns** 0, or as kv_client_call. */
 int cluster_members(struct cluster *cluster, uint32_t at, struct bytes *out_text) SKEIN_MUST_CHECK;
@@ -64,6 +80,29 @@ struct cluster_member {
 };
 /* cluster_member_parse - false: @line is another one. */
 bool cluster_member_parse(const struct nodes_line *line, struct cluster_member *out_member);
+
+/* The "partition:" and "host:" lines of SKEIN PARTITIONS. An empty list of nodes is "-". */
+struct cluster_partition {
+    unsigned id, first_slot, last_slot, leader;
+    char state[16], voters[96], readers[96], leaving[96];
+};
+struct cluster_host {
+    unsigned node, slot_count, replica_count, leader_count;
+    int is_member, is_up;
+    char address[REPLICA_PLACE_BYTES], client[REPLICA_PLACE_BYTES], state[16];
+    char zone[SKEIN_PARTITION_ZONE_BYTES];
+};
+/* cluster_partition_parse, cluster_host_parse - false if @line is of another kind. */
+bool cluster_partition_parse(const struct nodes_line *line, struct cluster_partition *out);
+bool cluster_host_parse(const struct nodes_line *line, struct cluster_host *out);
+/* cluster_fetch_map - SKEIN PARTITIONS, if possible from a node that reaches the root.
+ * @out_text: **Ownership**: bytes_unref. **Returns** 0; with cluster->note, -SKEIN_EREFUSED or as
+ * kv_client_call. */
+int cluster_fetch_map(struct cluster *cluster, struct bytes *out_text) SKEIN_MUST_CHECK;
+/* cluster_show_map, cluster_change_map - the actions for partitions. Return the exit status. */
+int cluster_show_map(struct cluster *cluster);
+int cluster_change_map(struct cluster *cluster);
+
 /* cluster_print_string - as JSON. */
 void cluster_print_string(const char *text);
 /* cluster_print_result - how an action ended. */

@@ -7,6 +7,8 @@
 
 #include "app/cluster.h"
 #include "app/commands.h"
+#include "cluster/partition/operator.h"
+#include "kv/server/local.h"
 #include "net/addr.h"
 #include "replica/keys/admission.h"
 #include "skein/error.h"
@@ -17,13 +19,31 @@
 /* A leader that is to leave has handed over by then, or tries no more. */
 #define HAND_OVER_NS (1000 * UINT64_C(1000000))
 
+/* 0 is a valid value, so a flag that was given is stored plus one. */
+static int
+parse_policy(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    bool is_size = strcmp(row->name, "bytes-per-second") == 0;
+    int rc = (is_size ? flags_parse_bytes : flags_parse_number)(row, text, field, out_why);
+    *(uint64_t *)field += rc == 0;
+    return rc;
+}
+
+/* The variables differ from those of skein serve, which may be set in the same environment. */
+#define POLICY_ROW(name, value, field, max, help)                                                \
+    {                                                                                            \
+        name, value, NULL, "rebalance: " help, parse_policy,                                     \
+            FLAGS_FIELD(struct cluster_options, policy[field]), 0, max, .env = "rebalance-" name \
+    }
+
 static const struct flags_row rows[] = {
     {"wait", NULL, NULL,
      "Wait until the change is complete, report progress, and resubmit it after a failover.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, wait)},
     {"force", NULL, NULL,
      "Make the change even if a majority of the new voters is unreachable. No acknowledged write "
-     "is lost, but the cluster is unavailable until a majority is up.",
+     "is lost, but the cluster is unavailable until a majority is up. In a partitioned cluster, "
+     "also remove a member that a partition needs, which may lose its keys.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
@@ -41,6 +61,19 @@ static const struct flags_row rows[] = {
      REPLICA_TICKET_VALID_S_MAX},
     {"learner", NULL, NULL, "invite: the new node stays a learner and does not vote.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, learner)},
+    POLICY_ROW("partitions", "N", CLUSTER_PARTITIONS, SKEIN_PARTITION_COUNT_MAX,
+               "split until there are at least N partitions. Partitions never merge."),
+    POLICY_ROW("replicas", "R", CLUSTER_REPLICAS, SKEIN_PARTITION_REPLICAS_MAX,
+               "keep each partition on R nodes. 0 means every node, up to 7."),
+    POLICY_ROW("read-replicas", "N", CLUSTER_READ_REPLICAS, SKEIN_PARTITION_READ_REPLICAS_MAX,
+               "keep N further copies of each partition, which do not vote."),
+    POLICY_ROW("bytes-per-second", "SIZE", CLUSTER_BYTES_PER_SECOND, PARTITION_RATE_MAX,
+               "limit the copy rate of each move, such as 20M. 0 means no limit."),
+    POLICY_ROW("moves", "N", CLUSTER_MOVES, SKEIN_PARTITION_COUNT_MAX,
+               "move at most N partitions at once. 0 means 2."),
+    {"no-wait", NULL, NULL,
+     "rebalance, drain, undrain, split and move: return once the change has begun.",
+     flags_parse_switch, FLAGS_FIELD(struct cluster_options, no_wait)},
     {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
     NODES_API_ROWS(struct cluster_options),
@@ -50,25 +83,39 @@ static const struct flags_row rows[] = {
 static const struct flags_command cluster_command = {
     .name = "cluster",
     .usage = "ACTION [NODE...] [OPTION...]",
-    .summary = "list or change the members and the leader",
-    .details = "members                      list the members and their state\n"
-               "add NODE=ADDR:PORT...        add voters (learners until they have caught up)\n"
-               "learner NODE=ADDR:PORT...    add learners, which do not vote\n"
-               "remove NODE...               remove members; they then exit\n"
-               "promote NODE...              turn learners into voters\n"
-               "demote NODE...               turn voters into learners\n"
-               "replace NODE NODE=ADDR:PORT  replace a member with a new node\n"
-               "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n"
-               "invite [NODE[=ADDR:PORT]]    print a ticket with which one new node can join\n"
-               "transfer NODE                make this node the leader of every Raft group\n"
-               "stepdown [NODE]              move leadership off this node (default: the leader)\n"
-               "recover --data DIR           after permanently losing a majority, create a new\n"
-               "                             cluster from one node's data (needs --accept-loss)\n"
-               "\n"
-               "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
-               "it, with --join and with itself and the members in --peers. A change applies to\n"
-               "all Raft groups. Exit status: 0 done, or started without --wait; 1 refused or\n"
-               "failed.",
+    .summary = "list or change the members, the leader and the partitions",
+    .details =
+        "members                      list the members and their state\n"
+        "add NODE=ADDR:PORT...        add voters (learners until they have caught up)\n"
+        "learner NODE=ADDR:PORT...    add learners, which do not vote\n"
+        "remove NODE...               remove members; they then exit\n"
+        "promote NODE...              turn learners into voters\n"
+        "demote NODE...               turn voters into learners\n"
+        "replace NODE NODE=ADDR:PORT  replace a member with a new node\n"
+        "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n"
+        "invite [NODE[=ADDR:PORT]]    print a ticket with which one new node can join\n"
+        "transfer NODE                make this node the leader of every Raft group\n"
+        "stepdown [NODE]              move leadership off this node (default: the leader)\n"
+        "recover --data DIR           after permanently losing a majority, create a new\n"
+        "                             cluster from one node's data (needs --accept-loss)\n"
+        "partitions                   show the partition map and each node's share\n"
+        "rebalance                    even out the shares; first use partitions the cluster\n"
+        "drain NODE                   move all replicas off a node\n"
+        "undrain NODE                 let a drained node hold replicas again\n"
+        "split PARTITION [SLOT]       split a partition in the middle, or before SLOT\n"
+        "move PARTITION NODE NODE     move a replica from the first node to the second\n"
+        "attach NODE=ADDR:PORT        admit a data node, which is no member of the root\n"
+        "detach NODE                  forget a data node that has been drained\n"
+        "\n"
+        "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
+        "it, with --join and with itself and the members in --peers. A change applies to\n"
+        "all Raft groups. Exit status: 0 done, or started without --wait; 1 refused or\n"
+        "failed.\n"
+        "\n"
+        "Changes of the partition map wait until it has settled, unless --no-wait is given.\n"
+        "The cluster remembers the flags of rebalance. Partitioning cannot be undone: older\n"
+        "versions can no longer join, and transactions, scripts and most multi-key commands\n"
+        "fail with CROSSSLOT if their keys are in different partitions.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 1,
@@ -85,13 +132,30 @@ cluster_text_begins(struct bytes text, const char *word)
 }
 
 int
+cluster_ask_within(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
+                   struct kv_reply *out_reply, uint64_t timeout_ns)
+{
+    uint64_t deadline_ns = skein_deadline_in(timeout_ns);
+    if (deadline_ns > cluster->deadline_ns)
+        deadline_ns = cluster->deadline_ns;
+    int rc = nodes_call(&cluster->options.nodes.list[at], argc, argv, out_reply, deadline_ns);
+    /* A data node names the root's members, which are then asked as well. */
+    if (rc == 0 && out_reply->type == KV_REPLY_ERROR &&
+        cluster_text_begins(out_reply->text, KV_DATA_NODE_ERROR)) {
+        size_t skipped = strlen(KV_DATA_NODE_ERROR);
+        char list[1024];
+        snprintf(list, sizeof(list), "%.*s", (int)(out_reply->text.count - skipped),
+                 (const char *)out_reply->text.data + skipped);
+        nodes_extend(&cluster->options.nodes, list);
+    }
+    return rc;
+}
+
+int
 cluster_ask(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
             struct kv_reply *out_reply)
 {
-    uint64_t deadline_ns = skein_deadline_in(2000 * UINT64_C(1000000));
-    if (deadline_ns > cluster->deadline_ns)
-        deadline_ns = cluster->deadline_ns;
-    return nodes_call(&cluster->options.nodes.list[at], argc, argv, out_reply, deadline_ns);
+    return cluster_ask_within(cluster, at, argc, argv, out_reply, 2000 * UINT64_C(1000000));
 }
 
 /* The leader's answer: each node is asked, again and again, until one leads. */
@@ -282,6 +346,10 @@ cluster_main(void *arg)
         return cluster_recover(cluster);
     if (strcmp(cluster->action, "invite") == 0)
         return cluster_invite(cluster);
+    if (strcmp(cluster->action, "partitions") == 0)
+        return cluster_show_map(cluster);
+    if (cluster->changes_map)
+        return cluster_change_map(cluster);
     if (cluster->argc == 0)
         return cluster_show(cluster);
     return strcmp(cluster->argv[1], "TRANSFER") == 0 ? cluster_transfer(cluster)
@@ -297,6 +365,41 @@ is_node(const char *action, const char *text)
         return true;
     fprintf(stderr, "skein cluster: %s takes a node's number, from 1 to 65535, not \"%.40s\"\n",
             action, text);
+    return false;
+}
+
+static bool
+translate_map_action(struct cluster *cluster, char **arguments, int count)
+{
+    static const struct {
+        const char *action, *command, *usage;
+        int min, max;
+    } actions[] = {{"partitions", NULL, "no argument", 0, 0},
+                   {"rebalance", "REBALANCE", "only flags", 0, 0},
+                   {"drain", "DRAIN", "NODE", 1, 1},
+                   {"undrain", "UNDRAIN", "NODE", 1, 1},
+                   {"split", "SPLIT", "PARTITION [SLOT]", 1, 2},
+                   {"move", "MOVE", "PARTITION NODE NODE", 3, 3},
+                   {"attach", "ATTACH", "NODE=[KEY@]ADDR:PORT", 1, 1},
+                   {"detach", "DETACH", "NODE", 1, 1}};
+    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
+        if (strcmp(arguments[0], actions[i].action) != 0)
+            continue;
+        if (count - 1 < actions[i].min || count - 1 > actions[i].max) {
+            fprintf(stderr, "skein cluster: %s takes %s; see: skein cluster --help\n", arguments[0],
+                    actions[i].usage);
+            return false;
+        }
+        cluster->action = actions[i].action;
+        cluster->changes_map = actions[i].command != NULL;
+        cluster->argv[cluster->argc++] = "SKEIN";
+        cluster->argv[cluster->argc++] = actions[i].command;
+        for (int a = 1; a < count; a++)
+            cluster->argv[cluster->argc++] = arguments[a];
+        return true;
+    }
+    fprintf(stderr, "skein cluster: no such action: \"%.40s\"; skein cluster --help lists them\n",
+            arguments[0]);
     return false;
 }
 
@@ -345,9 +448,7 @@ translate(struct cluster *cluster, char **arguments, int count)
         return strcmp(actions[i].command, "TRANSFER") != 0 || count == 1 ||
                is_node(arguments[0], arguments[1]);
     }
-    fprintf(stderr, "skein cluster: no such action: \"%.40s\"; skein cluster --help lists them\n",
-            arguments[0]);
-    return false;
+    return translate_map_action(cluster, arguments, count);
 }
 
 int
@@ -368,6 +469,13 @@ cmd_cluster(int argc, char **argv)
     if (recovers != has_data || (cluster.options.accept_loss && !recovers)) {
         fprintf(stderr, "skein cluster: recover needs --data DIR, and nothing else has it\n");
         return FLAGS_EXIT_USAGE;
+    }
+    for (size_t i = 0; i < CLUSTER_POLICY_COUNT; i++) {
+        if (cluster.options.policy[i] && strcmp(cluster.action, "rebalance") != 0) {
+            fprintf(stderr, "skein cluster: only rebalance takes --partitions, --replicas, "
+                            "--read-replicas, --bytes-per-second and --moves\n");
+            return FLAGS_EXIT_USAGE;
+        }
     }
     return nodes_run("cluster", &cluster.options.nodes, cluster_main, &cluster);
 }

@@ -86,6 +86,8 @@ flags_parse_fn nodes_parse;
  * each other, they print why, once, and return -EACCES.
  */
 int nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg);
+/* nodes_extend - append the addresses in @list that are new, as far as there is room. Suspends. */
+void nodes_extend(struct nodes *nodes, const char *list);
 /* nodes_denied - whether that has happened. Trying again is then useless. */
 bool nodes_denied(void);
 /* nodes_deny - report such a refusal. @addr may be NULL. **Returns** -EACCES. */

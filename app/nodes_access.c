@@ -244,6 +244,25 @@ resolve(struct nodes *nodes)
     return kept > 0 ? 0 : -SKEIN_ENOTFOUND;
 }
 
+void
+nodes_extend(struct nodes *nodes, const char *list)
+{
+    struct nodes more = {.count = 0};
+    char why[256];
+    if (nodes_parse(NULL, list, &more, why) < 0 || resolve(&more) < 0)
+        return;
+    for (uint32_t i = 0; i < more.count && nodes->count < NODES_MAX; i++) {
+        bool is_known = false;
+        for (uint32_t k = 0; k < nodes->count; k++)
+            is_known |= nodes->list[k].port == more.list[i].port &&
+                        memcmp(nodes->list[k].ip, more.list[i].ip, sizeof(more.list[i].ip)) == 0;
+        if (is_known)
+            continue;
+        memcpy(nodes->hosts[nodes->count], more.hosts[i], sizeof(more.hosts[i]));
+        nodes->list[nodes->count++] = more.list[i];
+    }
+}
+
 static int
 prepare_and_run(void *arg)
 {

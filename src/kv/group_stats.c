@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/group_stats.h"
 
-static void
-add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
+void
+kv_stats_add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
 {
     to->key_count += from->key_count;
     to->expiring_key_count += from->expiring_key_count;
     to->expired_total += from->expired_total;
     to->evicted_total += from->evicted_total;
+    to->hit_total += from->hit_total;
+    to->miss_total += from->miss_total;
     for (size_t i = 0; i < KV_DB_COUNT; i++) {
         to->dbs[i].key_count += from->dbs[i].key_count;
         to->dbs[i].expiring_key_count += from->dbs[i].expiring_key_count;
@@ -36,6 +38,6 @@ kv_group_stats(struct replica *replica, uint32_t group_count, struct kv_machine_
         struct kv_machine_stats one;
         struct replica *group = group_count > 1 ? replica_group(replica, i) : replica;
         kv_machine_stats(replica_machine(group), &one);
-        add(out_stats, &one);
+        kv_stats_add(out_stats, &one);
     }
 }

@@ -9,5 +9,6 @@
  * process, together; 1: of @replica alone. */
 void kv_group_stats(struct replica *replica, uint32_t group_count,
                     struct kv_machine_stats *out_stats);
+void kv_stats_add(struct kv_machine_stats *to, const struct kv_machine_stats *from);
 
 #endif

@@ -26,7 +26,7 @@ kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/righ
 kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c')
 kv_face_sources += files('server/slowlog.c', 'layout.c')
-kv_face_sources += files('admin.c', 'server/guard.c')
+kv_face_sources += files('admin.c', 'server/guard.c', 'server/local_partitions.c', 'server/local_slots.c')
 kv_machine_sources += files('machine/exec_dump.c', 'machine/exec_function.c', 'machine/exec_lua.c',
   'machine/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
@@ -419,6 +420,32 @@ kv_machine_stats(void *machine, struct kv_machine_stats *out_stats)
     skein_assert(machine == the_fake);
     *out_stats =
         (struct kv_machine_stats){.key_count = 13, .expiring_key_count = 2, .dbs = {{13, 2}}};
+}
+
+void
+partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out)
+{
+    *out = (struct partition_survey){.current = true, .settled = true};
+}
+
+void
+partition_survey_deinit(struct partition_survey *survey)
+{
+}
+
+int
+partition_order(struct partition_shard *shard, const struct partition_order *order,
+                uint64_t deadline_ns, char out_why[512])
+{
+    snprintf(out_why, 512, "no partitions");
+    return -SKEIN_EREFUSED;
+}
+
+int
+partition_check_members(struct partition_shard *shard, const struct replica_change *change,
+                        char out_why[512])
+{
+    return 0;
 }
 
 static int

@@ -297,6 +297,8 @@ kv_machine_stats(void *opaque, struct kv_machine_stats *out_stats)
     struct keyspace *keys = &machine->keys;
     *out_stats = (struct kv_machine_stats){.evicted_total = keys->evicted_total,
                                            .expired_total = keys->expired_total,
+                                           .hit_total = keys->hit_count,
+                                           .miss_total = keys->miss_count,
                                            .commands_total = keys->command_count};
     keys->table->ops->stats(keys->table, &out_stats->table);
     out_stats->on_disk = keys->table->ops->disk != NULL;

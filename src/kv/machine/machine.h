@@ -51,6 +51,7 @@ struct kv_machine_stats {
     uint64_t expired_total;
     uint64_t commands_total; /* applied */
     uint64_t evicted_total;
+    uint64_t hit_total, miss_total;
     struct {
         uint64_t key_count, expiring_key_count;
     } dbs[KV_DB_COUNT];

@@ -25,6 +25,7 @@
  *   local_info.c      INFO
  *   local_script.c    SCRIPT ... EVALSHA
  *   local_skein.c     SKEIN ...
+ *   local_partitions.c, local_slots.c   the parts of SKEIN and CLUSTER that concern partitions
  *
  * Each handler appends its reply to @local->out. Some suspend.
  */
@@ -88,6 +89,21 @@ void kv_local_command_names(struct kv_local *local, uint32_t categories,
                             const struct kv_arg *pattern);
 /* kv_local_doc - a command's name and its entry of COMMAND DOCS; false if it has none. */
 bool kv_local_doc(struct kv_local *local, const struct kv_command *command);
+
+/* A data node's reply to commands for the root. The members' client addresses follow it. */
+#define KV_DATA_NODE_ERROR "NOTLEADER this is a data node; ask a member of the root: "
+/* kv_local_needs_root - on a data node, give that reply and return true. */
+bool kv_local_needs_root(struct kv_local *local);
+/* kv_local_is_partitioned - also true on a data node that has no map yet. */
+bool kv_local_is_partitioned(const struct kv_face *face);
+/* kv_local_partitions - run a subcommand of SKEIN. False: it does not concern the partition map. */
+bool kv_local_partitions(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+/* kv_local_slots - CLUSTER SLOTS, SHARDS, NODES, INFO or MYID of a partitioned cluster. */
+void kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand);
+/* kv_local_parse_node - "4" or "4=[KEY@]HOST:PORT", if the address is permitted. */
+bool kv_local_parse_node(const struct kv_local *local, const struct kv_arg *arg,
+                         struct replica_peer *out_peer, char why[256]);
+
 /* kv_info_reset - INFO counts from here on. The metrics go on. */
 void kv_info_reset(struct kv_face *face);
 

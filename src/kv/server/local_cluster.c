@@ -4,12 +4,15 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/operator.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
 #include "kv/route.h"
 #include "net/addr.h"
 
 /*
+ * This is the view of an unpartitioned cluster; local_slots.c has the other.
+ *
  * Cluster-aware clients see one shard with all slots. Its master is the leader of Raft group 0, and
  * the other nodes are its replicas, which a client asks for the new master after a failover.
  *
@@ -233,7 +236,9 @@ kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         if (!kv_local_is(&argv[1], rows[i].name))
             continue;
-        if (argc == 2)
+        if (argc == 2 && kv_local_is_partitioned(local->face))
+            kv_local_slots(local, &argv[1]);
+        else if (argc == 2)
             rows[i].reply(local);
         else
             kv_local_wrong_arity(local, "cluster", rows[i].name);
@@ -264,12 +269,34 @@ kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     kv_reply_simple(local->out, "OK");
 }
 
+/* Of the partition that has the fewest. */
+static uint32_t
+voter_count(const struct kv_face *face)
+{
+    struct partition_survey survey;
+    struct replica_status status;
+    if (!kv_local_is_partitioned(face)) {
+        replica_status(face->options.replica, &status);
+        return raft_config_count(&status.raft.config, RAFT_VOTER);
+    }
+    partition_survey(face->partitions, 0, &survey);
+    uint32_t fewest = survey.count ? UINT32_MAX : 0;
+    for (uint32_t i = 0; i < survey.count; i++) {
+        const struct partition_summary *partition = &survey.partitions[i];
+        uint32_t count = 0;
+        for (uint32_t k = 0; k < partition->holder_count; k++)
+            count += partition->holders[k].role == PARTITION_VOTER;
+        fewest = count < fewest ? count : fewest;
+    }
+    partition_survey_deinit(&survey);
+    return fewest;
+}
+
 /* What was answered is on a majority of the disks already: it says how many others that are at
  * least, and waits for no more. */
 void
 kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct replica_status status;
     int64_t wanted, timeout_ms;
     if (!kv_resp_integer(argv[1].data, argv[1].count, &wanted)) {
         kv_reply_error(local->out, "ERR value is not an integer or out of range");
@@ -283,9 +310,5 @@ kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR timeout is negative");
         return;
     }
-    uint32_t voters = 0;
-    replica_status(local->face->options.replica, &status);
-    for (uint32_t i = 0; i < status.raft.config.count; i++)
-        voters += (status.raft.config.roles[i] & RAFT_VOTER) != 0;
-    kv_reply_integer(local->out, voters / 2);
+    kv_reply_integer(local->out, voter_count(local->face) / 2);
 }

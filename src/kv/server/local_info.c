@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/operator.h"
+#include "skein/call.h"
 #include "skein/shard.h"
 #include "kv/group_stats.h"
 #include "kv/server/local.h"
@@ -19,6 +22,9 @@
  * With several groups a count is that of all of them; what only one group has (term, commit,
  * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. The
  * role is leader then when the node leads any of them.
+ *
+ * In a partitioned cluster, keys and memory are those of this node's replicas, and the figures of
+ * Raft are the root's. A data node has none of the latter, and its role is `data`.
  */
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -26,7 +32,8 @@
 struct view {
     struct kv_face *face;
     struct replica_status status;
-    struct kv_machine_stats machine; /* of all groups */
+    struct kv_machine_stats machine; /* of all groups and cells */
+    struct partition_survey survey;
     uint32_t led_count;
     bool plain; /* no section was named */
     uint64_t now_ns;
@@ -63,6 +70,10 @@ read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
                                         [INPUT_BYTES] = stats->input_bytes,
                                         [OUTPUT_BYTES] = stats->output_bytes,
                                         [REJECTED] = stats->rejected,
+                                        [EXPIRED] = face->cell_stats.expired_total,
+                                        [EVICTED] = face->cell_stats.evicted_total,
+                                        [HITS] = face->cell_stats.hit_total,
+                                        [MISSES] = face->cell_stats.miss_total,
                                         [OVERFLOWS] = face->pubsub.overflow_count,
                                         [AUTH_FAILURES] = face->access.auth_failure_count,
                                         [DENIED] = face->access.denied_count};
@@ -87,6 +98,7 @@ void
 kv_info_reset(struct kv_face *face)
 {
     size_t count = kv_data_command_count + kv_local_command_count;
+    kv_face_gather(face);
     if (!face->info_base)
         face->info_base = mem_alloc(sizeof(*face->info_base) + count * sizeof(uint64_t));
     read_counters(face, face->info_base->counters);
@@ -244,13 +256,14 @@ skein_identity(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "cluster_id:");
     for (size_t i = 0; i < sizeof(status->cluster_id); i++)
         kv_local_printf(text, "%02x", status->cluster_id[i]);
-    char addr[REPLICA_HOST_BYTES + 8];
-    const char *role = raft_role_name(leads ? RAFT_LEADER : status->raft.role);
+    char addr[REPLICA_HOST_BYTES + 8] = "";
+    struct replica *root = view->face->options.replica;
+    const char *role = root ? raft_role_name(leads ? RAFT_LEADER : status->raft.role) : "data";
     kv_local_printf(text, "\r\nraft_role:%s", role);
     if (!view->plain)
         kv_local_printf(text, "\r\nrole:%s", role);
     kv_local_printf(text, "\r\nleader:%u\r\nleader_addr:%s\r\nvoters:", status->leader_node,
-                    replica_client_format(view->face->options.replica, status->leader_node, addr));
+                    root ? replica_client_format(root, status->leader_node, addr) : addr);
     const struct raft_config *config = &status->raft.config;
     const char *between = "";
     for (uint32_t i = 0; i < config->count; i++) {
@@ -337,6 +350,22 @@ skein_groups(struct wire_writer *text, const struct view *view)
 }
 
 static void
+skein_partitions(struct wire_writer *text, const struct view *view)
+{
+    const struct partition_survey *survey = &view->survey;
+    const struct partition_node_summary *self = partition_survey_node(survey, survey->node);
+    uint32_t moving_count = 0;
+    for (uint32_t i = 0; i < survey->count; i++)
+        moving_count += strcmp(survey->partitions[i].state, "moving") == 0;
+    kv_local_printf(text,
+                    "shards:%u\r\npartition_epoch:%u\r\npartitions:%u\r\npartitions_moving:%u\r\n"
+                    "partitions_held:%u\r\nslots_held:%u\r\n",
+                    skein_shard_count(), survey->epoch, survey->count, moving_count,
+                    self ? self->replica_count : 0,
+                    self ? self->slot_count : KV_SLOT_COUNT * !kv_local_is_partitioned(view->face));
+}
+
+static void
 info_skein(struct wire_writer *text, const struct view *view)
 {
     skein_identity(text, view);
@@ -344,6 +373,7 @@ info_skein(struct wire_writer *text, const struct view *view)
     skein_traffic(text, view);
     if (view->face->group_count > 1)
         skein_groups(text, view);
+    skein_partitions(text, view);
     kv_local_printf(
         text, "keys:%" PRIu64 "\r\nkeys_expiring:%" PRIu64 "\r\ncommands_applied:%" PRIu64 "\r\n",
         view->machine.key_count, view->machine.expiring_key_count, view->machine.commands_total);
@@ -398,6 +428,13 @@ static void
 look(struct view *view)
 {
     struct replica_status status;
+    kv_face_gather(view->face);
+    partition_survey(view->face->partitions, 0, &view->survey);
+    view->status.node = view->survey.node;
+    view->status.phase = REPLICA_RUNNING;
+    if (view->survey.epoch == 0)
+        snprintf(view->status.waiting_for, sizeof view->status.waiting_for,
+                 "the partition map; see skein cluster attach");
     for (uint32_t i = 0; i < view->face->group_count; i++) {
         struct replica *replica = kv_face_group(view->face, i);
         replica_status(replica, &status);
@@ -408,6 +445,7 @@ look(struct view *view)
             add_counts(&view->status, &status);
     }
     kv_group_stats(view->face->options.replica, view->face->group_count, &view->machine);
+    kv_stats_add(&view->machine, &view->face->cell_stats);
 }
 
 void
@@ -423,5 +461,6 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);
+    partition_survey_deinit(&view.survey);
     wire_writer_deinit(&text);
 }

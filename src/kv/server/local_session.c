@@ -136,8 +136,9 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 void
 kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct replica_status status;
-    replica_status(local->face->options.replica, &status);
+    struct replica_status status = {0};
+    if (local->face->options.replica)
+        replica_status(local->face->options.replica, &status);
     kv_reply_array(local->out, 3);
     kv_local_bulk(local, "master");
     kv_reply_integer(local->out, (int64_t)status.raft.applied);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/partition/operator.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
 #include "net/addr.h"
@@ -40,6 +41,18 @@ static const char *const help[] = {
     "groups.",
     "MEMBERS",
     "    Return the members, and how the last change on this node stands.",
+    "PARTITIONS",
+    "    Return the partition map: slots, replicas and leaders, and each node's share.",
+    "REBALANCE [PARTITIONS|REPLICAS|READ-REPLICAS|BYTES-PER-SECOND|MOVES <number> ...]",
+    "    Set these, and even out the nodes' shares. The first use partitions the cluster.",
+    "DRAIN|UNDRAIN <node>",
+    "    Move all replicas off a node, or let it hold replicas again.",
+    "SPLIT <partition> [<slot>]",
+    "    Make a new partition of the slots from this one on, or of the upper half.",
+    "MOVE <partition> <node> <node>",
+    "    Move a replica from the first node to the second.",
+    "ATTACH|DETACH <node>",
+    "    Admit a data node, or forget one that has been drained.",
     "READ [LINEARIZABLE|LEASE|FOLLOWER|STALE <milliseconds>]",
     "    How fresh this connection's reads are; without an argument, return it.",
     "SESSION OPEN [<milliseconds>] | CLOSE <session>",
@@ -48,7 +61,8 @@ static const char *const help[] = {
     "    Apply a write unless its sequence was applied in the session before; the same reply "
     "again.",
     "SLOT <key> [<key> ...]",
-    "    Return the slot of each key, its group, and the node that leads it (0: nobody).",
+    "    Return the slot of each key, its group or partition, and the node that leads it (0: "
+    "nobody).",
     "SNAPSHOT",
     "    Return this node's state as a file, for skein snapshot save.",
     "HELP",
@@ -67,9 +81,9 @@ reply_failure(struct kv_local *local, int rc, const char *why)
 }
 
 /* "4" or "4=127.0.0.1:7104". */
-static bool
-parse_node(const struct kv_local *local, const struct kv_arg *arg, struct replica_peer *out_peer,
-           char why[256])
+bool
+kv_local_parse_node(const struct kv_local *local, const struct kv_arg *arg,
+                    struct replica_peer *out_peer, char why[256])
 {
     char text[256], reason[256], place[REPLICA_PLACE_BYTES];
     snprintf(text, sizeof(text), "%.*s", (int)(arg->count < 250 ? arg->count : 250),
@@ -105,18 +119,22 @@ skein_change(struct kv_local *local, enum replica_change_kind kind, const struct
     struct replica_change change = {.kind = kind};
     char why[512];
     uint64_t id;
+    if (kv_local_needs_root(local))
+        return;
     change.force = argc > 0 && kv_local_is(&argv[0], "force");
     for (uint32_t i = change.force; i < argc; i++) {
         if (change.peer_count == REPLICA_NODES_MAX) {
             kv_reply_errorf(local->out, "ERR at most %d nodes", REPLICA_NODES_MAX);
             return;
         }
-        if (!parse_node(local, &argv[i], &change.peers[change.peer_count++], why)) {
+        if (!kv_local_parse_node(local, &argv[i], &change.peers[change.peer_count++], why)) {
             kv_reply_errorf(local->out, "ERR %s", why);
             return;
         }
     }
-    int rc = replica_change_begin(local->face->options.replica, &change, &id, why);
+    int rc = partition_check_members(local->face->partitions, &change, why);
+    if (rc == 0)
+        rc = replica_change_begin(local->face->options.replica, &change, &id, why);
     if (rc < 0) {
         reply_failure(local, rc, why);
         return;
@@ -131,7 +149,9 @@ skein_transfer(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct replica_peer peer = {.node = 0};
     char why[512];
-    if (argc > 1 || (argc == 1 && !parse_node(local, &argv[0], &peer, why))) {
+    if (kv_local_needs_root(local))
+        return;
+    if (argc > 1 || (argc == 1 && !kv_local_parse_node(local, &argv[0], &peer, why))) {
         kv_reply_error(local->out, "ERR TRANSFER takes the number of one node, or nothing");
         return;
     }
@@ -159,9 +179,11 @@ skein_invite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     char why[512] = "INVITE takes <seconds> [LEARNER] [<node>]";
     int64_t seconds = 0;
     int rc = -SKEIN_EINVALID;
+    if (kv_local_needs_root(local))
+        return;
     if (argc >= 1 && argc <= node_at + 1 &&
         kv_resp_integer(argv[0].data, argv[0].count, &seconds) &&
-        (argc == node_at || parse_node(local, &argv[node_at], &invitation.invited, why))) {
+        (argc == node_at || kv_local_parse_node(local, &argv[node_at], &invitation.invited, why))) {
         invitation.valid_s = (uint64_t)seconds;
         rc = replica_invite(local->face->options.replica, &invitation, &ticket, why);
     }
@@ -223,6 +245,8 @@ skein_members(struct kv_local *local)
     struct replica_status status;
     struct wire_writer text = {0};
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    if (kv_local_needs_root(local))
+        return;
     replica_status(replica, &status);
     replica_change_status(replica, &change);
     uint32_t count = replica_members(replica, members);
@@ -247,11 +271,31 @@ skein_members(struct kv_local *local)
     wire_writer_deinit(&text);
 }
 
+/* Only a single partition has a leader for all keys. */
+static void
+partition_leader_address(struct kv_local *local)
+{
+    struct partition_survey survey;
+    partition_survey(local->face->partitions,
+                     local->face->layout->count == 1 ? PARTITION_ASK_LEADERS : 0, &survey);
+    const struct partition_node_summary *leader =
+        survey.count == 1 ? partition_survey_node(&survey, survey.partitions[0].leader) : NULL;
+    if (leader && leader->client[0] && local->face->options.advertised)
+        kv_local_bulk(local, leader->client);
+    else
+        kv_reply_null(local->out);
+    partition_survey_deinit(&survey);
+}
+
 static void
 skein_leader(struct kv_local *local)
 {
     struct replica_status status;
     char addr[REPLICA_PLACE_BYTES];
+    if (kv_local_is_partitioned(local->face)) {
+        partition_leader_address(local);
+        return;
+    }
     replica_status(local->face->options.replica, &status);
     if (status.leader_client.port == 0 || !local->face->options.advertised) {
         kv_reply_null(local->out);
@@ -285,7 +329,9 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                         STALE_MS_MAX);
         return;
     }
-    if (level == REPLICA_LEASE && !replica_has_leases(local->face->options.replica)) {
+    /* A data node cannot tell; the partition then refuses the read itself. */
+    const struct replica *root = local->face->options.replica;
+    if (level == REPLICA_LEASE && root && !replica_has_leases(root)) {
         kv_reply_error(local->out, "REFUSED this node was not told by how much clocks may differ: "
                                    "start every node with --lease-drift-ppm");
         return;
@@ -296,9 +342,31 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 }
 
 static void
+partition_slots(struct kv_local *local, const struct kv_arg *keys, uint32_t count)
+{
+    struct partition_survey survey;
+    partition_survey(local->face->partitions, PARTITION_ASK_LEADERS, &survey);
+    kv_reply_array(local->out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t slot = kv_slot(keys[i]), at = 0;
+        while (at < survey.count && survey.partitions[at].last_slot < slot)
+            at++;
+        kv_reply_array(local->out, 3);
+        kv_reply_integer(local->out, slot);
+        kv_reply_integer(local->out, at < survey.count ? survey.partitions[at].id : 0);
+        kv_reply_integer(local->out, at < survey.count ? survey.partitions[at].leader : 0);
+    }
+    partition_survey_deinit(&survey);
+}
+
+static void
 skein_slot(struct kv_local *local, const struct kv_arg *keys, uint32_t count)
 {
     struct replica_status status;
+    if (kv_local_is_partitioned(local->face)) {
+        partition_slots(local, keys, count);
+        return;
+    }
     kv_reply_array(local->out, count);
     for (uint32_t i = 0; i < count; i++) {
         uint32_t slot = kv_slot(keys[i]), group = kv_slot_group(slot, local->face->group_count);
@@ -318,6 +386,8 @@ kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
             skein_change(local, changes[i].kind, argv + 2, argc - 2);
             return;
         }
+    if (kv_local_partitions(local, argv, argc))
+        return;
     if (kv_local_is(&argv[1], "read"))
         skein_read(local, argv + 2, argc - 2);
     else if (kv_local_is(&argv[1], "invite"))

@@ -41,7 +41,7 @@ static const struct {
     {"role", KV_RIGHTS_READ},
     {"script", KV_RIGHTS_READ, {"exists", "help", "load"}},
     {"select", KV_RIGHTS_READ},
-    {"skein", KV_RIGHTS_READ, {"help", "leader", "members", "read", "slot"}},
+    {"skein", KV_RIGHTS_READ, {"help", "leader", "members", "partitions", "read", "slot"}},
     {"skein", KV_RIGHTS_WRITE, {"once", "session"}},
     {"ssubscribe", KV_RIGHTS_READ},
     {"subscribe", KV_RIGHTS_READ},

@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* An operator's orders, and the check of a change of members. */
+#include "cluster/partition/operator.h"
+
+#include <stdio.h>
+
+#include "cluster/partition/internal.h"
+#include "replica/membership/roster.h"
+
+#define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
+
+struct edit {
+    const struct partition_order *order;
+    bool has_keys;
+    const char *objection;
+};
+
+static int
+refuse(char out_why[512], const char *why)
+{
+    snprintf(out_why, 512, "%s", why);
+    return -SKEIN_EREFUSED;
+}
+
+static void
+update_field(uint32_t *field, int64_t value)
+{
+    if (value != PARTITION_UNCHANGED)
+        *field = value > UINT32_MAX ? UINT32_MAX : (uint32_t)value;
+}
+
+static const char *
+rebalance(struct partition_map *map, const struct partition_order *order)
+{
+    struct skein_partition_policy *policy = &map->policy;
+    update_field(&policy->partition_count, order->partitions);
+    update_field(&policy->replica_count, order->replicas);
+    update_field(&policy->read_replica_count, order->read_replicas);
+    update_field(&policy->move_count_max, order->moves);
+    if (order->bytes_per_second != PARTITION_UNCHANGED)
+        policy->move_bytes_per_second = (uint64_t)order->bytes_per_second;
+    policy->manual &= map->epoch > 0;
+    map->rebalancing = true;
+    const char *objection = partition_policy_objection(policy);
+    return objection || policy->partition_count <= map->count_max
+               ? objection
+               : "this cluster cannot have so many partitions";
+}
+
+/* The node offers no storage until its first poll says otherwise, so nothing waits for it. */
+static const char *
+attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys)
+{
+    struct partition_node *node = partition_map_node(map, peer->node);
+    if (has_keys != replica_key_is_set(&peer->key))
+        return has_keys ? "the nodes have keys; write the new one as NODE=KEY@HOST:PORT"
+                        : "the nodes have no keys, so the new one cannot have a key";
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (&map->nodes[i] != node && roster_same_place(&map->nodes[i].peer, peer))
+            return "another node has this address";
+    if (node && node->flags != PARTITION_NODE_NO_DATA) {
+        bool is_same = !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) &&
+                       roster_same_place(&node->peer, peer) &&
+                       skein_public_key_equal(&node->peer.key, &peer->key);
+        return is_same ? NULL : "another node has this number";
+    }
+    if (!(node = partition_map_add_node(map, peer->node)))
+        return "the cluster has as many nodes as it can have";
+    node->peer = *peer;
+    node->flags = PARTITION_NODE_NO_DATA;
+    return NULL;
+}
+
+static const char *
+detach(struct partition_map *map, uint32_t number)
+{
+    struct partition_node *node = partition_map_node(map, number);
+    if (node && (node->flags & PARTITION_NODE_ROOT))
+        return "this node is a member of the root; drain it, and use skein cluster remove";
+    if (partition_map_holds(map, number) > 0)
+        return "this node still has replicas; drain it first";
+    if (node)
+        node->flags = PARTITION_NODE_GONE;
+    return NULL;
+}
+
+static int
+apply(struct partition_map *map, void *arg)
+{
+    struct edit *edit = arg;
+    const struct partition_order *order = edit->order;
+    edit->objection = order->kind == PARTITION_ORDER_REBALANCE ? rebalance(map, order)
+                      : order->kind == PARTITION_ORDER_ATTACH
+                          ? attach(map, &order->peer, edit->has_keys)
+                          : detach(map, order->peer.node);
+    return edit->objection ? -SKEIN_EREFUSED : 1;
+}
+
+static int
+update(struct partition_shard *shard, const struct partition_order *order, uint64_t deadline_ns,
+       char out_why[512])
+{
+    struct edit edit = {.order = order, .has_keys = shard->host->options.key != NULL};
+    int rc = partition_update(shard, apply, &edit, deadline_ns);
+    if (rc == -SKEIN_EFORMAT)
+        edit.objection =
+            "a node is down or runs an older version; upgrade and start all nodes first";
+    if (rc < 0 && edit.objection)
+        snprintf(out_why, 512, "%s", edit.objection);
+    else if (rc < 0)
+        snprintf(out_why, 512, "the partition map may not have been updated: %s",
+                 skein_error_text(rc));
+    return rc;
+}
+
+/* Any update would create a map, and only a rebalance may. */
+static int
+check_map(struct partition_shard *shard, const struct partition_order *order, uint64_t deadline_ns,
+          char out_why[512])
+{
+    struct partition_map *map;
+    int rc = partition_read_map(shard, deadline_ns, &map);
+    if (rc == -SKEIN_ENOTFOUND)
+        return refuse(out_why, NO_MAP);
+    if (rc < 0) {
+        snprintf(out_why, 512, "cannot read the partition map: %s", skein_error_text(rc));
+        return rc;
+    }
+    if (order->kind == PARTITION_ORDER_DETACH && !partition_map_node(map, order->peer.node))
+        rc = refuse(out_why, "the partition map has no such node");
+    partition_map_unref(map);
+    return rc;
+}
+
+int
+partition_order(struct partition_shard *shard, const struct partition_order *order,
+                uint64_t deadline_ns, char out_why[512])
+{
+    if (!shard)
+        return refuse(out_why, "this node runs without partitions");
+    int rc = order->kind == PARTITION_ORDER_REBALANCE
+                 ? 0
+                 : check_map(shard, order, deadline_ns, out_why);
+    if (rc < 0)
+        return rc;
+    struct partition_bound at =
+        partition_bound_of_number((uint64_t)order->slot << PARTITION_SLOT_SHIFT);
+    struct partition_change change = {.partition = order->partition,
+                                      .at = order->slot ? &at : NULL,
+                                      .node = order->peer.node,
+                                      .to = order->to};
+    switch (order->kind) {
+    case PARTITION_ORDER_DRAIN:
+    case PARTITION_ORDER_UNDRAIN:
+        change.kind = PARTITION_USE;
+        change.use =
+            order->kind == PARTITION_ORDER_DRAIN ? SKEIN_PARTITION_DRAIN : SKEIN_PARTITION_USE;
+        break;
+    case PARTITION_ORDER_SPLIT:
+        change.kind = PARTITION_SPLIT;
+        break;
+    case PARTITION_ORDER_MOVE:
+        change.kind = PARTITION_MOVE;
+        break;
+    default:
+        return update(shard, order, deadline_ns, out_why);
+    }
+    return partition_change(shard, &change, deadline_ns, out_why);
+}
+
+/* ---- changes of the root's members ---- */
+
+static bool
+is_removed(const struct replica_change *change, const struct partition_node *node)
+{
+    uint32_t count = change->kind == REPLICA_REPLACE ? 1 : change->peer_count;
+    bool is_named = false;
+    for (uint32_t i = 0; i < count; i++)
+        is_named |= change->peers[i].node == node->peer.node;
+    if (!(node->flags & PARTITION_NODE_ROOT))
+        return false;
+    if (change->kind == REPLICA_SET)
+        return !is_named;
+    return is_named && (change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE);
+}
+
+/* **Returns** a node without which @partition might lose its majority, or 0. */
+static uint32_t
+needed_node(const struct partition_map *map, const struct partition *partition,
+            const struct replica_change *change)
+{
+    uint32_t voter_count = 0, left_count = 0, removed = 0;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        const struct partition_node *node = partition_map_node(map, partition->holders[i].node);
+        if (partition->holders[i].role == PARTITION_LEARNER)
+            continue;
+        voter_count++;
+        if (is_removed(change, node))
+            removed = node->peer.node;
+        else
+            left_count += !(node->flags & PARTITION_NODE_GONE);
+    }
+    /* During a move, the map does not say which of the holders vote. */
+    return partition->moving || left_count <= voter_count / 2 ? removed : 0;
+}
+
+int
+partition_check_members(struct partition_shard *shard, const struct replica_change *change,
+                        char out_why[512])
+{
+    const struct partition_map *map = shard ? shard->map : NULL;
+    for (uint32_t i = 0; map && i < change->peer_count; i++) {
+        const struct partition_node *node = partition_map_node(map, change->peers[i].node);
+        if (node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE))) {
+            snprintf(out_why, 512,
+                     "node %u is a data node, not a member; drain and detach remove it",
+                     node->peer.node);
+            return -SKEIN_EINVALID;
+        }
+    }
+    for (uint32_t i = 0; map && !change->force && i < map->count; i++) {
+        uint32_t node = needed_node(map, &map->partitions[i], change);
+        if (node) {
+            snprintf(out_why, 512,
+                     "partition %u could lose its majority, and with it its keys, without node "
+                     "%u; run skein cluster drain %u first",
+                     map->partitions[i].id, node, node);
+            return -SKEIN_EREFUSED;
+        }
+    }
+    return 0;
+}

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_OPERATOR_H
+#define PARTITION_OPERATOR_H
+
+#include "cluster/partition/node.h"
+#include "replica/membership/member_change.h"
+
+/*
+ * What an operator sees of a cluster with hash slots, and asks of it. The RESP port and the
+ * management API both use this. Everything runs on shard 0, and @shard may be NULL on a node that
+ * runs without partitions.
+ */
+
+/* ---- survey.c ---- */
+
+/* A partition that owns keys. */
+struct partition_summary {
+    uint32_t id, first_slot, last_slot;
+    uint32_t leader; /* 0 if it has not answered */
+    const char
+        *state; /* stable, splitting, moving, dropping, or root while the root has its keys */
+    uint32_t holder_count;
+    struct partition_holder holders[PARTITION_HOLDERS_MAX];
+};
+
+struct partition_node_summary {
+    uint32_t node;
+    bool is_member, is_up;
+    /* active, draining, drained, removed, witness, or attached until its first start */
+    const char *state;
+    char address[REPLICA_PLACE_BYTES], zone[SKEIN_PARTITION_ZONE_BYTES];
+    char client[REPLICA_PLACE_BYTES];     /* "host:port"; empty if it is unknown */
+    char client_host[REPLICA_HOST_BYTES]; /* without brackets */
+    uint16_t client_port;
+    uint32_t slot_count, replica_count, leader_count;
+};
+
+struct partition_survey {
+    uint32_t node;  /* this one */
+    uint32_t epoch; /* 0 if the cluster is not partitioned; the lists are then empty */
+    bool current;   /* the root has confirmed that there is no newer map */
+    bool settled;
+    struct skein_partition_policy policy;
+    uint32_t count, node_count;
+    struct partition_summary *partitions; /* by slot */
+    struct partition_node_summary *nodes; /* by number */
+};
+
+enum partition_survey_flag {
+    PARTITION_ASK_ROOT = 1,   /* for the newest map; this node's copy is used if that fails */
+    PARTITION_ASK_LEADERS = 2 /* otherwise the leaders are this node's best guesses */
+};
+
+/* partition_survey - with any flag it suspends, for a second or two at most. **Ownership**:
+ * partition_survey_deinit. */
+void partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out);
+void partition_survey_deinit(struct partition_survey *survey);
+
+/* partition_survey_node - NULL if the map does not list @node. */
+static inline struct partition_node_summary *
+partition_survey_node(const struct partition_survey *survey, uint32_t node)
+{
+    for (uint32_t i = 0; i < survey->node_count; i++)
+        if (survey->nodes[i].node == node)
+            return &survey->nodes[i];
+    return NULL;
+}
+
+/* ---- operator.c ---- */
+
+#define PARTITION_UNCHANGED (-1)
+#define PARTITION_RATE_MAX (INT64_C(1) << 40)
+
+enum partition_order_kind {
+    PARTITION_ORDER_REBALANCE,
+    PARTITION_ORDER_DRAIN,
+    PARTITION_ORDER_UNDRAIN,
+    PARTITION_ORDER_SPLIT,
+    PARTITION_ORDER_MOVE,
+    PARTITION_ORDER_ATTACH,
+    PARTITION_ORDER_DETACH
+};
+
+struct partition_order {
+    enum partition_order_kind kind;
+    struct replica_peer peer; /* the node concerned; only ATTACH needs more than its number */
+    uint32_t partition;
+    uint32_t slot; /* SPLIT: the new partition's first slot; 0 selects the middle */
+    uint32_t to;   /* MOVE */
+    /* REBALANCE: fields of the policy, or PARTITION_UNCHANGED. */
+    int64_t partitions, replicas, read_replicas, bytes_per_second, moves;
+};
+
+/* partition_order - store the change in the map; the cluster then executes it. Only REBALANCE
+ * creates a map. Suspends. **Returns** 0, or with @out_why as partition_change. */
+int partition_order(struct partition_shard *shard, const struct partition_order *order,
+                    uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* partition_check_members - whether a change of the root's members is safe for the partitions. A
+ * removed member exits at once, and takes its replicas with it.
+ * **Returns** 0; with @out_why, -SKEIN_EREFUSED unless it is forced, or -SKEIN_EINVALID. */
+int partition_check_members(struct partition_shard *shard, const struct replica_change *change,
+                            char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The map with each partition's leader and each node's share, as plain data. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "cluster/partition/operator.h"
+
+#define ROOT_NS PARTITION_SECOND
+/* Long enough for a second attempt when the first replica is silent. */
+#define LEADERS_NS (750 * PARTITION_MS)
+
+static void
+split_place(const char *place, char out_host[REPLICA_HOST_BYTES], uint16_t *out_port)
+{
+    const char *colon = strrchr(place, ':');
+    int brackets = colon && colon - place >= 2 && place[0] == '[';
+    snprintf(out_host, REPLICA_HOST_BYTES, "%.*s", colon ? (int)(colon - place) - 2 * brackets : 0,
+             place + brackets);
+    *out_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : 0;
+}
+
+/* A node that listens on every address is reached at the host of its peer address. */
+static void
+describe_client(const struct partition_node *node, struct partition_node_summary *out)
+{
+    uint16_t peer_port;
+    split_place(node->client, out->client_host, &out->client_port);
+    if (strcmp(out->client_host, "0.0.0.0") == 0 || strcmp(out->client_host, "::") == 0)
+        split_place(out->address, out->client_host, &peer_port);
+    if (out->client_port)
+        snprintf(out->client, sizeof out->client,
+                 strchr(out->client_host, ':') ? "[%s]:%u" : "%s:%u", out->client_host,
+                 out->client_port);
+}
+
+static const char *
+node_state(const struct partition_map *map, const struct partition_node *node, uint32_t held_count)
+{
+    if (node->flags & PARTITION_NODE_GONE)
+        return "removed";
+    if (node->flags & PARTITION_NODE_NO_DATA)
+        return node->flags & PARTITION_NODE_ROOT ? "witness" : "attached";
+    if (!(node->flags & PARTITION_NODE_DRAINING))
+        return "active";
+    return held_count || partition_map_holds(map, node->peer.node) ? "draining" : "drained";
+}
+
+static uint32_t
+slot_of(const struct partition_bound *bound)
+{
+    return (uint32_t)(partition_bound_number(bound) >> PARTITION_SLOT_SHIFT);
+}
+
+static void
+describe_partition(struct partition_shard *shard, const struct partition_map *map,
+                   const struct partition *partition, struct partition_summary *out)
+{
+    struct skein_partition_range range = partition_range(map, partition);
+    bool is_home = partition_is_home(map, partition);
+    *out = (struct partition_summary){
+        .id = partition->id,
+        .first_slot = slot_of(&range.start),
+        .last_slot = (range.endless ? SKEIN_PARTITION_SLOT_COUNT : slot_of(&range.end)) - 1,
+        .leader = partition_leader(shard, partition),
+        .state = map->split.pending && map->split.parent == partition->id ? "splitting"
+                 : partition->moving                                      ? "moving"
+                 : partition->pruning                                     ? "dropping"
+                 : is_home                                                ? "root"
+                                                                          : "stable",
+        .holder_count = partition->holder_count};
+    memcpy(out->holders, partition->holders, sizeof out->holders);
+    for (uint32_t i = 0; is_home && i < map->node_count; i++)
+        if ((map->nodes[i].flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT &&
+            out->holder_count < PARTITION_HOLDERS_MAX)
+            out->holders[out->holder_count++].node = (uint16_t)map->nodes[i].peer.node;
+}
+
+/* Every reply names the leader. A replica on this shard knows it without a call. */
+static void
+ask_leaders(struct partition_shard *shard, struct partition_map *map,
+            struct partition_survey *survey)
+{
+    struct partition_call *calls = mem_alloc(survey->count * sizeof *calls);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < survey->count; i++)
+        if (!partition_local(shard, survey->partitions[i].id) || !survey->partitions[i].leader)
+            calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
+                                                     .partition = survey->partitions[i].id,
+                                                     .call.kind = REPLICA_READ};
+    partition_call_all(shard, calls, count, skein_deadline_in(LEADERS_NS));
+    for (uint32_t i = 0, at = 0; at < count; i++) {
+        struct partition_summary *summary = &survey->partitions[i];
+        if (summary->id != calls[at].partition)
+            continue;
+        summary->leader = calls[at].call.status == 0
+                              ? partition_leader(shard, partition_map_find(map, summary->id))
+                              : 0;
+        bytes_unref(&calls[at++].call.reply);
+    }
+    mem_free(calls);
+}
+
+static void
+describe_nodes(struct partition_shard *shard, const struct partition_map *map,
+               struct partition_survey *survey)
+{
+    survey->node_count = map->node_count;
+    survey->nodes = mem_zalloc(map->node_count * sizeof *survey->nodes);
+    for (uint32_t i = 0; i < survey->count; i++) {
+        const struct partition_summary *summary = &survey->partitions[i];
+        for (uint32_t k = 0; k < summary->holder_count; k++) {
+            const struct partition_node *node = partition_map_node(map, summary->holders[k].node);
+            struct partition_node_summary *out = &survey->nodes[node - map->nodes];
+            out->slot_count += summary->last_slot - summary->first_slot + 1;
+            out->replica_count++;
+            out->leader_count += summary->leader == node->peer.node;
+        }
+    }
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct partition_node *node = &map->nodes[i];
+        struct partition_node_summary *out = &survey->nodes[i];
+        out->node = node->peer.node;
+        out->is_member = node->flags & PARTITION_NODE_ROOT;
+        out->is_up = node->client[0];
+        out->state = node_state(map, node, out->replica_count);
+        replica_place_format(&node->peer, out->address);
+        memcpy(out->zone, node->zone, sizeof out->zone);
+        describe_client(node, out);
+    }
+}
+
+void
+partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out)
+{
+    struct partition_map *map = NULL;
+    *out = (struct partition_survey){.node = shard ? shard->node : 0, .current = !shard};
+    if (shard && (flags & PARTITION_ASK_ROOT)) {
+        int rc = partition_read_map(shard, skein_deadline_in(ROOT_NS), &map);
+        out->current = rc == 0 || rc == -SKEIN_ENOTFOUND;
+        map = rc == 0 ? map : NULL;
+    }
+    if (!map && shard && shard->map)
+        map = partition_map_ref(shard->map);
+    out->settled = !map || partition_map_is_settled(map);
+    if (!map)
+        return;
+    skein_assert(map->scheme == SKEIN_PARTITION_SLOTS);
+    out->epoch = map->epoch;
+    out->policy = map->policy;
+    out->partitions = mem_alloc(map->count * sizeof *out->partitions);
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (!partition_is_empty(map, one))
+            describe_partition(shard, map, one, &out->partitions[out->count++]);
+    if (flags & PARTITION_ASK_LEADERS)
+        ask_leaders(shard, map, out);
+    describe_nodes(shard, map, out);
+    partition_map_unref(map);
+}
+
+void
+partition_survey_deinit(struct partition_survey *survey)
+{
+    mem_free(survey->partitions);
+    mem_free(survey->nodes);
+}
