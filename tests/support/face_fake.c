@@ -469,6 +469,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_face_options *o
     static const uint8_t loopback[16] = {[10] = 255, [11] = 255, [12] = 127, [15] = 1};
     struct fake fake = {.body = body, .edition = {1, UINT16_MAX}};
     fake.options = (struct kv_face_options){
+        .replica = (struct replica *)fake.tags,
         .group_count = group_count,
         .limits = {.key_bytes_max = 3, .value_bytes_max = 5, .reply_bytes_max = 7},
         .command_timeout_ns = 5 * SECOND_NS,
