@@ -24,7 +24,9 @@ extern "C" {
  *
  * The machine is that of skein/replica.h. Its `open` runs once for each replica, on that replica's
  * shard, so machine_config is shared between threads. A split gives both halves a copy of the whole
- * state, and `drop` then removes what each no longer owns.
+ * state, and `drop` then removes what each no longer owns. The new half executes the latest
+ * commands again under indexes of its own log, so a command's effect must not depend on its
+ * `index`.
  *
  * Open and stop a node on shard 0. Every other function runs in a fiber on any shard and may
  * suspend. See docs/partitions.md and examples/10_partitions.c.
@@ -234,6 +236,16 @@ int skein_partitions_set_use(struct skein_partitions *node, uint32_t number,
 int skein_partitions_set_policy(struct skein_partitions *node,
                                 const struct skein_partition_policy *policy, uint64_t deadline_ns,
                                 char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_partitions_recover - restart partition @id after it has permanently lost the majority of
+ * its voters. It continues from its replica on node @from, or empty on this node if @from is 0, and
+ * the other replicas are replaced. **Acknowledged writes that the replica lacks are lost.** The
+ * call first waits 2 s for the partition, and is refused if that answers.
+ */
+int skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
+                             uint64_t deadline_ns,
+                             char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -5,7 +5,8 @@
  * also watch their own copy. The newest map is kept in a file, so that partitions start without the
  * root.
  *
- *   poll: u32 epoch | the node's description      reply: u8 is leader | a newer map
+ *   poll:  u32 epoch | the node's description
+ *   reply: u8 is leader | u16 count x u16 silent node | a newer map
  */
 #include <errno.h>
 #include <stdio.h>
@@ -101,6 +102,35 @@ watch_main(void *arg)
     }
 }
 
+bool
+partition_node_is_up(const struct partition_shard *shard, uint32_t node)
+{
+    const struct partition_host *host = shard->host;
+    skein_assert(shard->index == 0);
+    for (uint32_t i = 0; i < host->silent_count; i++)
+        if (host->silent[i] == node)
+            return node == shard->node;
+    return true;
+}
+
+/* **Returns** whether the reply is the leader's. */
+static bool
+take_reply(struct partition_host *host, struct bytes reply)
+{
+    struct wire_reader in = wire_reader_of(reply.data, reply.count);
+    bool leads = wire_get_u8(&in);
+    uint32_t count = wire_get_u16(&in);
+    const uint8_t *silent = wire_get_raw(&in, 2 * (size_t)count);
+    if (in.failed || count > SKEIN_PARTITION_NODES_MAX)
+        return false;
+    if (leads)
+        host->silent_count = count;
+    for (size_t i = 0; leads && i < count; i++)
+        host->silent[i] = (uint16_t)wire_load(silent + 2 * i, 2);
+    spread(host, bytes_borrow(in.at, wire_left(&in)));
+    return leads;
+}
+
 static void
 poll_once(struct partition_host *host)
 {
@@ -114,10 +144,7 @@ poll_once(struct partition_host *host)
         0,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    bool answered = call_one(shard, &call, skein_deadline_in(POLL_NS)) == 0 && reply->count > 0;
-    if (answered)
-        spread(host, bytes_borrow(reply->data + 1, reply->count - 1));
-    if (!answered || !reply->data[0])
+    if (call_one(shard, &call, skein_deadline_in(POLL_NS)) < 0 || !take_reply(host, *reply))
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     bytes_unref(reply);
     wire_writer_deinit(&out);
@@ -141,10 +168,12 @@ edit_described(struct partition_map *map, void *arg)
 {
     const struct partition_node *said = arg;
     struct partition_node *node = partition_map_node(map, said->peer.node);
-    bool is_member = node && (node->flags & PARTITION_NODE_ROOT);
+    /* A node that is about to become a member describes no address either. */
+    bool is_member = node && ((node->flags | said->flags) & PARTITION_NODE_ROOT);
     uint8_t no_data = said->flags & PARTITION_NODE_NO_DATA;
     if (node && strcmp(node->zone, said->zone) == 0 && strcmp(node->client, said->client) == 0 &&
         (node->flags & PARTITION_NODE_NO_DATA) == no_data &&
+        node->shard_count == said->shard_count &&
         (is_member || roster_same_place(&node->peer, &said->peer)))
         return 0;
     if (map->epoch == 0 || (!node && (said->flags & PARTITION_NODE_ROOT)))
@@ -154,6 +183,7 @@ edit_described(struct partition_map *map, void *arg)
     if (!is_member)
         node->peer = said->peer;
     node->flags = (node->flags & (uint8_t)~PARTITION_NODE_NO_DATA) | no_data;
+    node->shard_count = said->shard_count;
     memcpy(node->zone, said->zone, sizeof node->zone);
     memcpy(node->client, said->client, sizeof node->client);
     return 1;
@@ -193,6 +223,9 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     while (leads && rc == 0 && shard->map->epoch <= epoch)
         rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);
     wire_put_u8(reply, leads);
+    wire_put_u16(reply, (uint16_t)host->silent_count);
+    for (uint32_t i = 0; i < host->silent_count; i++)
+        wire_put_u16(reply, host->silent[i]);
     if (shard->map->epoch > epoch)
         partition_map_encode(reply, shard->map);
     return 0;
@@ -226,6 +259,8 @@ agent_start(struct partition_host *host)
         rc = skein_spawn(&host->agent, "partition-poll", poll_main, host, SKEIN_STACK_LARGE);
     if (rc < 0 || !host->options.root)
         return rc;
+    host->guard.objects = controller_objects;
+    host->options.root->fence.guard = &host->guard;
     host->options.root->fence.map_changed = &host->root_changed;
     return skein_spawn(&host->agent, "partition-watch", watch_main, host, SKEIN_STACK_LARGE);
 }

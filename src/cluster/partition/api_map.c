@@ -124,3 +124,11 @@ skein_partitions_set_policy(struct skein_partitions *node,
     return change(node, (struct partition_change){PARTITION_POLICY, .policy = *policy}, deadline_ns,
                   out_why);
 }
+
+int
+skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
+                         uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    return change(node, (struct partition_change){PARTITION_RECOVER, id, .node = from}, deadline_ns,
+                  out_why);
+}

@@ -86,7 +86,8 @@ list_root(const struct partition_shard *shard, struct choices *choices)
     if (options->root)
         add_choice(choices, shard->node);
     for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (map->nodes[i].flags & PARTITION_NODE_ROOT && map->nodes[i].peer.node != shard->node)
+        if (map->nodes[i].flags & PARTITION_NODE_ROOT && map->nodes[i].peer.node != shard->node &&
+            !(map->nodes[i].flags & PARTITION_NODE_NO_DATA))
             add_choice(choices, map->nodes[i].peer.node);
     for (uint32_t i = 0; !map && !options->root && i < options->seeds.count; i++)
         add_choice(choices, options->seeds.list[i].node);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The life of a cell on one node: opened when the map lists it, and removed when it no longer does.
- * A new directory only ever joins. The one founder of a cell is the copy that a split makes.
+ * A new directory only ever joins. The founder of a cell is the copy that a split makes, or the
+ * replica that an operator has chosen for a recovery.
  */
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/crc32c.h"
@@ -14,23 +14,15 @@
 #include "replica/state.h"
 #include "skein/file.h"
 
-#define TURN_NS (50 * PARTITION_MS)
+#define TURN_NS (20 * PARTITION_MS)
 #define IDLE_TURN_NS (250 * PARTITION_MS)
 #define CLOSE_NS PARTITION_SECOND
 #define REOPEN_AFTER_NS (2 * PARTITION_SECOND)
+#define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
 /* A node has many cells, so each gets a smaller log than the root. */
 #define SEGMENT_BYTES_MAX (UINT64_C(8) << 20)
 #define CHECKPOINT_LOG_BYTES_MAX (UINT64_C(32) << 20)
 #define KEEP_LOG_BYTES_MAX (UINT64_C(4) << 20)
-
-char *
-partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since)
-{
-    size_t bytes = strlen(data_dir) + 64;
-    char *dir = mem_alloc(bytes);
-    snprintf(dir, bytes, "%s/partitions/%u-%u", data_dir, id, since);
-    return dir;
-}
 
 /* Member lists need distinct addresses, and the real ones may change. */
 struct replica_peer
@@ -106,7 +98,8 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     options.peers = peers;
     options.cluster_name = name;
     options.data_dir = cell->dir;
-    options.join = options.no_metrics = true;
+    options.join = !(is_founder && partition->recovering);
+    options.no_metrics = true;
     options.group_count = 1;
     options.election_rank = 0;
     options.balance_load = 0;
@@ -116,14 +109,27 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     options.keep_log_bytes = at_most(options.keep_log_bytes, KEEP_LOG_BYTES_MAX);
     options.link = cell_link_open(cell, &options);
     struct replica *replica = NULL;
+    bool is_copy = partition == &cell->shard->map->split.child;
+    uint32_t least_generation = is_copy ? partition->generation + 1 : 0;
     skein_shield(true);
     int rc = given->hooks->open
                  ? given->hooks->open(given->owner, cell->id, &options, &replica, out_why)
                  : replica_open(&replica, &options, out_why);
     skein_shield(false);
     cell->replica = rc == 0 ? replica : NULL;
+    if (cell->replica)
+        replica->fence.least_generation = least_generation;
     cell->opened_ns = skein_now_ns();
     return rc;
+}
+
+/* While a partition is recovered, its other replicas stay closed but keep their directories. */
+static bool
+awaits_recovery(const struct cell *cell)
+{
+    const struct partition *partition = cell_partition(cell, cell->shard->map);
+    return partition && partition->recovering &&
+           cell->recovered_generation != partition->generation;
 }
 
 /* Opens the replica if there is, or should be, one. **Returns** 0 also if there is none yet. */
@@ -134,7 +140,7 @@ try_to_open(struct cell *cell, char out_why[512])
     int found = identity_read(cell->dir, &identity, out_why);
     struct partition_map *map = cell->shard->map;
     const struct partition *partition = cell_partition(cell, map);
-    if (!partition || skein_cancelled())
+    if (!partition || skein_cancelled() || awaits_recovery(cell))
         return 0;
     bool is_seed =
         partition == &map->split.child && partition->holders[0].node == cell->shard->node;
@@ -142,7 +148,9 @@ try_to_open(struct cell *cell, char out_why[512])
         return 0;
     if (found < 0 && found != -ENOENT && found != -SKEIN_ECORRUPT)
         return found;
-    return open_replica(cell, partition, found == 0 && identity.state == GENESIS_MEMBER, out_why);
+    bool is_founder = partition->recovering || (found == 0 && identity.state == GENESIS_MEMBER);
+    int rc = open_replica(cell, partition, is_founder, out_why);
+    return rc == -SKEIN_ECORRUPT ? cell_dir_quarantine(cell, out_why) : rc;
 }
 
 static void
@@ -190,6 +198,26 @@ follow_rate(struct cell *cell)
         throttle_init(throttle, rate, skein_now_ns());
 }
 
+static void
+recover(struct cell *cell)
+{
+    struct partition_shard *shard = cell->shard;
+    struct partition_map *map = NULL;
+    close_replica(cell);
+    /* A stale map may show a recovery that has long ended, and a second would fork the partition.
+     */
+    int rc = is_wanted(cell) ? partition_read_map(shard, skein_deadline_in(RECOVER_RETRY_NS), &map)
+                             : -SKEIN_EAGAIN;
+    partition_map_unref(map);
+    if (!awaits_recovery(cell))
+        return;
+    uint32_t generation = cell_partition(cell, shard->map)->generation;
+    if (rc == 0 && is_wanted(cell) && cell_dir_recover(cell) == 0)
+        cell->recovered_generation = generation;
+    else
+        (void)!skein_wait(&shard->map_changed, skein_deadline_in(RECOVER_RETRY_NS));
+}
+
 /* **Returns** 0 when the cell is no longer listed or is cancelled, or else its failure. */
 static int
 run(struct cell *cell, char out_why[512])
@@ -198,6 +226,11 @@ run(struct cell *cell, char out_why[512])
     bool removed = false;
     while (!skein_cancelled() && cell_partition(cell, shard->map)) {
         uint32_t epoch = shard->map->epoch;
+        if (awaits_recovery(cell)) {
+            recover(cell);
+            removed = false;
+            continue;
+        }
         int rc = cell->replica || removed ? 0 : try_to_open(cell, out_why);
         if (rc == 0 && cell->replica && !cell->is_home)
             rc = replica_failure(cell->replica, out_why);
@@ -208,14 +241,15 @@ run(struct cell *cell, char out_why[512])
             close_replica(cell);
             continue;
         }
-        if (cell->replica) {
+        if (cell->replica && !awaits_recovery(cell)) {
             follow_rate(cell);
             split_follow_map(cell);
             if (cell_lead(cell))
                 continue;
         }
         const struct partition *partition = cell_partition(cell, shard->map);
-        bool busy = partition && (partition->moving || partition == &shard->map->split.child);
+        bool busy = partition && (partition->moving || partition->pruning ||
+                                  partition == &shard->map->split.child);
         if (shard->map->epoch == epoch)
             (void)!skein_wait(&shard->map_changed,
                               skein_deadline_in(busy ? TURN_NS : IDLE_TURN_NS));
@@ -239,7 +273,7 @@ cell_main(void *arg)
     if (!cell_partition(cell, shard->map)) {
         obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node,
                 cell->id);
-        (void)!skein_file_remove_tree(cell->dir); /* or else cells_sweep does */
+        cell_dir_remove(cell->dir);
     } else if (rc < 0 && !skein_cancelled()) {
         partition_fail(shard->host, rc, why);
         (void)!skein_sleep(SKEIN_NEVER); /* it stays listed, so that it is not started again */
@@ -291,28 +325,4 @@ cells_follow_map(struct partition_shard *shard)
         start_if_missing(shard, &map->partitions[i]);
     if (map->split.pending)
         start_if_missing(shard, &map->split.child);
-}
-
-void
-cells_sweep(struct partition_host *host, struct partition_map *map)
-{
-    struct skein_names names = {0};
-    if (skein_file_list(host->data_dir, &names) < 0)
-        return;
-    for (size_t i = 0; i < names.count; i++) {
-        char *end, path[4096];
-        unsigned long id = strtoul(names.names[i], &end, 10);
-        if (end == names.names[i] || *end != '-')
-            continue;
-        unsigned long since = strtoul(end + 1, &end, 10);
-        struct partition *partition = partition_map_find(map, (uint32_t)id);
-        const struct partition_holder *holder =
-            partition ? partition_holder(partition, host->options.replica.node) : NULL;
-        snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names.names[i]);
-        if (strcmp(end, ".copy") == 0)
-            (void)!skein_file_unlink(path, 0);
-        else if (!*end && since <= map->epoch && !(holder && holder->since == since))
-            (void)!skein_file_remove_tree(path);
-    }
-    skein_names_deinit(&names);
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "replica/control/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/state.h"
 
@@ -16,18 +17,32 @@ struct goal {
     uint8_t roles[REPLICA_NODES_MAX];
 };
 
-static void
-goal_of(struct partition *partition, struct goal *out_goal)
+static bool
+has_heir(const struct replica *replica, const struct partition *partition)
 {
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        int at = members_find(replica, partition->holders[i].node);
+        if (partition->holders[i].role == PARTITION_VOTER && at >= 0 &&
+            (replica->config.roles[at] & RAFT_VOTER))
+            return true;
+    }
+    return false;
+}
+
+/* A leader that leaves stays until a voter can take over, because an election would be slow. */
+static void
+goal_of(const struct cell *cell, struct partition *partition, struct goal *out_goal)
+{
+    uint32_t stays = has_heir(cell->replica, partition) ? 0 : cell->shard->node;
     *out_goal = (struct goal){0};
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         struct replica_peer peer = cell_peer(partition->holders[i].node);
-        if (partition->holders[i].role != PARTITION_LEAVING)
+        if (partition->holders[i].role != PARTITION_LEAVING || peer.node == stays)
             (void)roster_put(&out_goal->roster, &peer);
     }
     for (uint32_t i = 0; i < out_goal->roster.count; i++) {
         uint8_t role = partition_holder(partition, out_goal->roster.peers[i].node)->role;
-        out_goal->roles[i] = role == PARTITION_VOTER ? RAFT_VOTER : RAFT_LEARNER;
+        out_goal->roles[i] = role == PARTITION_LEARNER ? RAFT_LEARNER : RAFT_VOTER;
     }
 }
 
@@ -69,7 +84,7 @@ edit_arrived(struct partition_map *map, void *arg)
         if (now->holders[i].role != PARTITION_LEAVING)
             now->holders[count++] = now->holders[i];
     now->holder_count = count;
-    now->moving = false;
+    now->moving = now->recovering = false;
     return 1;
 }
 
@@ -80,14 +95,18 @@ move_members(struct cell *cell, struct partition *known)
     struct partition_map *map;
     struct goal goal;
     uint64_t term = raft_term(replica->raft), deadline_ns = skein_deadline_in(STEP_NS);
-    goal_of(known, &goal);
+    goal_of(cell, known, &goal);
     /* An outdated map would undo a move that an earlier leader has finished. */
-    if (is_changing_to(replica, &goal) || partition_read_map(cell->shard, deadline_ns, &map) < 0)
+    if (is_changing_to(replica, &goal) || raft_config_joint(&replica->config) ||
+        partition_read_map(cell->shard, deadline_ns, &map) < 0)
         return;
     struct partition *partition = cell_partition(cell, map);
-    if (partition && partition->moving && replica_leads(replica) &&
-        raft_term(replica->raft) == term && !raft_config_joint(&replica->config)) {
-        goal_of(partition, &goal);
+    /* A deposed leader's members could match a later move, and directories would then be deleted
+     * that are still needed. So a majority confirms the leadership after the map was read. */
+    if (partition && partition->moving && control_catch_up(replica, deadline_ns) == 0 &&
+        replica_leads(replica) && raft_term(replica->raft) == term &&
+        !raft_config_joint(&replica->config)) {
+        goal_of(cell, partition, &goal);
         if (has_reached(replica, &goal))
             (void)!partition_update(cell->shard, edit_arrived, partition, deadline_ns);
         else if (!is_changing_to(replica, &goal))
@@ -123,22 +142,36 @@ prune(struct cell *cell, const struct partition_map *map, struct partition *part
     return rc == 0;
 }
 
-static void
+/* **Returns** whether a transfer of leadership has begun. */
+static bool
 yield_to(struct cell *cell, uint32_t node)
 {
     struct replica *replica = cell->replica;
     struct replica_member members[RAFT_MEMBERS_MAX];
     char why[512];
     if (skein_now_ns() < cell->transfer_after_ns)
-        return;
+        return false;
     uint32_t count = replica_members(replica, members);
     for (uint32_t i = 0; i < count; i++) {
         if (members[i].node != node || !members[i].answers || members[i].state != RAFT_REPLICATE ||
             members[i].match + CAUGHT_UP_ENTRIES < replica->applied_index)
             continue;
         cell->transfer_after_ns = skein_deadline_in(TRANSFER_PAUSE_NS);
-        (void)!replica_transfer(replica, node, why);
+        return replica_transfer(replica, node, why) == 0;
     }
+    return false;
+}
+
+/* A leader that leaves hands over first, and to the preferred node, which saves a second transfer.
+ */
+static void
+move(struct cell *cell, struct partition *partition)
+{
+    bool leaves = partition_holder(partition, cell->shard->node)->role == PARTITION_LEAVING;
+    if (leaves && cell->replica->change.status.state != REPLICA_CHANGE_RUNNING &&
+        yield_to(cell, partition->holders[0].node))
+        return;
+    move_members(cell, partition);
 }
 
 bool
@@ -159,13 +192,13 @@ cell_lead(struct cell *cell)
     } else if (partition && fence_generation(replica) < partition->generation) {
         more = fence_raise(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
     } else if (partition) {
-        if (partition->moving)
-            move_members(cell, partition);
+        if (partition->moving && !cell->is_home)
+            move(cell, partition);
         if (partition->pruning)
             more = prune(cell, map, partition);
         else if (!partition->moving && !cell->is_home &&
                  partition->holders[0].node != cell->shard->node)
-            yield_to(cell, partition->holders[0].node);
+            (void)yield_to(cell, partition->holders[0].node);
     }
     partition_map_unref(map);
     return more;

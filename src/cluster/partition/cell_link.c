@@ -1,9 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* replica/link.h for one cell, over its shard's mesh. The map has the addresses and keys. */
+/*
+ * replica/link.h for one cell, over its shard's mesh. The map has the addresses and keys.
+ *
+ *   message: u32 the epoch at which the sender became a holder | the replica's message
+ */
 #include "cluster/partition/internal.h"
+#include "replica/wire/envelope.h"
 
 /* A host's peers, and those that are on their way out. */
 #define PEER_COUNT_MAX (2 * REPLICA_NODES_MAX)
+#define SINCE_BYTES 4u
 
 struct cell_link {
     struct replica_link base;
@@ -29,10 +35,25 @@ find(struct cell_link *link, uint32_t node)
     return NULL;
 }
 
+/* A node with a stale map may run a directory that it is going to delete. That must not be admitted
+ * in place of the one that the map lists now. */
+static bool
+is_superseded(const struct cell_link *link, uint32_t from, uint32_t since)
+{
+    struct partition *partition = partition_map_find(link->cell->shard->map, link->cell->id);
+    const struct partition_holder *holder = partition ? partition_holder(partition, from) : NULL;
+    return holder && holder->since > since;
+}
+
 void
 cell_link_on_message(struct cell_link *link, uint32_t from, struct bytes message)
 {
-    if (!find(link, from))
+    if (message.count <= SINCE_BYTES || !find(link, from))
+        return;
+    uint32_t since = (uint32_t)wire_load(message.data, SINCE_BYTES);
+    message.data += SINCE_BYTES;
+    message.count -= SINCE_BYTES;
+    if (message.data[0] == ENVELOPE_GENESIS && is_superseded(link, from, since))
         return;
     link->stats.received++;
     link->stats.received_bytes += message.count;
@@ -71,7 +92,9 @@ put(struct cell_link *link, uint32_t node, struct bytes message, bool ahead)
         link->stats.dropped_unconnected++;
         return -SKEIN_EAGAIN;
     }
-    if (mesh_send(shard, node, &head, message, (struct bytes){0}, ahead) < 0) {
+    uint8_t since[SINCE_BYTES];
+    wire_store(since, link->cell->since, sizeof since);
+    if (mesh_send(shard, node, &head, bytes_borrow(since, sizeof since), message, ahead) < 0) {
         link->stats.dropped_queue_full++;
         return -SKEIN_EAGAIN;
     }

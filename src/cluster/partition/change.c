@@ -5,12 +5,17 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
 
+/* A partition that answers within this time needs no recovery. */
+#define PROBE_NS (2 * PARTITION_SECOND)
+
 struct edit {
     const struct partition_change *change;
     const char *objection;
+    uint32_t asking; /* this node */
     /* What an earlier round tried to store, with unknown outcome. */
     bool tried;
     struct partition_bound tried_at;
+    uint32_t tried_generation;
 };
 
 static const char *
@@ -68,6 +73,11 @@ apply(struct partition_map *map, void *arg)
         edit->objection = set_policy(map, &change->policy);
     } else if (!partition || partition == &map->split.child) {
         edit->objection = "there is no such partition";
+    } else if (change->kind == PARTITION_RECOVER) {
+        if (edit->tried && partition->generation != edit->tried_generation)
+            return 0;
+        edit->tried_generation = partition->generation;
+        edit->objection = partition_plan_recover(map, partition, change->node, edit->asking);
     } else if (change->kind == PARTITION_MOVE) {
         if (edit->tried && partition_holder(partition, change->to))
             return 0;
@@ -82,12 +92,36 @@ apply(struct partition_map *map, void *arg)
     return edit->objection ? -SKEIN_EREFUSED : 1;
 }
 
+/* **Returns** 0 if the partition does not answer although the root does. */
+static int
+probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
+{
+    struct partition_call call = {
+        PARTITION_GENERATION, edit->change->partition, 0, {.kind = REPLICA_READ}};
+    struct partition_map *map;
+    int rc = partition_read_map(shard, deadline_ns, &map);
+    if (rc < 0)
+        return rc;
+    bool exists = partition_map_find(map, call.partition) != NULL;
+    partition_map_unref(map);
+    uint64_t until_ns = skein_deadline_in(PROBE_NS);
+    if (!exists)
+        return 0;
+    if ((rc = call_one(shard, &call, until_ns < deadline_ns ? until_ns : deadline_ns)) < 0)
+        return rc == -SKEIN_ENOLEADER && until_ns < deadline_ns ? 0 : rc;
+    bytes_unref(&call.call.reply);
+    edit->objection = "this partition has a leader and needs no recovery";
+    return -SKEIN_EREFUSED;
+}
+
 int
 partition_change(struct partition_shard *shard, const struct partition_change *change,
                  uint64_t deadline_ns, char out_why[512])
 {
-    struct edit edit = {.change = change};
-    int rc = partition_update(shard, apply, &edit, deadline_ns);
+    struct edit edit = {.change = change, .asking = shard->node};
+    int rc = change->kind == PARTITION_RECOVER ? probe(shard, &edit, deadline_ns) : 0;
+    if (rc == 0)
+        rc = partition_update(shard, apply, &edit, deadline_ns);
     if (rc == -SKEIN_EFORMAT)
         edit.objection =
             "a node is down or runs an older version; upgrade and start all nodes first";

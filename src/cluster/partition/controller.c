@@ -3,6 +3,7 @@
  * On the root's leader: keep the map's nodes in step with the root's members, judge which nodes are
  * up, and store what the planner decides. All its progress is in the map, so a new leader goes on.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "cluster/partition/internal.h"
@@ -60,8 +61,16 @@ controller_heard(struct partition_host *host, uint32_t node)
 }
 
 static bool
-follow_roster(struct partition_map *map, const struct roster *roster)
+is_witness(const struct replica *root, uint32_t node)
 {
+    int at = members_find(root, node);
+    return at >= 0 && witness_is(root->config.ids[at]);
+}
+
+static bool
+follow_roster(struct partition_map *map, const struct replica *root)
+{
+    const struct roster *roster = members_roster(root);
     bool changed = false;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct partition_node *node = &map->nodes[i];
@@ -74,11 +83,14 @@ follow_roster(struct partition_map *map, const struct roster *roster)
     for (const struct replica_peer *peer = roster->peers; peer < roster->peers + roster->count;
          peer++) {
         struct partition_node *node = partition_map_add_node(map, peer->node);
-        if (!node || ((node->flags & PARTITION_NODE_ROOT) && roster_same_place(&node->peer, peer) &&
+        /* A witness cannot read the map, so it never describes itself. */
+        uint8_t flags =
+            PARTITION_NODE_ROOT | (is_witness(root, peer->node) ? PARTITION_NODE_NO_DATA : 0);
+        if (!node || ((node->flags & flags) == flags && roster_same_place(&node->peer, peer) &&
                       skein_public_key_equal(&node->peer.key, &peer->key)))
             continue;
         node->peer = *peer;
-        node->flags = (node->flags & (uint8_t)~PARTITION_NODE_GONE) | PARTITION_NODE_ROOT;
+        node->flags = (node->flags & (uint8_t)~PARTITION_NODE_GONE) | flags;
         changed = true;
     }
     return changed;
@@ -95,7 +107,7 @@ controller_first_map(struct partition_host *host)
     map->rebalancing = options->creates_map;
     if (options->count_max)
         map->count_max = options->count_max;
-    (void)follow_roster(map, members_roster(options->root));
+    (void)follow_roster(map, options->root);
     return map;
 }
 
@@ -106,17 +118,25 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
 {
     uint64_t now_ns = skein_now_ns();
     uint64_t down_ns = map->policy.down_ns ? map->policy.down_ns : DOWN_NS_DEFAULT;
+    const struct replica *root = host->options.root;
     bool known = true;
+    host->silent_count = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
-        struct sighting *sighting = sighting_of(host, map->nodes[i].peer.node);
+        uint32_t node = map->nodes[i].peer.node;
+        bool has_data = !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
+        struct sighting *sighting = sighting_of(host, node);
+        if (is_witness(root, node) && members_answers(root, node))
+            sighting->heard_ns = now_ns;
         uint64_t silent_ns =
             now_ns - (sighting->heard_ns ? sighting->heard_ns : sighting->since_ns);
-        known &= sighting->heard_ns || silent_ns >= SILENCE_NS;
+        known &= sighting->heard_ns || silent_ns >= SILENCE_NS || !has_data;
         out_health[i] = silent_ns < SILENCE_NS ? PARTITION_UP
                         : silent_ns < down_ns  ? PARTITION_SILENT
                                                : PARTITION_DEAD;
+        if (out_health[i] != PARTITION_UP || (!has_data && !sighting->heard_ns))
+            host->silent[host->silent_count++] = (uint16_t)node;
         sighting->counted &= out_health[i] == PARTITION_UP;
-        *out_has_newcomer |= out_health[i] == PARTITION_UP && !sighting->counted;
+        *out_has_newcomer |= out_health[i] == PARTITION_UP && has_data && !sighting->counted;
     }
     return known;
 }
@@ -125,7 +145,8 @@ static void
 count_newcomers(struct partition_host *host, const struct partition_map *map, const uint8_t *health)
 {
     for (uint32_t i = 0; i < map->node_count; i++)
-        sighting_of(host, map->nodes[i].peer.node)->counted = health[i] == PARTITION_UP;
+        sighting_of(host, map->nodes[i].peer.node)->counted =
+            health[i] == PARTITION_UP && !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
 }
 
 static bool
@@ -133,7 +154,7 @@ decide(struct partition_host *host, struct partition_map *map)
 {
     uint8_t health[SKEIN_PARTITION_NODES_MAX];
     bool has_newcomer = false;
-    if (follow_roster(map, members_roster(host->options.root)))
+    if (follow_roster(map, host->options.root))
         return true;
     if (!judge_nodes(host, map, health, &has_newcomer))
         return false;
@@ -141,6 +162,39 @@ decide(struct partition_host *host, struct partition_map *map)
         return map->rebalancing = true;
     count_newcomers(host, map, health);
     return partition_plan(map, health);
+}
+
+bool
+controller_objects(struct fence_guard *guard, const struct roster *wanted, char out_why[512])
+{
+    struct partition_host *host = BASE_CONTAINER_OF(guard, struct partition_host, guard);
+    uint8_t health[SKEIN_PARTITION_NODES_MAX];
+    struct bytes stored = {0};
+    bool has_newcomer = false, objects = false;
+    struct partition_map *map =
+        fence_map(host->options.root, &stored) ? partition_map_decode(stored) : NULL;
+    bytes_unref(&stored);
+    if (!map)
+        return false;
+    (void)judge_nodes(host, map, health, &has_newcomer);
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+            !roster_find(wanted, map->nodes[i].peer.node))
+            map->nodes[i].flags = PARTITION_NODE_GONE;
+    const struct roster *present = members_roster(host->options.root);
+    for (uint32_t i = 0; i < present->count && !objects; i++) {
+        uint32_t node = present->peers[i].node;
+        const struct partition *partition =
+            roster_find(wanted, node) ? NULL : partition_plan_needs(map, health, node);
+        if ((objects = partition != NULL))
+            snprintf(out_why, 512,
+                     "without node %u, partition %u would lack a majority of its replicas; drain "
+                     "the node first (skein cluster drain %u) and wait until it is empty; forced, "
+                     "the partition stops until it is recovered, which may lose writes",
+                     node, partition->id, node);
+    }
+    partition_map_unref(map);
+    return objects;
 }
 
 void

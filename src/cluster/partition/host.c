@@ -48,6 +48,8 @@ void
 partition_install(struct partition_shard *shard, struct bytes encoded)
 {
     const struct partition_options *options = &shard->host->options;
+    if (shard->map && partition_map_is_known(shard->map, encoded))
+        return;
     struct partition_map *map = partition_map_decode(encoded);
     if (map && shard->map && map->id != shard->map->id && map->epoch > 0)
         partition_fail(
@@ -177,6 +179,7 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
         host->options.self.flags |= PARTITION_NODE_ROOT;
     }
     host->shard_count = skein_shard_count();
+    host->options.self.shard_count = (uint16_t)host->shard_count;
     host->shards = mem_zalloc(host->shard_count * sizeof(struct partition_shard *));
     skein_scope_init(&host->agent);
     skein_waitq_init(&host->root_changed);
@@ -239,8 +242,10 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     struct replica *root = host->options.root;
     skein_scope_cancel(&host->agent);
     skein_scope_join(&host->agent);
-    if (root)
+    if (root) {
         root->fence.map_changed = NULL;
+        root->fence.guard = NULL;
+    }
     for (unsigned i = 0; i < host->shard_count; i++)
         partition_on_shard(i, begin_stop, &(struct stop){host, deadline_ns});
     for (size_t phase = 0; phase < BASE_COUNT_OF(phases); phase++) {

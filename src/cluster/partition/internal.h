@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
+#include "replica/control/fence.h"
 #include "replica/link/link_tcp.h"
 #include "skein/call.h"
 #include "skein/shard.h"
@@ -35,6 +36,7 @@ struct cell {
     uint64_t opened_ns, transfer_after_ns;
     struct wire_writer prune_cursor;
     uint32_t prune_generation;
+    uint32_t recovered_generation; /* of the last recovery that this process has prepared */
 };
 
 struct partition_shard {
@@ -76,6 +78,10 @@ struct partition_host {
     struct skein_scope agent;
     struct skein_waitq root_changed;
     struct controller *controller;
+    struct fence_guard guard;
+    /* The nodes that the root's leader does not hear, as of its last answer. */
+    uint16_t silent[SKEIN_PARTITION_NODES_MAX];
+    uint32_t silent_count;
 };
 
 static inline unsigned
@@ -103,6 +109,8 @@ int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes r
 /* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
 void controller_turn(struct partition_host *host);
 void controller_heard(struct partition_host *host, uint32_t node);
+/* controller_objects - the fence_guard of a host's root. */
+bool controller_objects(struct fence_guard *guard, const struct roster *wanted, char out_why[512]);
 /* controller_first_map - what a cluster without a map begins with. */
 struct partition_map *controller_first_map(struct partition_host *host);
 
@@ -116,14 +124,23 @@ int directory_serve(struct partition_host *host, uint32_t from, enum partition_o
 /* ---- cell.c ---- */
 /* cells_follow_map - start a cell for each partition that the map puts on this shard. */
 void cells_follow_map(struct partition_shard *shard);
-/* cells_sweep - remove the directories that @map no longer lists. Suspends. */
-void cells_sweep(struct partition_host *host, struct partition_map *map);
 /* cell_find - the cell of partition @id that is running, or NULL. */
 struct cell *cell_find(struct partition_shard *shard, uint32_t id);
 /* cell_partition - its entry in @map, or NULL if that does not list this cell. */
 struct partition *cell_partition(const struct cell *cell, struct partition_map *map);
 /* cell_peer - how node @node appears in the member list of every cell. */
 struct replica_peer cell_peer(uint32_t node);
+
+/* ---- cell_dir.c; all of these suspend ---- */
+/* cells_sweep - remove the directories that @map no longer lists. */
+void cells_sweep(struct partition_host *host, struct partition_map *map);
+/* cell_dir_remove - if it fails, cells_sweep finishes the work at the next start. */
+void cell_dir_remove(const char *dir);
+/* cell_dir_quarantine - move a corrupt directory away if other nodes can replace it. **Returns** 0,
+ * or an error with the fix appended to @why. */
+int cell_dir_quarantine(struct cell *cell, char why[512]) SKEIN_MUST_CHECK;
+/* cell_dir_recover - make the closed cell's directory a cluster of one, or else an absent one. */
+int cell_dir_recover(struct cell *cell) SKEIN_MUST_CHECK;
 
 /* ---- cell_link.c ---- */
 struct replica_link *cell_link_open(struct cell *cell, const struct replica_options *options);

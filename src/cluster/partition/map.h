@@ -33,7 +33,7 @@ struct skein_partition_range {
 
 enum partition_role { PARTITION_VOTER, PARTITION_LEARNER, PARTITION_LEAVING };
 
-/* A node that has or may have a replica. It never returns from LEAVING to another role. */
+/* A node that has or may have a replica. Only a recovery takes it back from LEAVING. */
 struct partition_holder {
     uint16_t node;
     uint8_t role;
@@ -46,6 +46,7 @@ struct partition {
     uint16_t lane;       /* modulo a node's shard count: the shard that runs it */
     bool moving;         /* its Raft members are not yet the holders that are wanted */
     bool pruning;        /* it still has data outside its range */
+    bool recovering;     /* it lost its majority, and restarts from its first holder; also moving */
     struct partition_bound start;
     uint8_t holder_count;                                   /* 0 for a group of the root */
     struct partition_holder holders[PARTITION_HOLDERS_MAX]; /* the first one should lead */
@@ -61,6 +62,7 @@ enum partition_node_flag {
 struct partition_node {
     struct replica_peer peer;
     uint8_t flags;
+    uint16_t shard_count; /* 0 until it has reported */
     char zone[SKEIN_PARTITION_ZONE_BYTES];
     char client[REPLICA_PLACE_BYTES]; /* where its clients connect; may be empty */
 };
@@ -68,6 +70,7 @@ struct partition_node {
 /* At most one split is in progress. */
 struct partition_split {
     bool pending;
+    bool begun; /* the seed has claimed it; a seed that finds this set has lost its progress */
     uint32_t parent;
     struct partition
         child; /* its first holder, the seed, also holds the parent and does the work */
@@ -140,6 +143,8 @@ void partition_map_abort_split(struct partition_map *map);
 
 /* ---- map_codec.c ---- */
 void partition_map_encode(struct wire_writer *out, const struct partition_map *map);
+/* partition_map_is_known - whether @data encodes @map or an earlier epoch of it. */
+bool partition_map_is_known(const struct partition_map *map, struct bytes data);
 /* partition_map_decode - any bytes. NULL if they are not a valid map. */
 struct partition_map *partition_map_decode(struct bytes data);
 void partition_node_encode(struct wire_writer *out, const struct partition_node *node);

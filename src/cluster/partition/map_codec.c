@@ -7,6 +7,7 @@
 
 #define MAP_VERSION 1
 #define HOME_COUNT_MAX 256u
+#define NODE_HAS_SHARD_COUNT 128u
 
 const char *
 partition_policy_objection(const struct skein_partition_policy *policy)
@@ -47,7 +48,9 @@ partition_node_encode(struct wire_writer *out, const struct partition_node *node
     char place[REPLICA_PLACE_BYTES];
     replica_place_format(&node->peer, place);
     wire_put_u16(out, (uint16_t)node->peer.node);
-    wire_put_u8(out, node->flags);
+    wire_put_u8(out, node->flags | (node->shard_count ? NODE_HAS_SHARD_COUNT : 0));
+    if (node->shard_count)
+        wire_put_u16(out, node->shard_count);
     put_short(out, place, strlen(place));
     wire_put_raw(out, node->peer.key.bytes, sizeof node->peer.key.bytes);
     put_short(out, node->zone, strlen(node->zone));
@@ -59,7 +62,9 @@ partition_node_decode(struct wire_reader *in, struct partition_node *out_node)
 {
     char place[REPLICA_PLACE_BYTES], reason[128];
     *out_node = (struct partition_node){.peer.node = wire_get_u16(in)};
-    out_node->flags = wire_get_u8(in);
+    uint8_t flags = wire_get_u8(in);
+    out_node->flags = flags & (uint8_t)~NODE_HAS_SHARD_COUNT;
+    out_node->shard_count = flags & NODE_HAS_SHARD_COUNT ? wire_get_u16(in) : 0;
     if (!get_text(in, place, sizeof place) ||
         replica_place_parse(place, &out_node->peer, reason) < 0)
         return false;
@@ -76,7 +81,8 @@ put_partition(struct wire_writer *out, const struct partition *partition)
     wire_put_u32(out, partition->id);
     wire_put_u32(out, partition->generation);
     wire_put_u16(out, partition->lane);
-    wire_put_u8(out, (uint8_t)(partition->moving | partition->pruning << 1));
+    wire_put_u8(
+        out, (uint8_t)(partition->moving | partition->pruning << 1 | partition->recovering << 2));
     put_short(out, partition->start.data, partition->start.count);
     wire_put_u8(out, partition->holder_count);
     for (uint32_t i = 0; i < partition->holder_count; i++) {
@@ -95,6 +101,7 @@ get_partition(struct wire_reader *in, struct partition_map *map, struct partitio
     uint8_t flags = wire_get_u8(in);
     out->moving = flags & 1;
     out->pruning = flags & 2;
+    out->recovering = flags & 4;
     out->start.count = wire_get_u8(in);
     const uint8_t *start = wire_get_raw(in, out->start.count);
     uint8_t holder_count = wire_get_u8(in);
@@ -124,7 +131,8 @@ partition_map_encode(struct wire_writer *out, const struct partition_map *map)
     wire_put_u64(out, map->id);
     wire_put_u32(out, map->epoch);
     wire_put_u8(out, (uint8_t)map->scheme);
-    wire_put_u8(out, (uint8_t)(map->rebalancing | policy->manual << 1 | map->split.pending << 2));
+    wire_put_u8(out, (uint8_t)(map->rebalancing | policy->manual << 1 | map->split.pending << 2 |
+                               map->split.begun << 3));
     wire_put_u32(out, policy->replica_count);
     wire_put_u32(out, policy->read_replica_count);
     wire_put_u32(out, policy->partition_count);
@@ -201,6 +209,7 @@ get_map(struct wire_reader *in, struct partition_map *map)
     uint8_t scheme = wire_get_u8(in), flags = wire_get_u8(in);
     map->rebalancing = flags & 1;
     policy->manual = flags & 2;
+    map->split.begun = (flags & 12) == 12;
     policy->replica_count = wire_get_u32(in);
     policy->read_replica_count = wire_get_u32(in);
     policy->partition_count = wire_get_u32(in);
@@ -217,6 +226,14 @@ get_map(struct wire_reader *in, struct partition_map *map)
     map->scheme = scheme;
     return get_nodes(in, map) && get_partitions(in, map) && (!(flags & 4) || get_split(in, map)) &&
            wire_done(in);
+}
+
+bool
+partition_map_is_known(const struct partition_map *map, struct bytes data)
+{
+    struct wire_reader in = wire_reader_of(data.data, data.count);
+    return wire_get_u8(&in) == MAP_VERSION && wire_get_u64(&in) == map->id &&
+           wire_get_u32(&in) <= map->epoch;
 }
 
 struct partition_map *

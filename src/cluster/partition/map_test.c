@@ -13,6 +13,7 @@
 #include "cluster/partition/plan.h"
 
 static uint8_t health[SKEIN_PARTITION_NODES_MAX];
+static uint16_t shard_count;
 
 static void
 add_nodes(struct partition_map *map, uint32_t first, uint32_t last, uint32_t zone_count)
@@ -22,6 +23,7 @@ add_nodes(struct partition_map *map, uint32_t first, uint32_t last, uint32_t zon
         char text[32], reason[128];
         snprintf(text, sizeof text, "db-%u:7101", number);
         assert_int_equal(replica_place_parse(text, &node->peer, reason), 0);
+        node->shard_count = shard_count;
         node->flags = number <= 3 ? PARTITION_NODE_ROOT : 0;
         if (zone_count)
             snprintf(node->zone, sizeof node->zone, "zone-%u", number % zone_count);
@@ -170,6 +172,93 @@ an_aborted_split_passes_its_fence(void **state)
     partition_map_unref(map);
 }
 
+/* The greatest difference between two shards of one of the first @node_count nodes. */
+static uint32_t
+shard_spread(struct partition_map *map, uint32_t node_count, bool of_leaders)
+{
+    uint32_t spread = 0;
+    for (uint32_t node = 1; node <= node_count; node++) {
+        uint32_t counts[8] = {0};
+        for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+            counts[one->lane % shard_count] +=
+                of_leaders ? one->holders[0].node == node : partition_holder(one, node) != NULL;
+        for (uint32_t a = 0; a < shard_count; a++)
+            for (uint32_t b = 0; b < shard_count; b++)
+                spread = counts[a] > counts[b] + spread ? counts[a] - counts[b] : spread;
+    }
+    return spread;
+}
+
+static void
+replicas_and_leaders_spread_over_shards(void **state)
+{
+    for (shard_count = 2; shard_count <= 8; shard_count++) {
+        struct partition_map *map = cluster_of(1, 3, 0);
+        map->policy.partition_count = 32;
+        for (uint32_t count = 3; count <= 12; count += 3) {
+            add_nodes(map, 1, count, 0);
+            settle(map);
+            assert_in_range(shard_spread(map, count, false), 0, 1);
+            assert_in_range(shard_spread(map, count, true), 0, 1);
+        }
+        for (uint32_t node = 7; node <= 12; node++)
+            partition_map_node(map, node)->flags = PARTITION_NODE_DRAINING;
+        settle(map);
+        assert_in_range(shard_spread(map, 6, false), 0, 2);
+        assert_in_range(shard_spread(map, 6, true), 0, 2);
+        partition_map_unref(map);
+    }
+    shard_count = 0;
+}
+
+static void
+a_lost_majority_blocks_no_other_repair(void **state)
+{
+    struct partition_map *map = cluster_of(1, 6, 0);
+    map->policy.partition_count = 32;
+    settle(map);
+    const struct partition *some = &map->partitions[1];
+    uint32_t a = some->holders[0].node, b = some->holders[1].node, repaired = 0;
+    health[a - 1] = health[b - 1] = PARTITION_DEAD;
+    while (partition_plan(map, health)) {
+        assert_false(some->moving);
+        repaired += carry_out(map);
+    }
+    assert_true(repaired > 0);
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        assert_true(!partition_holder(one, a) == !partition_holder(one, b));
+    partition_map_unref(map);
+}
+
+static void
+a_move_to_the_last_spare_node_ends_if_that_dies(void **state)
+{
+    struct partition_map *map = cluster_of(1, 3, 0);
+    settle(map);
+    add_nodes(map, 4, 4, 0);
+    struct partition *one = &map->partitions[1];
+    assert_null(partition_plan_move(map, one, 1, 4));
+    health[3] = PARTITION_DEAD;
+    assert_true(partition_plan(map, health));
+    assert_int_equal(partition_holder(one, 4)->role, PARTITION_LEAVING);
+    assert_false(partition_plan(map, health));
+    partition_map_unref(map);
+}
+
+static void
+a_node_is_needed_while_a_majority_depends_on_it(void **state)
+{
+    struct partition_map *map = cluster_of(1, 3, 0);
+    settle(map);
+    map->nodes[0].flags = PARTITION_NODE_GONE;
+    assert_null(partition_plan_needs(map, health, 1));
+    health[0] = PARTITION_SILENT;
+    assert_null(partition_plan_needs(map, health, 1));
+    health[1] = PARTITION_SILENT;
+    assert_ptr_equal(partition_plan_needs(map, health, 1), &map->partitions[1]);
+    partition_map_unref(map);
+}
+
 /* Version 1: three nodes, the root's emptied group, one cell, and a pending split of that. */
 static const char stored[] =
     "01070000000000000002000000000403000000000000000000000000000000000000000000000000000000000000"
@@ -212,12 +301,17 @@ the_stored_form(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(positions_never_change),
-                                       cmocka_unit_test(the_root_keeps_the_slots_of_its_groups),
-                                       cmocka_unit_test(a_cluster_grows_and_shrinks),
-                                       cmocka_unit_test(a_hundred_nodes_in_three_zones),
-                                       cmocka_unit_test(only_a_dead_node_is_replaced),
-                                       cmocka_unit_test(an_aborted_split_passes_its_fence),
-                                       cmocka_unit_test(the_stored_form)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(positions_never_change),
+        cmocka_unit_test(the_root_keeps_the_slots_of_its_groups),
+        cmocka_unit_test(a_cluster_grows_and_shrinks),
+        cmocka_unit_test(a_hundred_nodes_in_three_zones),
+        cmocka_unit_test(only_a_dead_node_is_replaced),
+        cmocka_unit_test(an_aborted_split_passes_its_fence),
+        cmocka_unit_test(replicas_and_leaders_spread_over_shards),
+        cmocka_unit_test(a_lost_majority_blocks_no_other_repair),
+        cmocka_unit_test(a_move_to_the_last_spare_node_ends_if_that_dies),
+        cmocka_unit_test(a_node_is_needed_while_a_majority_depends_on_it),
+        cmocka_unit_test(the_stored_form)};
     return cmocka_run_group_tests_name("partition map", tests, NULL, NULL);
 }

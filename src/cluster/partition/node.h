@@ -86,6 +86,8 @@ int partition_await_map(struct partition_shard *shard, uint32_t epoch,
 struct replica *partition_local(struct partition_shard *shard, uint32_t id);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
+/* partition_node_is_up - whether the root's leader heard @node lately. Runs on shard 0 only. */
+bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
 /* ---- calls (call.c) ---- */
@@ -161,7 +163,9 @@ struct partition_change {
         PARTITION_MOVE,
         PARTITION_REBALANCE,
         PARTITION_USE,
-        PARTITION_POLICY
+        PARTITION_POLICY,
+        PARTITION_RECOVER /* `partition` continues from its replica on `node`, or empty if that is 0
+                           */
     } kind;
     uint32_t partition;
     const struct partition_bound *at; /* NULL: the middle */

@@ -9,6 +9,10 @@
 /* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */
 #define REPLICAS_PER_NODE 4u
 #define EPSILON 1e-9
+/* Below the share of any partition, so that the spread over shards only breaks ties. */
+#define SHARD_WEIGHT 1e-8
+#define SHARD_COUNT_MAX 64u
+#define LANE_COUNT 4096u
 
 struct planner {
     struct partition_map *map;
@@ -17,6 +21,9 @@ struct planner {
     uint32_t wanted[2];                      /* replicas of a partition, by role */
     double loads[SKEIN_PARTITION_NODES_MAX]; /* by place in map->nodes */
     uint32_t led[SKEIN_PARTITION_NODES_MAX];
+    struct shard_load {
+        uint16_t held, led;
+    } shards[SKEIN_PARTITION_NODES_MAX][SHARD_COUNT_MAX];
 };
 
 static uint32_t
@@ -29,6 +36,34 @@ static uint32_t
 place_of(const struct planner *p, uint32_t node)
 {
     return (uint32_t)(partition_map_node(p->map, node) - p->map->nodes);
+}
+
+static uint32_t
+shard_of(const struct planner *p, uint32_t place, uint32_t lane)
+{
+    uint32_t count = p->map->nodes[place].shard_count;
+    return count ? lane % count % SHARD_COUNT_MAX : 0;
+}
+
+/* How many replicas the node at @place has on the shard that runs @lane. */
+static int
+held_beside(const struct planner *p, uint32_t place, uint32_t lane)
+{
+    return p->shards[place][shard_of(p, place, lane)].held;
+}
+
+/* Counts the preferred leader of @partition. **Returns** how much it adds to an imbalance. */
+static int
+count_leader(struct planner *p, const struct partition *partition, bool adds)
+{
+    uint32_t place = place_of(p, partition->holders[0].node);
+    uint16_t *on_shard = &p->shards[place][shard_of(p, place, partition->lane)].led;
+    p->led[place] -= !adds;
+    *on_shard -= !adds;
+    int cost = (int)p->led[place] * 2 * SKEIN_PARTITION_COUNT_MAX + *on_shard;
+    p->led[place] += adds;
+    *on_shard += adds;
+    return adds ? cost : -cost;
 }
 
 static bool
@@ -64,11 +99,15 @@ planner_open(struct partition_map *map, const uint8_t *health)
         smaller(map->policy.read_replica_count, member_count - p->wanted[PARTITION_VOTER]);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         double share = partition_share(map, one);
-        for (uint32_t i = 0; i < one->holder_count; i++)
-            if (one->holders[i].role != PARTITION_LEAVING)
-                p->loads[place_of(p, one->holders[i].node)] += share;
+        for (uint32_t i = 0; i < one->holder_count; i++) {
+            uint32_t place = place_of(p, one->holders[i].node);
+            if (one->holders[i].role == PARTITION_LEAVING)
+                continue;
+            p->loads[place] += share;
+            p->shards[place][shard_of(p, place, one->lane)].held++;
+        }
         if (one->holder_count)
-            p->led[place_of(p, one->holders[0].node)]++;
+            (void)count_leader(p, one, true);
     }
     return p;
 }
@@ -80,6 +119,45 @@ role_count(const struct partition *partition, uint8_t role)
     for (uint32_t i = 0; i < partition->holder_count; i++)
         count += partition->holders[i].role == role;
     return count;
+}
+
+/* Counts the voters, also leaving ones, that are silent or removed. */
+static uint32_t
+lost_count(const struct planner *p, const struct partition *partition)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        uint32_t place = place_of(p, partition->holders[i].node);
+        count += partition->holders[i].role != PARTITION_LEARNER &&
+                 (!is_up(p, place) || (p->map->nodes[place].flags & PARTITION_NODE_GONE));
+    }
+    return count;
+}
+
+/* Of a moving partition the map does not show how far it has come, so the worst is assumed. */
+static bool
+has_majority(const struct planner *p, const struct partition *partition)
+{
+    uint32_t voters = role_count(partition, PARTITION_VOTER), lost = lost_count(p, partition);
+    if (partition->moving && role_count(partition, PARTITION_LEAVING) == 0)
+        voters--;
+    return lost == 0 || 2 * lost < voters;
+}
+
+const struct partition *
+partition_plan_needs(struct partition_map *map, const uint8_t *health, uint32_t node)
+{
+    struct planner *p = planner_open(map, health);
+    const struct partition *needy = NULL;
+    /* The child of a split counts, because its commit may already be on the way. */
+    for (uint32_t i = 0; i < map->count + map->split.pending && !needy; i++) {
+        struct partition *one = i < map->count ? &map->partitions[i] : &map->split.child;
+        const struct partition_holder *holder = partition_holder(one, node);
+        if (holder && holder->role != PARTITION_LEARNER && !has_majority(p, one))
+            needy = one;
+    }
+    mem_free(p);
+    return needy;
 }
 
 /* How many holders of @role, apart from node @except, are in the zone of the node at @place. */
@@ -103,13 +181,15 @@ best_node(const struct planner *p, struct partition *partition, uint8_t role, ui
 {
     int best = -1;
     uint32_t best_mates = 0;
+    double best_load = 0;
     for (uint32_t i = 0; i < p->map->node_count; i++) {
         if (partition->holder_count == PARTITION_HOLDERS_MAX || !is_eligible(p, i) ||
             !is_up(p, i) || partition_holder(partition, p->map->nodes[i].peer.node))
             continue;
         uint32_t mates = zone_mates(p, partition, role, i, except);
-        if (best < 0 || mates < best_mates ||
-            (mates == best_mates && p->loads[i] < p->loads[best] - EPSILON)) {
+        double load = p->loads[i] + SHARD_WEIGHT * held_beside(p, i, partition->lane);
+        if (best < 0 || mates < best_mates || (mates == best_mates && load < best_load - EPSILON)) {
+            best_load = load;
             best = (int)i;
             best_mates = mates;
         }
@@ -181,6 +261,49 @@ partition_plan_move(struct partition_map *map, struct partition *partition, uint
     return NULL;
 }
 
+const char *
+partition_plan_recover(struct partition_map *map, struct partition *partition, uint32_t node,
+                       uint32_t spare)
+{
+    const struct partition_node *listed = partition_map_node(map, node ? node : spare);
+    struct partition_holder *holder = partition_holder(partition, node ? node : spare);
+    if (partition_is_home(map, partition))
+        return "this partition is part of the root; recover the cluster instead";
+    if (node && !holder)
+        return "that node has no replica of this partition";
+    if (!listed || (listed->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)))
+        return "the node is unknown, removed or without storage";
+    if (!node && holder)
+        return "this node has a replica of the partition; recover from that, or ask another node";
+    if (!holder && partition->holder_count == PARTITION_HOLDERS_MAX)
+        return "this partition has too many replicas; recover from one of them";
+    if (is_splitting(map, partition))
+        partition_map_abort_split(map);
+    if (!holder) {
+        add_holder(map, partition, spare, PARTITION_VOTER);
+        holder = &partition->holders[partition->holder_count - 1];
+    }
+    make_first(partition, holder);
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        partition->holders[i].role = i == 0 ? PARTITION_VOTER : PARTITION_LEAVING;
+    /* If the old majority returns, it refuses everybody who has this map. */
+    partition->generation += 2;
+    partition->moving = partition->recovering = true;
+    return NULL;
+}
+
+static bool
+has_usable_leaver(const struct planner *p, const struct partition *partition)
+{
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        uint32_t place = place_of(p, partition->holders[i].node);
+        if (partition->holders[i].role == PARTITION_LEAVING && is_eligible(p, place) &&
+            is_up(p, place))
+            return true;
+    }
+    return false;
+}
+
 /* One step towards the wanted number of replicas in @role, all on eligible nodes. */
 static bool
 repair(const struct planner *p, struct partition *partition, uint8_t role)
@@ -197,15 +320,17 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
         if (barred || !worst || p->loads[place] > p->loads[place_of(p, worst->node)])
             worst = holder;
     }
-    if (partition->moving && !barred)
+    if (partition->moving ? !barred || partition->recovering : !has_majority(p, partition))
         return false;
-    if (count > p->wanted[role] && (count > 1 || role == PARTITION_LEARNER)) {
-        retire_holder(partition, worst);
-        return true;
-    }
     int to = barred || count < p->wanted[role]
                  ? best_node(p, partition, role, barred ? worst->node : 0)
                  : -1;
+    /* If only a leaving node can replace it, the move ends without both and that node returns. */
+    bool is_blocked = barred && to < 0 && has_usable_leaver(p, partition);
+    if ((count > p->wanted[role] || is_blocked) && (count > 1 || role == PARTITION_LEARNER)) {
+        retire_holder(partition, worst);
+        return true;
+    }
     if (to >= 0 && barred)
         replace_holder(p->map, partition, worst, p->map->nodes[to].peer.node);
     else if (to >= 0)
@@ -246,6 +371,27 @@ find_middle(const struct skein_partition_range *range, struct partition_bound *o
     return middle > start && middle <= last ? NULL : "this partition is too small to split";
 }
 
+/* The lowest unused lane among those that run on the idlest shards of the child's nodes. */
+static uint16_t
+choose_lane(const struct planner *p, const struct partition *child)
+{
+    uint32_t seed = place_of(p, child->holders[0].node), best = 0, best_cost = UINT32_MAX;
+    bool used[LANE_COUNT] = {false};
+    for (uint32_t i = 0; i < p->map->count; i++)
+        used[p->map->partitions[i].lane % LANE_COUNT] |= p->map->partitions[i].holder_count > 0;
+    for (uint32_t lane = 0; lane < LANE_COUNT; lane++) {
+        uint32_t cost = p->shards[seed][shard_of(p, seed, lane)].led;
+        for (uint32_t i = 0; i < child->holder_count; i++)
+            cost += SKEIN_PARTITION_COUNT_MAX *
+                    (uint32_t)held_beside(p, place_of(p, child->holders[i].node), lane);
+        if (!used[lane] && cost < best_cost) {
+            best = lane;
+            best_cost = cost;
+        }
+    }
+    return (uint16_t)best;
+}
+
 static const char *
 begin_split(const struct planner *p, struct partition *parent, const struct partition_bound *at)
 {
@@ -257,17 +403,17 @@ begin_split(const struct planner *p, struct partition *parent, const struct part
         return "that is not a point inside this partition";
     if (!whole && partition_map_owning_count(map) >= map->count_max)
         return "the cluster has as many partitions as it can have";
-    if (seed < 0)
-        return "no node that has this partition is up";
-    child.lane = (uint16_t)(map->count - map->home_count);
+    if (seed < 0 || !has_majority(p, parent))
+        return "too few of the nodes that have this partition are up";
     add_holder(map, &child, map->nodes[seed].peer.node, PARTITION_VOTER);
     while (child.holder_count < p->wanted[PARTITION_VOTER] &&
            (place = best_node(p, &child, PARTITION_VOTER, 0)) >= 0)
         add_holder(map, &child, map->nodes[place].peer.node, PARTITION_VOTER);
     if (child.holder_count < p->wanted[PARTITION_VOTER])
         return "too few nodes are up to give the new partition all its replicas";
+    child.lane = choose_lane(p, &child);
     child.moving = child.holder_count > 1;
-    map->split = (struct partition_split){true, parent->id, child};
+    map->split = (struct partition_split){.pending = true, .parent = parent->id, .child = child};
     map->next_id++;
     return NULL;
 }
@@ -314,7 +460,8 @@ next_to_split(const struct planner *p)
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         if (partition_is_home(map, one) && !partition_is_empty(map, one))
             return one;
-        if (!widest || partition_share(map, one) > partition_share(map, widest) + EPSILON)
+        double more = widest ? partition_share(map, one) - partition_share(map, widest) : 1;
+        if (more > EPSILON || (more > -EPSILON && (widest->moving || widest->pruning)))
             widest = one;
     }
     return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
@@ -330,7 +477,9 @@ balance_replicas(const struct planner *p)
     double best_gain = EPSILON;
     int to = -1;
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        for (uint32_t i = 0; !one->moving && i < one->holder_count; i++) {
+        if (one->moving || !has_majority(p, one))
+            continue;
+        for (uint32_t i = 0; i < one->holder_count; i++) {
             struct partition_holder *holder = &one->holders[i];
             uint32_t here = place_of(p, holder->node);
             int there = best_node(p, one, holder->role, holder->node);
@@ -339,6 +488,10 @@ balance_replicas(const struct planner *p)
             double zones = (double)zone_mates(p, one, holder->role, here, holder->node) -
                            zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
             double gain = 4 * zones + p->loads[here] - p->loads[there] - partition_share(map, one);
+            if (gain <= EPSILON)
+                continue;
+            gain += SHARD_WEIGHT *
+                    (held_beside(p, here, one->lane) - held_beside(p, (uint32_t)there, one->lane));
             if (gain > best_gain) {
                 best_gain = gain;
                 best = one;
@@ -352,6 +505,41 @@ balance_replicas(const struct planner *p)
     return best != NULL;
 }
 
+/* Swaps holder @i with the first, so a second call undoes it. **Returns** the added imbalance. */
+static int
+swap_leader(struct planner *p, struct partition *partition, uint32_t i)
+{
+    int cost = count_leader(p, partition, false);
+    make_first(partition, &partition->holders[i]);
+    return cost + count_leader(p, partition, true);
+}
+
+static bool
+may_lead(const struct planner *p, const struct partition_holder *holder)
+{
+    return holder->role == PARTITION_VOTER && is_up(p, place_of(p, holder->node));
+}
+
+/* Moves another leadership off the leader of @taken, if that gains more than @cost. */
+static bool
+compensate(struct planner *p, const struct partition *taken, int cost)
+{
+    struct partition_map *map = p->map;
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        if (one == taken || one->holders[0].node != taken->holders[0].node)
+            continue;
+        for (uint32_t i = 1; i < one->holder_count; i++) {
+            if (!may_lead(p, &one->holders[i]))
+                continue;
+            if (cost + swap_leader(p, one, i) < 0)
+                return true;
+            (void)swap_leader(p, one, i);
+        }
+    }
+    return false;
+}
+
+/* Evens out the leaders over the nodes, and then over their shards, in steps of one or two. */
 static bool
 balance_leaders(struct planner *p)
 {
@@ -359,15 +547,13 @@ balance_leaders(struct planner *p)
     bool changed = false;
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         for (uint32_t i = 1; i < one->holder_count; i++) {
-            uint32_t first = place_of(p, one->holders[0].node);
-            uint32_t other = place_of(p, one->holders[i].node);
-            if (one->holders[i].role != PARTITION_VOTER || !is_up(p, other) ||
-                p->led[first] <= p->led[other] + 1)
+            if (!may_lead(p, &one->holders[i]))
                 continue;
-            make_first(one, &one->holders[i]);
-            p->led[first]--;
-            p->led[other]++;
-            changed = true;
+            int cost = swap_leader(p, one, i);
+            if (cost < 0 || compensate(p, one, cost))
+                changed = true;
+            else
+                (void)swap_leader(p, one, i);
         }
     }
     return changed;
@@ -387,7 +573,9 @@ rebalance(struct planner *p, uint32_t moving_count, bool may_move)
         return true;
     if (moving_count > 0)
         return false;
-    map->rebalancing = balance_leaders(p);
+    while (balance_leaders(p))
+        continue;
+    map->rebalancing = false;
     return true;
 }
 
@@ -407,7 +595,7 @@ static bool
 plan(struct planner *p)
 {
     struct partition_map *map = p->map;
-    uint32_t moving_count = 0, limit = map->policy.move_count_max;
+    uint32_t moving_count = 0, active_count = 0, limit = map->policy.move_count_max;
     if (map->split.pending) {
         /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
@@ -418,9 +606,12 @@ plan(struct planner *p)
             }
         }
     }
-    for (uint32_t i = 0; i < map->count; i++)
-        moving_count += map->partitions[i].moving;
-    bool may_move = moving_count < (limit ? limit : MOVE_COUNT_DEFAULT);
+    /* Moves that wait for a majority must not keep the other partitions from being repaired. */
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        moving_count += one->moving;
+        active_count += one->moving && has_majority(p, one);
+    }
+    bool may_move = active_count < (limit ? limit : MOVE_COUNT_DEFAULT);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (one->holder_count && (may_move || one->moving) && !is_splitting(map, one) &&
             (repair(p, one, PARTITION_VOTER) || repair(p, one, PARTITION_LEARNER)))

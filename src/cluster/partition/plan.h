@@ -25,4 +25,14 @@ const char *partition_plan_split(struct partition_map *map, const uint8_t *healt
 const char *partition_plan_move(struct partition_map *map, struct partition *partition,
                                 uint32_t from, uint32_t to);
 
+/* partition_plan_recover - @partition is to continue from its replica on @node, or if that is 0,
+ * empty on node @spare. **Returns** NULL or the objection. */
+const char *partition_plan_recover(struct partition_map *map, struct partition *partition,
+                                   uint32_t node, uint32_t spare);
+
+/* partition_plan_needs - a partition in which @node votes, and whose voters that are up and not
+ * removed are no majority; NULL if there is none. */
+const struct partition *partition_plan_needs(struct partition_map *map, const uint8_t *health,
+                                             uint32_t node);
+
 #endif

@@ -112,7 +112,7 @@ find_replica(struct served *served)
     struct partition_shard *shard = served->shard;
     if (served->call.partition == PARTITION_DIRECTORY) {
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
-        return served->replica ? &shard->serving : NULL;
+        return served->replica && !witness_is_self(served->replica) ? &shard->serving : NULL;
     }
     served->cell = cell_find(shard, served->call.partition);
     served->replica = served->cell ? served->cell->replica : NULL;

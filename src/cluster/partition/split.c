@@ -9,15 +9,16 @@
  *
  * Until step 4 the child is a disposable copy, so any trouble aborts the split.
  */
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/mutation.h"
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
+#include "replica/control/control.h"
 #include "replica/snapshot/backup.h"
 #include "replica/state.h"
+#include "replica/wire/entry.h"
 #include "skein/file.h"
 
 #define STEP_NS (3 * PARTITION_SECOND)
@@ -59,6 +60,9 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
         split->broken = give_up(split, -SKEIN_EAGAIN, "the seed has installed a snapshot");
     if (split->tail_bytes > split->replica->host->options.catchup_log_bytes)
         split->broken = give_up(split, -SKEIN_ETOOBIG, "more is written than --catchup-log-bytes");
+    /* The child's members may not be able to read it. */
+    if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
+        split->broken = give_up(split, -SKEIN_EAGAIN, "the parent has raised its edition");
     if (split->broken || entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0)
         return;
     mem_grow(&split->tail, &split->tail_capacity, split->tail_count, sizeof *split->tail);
@@ -89,7 +93,9 @@ is_pending(const struct partition_map *map, uint32_t child)
 static bool
 goes_on(const struct split *split)
 {
+    /* The indexes differ after a snapshot, whose entries the tap has not seen. */
     return !split->broken && split->parent->replica &&
+           split->replica->applied_index == split->tapped_index &&
            is_pending(split->shard->map, split->child.id);
 }
 
@@ -150,8 +156,10 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
 {
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint64_t term = wire_get_u64(&in), index = 0;
-    if (!replica_leads(replica) || (term && term != raft_term(replica->raft)))
+    if (!replica_is_leader(replica) || (term && term != raft_term(replica->raft)))
         return -SKEIN_EREFUSED;
+    if (!replica_leads(replica))
+        return -SKEIN_ENOLEADER;
     term = raft_term(replica->raft);
     int rc = 0;
     while (rc == 0 && wire_left(&in) > 0) {
@@ -200,7 +208,9 @@ feed(struct split *split)
     int rc = call_one(split->shard, &call, skein_deadline_in(STEP_NS));
     wire_writer_deinit(&out);
     if (rc < 0)
-        return split->child_term ? give_up(split, rc, "cannot feed the new partition") : 0;
+        return split->child_term || rc == -SKEIN_EREFUSED
+                   ? give_up(split, rc, "cannot feed the new partition")
+                   : 0;
     struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
     split->child_term = wire_get_u64(&in);
     split->child_generation = wire_get_u32(&in);
@@ -212,15 +222,25 @@ static int
 feed_until_fenced(struct split *split)
 {
     uint32_t next = split->child.generation + 1;
-    bool fenced = false;
+    uint64_t fenced_until_ns = SKEIN_NEVER;
+    bool is_current = false;
     while (split->child_generation < next) {
         if (!goes_on(split))
             return give_up(split, -SKEIN_ECANCELED, "it was called off");
+        /* A seed that is cut off from the parent's leader would keep the keys unavailable. */
+        if (skein_now_ns() >= fenced_until_ns)
+            return give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the seed");
         int rc = 0;
-        if (!fenced && split->child_term && !split->shard->map->split.child.moving &&
-            split->tail_bytes < CAUGHT_UP_BYTES) {
-            rc = fence_raise(split->replica, next, skein_deadline_in(STEP_NS));
-            fenced = true;
+        bool is_ready = fenced_until_ns == SKEIN_NEVER && split->child_term &&
+                        !split->shard->map->split.child.moving &&
+                        split->tail_bytes < CAUGHT_UP_BYTES;
+        if (is_ready && !is_current) {
+            /* What the seed itself lags behind would add to the pause. */
+            rc = control_catch_up(split->replica, skein_deadline_in(STEP_NS));
+            is_current = true;
+        } else if (is_ready) {
+            fenced_until_ns = skein_deadline_in(STEP_NS);
+            rc = fence_raise(split->replica, next, fenced_until_ns);
             if (mutation_on(MUTATION_LOST_TAIL) && split->tail_count > 1)
                 drop_tail(split, 1);
         } else if (split->tail_count == 0 || !split->child_term) {
@@ -234,6 +254,18 @@ feed_until_fenced(struct split *split)
             return rc;
     }
     return 0;
+}
+
+/* A second copy would be another cluster under the child's number, so only one attempt is made,
+ * even if the seed has lost its disk since the first. */
+static int
+edit_begin(struct partition_map *map, void *arg)
+{
+    const struct split *split = arg;
+    if (!is_pending(map, split->child.id) || map->split.begun)
+        return -SKEIN_EEXIST;
+    map->split.begun = true;
+    return 1;
 }
 
 static int
@@ -260,11 +292,11 @@ static int
 carry_out(struct split *split, const char *dir)
 {
     struct replica *replica = split->replica;
-    struct skein_stat stat;
-    if (skein_file_stat(dir, &stat) != -ENOENT)
-        return give_up(split, -SKEIN_EEXIST, "its seed has restarted");
+    int rc = partition_update(split->shard, edit_begin, split, skein_deadline_in(STEP_NS));
+    if (rc < 0)
+        return give_up(split, rc, rc == -SKEIN_EEXIST ? "its seed has restarted" : "cannot begin");
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
-    int rc = fence_raise(replica, split->child.generation, skein_deadline_in(STEP_NS));
+    rc = fence_raise(replica, split->child.generation, skein_deadline_in(STEP_NS));
     if (rc < 0 || replica->load || replica->fence.tap)
         return give_up(split, rc < 0 ? rc : -SKEIN_EBUSY, "the parent is not ready");
     split->tapped_index = replica->applied_index;
@@ -298,7 +330,7 @@ split_main(void *arg)
     /* The child's cell may have ended before the copy did. */
     if (!partition_map_find(shard->map, split->child.id) && !cell_find(shard, split->child.id) &&
         split->child_term == 0)
-        (void)!skein_file_remove_tree(dir);
+        cell_dir_remove(dir);
     /* If this fiber was cancelled before it could abort, the next one does. */
     if (is_pending(shard->map, split->child.id))
         split->parent->split_id = 0;

@@ -136,8 +136,9 @@ fence_admits_writes(struct replica *replica)
     uint32_t generation = fence_generation(replica);
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        if (request->generation != generation && request->kind == REPLICA_WRITE &&
-            is_for_machine(request) && !mutation_on(MUTATION_TWO_OWNERS))
+        bool differs = request->generation != generation || generation < fence->least_generation;
+        if (differs && request->kind == REPLICA_WRITE && is_for_machine(request) &&
+            !mutation_on(MUTATION_TWO_OWNERS))
             request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
     }
     return true;

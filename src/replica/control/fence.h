@@ -23,16 +23,25 @@
 #define FENCE_MAP_BYTES_MAX (256u << 10)
 
 struct request;
+struct roster;
 
 /* Sees each entry right after it was applied. It must not suspend. */
 struct fence_tap {
     void (*on_entry)(struct fence_tap *tap, const struct raft_entry *entry);
 };
 
+/* Consulted before a change of members that is not forced. It must not suspend. */
+struct fence_guard {
+    bool (*objects)(struct fence_guard *guard, const struct roster *wanted, char out_why[512]);
+};
+
 struct fence {
     uint64_t proposed_index, proposed_term; /* of the last fence that this node proposed */
     bool holds_writes;                      /* until more is applied */
+    /* Below this generation the group is the copy in a split, and takes no writes of its own. */
+    uint32_t least_generation;
     struct fence_tap *tap;
+    struct fence_guard *guard;
     struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
 };
 

@@ -291,6 +291,9 @@ replica_change_begin(struct replica *replica, const struct replica_change *chang
     rc = want_change(&wanted, change);
     if (rc == 0)
         rc = check_wanted(&wanted, change->force);
+    struct fence_guard *guard = change->force ? NULL : replica->fence.guard;
+    if (rc == 0 && guard && guard->objects(guard, &wanted.roster, out_why))
+        rc = -SKEIN_EREFUSED;
     if (rc == 0)
         *out_id = members_begin(replica, &wanted.roster, wanted.roles, change->force);
     return rc;
