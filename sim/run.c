@@ -326,7 +326,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
             const struct replica *replica = sim_node_group(node, group);
             if (!replica)
                 continue;
-            result->leaders_moved += group == 0 ? replica->host->leaders_moved : 0;
+            result->leaders_moved += group == 0 ? replica->host->balance.leaders_moved : 0;
             result->checkpoints += replica->counters.checkpoints_taken;
             result->snapshots += replica->counters.snapshots_installed;
             result->forged_dropped += group == 0 ? replica->host->counters.forged_dropped : 0;

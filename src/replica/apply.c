@@ -239,8 +239,8 @@ static void
 answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
 {
     skein_assert(batch->index != 0 && batch->index <= replica->applied_index);
-    if (batch->begun_boot_ns > replica->fresh_ns)
-        replica->fresh_ns = batch->begun_boot_ns;
+    if (batch->begun_boot_ns > replica->reads.fresh_ns)
+        replica->reads.fresh_ns = batch->begun_boot_ns;
     struct wire_writer *out = &replica->host->reply;
     uint64_t now_ns = skein_now_ns();
     uint32_t count = 0, generation = fence_generation(replica);
@@ -280,22 +280,22 @@ apply_reads(struct replica *replica)
 {
     bool answered = false;
     uint64_t bytes = 0;
-    if (replica->load || replica->reads_left)
+    if (replica->load || replica->reads.more)
         return;
     persist_prepare_reads(replica);
-    list_for_each_safe (link, &replica->reads) {
+    list_for_each_safe (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index == 0 || batch->index > replica->applied_index)
             continue;
         answer_batch(replica, batch, &bytes);
         if (replica->phase == REPLICA_FAILED)
             return;
-        replica->reads_left = bytes >= TURN_REPLY_BYTES;
-        if (replica->reads_left)
+        replica->reads.more = bytes >= TURN_REPLY_BYTES;
+        if (replica->reads.more)
             break;
         answered = true;
     }
-    if (replica->reads_left || (answered && !list_is_empty(&replica->queue)))
+    if (replica->reads.more || (answered && !list_is_empty(&replica->queue)))
         replica_signal(replica);
 }
 

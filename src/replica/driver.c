@@ -20,30 +20,31 @@
 void
 driver_signal(struct host *host)
 {
-    if (host->signalled)
+    if (host->driver.signalled)
         return;
-    host->signalled = true;
-    skein_wake_all(&host->driver_wake);
+    host->driver.signalled = true;
+    skein_wake_all(&host->driver.wake);
 }
 
 void
 driver_note_awaiting(struct replica *replica)
 {
-    skein_assert(replica->host->awaiting_count >= replica->awaits);
-    replica->host->awaiting_count -= replica->awaits;
-    replica->awaits = !list_is_empty(&replica->proposals) || !list_is_empty(&replica->reads) ||
+    skein_assert(replica->host->driver.awaiting_count >= replica->awaits);
+    replica->host->driver.awaiting_count -= replica->awaits;
+    replica->awaits = !list_is_empty(&replica->proposals) ||
+                      !list_is_empty(&replica->reads.batches) ||
                       !list_is_empty(&replica->forwarded);
-    replica->host->awaiting_count += replica->awaits;
+    replica->host->driver.awaiting_count += replica->awaits;
 }
 
 /* A peer that cannot be served from the log waits for a snapshot, and there is none yet. */
 static void
 note_wanted_checkpoint(struct replica *replica)
 {
-    if (!raft_wants_checkpoint(replica->raft) || replica->checkpoint_wanted ||
-        replica->checkpoint_busy)
+    if (!raft_wants_checkpoint(replica->raft) || replica->checkpoint.wanted ||
+        replica->checkpoint.busy)
         return;
-    replica->checkpoint_wanted = true;
+    replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
 }
 
@@ -52,7 +53,7 @@ static bool
 may_sleep(struct replica *replica)
 {
     return (!replica->raft || raft_asleep(replica->raft)) && !replica->ready &&
-           list_is_empty(&replica->queue) && list_is_empty(&replica->reads) &&
+           list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
            list_is_empty(&replica->forwarded) && list_is_empty(&replica->remotes) &&
            replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
            replica->backlog.count == 0 && !members_must_follow(replica);
@@ -98,13 +99,13 @@ static void
 tick_awake(struct host *host, uint64_t now_ns)
 {
     struct prefetch prefetch = {0};
-    struct skein_list *ahead = host->awake.next;
-    for (uint32_t i = 1; i < PREFETCH_LEAD && ahead != &host->awake; i++)
+    struct skein_list *ahead = host->driver.awake.next;
+    for (uint32_t i = 1; i < PREFETCH_LEAD && ahead != &host->driver.awake; i++)
         ahead = ahead->next;
-    list_for_each_safe (link, &host->awake) {
-        if (ahead != &host->awake)
+    list_for_each_safe (link, &host->driver.awake) {
+        if (ahead != &host->driver.awake)
             ahead = ahead->next;
-        if (ahead != &host->awake)
+        if (ahead != &host->driver.awake)
             prefetch_step(&prefetch, LIST_ENTRY(ahead, struct replica, awake_link));
         tick_replica(LIST_ENTRY(link, struct replica, awake_link), now_ns);
     }
@@ -137,13 +138,13 @@ watch_clock(struct host *host, uint64_t now_ns)
 static void
 tick(struct host *host, uint64_t now_ns)
 {
-    if (now_ns < host->next_tick_ns)
+    if (now_ns < host->driver.next_tick_ns)
         return;
     /* After a stall one tick, not all that were missed: a paused process does not depose anybody.
      */
-    host->next_tick_ns += host->options.tick_ns;
-    if (host->next_tick_ns <= now_ns)
-        host->next_tick_ns = now_ns + host->options.tick_ns;
+    host->driver.next_tick_ns += host->options.tick_ns;
+    if (host->driver.next_tick_ns <= now_ns)
+        host->driver.next_tick_ns = now_ns + host->options.tick_ns;
     tick_awake(host, now_ns);
     members_tick(host, now_ns);
     beat_tick(host, now_ns);
@@ -192,12 +193,12 @@ turn(struct replica *replica)
     load_complete(replica);
     backlog_turn(replica);
     propose_queue(replica);
-    if (replica->reads_left) {
-        replica->reads_left = false;
+    if (replica->reads.more) {
+        replica->reads.more = false;
         apply_reads(replica);
     }
     ready_take(replica);
-    replica->beat_for_all = false;
+    replica->reads.beat_for_all = false;
     repair_turn(replica);
     driver_note_awaiting(replica);
 }
@@ -209,19 +210,19 @@ static void
 take_turns(struct host *host)
 {
     struct skein_list end = {0};
-    list_push_back(&host->ready, &end);
-    while (host->failure == 0 && host->ready.next != &end)
-        turn(LIST_ENTRY(list_pop_front(&host->ready), struct replica, ready_link));
+    list_push_back(&host->driver.ready, &end);
+    while (host->failure == 0 && host->driver.ready.next != &end)
+        turn(LIST_ENTRY(list_pop_front(&host->driver.ready), struct replica, ready_link));
     list_remove(&end);
 }
 
 static void
 end_gathering(struct host *host, uint64_t now_ns)
 {
-    if (host->gather_end_ns == 0 || now_ns < host->gather_end_ns)
+    if (host->driver.gather_end_ns == 0 || now_ns < host->driver.gather_end_ns)
         return;
-    host->gather_end_ns = 0;
-    list_for_each (link, &host->awake) {
+    host->driver.gather_end_ns = 0;
+    list_for_each (link, &host->driver.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         if (replica->gathers)
             replica_signal(replica);
@@ -249,11 +250,11 @@ round_of_driver(struct host *host)
 static uint64_t
 next_deadline_ns(const struct host *host)
 {
-    uint64_t tick_ns = host->next_tick_ns, gossip_ns = host->next_gossip_ns;
-    if (list_is_empty(&host->awake) && host->options.quiesce_ticks)
+    uint64_t tick_ns = host->driver.next_tick_ns, gossip_ns = host->next_gossip_ns;
+    if (list_is_empty(&host->driver.awake) && host->options.quiesce_ticks)
         tick_ns += beat_period_ns(host) - host->options.tick_ns;
-    if (host->gather_end_ns && host->gather_end_ns < tick_ns)
-        tick_ns = host->gather_end_ns;
+    if (host->driver.gather_end_ns && host->driver.gather_end_ns < tick_ns)
+        tick_ns = host->driver.gather_end_ns;
     uint64_t appends_ns = inbox_due_ns(host);
     if (appends_ns < tick_ns)
         tick_ns = appends_ns;
@@ -264,10 +265,10 @@ next_deadline_ns(const struct host *host)
 static void
 park(struct host *host)
 {
-    bool hurries = host->awaiting_count > 0;
+    bool hurries = host->driver.awaiting_count > 0;
     if (hurries)
         skein_hurry(true);
-    (void)!skein_wait(&host->driver_wake, next_deadline_ns(host));
+    (void)!skein_wait(&host->driver.wake, next_deadline_ns(host));
     if (hurries)
         skein_hurry(false);
 }
@@ -278,8 +279,8 @@ park_failed(struct host *host)
     for (uint32_t i = 0; i < host->group_count; i++)
         request_finish_all(host->groups[i], host_refusal(host));
     /* Ending a request signals, too: whoever signals from here on has to find it unset. */
-    host->signalled = false;
-    (void)!skein_wait(&host->driver_wake, SKEIN_NEVER);
+    host->driver.signalled = false;
+    (void)!skein_wait(&host->driver.wake, SKEIN_NEVER);
 }
 
 void
@@ -292,11 +293,11 @@ driver_run(void *arg)
             park_failed(host);
             continue;
         }
-        if (!list_is_empty(&host->ready))
+        if (!list_is_empty(&host->driver.ready))
             skein_yield();
-        else if (!host->signalled)
+        else if (!host->driver.signalled)
             park(host);
-        host->signalled = false;
+        host->driver.signalled = false;
         if (!host->ending)
             round_of_driver(host);
     }

@@ -117,7 +117,7 @@ three_nodes(struct test_cluster *cluster)
     test_start_all(cluster);
     test_wait(cluster, has_all, 3);
     for (uint32_t group = 0; group < GROUPS; group++)
-        skein_assert(replica_group(cluster->nodes[0].replica, group)->checkpoint_index > 0);
+        skein_assert(replica_group(cluster->nodes[0].replica, group)->checkpoint.index > 0);
     test_stop(cluster, 2);
     test_empty(cluster, 2);
     test_start_all(cluster);

@@ -60,9 +60,9 @@ host_fail(struct host *host, int code, const char *format, ...)
     host->failure = code;
     for (uint32_t i = 0; i < host->group_count; i++) {
         host->groups[i]->phase = REPLICA_FAILED;
-        skein_wake_all(&host->groups[i]->progress_wake);
+        skein_wake_all(&host->groups[i]->checkpoint.ended);
     }
-    skein_wake_all(&host->idle_wake);
+    skein_wake_all(&host->requests.idle_wake);
     driver_signal(host);
 }
 
@@ -95,7 +95,7 @@ host_create(const struct replica_options *options)
     host->wal_dir = mem_alloc(strlen(options->data_dir) + 5);
     sprintf(host->wal_dir, "%s/wal", options->data_dir);
     host->lock = -1;
-    host->session = skein_random() | 1;
+    host->forwarding.session = skein_random() | 1;
     host->handler = (struct replica_link_handler){.owner = host,
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
@@ -105,16 +105,16 @@ host_create(const struct replica_options *options)
                                                   .on_ticket_refused = admission_on_ticket_refused};
     skein_scope_init(&host->scope);
     skein_scope_init(&host->wal_scope);
-    skein_waitq_init(&host->driver_wake);
-    skein_waitq_init(&host->idle_wake);
+    skein_waitq_init(&host->driver.wake);
+    skein_waitq_init(&host->requests.idle_wake);
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
-    list_init(&host->checkpoints);
-    skein_waitq_init(&host->checkpoint_wake);
-    list_init(&host->ready);
-    list_init(&host->awake);
-    list_init(&host->held);
+    list_init(&host->checkpoints.due);
+    skein_waitq_init(&host->checkpoints.wake);
+    list_init(&host->driver.ready);
+    list_init(&host->driver.awake);
+    list_init(&host->driver.held);
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
-        list_init(&host->forwards[i]);
+        list_init(&host->forwarding.buckets[i]);
     for (uint32_t i = 0; i < options->peer_count && i < REPLICA_NODES_MAX; i++) {
         (void)roster_put(&host->configured, &options->peers[i]);
         if (options->peers[i].node != options->node)
@@ -347,14 +347,14 @@ static int
 start_fibers(struct host *host, char out_why[512])
 {
     host->started_ns = skein_now_ns();
-    host->next_tick_ns = skein_deadline_in(host->options.tick_ns);
+    host->driver.next_tick_ns = skein_deadline_in(host->options.tick_ns);
     int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &host->scope, "driver", driver_run, host,
                             SKEIN_STACK_LARGE);
     for (uint32_t i = 0; i < REPLICA_CHECKPOINTERS && i < host->group_count && rc == 0; i++)
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &host->scope, "checkpoint", checkpoint_run, host,
                             SKEIN_STACK_LARGE);
     for (uint32_t i = 0; i < host->group_count; i++)
-        host->groups[i]->checkpoint_ns = skein_now_ns();
+        host->groups[i]->checkpoint.begun_ns = skein_now_ns();
     if (host->options.scrub_period_ns > 0 && rc == 0)
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &host->scope, "scrub", scrub_run, host,
                             SKEIN_STACK_LARGE);
@@ -389,10 +389,10 @@ host_peer_deinit(struct peer *peer)
 static void
 drop_inbox(struct host *host)
 {
-    for (size_t i = 0; i < host->inbox_count; i++)
-        bytes_unref(&host->inbox[i].data);
-    mem_free(host->inbox);
-    mem_free(host->inbox_spare);
+    for (size_t i = 0; i < host->inbox.count; i++)
+        bytes_unref(&host->inbox.messages[i].data);
+    mem_free(host->inbox.messages);
+    mem_free(host->inbox.spare);
 }
 
 /* Ends everything, in the order in which one stands on the other. */
@@ -402,7 +402,7 @@ host_free(struct host *host)
     host_metrics_close(host);
     host->ending = true;
     for (uint32_t i = 0; i < host->group_count; i++)
-        skein_wake_all(&host->groups[i]->progress_wake);
+        skein_wake_all(&host->groups[i]->checkpoint.ended);
     driver_signal(host);
     skein_scope_cancel(&host->scope);
     for (uint32_t i = 0; i < host->group_count; i++)
@@ -415,8 +415,8 @@ host_free(struct host *host)
     if (host->link)
         host->link->ops->stop(host->link);
     close_log(host);
-    while (host->local_count > 0)
-        (void)!skein_wait(&host->idle_wake, SKEIN_NEVER);
+    while (host->requests.local_count > 0)
+        (void)!skein_wait(&host->requests.idle_wake, SKEIN_NEVER);
     for (uint32_t i = 0; i < host->group_count; i++)
         replica_destroy(host->groups[i]);
     if (host->lock >= 0)
@@ -560,8 +560,8 @@ replica_stop(struct replica *replica, uint64_t deadline_ns)
     skein_shield(true);
     host->stopping = true;
     int rc = 0;
-    while (host->local_count > 0 && host->failure == 0 && rc == 0)
-        rc = skein_wait(&host->idle_wake, deadline_ns);
+    while (host->requests.local_count > 0 && host->failure == 0 && rc == 0)
+        rc = skein_wait(&host->requests.idle_wake, deadline_ns);
     if (host->failure == 0 && (hand_leadership_over(host, deadline_ns) || has_remotes(host)))
         answer_remotes(host, deadline_ns);
     host_free(host);

@@ -15,6 +15,16 @@
 #include "replica/peer/busy.h"
 #include "replica/peer/rival.h"
 #include "replica/peer/trusted_time.h"
+#include "replica/driver.h"
+#include "replica/peer/balance.h"
+#include "replica/peer/card.h"
+#include "replica/peer/former.h"
+#include "replica/peer/hint.h"
+#include "replica/peer/inbox.h"
+#include "replica/request/forward.h"
+#include "replica/request/request.h"
+#include "replica/snapshot/checkpoint.h"
+#include "replica/snapshot/transfer.h"
 #include "skein/fiber.h"
 
 /*
@@ -26,18 +36,9 @@
  *   log, link, driver   +-- ...
  */
 
-/* Checkpoints that are written at once, each of another group. */
-#define REPLICA_CHECKPOINTERS 2u
 #define REPLICA_MAGIC 0x6e69656b53ull
-#define REPLICA_FORWARD_BUCKETS 1024u
 /* Sessions of one origin that a leader remembers (its restarts). */
 #define REPLICA_SESSIONS 4u
-#define REPLICA_INBOX_BYTES_MAX ((uint64_t)128 << 20)
-
-struct inbox_message {
-    uint32_t from;
-    struct bytes data;
-};
 
 struct session {
     uint64_t session; /* 0: free */
@@ -119,61 +120,32 @@ struct host {
     struct skein_scope wal_scope;
 
     struct peer peers[REPLICA_NODES_MAX];
-    uint32_t peer_count;       /* slots, those of gone ones included */
-    struct roster configured;  /* the nodes that this one was started with */
-    struct roster known;       /* whom this process talks to, and where */
-    struct roster left_behind; /* former.h */
-    struct roster hinted;      /* hint.h */
-    uint64_t hinted_until_ns;
+    uint32_t peer_count;      /* slots, those of gone ones included */
+    struct roster configured; /* the nodes that this one was started with */
+    struct roster known;      /* whom this process talks to, and where */
+    struct host_former former;
+    struct host_hint hint;
     struct host_keys keys;
-    uint64_t next_warning_ns;
-    struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
-    char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
-    uint8_t shortage;
-    uint64_t next_card_ns;
+    struct host_card card;
+    struct host_balance balance;
     struct busy busy;
     struct rival_watch rival;
     struct steady_clock steady_clock;
-    uint64_t load; /* balance.h: of all groups led here, or BALANCE_UNKNOWN */
-    uint64_t next_balance_ns, leaders_moved;
-    bool had_leader;        /* a group of this process knew one */
-    bool two_clusters_said; /* logged once */
 
     struct replica **groups; /* by number */
     uint32_t group_count;
 
-    struct skein_list checkpoints; /* groups whose checkpoint may be due, in turn */
-    struct skein_waitq checkpoint_wake;
-
-    /* the driver */
-    struct skein_waitq driver_wake;
-    bool signalled;
-    struct skein_list ready; /* groups with work, in turn */
-    struct skein_list awake; /* groups that are ticked */
-    struct skein_list held;  /* groups with a write that did not fit into the log's queue */
-    uint32_t awaiting_count; /* groups with replica.awaits */
-    uint64_t next_tick_ns;
-    uint64_t gather_end_ns; /* when a group that gathers writes proposes them; 0: none does */
-    struct inbox_message *inbox, *inbox_spare;
-    size_t inbox_count, inbox_capacity, inbox_spare_capacity;
-    uint64_t inbox_bytes;
+    struct host_driver driver;
+    struct host_inbox inbox;
     struct wire_writer reply;   /* scratch */
     struct replica_ahead ahead; /* scratch */
 
-    /* requests of all groups */
-    bool refuses_long_replies;
-    struct skein_list forwards[REPLICA_FORWARD_BUCKETS]; /* by attempt */
-    uint64_t pending_bytes;
-    uint64_t local_count;
-    uint64_t next_attempt;
-    uint64_t session;             /* of this process */
-    struct skein_waitq idle_wake; /* replica_stop */
+    struct host_requests requests;
+    struct host_forwarding forwarding;
 
-    /* snapshots of all groups */
+    struct host_checkpoints checkpoints;
+    struct host_sends sends;
     struct throttle snapshot_throttle;
-    uint32_t sends_active;
-    uint32_t sends_silent; /* of them: their receiver does not answer */
-    uint32_t backups_open;
 
     /* control_side_listen */
     void (*on_side)(void *owner, uint32_t from, struct bytes message);
@@ -215,33 +187,6 @@ void beat_tick(struct host *host, uint64_t now_ns);
 uint64_t beat_period_ns(const struct host *host);
 /* beat_heard - @node said something: it is there. */
 void beat_heard(struct host *host, uint32_t node);
-
-/* ---- driver.c ---- */
-void driver_run(void *arg);
-/* driver_signal - there is work that is no group's: replica_signal for those. */
-void driver_signal(struct host *host);
-/* driver_note_awaiting - whether requests of @replica wait for a disk or a peer may have changed.
- * While those of any group do, the driver sleeps under skein_hurry. */
-void driver_note_awaiting(struct replica *replica);
-
-/* ---- inbox.c ---- */
-void inbox_on_message(void *owner, uint32_t from, struct bytes message);
-void inbox_on_lost(void *owner, uint32_t node);
-void inbox_process(struct host *host);
-/* inbox_flush - what the cores have to say leaves, each node's together; appends that wait for more
- * (thrift.h) with the first call at or after inbox_due_ns, which is SKEIN_NEVER when none do. */
-void inbox_flush(struct host *host);
-uint64_t inbox_due_ns(const struct host *host);
-/* inbox_send_writer - what @out holds, to @node; empties @out. 0 or the link's answer.
- * inbox_send_ahead - the same, past whatever is longer (replica/link.h). */
-int inbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out);
-int inbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out);
-
-/* ---- forward.c, forward_serve.c ---- */
-void forward_flush(struct host *host);
-void forward_on_reply(struct host *host, uint32_t from, struct bytes message);
-void forward_on_request(struct host *host, uint32_t from, struct bytes message);
-void forward_flush_replies(struct host *host);
 
 /* ---- membership.c ---- */
 /* membership_turn - gossip when it is time, decide when everybody was heard. Suspends when it

@@ -56,8 +56,8 @@ SUM_READER(session_reply_bytes, session_stats_of(r).reply_bytes)
 SUM_READER(sessions_expired, session_stats_of(r).expired)
 SUM_READER(forwarded, r->counters.forwarded)
 SUM_READER(checkpoints, r->counters.checkpoints_taken)
-SUM_READER(checkpoint_failures, r->checkpoint_failures)
-SUM_READER(checkpoint_failing, r->checkpoint_failure < 0)
+SUM_READER(checkpoint_failures, r->checkpoint.failures)
+SUM_READER(checkpoint_failing, r->checkpoint.failure < 0)
 SUM_READER(snapshots_sent, r->counters.snapshots_sent)
 SUM_READER(snapshots_installed, r->counters.snapshots_installed)
 SUM_READER(scrubbed_bytes, r->counters.scrubbed_bytes)
@@ -118,7 +118,7 @@ static const struct skein_metric rows[] = {
      .read = read_load},
     {"skein_replica_leaders_moved_total",
      "Groups handed to a node that had less to do as their leader.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct host, leaders_moved)},
+     SKEIN_FIELD(struct host, balance.leaders_moved)},
     {"skein_replica_failed", "1: the disk failed, nothing is served.", SKEIN_GAUGE,
      .read = read_phase_failed},
     {"skein_replica_term", "Raft's term.", SKEIN_GAUGE, .read = read_term,
@@ -135,7 +135,7 @@ static const struct skein_metric rows[] = {
     {"skein_replica_log_memory_bytes", "Payload of the entries kept in memory.", SKEIN_GAUGE,
      .read = read_log_bytes},
     {"skein_replica_pending_bytes", "Requests that wait here.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct host, pending_bytes)},
+     SKEIN_FIELD(struct host, requests.pending_bytes)},
     {"skein_replica_proposals_total", "Entries proposed here.", SKEIN_COUNTER,
      .read = read_proposals},
     {"skein_replica_reads_total", "Linearizable reads answered by this leader.", SKEIN_COUNTER,

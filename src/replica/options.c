@@ -47,7 +47,7 @@ replica_update(struct replica *replica, const struct replica_options *options)
     host->options.checkpoints_kept = options->checkpoints_kept;
     host->options.catchup_log_bytes = options->catchup_log_bytes;
     host->options.keep_log_bytes = options->keep_log_bytes / host->group_count;
-    skein_wake_one(&host->checkpoint_wake); /* it may be waiting out the old interval */
+    skein_wake_one(&host->checkpoints.wake); /* it may be waiting out the old interval */
 }
 
 static int

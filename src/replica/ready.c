@@ -19,7 +19,7 @@ on_durable(struct wal_write *write, int status)
 {
     struct durable_write *done = write->owner;
     done->status = status;
-    list_push_back(&done->replica->durable, &done->link);
+    list_push_back(&done->replica->writes.durable, &done->link);
     replica_signal(done->replica);
 }
 
@@ -28,8 +28,8 @@ static void
 signal_held(struct host *host)
 {
     struct skein_list *first;
-    while ((first = list_pop_front(&host->held)))
-        replica_signal(LIST_ENTRY(first, struct replica, held_link));
+    while ((first = list_pop_front(&host->driver.held)))
+        replica_signal(LIST_ENTRY(first, struct replica, writes.held_link));
 }
 
 static void
@@ -43,23 +43,23 @@ static void
 submit(struct replica *replica, struct durable_write *write)
 {
     /* Writes reach the log in order, so none may overtake one that waits for room. */
-    skein_assert(!replica->held || replica->held == write);
+    skein_assert(!replica->writes.held || replica->writes.held == write);
     int rc = wal_submit(replica->host->wal, &write->write);
     if (rc == -SKEIN_EAGAIN) {
-        replica->held = write;
-        list_remove(&replica->held_link);
-        list_push_back(&replica->host->held, &replica->held_link);
+        replica->writes.held = write;
+        list_remove(&replica->writes.held_link);
+        list_push_back(&replica->host->driver.held, &replica->writes.held_link);
         return;
     }
-    replica->held = NULL;
+    replica->writes.held = NULL;
     if (rc < 0) {
         free_write(write);
         host_fail(replica->host, rc, "%s: the log does not take writes any more (%s)",
                   replica->host->wal_dir, skein_error_name(rc));
         return;
     }
-    if (write->ready.entry_count > 0 && replica->entry_writes_ahead++ == 0)
-        replica->log_moved_ns = skein_now_ns();
+    if (write->ready.entry_count > 0 && replica->writes.ahead++ == 0)
+        replica->writes.moved_ns = skein_now_ns();
 }
 
 static void
@@ -69,10 +69,11 @@ finish_write(struct replica *replica, struct durable_write *write)
     if (ready->entry_count > 0) {
         /* Only this completion can make these entries, or those that replaced them, durable. */
         skein_assert(!raft_entry_is_durable(replica->raft, ready->entries[0].index));
-        skein_assert(replica->entry_writes_ahead > 0);
-        replica->entry_writes_ahead--;
-        replica->log_moved_ns = skein_now_ns();
-        timing_synced(replica, ready->entries[ready->entry_count - 1].index, replica->log_moved_ns);
+        skein_assert(replica->writes.ahead > 0);
+        replica->writes.ahead--;
+        replica->writes.moved_ns = skein_now_ns();
+        timing_synced(replica, ready->entries[ready->entry_count - 1].index,
+                      replica->writes.moved_ns);
     }
     for (size_t i = 0; write->status == 0 && i < ready->response_count; i++) {
         struct raft_message *response = &ready->responses[i];
@@ -93,23 +94,24 @@ finish_write(struct replica *replica, struct durable_write *write)
 void
 ready_complete(struct replica *replica)
 {
-    if (!list_is_empty(&replica->durable))
+    if (!list_is_empty(&replica->writes.durable))
         signal_held(replica->host);
-    while (!list_is_empty(&replica->durable) && replica->phase != REPLICA_FAILED)
-        finish_write(replica,
-                     LIST_ENTRY(list_pop_front(&replica->durable), struct durable_write, link));
-    if (replica->held && replica->phase != REPLICA_FAILED)
-        submit(replica, replica->held);
+    while (!list_is_empty(&replica->writes.durable) && replica->phase != REPLICA_FAILED)
+        finish_write(replica, LIST_ENTRY(list_pop_front(&replica->writes.durable),
+                                         struct durable_write, link));
+    if (replica->writes.held && replica->phase != REPLICA_FAILED)
+        submit(replica, replica->writes.held);
 }
 
 void
 ready_drop_writes(struct replica *replica)
 {
-    while (!list_is_empty(&replica->durable))
-        free_write(LIST_ENTRY(list_pop_front(&replica->durable), struct durable_write, link));
-    if (replica->held)
-        free_write(replica->held);
-    replica->held = NULL;
+    while (!list_is_empty(&replica->writes.durable))
+        free_write(
+            LIST_ENTRY(list_pop_front(&replica->writes.durable), struct durable_write, link));
+    if (replica->writes.held)
+        free_write(replica->writes.held);
+    replica->writes.held = NULL;
 }
 
 /* The log time of what others stamped: this node stamps nothing below it when it leads. */
@@ -149,7 +151,7 @@ static void
 settle_reads(struct replica *replica, const struct raft_ready *ready)
 {
     for (size_t i = 0; i < ready->read_state_count; i++)
-        list_for_each (link, &replica->reads) {
+        list_for_each (link, &replica->reads.batches) {
             struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
             if (batch->context == ready->read_states[i].context)
                 batch->index = ready->read_states[i].index;
@@ -166,7 +168,7 @@ announce(struct replica *replica)
     uint64_t leader = raft_leader(replica->raft);
     replica->leader_since_ns = skein_now_ns();
     balance_led(replica, replica->leader_since_ns);
-    replica->host->had_leader |= leader != RAFT_NONE;
+    replica->host->former.had_leader |= leader != RAFT_NONE;
     replica->leader_changes++;
     obs_log(OBS_INFO, "raft", raft_role_name(raft_role(replica->raft)),
             "node=%u group=%u term=%" PRIu64 " leader=%u", replica->host->options.node,
@@ -220,14 +222,14 @@ bool
 ready_send(struct replica *replica)
 {
     const struct raft_message *messages;
-    if (replica->phase == REPLICA_FAILED || replica->held)
+    if (replica->phase == REPLICA_FAILED || replica->writes.held)
         return false;
     size_t count = raft_take_messages(replica->raft, &messages);
     for (size_t i = 0; i < count; i++)
         if (!read_round_spares(replica, &messages[i]))
             inbox_send(replica, &messages[i]);
     if (count)
-        replica->beat_for_all = false;
+        replica->reads.beat_for_all = false;
     return !raft_has_ready(replica->raft);
 }
 
@@ -235,7 +237,8 @@ void
 ready_take(struct replica *replica)
 {
     for (uint32_t i = 0; i < TURN_READIES; i++) {
-        if (replica->phase == REPLICA_FAILED || replica->held || !raft_has_ready(replica->raft))
+        if (replica->phase == REPLICA_FAILED || replica->writes.held ||
+            !raft_has_ready(replica->raft))
             return;
         if (take_one(replica))
             break;

@@ -40,9 +40,9 @@ replica_signal(struct replica *replica)
 {
     struct host *host = replica->host;
     if (!replica->ready)
-        list_push_back(&host->ready, &replica->ready_link);
+        list_push_back(&host->driver.ready, &replica->ready_link);
     if (!replica->awake)
-        list_push_back(&host->awake, &replica->awake_link);
+        list_push_back(&host->driver.awake, &replica->awake_link);
     replica->ready = replica->awake = true;
     driver_signal(host);
 }
@@ -71,15 +71,15 @@ replica_create(struct host *host, uint32_t group)
     struct replica *replica = mem_zalloc(sizeof *replica);
     replica->host = host;
     replica->group = group;
-    replica->next_context = skein_random() >> 8;
+    replica->reads.next_context = skein_random() >> 8;
     replica->edition = REPLICA_EDITION_FIRST;
     replica->dir = replica_group_dir(host->data_dir, group);
-    skein_waitq_init(&replica->progress_wake);
+    skein_waitq_init(&replica->checkpoint.ended);
     skein_waitq_init(&replica->receive.wake);
-    list_init(&replica->durable);
+    list_init(&replica->writes.durable);
     list_init(&replica->queue);
     list_init(&replica->proposals);
-    list_init(&replica->reads);
+    list_init(&replica->reads.batches);
     list_init(&replica->forwarded);
     list_init(&replica->remotes);
     return replica;

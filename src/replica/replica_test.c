@@ -280,7 +280,7 @@ until_most_are_back(struct test_cluster *cluster)
     struct replica *replica = cluster->nodes[0].replica;
     skein_assert(replica->writers.count == 0);
     replica->writers = (struct returning){3, SKEIN_NEVER};
-    replica->readers = (struct returning){2, SKEIN_NEVER};
+    replica->reads.returning = (struct returning){2, SKEIN_NEVER};
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < 3; i++) {
         skein_assert(!w[0].done);
@@ -292,7 +292,7 @@ until_most_are_back(struct test_cluster *cluster)
     spawn_late(&scope, reader_fiber, &r[1]);
     skein_scope_join(&scope);
     skein_assert(r[0].times == 1 && r[1].times == 1);
-    skein_assert(replica->writers.count == 2 && replica->readers.count == 1);
+    skein_assert(replica->writers.count == 2 && replica->reads.returning.count == 1);
     test_write_ids(cluster, 1, 5, 6);
     skein_assert(replica->writers.count == 0);
 }

@@ -27,11 +27,11 @@ stall_tick(struct replica *replica, uint64_t now_ns)
 {
     const struct replica_options *options = &replica->host->options;
     uint64_t timeout_ns = options->election_ticks * options->tick_ns;
-    if (replica->entry_writes_ahead == 0 || !replica_is_leader(replica) ||
-        now_ns - replica->log_moved_ns < STALL_TIMEOUTS * timeout_ns || !is_left_behind(replica))
+    if (replica->writes.ahead == 0 || !replica_is_leader(replica) ||
+        now_ns - replica->writes.moved_ns < STALL_TIMEOUTS * timeout_ns || !is_left_behind(replica))
         return;
     /* Given up after an election timeout; then it is tried again. */
-    replica->log_moved_ns = now_ns - (STALL_TIMEOUTS - 1) * timeout_ns;
+    replica->writes.moved_ns = now_ns - (STALL_TIMEOUTS - 1) * timeout_ns;
     int rc = raft_transfer(replica->raft, RAFT_NONE);
     replica_signal(replica);
     obs_log(OBS_WARN, "replica", "the disk does not answer; another node is to lead",

@@ -51,14 +51,14 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     out_status->snapshot_bytes_sent = replica->host->counters.snapshot_bytes_sent;
     out_status->chunks_dropped = replica->host->counters.chunks_dropped;
     out_status->load = balance_of(replica);
-    out_status->leaders_moved = replica->host->leaders_moved;
+    out_status->leaders_moved = replica->host->balance.leaders_moved;
     out_status->phase = replica->phase;
     out_status->repairing = replica->repairing;
     out_status->node = replica->host->options.node;
     memcpy(out_status->cluster_id, replica->host->identity.map.cluster, 16);
     out_status->log_time_ms = replica->log_time_ms;
     out_status->edition = replica->edition;
-    out_status->checkpoint_index = replica->checkpoint_index;
+    out_status->checkpoint_index = replica->checkpoint.index;
     if (replica->raft) {
         raft_status(replica->raft, &out_status->raft);
         out_status->leader_node = replica_raft_node(out_status->raft.leader);

@@ -46,7 +46,7 @@ await_edition(struct replica *replica, uint64_t deadline_ns)
     /* The probe is meant to be rejected, and its outcome says nothing about the caller's write. */
     if (rc < 0 && rc != -SKEIN_EINVALID)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
-    host->local_count++; /* replica_stop waits for this fiber */
+    host->requests.local_count++; /* replica_stop waits for this fiber */
     for (rc = 0; rc == 0 && replica->edition.log < REPLICA_EDITION_CONTROL;) {
         if (host->stopping)
             rc = -SKEIN_ECLOSED;
@@ -55,8 +55,8 @@ await_edition(struct replica *replica, uint64_t deadline_ns)
         else
             rc = skein_sleep(skein_deadline_in(POLL_NS));
     }
-    if (--host->local_count == 0)
-        skein_wake_all(&host->idle_wake);
+    if (--host->requests.local_count == 0)
+        skein_wake_all(&host->requests.idle_wake);
     return rc;
 }
 

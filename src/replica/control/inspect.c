@@ -10,11 +10,11 @@ struct control_figures
 control_figures(const struct replica *replica)
 {
     const struct raft *raft = replica->raft;
-    return (struct control_figures){.checkpoint_index = replica->checkpoint_index,
+    return (struct control_figures){.checkpoint_index = replica->checkpoint.index,
                                     .checkpoint_count = replica->counters.checkpoints_taken,
-                                    .checkpoint_failure_count = replica->checkpoint_failures,
-                                    .checkpoint_failure = replica->checkpoint_failure,
-                                    .file_index = replica->file_index,
+                                    .checkpoint_failure_count = replica->checkpoint.failures,
+                                    .checkpoint_failure = replica->checkpoint.failure,
+                                    .file_index = replica->checkpoint.file_index,
                                     .term = raft ? raft_term(raft) : 0,
                                     .request_count =
                                         replica->counters.proposals + replica->counters.reads,
@@ -32,9 +32,9 @@ control_entry(const struct replica *replica, uint64_t index)
 void
 control_compact(struct replica *replica)
 {
-    if (!replica->raft || replica->load || replica->checkpoint_index == 0)
+    if (!replica->raft || replica->load || replica->checkpoint.index == 0)
         return;
-    uint64_t from = replica->checkpoint_index + 1, sending = snapshot_send_keeps(replica);
+    uint64_t from = replica->checkpoint.index + 1, sending = snapshot_send_keeps(replica);
     from = sending < from ? sending : from;
     raft_drop_entries(replica->raft, from);
     checkpoint_forget_marks(replica, from);

@@ -35,7 +35,7 @@ admission_credential(void *owner, struct wire_writer *out)
 {
     struct host *host = owner;
     const struct replica_keys *own = host->keys.own;
-    bool was_let_in = host->identity.let_in_index || host->groups[0]->was_member;
+    bool was_let_in = host->identity.let_in_index || host->groups[0]->removal.was_member;
     if (host->keys.ticket.count && !was_let_in) {
         char place[REPLICA_PLACE_BYTES];
         replica_place_format(roster_find(&host->keys.given, host->options.node), place);

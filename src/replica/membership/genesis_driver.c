@@ -63,7 +63,7 @@ void
 membership_refresh(struct replica *replica)
 {
     const struct host *host = replica->host;
-    replica->configured_count++;
+    replica->follow.configured_count++;
     if (replica->phase == REPLICA_FAILED)
         return;
     members_note_removed(replica);
@@ -74,7 +74,7 @@ membership_refresh(struct replica *replica)
         obs_log(OBS_INFO, "replica", "let in", "node=%u", host->options.node);
     }
     if (phase == REPLICA_JOINING && replica->phase == REPLICA_RUNNING &&
-        !host->groups[0]->removed_ns)
+        !host->groups[0]->removal.stop_ns)
         obs_log(OBS_WARN, "replica", "this disk was taken out of the cluster",
                 "node=%u remedy=\"empty the data directory to join with a new one\"",
                 host->options.node);
@@ -126,8 +126,8 @@ membership_turn(struct host *host, uint64_t now_ns)
         !host->identity.let_in_index && replica->applied_index)
         note_let_in(replica);
     bool unborn = host->genesis.state == GENESIS_UNBORN;
-    bool joining =
-        host->genesis.state == GENESIS_JOINING && waits_for_a_group(host) && !replica->removed_ns;
+    bool joining = host->genesis.state == GENESIS_JOINING && waits_for_a_group(host) &&
+                   !replica->removal.stop_ns;
     if (!unborn && !joining && !members_lonely(replica, now_ns) && !rival_is_possible(host)) {
         host->next_gossip_ns = SKEIN_NEVER;
         return;

@@ -10,6 +10,7 @@
 #include "obs/log.h"
 #include "raft/confchange.h"
 #include "replica/membership/member_change_groups.h"
+#include "replica/state.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -438,7 +439,7 @@ members_turn(struct replica *replica, uint64_t now_ns)
     if (change->status.state != REPLICA_CHANGE_RUNNING)
         return;
     int rc = step(replica, now_ns);
-    if (replica->host->sends_active > 0)
+    if (replica->host->sends.active > 0)
         change->sent_ns = now_ns;
     uint64_t since_ns = change->sent_ns > change->moved_ns ? change->sent_ns : change->moved_ns;
     if (rc == 0 && change->status.state == REPLICA_CHANGE_RUNNING && !change->waits_for_groups &&

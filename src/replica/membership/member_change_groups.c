@@ -5,6 +5,7 @@
 
 #include "base/mutation.h"
 #include "obs/log.h"
+#include "replica/state.h"
 #include "skein/shard.h"
 
 /* Between two tries of what was refused at once. */
@@ -46,10 +47,10 @@ static bool
 is_as_first(struct replica *replica)
 {
     const struct replica *first = first_of(replica);
-    uint32_t count = first->configured_count + replica->configured_count;
-    if (replica->same_count != count && is_as(first, replica))
-        replica->same_count = count;
-    return replica->same_count == count;
+    uint32_t count = first->follow.configured_count + replica->follow.configured_count;
+    if (replica->follow.same_count != count && is_as(first, replica))
+        replica->follow.same_count = count;
+    return replica->follow.same_count == count;
 }
 
 bool
@@ -80,11 +81,12 @@ members_follow(struct replica *replica, uint64_t now_ns)
     struct replica *first = first_of(replica);
     if (!members_must_follow(replica))
         return;
-    if (replica->led_term != raft_term(replica->raft)) {
-        replica->led_term = raft_term(replica->raft);
-        replica->led_boot_ns = skein_boot_ns();
+    if (replica->follow.led_term != raft_term(replica->raft)) {
+        replica->follow.led_term = raft_term(replica->raft);
+        replica->follow.led_boot_ns = skein_boot_ns();
     }
-    if (raft_config_joint(&first->config) || !reads_prove(first, replica->led_boot_ns, now_ns))
+    if (raft_config_joint(&first->config) ||
+        !reads_prove(first, replica->follow.led_boot_ns, now_ns))
         return;
     struct member_change wanted = {.term = raft_term(replica->raft), .moved_ns = now_ns};
     members_present(first, &wanted.target, wanted.target_roles);

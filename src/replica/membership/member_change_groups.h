@@ -3,7 +3,7 @@
 #define REPLICA_MEMBERS_GROUPS_H
 
 #include "raft/confchange.h"
-#include "replica/state.h"
+#include "replica/membership/roster.h"
 
 /*
  * Members of hosts with several groups (docs/design/0008-members-at-run-time.md).
@@ -20,6 +20,16 @@
  * Nobody leaves the first group who is a voter in another one: it would no longer hear what to
  * follow, and would stop while it is needed.
  */
+
+struct host;
+struct replica;
+
+/* How far a Raft group has followed the members of the first one. */
+struct replica_follow {
+    uint32_t configured_count;      /* how often its members were looked at anew */
+    uint32_t same_count;            /* that and the first group's, when they had the same members */
+    uint64_t led_term, led_boot_ns; /* the last term led, and since when */
+};
 
 /* members_follow - the leader of a group behind the first begins a change when its members are not
  * as the first group's. **Runs on** the driver, each tick. */

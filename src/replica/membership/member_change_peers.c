@@ -85,9 +85,9 @@ take_peer(struct host *host, const struct replica_peer *wanted)
 static void
 drop_left_behind(struct host *host)
 {
-    uint32_t node = host->left_behind.peers[host->left_behind.count - 1].node;
+    uint32_t node = host->former.left_behind.peers[host->former.left_behind.count - 1].node;
     struct peer *peer = host_peer(host, node);
-    roster_drop(&host->left_behind, node);
+    roster_drop(&host->former.left_behind, node);
     if (peer && !roster_find(&host->known, node))
         forget_peer(host, peer);
 }
@@ -105,10 +105,10 @@ members_sync_peers(struct host *host)
         if (replica->change.status.state == REPLICA_CHANGE_RUNNING)
             roster_put_missing(&all, &replica->change.target);
     }
-    roster_put_missing(&all, &host->hinted);
+    roster_put_missing(&all, &host->hint.nodes);
     keys_complete(host, &all);
     host->known = all;
-    while (all.count + host->left_behind.count > REPLICA_NODES_MAX)
+    while (all.count + host->former.left_behind.count > REPLICA_NODES_MAX)
         drop_left_behind(host);
     for (uint32_t i = 0; i < all.count; i++) {
         nodes[i] = all.peers[i].node;
@@ -119,7 +119,7 @@ members_sync_peers(struct host *host)
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = &host->peers[i];
         if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
-            roster_find(&host->left_behind, peer->node))
+            roster_find(&host->former.left_behind, peer->node))
             continue;
         /* A removed member that the options still name must not get in at every restart. */
         if (host->keys.own && !host->started_ns)
@@ -173,17 +173,17 @@ members_note_removed(struct replica *replica)
     struct replica *first = host->groups[0];
     bool member = raft_config_find(&replica->config, host->raft_id) >= 0;
     uint64_t let_in_index = replica == first ? host->identity.let_in_index : 0;
-    replica->was_member |= member || host->identity.state == GENESIS_MEMBER ||
-                           (let_in_index && replica->applied_index >= let_in_index);
-    replica->removed = !member && replica->was_member && replica->roster.count &&
-                       !roster_find(&replica->roster, host->options.node);
+    replica->removal.was_member |= member || host->identity.state == GENESIS_MEMBER ||
+                                   (let_in_index && replica->applied_index >= let_in_index);
+    replica->removal.removed = !member && replica->removal.was_member && replica->roster.count &&
+                               !roster_find(&replica->roster, host->options.node);
     bool removed = false;
     for (uint32_t i = 0; i < host->group_count; i++)
-        removed |= host->groups[i]->removed;
+        removed |= host->groups[i]->removal.removed;
     if (!removed)
-        first->removed_ns = 0;
-    else if (!first->removed_ns) {
-        first->removed_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
+        first->removal.stop_ns = 0;
+    else if (!first->removal.stop_ns) {
+        first->removal.stop_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
         for (uint32_t i = 0; i < host->group_count; i++)
             request_send_away(host->groups[i]);
     }
@@ -251,19 +251,19 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
 void
 members_note_other_disk(struct replica *replica, uint64_t commit)
 {
-    if (!replica->was_member || commit <= replica->applied_index)
+    if (!replica->removal.was_member || commit <= replica->applied_index)
         return;
-    replica->replaced_until_ns = skein_now_ns();
-    if (!replica->replaced_ns)
-        replica->replaced_ns = replica->replaced_until_ns;
+    replica->removal.replaced_until_ns = skein_now_ns();
+    if (!replica->removal.replaced_ns)
+        replica->removal.replaced_ns = replica->removal.replaced_until_ns;
 }
 
 static bool
 is_replaced(const struct replica *replica, uint64_t now_ns)
 {
-    return replica->replaced_ns &&
-           now_ns - replica->replaced_until_ns <= timeouts_ns(replica->host, 1) &&
-           now_ns - replica->replaced_ns >= timeouts_ns(replica->host, LINGER_TIMEOUTS);
+    return replica->removal.replaced_ns &&
+           now_ns - replica->removal.replaced_until_ns <= timeouts_ns(replica->host, 1) &&
+           now_ns - replica->removal.replaced_ns >= timeouts_ns(replica->host, LINGER_TIMEOUTS);
 }
 
 /* Another group would miss it: one that does not follow the first one yet. */
@@ -293,8 +293,8 @@ members_tick(struct host *host, uint64_t now_ns)
     bool forgotten = is_forgotten(replica, now_ns);
     /* A disk that others still count was taken in once more, and only has to catch up so far. Its
      * node may be wanted again, with another disk: that is no reason to stay. */
-    bool removed = replica->removed_ns && now_ns >= replica->removed_ns &&
-                   now_ns - replica->addressed_ns >= timeouts_ns(host, 1);
+    bool removed = replica->removal.stop_ns && now_ns >= replica->removal.stop_ns &&
+                   now_ns - replica->removal.addressed_ns >= timeouts_ns(host, 1);
     bool replaced = is_replaced(replica, now_ns);
     if ((!forgotten && !removed && !replaced) || is_needed(host, now_ns))
         return;

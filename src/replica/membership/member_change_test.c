@@ -458,7 +458,7 @@ lead_by_a_stranger(struct test_cluster *cluster)
     char why[512];
     uint32_t leader = test_leader(cluster), heir = leader % 3 + 1;
     struct host *host = replica_of(cluster, 4)->host;
-    host->hinted.count = 0; /* what it was told when it came is over */
+    host->hint.nodes.count = 0; /* what it was told when it came is over */
     host->link->ops->drop_peer(host->link, heir);
     skein_assert(replica_transfer(replica_of(cluster, leader), heir, why) == 0);
     test_wait(cluster, rules, heir);
@@ -496,7 +496,7 @@ learner_cut_off(struct test_cluster *cluster)
 static bool
 sends(struct test_cluster *cluster, uint64_t leader)
 {
-    return replica_of(cluster, (uint32_t)leader)->host->sends_active > 0;
+    return replica_of(cluster, (uint32_t)leader)->host->sends.active > 0;
 }
 
 /* A new node has a snapshot of before its leader was a member, and needs a second one: it comes in
@@ -612,7 +612,7 @@ gives_back(struct test_cluster *cluster)
                                 .origin_id = 77};
     list_push_back(&replica->queue, &request->link);
     list_push_back(&replica->remotes, &request->remote_link);
-    replica->host->pending_bytes += REPLICA_REQUEST_BYTES;
+    replica->host->requests.pending_bytes += REPLICA_REQUEST_BYTES;
     request_send_away(replica);
     skein_assert(
         envelope_open_items(&items, bytes_borrow(peer->replies.data, peer->replies.count)) == 0);

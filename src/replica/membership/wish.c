@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "replica/membership/member_change.h"
+#include "replica/state.h"
 #include "skein/error.h"
 
 #define WISH_NS (500 * UINT64_C(1000000))
@@ -35,13 +36,13 @@ wish_tick(struct host *host, uint64_t now_ns)
 {
     struct replica *replica = host->groups[0]; /* it is the one that changes are given to */
     enum replica_change_state state = replica->change.status.state;
-    bool again = state == REPLICA_CHANGE_RUNNING && now_ns >= replica->next_wish_ns;
-    bool another = replica->change.status.id != replica->told_id;
-    if (state == REPLICA_CHANGE_NONE || (!again && !another && state == replica->told_state))
+    bool again = state == REPLICA_CHANGE_RUNNING && now_ns >= replica->wish.next_ns;
+    bool another = replica->change.status.id != replica->wish.told_id;
+    if (state == REPLICA_CHANGE_NONE || (!again && !another && state == replica->wish.told_state))
         return;
-    replica->next_wish_ns = now_ns + WISH_NS;
-    replica->told_id = replica->change.status.id;
-    replica->told_state = state;
+    replica->wish.next_ns = now_ns + WISH_NS;
+    replica->wish.told_id = replica->change.status.id;
+    replica->wish.told_state = state;
     tell_all(replica);
 }
 
@@ -55,16 +56,16 @@ wish_on_message(struct host *host, uint32_t from, struct bytes message)
         return;
     }
     if (memcmp(wish.cluster, host->identity.map.cluster, sizeof wish.cluster) != 0 ||
-        wish.term < replica->heard_wish.term)
+        wish.term < replica->wish.heard.term)
         return;
-    replica->heard_wish = wish;
-    replica->heard_wish_from = from;
+    replica->wish.heard = wish;
+    replica->wish.heard_from = from;
 }
 
 void
 replica_change_status(const struct replica *replica, struct replica_change_status *out_status)
 {
-    const struct envelope_wish *heard = &replica->heard_wish;
+    const struct envelope_wish *heard = &replica->wish.heard;
     uint32_t leader = replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
     if (heard->id == 0 || heard->term <= replica->change.term) {
         *out_status = replica->change.status;
@@ -81,5 +82,5 @@ replica_change_status(const struct replica *replica, struct replica_change_statu
     snprintf(out_status->note, sizeof out_status->note,
              "node %u, which carried it out, lost leadership: give it to node %u again for what is "
              "left to do (when last heard: %.100s)",
-             replica->heard_wish_from, leader, heard->note);
+             replica->wish.heard_from, leader, heard->note);
 }

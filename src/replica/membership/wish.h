@@ -2,7 +2,8 @@
 #ifndef REPLICA_WISH_H
 #define REPLICA_WISH_H
 
-#include "replica/state.h"
+#include "replica/membership/member_change.h"
+#include "replica/wire/envelope.h"
 
 /*
  * A change of members lives in the memory of the leader that it was given to (docs/design/0008).
@@ -10,6 +11,15 @@
  * gone: it is reported as failed, with -SKEIN_ENOTLEADER, to be begun again. Of two changes the one
  * of the later term counts, whichever is heard last. Nothing is decided by it.
  */
+
+struct host;
+
+struct replica_wish {
+    struct envelope_wish heard; /* id 0: none */
+    uint32_t heard_from;
+    uint64_t told_id, next_ns;
+    enum replica_change_state told_state;
+};
 
 /* wish_tick - tell the others of this node's change while it runs, and once when it ended. */
 void wish_tick(struct host *host, uint64_t now_ns);

@@ -45,8 +45,8 @@ balance_led(struct replica *replica, uint64_t now_ns)
     replica->load_now = (struct group_load){.from_ns = now_ns};
     /* Before others give it more: its load is not known for a while. */
     if (is_on(host) && replica_is_leader(replica)) {
-        host->load = BALANCE_UNKNOWN;
-        host->next_card_ns = 0;
+        host->balance.load = BALANCE_UNKNOWN;
+        host->card.next_ns = 0;
     }
 }
 
@@ -65,7 +65,7 @@ balance_measure(struct host *host, uint64_t now_ns)
     uint64_t total = 0;
     bool known = true;
     /* A group that sleeps has nothing to do. */
-    list_for_each (link, &host->awake) {
+    list_for_each (link, &host->driver.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         struct group_load *load = &replica->load_now;
         if (!replica_is_leader(replica))
@@ -77,13 +77,13 @@ balance_measure(struct host *host, uint64_t now_ns)
         known = known && load->span_ms >= KNOWN_MS;
         total += balance_of(replica);
     }
-    host->load = known ? total : BALANCE_UNKNOWN;
+    host->balance.load = known ? total : BALANCE_UNKNOWN;
 }
 
 uint64_t
 balance_told(const struct host *host)
 {
-    return is_on(host) ? host->load : BALANCE_UNKNOWN;
+    return is_on(host) ? host->balance.load : BALANCE_UNKNOWN;
 }
 
 static bool
@@ -100,8 +100,8 @@ has_most(const struct host *host, uint64_t now_ns)
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = &host->peers[i];
         if (has_load(peer, now_ns) &&
-            (peer->load > host->load ||
-             (peer->load == host->load && peer->node < host->options.node)))
+            (peer->load > host->balance.load ||
+             (peer->load == host->balance.load && peer->node < host->options.node)))
             return false;
     }
     return true;
@@ -123,8 +123,8 @@ gain_of(uint64_t load, uint64_t difference)
 static void
 look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct move *best)
 {
-    uint64_t difference = host->load - peer->load;
-    list_for_each (link, &host->awake) {
+    uint64_t difference = host->balance.load - peer->load;
+    list_for_each (link, &host->driver.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         uint64_t load = balance_of(replica), gain = gain_of(load, difference);
         if (gain < host->options.balance_load || gain <= best->gain ||
@@ -140,25 +140,25 @@ void
 balance_turn(struct host *host, uint64_t now_ns)
 {
     struct move best = {0};
-    if (!is_on(host) || host->stopping || host->load == BALANCE_UNKNOWN ||
-        now_ns < host->next_balance_ns || !has_most(host, now_ns))
+    if (!is_on(host) || host->stopping || host->balance.load == BALANCE_UNKNOWN ||
+        now_ns < host->balance.next_ns || !has_most(host, now_ns))
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = &host->peers[i];
         /* Three quarters of this node's load are near enough. */
         if (has_load(peer, now_ns) && peer->rank == host->options.election_rank &&
-            peer->load < host->load - host->load / 4)
+            peer->load < host->balance.load - host->balance.load / 4)
             look_for(host, peer, now_ns, &best);
     }
     if (!best.replica)
         return;
     int rc = raft_transfer(best.replica->raft, best.heir);
     card_has_yielded(best.replica, now_ns);
-    host->next_balance_ns = now_ns + KNOWN_MS * MS_NS;
-    host->leaders_moved += rc == 0;
+    host->balance.next_ns = now_ns + KNOWN_MS * MS_NS;
+    host->balance.leaders_moved += rc == 0;
     replica_signal(best.replica);
     obs_log(OBS_INFO, "replica", "hands over to a node that has less to do",
             "node=%u group=%u to=%u load=%" PRIu64 " of=%" PRIu64 " result=%s", host->options.node,
-            best.replica->group, replica_raft_node(best.heir), best.load, host->load,
+            best.replica->group, replica_raft_node(best.heir), best.load, host->balance.load,
             rc < 0 ? skein_error_name(rc) : "begun");
 }

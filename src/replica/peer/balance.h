@@ -2,7 +2,8 @@
 #ifndef REPLICA_BALANCE_H
 #define REPLICA_BALANCE_H
 
-#include "replica/host.h"
+#include <stddef.h>
+#include <stdint.h>
 
 /*
  * The leaders of a host's groups go where there is least to do (docs/design/0024-leaders.md).
@@ -15,9 +16,23 @@
  * node has begun to lead. Nothing happens with one group, or when balance_load is 0.
  */
 
+struct host;
+struct replica;
 struct request;
 
 #define BALANCE_UNKNOWN UINT64_MAX
+
+/* What a leader has to do. */
+struct group_load {
+    uint64_t bytes; /* since from_ns */
+    uint64_t from_ns;
+    uint64_t faded_bytes, span_ms; /* before */
+};
+
+struct host_balance {
+    uint64_t load; /* of all groups led here, or BALANCE_UNKNOWN */
+    uint64_t next_ns, leaders_moved;
+};
 
 /* balance_note - @request was carried out here, with a reply of so many bytes. */
 void balance_note(struct replica *replica, const struct request *request, size_t reply_bytes);

@@ -62,8 +62,8 @@ busy_end_round(struct host *host)
         busy->worked_ns = now_ns;
     /* The disk's answers waited for this node, which is no reason to give up leadership. */
     for (uint32_t i = 0;
-         has_worked && now_ns > host->next_tick_ns + tick_ns && i < host->group_count; i++)
-        host->groups[i]->log_moved_ns = now_ns;
+         has_worked && now_ns > host->driver.next_tick_ns + tick_ns && i < host->group_count; i++)
+        host->groups[i]->writes.moved_ns = now_ns;
     if (now_ns < busy->until_ns && now_ns - busy->worked_ns < 2 * tick_ns)
         return;
     if (now_ns < busy->until_ns)

@@ -26,12 +26,12 @@ tell(struct host *host, const struct peer *peer)
 {
     struct wire_writer out = {0};
     struct envelope_card card = {.rank = (uint8_t)host->options.election_rank,
-                                 .client = host->client_addr,
+                                 .client = host->card.client_addr,
                                  .load = balance_told(host),
                                  .edition = edition_known(host),
                                  .wall_ms = trusted_own_ms(&host->steady_clock)};
-    card.shortage = host->shortage;
-    memcpy(card.client_host, host->client_host, sizeof card.client_host);
+    card.shortage = host->card.shortage;
+    memcpy(card.client_host, host->card.client_host, sizeof card.client_host);
     twin_tell(host, peer, &card);
     envelope_put_card(&out, &card);
     (void)!inbox_send_writer(host, peer->node, &out);
@@ -41,9 +41,9 @@ tell(struct host *host, const struct peer *peer)
 void
 card_tick(struct host *host, uint64_t now_ns)
 {
-    if (now_ns < host->next_card_ns || host->genesis.state == GENESIS_UNBORN)
+    if (now_ns < host->card.next_ns || host->genesis.state == GENESIS_UNBORN)
         return;
-    host->next_card_ns = now_ns + CARD_NS;
+    host->card.next_ns = now_ns + CARD_NS;
     (void)trusted_own_ms(&host->steady_clock); /* an idle node must notice jumps too */
     balance_measure(host, now_ns);
     balance_turn(host, now_ns);
@@ -90,22 +90,22 @@ card_client(struct host *host, uint32_t node)
 {
     const struct peer *peer = host_peer(host, node);
     if (node == host->options.node)
-        return host->client_addr;
+        return host->card.client_addr;
     return peer ? peer->client_addr : (struct skein_addr){0};
 }
 
 void
 replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
 {
-    replica->host->client_addr = *client_addr;
-    replica->host->next_card_ns = 0;
+    replica->host->card.client_addr = *client_addr;
+    replica->host->card.next_ns = 0;
 }
 
 void
 replica_advertise_host(struct replica *replica, const char *name)
 {
-    snprintf(replica->host->client_host, sizeof replica->host->client_host, "%s", name);
-    replica->host->next_card_ns = 0;
+    snprintf(replica->host->card.client_host, sizeof replica->host->card.client_host, "%s", name);
+    replica->host->card.next_ns = 0;
 }
 
 const char *
@@ -113,7 +113,7 @@ replica_client_host(struct replica *replica, uint32_t node)
 {
     const struct peer *peer = host_peer(replica->host, node);
     if (node == replica->host->options.node)
-        return replica->host->client_host;
+        return replica->host->card.client_host;
     return peer ? peer->client_host : "";
 }
 
@@ -130,10 +130,10 @@ void
 replica_report_shortage(struct replica *replica, uint8_t shortage)
 {
     struct host *host = replica->host;
-    if (host->shortage == shortage)
+    if (host->card.shortage == shortage)
         return;
-    host->shortage = shortage;
-    host->next_card_ns = 0;
+    host->card.shortage = shortage;
+    host->card.next_ns = 0;
     driver_signal(host);
 }
 
@@ -162,7 +162,7 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
     uint64_t now_ns = skein_now_ns();
     uint32_t count = 0;
     out_nodes[count++] = (struct replica_node){.node = host->options.node,
-                                               .client = host->client_addr,
+                                               .client = host->card.client_addr,
                                                .is_witness = host->options.witness,
                                                .is_up = true};
     for (uint32_t i = 0; i < host->peer_count; i++) {

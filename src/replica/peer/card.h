@@ -2,7 +2,11 @@
 #ifndef REPLICA_CARD_H
 #define REPLICA_CARD_H
 
-#include "replica/host.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "replica/replica.h"
 
 /*
  * The node status message ("card"), which each node sends to the others once a second. It is not
@@ -18,6 +22,17 @@
  * A false message can therefore stop a node, so it needs the same trust in its sender as a Raft
  * message.
  */
+
+struct host;
+struct replica;
+
+/* What this node reports of itself. */
+struct host_card {
+    struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
+    char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
+    uint8_t shortage;
+    uint64_t next_ns;
+};
 
 /* card_tick - tell the others when it is time. */
 void card_tick(struct host *host, uint64_t now_ns);

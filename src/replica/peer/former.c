@@ -15,20 +15,20 @@ former_leave_behind(struct host *host)
 {
     if (!host->identity.recovered)
         return;
-    host->left_behind = host->configured;
-    roster_drop(&host->left_behind, host->options.node);
-    for (uint32_t i = 0; i < host->left_behind.count; i++)
-        roster_drop(&host->configured, host->left_behind.peers[i].node);
+    host->former.left_behind = host->configured;
+    roster_drop(&host->former.left_behind, host->options.node);
+    for (uint32_t i = 0; i < host->former.left_behind.count; i++)
+        roster_drop(&host->configured, host->former.left_behind.peers[i].node);
 }
 
 void
 former_tick(struct host *host, uint64_t now_ns)
 {
-    if (host->left_behind.count == 0 || now_ns < host->next_warning_ns)
+    if (host->former.left_behind.count == 0 || now_ns < host->former.next_warning_ns)
         return;
-    host->next_warning_ns = now_ns + WARNING_NS;
-    for (uint32_t i = 0; i < host->left_behind.count; i++) {
-        uint32_t node = host->left_behind.peers[i].node;
+    host->former.next_warning_ns = now_ns + WARNING_NS;
+    for (uint32_t i = 0; i < host->former.left_behind.count; i++) {
+        uint32_t node = host->former.left_behind.peers[i].node;
         struct wire_writer out = {0};
         if (roster_find(&host->known, node) || !host->link->ops->connected(host->link, node))
             continue;
@@ -41,11 +41,11 @@ former_tick(struct host *host, uint64_t now_ns)
 static void
 say_two(struct host *host, uint32_t by, const char *what)
 {
-    if (!host->two_clusters_said)
+    if (!host->former.two_clusters_said)
         obs_log(OBS_ERROR, "replica", what,
                 "node=%u by=%u remedy=\"stop one of the two: clients may see either\"",
                 host->options.node, by);
-    host->two_clusters_said = true;
+    host->former.two_clusters_said = true;
 }
 
 void
@@ -63,7 +63,7 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
         say_two(host, from, "one cluster was recovered on two nodes, as two clusters");
     if (memcmp(former, host->identity.map.cluster, sizeof former) != 0)
         return;
-    if (!host->had_leader) {
+    if (!host->former.had_leader) {
         host_fail(host, -SKEIN_EREMOVED,
                   "node %u was left behind: its cluster had lost its quorum and was recovered on "
                   "node %u, as another cluster; what only this disk holds is not in it. To let the "

@@ -2,7 +2,11 @@
 #ifndef REPLICA_FORMER_H
 #define REPLICA_FORMER_H
 
-#include "replica/host.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "replica/membership/roster.h"
 
 /*
  * Two clusters where there was one: a disk whose cluster was recovered
@@ -17,6 +21,15 @@
  * Their messages carry another cluster's id and are dropped as any stranger's; this is so that they
  * do not find each other and serve beside us.
  */
+
+struct host;
+
+struct host_former {
+    struct roster left_behind;
+    uint64_t next_warning_ns;
+    bool had_leader;        /* a group of this process knew one */
+    bool two_clusters_said; /* logged once */
+};
 
 /* former_leave_behind - of a recovered disk: the nodes that it was started with are no members for
  * that, until they are added; they are told. Before anybody asks for the roster. */

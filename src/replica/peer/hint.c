@@ -46,20 +46,21 @@ hint_on_message(struct host *host, uint32_t from, struct bytes message)
     if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0 ||
         !members_lonely(host->groups[0], now_ns))
         return;
-    roster_put_missing(&roster, &host->hinted);
-    host->hinted = roster;
-    host->hinted_until_ns = now_ns + HINT_NS;
+    roster_put_missing(&roster, &host->hint.nodes);
+    host->hint.nodes = roster;
+    host->hint.until_ns = now_ns + HINT_NS;
     members_sync_peers(host);
 }
 
 void
 hint_tick(struct host *host, uint64_t now_ns)
 {
-    if (host->hinted.count == 0 || now_ns < host->hinted_until_ns)
+    if (host->hint.nodes.count == 0 || now_ns < host->hint.until_ns)
         return;
     uint32_t leader = leader_of(host->groups[0]);
-    if (roster_find(&host->hinted, leader) && !roster_find(members_roster(host->groups[0]), leader))
+    if (roster_find(&host->hint.nodes, leader) &&
+        !roster_find(members_roster(host->groups[0]), leader))
         return;
-    host->hinted.count = 0;
+    host->hint.nodes.count = 0;
     members_sync_peers(host);
 }

@@ -2,7 +2,10 @@
 #ifndef REPLICA_HINT_H
 #define REPLICA_HINT_H
 
-#include "replica/host.h"
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "replica/membership/roster.h"
 
 /*
  * Who leads may have come while a member was away. That one refuses it as a stranger and has no way
@@ -15,6 +18,13 @@
  * It is believed for the way to them only: who is a member the log says. Nobody can say which of
  * two rosters is the newer one, so all of them are kept for a while.
  */
+
+struct host;
+
+struct host_hint {
+    struct roster nodes;
+    uint64_t until_ns;
+};
 
 /* hint_answer - node @to has said that it is here: tell it who else is. */
 void hint_answer(struct host *host, uint32_t to);

@@ -28,14 +28,15 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
         beat_heard(host, from); /* which is all: the driver sleeps on */
         return;
     }
-    if (host->inbox_bytes + message.count > REPLICA_INBOX_BYTES_MAX) {
+    if (host->inbox.bytes + message.count > REPLICA_INBOX_BYTES_MAX) {
         host->counters.inbox_dropped++;
         return;
     }
-    mem_grow(&host->inbox, &host->inbox_capacity, host->inbox_count, sizeof *host->inbox);
-    host->inbox[host->inbox_count++] =
+    mem_grow(&host->inbox.messages, &host->inbox.capacity, host->inbox.count,
+             sizeof *host->inbox.messages);
+    host->inbox.messages[host->inbox.count++] =
         (struct inbox_message){.from = from, .data = bytes_ref(message)};
-    host->inbox_bytes += message.count + sizeof *host->inbox;
+    host->inbox.bytes += message.count + sizeof *host->inbox.messages;
     driver_signal(host);
 }
 
@@ -207,7 +208,7 @@ note_leader(struct replica *replica, uint32_t from, const struct raft_message *m
     if (!peer || !as_leader || message->from != raft_leader(replica->raft))
         return;
     replica->leader_heard_ns = peer->heard_ns;
-    replica->replaced_ns = 0;
+    replica->removal.replaced_ns = 0;
 }
 
 static void
@@ -224,8 +225,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         own_entries(&message);
     enum raft_message_type type = message.type;
     bool genuine = is_genuine(replica, from, &message);
-    if (genuine && host->groups[0]->removed_ns)
-        host->groups[0]->addressed_ns = skein_now_ns();
+    if (genuine && host->groups[0]->removal.stop_ns)
+        host->groups[0]->removal.addressed_ns = skein_now_ns();
     if (genuine && message.type == RAFT_HEARTBEAT_RESPONSE)
         read_round_on_answer(replica, from);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
@@ -328,12 +329,12 @@ void
 inbox_process(struct host *host)
 {
     /* membership_on_message may suspend: what comes meanwhile goes into the other array. */
-    struct inbox_message *messages = host->inbox;
-    size_t count = host->inbox_count, capacity = host->inbox_capacity;
-    host->inbox = host->inbox_spare;
-    host->inbox_capacity = host->inbox_spare_capacity;
-    host->inbox_count = 0;
-    host->inbox_bytes = 0;
+    struct inbox_message *messages = host->inbox.messages;
+    size_t count = host->inbox.count, capacity = host->inbox.capacity;
+    host->inbox.messages = host->inbox.spare;
+    host->inbox.capacity = host->inbox.spare_capacity;
+    host->inbox.count = 0;
+    host->inbox.bytes = 0;
     uint64_t now_ns = count ? skein_now_ns() : 0;
     for (size_t i = 0; i < count; i++) {
         struct peer *peer = host_peer(host, messages[i].from);
@@ -343,6 +344,6 @@ inbox_process(struct host *host)
             dispatch(host, messages[i].from, messages[i].data);
         bytes_unref(&messages[i].data);
     }
-    host->inbox_spare = messages;
-    host->inbox_spare_capacity = capacity;
+    host->inbox.spare = messages;
+    host->inbox.spare_capacity = capacity;
 }

@@ -9,7 +9,7 @@
 static uint64_t
 process_of(const struct host *host)
 {
-    return host->raft_id << 32 | (uint32_t)host->session;
+    return host->raft_id << 32 | (uint32_t)host->forwarding.session;
 }
 
 static bool

@@ -28,10 +28,10 @@ static struct replica *groups[] = {&group};
 static void
 begin(struct host *host, struct peer *peer, uint32_t node, uint64_t process)
 {
-    *host =
-        (struct host){.session = process, .options.node = node, .raft_id = DISK, .groups = groups};
-    skein_waitq_init(&host->driver_wake);
-    skein_waitq_init(&host->idle_wake);
+    *host = (struct host){
+        .forwarding.session = process, .options.node = node, .raft_id = DISK, .groups = groups};
+    skein_waitq_init(&host->driver.wake);
+    skein_waitq_init(&host->requests.idle_wake);
     *peer = (struct peer){.node = 3 - node};
 }
 

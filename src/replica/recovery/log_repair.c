@@ -140,7 +140,8 @@ static bool
 is_whole(const struct replica *replica)
 {
     if (mutation_on(MUTATION_REPAIR_UNSYNCED))
-        return !raft_repairing(replica->raft) && replica->entry_writes_ahead == 0 && !replica->held;
+        return !raft_repairing(replica->raft) && replica->writes.ahead == 0 &&
+               !replica->writes.held;
     return raft_repaired(replica->raft);
 }
 

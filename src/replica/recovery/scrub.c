@@ -22,7 +22,7 @@ scrub_on_rot(void *owner, uint32_t group)
     struct replica *replica = host_group(owner, group);
     if (!replica)
         return;
-    replica->checkpoint_wanted = true;
+    replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
 }
 
@@ -61,12 +61,12 @@ static void
 scrub_group(struct replica *replica)
 {
     struct host *host = replica->host;
-    uint64_t index = replica->file_index, bytes = 0;
-    int rc = index > 0 && !replica->checkpoint_busy ? file_check(replica, index, &bytes) : 0;
+    uint64_t index = replica->checkpoint.file_index, bytes = 0;
+    int rc = index > 0 && !replica->checkpoint.busy ? file_check(replica, index, &bytes) : 0;
     replica->counters.scrubbed_bytes += bytes;
     /* Another checkpoint may have taken its place meanwhile. */
     bool lost = rc == -SKEIN_ECORRUPT || rc == -EIO || rc == -ENOENT;
-    if (!lost || replica->file_index != index || replica->checkpoint_busy)
+    if (!lost || replica->checkpoint.file_index != index || replica->checkpoint.busy)
         return;
     replica->counters.scrub_findings++;
     obs_log(OBS_ERROR, "replica", "the checkpoint is damaged, another one is made",

@@ -56,7 +56,8 @@ static bool
 has_file(struct test_cluster *cluster, uint64_t arg)
 {
     (void)arg;
-    return cluster->nodes[0].replica->file_index > 0 && !cluster->nodes[0].replica->checkpoint_busy;
+    return cluster->nodes[0].replica->checkpoint.file_index > 0 &&
+           !cluster->nodes[0].replica->checkpoint.busy;
 }
 
 static void
@@ -71,7 +72,7 @@ found_and_mended(struct test_cluster *cluster)
     test_wait(cluster, has_file, 0);
     const struct replica *replica = cluster->nodes[0].replica;
     uint64_t taken = test_status(cluster, 1).checkpoints_taken;
-    checkpoint_path(replica->host->data_dir, replica->file_index, path, sizeof path);
+    checkpoint_path(replica->host->data_dir, replica->checkpoint.file_index, path, sizeof path);
     flip(path, 9000);
     test_wait(cluster, file_found, taken);
     test_wait(cluster, segments_at_most, 1);

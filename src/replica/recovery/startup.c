@@ -28,7 +28,7 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     int rc = checkpoint_find(replica->dir, path, sizeof path, &index);
     /* A file that is newer than the machine's own state came in, and was not loaded to its end. */
     if (own == 0 && (rc == -SKEIN_ENOTFOUND || (rc == 0 && index <= info.snapshot.index))) {
-        replica->file_index = rc == 0 ? index : 0; /* it goes with the next persist */
+        replica->checkpoint.file_index = rc == 0 ? index : 0; /* it goes with the next persist */
         *out_snapshot = info.snapshot;
         return 0;
     }

@@ -17,7 +17,7 @@
 static struct skein_list *
 bucket(struct host *host, uint64_t attempt)
 {
-    return &host->forwards[attempt % REPLICA_FORWARD_BUCKETS];
+    return &host->forwarding.buckets[attempt % REPLICA_FORWARD_BUCKETS];
 }
 
 static void
@@ -49,7 +49,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     skein_assert(request->state == REQUEST_QUEUED && request->replica == replica);
     uint64_t now_ns = skein_now_ns();
     struct envelope_forward item = {.group = replica->group,
-                                    .id = ++host->next_attempt,
+                                    .id = ++host->forwarding.next_attempt,
                                     .kind = kind_of(request),
                                     .generation = request->generation,
                                     .command = request->command};
@@ -66,7 +66,8 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         peer->forwards.count + request->command.count > ENVELOPE_FORWARD_BYTES_MAX)
         flush_peer(host, peer);
     if (peer->forwards.count == 0)
-        envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->session, peer->token);
+        envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
+                             peer->token);
     envelope_add_forward(&peer->forwards, &item);
     list_remove(&request->link);
     request->state = REQUEST_FORWARDED;
@@ -181,7 +182,7 @@ take_token(struct host *host, struct peer *peer, uint64_t rejected, uint64_t tok
     if (fits)
         peer->token = token;
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
-        list_for_each_safe (link, &host->forwards[i]) {
+        list_for_each_safe (link, &host->forwarding.buckets[i]) {
             struct request *request = LIST_ENTRY(link, struct request, attempt_link);
             if (request->target != peer->node || request->target_token == token)
                 continue;
@@ -201,7 +202,7 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
     int rc = envelope_open_items(&items, message);
     if (rc < 0)
         host->counters.undecodable_dropped++;
-    if (rc < 0 || !peer || items.session != host->session)
+    if (rc < 0 || !peer || items.session != host->forwarding.session)
         return;
     while ((rc = envelope_next_reply(&items, &reply)) == 0) {
         if (reply.outcome == ENVELOPE_SESSION) {

@@ -164,7 +164,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
     request_enqueue(replica, request);
     list_push_back(&replica->remotes, &request->remote_link);
     if (item->command.count > host->options.command_bytes_max ||
-        host->pending_bytes > host->options.pending_bytes_max)
+        host->requests.pending_bytes > host->options.pending_bytes_max)
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
     else if (!may_take(replica, peer))
         request_finish(replica, request, -SKEIN_ENOTLEADER, NULL, 0);

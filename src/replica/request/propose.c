@@ -183,8 +183,8 @@ propose_queue(struct replica *replica)
     /* Group commit: while the log is busy with two writes, the next one gathers. */
     int rc = 1;
     for (uint32_t i = 0;
-         i < TURN_ENTRIES && rc == 1 && replica->entry_writes_ahead < REPLICA_WRITES_AHEAD; i++)
+         i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++)
         rc = propose_entry(replica, now_ns);
-    if (rc == 1 && replica->entry_writes_ahead < REPLICA_WRITES_AHEAD)
+    if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)
         replica_signal(replica);
 }

@@ -17,8 +17,8 @@ read_round_on_tick(struct replica *replica)
         peer->beat_rank = peer->beat_answered ? peer->beat_rank_next : REPLICA_NO_RANK;
         peer->beat_answered = false;
     }
-    replica->beat_answer_count = 0;
-    replica->beat_for_all = true;
+    replica->reads.beat_answer_count = 0;
+    replica->reads.beat_for_all = true;
 }
 
 void
@@ -28,7 +28,7 @@ read_round_on_answer(struct replica *replica, uint32_t node)
     if (!peer || peer->beat_answered)
         return;
     peer->beat_answered = true;
-    peer->beat_rank_next = replica->beat_answer_count++;
+    peer->beat_rank_next = replica->reads.beat_answer_count++;
 }
 
 void
@@ -40,7 +40,7 @@ read_round_on_lost(struct replica *replica, uint32_t slot)
 bool
 read_round_spares(struct replica *replica, const struct raft_message *message)
 {
-    if (message->type != RAFT_HEARTBEAT || message->context == 0 || replica->beat_for_all)
+    if (message->type != RAFT_HEARTBEAT || message->context == 0 || replica->reads.beat_for_all)
         return false;
     uint64_t ranks[REPLICA_NODES_MAX];
     for (uint32_t i = 0; i < replica->host->peer_count; i++)

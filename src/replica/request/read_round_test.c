@@ -46,7 +46,7 @@ tick(struct replica *replica, uint32_t first, uint32_t second, uint32_t third)
 {
     read_round_on_tick(replica);
     assert_int_equal(asked(replica, 9), 0x3c);
-    replica->beat_for_all = false;
+    replica->reads.beat_for_all = false;
     const uint32_t nodes[] = {first, second, third};
     for (size_t i = 0; i < 3; i++)
         if (nodes[i] != 0)

@@ -22,7 +22,7 @@ batch_new(struct replica *replica)
 {
     struct read_batch *batch = mem_zalloc(sizeof *batch);
     list_init(&batch->requests);
-    list_push_back(&replica->reads, &batch->link);
+    list_push_back(&replica->reads.batches, &batch->link);
     return batch;
 }
 
@@ -84,7 +84,7 @@ void
 reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t count)
 {
     if (batch->begun_ns)
-        gather_expect(&replica->readers, count_waiting(replica), count, batch->begun_ns,
+        gather_expect(&replica->reads.returning, count_waiting(replica), count, batch->begun_ns,
                       skein_now_ns());
 }
 
@@ -92,16 +92,17 @@ reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t
 static void
 begin_round(struct replica *replica, uint64_t now_ns)
 {
-    struct read_batch *last = list_is_empty(&replica->reads)
-                                  ? NULL
-                                  : LIST_ENTRY(replica->reads.prev, struct read_batch, link);
+    struct read_batch *last =
+        list_is_empty(&replica->reads.batches)
+            ? NULL
+            : LIST_ENTRY(replica->reads.batches.prev, struct read_batch, link);
     /* One round of heartbeats at a time: what comes meanwhile shares the next one. */
     if (last && last->index == 0 && now_ns - last->begun_ns < replica->host->options.tick_ns)
         return;
-    if (!replica->proof_wanted && count_waiting(replica) < replica->readers.count &&
-        gather_until(replica, replica->readers.end_ns, now_ns))
+    if (!replica->reads.proof_wanted && count_waiting(replica) < replica->reads.returning.count &&
+        gather_until(replica, replica->reads.returning.end_ns, now_ns))
         return;
-    struct read_batch *batch = replica->proof_wanted ? batch_new(replica) : NULL;
+    struct read_batch *batch = replica->reads.proof_wanted ? batch_new(replica) : NULL;
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (!needs_round(replica, request))
@@ -112,10 +113,10 @@ begin_round(struct replica *replica, uint64_t now_ns)
     }
     if (!batch)
         return;
-    batch->context = ++replica->next_context;
+    batch->context = ++replica->reads.next_context;
     batch->begun_ns = now_ns;
     batch->begun_boot_ns = skein_boot_ns();
-    replica->proof_wanted = false;
+    replica->reads.proof_wanted = false;
     if (raft_read_index(replica->raft, batch->context) < 0)
         put_back(replica, batch);
 }
@@ -123,14 +124,15 @@ begin_round(struct replica *replica, uint64_t now_ns)
 bool
 reads_prove(struct replica *replica, uint64_t since_boot_ns, uint64_t now_ns)
 {
-    const struct read_batch *last = list_is_empty(&replica->reads)
-                                        ? NULL
-                                        : LIST_ENTRY(replica->reads.prev, struct read_batch, link);
-    if (replica->fresh_ns >= since_boot_ns)
+    const struct read_batch *last =
+        list_is_empty(&replica->reads.batches)
+            ? NULL
+            : LIST_ENTRY(replica->reads.batches.prev, struct read_batch, link);
+    if (replica->reads.fresh_ns >= since_boot_ns)
         return true;
     if (!replica->raft || (last && last->begun_boot_ns >= since_boot_ns))
         return false;
-    replica->proof_wanted = true;
+    replica->reads.proof_wanted = true;
     begin_round(replica, now_ns);
     replica_signal(replica);
     return false;
@@ -172,13 +174,13 @@ read_stale(struct replica *replica)
             continue;
         if (now_ns == 0)
             now_ns = skein_boot_ns();
-        uint64_t age_ns = replica->fresh_ns ? now_ns - replica->fresh_ns : UINT64_MAX;
+        uint64_t age_ns = replica->reads.fresh_ns ? now_ns - replica->reads.fresh_ns : UINT64_MAX;
         if (mutation_on(MUTATION_STALE_UNBOUNDED))
             age_ns = 0;
         if (age_ns > request->stale_ns)
             continue;
         /* The next ones find a newer proof. */
-        replica->proof_wanted |= age_ns > request->stale_ns / 2;
+        replica->reads.proof_wanted |= age_ns > request->stale_ns / 2;
         if (!batch)
             batch = batch_new(replica);
         join(batch, request);
@@ -221,7 +223,7 @@ any_queued(const struct replica *replica)
 void
 reads_take(struct replica *replica, uint64_t now_ns)
 {
-    if (!replica->proof_wanted && !any_queued(replica))
+    if (!replica->reads.proof_wanted && !any_queued(replica))
         return;
     if (mutation_on(MUTATION_READ_OWN_STATE))
         read_own_state(replica);
@@ -234,7 +236,7 @@ reads_take(struct replica *replica, uint64_t now_ns)
 void
 reads_drop(struct replica *replica)
 {
-    list_for_each_safe (link, &replica->reads) {
+    list_for_each_safe (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index == 0)
             batch_drop(replica, batch);
@@ -249,7 +251,7 @@ reads_tick(struct replica *replica, uint64_t now_ns)
     uint64_t patience_ns = options->tick_ns * options->election_ticks / 2;
     if (replica_is_leader(replica))
         return;
-    list_for_each_safe (link, &replica->reads) {
+    list_for_each_safe (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index == 0 && now_ns - batch->begun_ns >= patience_ns)
             batch_drop(replica, batch);

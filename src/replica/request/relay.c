@@ -36,7 +36,7 @@ choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
             continue;
         if (first == 0 || peer->node < first)
             first = peer->node;
-        if (peer->node > replica->relay && (chosen == 0 || peer->node < chosen))
+        if (peer->node > replica->relay.node && (chosen == 0 || peer->node < chosen))
             chosen = peer->node;
     }
     return chosen ? chosen : first;
@@ -47,23 +47,24 @@ relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
     bool elects = leader == 0 && now_ns - replica->leader_since_ns < timeout_ns(replica);
     if (elects || has_way(replica, leader)) {
-        replica->relaying = false;
+        replica->relay.active = false;
         return leader;
     }
-    if (now_ns < replica->relay_after_ns)
+    if (now_ns < replica->relay.after_ns)
         return 0;
-    const struct peer *peer = replica->relaying ? host_peer(replica->host, replica->relay) : NULL;
+    const struct peer *peer =
+        replica->relay.active ? host_peer(replica->host, replica->relay.node) : NULL;
     if (!peer || !is_there(replica, peer, now_ns)) {
-        replica->relay = choose(replica, leader, now_ns);
-        replica->relaying = replica->relay != 0;
+        replica->relay.node = choose(replica, leader, now_ns);
+        replica->relay.active = replica->relay.node != 0;
     }
-    return replica->relay;
+    return replica->relay.node;
 }
 
 bool
 relay_asks(const struct replica *replica, uint32_t node)
 {
-    return replica->relaying && node == replica->relay;
+    return replica->relay.active && node == replica->relay.node;
 }
 
 void
@@ -71,6 +72,6 @@ relay_refused(struct replica *replica, uint32_t node)
 {
     if (!relay_asks(replica, node))
         return;
-    replica->relaying = false;
-    replica->relay_after_ns = skein_deadline_in(timeout_ns(replica));
+    replica->relay.active = false;
+    replica->relay.after_ns = skein_deadline_in(timeout_ns(replica));
 }

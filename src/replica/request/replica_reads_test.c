@@ -126,14 +126,14 @@ fresh_from_the_question(struct test_cluster *cluster)
     struct replica *replica = cluster->nodes[asking.node - 1].replica;
     skein_scope_init(&scope);
     skein_assert(skein_spawn(&scope, "ask", ask, &asking, SKEIN_STACK_SMALL) == 0);
-    while (list_is_empty(&replica->reads))
+    while (list_is_empty(&replica->reads.batches))
         skein_yield();
-    struct read_batch *batch = LIST_ENTRY(replica->reads.next, struct read_batch, link);
+    struct read_batch *batch = LIST_ENTRY(replica->reads.batches.next, struct read_batch, link);
     skein_assert(batch->index == 0);
     batch->begun_boot_ns = 1000;
-    replica->fresh_ns = 0;
+    replica->reads.fresh_ns = 0;
     skein_scope_join(&scope);
-    skein_assert(replica->fresh_ns == 1000);
+    skein_assert(replica->reads.fresh_ns == 1000);
 }
 
 static bool

@@ -30,15 +30,15 @@ leave(struct replica *replica, struct request *request)
     unlink_request(replica, request);
     timing_leave(request);
     request->state = REQUEST_DONE;
-    skein_assert(replica->host->pending_bytes >= cost(request));
-    replica->host->pending_bytes -= cost(request);
+    skein_assert(replica->host->requests.pending_bytes >= cost(request));
+    replica->host->requests.pending_bytes -= cost(request);
     bytes_unref(&request->command);
 }
 
 void
 replica_refuse_long_replies(struct replica *replica, bool refuse)
 {
-    replica->host->refuses_long_replies = refuse;
+    replica->host->requests.refuses_long_replies = refuse;
 }
 
 void
@@ -47,7 +47,7 @@ request_finish(struct replica *replica, struct request *request, int status, con
 {
     skein_assert(request->state != REQUEST_DONE);
     if (status == 0 && request->kind == REPLICA_READ && request->origin == 0 &&
-        replica->host->refuses_long_replies && reply_bytes > REPLICA_LONG_REPLY_BYTES)
+        replica->host->requests.refuses_long_replies && reply_bytes > REPLICA_LONG_REPLY_BYTES)
         status = -SKEIN_EBUSY;
     /* That the last attempt was not carried out says nothing of the ones before: also when it was
      * not because the session has expired meanwhile. */
@@ -71,7 +71,7 @@ void
 request_enqueue(struct replica *replica, struct request *request)
 {
     list_push_back(&replica->queue, &request->link);
-    replica->host->pending_bytes += cost(request);
+    replica->host->requests.pending_bytes += cost(request);
     if (request->kind == REPLICA_WRITE)
         gather_on_request(&replica->writers, skein_now_ns());
 }
@@ -124,8 +124,8 @@ request_finish_all(struct replica *replica, int queued_status)
         list_remove(&proposal->link);
         mem_free(proposal);
     }
-    while (!list_is_empty(&replica->reads)) {
-        struct read_batch *batch = LIST_ENTRY(replica->reads.next, struct read_batch, link);
+    while (!list_is_empty(&replica->reads.batches)) {
+        struct read_batch *batch = LIST_ENTRY(replica->reads.batches.next, struct read_batch, link);
         finish_list(replica, &batch->requests, queued_status);
         list_remove(&batch->link);
         mem_free(batch);
@@ -168,13 +168,13 @@ admit(struct replica *replica, struct bytes command)
 {
     if (replica->host->failure < 0)
         return host_refusal(replica->host);
-    if (replica->host->stopping || replica->host->groups[0]->removed_ns)
+    if (replica->host->stopping || replica->host->groups[0]->removal.stop_ns)
         return -SKEIN_ECLOSED;
     if (replica->host->options.witness)
         return -EOPNOTSUPP;
     if (command.count > replica->host->options.command_bytes_max)
         return -SKEIN_ETOOBIG;
-    if (replica->host->pending_bytes + command.count + REPLICA_REQUEST_BYTES >
+    if (replica->host->requests.pending_bytes + command.count + REPLICA_REQUEST_BYTES >
         replica->host->options.pending_bytes_max)
         return -SKEIN_EBUSY;
     return 0;
@@ -196,7 +196,7 @@ begin(struct replica *replica, struct request *request)
     skein_waitq_init(&request->done);
     timing_begin(request, trace_may_be_on() ? skein_trace_current() : NULL);
     request_enqueue(replica, request);
-    host->local_count++;
+    host->requests.local_count++;
     if (request->kind == REPLICA_WRITE)
         replica->counters.proposals++;
     else
@@ -225,8 +225,8 @@ await(struct request *request, int rc, struct bytes *out_reply)
     int status =
         request->state == REQUEST_DONE ? request->status : abandon(request->replica, request, rc);
     end_timing(request, status);
-    if (--host->local_count == 0)
-        skein_wake_all(&host->idle_wake);
+    if (--host->requests.local_count == 0)
+        skein_wake_all(&host->requests.idle_wake);
     if (status == 0)
         *out_reply = request->reply;
     return status;

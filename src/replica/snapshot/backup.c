@@ -20,9 +20,9 @@ static int
 open_newest(struct replica *replica, struct replica_backup_file *out_file)
 {
     char path[4096];
-    struct replica_backup_file file = {.index = replica->file_index};
+    struct replica_backup_file file = {.index = replica->checkpoint.file_index};
     checkpoint_path(replica->dir, file.index, path, sizeof path);
-    replica->host->backups_open++;
+    replica->host->checkpoints.backups_open++;
     file.handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     int rc = file.handle < 0 ? file.handle : skein_file_size(file.handle, &file.bytes);
     if (rc == 0) {
@@ -31,7 +31,7 @@ open_newest(struct replica *replica, struct replica_backup_file *out_file)
     }
     if (file.handle >= 0)
         skein_close(file.handle);
-    replica->host->backups_open--;
+    replica->host->checkpoints.backups_open--;
     return rc;
 }
 
@@ -44,17 +44,17 @@ replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_bac
     if (wanted == 0)
         return -SKEIN_ENOTFOUND;
     while (!replica->host->ending && replica->phase != REPLICA_FAILED) {
-        uint64_t index = replica->file_index;
+        uint64_t index = replica->checkpoint.file_index;
         int rc;
         if (index >= wanted) {
             rc = open_newest(replica, out_file);
-            if (rc != -ENOENT || index == replica->file_index)
+            if (rc != -ENOENT || index == replica->checkpoint.file_index)
                 return rc;
             continue; /* a newer one took its place while it was being opened */
         }
-        replica->checkpoint_wanted = true;
+        replica->checkpoint.wanted = true;
         checkpoint_signal(replica);
-        rc = skein_wait(&replica->progress_wake, deadline_ns);
+        rc = skein_wait(&replica->checkpoint.ended, deadline_ns);
         if (rc < 0)
             return rc;
     }
@@ -65,7 +65,7 @@ void
 replica_backup_close(struct replica *replica, struct replica_backup_file *file)
 {
     skein_close(file->handle);
-    replica->host->backups_open--;
+    replica->host->checkpoints.backups_open--;
 }
 
 int

@@ -128,10 +128,10 @@ replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
     struct save *save = mem_zalloc(sizeof *save);
     save->host = host;
     save->deadline_ns = deadline_ns;
-    host->local_count++; /* replica_stop waits */
+    host->requests.local_count++; /* replica_stop waits */
     int rc = save_to(save, path, out_why);
     mem_free(save);
-    if (--host->local_count == 0)
-        skein_wake_all(&host->idle_wake);
+    if (--host->requests.local_count == 0)
+        skein_wake_all(&host->requests.idle_wake);
     return rc;
 }

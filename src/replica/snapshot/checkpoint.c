@@ -86,10 +86,10 @@ static void
 drop_file(struct replica *replica)
 {
     char path[4096];
-    if (replica->file_index == 0)
+    if (replica->checkpoint.file_index == 0)
         return;
-    checkpoint_path(replica->dir, replica->file_index, path, sizeof path);
-    replica->file_index = 0;
+    checkpoint_path(replica->dir, replica->checkpoint.file_index, path, sizeof path);
+    replica->checkpoint.file_index = 0;
     (void)!skein_file_unlink(path, 0);
 }
 
@@ -97,9 +97,9 @@ static void
 cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_bytes, bool is_file)
 {
     uint64_t from = checkpoint_keep_from(replica, snapshot->index, log_bytes);
-    replica->checkpoint_index = snapshot->index;
-    if (replica->checkpoint_log_bytes < log_bytes)
-        replica->checkpoint_log_bytes = log_bytes;
+    replica->checkpoint.index = snapshot->index;
+    if (replica->checkpoint.covered_log_bytes < log_bytes)
+        replica->checkpoint.covered_log_bytes = log_bytes;
     replica->counters.checkpoints_taken++;
     raft_compact(replica->raft, snapshot, from);
     replica_signal(replica);
@@ -110,10 +110,10 @@ cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_
         drop_file(replica);
         return;
     }
-    replica->file_index = snapshot->index;
+    replica->checkpoint.file_index = snapshot->index;
     /* Files that are being sent are open, and last as long. */
     struct host *host = replica->host;
-    bool is_read = host->sends_active > 0 || host->backups_open > 0;
+    bool is_read = host->sends.active > 0 || host->checkpoints.backups_open > 0;
     if (!replica->receive.receiver)
         (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, !is_read,
                                 host->options.checkpoint_spare_bytes_min);
@@ -150,10 +150,10 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
 {
     struct save_sink sink = {.base.write = write_piece,
                              .replica = replica,
-                             .begun_log_bytes = replica->log_bytes,
-                             .is_wanted = replica->checkpoint_wanted};
+                             .begun_log_bytes = replica->checkpoint.log_bytes,
+                             .is_wanted = replica->checkpoint.wanted};
     checkpoint_describe(replica, &sink.info);
-    replica->checkpoint_wanted = false;
+    replica->checkpoint.wanted = false;
     if (mutation_on(MUTATION_INDEX_WITHOUT_DATA))
         (void)!skein_sleep(skein_deadline_in(20 * UINT64_C(1000000)));
     *out_snapshot = sink.info.snapshot;
@@ -161,9 +161,9 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
         wal_compact(replica->host->wal, replica->group, out_snapshot->index, out_snapshot->term);
     int rc = save(replica, &sink);
     if (rc == 0)
-        replica->checkpoint_file_bytes = sink.written_bytes;
+        replica->checkpoint.file_bytes = sink.written_bytes;
     else
-        replica->checkpoint_wanted |= sink.is_wanted; /* still */
+        replica->checkpoint.wanted |= sink.is_wanted; /* still */
     return rc;
 }
 
@@ -172,7 +172,7 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
 static bool
 is_file_needed(const struct replica *replica)
 {
-    return replica->host->sends_active > 0 && snapshot_send_keeps(replica) != UINT64_MAX;
+    return replica->host->sends.active > 0 && snapshot_send_keeps(replica) != UINT64_MAX;
 }
 
 /*
@@ -183,10 +183,10 @@ is_file_needed(const struct replica *replica)
 static int
 take(struct replica *replica)
 {
-    bool own = persist_is_machines(replica), is_file = !own || replica->checkpoint_wanted;
+    bool own = persist_is_machines(replica), is_file = !own || replica->checkpoint.wanted;
     struct raft_snapshot snapshot, persisted;
-    uint64_t log_bytes = replica->log_bytes, begun_ns = skein_now_ns();
-    replica->checkpoint_ns = begun_ns;
+    uint64_t log_bytes = replica->checkpoint.log_bytes, begun_ns = skein_now_ns();
+    replica->checkpoint.begun_ns = begun_ns;
     int rc = is_file ? take_file(replica, &snapshot) : 0;
     if (rc == 0 && own)
         rc = persist_now(replica, &persisted);
@@ -195,7 +195,7 @@ take(struct replica *replica)
     if (!is_file)
         snapshot = persisted;
     /* A snapshot may have been installed meanwhile; then this one is the older one. */
-    if (snapshot.index >= replica->checkpoint_index && (is_file || !is_file_needed(replica)))
+    if (snapshot.index >= replica->checkpoint.index && (is_file || !is_file_needed(replica)))
         cut(replica, &snapshot, log_bytes, is_file);
     obs_log(OBS_INFO, "replica", is_file ? "checkpoint" : "persisted",
             "node=%u index=%" PRIu64 " ms=%" PRIu64, replica->host->options.node, snapshot.index,
@@ -213,26 +213,26 @@ may_take(const struct replica *replica)
 static bool
 due(const struct replica *replica)
 {
-    return may_take(replica) && (replica->checkpoint_wanted || checkpoint_is_time(replica));
+    return may_take(replica) && (replica->checkpoint.wanted || checkpoint_is_time(replica));
 }
 
 void
 checkpoint_signal(struct replica *replica)
 {
     struct host *host = replica->host;
-    if (replica->checkpoint_busy || list_is_linked(&replica->checkpoint_link))
+    if (replica->checkpoint.busy || list_is_linked(&replica->checkpoint.link))
         return;
-    list_push_back(&host->checkpoints, &replica->checkpoint_link);
-    skein_wake_one(&host->checkpoint_wake);
+    list_push_back(&host->checkpoints.due, &replica->checkpoint.link);
+    skein_wake_one(&host->checkpoints.wake);
 }
 
 void
 replica_want_checkpoint(struct replica *replica)
 {
     if (persist_is_machines(replica))
-        replica->persist_wanted = true;
+        replica->checkpoint.persist_wanted = true;
     else
-        replica->checkpoint_wanted = true;
+        replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
 }
 
@@ -241,10 +241,10 @@ static void
 note_outcome(struct replica *replica, int rc)
 {
     if (rc < 0)
-        replica->checkpoint_failures++;
-    if (rc == replica->checkpoint_failure)
+        replica->checkpoint.failures++;
+    if (rc == replica->checkpoint.failure)
         return;
-    replica->checkpoint_failure = rc;
+    replica->checkpoint.failure = rc;
     if (rc == 0)
         obs_log(OBS_INFO, "replica", "checkpoints succeed again", "node=%u group=%u",
                 replica->host->options.node, replica->group);
@@ -257,15 +257,15 @@ note_outcome(struct replica *replica, int rc)
 static void
 take_turn(struct replica *replica)
 {
-    replica->checkpoint_busy = true;
+    replica->checkpoint.busy = true;
     int rc = take(replica);
     /* The log still holds everything: serving goes on, and it is tried again. */
     if (!replica->host->ending)
         note_outcome(replica, rc);
     if (rc < 0 && !replica->host->ending)
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
-    replica->checkpoint_busy = false;
-    skein_wake_all(&replica->progress_wake);
+    replica->checkpoint.busy = false;
+    skein_wake_all(&replica->checkpoint.ended);
     if (due(replica))
         checkpoint_signal(replica);
 }
@@ -277,12 +277,12 @@ wait_for_work(struct host *host)
     uint64_t until_ns = SKEIN_NEVER;
     for (uint32_t i = 0; i < host->group_count && host->options.checkpoint_interval_ns; i++) {
         const struct replica *replica = host->groups[i];
-        uint64_t end_ns = may_take(replica) && !replica->checkpoint_busy
+        uint64_t end_ns = may_take(replica) && !replica->checkpoint.busy
                               ? checkpoint_interval_end_ns(replica)
                               : SKEIN_NEVER;
         until_ns = end_ns < until_ns ? end_ns : until_ns;
     }
-    (void)!skein_wait(&host->checkpoint_wake, until_ns);
+    (void)!skein_wait(&host->checkpoints.wake, until_ns);
     for (uint32_t i = 0; i < host->group_count && host->options.checkpoint_interval_ns; i++)
         if (due(host->groups[i]))
             checkpoint_signal(host->groups[i]);
@@ -293,8 +293,8 @@ checkpoint_run(void *arg)
 {
     struct host *host = arg;
     while (!host->ending && !skein_cancelled()) {
-        struct skein_list *first = list_pop_front(&host->checkpoints);
-        struct replica *replica = first ? LIST_ENTRY(first, struct replica, checkpoint_link) : NULL;
+        struct skein_list *first = list_pop_front(&host->checkpoints.due);
+        struct replica *replica = first ? LIST_ENTRY(first, struct replica, checkpoint.link) : NULL;
         if (!replica)
             wait_for_work(host);
         else if (due(replica))
@@ -309,6 +309,6 @@ checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes)
     if (due(replica))
         checkpoint_signal(replica);
     else if (replica->host->options.checkpoint_interval_ns &&
-             index == replica->checkpoint_index + 1)
-        skein_wake_one(&replica->host->checkpoint_wake); /* there is a time to wait for, now */
+             index == replica->checkpoint.index + 1)
+        skein_wake_one(&replica->host->checkpoints.wake); /* there is a time to wait for, now */
 }

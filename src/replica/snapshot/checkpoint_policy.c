@@ -19,7 +19,7 @@ static uint64_t
 growth_wanted(const struct replica *replica)
 {
     uint64_t least = replica->host->options.checkpoint_log_bytes;
-    uint64_t file = persist_is_machines(replica) ? 0 : replica->checkpoint_file_bytes;
+    uint64_t file = persist_is_machines(replica) ? 0 : replica->checkpoint.file_bytes;
     return file > LARGE_BYTES && file / 4 > least ? file / 4 : least;
 }
 
@@ -27,15 +27,16 @@ bool
 checkpoint_is_time(const struct replica *replica)
 {
     const struct replica_options *options = &replica->host->options;
-    if (replica->persist_wanted)
+    if (replica->checkpoint.persist_wanted)
         return true;
-    if (replica->applied_index <= replica->checkpoint_index)
+    if (replica->applied_index <= replica->checkpoint.index)
         return false;
-    if (replica->log_bytes - replica->checkpoint_log_bytes >= growth_wanted(replica))
+    if (replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes >=
+        growth_wanted(replica))
         return true;
-    uint64_t from = replica->checkpoint_index;
-    if (from < replica->persisted_index)
-        from = replica->persisted_index;
+    uint64_t from = replica->checkpoint.index;
+    if (from < replica->checkpoint.persisted_index)
+        from = replica->checkpoint.persisted_index;
     uint64_t entries = replica->applied_index - from;
     if (options->checkpoint_entries && entries >= options->checkpoint_entries)
         return true;
@@ -46,8 +47,8 @@ uint64_t
 checkpoint_interval_end_ns(const struct replica *replica)
 {
     uint64_t interval_ns = replica->host->options.checkpoint_interval_ns;
-    return interval_ns && replica->applied_index > replica->checkpoint_index
-               ? replica->checkpoint_ns + interval_ns
+    return interval_ns && replica->applied_index > replica->checkpoint.index
+               ? replica->checkpoint.begun_ns + interval_ns
                : SKEIN_NEVER;
 }
 
@@ -59,8 +60,8 @@ uint64_t
 checkpoint_pause_ns(const struct replica *replica, uint64_t begun_log_bytes, uint64_t written_bytes)
 {
     uint64_t half = growth_wanted(replica) / 2;
-    uint64_t grown = replica->log_bytes - begun_log_bytes,
-             expected = replica->checkpoint_file_bytes;
+    uint64_t grown = replica->checkpoint.log_bytes - begun_log_bytes,
+             expected = replica->checkpoint.file_bytes;
     if (half == 0 || grown >= half || expected == 0)
         return PAUSE_NS_MIN;
     double wanted = (double)expected * (double)grown / (double)half;
@@ -73,8 +74,8 @@ uint64_t
 checkpoint_keep_from(const struct replica *replica, uint64_t index, uint64_t bytes_at_index)
 {
     uint64_t keep = replica->host->options.keep_log_bytes, from = index + 1;
-    for (uint32_t i = replica->mark_count; i > 0; i--) {
-        const struct log_mark *mark = &replica->marks[i - 1];
+    for (uint32_t i = replica->checkpoint.mark_count; i > 0; i--) {
+        const struct log_mark *mark = &replica->checkpoint.marks[i - 1];
         if (mark->index <= index && mark->bytes + keep >= bytes_at_index)
             from = mark->index;
     }
@@ -86,23 +87,26 @@ void
 checkpoint_forget_marks(struct replica *replica, uint64_t before)
 {
     uint32_t gone = 0;
-    while (gone < replica->mark_count && replica->marks[gone].index < before)
+    while (gone < replica->checkpoint.mark_count && replica->checkpoint.marks[gone].index < before)
         gone++;
-    replica->mark_count -= gone;
-    memmove(replica->marks, replica->marks + gone, replica->mark_count * sizeof(replica->marks[0]));
+    replica->checkpoint.mark_count -= gone;
+    memmove(replica->checkpoint.marks, replica->checkpoint.marks + gone,
+            replica->checkpoint.mark_count * sizeof(replica->checkpoint.marks[0]));
 }
 
 void
 checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
 {
     uint64_t step = replica->host->options.keep_log_bytes / (REPLICA_MARKS / 2) + 1;
-    uint64_t last = replica->mark_count ? replica->marks[replica->mark_count - 1].bytes : 0;
-    if (replica->mark_count == 0 || replica->log_bytes - last >= step) {
-        if (replica->mark_count == REPLICA_MARKS)
-            checkpoint_forget_marks(replica, replica->marks[1].index);
-        skein_assert(replica->mark_count < REPLICA_MARKS);
-        replica->marks[replica->mark_count++] =
-            (struct log_mark){.index = index, .bytes = replica->log_bytes};
+    uint64_t last = replica->checkpoint.mark_count
+                        ? replica->checkpoint.marks[replica->checkpoint.mark_count - 1].bytes
+                        : 0;
+    if (replica->checkpoint.mark_count == 0 || replica->checkpoint.log_bytes - last >= step) {
+        if (replica->checkpoint.mark_count == REPLICA_MARKS)
+            checkpoint_forget_marks(replica, replica->checkpoint.marks[1].index);
+        skein_assert(replica->checkpoint.mark_count < REPLICA_MARKS);
+        replica->checkpoint.marks[replica->checkpoint.mark_count++] =
+            (struct log_mark){.index = index, .bytes = replica->checkpoint.log_bytes};
     }
-    replica->log_bytes += bytes;
+    replica->checkpoint.log_bytes += bytes;
 }

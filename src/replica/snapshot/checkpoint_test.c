@@ -37,13 +37,13 @@ static bool
 has_begun(struct test_cluster *cluster, uint64_t arg)
 {
     (void)arg;
-    return cluster->nodes[0].replica->checkpoint_busy;
+    return cluster->nodes[0].replica->checkpoint.busy;
 }
 
 static bool
 has_file(struct test_cluster *cluster, uint64_t index)
 {
-    return cluster->nodes[0].replica->file_index >= index;
+    return cluster->nodes[0].replica->checkpoint.file_index >= index;
 }
 
 /* A directory stands where the next file is to be written. */
@@ -64,7 +64,7 @@ wanted_and_failed(struct test_cluster *cluster)
     skein_assert(mkdir(path, 0755) == 0);
     scrub_on_rot(replica->host, 0);
     test_wait(cluster, has_begun, 0);
-    skein_assert(replica->file_index == 0);
+    skein_assert(replica->checkpoint.file_index == 0);
     skein_assert(test_write(cluster, 1, 10) == 0); /* it goes on, and the next file is another */
     test_wait(cluster, has_file, 1);
     skein_assert(rmdir(path) == 0);
@@ -121,7 +121,7 @@ backup_waits(struct test_cluster *cluster)
     skein_assert(seen.done_bytes > sizeof(struct test_machine));
     replica_backup_close(replica, &file);
     replica_backup_close(replica, &next);
-    skein_assert(replica->host->backups_open == 0);
+    skein_assert(replica->host->checkpoints.backups_open == 0);
 }
 
 static void
@@ -129,12 +129,12 @@ log_is_kept(struct test_cluster *cluster)
 {
     cluster->keep_log_bytes = 3000;
     struct replica *replica = start_with(cluster, 100);
-    uint64_t end = replica->applied_index, bytes = replica->log_bytes;
+    uint64_t end = replica->applied_index, bytes = replica->checkpoint.log_bytes;
     uint64_t from = checkpoint_keep_from(replica, end, bytes);
     skein_assert(from < end && from > end - 30); /* an entry has some 350 bytes */
     skein_assert(checkpoint_keep_from(replica, end, bytes + 3000) == end + 1);
     checkpoint_forget_marks(replica, end + 1);
-    skein_assert(replica->mark_count == 0);
+    skein_assert(replica->checkpoint.mark_count == 0);
     skein_assert(checkpoint_keep_from(replica, end, bytes) == end + 1);
     skein_assert(!checkpoint_is_time(replica));
     skein_assert(checkpoint_interval_end_ns(replica) == SKEIN_NEVER);
@@ -143,13 +143,13 @@ log_is_kept(struct test_cluster *cluster)
 static bool
 is_sending(struct test_cluster *cluster, uint64_t leader)
 {
-    return cluster->nodes[leader - 1].replica->host->sends_active == 1;
+    return cluster->nodes[leader - 1].replica->host->sends.active == 1;
 }
 
 static bool
 has_cut(struct test_cluster *cluster, uint64_t index)
 {
-    return cluster->nodes[test_leader(cluster) - 1].replica->checkpoint_index >= index;
+    return cluster->nodes[test_leader(cluster) - 1].replica->checkpoint.index >= index;
 }
 
 /* While a snapshot is being sent the log is not cut, up to what may stay for its receiver; what is
@@ -171,10 +171,10 @@ persisted_while_sending(struct test_cluster *cluster)
     test_wait(cluster, is_sending, leader);
     test_write_ids(cluster, leader, 20, 50);
     const struct replica *replica = cluster->nodes[leader - 1].replica;
-    uint64_t cut_index = replica->checkpoint_index, persisted = cluster->persist_count;
+    uint64_t cut_index = replica->checkpoint.index, persisted = cluster->persist_count;
     skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 5)) == 0);
     skein_assert(is_sending(cluster, leader) && cluster->persist_count <= persisted + 4);
-    skein_assert(replica->checkpoint_index == cut_index);
+    skein_assert(replica->checkpoint.index == cut_index);
     test_write_ids(cluster, leader, 50, 200);
     test_wait(cluster, has_cut, replica->applied_index - 20);
     skein_assert(is_sending(cluster, leader));
@@ -186,14 +186,14 @@ large_state(struct test_cluster *cluster)
 {
     cluster->checkpoint_log_bytes = 1 << 20;
     struct replica *replica = start_with(cluster, 10);
-    const uint64_t log_bytes = replica->log_bytes, gigabyte = UINT64_C(1) << 30;
-    replica->log_bytes += gigabyte / 8;
+    const uint64_t log_bytes = replica->checkpoint.log_bytes, gigabyte = UINT64_C(1) << 30;
+    replica->checkpoint.log_bytes += gigabyte / 8;
     skein_assert(checkpoint_is_time(replica));
-    replica->checkpoint_file_bytes = gigabyte;
+    replica->checkpoint.file_bytes = gigabyte;
     skein_assert(!checkpoint_is_time(replica));
-    replica->log_bytes += gigabyte / 8;
+    replica->checkpoint.log_bytes += gigabyte / 8;
     skein_assert(checkpoint_is_time(replica));
-    replica->log_bytes = log_bytes;
+    replica->checkpoint.log_bytes = log_bytes;
 }
 
 /* One program, one thread: its own. */

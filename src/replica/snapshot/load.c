@@ -98,9 +98,9 @@ take_over(struct replica *replica, const struct checkpoint_info *info, const str
 static void
 note_checkpoint(struct replica *replica, uint64_t index)
 {
-    replica->checkpoint_index = index;
-    replica->checkpoint_log_bytes = replica->log_bytes;
-    replica->mark_count = 0;
+    replica->checkpoint.index = index;
+    replica->checkpoint.covered_log_bytes = replica->checkpoint.log_bytes;
+    replica->checkpoint.mark_count = 0;
 }
 
 void
@@ -120,7 +120,7 @@ load_at_start(struct replica *replica, const char *path, struct checkpoint_info 
     if (rc < 0)
         return rc;
     load_stand_at(replica, &loaded.info, &loaded.roster);
-    replica->file_index = loaded.info.snapshot.index;
+    replica->checkpoint.file_index = loaded.info.snapshot.index;
     *out_info = loaded.info;
     return persist_is_machines(replica) ? persist_take(replica, &loaded.info) : 0;
 }
@@ -156,7 +156,7 @@ load_begin(struct replica *replica, const struct raft_snapshot *snapshot)
     load->snapshot = *snapshot;
     load->done = false;
     note_checkpoint(replica, snapshot->index);
-    replica->file_index = snapshot->index;
+    replica->checkpoint.file_index = snapshot->index;
     snapshot_receive_signal(replica);
 }
 
@@ -172,8 +172,8 @@ load_run(struct replica *replica)
     struct load *load = replica->load;
     struct raft_snapshot snapshot = load->snapshot;
     char path[4096];
-    while (replica->checkpoint_busy && !replica->host->ending)
-        if (skein_wait(&replica->progress_wake, SKEIN_NEVER) < 0)
+    while (replica->checkpoint.busy && !replica->host->ending)
+        if (skein_wait(&replica->checkpoint.ended, SKEIN_NEVER) < 0)
             return;
     checkpoint_path(replica->dir, snapshot.index, path, sizeof path);
     int rc = read_file(replica, path, &load->loaded, load->why);

@@ -73,10 +73,10 @@ persist_take(struct replica *replica, const struct checkpoint_info *info)
     skein_assert(persist_is_machines(replica));
     /* A snapshot that is being installed is persisted before the replica moves to its index. */
     skein_assert(info->snapshot.index == replica->applied_index || replica->load);
-    replica->persist_wanted = false;
-    replica->checkpoint_log_bytes = replica->log_bytes;
-    replica->persisted_index = info->snapshot.index;
-    replica->checkpoint_ns = skein_now_ns();
+    replica->checkpoint.persist_wanted = false;
+    replica->checkpoint.covered_log_bytes = replica->checkpoint.log_bytes;
+    replica->checkpoint.persisted_index = info->snapshot.index;
+    replica->checkpoint.begun_ns = skein_now_ns();
     checkpoint_header_encode(unit, info);
     wire_put_raw(&note.out, unit, sizeof unit);
     int rc = sessions_save(replica->sessions, &no_machine, NULL, &note.base);
@@ -169,7 +169,7 @@ prepare(struct replica *replica)
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     struct replica_ahead *ahead = &replica->host->ahead;
     if (ahead->count > 0 && ops->prepare(replica->machine, ahead->list, ahead->count)) {
-        replica->persist_wanted = true;
+        replica->checkpoint.persist_wanted = true;
         checkpoint_signal(replica);
     }
     if (ahead->count > 0 && ops->expected_ms)
@@ -217,7 +217,7 @@ persist_prepare_reads(struct replica *replica)
 {
     if (!replica->host->options.machine_ops->prepare)
         return;
-    list_for_each (link, &replica->reads) {
+    list_for_each (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index == 0 || batch->index > replica->applied_index)
             continue;

@@ -50,7 +50,7 @@ struct snapshot_send {
     uint64_t heard_ns;
     enum envelope_ack_state state; /* MORE, until it is over */
     bool done;
-    bool silent;        /* counted in host->sends_silent */
+    bool silent;        /* counted in host->sends.silent */
     uint64_t log_bytes; /* where the snapshot stands in the log */
     uint64_t all_bytes; /* of all groups' logs when it was begun */
     uint64_t whole_ns;  /* when it was done with success */
@@ -73,7 +73,7 @@ still_wanted(const struct snapshot_send *send)
 static uint64_t
 grown_bytes(const struct snapshot_send *send)
 {
-    return send->replica->log_bytes - send->log_bytes;
+    return send->replica->checkpoint.log_bytes - send->log_bytes;
 }
 
 /* By how much the log on the disk may grow: as much as the snapshot has, so who takes it in faster
@@ -92,7 +92,7 @@ all_log_bytes(const struct host *host)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < host->group_count; i++)
-        bytes += host->groups[i]->log_bytes;
+        bytes += host->groups[i]->checkpoint.log_bytes;
     return bytes;
 }
 
@@ -185,9 +185,9 @@ static void
 set_silent(struct snapshot_send *send, bool silent)
 {
     if (silent && !send->silent)
-        send->replica->host->sends_silent++;
+        send->replica->host->sends.silent++;
     else if (!silent && send->silent)
-        send->replica->host->sends_silent--;
+        send->replica->host->sends.silent--;
     send->silent = silent;
 }
 
@@ -275,9 +275,9 @@ hand_over(struct snapshot_send *send)
 static void
 want_file(struct replica *replica)
 {
-    if (replica->checkpoint_busy)
+    if (replica->checkpoint.busy)
         return;
-    replica->checkpoint_wanted = true;
+    replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
 }
 
@@ -350,8 +350,8 @@ run(void *arg)
         check_own_file(send);
     note_outcome(send, rc);
     set_silent(send, false);
-    skein_assert(replica->host->sends_active > replica->host->sends_silent);
-    replica->host->sends_active--;
+    skein_assert(replica->host->sends.active > replica->host->sends.silent);
+    replica->host->sends.active--;
     if (rc == 0 && still_wanted(send) && !core_goes_on(send) && !witness_is(send->message.to))
         rc = snapshot_tail_send(replica, &send->message);
     if (replica->raft)
@@ -374,14 +374,14 @@ static bool
 has_place(const struct host *host)
 {
     uint32_t most = host->options.snapshot_sends_max ? host->options.snapshot_sends_max : SENDS_MAX;
-    return host->sends_active - host->sends_silent < most;
+    return host->sends.active - host->sends.silent < most;
 }
 
 /* A machine that persists itself has a file only when somebody needs one. */
 static bool
 has_file(struct replica *replica, const struct raft_snapshot *snapshot)
 {
-    if (!persist_is_machines(replica) || replica->file_index == snapshot->index)
+    if (!persist_is_machines(replica) || replica->checkpoint.file_index == snapshot->index)
         return true;
     want_file(replica);
     return false;
@@ -406,7 +406,7 @@ snapshot_send_begin(struct replica *replica, const struct raft_message *message)
         .message = *message,
         .snapshot = *message->snapshot,
         .transfer = skein_random() | 1,
-        .log_bytes = replica->checkpoint_log_bytes,
+        .log_bytes = replica->checkpoint.covered_log_bytes,
         .all_bytes = all_log_bytes(replica->host),
     };
     send->message.snapshot = &send->snapshot;
@@ -419,7 +419,7 @@ snapshot_send_begin(struct replica *replica, const struct raft_message *message)
         return;
     }
     view->send = send;
-    replica->host->sends_active++;
+    replica->host->sends.active++;
     snapshot_send_hold(replica);
 }
 

@@ -103,7 +103,7 @@ receiver_refuses(struct test_cluster *cluster)
     struct checkpoint_identity file;
     uint32_t lost = empty_one(cluster);
     const struct replica *leader = cluster->nodes[test_leader(cluster) - 1].replica;
-    checkpoint_path(leader->dir, leader->file_index, path, sizeof path);
+    checkpoint_path(leader->dir, leader->checkpoint.file_index, path, sizeof path);
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     skein_assert(handle >= 0 && checkpoint_identify(handle, &file) == 0);
     skein_close(handle);
@@ -188,7 +188,7 @@ loads_beside(struct test_cluster *cluster)
     skein_assert(test_status(cluster, lost).snapshots_installed == 0);
     /* Nobody reads what is half there, and nobody writes it into a file. */
     skein_assert(test_machine(cluster, lost)->total < 440);
-    replica->checkpoint_wanted = true;
+    replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
     int rc = skein_sleep(skein_deadline_in(SECOND_NS / 10));
     skein_assert(rc == 0 && test_status(cluster, lost).checkpoints_taken == 0);
@@ -227,7 +227,7 @@ static bool
 both_installed(struct test_cluster *cluster, uint64_t leader)
 {
     uint32_t count = 0;
-    skein_assert(cluster->nodes[leader - 1].replica->host->sends_active <= 1);
+    skein_assert(cluster->nodes[leader - 1].replica->host->sends.active <= 1);
     for (uint32_t node = 1; node <= cluster->count; node++)
         count += has_installed(cluster, node);
     return count == 2;
@@ -253,7 +253,7 @@ one_at_a_time(struct test_cluster *cluster)
 static bool
 is_sending(struct test_cluster *cluster, uint64_t leader)
 {
-    return cluster->nodes[leader - 1].replica->host->sends_active == 1;
+    return cluster->nodes[leader - 1].replica->host->sends.active == 1;
 }
 
 /* Who gets one dies meanwhile, and the next one's does not wait until that is given up, nor is the
@@ -281,7 +281,7 @@ silence_gives_way(struct test_cluster *cluster)
 static bool
 sends_nothing(struct test_cluster *cluster, uint64_t node)
 {
-    return cluster->nodes[node - 1].replica->host->sends_active == 0;
+    return cluster->nodes[node - 1].replica->host->sends.active == 0;
 }
 
 /* Whoever led before may still be heard: what it sends belongs to nothing any more. */

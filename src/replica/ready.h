@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_READY_H
+#define REPLICA_READY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "disk/wal/wal.h"
+#include "raft/raft.h"
+
+/* Log writes with entries under way before proposals are gathered instead of proposed. */
+#define REPLICA_WRITES_AHEAD 2u
+
+/* A Ready whose log write is under way. */
+struct durable_write {
+    struct skein_list link;
+    struct wal_write write;
+    struct raft_ready ready;
+    struct replica *replica;
+    int status;
+};
+
+/* One Raft group's writes to the log. */
+struct replica_writes {
+    struct skein_list durable;   /* completed writes, in order */
+    struct durable_write *held;  /* the log's queue was full */
+    struct skein_list held_link; /* host_driver.held */
+    uint64_t ahead;              /* writes with entries that are in flight */
+    uint64_t moved_ns;           /* the first of them was begun, or the one before became durable */
+};
+
+/* ready_take - take Readies until there is none, or enough for one turn: the group is signalled
+ * again. */
+void ready_take(struct replica *replica);
+/* ready_send - what the core has to say and nothing else (a beat, its answer) is said at once,
+ * without a turn. Returns whether nothing is left to be done: else the group needs one. */
+bool ready_send(struct replica *replica) SKEIN_MUST_CHECK;
+/* ready_complete - step what became durable. */
+void ready_complete(struct replica *replica);
+void ready_drop_writes(struct replica *replica);
+
+#endif

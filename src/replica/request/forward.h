@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_FORWARD_H
+#define REPLICA_FORWARD_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/list.h"
+
+#define REPLICA_FORWARD_BUCKETS 1024u
+
+struct host;
+struct peer;
+struct replica;
+struct request;
+
+/* The requests of all Raft groups that were forwarded to a leader and wait for its reply. */
+struct host_forwarding {
+    struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* by attempt */
+    uint64_t next_attempt;
+    uint64_t session; /* of this process */
+};
+
+void forward_flush(struct host *host);
+void forward_on_reply(struct host *host, uint32_t from, struct bytes message);
+void forward_on_request(struct host *host, uint32_t from, struct bytes message);
+void forward_flush_replies(struct host *host);
+
+/* ---- forward.c: this node is the origin ---- */
+/* forward_request - into the message for the leader's node. False: there is no way to it now. */
+bool forward_request(struct replica *replica, struct request *request, uint32_t leader);
+/* forward_retry_reads - reads handed to others than @leader start again. */
+void forward_retry_reads(struct replica *replica, uint32_t leader);
+/* forward_give_up - writes handed to one who has not led for long are of unknown outcome. */
+void forward_give_up(struct replica *replica, uint64_t now_ns);
+/* forward_lost - the link to @node broke: reads start again, writes keep waiting. */
+void forward_lost(struct replica *replica, uint32_t node);
+/* forward_forget_token - the link to @peer broke: what is handed on to it from now on carries no
+ * token until it has named one. */
+void forward_forget_token(struct host *host, struct peer *peer);
+
+/* ---- forward_serve.c: this node leads, or is believed to ---- */
+void forward_answer(struct host *host, struct request *request, int status, const void *reply,
+                    size_t reply_bytes);
+
+#endif

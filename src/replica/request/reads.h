@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_READS_H
+#define REPLICA_READS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "raft/raft.h"
+#include "replica/request/gather.h"
+
+struct replica;
+struct request;
+
+/* Reads that share one raft_read_index. */
+struct read_batch {
+    struct skein_list link;
+    uint64_t context;
+    uint64_t index; /* 0: not settled */
+    uint64_t begun_ns, begun_boot_ns;
+    struct skein_list requests; /* none: for what the round shows */
+};
+
+/* The reads of one Raft group, and the rounds of heartbeats that confirm them. */
+struct replica_reads {
+    struct skein_list batches;
+    /* It starts at a random number, so that a reply to an earlier process' read matches none. */
+    uint64_t next_context;
+    /* The state holds what was committed before this time, by the boot clock; 0: unknown. */
+    uint64_t fresh_ns;
+    bool proof_wanted;
+    bool more;         /* apply_reads had enough for this turn */
+    bool beat_for_all; /* this round's heartbeats are a tick's */
+    uint32_t beat_answer_count;
+    struct returning returning;
+};
+
+/* ---- reads.c ---- */
+/* reads_take - what becomes of every queued read that this node sees to. */
+void reads_take(struct replica *replica, uint64_t now_ns);
+/* reads_is_local - answered by the node that was asked, out of its own state. */
+bool reads_is_local(const struct request *request);
+/* reads_drop - the core dropped every read that is not settled: they begin again. */
+void reads_drop(struct replica *replica);
+void reads_tick(struct replica *replica, uint64_t now_ns);
+/* reads_prove - the state holds what was committed before @since_boot_ns, by the boot clock; false:
+ * not proven yet, and a round for it is under way if there is anybody to ask. */
+bool reads_prove(struct replica *replica, uint64_t since_boot_ns, uint64_t now_ns);
+/* reads_answered - @batch, @count reads. */
+void reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t count);
+
+/* ---- read_round.c ---- */
+/* read_round_on_tick - the heartbeats that come next are a tick's. */
+void read_round_on_tick(struct replica *replica);
+/* read_round_on_answer - @node answered a heartbeat. */
+void read_round_on_answer(struct replica *replica, uint32_t node);
+/* read_round_on_lost - the link to the peer in @slot broke. */
+void read_round_on_lost(struct replica *replica, uint32_t slot);
+/* read_round_spares - @message asks a peer whose answer a round of reads does not need. */
+bool read_round_spares(struct replica *replica, const struct raft_message *message);
+
+#endif

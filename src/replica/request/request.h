@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_REQUEST_H
+#define REPLICA_REQUEST_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "replica/replica.h"
+#include "replica/request/timing.h"
+#include "skein/fiber.h"
+
+/*
+ * The life of a request:
+ *
+ *   QUEUED --leader here, write--> PROPOSED --applied--> done
+ *     |  ^ \--leader here, read--> READING  --applied--> done
+ *     |  |  \-leader elsewhere---> FORWARDED --reply---> done
+ *     |  +---- certainly not carried out (NOT_LEADER), or repeatable: reads, writes in sessions
+ *     +--deadline--> -SKEIN_ENOLEADER
+ *
+ * A local request lies on its submitter's stack, which leaves it only through request_finish or
+ * request_abandon.
+ */
+
+#define REPLICA_REQUEST_BYTES 256u /* what a request costs beside its command */
+
+enum request_state {
+    REQUEST_QUEUED,
+    REQUEST_PROPOSED,
+    REQUEST_READING,
+    REQUEST_FORWARDED,
+    REQUEST_DONE
+};
+
+/* Whether the leader must resolve a write (replica/request/resolve.h). */
+enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
+
+struct request {
+    struct replica *replica;
+    struct skein_list link; /* the queue, a proposal, a read batch or the forwarded ones */
+    enum request_state state;
+    enum replica_kind kind;
+    enum replica_level level; /* of a read */
+    uint64_t stale_ns;
+    bool in_session;     /* a write, its command as sessions_encode makes it */
+    bool doubtful;       /* it was handed on before, and may have been executed then */
+    bool is_control;     /* marked as in_session, but never resent (control/control.h) */
+    bool is_barrier;     /* a read that asks the machine nothing */
+    uint32_t generation; /* control/fence.h */
+    enum resolve_need resolve_need;
+    struct bytes command;
+    uint64_t deadline_ns;
+    uint32_t ordinal;                /* in its entry */
+    const struct proposal *proposal; /* while it is proposed */
+    struct request_timing timing;
+
+    /* where it came from; 0: here */
+    uint32_t origin;
+    uint64_t origin_session;
+    uint64_t origin_token;
+    uint64_t origin_id;
+    struct skein_list remote_link; /* replica.remotes */
+
+    /* where it was handed to */
+    uint64_t attempt;
+    struct skein_list attempt_link; /* host_forwarding.buckets */
+    uint32_t target;
+    uint64_t target_token;
+    uint32_t refused_by; /* said NOT_LEADER ... */
+    uint64_t refused_until_ns;
+
+    /* the submitter's */
+    struct skein_waitq done;
+    int status;
+    struct bytes reply;
+};
+
+/* One log entry that waits for being applied. */
+struct proposal {
+    struct skein_list link;
+    uint64_t index;
+    uint64_t term;
+    uint64_t begun_ns, synced_ns, committed_ns; /* the last two: request/timing.h */
+    uint32_t write_count;
+    struct skein_list requests; /* ascending ordinal */
+};
+
+/* What the requests of all Raft groups of a host count against. */
+struct host_requests {
+    bool refuses_long_replies;
+    uint64_t pending_bytes;
+    uint64_t local_count;
+    struct skein_waitq idle_wake; /* replica_stop */
+};
+
+/* request_finish - answer @request (@reply may be NULL), wherever it came from; a remote one is
+ * freed. */
+void request_finish(struct replica *replica, struct request *request, int status, const void *reply,
+                    size_t reply_bytes);
+/* request_repeatable - may be carried out again whatever became of it: a read, or a write in a
+ * session. */
+static inline bool
+request_repeatable(const struct request *request)
+{
+    return request->kind == REPLICA_READ || (request->in_session && !request->is_control);
+}
+/* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
+void request_enqueue(struct replica *replica, struct request *request);
+/* request_requeue - certainly not carried out, or repeatable: back to the queue. */
+void request_requeue(struct replica *replica, struct request *request);
+/* request_repeat - of a repeatable one nobody knows whether it was carried out: once more. */
+void request_repeat(struct replica *replica, struct request *request);
+/* request_finish_all - every request; queued ones with @queued_status, writes under way are
+ * unknown. */
+void request_finish_all(struct replica *replica, int queued_status);
+/* request_send_away - queued ones, by a node that was removed: another one carries them out. */
+void request_send_away(struct replica *replica);
+/* request_expire - remote requests whose deadline has passed. */
+void request_expire(struct replica *replica, uint64_t now_ns);
+
+#endif

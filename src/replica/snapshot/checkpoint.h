@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_SNAPSHOT_CHECKPOINT_H
+#define REPLICA_SNAPSHOT_CHECKPOINT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "skein/fiber.h"
+
+/* Checkpoints that are written at once, each of another group. */
+#define REPLICA_CHECKPOINTERS 2u
+#define REPLICA_MARKS 128u
+
+struct replica;
+
+/* The log's size at an index, to find how far behind a checkpoint entries are kept. */
+struct log_mark {
+    uint64_t index;
+    uint64_t bytes;
+};
+
+/* The checkpoints of all Raft groups of a host. */
+struct host_checkpoints {
+    struct skein_list due; /* groups whose checkpoint may be due, in turn */
+    struct skein_waitq wake;
+    uint32_t backups_open;
+};
+
+/* One Raft group's last checkpoint, and what decides on the next. */
+struct replica_checkpoint {
+    uint64_t index;           /* the log is cut there */
+    uint64_t persisted_index; /* by the machine itself, last: it may not be cut there yet */
+    uint64_t begun_ns;        /* when the last one was begun, or the replica started */
+    uint64_t file_index;      /* of the newest checkpoint file; 0: there is none */
+    uint64_t file_bytes;      /* of the last one's content; 0: none yet */
+    uint64_t log_bytes, covered_log_bytes; /* logged in all, and up to the last checkpoint */
+    struct log_mark marks[REPLICA_MARKS];
+    uint32_t mark_count;
+    int failure; /* of the last one tried; 0: it succeeded */
+    uint64_t failures;
+    bool busy;
+    bool wanted;            /* a file, by somebody */
+    bool persist_wanted;    /* by a machine that persists itself */
+    struct skein_list link; /* host_checkpoints.due */
+    struct skein_waitq ended;
+};
+
+/* ---- checkpoint.c ---- */
+/* checkpoint_run - one of the fibers that take the checkpoints of all groups, in turn. */
+void checkpoint_run(void *arg);
+/* checkpoint_signal - one may be due. */
+void checkpoint_signal(struct replica *replica);
+/* checkpoint_describe - the header of a checkpoint of now. */
+void checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_info);
+/* checkpoint_note_applied - the log grew: @bytes at @index. */
+void checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes);
+
+/* ---- checkpoint_policy.c ---- */
+/* checkpoint_is_time - the log has grown enough, in bytes or entries, or is old enough, or the
+ * machine's memory wants it. */
+bool checkpoint_is_time(const struct replica *replica);
+/* checkpoint_interval_end_ns - when one is due by time alone, or SKEIN_NEVER. */
+uint64_t checkpoint_interval_end_ns(const struct replica *replica);
+/* checkpoint_pause_ns - after a piece of a file that was begun when the log had @begun_log_bytes
+ * and has @written_bytes now; 0: somebody waits for it. */
+uint64_t checkpoint_pause_ns(const struct replica *replica, uint64_t begun_log_bytes,
+                             uint64_t written_bytes);
+/* checkpoint_keep_from - where the log begins behind a checkpoint at @index, when it had
+ * @bytes_at_index; up to @index + 1. */
+uint64_t checkpoint_keep_from(const struct replica *replica, uint64_t index,
+                              uint64_t bytes_at_index);
+void checkpoint_forget_marks(struct replica *replica, uint64_t before);
+/* checkpoint_note_log - count @bytes of the entry at @index. */
+void checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes);
+
+#endif
