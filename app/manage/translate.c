@@ -59,11 +59,126 @@ put_members(struct wire_writer *text, const json_t *view)
     }
 }
 
+static void
+put_node_list(struct wire_writer *text, const json_t *partition, const char *name)
+{
+    const json_t *list = json_object_get(partition, name);
+    kv_local_printf(text, " %s=%s", name, json_array_size(list) ? "" : "-");
+    for (size_t i = 0; i < json_array_size(list); i++)
+        kv_local_printf(text, "%s%" JSON_INTEGER_FORMAT, i ? "," : "",
+                        json_integer_value(json_array_get(list, i)));
+}
+
+static void
+put_map(struct wire_writer *text, const json_t *map)
+{
+    const json_t *partitions = json_object_get(map, "partitions");
+    const json_t *nodes = json_object_get(map, "nodes");
+    const char *name;
+    json_t *value;
+    kv_local_printf(text, "epoch:%" PRId64 "\r\ncurrent:%d\r\nsettled:%d\r\n",
+                    admin_integer(map, "epoch"), admin_is_true(map, "current"),
+                    admin_is_true(map, "settled"));
+    json_object_foreach(json_object_get(map, "policy"), name, value)
+    {
+        kv_local_printf(text, "policy_%s:%" JSON_INTEGER_FORMAT "\r\n", name,
+                        json_integer_value(value));
+    }
+    for (size_t i = 0; i < json_array_size(partitions); i++) {
+        const json_t *p = json_array_get(partitions, i);
+        kv_local_printf(
+            text, "partition:%" PRId64 " slots=%" PRId64 "-%" PRId64 " leader=%" PRId64 " state=%s",
+            admin_integer(p, "id"), admin_integer(p, "first_slot"), admin_integer(p, "last_slot"),
+            admin_integer(p, "leader"), admin_text(p, "state"));
+        put_node_list(text, p, "voters");
+        put_node_list(text, p, "readers");
+        put_node_list(text, p, "leaving");
+        kv_local_printf(text, "\r\n");
+    }
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *n = json_array_get(nodes, i);
+        const char *client = admin_text(n, "client");
+        kv_local_printf(
+            text,
+            "host:%" PRId64 " address=%s client=%s member=%d up=%d state=%s slots=%" PRId64
+            " replicas=%" PRId64 " leads=%" PRId64 " zone=%s\r\n",
+            admin_integer(n, "node"), admin_text(n, "address"), client[0] ? client : "-",
+            admin_is_true(n, "member"), admin_is_true(n, "up"), admin_text(n, "state"),
+            admin_integer(n, "slots"), admin_integer(n, "replicas"), admin_integer(n, "leads"),
+            admin_text(n, "zone"));
+    }
+}
+
+/* What is no number stays a string, which the node then refuses by name. */
+static void
+set_argument(json_t *args, const char *operation, const char *name, const char *text)
+{
+    const struct admin_param *param = admin_param_find(admin_operation_find(operation), name);
+    json_t *value = admin_argument_of_text(param, text);
+    json_object_set_new(args, name, value ? value : json_null());
+}
+
+static void
+set_policy(json_t *args, uint32_t argc, const char *const *argv)
+{
+    for (uint32_t i = 1; i + 1 < argc; i += 2) {
+        char name[32] = "";
+        for (size_t k = 0; argv[i][k] && k + 1 < sizeof(name); k++)
+            name[k] = (char)(argv[i][k] == '-' ? '_' : argv[i][k] | 0x20);
+        set_argument(args, "rebalance", name, argv[i + 1]);
+    }
+}
+
+/* NODE=[KEY@]HOST:PORT */
+static void
+set_peer(json_t *args, const char *text)
+{
+    char node[16];
+    size_t count = strcspn(text, "=");
+    const char *rest = text + count + (text[count] == '='), *at = strchr(rest, '@');
+    snprintf(node, sizeof(node), "%.*s", (int)count, text);
+    set_argument(args, "attach-node", "node", node);
+    set_argument(args, "attach-node", "address", at ? at + 1 : rest);
+    if (at)
+        json_object_set_new(args, "key", admin_json_bytes(rest, (size_t)(at - rest)));
+}
+
+/* As operation_of; NULL if the words do not concern the partition map. */
+static const char *
+map_operation_of(uint32_t argc, const char *const *argv, json_t *args)
+{
+    static const struct {
+        const char *word, *operation, *params[3];
+    } rows[] = {{"PARTITIONS", "list-partitions"},
+                {"REBALANCE", "rebalance"},
+                {"DRAIN", "drain", {"node"}},
+                {"UNDRAIN", "undrain", {"node"}},
+                {"SPLIT", "split-partition", {"partition", "slot"}},
+                {"MOVE", "move-partition", {"partition", "from", "to"}},
+                {"ATTACH", "attach-node"},
+                {"DETACH", "detach-node", {"node"}}};
+    if (strcmp(argv[0], "REBALANCE") == 0)
+        set_policy(args, argc, argv);
+    if (strcmp(argv[0], "ATTACH") == 0)
+        set_peer(args, argv[1]);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        if (strcmp(argv[0], rows[i].word) != 0)
+            continue;
+        for (uint32_t k = 0; k + 1 < argc && k < 3 && rows[i].params[k]; k++)
+            set_argument(args, rows[i].operation, rows[i].params[k], argv[k + 1]);
+        return rows[i].operation;
+    }
+    return NULL;
+}
+
 /* Fills @args from the words after SKEIN, and returns the operation. */
 static const char *
 operation_of(uint32_t argc, const char *const *argv, json_t *args)
 {
     char action[16] = "", nodes[4097] = "";
+    const char *operation = map_operation_of(argc, argv, args);
+    if (operation)
+        return operation;
     if (strcmp(argv[0], "MEMBERS") == 0)
         return "list-members";
     if (strcmp(argv[0], "TRANSFER") == 0 || strcmp(argv[0], "STEPDOWN") == 0) {
@@ -91,8 +206,13 @@ operation_of(uint32_t argc, const char *const *argv, json_t *args)
 }
 
 static const char *
-error_word(const struct manage_result *result)
+error_word(const struct manage_result *result, const char *operation)
 {
+    const char *schema = admin_operation_find(operation)->result;
+    if (strcmp(schema, "Map") == 0 && result->status == 504)
+        return "UNKNOWN";
+    if (strcmp(schema, "Map") == 0 && strcmp(result->code, "not_yet") == 0)
+        return "NOTYET";
     if (result->status >= 500)
         return "NOTLEADER";
     if (strcmp(result->code, "change_running") == 0)
@@ -109,6 +229,8 @@ put_answer(struct wire_writer *text, const char *operation, const json_t *answer
         put_info(text, answer);
     } else if (strcmp(operation, "list-members") == 0) {
         put_members(text, answer);
+    } else if (strcmp(operation, "list-partitions") == 0) {
+        put_map(text, answer);
     } else if (strcmp(operation, "invite") == 0) {
         wire_put_raw(text, admin_text(answer, "ticket"), strlen(admin_text(answer, "ticket")));
     } else {
@@ -148,7 +270,7 @@ manage_translate(const struct skein_addr *addr, uint32_t argc, const char *const
     if (answer)
         out_reply->type = put_answer(&text, operation, answer);
     else
-        kv_local_printf(&text, "%s %s", error_word(&result), result.why);
+        kv_local_printf(&text, "%s %s", error_word(&result, operation), result.why);
     out_reply->text = bytes_copy(text.data, text.count);
     wire_writer_deinit(&text);
     json_decref(answer);

@@ -2,6 +2,6 @@
 # One folder and one static library for each topic.
 subdir('gossip')
 subdir('node')
+subdir('partition')
 subdir('admin')
 subdir('recovery')
-subdir('partition')

@@ -206,6 +206,8 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     options.check_password = check_password;
     admin->node = node;
     int rc = admin_open(&admin->admin, server->replica, &options, out_why);
+    if (rc == 0)
+        admin_use_partitions(admin->admin, face->partitions);
     if (rc != -EOPNOTSUPP || options.http_listen)
         return rc;
     out_why[0] = '\0';

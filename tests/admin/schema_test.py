@@ -29,5 +29,6 @@ with Cluster(sys.argv[1], 1, "--requirepass", "s3cret", keyed=False) as cluster:
     done = subprocess.run(
         [sys.executable, "-c", "from schemathesis.cli import schemathesis; schemathesis()", "run",
          f"{cluster.url(1)}/openapi.json", "--checks", "all", "--auth", "default:s3cret",
+         "--exclude-operation-id", "rebalance",  # it would make up to 1,024 partitions
          *sys.argv[2:]], cwd=cluster.dir, check=False)
 sys.exit(done.returncode)

@@ -106,6 +106,12 @@ admin_open(struct skein_admin **out_admin, struct replica *replica,
     return 0;
 }
 
+void
+admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard)
+{
+    admin->partitions = shard;
+}
+
 int
 skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
                  const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])

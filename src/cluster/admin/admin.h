@@ -10,6 +10,10 @@
 int admin_open(struct skein_admin **out_admin, struct replica *replica,
                const struct skein_admin_options *options, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* admin_use_partitions - serve the map of @shard, which has hash slots and outlives @admin. */
+struct partition_shard;
+void admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard);
+
 /* admin_anonymous_role - like access_anonymous_role, but also on a node without a registry. */
 enum skein_role admin_anonymous_role(struct skein_admin *admin);
 

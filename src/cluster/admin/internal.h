@@ -66,6 +66,7 @@ struct admin_history {
 
 struct skein_admin {
     struct replica *replica;
+    struct partition_shard *partitions; /* NULL if the node runs without them */
     struct skein_shard *shard;
     uint32_t node;
     struct skein_admin_options options;
@@ -235,11 +236,18 @@ int admin_http_follow(struct admin_call *call, struct skein_http_exchange *x);
 
 /* ---- the handlers ---- */
 
+struct replica_peer;
+/* admin_may_connect - false, with the result set, if @peer would be reached in plaintext where that
+ * is not allowed. */
+bool admin_may_connect(struct admin_call *call, const struct replica_peer *peer);
+
 typedef void admin_handler(struct admin_call *call);
 admin_handler admin_get_cluster, admin_get_history;                      /* status.c */
 admin_handler admin_list_members, admin_add_member, admin_update_member; /* op_members.c */
 admin_handler admin_remove_member, admin_change_members, admin_invite;
 admin_handler admin_transfer_leader, admin_step_down;
+admin_handler admin_list_partitions, admin_rebalance; /* op_partitions.c */
+admin_handler admin_drain, admin_undrain, admin_split, admin_move, admin_attach, admin_detach;
 admin_handler admin_get_health, admin_check_live, admin_check_ready; /* op_node.c */
 admin_handler admin_get_metrics, admin_get_config, admin_update_config, admin_get_openapi;
 admin_handler admin_get_key, admin_put_key, admin_delete_key;

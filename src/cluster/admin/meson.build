@@ -4,8 +4,8 @@ admin_sources = files('access.c', 'role.c')
 if jansson.found()
   admin_sources += files('admin.c', 'arguments.c', 'audit.c', 'call.c', 'client.c', 'events.c',
     'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_members.c',
-    'op_node.c', 'op_storage.c', 'openapi.c', 'operations.c', 'peers.c', 'quic.c', 'report.c',
-    'status.c', 'watch.c')
+    'op_node.c', 'op_partitions.c', 'op_storage.c', 'openapi.c', 'operations.c', 'peers.c',
+    'quic.c', 'report.c', 'status.c', 'watch.c')
   admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
     input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
       'dashboard/icon.svg'],
@@ -16,7 +16,7 @@ endif
 admin_lib = static_library('skein_admin', admin_sources, include_directories: inc,
   dependencies: jansson)
 admin = declare_dependency(link_with: admin_lib, include_directories: inc,
-  dependencies: [replica, http, config, jansson])
+  dependencies: [replica, partition, http, config, jansson])
 libskein_parts += admin_lib
 
 if build_tests and jansson.found()

@@ -13,6 +13,11 @@ admin_open(struct skein_admin **out_admin, struct replica *replica,
     return -EOPNOTSUPP;
 }
 
+void
+admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard)
+{
+}
+
 int
 skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
                  const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])

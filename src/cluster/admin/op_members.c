@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/partition/operator.h"
 #include "net/addr.h"
 #include "replica/keys/admission.h"
 #include "replica/membership/member_change.h"
@@ -57,8 +58,8 @@ admin_list_members(struct admin_call *call)
 
 /* ---- changes ---- */
 
-static bool
-may_connect(struct admin_call *call, const struct replica_peer *peer)
+bool
+admin_may_connect(struct admin_call *call, const struct replica_peer *peer)
 {
     char place[REPLICA_PLACE_BYTES];
     if (!call->admin->options.loopback_peers_only || replica_has_key(call->admin->replica) ||
@@ -93,10 +94,12 @@ begin_change(struct admin_call *call)
     }
     for (; change.peer_count < peers.count; change.peer_count++) {
         change.peers[change.peer_count] = peers.list[change.peer_count];
-        if (!may_connect(call, &peers.list[change.peer_count]))
+        if (!admin_may_connect(call, &peers.list[change.peer_count]))
             return;
     }
-    int rc = replica_change_begin(call->admin->replica, &change, &id, why);
+    int rc = partition_check_members(call->admin->partitions, &change, why);
+    if (rc == 0)
+        rc = replica_change_begin(call->admin->replica, &change, &id, why);
     if (rc == 0)
         admin_reply(call, describe_change(call->admin->replica));
     else if (rc == -SKEIN_EBUSY || rc == -SKEIN_EREFUSED)

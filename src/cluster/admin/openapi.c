@@ -35,6 +35,20 @@ static const struct {
      "uptime_seconds:integer?"},
     {"Partition", "A Raft group.",
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
+    {"Map", "The partition map. It is `current` if the root has confirmed that none is newer.",
+     "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
+     "partitions:Range[] nodes:Host[]"},
+    {"Policy", "As last given to rebalance; 0 selects the default.",
+     "partitions:integer replicas:integer read_replicas:integer bytes_per_second:integer "
+     "moves:integer"},
+    {"Range", "A partition. `state` is stable, splitting, moving, dropping or root.",
+     "id:integer first_slot:integer last_slot:integer leader:integer? state:string "
+     "voters:integer[] readers:integer[] leaving:integer[]"},
+    {"Host",
+     "A member of the root, or a data node. `state` is active, draining, drained, removed, witness "
+     "or attached. `slots` is its share of the 16384.",
+     "node:integer member:boolean up:boolean state:string address:string client:string? "
+     "zone:string? slots:integer replicas:integer leads:integer"},
     {"History", "Oldest first.", "samples:Sample[]"},
     {"Sample", "Requests of all nodes, and the highest of their latency percentiles.",
      "time_ms:integer requests_per_second:integer " LATENCY},

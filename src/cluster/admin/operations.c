@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/admin/internal.h"
+#include "cluster/partition/operator.h"
 #include "replica/keys/admission.h"
 
 #define V1 "/api/v1"
@@ -12,6 +13,7 @@
 /* clang-format off */
 #define NODE(required, help) {"node", ADMIN_INTEGER, required, help, 1, UINT16_MAX}
 #define FORCE {"force", ADMIN_BOOLEAN, false, "Proceed even if this may cost the majority."}
+#define PARTITION {"partition", ADMIN_INTEGER, true, "The partition.", 0, INT32_MAX}
 #define LEARNER {"learner", ADMIN_BOOLEAN, false, "The new node stays a learner and does not vote."}
 #define GROUP {"group", ADMIN_INTEGER, false, "The Raft group; 0 by default.", 0, \
     REPLICA_GROUPS_MAX - 1}
@@ -70,6 +72,41 @@ const struct admin_operation admin_operations[] = {
     {"step-down", "POST", V1 "/leader/step-down", MANAGER, 202, "Transfer", admin_step_down,
      "Move leadership off a node.", ADMIN_ON_LEADER, {NODE(false,
        "The node; the leader by default.")}},
+
+    {"list-partitions", "GET", V1 "/partitions", OBSERVER, 200, "Map", admin_list_partitions,
+     "Show the partition map, and each node's share."},
+    {"rebalance", "POST", V1 "/partitions/rebalance", MANAGER, 202, "Map", admin_rebalance,
+     "Even out the nodes' shares. The first use partitions the cluster, which cannot be undone: "
+     "multi-key commands may then fail with CROSSSLOT, and older versions cannot join.", 0,
+     {{"partitions", ADMIN_INTEGER, false, "The least number of partitions.", 0,
+       SKEIN_PARTITION_COUNT_MAX},
+      {"replicas", ADMIN_INTEGER, false, "Voters of each partition; 0 means every node, up to 7.",
+       0, SKEIN_PARTITION_REPLICAS_MAX},
+      {"read_replicas", ADMIN_INTEGER, false, "Further copies, which do not vote.", 0,
+       SKEIN_PARTITION_READ_REPLICAS_MAX},
+      {"bytes_per_second", ADMIN_INTEGER, false, "The copy rate of each move; 0 means no limit.", 0,
+       PARTITION_RATE_MAX},
+      {"moves", ADMIN_INTEGER, false, "Partitions that move at once; 0 means 2.", 0,
+       SKEIN_PARTITION_COUNT_MAX}}},
+    {"drain", "POST", V1 "/partitions/drain", MANAGER, 202, "Map", admin_drain,
+     "Move all replicas off a node.", 0, {NODE(true, "The node.")}},
+    {"undrain", "POST", V1 "/partitions/undrain", MANAGER, 202, "Map", admin_undrain,
+     "Let a drained node hold replicas again.", 0, {NODE(true, "The node.")}},
+    {"split-partition", "POST", V1 "/partitions/split", MANAGER, 202, "Map", admin_split,
+     "Split a partition.", 0,
+     {PARTITION, {"slot", ADMIN_INTEGER, false,
+       "The new partition's first slot; the middle by default.", 1,
+       SKEIN_PARTITION_SLOT_COUNT - 1}}},
+    {"move-partition", "POST", V1 "/partitions/move", MANAGER, 202, "Map", admin_move,
+     "Move one replica of a partition.", 0,
+     {PARTITION, {"from", ADMIN_INTEGER, true, "The node that has it.", 1, UINT16_MAX},
+      {"to", ADMIN_INTEGER, true, "The node that gets it.", 1, UINT16_MAX}}},
+    {"attach-node", "POST", V1 "/partitions/attach", MANAGER, 202, "Map", admin_attach,
+     "Admit a data node.", 0,
+     {NODE(true, "The new node's number."),
+      {"address", ADMIN_TEXT, true, "Its peer address, as HOST:PORT.", 1, 135}, PUBLIC_KEY(false)}},
+    {"detach-node", "POST", V1 "/partitions/detach", MANAGER, 202, "Map", admin_detach,
+     "Forget a data node that has been drained.", 0, {NODE(true, "The node.")}},
 
     {"get-config", "GET", V1 "/config", MONITOR, 200, "Config", admin_get_config,
      "Show this node's options and their sources, with secrets masked."},

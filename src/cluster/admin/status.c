@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/partition/operator.h"
 #include "replica/membership/member_change.h"
 
 #define LAG_ENTRIES_MAX 5000
@@ -169,6 +170,28 @@ describe_partitions(struct view *view)
     return partitions;
 }
 
+/* Suspends. Members that are down are reported with their other figures. */
+static void
+judge_map(struct view *view)
+{
+    struct partition_survey survey;
+    uint32_t leaderless = 0;
+    partition_survey(view->admin->partitions, PARTITION_ASK_LEADERS, &survey);
+    for (uint32_t i = 0; i < survey.count; i++)
+        leaderless += survey.partitions[i].leader == 0;
+    if (leaderless)
+        add_problem(view, true, 0,
+                    admin_json_format("%u of the %u partitions in the map have no leader",
+                                      leaderless, survey.count));
+    for (uint32_t i = 0; i < survey.node_count; i++) {
+        const struct partition_node_summary *node = &survey.nodes[i];
+        if (!node->is_member && !node->is_up && node->replica_count)
+            add_problem(view, false, node->node,
+                        admin_json_format("node %u has replicas and does not answer", node->node));
+    }
+    partition_survey_deinit(&survey);
+}
+
 static void
 judge_majority(struct view *view, const struct replica_status *status)
 {
@@ -226,6 +249,7 @@ admin_get_cluster(struct admin_call *call)
     struct replica_status status;
     json_t *nodes = json_array();
     char id[33];
+    judge_map(&view);
     replica_status(admin->replica, &status);
     for (size_t i = 0; i < sizeof(status.cluster_id); i++)
         snprintf(id + 2 * i, 3, "%02x", status.cluster_id[i]);

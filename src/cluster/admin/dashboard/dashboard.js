@@ -13,6 +13,7 @@ const state = {
   others: [],
   token: sessionStorage.getItem("token") ?? "",
   cluster: null,
+  map: null,
   samples: [],
   events: [],
   cursor: "",
@@ -109,15 +110,35 @@ const COLUMNS = {
   "Up for": (node) => [age(node.uptime_seconds)],
 };
 
-function showNodes(nodes) {
-  const table = byId("nodes");
-  fill(table.tHead.rows[0], Object.keys(COLUMNS).map((label) => element("th", "", label)));
-  fill(table.tBodies[0], nodes.map((node) => element("tr", node.reachable ? "" : "critical",
-    ...Object.entries(COLUMNS).map(([label, content]) => {
-      const cell = element("td", "", ...content(node));
+const nodeList = (nodes) => [nodes.join(", ") || DASH];
+
+const MAP_COLUMNS = {
+  "Partition": (range) => [`partition ${range.id}`],
+  "State": (range) => [element("span", `badge ${range.state === "stable" ? "ok" : "warning"}`,
+    range.state)],
+  "Slots": (range) => [`${range.first_slot}–${range.last_slot}`],
+  "Leader": (range) => [range.leader ? `node ${range.leader}` : "none"],
+  "Voters": (range) => nodeList(range.voters),
+  "Read replicas": (range) => nodeList(range.readers),
+  "Leaving": (range) => nodeList(range.leaving),
+};
+
+function showTable(id, columns, rows, isWell) {
+  const table = byId(id);
+  fill(table.tHead.rows[0], Object.keys(columns).map((label) => element("th", "", label)));
+  fill(table.tBodies[0], rows.map((row) => element("tr", isWell(row) ? "" : "critical",
+    ...Object.entries(columns).map(([label, content]) => {
+      const cell = element("td", "", ...content(row));
       cell.dataset.label = label;
       return cell;
     }))));
+}
+
+function showMap(map) {
+  byId("map").hidden = !map?.partitioned;
+  if (!map?.partitioned) return;
+  setText("map-state", `epoch ${map.epoch}, ${map.settled ? "settled" : "rebalancing"}`);
+  showTable("ranges", MAP_COLUMNS, map.partitions, (range) => range.leader);
 }
 
 // The smallest of 1, 2 and 5 times a power of ten that is at least `value`.
@@ -199,7 +220,8 @@ function showCluster(cluster) {
   setText("latency", micros(cluster.p99_us));
   setText("term", count(cluster.term));
   setText("commit", count(cluster.commit_index));
-  showNodes(cluster.members);
+  showTable("nodes", COLUMNS, cluster.members, (node) => node.reachable);
+  showMap(state.map);
   showCharts();
   showPartitions(cluster.partitions);
   showEvents();
@@ -240,16 +262,17 @@ function usableUrls(members) {
 
 async function load(base) {
   const moved = base !== state.base || !state.cursor;
-  const [cluster, page, history] = await Promise.all([
+  const [cluster, page, history, map] = await Promise.all([
     ask(base, "cluster"),
     ask(base, moved ? `events?last=${EVENT_COUNT}` : `events?after=${state.cursor}`),
     ask(base, "cluster/history"),
+    ask(base, "partitions").catch(() => null), // a member of an older version has no map
   ]);
   if (state.cluster && base && cluster.id !== state.cluster.id) {
     throw new Error(`${base} belongs to another cluster`);
   }
   Object.assign(state, {
-    base, cluster, cursor: page.cursor, samples: history.samples, seenAt: Date.now(),
+    base, cluster, map, cursor: page.cursor, samples: history.samples, seenAt: Date.now(),
     events: [...(moved ? [] : state.events), ...page.events].slice(-EVENT_COUNT),
     others: [...new Set([...usableUrls(cluster.members), ...state.others])],
   });

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The partition map. Any member of the root takes these calls. */
+#include "cluster/admin/internal.h"
+#include "cluster/partition/operator.h"
+
+static json_t *
+holders_of(const struct partition_summary *partition, enum partition_role role)
+{
+    json_t *list = json_array();
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        if (partition->holders[i].role == role)
+            json_array_append_new(list, json_integer(partition->holders[i].node));
+    return list;
+}
+
+static json_t *
+describe_partition(const struct partition_summary *one)
+{
+    return json_pack("{s:I,s:i,s:i,s:o,s:s,s:o,s:o,s:o}", "id", (json_int_t)one->id, "first_slot",
+                     (int)one->first_slot, "last_slot", (int)one->last_slot, "leader",
+                     admin_json_count(one->leader ? (int64_t)one->leader : -1), "state", one->state,
+                     "voters", holders_of(one, PARTITION_VOTER), "readers",
+                     holders_of(one, PARTITION_LEARNER), "leaving",
+                     holders_of(one, PARTITION_LEAVING));
+}
+
+static json_t *
+text_or_null(const char *text)
+{
+    return text[0] ? admin_json_format("%s", text) : json_null();
+}
+
+static json_t *
+describe_node(const struct partition_node_summary *node)
+{
+    return json_pack("{s:i,s:b,s:b,s:s,s:o,s:o,s:o,s:i,s:i,s:i}", "node", (int)node->node, "member",
+                     node->is_member, "up", node->is_up, "state", node->state, "address",
+                     admin_json_format("%s", node->address), "client", text_or_null(node->client),
+                     "zone", text_or_null(node->zone), "slots", (int)node->slot_count, "replicas",
+                     (int)node->replica_count, "leads", (int)node->leader_count);
+}
+
+static void
+reply_with_map(struct admin_call *call, unsigned flags)
+{
+    struct partition_survey survey;
+    json_t *partitions = json_array(), *nodes = json_array();
+    partition_survey(call->admin->partitions, flags, &survey);
+    for (uint32_t i = 0; i < survey.count; i++)
+        json_array_append_new(partitions, describe_partition(&survey.partitions[i]));
+    for (uint32_t i = 0; i < survey.node_count; i++)
+        json_array_append_new(nodes, describe_node(&survey.nodes[i]));
+    json_t *policy = json_pack(
+        "{s:i,s:i,s:i,s:I,s:i}", "partitions", (int)survey.policy.partition_count, "replicas",
+        (int)survey.policy.replica_count, "read_replicas", (int)survey.policy.read_replica_count,
+        "bytes_per_second", (json_int_t)survey.policy.move_bytes_per_second, "moves",
+        (int)survey.policy.move_count_max);
+    admin_reply(call, json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o}", "partitioned", survey.epoch > 0,
+                                "epoch", (json_int_t)survey.epoch, "current", survey.current,
+                                "settled", survey.settled, "policy", policy, "partitions",
+                                partitions, "nodes", nodes));
+    partition_survey_deinit(&survey);
+}
+
+void
+admin_list_partitions(struct admin_call *call)
+{
+    reply_with_map(call, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS);
+}
+
+static void
+give_order(struct admin_call *call, const struct partition_order *order)
+{
+    char why[512];
+    int rc = partition_order(call->admin->partitions, order, call->deadline_ns, why);
+    if (rc == 0)
+        reply_with_map(call, PARTITION_ASK_ROOT);
+    else
+        admin_fail_with(call, rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT ? rc : -SKEIN_EUNKNOWN,
+                        why);
+}
+
+static uint32_t
+number(const struct admin_call *call, const char *name)
+{
+    return (uint32_t)admin_integer(call->args, name);
+}
+
+void
+admin_rebalance(struct admin_call *call)
+{
+    const json_t *args = call->args;
+    give_order(
+        call,
+        &(struct partition_order){
+            .kind = PARTITION_ORDER_REBALANCE,
+            .partitions = admin_integer_or(args, "partitions", PARTITION_UNCHANGED),
+            .replicas = admin_integer_or(args, "replicas", PARTITION_UNCHANGED),
+            .read_replicas = admin_integer_or(args, "read_replicas", PARTITION_UNCHANGED),
+            .bytes_per_second = admin_integer_or(args, "bytes_per_second", PARTITION_UNCHANGED),
+            .moves = admin_integer_or(args, "moves", PARTITION_UNCHANGED)});
+}
+
+void
+admin_drain(struct admin_call *call)
+{
+    give_order(call,
+               &(struct partition_order){PARTITION_ORDER_DRAIN, .peer.node = number(call, "node")});
+}
+
+void
+admin_undrain(struct admin_call *call)
+{
+    give_order(call, &(struct partition_order){PARTITION_ORDER_UNDRAIN,
+                                               .peer.node = number(call, "node")});
+}
+
+void
+admin_split(struct admin_call *call)
+{
+    give_order(call, &(struct partition_order){PARTITION_ORDER_SPLIT,
+                                               .partition = number(call, "partition"),
+                                               .slot = number(call, "slot")});
+}
+
+void
+admin_move(struct admin_call *call)
+{
+    give_order(call, &(struct partition_order){
+                         PARTITION_ORDER_MOVE, .peer.node = number(call, "from"),
+                         .partition = number(call, "partition"), .to = number(call, "to")});
+}
+
+void
+admin_attach(struct admin_call *call)
+{
+    struct partition_order order = {PARTITION_ORDER_ATTACH, .peer.node = number(call, "node")};
+    const char *key = admin_text(call->args, "key");
+    char reason[128];
+    if (replica_place_parse(admin_text(call->args, "address"), &order.peer, reason) < 0 ||
+        order.peer.addr.port == 0)
+        admin_fail(call, 409, "refused", "\"address\" is one address, such as db-16:7101");
+    else if (key[0] && skein_public_key_parse(&order.peer.key, key, strlen(key)) < 0)
+        admin_fail(call, 409, "refused", "\"key\" is not a public key");
+    else if (admin_may_connect(call, &order.peer))
+        give_order(call, &order);
+}
+
+void
+admin_detach(struct admin_call *call)
+{
+    give_order(
+        call, &(struct partition_order){PARTITION_ORDER_DETACH, .peer.node = number(call, "node")});
+}
