@@ -17,6 +17,7 @@
 struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count;
     uint32_t down_node;          /* one of the nodes that do not answer */
+    bool is_led;                 /* the partition that is recovered */
     struct cluster_host subject; /* the node that is drained */
 };
 
@@ -60,6 +61,8 @@ read_progress(const struct cluster *cluster, struct bytes text)
     for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
         if (cluster_partition_parse(&line, &partition)) {
             progress.count++;
+            progress.is_led |= is_action(cluster, "recover-partition") &&
+                               partition.id == subject_of(cluster) && partition.leader;
             progress.splitting_count += strcmp(partition.state, "splitting") == 0;
             progress.moving_count += strcmp(partition.state, "moving") == 0;
             progress.dropping_count += strcmp(partition.state, "dropping") == 0;
@@ -124,8 +127,13 @@ await(struct cluster *cluster, const struct progress *before)
         bytes_unref(&text);
         if (!current)
             continue;
+        /* Other partitions may need recovery too, and keep the map from settling. */
+        if (now.is_led)
+            return finish_with(cluster, "done",
+                               "the partition serves again; drain the nodes that are lost");
         /* The map also settles when a replica has nowhere to go, until a node returns. */
-        if (settled && strcmp(now.subject.state, "draining") != 0)
+        if (settled && strcmp(now.subject.state, "draining") != 0 &&
+            !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);
         describe(&now, note);
         if (!cluster->options.json && tell_is_due(&cluster->tell, note, skein_now_ns()))
@@ -144,7 +152,8 @@ static int
 give_order(struct cluster *cluster)
 {
     /* The first attempt may have been executed although its reply was lost. */
-    bool repeatable = !is_action(cluster, "split") && !is_action(cluster, "move");
+    bool repeatable = !is_action(cluster, "split") && !is_action(cluster, "move") &&
+                      !is_action(cluster, "recover-partition");
     for (uint32_t at = cluster->leader_at;; at = (at + 1) % cluster->options.nodes.count) {
         struct kv_reply reply = {.type = KV_REPLY_NULL};
         int rc = cluster_ask_within(cluster, at, cluster->argc, cluster->argv, &reply, ORDER_NS);

@@ -53,7 +53,8 @@ static const struct flags_row rows[] = {
     {"data", "DIR", NULL, "recover: the data directory of a stopped node.", flags_parse_text,
      FLAGS_FIELD(struct cluster_options, data_dir)},
     {"accept-loss", NULL, NULL,
-     "recover: proceed although acknowledged writes may be lost. Without this flag, nothing is "
+     "recover and recover-partition: proceed although acknowledged writes may be lost. Without "
+     "this flag, nothing is "
      "changed.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, accept_loss)},
     {"valid-seconds", "N", "3600", "invite: the ticket expires after this time.",
@@ -106,6 +107,9 @@ static const struct flags_command cluster_command = {
         "move PARTITION NODE NODE     move a replica from the first node to the second\n"
         "attach NODE=ADDR:PORT        admit a data node, which is no member of the root\n"
         "detach NODE                  forget a data node that has been drained\n"
+        "recover-partition PARTITION NODE|empty\n"
+        "                             restart a partition that has permanently lost its\n"
+        "                             majority, from one replica (needs --accept-loss)\n"
         "\n"
         "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
         "it, with --join and with itself and the members in --peers. A change applies to\n"
@@ -381,7 +385,8 @@ translate_map_action(struct cluster *cluster, char **arguments, int count)
                    {"split", "SPLIT", "PARTITION [SLOT]", 1, 2},
                    {"move", "MOVE", "PARTITION NODE NODE", 3, 3},
                    {"attach", "ATTACH", "NODE=[KEY@]ADDR:PORT", 1, 1},
-                   {"detach", "DETACH", "NODE", 1, 1}};
+                   {"detach", "DETACH", "NODE", 1, 1},
+                   {"recover-partition", "RECOVER", "PARTITION NODE|empty", 2, 2}};
     for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
         if (strcmp(arguments[0], actions[i].action) != 0)
             continue;
@@ -396,6 +401,11 @@ translate_map_action(struct cluster *cluster, char **arguments, int count)
         cluster->argv[cluster->argc++] = actions[i].command;
         for (int a = 1; a < count; a++)
             cluster->argv[cluster->argc++] = arguments[a];
+        if (strcmp(cluster->action, "recover-partition") != 0)
+            return true;
+        if (strcmp(arguments[2], "empty") != 0)
+            return is_node(arguments[0], arguments[2]);
+        cluster->argv[3] = "0";
         return true;
     }
     fprintf(stderr, "skein cluster: no such action: \"%.40s\"; skein cluster --help lists them\n",
@@ -466,7 +476,14 @@ cmd_cluster(int argc, char **argv)
     bool recovers = strcmp(cluster.action, "recover") == 0;
     /* The environment may name a directory for skein serve, which is no mistake. */
     bool has_data = cluster.options.data_dir && (recovers || !getenv("SKEIN_DATA"));
-    if (recovers != has_data || (cluster.options.accept_loss && !recovers)) {
+    bool recovers_partition = strcmp(cluster.action, "recover-partition") == 0;
+    if (recovers_partition && !cluster.options.accept_loss) {
+        fprintf(stderr,
+                "skein cluster: recover-partition loses every write that the chosen replica lacks; "
+                "if the other replicas cannot return, confirm with --accept-loss\n");
+        return FLAGS_EXIT_USAGE;
+    }
+    if (recovers != has_data || (cluster.options.accept_loss && !recovers && !recovers_partition)) {
         fprintf(stderr, "skein cluster: recover needs --data DIR, and nothing else has it\n");
         return FLAGS_EXIT_USAGE;
     }

@@ -155,6 +155,7 @@ map_operation_of(uint32_t argc, const char *const *argv, json_t *args)
                 {"UNDRAIN", "undrain", {"node"}},
                 {"SPLIT", "split-partition", {"partition", "slot"}},
                 {"MOVE", "move-partition", {"partition", "from", "to"}},
+                {"RECOVER", "recover-partition", {"partition", "from"}},
                 {"ATTACH", "attach-node"},
                 {"DETACH", "detach-node", {"node"}}};
     if (strcmp(argv[0], "REBALANCE") == 0)

@@ -152,3 +152,11 @@ admin_detach(struct admin_call *call)
     give_order(
         call, &(struct partition_order){PARTITION_ORDER_DETACH, .peer.node = number(call, "node")});
 }
+
+void
+admin_recover(struct admin_call *call)
+{
+    give_order(call,
+               &(struct partition_order){PARTITION_ORDER_RECOVER, .peer.node = number(call, "from"),
+                                         .partition = number(call, "partition")});
+}

@@ -107,6 +107,10 @@ const struct admin_operation admin_operations[] = {
       {"address", ADMIN_TEXT, true, "Its peer address, as HOST:PORT.", 1, 135}, PUBLIC_KEY(false)}},
     {"detach-node", "POST", V1 "/partitions/detach", MANAGER, 202, "Map", admin_detach,
      "Forget a data node that has been drained.", 0, {NODE(true, "The node.")}},
+    {"recover-partition", "POST", V1 "/partitions/recover", ADMIN, 202, "Map", admin_recover,
+     "Restart a partition that has permanently lost its majority. Writes may be lost.", 0,
+     {PARTITION, {"from", ADMIN_INTEGER, true,
+       "The node whose replica it continues from; with 0 it starts empty.", 0, UINT16_MAX}}},
 
     {"get-config", "GET", V1 "/config", MONITOR, 200, "Config", admin_get_config,
      "Show this node's options and their sources, with secrets masked."},

@@ -7,6 +7,8 @@
 #include "cluster/partition/internal.h"
 #include "replica/membership/roster.h"
 
+/* A recovery first waits this long for the partition to answer. */
+#define RECOVER_NS (2 * PARTITION_SECOND)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
 
 struct edit {
@@ -162,46 +164,14 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
     case PARTITION_ORDER_MOVE:
         change.kind = PARTITION_MOVE;
         break;
+    case PARTITION_ORDER_RECOVER:
+        change.kind = PARTITION_RECOVER;
+        deadline_ns += RECOVER_NS;
+        break;
     default:
         return update(shard, order, deadline_ns, out_why);
     }
     return partition_change(shard, &change, deadline_ns, out_why);
-}
-
-/* ---- changes of the root's members ---- */
-
-static bool
-is_removed(const struct replica_change *change, const struct partition_node *node)
-{
-    uint32_t count = change->kind == REPLICA_REPLACE ? 1 : change->peer_count;
-    bool is_named = false;
-    for (uint32_t i = 0; i < count; i++)
-        is_named |= change->peers[i].node == node->peer.node;
-    if (!(node->flags & PARTITION_NODE_ROOT))
-        return false;
-    if (change->kind == REPLICA_SET)
-        return !is_named;
-    return is_named && (change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE);
-}
-
-/* **Returns** a node without which @partition might lose its majority, or 0. */
-static uint32_t
-needed_node(const struct partition_map *map, const struct partition *partition,
-            const struct replica_change *change)
-{
-    uint32_t voter_count = 0, left_count = 0, removed = 0;
-    for (uint32_t i = 0; i < partition->holder_count; i++) {
-        const struct partition_node *node = partition_map_node(map, partition->holders[i].node);
-        if (partition->holders[i].role == PARTITION_LEARNER)
-            continue;
-        voter_count++;
-        if (is_removed(change, node))
-            removed = node->peer.node;
-        else
-            left_count += !(node->flags & PARTITION_NODE_GONE);
-    }
-    /* During a move, the map does not say which of the holders vote. */
-    return partition->moving || left_count <= voter_count / 2 ? removed : 0;
 }
 
 int
@@ -216,16 +186,6 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
                      "node %u is a data node, not a member; drain and detach remove it",
                      node->peer.node);
             return -SKEIN_EINVALID;
-        }
-    }
-    for (uint32_t i = 0; map && !change->force && i < map->count; i++) {
-        uint32_t node = needed_node(map, &map->partitions[i], change);
-        if (node) {
-            snprintf(out_why, 512,
-                     "partition %u could lose its majority, and with it its keys, without node "
-                     "%u; run skein cluster drain %u first",
-                     map->partitions[i].id, node, node);
-            return -SKEIN_EREFUSED;
         }
     }
     return 0;

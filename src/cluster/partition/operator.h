@@ -78,7 +78,8 @@ enum partition_order_kind {
     PARTITION_ORDER_SPLIT,
     PARTITION_ORDER_MOVE,
     PARTITION_ORDER_ATTACH,
-    PARTITION_ORDER_DETACH
+    PARTITION_ORDER_DETACH,
+    PARTITION_ORDER_RECOVER /* from the replica on `peer`, or empty if that is node 0 */
 };
 
 struct partition_order {
@@ -96,9 +97,8 @@ struct partition_order {
 int partition_order(struct partition_shard *shard, const struct partition_order *order,
                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* partition_check_members - whether a change of the root's members is safe for the partitions. A
- * removed member exits at once, and takes its replicas with it.
- * **Returns** 0; with @out_why, -SKEIN_EREFUSED unless it is forced, or -SKEIN_EINVALID. */
+/* partition_check_members - **Returns** -SKEIN_EINVALID, with @out_why, if a change of the root's
+ * members names a data node; otherwise 0. */
 int partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                             char out_why[512]) SKEIN_MUST_CHECK;
 

@@ -123,7 +123,9 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
         struct partition_node_summary *out = &survey->nodes[i];
         out->node = node->peer.node;
         out->is_member = node->flags & PARTITION_NODE_ROOT;
-        out->is_up = node->client[0];
+        /* A node describes itself in its first poll. A witness never polls. */
+        out->is_up = partition_node_is_up(shard, out->node) &&
+                     (node->client[0] || (node->flags & PARTITION_NODE_NO_DATA));
         out->state = node_state(map, node, out->replica_count);
         replica_place_format(&node->peer, out->address);
         memcpy(out->zone, node->zone, sizeof out->zone);

@@ -37,6 +37,7 @@ static const struct rule rules[] = {
      SKEIN_ROLE_MEMBER_MANAGER,
      CHANGES,
      {"rebalance", "drain", "undrain", "split", "move", "attach", "detach"}},
+    {"skein", SKEIN_ROLE_ADMIN, CHANGES, {"recover"}},
     {"skein", SKEIN_ROLE_ADMIN, TOKENS_ONLY, {"once", "read", "session"}},
     {"skein", SKEIN_ROLE_ADMIN, READS},
     {"config", SKEIN_ROLE_ADMIN, CHANGES, {"set", "rewrite", "resetstat"}},

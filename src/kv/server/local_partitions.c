@@ -156,6 +156,9 @@ parse_order(const struct kv_local *local, const struct kv_arg *argv, uint32_t ar
         return parse_u32(&argv[0], "a partition", 0, INT32_MAX, &order->partition, why) &&
                parse_u32(&argv[1], "a node", 1, UINT16_MAX, &order->peer.node, why) &&
                parse_u32(&argv[2], "a node", 1, UINT16_MAX, &order->to, why);
+    case PARTITION_ORDER_RECOVER:
+        return parse_u32(&argv[0], "a partition", 0, INT32_MAX, &order->partition, why) &&
+               parse_u32(&argv[1], "a node", 0, UINT16_MAX, &order->peer.node, why);
     case PARTITION_ORDER_ATTACH:
         if (!kv_local_parse_node(local, &argv[0], &order->peer, why))
             return false;
@@ -203,7 +206,8 @@ kv_local_partitions(struct kv_local *local, const struct kv_arg *argv, uint32_t 
                   {"split", PARTITION_ORDER_SPLIT, 1, 2},
                   {"move", PARTITION_ORDER_MOVE, 3, 3},
                   {"attach", PARTITION_ORDER_ATTACH, 1, 1},
-                  {"detach", PARTITION_ORDER_DETACH, 1, 1}};
+                  {"detach", PARTITION_ORDER_DETACH, 1, 1},
+                  {"recover", PARTITION_ORDER_RECOVER, 2, 2}};
     for (size_t i = 0; i < BASE_COUNT_OF(orders); i++) {
         if (!kv_local_is(&argv[1], orders[i].name))
             continue;

@@ -53,6 +53,9 @@ static const char *const help[] = {
     "    Move a replica from the first node to the second.",
     "ATTACH|DETACH <node>",
     "    Admit a data node, or forget one that has been drained.",
+    "RECOVER <partition> <node>",
+    "    Restart a partition that has lost its majority from this replica (0: empty). Loses "
+    "writes.",
     "READ [LINEARIZABLE|LEASE|FOLLOWER|STALE <milliseconds>]",
     "    How fresh this connection's reads are; without an argument, return it.",
     "SESSION OPEN [<milliseconds>] | CLOSE <session>",
