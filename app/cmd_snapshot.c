@@ -15,6 +15,7 @@
 #include "app/world.h"
 #include "base/mem.h"
 #include "disk/explain.h"
+#include "kv/backup/format.h"
 #include "net/addr.h"
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
@@ -39,16 +40,16 @@ struct snapshot_options {
     uint64_t timeout_ns;
     const char *data_dir, *cluster_name;
     uint32_t node, group_count;
-    bool json, reset_clock;
+    bool json, reset_clock, without_keys, replace;
     const char *path;
     int (*action)(const struct snapshot_options *options);
 };
 
 static const struct flags_row rows[] = {
     {"connect", "LIST", NODES_DEFAULT,
-     "save: client addresses of the nodes, separated by commas. The leader's state is saved.",
-     nodes_parse, FLAGS_FIELD(struct snapshot_options, nodes)},
-    {"timeout-ms", "MS", "60000", "save: give up after receiving nothing for this long.",
+     "save, load: client addresses of the nodes, separated by commas.", nodes_parse,
+     FLAGS_FIELD(struct snapshot_options, nodes)},
+    {"timeout-ms", "MS", "60000", "save, load: give up after this long without progress.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
     {"data", "DIR", NULL,
      "restore: the new node's data directory, which must hold no node's state.", flags_parse_text,
@@ -63,6 +64,12 @@ static const struct flags_row rows[] = {
     {"reset-clock", NULL, NULL,
      "restore: if a wrong clock has left the backup's log time in the future, set it back to now.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reset_clock)},
+    {"without-keys", NULL, NULL,
+     "restore: take only roles, tokens and functions from the backup of a partitioned cluster.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, without_keys)},
+    {"replace", NULL, NULL,
+     "load: accept a cluster that has keys, and overwrite those in the file.", flags_parse_switch,
+     FLAGS_FIELD(struct snapshot_options, replace)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, json)},
     NODES_API_ROWS(struct snapshot_options),
@@ -71,13 +78,14 @@ static const struct flags_row rows[] = {
 
 static const struct flags_command snapshot_command = {
     .name = "snapshot",
-    .usage = "save|verify|restore FILE [OPTION...]",
-    .summary = "save, verify or restore a backup",
-    .details = "save writes the leader's state to FILE atomically. verify reads and checks all\n"
+    .usage = "save|verify|restore|load FILE [OPTION...]",
+    .summary = "save, verify, restore or load a backup",
+    .details = "save writes the cluster's state to FILE atomically. verify reads and checks all\n"
                "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
                "that node with skein serve, then start the other nodes on empty directories;\n"
-               "they join by themselves. verify and restore also take an RDB file of Redis or\n"
-               "Valkey.\n"
+               "they join by themselves. load writes the keys in the backup of a partitioned\n"
+               "cluster to a running cluster, for data that does not fit on one node. verify,\n"
+               "restore and load also take an RDB file of Redis or Valkey.\n"
                "\n"
                "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
     .rows = rows,
@@ -103,10 +111,11 @@ show_progress(void *owner, const char *what, uint64_t done_bytes, uint64_t all_b
         return;
     progress->next_ns = now_ns + (progress->on_terminal ? SECOND_NS / 10 : PROGRESS_NS);
     progress->shown = true;
-    fprintf(stderr,
-            progress->on_terminal ? "\r%s %" PRIu64 " of %" PRIu64 " MiB"
-                                  : "%s %" PRIu64 " of %" PRIu64 " MiB\n",
-            what, done_bytes >> 20, all_bytes >> 20);
+    char all[32] = "";
+    if (all_bytes) /* 0: not known */
+        snprintf(all, sizeof all, " of %" PRIu64, all_bytes >> 20);
+    fprintf(stderr, progress->on_terminal ? "\r%s %" PRIu64 "%s MiB" : "%s %" PRIu64 "%s MiB\n",
+            what, done_bytes >> 20, all);
 }
 
 static struct progress
@@ -141,9 +150,11 @@ ask_who_leads(const struct nodes *nodes, struct skein_addr *out_addr)
             continue;
         }
         reached = true;
-        bool leads = strcmp(nodes_text(text, "role", role, sizeof role), "leader") == 0;
+        /* In a partitioned cluster any node collects the partitions. */
+        bool serves = strcmp(nodes_text(text, "role", role, sizeof role), "leader") == 0 ||
+                      nodes_number(text, "partition_epoch") > 0;
         bytes_unref(&text);
-        if (leads) {
+        if (serves) {
             *out_addr = nodes->list[i];
             return 0;
         }
@@ -169,14 +180,26 @@ find_leader(const struct snapshot_options *options, struct skein_addr *out_addr,
     return rc;
 }
 
-/* "$123\r\n", or what the node says instead. */
+#define LINE_BYTES 400
+
+struct download {
+    const struct snapshot_options *options;
+    struct skein_stream *stream;
+    struct progress progress;
+    int file;
+    uint64_t bytes; /* received so far */
+    uint8_t *piece;
+    char line[LINE_BYTES];
+};
+
 static int
-read_length(struct skein_stream *stream, uint64_t deadline_ns, uint64_t *out_bytes, char why[512])
+read_line(struct download *download)
 {
-    char line[256];
+    uint64_t deadline_ns = skein_deadline_in(download->options->timeout_ns);
+    char *line = download->line;
     size_t have = 0;
-    while (have < sizeof line - 1) {
-        ssize_t n = skein_stream_read(stream, line + have, 1, deadline_ns);
+    while (have < LINE_BYTES - 1) {
+        ssize_t n = skein_stream_read(download->stream, line + have, 1, deadline_ns);
         if (n <= 0)
             return n < 0 ? (int)n : -SKEIN_EEOF;
         if (line[have++] == '\n')
@@ -184,34 +207,46 @@ read_length(struct skein_stream *stream, uint64_t deadline_ns, uint64_t *out_byt
     }
     line[have] = '\0';
     line[strcspn(line, "\r\n")] = '\0';
-    if (line[0] != '$') {
-        snprintf(why, 512, "the node answers: %.200s", line);
-        return -SKEIN_EPROTO;
-    }
-    *out_bytes = strtoull(line + 1, NULL, 10);
     return 0;
 }
 
+/* The current line is "$123", or what the node says instead. @is_all: no other string follows. */
 static int
-receive(const struct snapshot_options *options, struct skein_stream *stream, int file,
-        uint64_t bytes)
+receive_string(struct download *download, bool is_all, char why[512])
 {
-    struct progress progress = progress_begin();
-    uint8_t *piece = mem_alloc(PIECE_BYTES);
-    int rc = 0;
-    for (uint64_t at = 0; at < bytes && rc == 0;) {
-        size_t wanted = bytes - at < PIECE_BYTES ? (size_t)(bytes - at) : PIECE_BYTES;
-        ssize_t n =
-            skein_stream_read(stream, piece, wanted, skein_deadline_in(options->timeout_ns));
-        rc = n > 0   ? skein_file_pwrite(file, piece, (size_t)n, at, 0)
-             : n < 0 ? (int)n
-                     : -SKEIN_EEOF;
-        at += n > 0 ? (uint64_t)n : 0;
-        show_progress(&progress, "received", at, bytes);
+    if (download->line[0] != '$') {
+        snprintf(why, 512, "the node answers: %s", download->line);
+        return -SKEIN_EPROTO;
     }
-    progress_end(&progress);
-    mem_free(piece);
-    return rc == 0 ? skein_file_sync(file, 0) : rc;
+    uint64_t left = strtoull(download->line + 1, NULL, 10), all_bytes = is_all ? left : 0;
+    while (left > 0) {
+        ssize_t n = skein_stream_read(download->stream, download->piece,
+                                      left < PIECE_BYTES ? (size_t)left : PIECE_BYTES,
+                                      skein_deadline_in(download->options->timeout_ns));
+        if (n <= 0)
+            return n < 0 ? (int)n : -SKEIN_EEOF;
+        int rc = skein_file_pwrite(download->file, download->piece, (size_t)n, download->bytes, 0);
+        if (rc < 0)
+            return disk_explain(rc, "cannot write", download->options->path, why);
+        download->bytes += (uint64_t)n;
+        left -= (uint64_t)n;
+        show_progress(&download->progress, "received", download->bytes, all_bytes);
+    }
+    return 0;
+}
+
+/* A partitioned cluster announces its backup, sends it in many strings, and ends with OK. */
+static int
+receive(struct download *download, char why[512])
+{
+    static const char announcement[] = "+" KV_BACKUP_ANNOUNCEMENT;
+    if (strncmp(download->line, announcement, strlen(announcement)) != 0)
+        return receive_string(download, true, why);
+    int rc;
+    while ((rc = read_line(download)) == 0 && strcmp(download->line, "+OK") != 0)
+        if ((rc = receive_string(download, false, why)) < 0 || (rc = read_line(download)) < 0)
+            break;
+    return rc;
 }
 
 static int
@@ -219,25 +254,29 @@ fetch(const struct snapshot_options *options, const struct skein_addr *addr, con
       char why[512])
 {
     static const char command[] = "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
-    uint64_t deadline_ns = skein_deadline_in(options->timeout_ns), bytes = 0;
-    struct skein_stream *stream;
-    int rc = nodes_open_stream(&stream, addr, deadline_ns);
+    uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
+    struct download download = {.options = options, .file = -1, .progress = progress_begin()};
+    int rc = nodes_open_stream(&download.stream, addr, deadline_ns);
     if (rc < 0)
         return rc;
-    rc = skein_stream_write(stream, command, sizeof command - 1, deadline_ns);
+    download.piece = mem_alloc(PIECE_BYTES);
+    rc = skein_stream_write(download.stream, command, sizeof command - 1, deadline_ns);
     if (rc == 0)
-        rc = read_length(stream, deadline_ns, &bytes, why);
-    int file =
-        rc < 0
-            ? rc
-            : skein_file_open(part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (rc == 0 && file < 0)
-        rc = disk_explain(file, "cannot create", part, why);
+        rc = read_line(&download);
     if (rc == 0)
-        rc = receive(options, stream, file, bytes);
-    if (file >= 0)
-        skein_close(file);
-    skein_stream_close(stream);
+        download.file =
+            skein_file_open(part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (rc == 0 && download.file < 0)
+        rc = disk_explain(download.file, "cannot create", part, why);
+    if (rc == 0)
+        rc = receive(&download, why);
+    if (rc == 0)
+        rc = skein_file_sync(download.file, 0);
+    progress_end(&download.progress);
+    if (download.file >= 0)
+        skein_close(download.file);
+    skein_stream_close(download.stream);
+    mem_free(download.piece);
     return rc;
 }
 
@@ -279,6 +318,17 @@ check_file(const char *path, struct checkpoint_info *out_info, uint32_t *out_gro
     struct backup_progress report = {show_progress, &progress};
     int rc = backup_verify(path, &report, out_info, out_group_count, why);
     progress_end(&progress);
+    return rc < 0 ? rc : backup_check_unpartitioned(path, why);
+}
+
+static int
+check_rdb(const char *path, struct kv_import *import, char why[512])
+{
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    int rc = snapshot_check_rdb(path, 1, &report, import, why);
+    progress_end(&progress);
+    kv_import_close(import); /* the counts remain */
     return rc;
 }
 
@@ -287,6 +337,7 @@ save_whole(const struct snapshot_options *options)
 {
     struct checkpoint_info info;
     uint32_t group_count = 0;
+    struct kv_import import = {0};
     struct skein_addr addr = {0};
     char part[4096], why[512] = "";
     if (snprintf(part, sizeof part, "%s.part", options->path) >= (int)sizeof part)
@@ -307,8 +358,9 @@ save_whole(const struct snapshot_options *options)
                  "the node at %s stopped sending (%s); nothing was saved: save again",
                  net_addr_format(&addr, from), skein_error_text(rc));
     }
+    bool is_rdb = rc == 0 && snapshot_is_rdb(part);
     if (rc == 0)
-        rc = check_file(part, &info, &group_count, why);
+        rc = is_rdb ? check_rdb(part, &import, why) : check_file(part, &info, &group_count, why);
     if (rc == 0) {
         rc = skein_file_rename_durable(part, options->path);
         if (rc < 0)
@@ -320,7 +372,10 @@ save_whole(const struct snapshot_options *options)
         skein_shield(false);
         return failed(rc, why, "nothing was saved; save again");
     }
-    print_info(options, &info, group_count);
+    if (is_rdb)
+        snapshot_print_rdb(&import, options->json);
+    else
+        print_info(options, &info, group_count);
     return 0;
 }
 
@@ -373,14 +428,32 @@ verify(const struct snapshot_options *options)
     struct checkpoint_info info;
     uint32_t group_count = 0;
     char why[512] = "";
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    struct backup_restore target = {.path = options->path, .progress = &report};
     if (snapshot_is_rdb(options->path))
-        return snapshot_import_rdb(&(struct backup_restore){.path = options->path}, 1,
-                                   options->json);
+        return snapshot_import_rdb(&target, 1, false, options->json);
     int rc = check_file(options->path, &info, &group_count, why);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
     print_info(options, &info, group_count);
     return 0;
+}
+
+/* @what needs an RDB file, and the file is none. */
+static int
+refuse_checkpoint(const struct snapshot_options *options, const char *what)
+{
+    struct checkpoint_set set;
+    char why[512] = "";
+    int rc = checkpoint_set_open(options->path, &set, why);
+    if (rc == 0)
+        snprintf(
+            why, sizeof why,
+            "%s needs the backup of a partitioned cluster or an RDB file, and %.300s is neither; "
+            "use a plain restore",
+            what, options->path);
+    return failed(rc, why, remedy_of_backup);
 }
 
 static int
@@ -399,8 +472,13 @@ restore(const struct snapshot_options *options)
                                     &report,
                                     options->reset_clock ? kv_machine_set_snapshot_time : NULL};
     if (snapshot_is_rdb(options->path))
-        return snapshot_import_rdb(&target, options->group_count, options->json);
-    int rc = backup_restore(&target, &info, &group_count, why);
+        return snapshot_import_rdb(&target, options->group_count, options->without_keys,
+                                   options->json);
+    if (options->without_keys)
+        return refuse_checkpoint(options, "--without-keys");
+    int rc = backup_check_unpartitioned(options->path, why);
+    if (rc == 0)
+        rc = backup_restore(&target, &info, &group_count, why);
     progress_end(&progress);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
@@ -418,6 +496,25 @@ restore(const struct snapshot_options *options)
 }
 
 static int
+load(const struct snapshot_options *options)
+{
+    struct kv_import import = {0};
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    const struct snapshot_load job = {options->path, &options->nodes, options->timeout_ns,
+                                      options->replace, &report};
+    char why[512] = "";
+    if (!snapshot_is_rdb(options->path))
+        return refuse_checkpoint(options, "load");
+    int rc = snapshot_load(&job, &import, why);
+    progress_end(&progress);
+    if (rc == 0)
+        snapshot_print_rdb(&import, options->json);
+    kv_import_close(&import);
+    return rc < 0 ? failed(rc, why, "nothing was loaded") : 0;
+}
+
+static int
 snapshot_main(void *arg)
 {
     const struct snapshot_options *options = arg;
@@ -430,7 +527,7 @@ cmd_snapshot(int argc, char **argv)
     static const struct {
         const char *name;
         int (*action)(const struct snapshot_options *options);
-    } actions[] = {{"save", save}, {"verify", verify}, {"restore", restore}};
+    } actions[] = {{"save", save}, {"verify", verify}, {"restore", restore}, {"load", load}};
     struct snapshot_options options = {0};
     char **arguments;
     int count;
@@ -444,7 +541,7 @@ cmd_snapshot(int argc, char **argv)
     options.path = arguments[1];
     if (!options.action || (options.action == restore && !options.data_dir)) {
         fprintf(stderr, "skein snapshot: %s\n",
-                options.action ? "restore needs --data DIR" : "save, verify or restore FILE");
+                options.action ? "restore needs --data DIR" : "save, verify, restore or load FILE");
         return FLAGS_EXIT_USAGE;
     }
     static const int signals[] = {SIGTERM, SIGINT};
@@ -453,7 +550,7 @@ cmd_snapshot(int argc, char **argv)
         if (rc < 0)
             return failed(rc, "", "");
     }
-    int status = options.action == save
+    int status = options.action == save || options.action == load
                      ? nodes_run("snapshot", &options.nodes, snapshot_main, &options)
                      : world_run("snapshot", snapshot_main, &options);
     skein_signals_close(options.signals);

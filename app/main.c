@@ -30,7 +30,7 @@ static const struct command commands[] = {
     {"relay", cmd_relay, "forward encrypted packets between nodes behind NATs"},
     {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
-    {"snapshot", cmd_snapshot, "save, verify or restore a backup"},
+    {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},
 #ifdef SKEIN_HAVE_MSG
     {"msg", cmd_msg, "send and receive messages, also with msg-rs, nng and ZeroMQ"},

@@ -313,7 +313,9 @@ int skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPL
  * machine receives one empty query. Use `skein snapshot verify` and `skein snapshot restore` with
  * the file. Suspends.
  * **Returns** 0, or with a message in @out_why: -SKEIN_ETOOBIG for more than 256 groups;
- * -SKEIN_ENOLEADER; -SKEIN_ETIMEDOUT; -SKEIN_ECLOSED; -SKEIN_ECANCELED; or -errno.
+ * -SKEIN_EMOVED for the root of a partitioned cluster, which lacks the partitions' data;
+ * -SKEIN_EBUSY while this node loads a snapshot; -SKEIN_ENOLEADER; -SKEIN_ETIMEDOUT;
+ * -SKEIN_ECLOSED; -SKEIN_ECANCELED; or -errno.
  */
 int skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t deadline_ns,
                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;

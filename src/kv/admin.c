@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/admin.h"
+#include "kv/backup/export.h"
 #include "kv/group_stats.h"
 #include "kv/server/conn.h"
 #include "kv/shortage.h"
@@ -178,6 +179,17 @@ call_keys(void *arg, struct skein_admin_key_call *call)
     return rc;
 }
 
+static int
+save_partitions(void *arg, const char *path, char out_why[512])
+{
+    const struct kv_admin *admin = arg;
+    const struct kv_face *face = kv_node_face(admin->node);
+    if (face)
+        return kv_export_save(face->partitions, face->options.command_timeout_ns, path, out_why);
+    snprintf(out_why, 512, "this node is stopping");
+    return -SKEIN_ECLOSED;
+}
+
 /* ---- opening and closing ---- */
 
 void
@@ -208,6 +220,8 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     int rc = admin_open(&admin->admin, server->replica, &options, out_why);
     if (rc == 0)
         admin_use_partitions(admin->admin, face->partitions);
+    if (rc == 0)
+        admin_set_partitioned_backup(admin->admin, save_partitions);
     if (rc != -EOPNOTSUPP || options.http_listen)
         return rc;
     out_why[0] = '\0';

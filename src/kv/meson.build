@@ -35,6 +35,7 @@ kv_machine_sources += files('machine/exec_dump.c', 'machine/exec_function.c', 'm
   'rdb/stream_write.c', 'rdb/write.c')
 kv_face_sources += files('command/docs.c', 'server/conn_push.c', 'server/conn_sync.c', 'server/local_acl.c',
   'server/local_dispatch.c', 'server/local_docs.c', 'server/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
+kv_face_sources += files('backup/commands.c', 'backup/export.c', 'backup/source.c')
 
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')

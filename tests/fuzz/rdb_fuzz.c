@@ -20,7 +20,7 @@ write_file(struct keyspace *keys)
     struct rdb_writer writer = {0};
     rdb_write_head(&writer);
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++)
-        rdb_write_database(&writer, keys);
+        rdb_write_database(&writer, keys, KV_SLOTS_ALL);
     keys->db = 0;
     rdb_write_end(&writer);
     skein_assert(!keys->failure);

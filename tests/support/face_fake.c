@@ -8,6 +8,7 @@
 
 #include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
+#include "kv/backup/export.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
@@ -387,6 +388,18 @@ replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_bac
 void
 replica_backup_close(struct replica *replica, struct replica_backup_file *file)
 {
+}
+
+int
+replica_check_unpartitioned(const struct replica *replica)
+{
+    return 0;
+}
+
+int
+kv_export_run(struct kv_export *export, char out_why[512])
+{
+    skein_unreachable();
 }
 
 int

@@ -77,6 +77,7 @@ struct skein_admin {
     char url[ADMIN_URL_BYTES];        /* where it listens */
     char public_url[ADMIN_URL_BYTES]; /* the same with a host that others can use */
     char *backup_dir;
+    admin_backup_fn *save_partitions; /* may be NULL */
     bool backup_running, closing;
     enum skein_role anonymous_role; /* as last seen, for while there is no registry */
     struct skein_list quic_conns;   /* oldest first */

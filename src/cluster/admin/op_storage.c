@@ -218,6 +218,12 @@ admin_list_backups(struct admin_call *call)
     admin_reply(call, json_pack("{s:o}", "backups", list));
 }
 
+void
+admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save)
+{
+    admin->save_partitions = save;
+}
+
 static void
 write_backup(struct admin_call *call, const char *name)
 {
@@ -241,6 +247,8 @@ write_backup(struct admin_call *call, const char *name)
         return;
     }
     rc = replica_backup_save(call->admin->replica, path, skein_deadline_in(CHECKPOINT_NS), why);
+    if (rc == -SKEIN_EMOVED && call->admin->save_partitions)
+        rc = call->admin->save_partitions(call->admin->options.arg, path, why);
     json_t *backup = rc == 0 ? describe_backup(call, name) : NULL;
     if (backup)
         admin_reply(call, backup);

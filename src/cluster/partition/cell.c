@@ -48,6 +48,15 @@ partition_local(struct partition_shard *shard, uint32_t id)
     return cell ? cell->replica : NULL;
 }
 
+int
+partition_spawn(struct partition_shard *shard, uint32_t id, const char *name, void (*fn)(void *arg),
+                void *arg)
+{
+    struct cell *cell = cell_find(shard, id);
+    skein_assert(cell && cell->replica);
+    return skein_spawn(&cell->users, name, fn, arg, SKEIN_STACK_LARGE);
+}
+
 struct partition *
 cell_partition(const struct cell *cell, struct partition_map *map)
 {

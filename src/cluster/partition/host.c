@@ -38,6 +38,12 @@ partition_shard_map(struct partition_shard *shard)
     return shard->map;
 }
 
+const struct partition_options *
+partition_shard_options(const struct partition_shard *shard)
+{
+    return &shard->host->options;
+}
+
 uint64_t
 partition_sent_bytes(const struct partition_shard *shard)
 {

@@ -84,6 +84,12 @@ int partition_await_map(struct partition_shard *shard, uint32_t epoch,
 /* partition_local - the open replica of partition @id on this shard, or NULL. The pointer is valid
  * until the caller suspends. */
 struct replica *partition_local(struct partition_shard *shard, uint32_t id);
+/* partition_spawn - start a fiber that may use partition_local(@id), which must not be NULL. It is
+ * cancelled and awaited before that replica closes. **Returns** as skein_spawn. */
+int partition_spawn(struct partition_shard *shard, uint32_t id, const char *name,
+                    void (*fn)(void *arg), void *arg) SKEIN_MUST_CHECK;
+/* partition_shard_options - what the node was opened with. */
+const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
 /* partition_node_is_up - whether the root's leader heard @node lately. Runs on shard 0 only. */

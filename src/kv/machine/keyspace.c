@@ -9,6 +9,7 @@
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
 #include "skein/error.h"
+#include "store/view.h"
 
 /* Values up to this are put together on the stack; the table copies them. */
 #define SMALL_VALUE_BYTES 1200
@@ -35,6 +36,16 @@ kv_keyspace_deinit(struct keyspace *keys)
     mem_free(keys->scratch);
     mem_free(keys->usage);
     *keys = (struct keyspace){0};
+}
+
+void
+kv_keyspace_open_view(struct keyspace *view, const struct keyspace *keys)
+{
+    *view = *keys;
+    view->table = store_view_open(keys->table);
+    view->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    view->listener = (struct keyspace_listener){0};
+    view->usage = NULL;
 }
 
 struct keyspace *

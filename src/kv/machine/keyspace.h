@@ -147,6 +147,10 @@ const char *kv_type_name(enum kv_type type);
 void kv_keyspace_init(struct keyspace *keys, struct store_table *table);
 void kv_keyspace_deinit(struct keyspace *keys);
 
+/* kv_keyspace_open_view - @keys as it is now, for reads that may suspend (store/view.h). Close it
+ * with kv_keyspace_deinit, before @keys. */
+void kv_keyspace_open_view(struct keyspace *view, const struct keyspace *keys);
+
 /* An empty keyspace in memory, for a command's intermediate results. Closing it passes any failure
  * on to @owner. */
 struct keyspace *kv_keyspace_open_scratch(void);

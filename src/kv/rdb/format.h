@@ -102,8 +102,6 @@ struct kv_arg rdb_listpack_end(struct rdb_listpack *listpack);
 
 void rdb_put_length(struct rdb_writer *writer, uint64_t length);
 void rdb_put_string(struct rdb_writer *writer, struct kv_arg text);
-/* rdb_goes_on - flush if it is time; false once the writer has stopped. */
-bool rdb_goes_on(struct rdb_writer *writer);
 
 /* ---- stream_read.c, stream_write.c ---- */
 

@@ -2,15 +2,24 @@
 #include "kv/rdb/import.h"
 
 #include <stdio.h>
+#include <string.h>
 
+#include "kv/backup/format.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"
+#include "replica/control/registry.h"
 #include "skein/error.h"
+
+#define CHECKSUM_BYTES 8
+/* The field with the version is among the first. */
+#define MARKED_BYTES 64
 
 struct loading {
     struct rdb_target target;
     struct kv_import *import;
+    struct kv_import_visitor *visitor; /* NULL: the keys are kept */
     struct kv_scripting scripting;
+    bool is_backup;
 };
 
 static struct keyspace *
@@ -34,14 +43,98 @@ add_library(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg 
             rdb_fail(reader, keys->failure, "%s", skein_error_text(keys->failure));
     }
     wire_writer_deinit(&error);
+    struct kv_import_visitor *visitor = loading->visitor;
+    if (!reader->failure && visitor && visitor->library && !visitor->library(visitor, code))
+        rdb_fail(reader, -SKEIN_ECANCELED, "interrupted");
+}
+
+static void
+visit_key(struct rdb_target *target, struct rdb_reader *reader, struct keyspace *keys,
+          struct kv_arg key)
+{
+    struct kv_import_visitor *visitor = BASE_CONTAINER_OF(target, struct loading, target)->visitor;
+    size_t offset = (size_t)(reader->in.at - reader->begin);
+    if (visitor->key && kv_keyspace_has(keys, key) && !visitor->key(visitor, keys, key, offset))
+        rdb_fail(reader, -SKEIN_ECANCELED, "interrupted");
+    kv_keyspace_remove(keys, key);
+    kv_keyspace_collect(keys, UINT64_MAX);
+}
+
+static bool
+equals(struct kv_arg arg, const char *text)
+{
+    return arg.count == strlen(text) && memcmp(arg.data, text, arg.count) == 0;
+}
+
+static void
+add_registry_row(struct kv_import *import, struct rdb_reader *reader, struct kv_arg row)
+{
+    struct wire_reader in = wire_reader_of(row.data, row.count);
+    size_t key_bytes = wire_get_u8(&in);
+    const uint8_t *key = wire_get_raw(&in, key_bytes);
+    if (in.failed || key_bytes > REGISTRY_KEY_BYTES_MAX ||
+        !registry_owns(bytes_borrow(key, key_bytes), bytes_borrow(in.at, wire_left(&in)))) {
+        rdb_fail(reader, -SKEIN_ECORRUPT, "a record of roles, tokens or events is malformed");
+        return;
+    }
+    struct bytes value = bytes_copy(in.at, wire_left(&in));
+    int rc = import->registry ? 0 : store_memtable_open(&import->registry);
+    if (rc < 0 || (rc = import->registry->ops->put(import->registry, key, key_bytes, value)) < 0)
+        rdb_fail(reader, rc, "%s", skein_error_text(rc));
+    bytes_unref(&value);
+}
+
+static void
+add_aux(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name,
+        struct kv_arg value)
+{
+    struct loading *loading = BASE_CONTAINER_OF(target, struct loading, target);
+    uint32_t *partition_count = &loading->import->partition_count;
+    if (!loading->is_backup)
+        return;
+    if (equals(name, KV_BACKUP_AUX_VERSION) && !equals(value, KV_BACKUP_VERSION))
+        rdb_fail(reader, -SKEIN_EFORMAT,
+                 "this program reads only version " KV_BACKUP_VERSION " of this backup format; use "
+                 "a newer one");
+    if (equals(name, KV_BACKUP_AUX_REGISTRY))
+        add_registry_row(loading->import, reader, value);
+    for (size_t i = 0; equals(name, KV_BACKUP_AUX_PARTITIONS) && i < value.count; i++)
+        *partition_count = *partition_count * 10 + (value.data[i] & 15);
+}
+
+bool
+kv_import_is_backup(const void *data, size_t count)
+{
+    static const char mark[] = "\xfa\x0c" KV_BACKUP_AUX_VERSION; /* the opcode, and the length */
+    return rdb_is_file(data, count) &&
+           memmem(data, count < MARKED_BYTES ? count : MARKED_BYTES, mark, sizeof mark - 1);
+}
+
+/* Checked first, so that damage is never reported as an unsupported feature. */
+static bool
+is_intact(const uint8_t *data, size_t count)
+{
+    size_t bytes = count - CHECKSUM_BYTES;
+    return wire_load(data + bytes, CHECKSUM_BYTES) == rdb_crc64(0, data, bytes);
 }
 
 int
 kv_import_open(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
                uint64_t time_ms, char out_why[256])
 {
+    return kv_import_scan(import, data, count, group_count, time_ms, NULL, out_why);
+}
+
+int
+kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
+               uint64_t time_ms, struct kv_import_visitor *visitor, char out_why[256])
+{
     static const struct kv_limits limits = {KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX};
-    struct loading loading = {.target = {keyspace_of, add_library}, .import = import};
+    struct loading loading = {
+        .target = {keyspace_of, add_library, add_aux, visitor ? visit_key : NULL},
+        .import = import,
+        .visitor = visitor,
+        .is_backup = kv_import_is_backup(data, count)};
     struct rdb_reader reader;
     skein_assert(group_count >= 1 && group_count <= KV_GROUPS_MAX);
     for (*import = (struct kv_import){0}; import->group_count < group_count;
@@ -54,6 +147,12 @@ kv_import_open(struct kv_import *import, const void *data, size_t count, uint32_
         }
         kv_machine_keys(*machine)->extended = true;
         kv_keyspace_advance(kv_machine_keys(*machine), time_ms);
+    }
+    if (loading.is_backup && !is_intact(data, count)) {
+        snprintf(out_why, 256,
+                 "offset %zu: the checksum does not match, so the backup is damaged or incomplete",
+                 count - CHECKSUM_BYTES);
+        return -SKEIN_ECORRUPT;
     }
     rdb_reader_init(&reader, data, count, &limits);
     int rc = rdb_read_file(&reader, &loading.target);
@@ -71,5 +170,8 @@ kv_import_close(struct kv_import *import)
 {
     for (uint32_t i = 0; i < import->group_count; i++)
         kv_machine_ops.close(import->machines[i]);
+    if (import->registry)
+        import->registry->ops->close(import->registry);
+    import->registry = NULL;
     import->group_count = 0;
 }

@@ -4,12 +4,21 @@
 
 #include "kv/route.h"
 
+struct keyspace;
+struct store_table;
+
 /* An RDB file as the state of a new cluster: one machine in memory for each Raft group. */
 struct kv_import {
     void *machines[KV_GROUPS_MAX]; /* of kv_machine_ops */
     uint32_t group_count;
     uint64_t key_count, expired_count, library_count;
+    /* These two come from the backup of a partitioned store, and are zero otherwise. */
+    uint32_t partition_count;
+    struct store_table *registry; /* replica/control/registry.h */
 };
+
+/* kv_import_is_backup - whether @data begins like the backup of a partitioned store. */
+bool kv_import_is_backup(const void *data, size_t count);
 
 /*
  * kv_import_open - read the file in @data. Keys that have expired by @time_ms are left out.
@@ -19,6 +28,21 @@ struct kv_import {
  */
 int kv_import_open(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
                    uint64_t time_ms, char out_why[256]) SKEIN_MUST_CHECK;
+
+/* Each function may be NULL, may suspend, and returns false to stop with -SKEIN_ECANCELED. */
+struct kv_import_visitor {
+    /* @keys holds only @key, in its current database. @offset is where the key ends in the file. */
+    bool (*key)(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key,
+                size_t offset);
+    bool (*library)(struct kv_import_visitor *visitor, struct kv_arg code);
+};
+
+/* kv_import_scan - like kv_import_open, but it drops each key after @visitor has seen it. So it
+ * needs memory for one key only, and does not notice a key that appears twice. */
+int kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
+                   uint64_t time_ms, struct kv_import_visitor *visitor,
+                   char out_why[256]) SKEIN_MUST_CHECK;
+
 void kv_import_close(struct kv_import *import);
 
 #endif

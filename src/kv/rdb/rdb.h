@@ -4,6 +4,7 @@
 
 #include "base/wire.h"
 #include "kv/machine/keyspace.h"
+#include "kv/route.h"
 
 /*
  * Redis' RDB format, for files and for the payloads of DUMP and RESTORE. It reads what Redis 5 to
@@ -39,6 +40,12 @@ struct rdb_target {
     struct keyspace *(*keyspace_of)(struct rdb_target *target, struct kv_arg key);
     /* Takes a library of functions. On failure it calls rdb_fail. */
     void (*add_library)(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg code);
+    /* Takes an auxiliary field, likewise. */
+    void (*add_aux)(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name,
+                    struct kv_arg value);
+    /* Called after each key, also one that was skipped. It may call rdb_fail, and may be NULL. */
+    void (*after_key)(struct rdb_target *target, struct rdb_reader *reader, struct keyspace *keys,
+                      struct kv_arg key);
     uint64_t key_count, expired_count, library_count;
 };
 
@@ -72,13 +79,17 @@ struct rdb_writer {
     uint64_t checksum; /* of the bytes that were taken */
 };
 
+/* rdb_goes_on - flush if it is time; false once the writer has stopped. */
+bool rdb_goes_on(struct rdb_writer *writer);
 /* rdb_writer_take - account for the bytes in `out`, which were sent, and empty it. */
 void rdb_writer_take(struct rdb_writer *writer);
 
 /* A file is a head, libraries, databases and an end. Several keyspaces may add to one database. */
 void rdb_write_head(struct rdb_writer *writer);
+void rdb_write_aux(struct rdb_writer *writer, const char *name, const void *value, size_t count);
 void rdb_write_library(struct rdb_writer *writer, struct kv_arg code);
-void rdb_write_database(struct rdb_writer *writer, struct keyspace *keys);
+/* rdb_write_database - those keys of the current database that are in @slots. */
+void rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots);
 void rdb_write_end(struct rdb_writer *writer);
 
 /* A payload is a value or some libraries, and then its end. */

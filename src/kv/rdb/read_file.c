@@ -79,6 +79,8 @@ read_key(struct file *file, uint8_t type)
         rdb_fail(reader, keys->failure, "%s", skein_error_text(keys->failure));
     if (reader->failure)
         name_key(reader, key);
+    else if (file->target->after_key)
+        file->target->after_key(file->target, reader, keys, key);
     file->target->expired_count += expired;
     file->target->key_count += !expired;
 }
@@ -101,6 +103,17 @@ read_library(struct file *file)
     if (!file->reader->failure)
         file->target->add_library(file->target, file->reader, code);
     file->target->library_count++;
+}
+
+static void
+read_aux(struct file *file)
+{
+    struct wire_writer buffer = {0};
+    struct kv_arg name = rdb_get_string(file->reader, &buffer);
+    struct kv_arg value = rdb_get_string(file->reader, &file->buffer);
+    if (!file->reader->failure)
+        file->target->add_aux(file->target, file->reader, name, value);
+    wire_writer_deinit(&buffer);
 }
 
 static void
@@ -127,8 +140,7 @@ read_record(struct file *file, uint8_t opcode)
         rdb_get_uint(reader, 1);
         break;
     case RDB_AUX:
-        rdb_get_string(reader, &file->buffer);
-        rdb_get_string(reader, &file->buffer);
+        read_aux(file);
         break;
     case RDB_FUNCTION:
         read_library(file);

@@ -114,13 +114,18 @@ rdb_write_payload_end(struct rdb_writer *writer)
 void
 rdb_write_head(struct rdb_writer *writer)
 {
-    static const char *const aux[] = {"redis-ver", KV_REDIS_VERSION};
     char magic[16];
     wire_put_raw(&writer->out, magic,
                  (size_t)snprintf(magic, sizeof(magic), "REDIS%04d", RDB_VERSION_WRITTEN));
+    rdb_write_aux(writer, "redis-ver", KV_REDIS_VERSION, strlen(KV_REDIS_VERSION));
+}
+
+void
+rdb_write_aux(struct rdb_writer *writer, const char *name, const void *value, size_t count)
+{
     wire_put_u8(&writer->out, RDB_AUX);
-    for (size_t i = 0; i < BASE_COUNT_OF(aux); i++)
-        rdb_put_string(writer, (struct kv_arg){(const uint8_t *)aux[i], strlen(aux[i])});
+    rdb_put_string(writer, (struct kv_arg){(const uint8_t *)name, strlen(name)});
+    rdb_put_string(writer, (struct kv_arg){value, count});
 }
 
 void
@@ -131,14 +136,17 @@ rdb_write_library(struct rdb_writer *writer, struct kv_arg code)
 }
 
 void
-rdb_write_database(struct rdb_writer *writer, struct keyspace *keys)
+rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots)
 {
+    bool first = true, all = kv_slots_cover(slots, KV_SLOTS_ALL);
     struct keyspace_cursor cursor;
     struct keyspace_item item;
     kv_keyspace_cursor_open(keys, &cursor, 0);
-    for (bool first = true; rdb_goes_on(writer) && kv_keyspace_cursor_next(&cursor, &item);
-         first = false) {
+    while (rdb_goes_on(writer) && kv_keyspace_cursor_next(&cursor, &item)) {
+        if (!all && !kv_slots_cover(slots, kv_slots_of(item.key)))
+            continue;
         if (first) {
+            first = false;
             wire_put_u8(&writer->out, RDB_SELECT);
             rdb_put_length(writer, keys->db);
         }

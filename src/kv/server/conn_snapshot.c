@@ -5,6 +5,8 @@
 
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint.h"
+#include "kv/backup/export.h"
+#include "kv/backup/format.h"
 #include "kv/command/batch.h"
 #include "kv/server/conn.h"
 #include "kv/server/local.h"
@@ -83,6 +85,8 @@ kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns)
     struct replica_call calls[KV_GROUPS_MAX] = {{NULL}};
     struct wire_writer out = {0};
     int rc = 0;
+    if (!face->options.replica)
+        return 0;
     kv_batch_begin(&out, &face->options.limits);
     struct bytes command = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
@@ -94,10 +98,63 @@ kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns)
     replica_submit_all(calls, face->group_count, skein_deadline_in(timeout_ns));
     for (uint32_t i = 0; i < face->group_count; i++) {
         bytes_unref(&calls[i].reply);
-        rc = rc < 0 ? rc : calls[i].status;
+        /* A group that has been split says so only when it could have answered. */
+        rc = rc < 0 || calls[i].status == -SKEIN_EMOVED ? rc : calls[i].status;
     }
     bytes_unref(&command);
     return rc;
+}
+
+bool
+kv_face_is_partitioned(const struct kv_face *face)
+{
+    if (!face->partitions)
+        return false;
+    for (uint32_t i = 0; face->options.replica && i < face->group_count; i++)
+        if (replica_check_unpartitioned(kv_face_group(face, i)) == -SKEIN_EMOVED)
+            return true;
+    return !face->options.replica || face->layout->epoch > 0;
+}
+
+struct relay {
+    struct kv_export export;
+    struct kv_conn *conn;
+};
+
+static int
+relay_piece(struct kv_export *export, const void *data, size_t count)
+{
+    struct kv_conn *conn = BASE_CONTAINER_OF(export, struct relay, export)->conn;
+    uint64_t deadline_ns = skein_deadline_in(conn->face->options.send_timeout_ns);
+    char length[32];
+    int rc =
+        skein_stream_write(conn->stream, length,
+                           (size_t)snprintf(length, sizeof length, "$%zu\r\n", count), deadline_ns);
+    if (rc == 0 && count > 0)
+        rc = skein_stream_write(conn->stream, data, count, deadline_ns);
+    return rc < 0 ? rc : skein_stream_write(conn->stream, "\r\n", 2, deadline_ns);
+}
+
+/* The length is not known ahead, so the file comes as many bulk strings, and then OK or an error.
+ * A client that expects one reply would be out of step afterwards, so the connection ends. */
+static int
+send_partitions(struct kv_conn *conn)
+{
+    struct kv_face *face = conn->face;
+    struct relay relay = {
+        {face->partitions, KV_EXPORT_BACKUP, face->options.command_timeout_ns, relay_piece}, conn};
+    char why[512];
+    kv_reply_simple(conn_buffer_out(conn), KV_BACKUP_ANNOUNCEMENT
+                    " the cluster is partitioned; use skein snapshot save of this node's version");
+    conn->closing = true;
+    int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
+    if (rc < 0)
+        return rc;
+    if (kv_export_run(&relay.export, why) == 0)
+        kv_reply_simple(conn_buffer_out(conn), "OK");
+    else
+        kv_reply_errorf(conn_buffer_out(conn), "ERR %s", why);
+    return 0;
 }
 
 static int
@@ -109,6 +166,9 @@ take_all(const struct kv_face *face, struct backup *backup)
                             &backup->files[backup->count]);
         backup->count += rc == 0;
     }
+    /* The cluster may have been partitioned meanwhile. */
+    for (uint32_t i = 0; i < backup->count && rc == 0; i++)
+        rc = replica_check_unpartitioned(kv_face_group(face, i));
     return rc;
 }
 
@@ -131,16 +191,16 @@ send_snapshot(struct kv_conn *conn)
     rc = take_all(conn->face, &backup);
     if (rc == -SKEIN_ENOTFOUND)
         kv_reply_error(conn_buffer_out(conn), "ERR this node has applied nothing yet");
-    else if (rc < 0)
+    else if (rc < 0 && rc != -SKEIN_EMOVED)
         kv_reply_errorf(conn_buffer_out(conn), "ERR no checkpoint could be made (%s)",
                         skein_error_name(rc));
-    bool made = rc == 0;
+    bool made = rc == 0, moved = rc == -SKEIN_EMOVED;
     rc = made ? conn_buffer_send(conn, skein_deadline_in(conn->face->options.send_timeout_ns)) : 0;
     if (made && rc == 0)
         rc = send_all(conn, &backup);
     for (uint32_t i = 0; i < backup.count; i++)
         replica_backup_close(conn->face->options.replica, &backup.files[i]);
-    return rc;
+    return moved ? send_partitions(conn) : rc;
 }
 
 int
@@ -155,7 +215,7 @@ kv_conn_send_snapshot(struct kv_conn *conn)
     face->snapshot_count++;
     int rc = kv_conn_push_pause(conn, skein_deadline_in(face->options.send_timeout_ns));
     if (rc == 0)
-        rc = send_snapshot(conn);
+        rc = kv_face_is_partitioned(face) ? send_partitions(conn) : send_snapshot(conn);
     kv_conn_push_resume(conn);
     face->snapshot_count--;
     return rc;

@@ -2,14 +2,16 @@
 /* REPLCONF and SYNC, as far as `redis-cli --rdb` uses them: one RDB file, and no stream of changes
  * after it. A Redis replica is refused, because it would silently stay behind. */
 #include <stdio.h>
+#include <string.h>
 
+#include "kv/backup/export.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "kv/server/local.h"
+#include "obs/log.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-#include "store/view.h"
 
 #define PIECE_BYTES ((size_t)128 << 10)
 #define MARK_BYTES 40
@@ -71,15 +73,23 @@ put_library(void *writer, struct kv_arg name, struct kv_arg code)
 
 /* The length is not known ahead, so a random mark stands before and behind the file. */
 static int
+send_mark(struct kv_conn *conn, char mark[MARK_BYTES])
+{
+    char head[MARK_BYTES + 8];
+    skein_entropy(mark, MARK_BYTES);
+    for (size_t i = 0; i < MARK_BYTES; i++)
+        mark[i] = "0123456789abcdef"[mark[i] & 15];
+    return send_bytes(conn, head,
+                      (size_t)snprintf(head, sizeof(head), "$EOF:%.*s\r\n", MARK_BYTES, mark));
+}
+
+static int
 send_file(struct export *export)
 {
     struct kv_conn *conn = export->conn;
     struct rdb_writer *writer = &export->writer;
-    char mark[MARK_BYTES + 1] = "", head[MARK_BYTES + 8];
-    skein_entropy(mark, MARK_BYTES);
-    for (size_t i = 0; i < MARK_BYTES; i++)
-        mark[i] = "0123456789abcdef"[mark[i] & 15];
-    int rc = send_bytes(conn, head, (size_t)snprintf(head, sizeof(head), "$EOF:%s\r\n", mark));
+    char mark[MARK_BYTES];
+    int rc = send_mark(conn, mark);
     if (rc < 0)
         return rc;
     rdb_write_head(writer);
@@ -87,7 +97,7 @@ send_file(struct export *export)
     for (uint32_t i = 0; i < conn->face->group_count && rc == 0; i++) {
         struct keyspace *keys = &export->views[i];
         for (keys->db = 0; keys->db < KV_DB_COUNT && !conn->sync.functions_only; keys->db++)
-            rdb_write_database(writer, keys);
+            rdb_write_database(writer, keys, KV_SLOTS_ALL);
         rc = export->failure ? export->failure : keys->failure;
     }
     if (rc < 0)
@@ -104,14 +114,9 @@ export_all(struct kv_conn *conn)
     struct export *export = mem_zalloc(sizeof(*export));
     export->writer = (struct rdb_writer){.flush = flush, .flush_bytes = PIECE_BYTES};
     export->conn = conn;
-    for (uint32_t i = 0; i < face->group_count; i++) {
-        struct keyspace *view = &export->views[i];
-        *view = *kv_machine_keys(replica_machine(kv_face_group(face, i)));
-        view->table = store_view_open(view->table);
-        view->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
-        view->listener = (struct keyspace_listener){0};
-        view->usage = NULL;
-    }
+    for (uint32_t i = 0; i < face->group_count; i++)
+        kv_keyspace_open_view(&export->views[i],
+                              kv_machine_keys(replica_machine(kv_face_group(face, i))));
     int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
     if (rc == 0)
         rc = send_file(export);
@@ -120,6 +125,45 @@ export_all(struct kv_conn *conn)
     wire_writer_deinit(&export->writer.out);
     mem_free(export);
     return rc;
+}
+
+struct relay {
+    struct kv_export export;
+    struct kv_conn *conn;
+    bool begun;
+    char mark[MARK_BYTES];
+};
+
+/* Before the file, newlines keep the client waiting. Within it there is no way to. */
+static int
+relay_bytes(struct kv_export *export, const void *data, size_t count)
+{
+    struct relay *relay = BASE_CONTAINER_OF(export, struct relay, export);
+    if (count == 0)
+        return relay->begun ? 0 : send_bytes(relay->conn, "\n", 1);
+    int rc = relay->begun ? 0 : send_mark(relay->conn, relay->mark);
+    relay->begun = true;
+    return rc < 0 ? rc : send_bytes(relay->conn, data, count);
+}
+
+static void
+export_partitions(struct kv_conn *conn)
+{
+    struct kv_face *face = conn->face;
+    struct relay relay = {{face->partitions,
+                           conn->sync.functions_only ? KV_EXPORT_FUNCTIONS : KV_EXPORT_KEYS,
+                           face->options.command_timeout_ns, relay_bytes},
+                          conn};
+    char why[512], quoted[600];
+    if (conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns)) < 0)
+        return;
+    if (kv_export_run(&relay.export, why) == 0)
+        (void)!send_bytes(conn, relay.mark, MARK_BYTES);
+    else if (!relay.begun)
+        kv_reply_errorf(conn_buffer_out(conn), "ERR %s", why);
+    else
+        obs_log(OBS_WARN, "kv", "RDB export failed", "why=%s",
+                obs_quote(quoted, sizeof quoted, why, strlen(why)));
 }
 
 static bool
@@ -141,8 +185,10 @@ kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                    "redis-cli --rdb of version 6.2 or later");
         return;
     }
-    int rc = kv_face_catch_up(face, face->options.command_timeout_ns);
-    if (rc < 0 || !is_whole(face)) {
+    int rc =
+        kv_face_is_partitioned(face) ? 0 : kv_face_catch_up(face, face->options.command_timeout_ns);
+    bool partitioned = kv_face_is_partitioned(face); /* also if it has only just become so */
+    if (!partitioned && (rc < 0 || !is_whole(face))) {
         kv_conn_error(local->out, rc < 0 ? rc : -SKEIN_EBUSY, true,
                       face->options.command_timeout_ns);
     } else if (face->snapshot_count >= KV_FACE_SNAPSHOTS_MAX) {
@@ -153,7 +199,10 @@ kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
          */
         face->snapshot_count++;
         conn->closing = true;
-        (void)!export_all(conn);
+        if (partitioned)
+            export_partitions(conn);
+        else
+            (void)!export_all(conn);
         face->snapshot_count--;
     }
 }

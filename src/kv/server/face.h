@@ -137,6 +137,9 @@ uint32_t kv_face_edition(const struct kv_face *face);
 /* kv_face_catch_up - wait until this node has applied every write that was acknowledged before the
  * call (conn_snapshot.c). Suspends. Returns as replica_read. */
 int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST_CHECK;
+/* kv_face_is_partitioned - whether this node knows that the root's groups may lack some keys. It
+ * can be true a moment before the layout shows it (conn_snapshot.c). */
+bool kv_face_is_partitioned(const struct kv_face *face);
 /* kv_face_gather - on shard 0: refresh what the face knows of the other shards. Suspends. */
 void kv_face_gather(struct kv_face *face);
 /* kv_face_count_command - statistics, at @now_ns. */

@@ -42,6 +42,12 @@ fence_map(const struct replica *replica, struct bytes *out_map)
     return get(control_registry(replica), MAP_KEY, out_map);
 }
 
+bool
+fence_is_in(struct store_table *table)
+{
+    return get(table, GENERATION_KEY, NULL) > 0 || get(table, MAP_KEY, NULL) > 0;
+}
+
 int
 fence_raise(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
 {

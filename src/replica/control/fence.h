@@ -23,6 +23,7 @@
 #define FENCE_MAP_BYTES_MAX (256u << 10)
 
 struct request;
+struct store_table;
 struct roster;
 
 /* Sees each entry right after it was applied. It must not suspend. */
@@ -72,6 +73,8 @@ bool fence_admits_writes(struct replica *replica);
 bool fence_is_request(const struct request *request);
 /* fence_take - execute a committed CONTROL_FENCE or CONTROL_MAP. **Returns** as registry_apply. */
 int fence_take(struct replica *replica, uint64_t kind, struct bytes body) SKEIN_MUST_CHECK;
+/* fence_is_in - whether a table of sessions has a map or a generation. */
+bool fence_is_in(struct store_table *table);
 /* fence_owns - whether a pair from a checkpoint is one of the two above. */
 bool fence_owns(struct bytes key, struct bytes value);
 

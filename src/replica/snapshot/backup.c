@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "disk/explain.h"
+#include "replica/session/sessions_internal.h"
 #include "replica/state.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -339,13 +340,28 @@ write_to_file(struct replica_sink *sink, const void *data, size_t count)
 }
 
 static int
+copy_rows(struct store_table *from, struct store_table *to)
+{
+    struct store_cursor *cursor = from->ops->cursor_open(from, NULL, "", 0);
+    struct bytes key, value;
+    int rc;
+    while ((rc = from->ops->cursor_next(cursor, &key, &value)) == 0 &&
+           (rc = to->ops->put(to, key.data, key.count, value)) == 0)
+        continue;
+    from->ops->cursor_close(cursor);
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+static int
 create_group(const struct backup_state *state, uint32_t group, const char *dir,
              const struct identity *identity)
 {
+    bool has_registry = group == 0 && state->registry;
+    struct replica_edition edition = {has_registry ? REPLICA_EDITION_CONTROL : 1, state->edition};
     struct checkpoint_info info = {
         .snapshot = {.index = 1, .term = 1, .config = raft_config_of(identity->map.ids, 1)},
         .time_ms = state->time_ms,
-        .edition = edition_pack((struct replica_edition){1, state->edition})};
+        .edition = edition_pack(edition)};
     struct file_sink sink = {{write_to_file}};
     struct sessions *sessions = NULL;
     memcpy(info.cluster, identity->map.cluster, sizeof info.cluster);
@@ -353,6 +369,8 @@ create_group(const struct backup_state *state, uint32_t group, const char *dir,
     if (rc < 0)
         return rc;
     rc = sessions_open(&sessions);
+    if (rc == 0 && has_registry)
+        rc = copy_rows(state->registry, sessions->table);
     if (rc == 0)
         rc = sessions_save(sessions, state->ops, state->machines[group], &sink.base);
     sessions_close(sessions);

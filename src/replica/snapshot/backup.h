@@ -17,6 +17,7 @@
  */
 
 struct replica;
+struct store_table;
 
 struct replica_backup_file {
     int handle; /* **Ownership**: replica_backup_close; stays readable when a newer one replaces it
@@ -38,12 +39,18 @@ void replica_backup_close(struct replica *replica, struct replica_backup_file *f
  * second, and no more. 0, -SKEIN_ECANCELED. **Runs on** as replica_backup. */
 int replica_backup_pause(struct replica *replica, uint64_t count) SKEIN_MUST_CHECK;
 
+/* replica_check_unpartitioned - whether the checkpoints that this Raft group has written so far can
+ * be part of a backup. **Returns** 0; -SKEIN_EMOVED if the cluster is partitioned; -SKEIN_EBUSY
+ * while a snapshot is being loaded. */
+int replica_check_unpartitioned(const struct replica *replica) SKEIN_MUST_CHECK;
+
 /*
  * replica_backup_save - a backup at @path, whole or not at all. It holds every write that was
  * answered, by whichever node, before the call; of several groups each as it was at a moment of its
  * own. The machine is asked an empty query.
- * **Returns** 0; -SKEIN_ETOOBIG: more than CHECKPOINT_SET_MAX groups; as replica_read and
- * replica_backup, with @out_why. **Runs on** the replica's shard, suspends.
+ * **Returns** 0; -SKEIN_ETOOBIG: more than CHECKPOINT_SET_MAX groups; as
+ * replica_check_unpartitioned, replica_read and replica_backup, with @out_why. **Runs on** the
+ * replica's shard, suspends.
  */
 int replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
                         char out_why[512]) SKEIN_MUST_CHECK;
@@ -60,6 +67,10 @@ struct backup_progress {
 int backup_verify(const char *path, const struct backup_progress *progress,
                   struct checkpoint_info *out_info, uint32_t *out_group_count,
                   char out_why[512]) SKEIN_MUST_CHECK;
+
+/* backup_check_unpartitioned - **Returns** -SKEIN_EREFUSED, with @out_why, if @path is a checkpoint
+ * of a partitioned cluster. Otherwise 0, also for a file that backup_verify would refuse. */
+int backup_check_unpartitioned(const char *path, char out_why[512]) SKEIN_MUST_CHECK;
 
 struct backup_restore {
     const char *path;     /* the backup */
@@ -89,6 +100,7 @@ struct backup_state {
     uint32_t group_count;
     uint16_t edition; /* of the machine, that the state needs */
     uint64_t time_ms;
+    struct store_table *registry; /* its rows are copied; may be NULL */
 };
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,

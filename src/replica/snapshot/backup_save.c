@@ -69,7 +69,10 @@ save_group(struct save *save, uint32_t group)
     if (rc < 0)
         return rc;
     save->sizes[group] = file.bytes;
-    rc = copy_file(save, &file);
+    /* A group that has been split already fails the read above, with the same code. */
+    rc = replica_check_unpartitioned(replica);
+    if (rc == 0)
+        rc = copy_file(save, &file);
     replica_backup_close(replica, &file);
     return rc;
 }
@@ -109,6 +112,12 @@ save_to(struct save *save, const char *path, char out_why[512])
     skein_shield(true); /* a cancelled fiber removes no file */
     (void)!skein_file_unlink(part, 0);
     skein_shield(false);
+    if (rc == -SKEIN_EMOVED) {
+        snprintf(out_why, 512,
+                 "the cluster is partitioned, and a backup of this replica would lack the data of "
+                 "the partitions");
+        return rc;
+    }
     return disk_explain(rc, "cannot write the backup", path, out_why);
 }
 

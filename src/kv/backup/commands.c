@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/backup/commands.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "kv/machine/object.h"
+#include "kv/machine/stream.h"
+#include "kv/rdb/rdb.h"
+
+/* A server executes a command in one step, and other clients wait meanwhile. */
+#define COMMAND_BYTES ((size_t)256 << 10)
+#define COMMAND_ARGUMENTS 2048u
+
+/* A command under construction. Arguments are copied, because cursors reuse their buffers. */
+struct builder {
+    struct kv_command_sink *sink;
+    struct kv_arg key;
+    struct wire_writer text;
+    struct kv_arg *argv; /* only the counts are set before it is sent */
+    size_t argc, capacity;
+    bool stopped;
+};
+
+static void
+add(struct builder *builder, struct kv_arg arg)
+{
+    mem_grow(&builder->argv, &builder->capacity, builder->argc, sizeof *builder->argv);
+    builder->argv[builder->argc++].count = arg.count;
+    wire_put_raw(&builder->text, arg.data, arg.count);
+}
+
+/* Adds each word of the formatted text as an argument. */
+__attribute__((format(printf, 2, 3))) static void
+add_words(struct builder *builder, const char *format, ...)
+{
+    char text[192];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    for (const char *at = text; *at; at += *at == ' ') {
+        size_t count = strcspn(at, " ");
+        add(builder, (struct kv_arg){(const uint8_t *)at, count});
+        at += count;
+    }
+}
+
+static void
+add_id(struct builder *builder, struct stream_id id)
+{
+    add_words(builder, "%" PRIu64 "-%" PRIu64, id.ms, id.seq);
+}
+
+static void
+begin(struct builder *builder, const char *command)
+{
+    add_words(builder, "%s", command);
+    add(builder, builder->key);
+}
+
+static void
+finish(struct builder *builder)
+{
+    const uint8_t *at = builder->text.data;
+    for (size_t i = 0; i < builder->argc; at += builder->argv[i++].count)
+        builder->argv[i].data = at;
+    if (builder->argc > 0 && !builder->stopped)
+        builder->stopped =
+            !builder->sink->put(builder->sink, builder->argv, (uint32_t)builder->argc);
+    builder->argc = builder->text.count = 0;
+}
+
+static void
+builder_deinit(struct builder *builder)
+{
+    wire_writer_deinit(&builder->text);
+    mem_free(builder->argv);
+}
+
+static bool
+stop(struct rdb_writer *writer)
+{
+    return false;
+}
+
+bool
+kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command_sink *sink)
+{
+    struct builder builder = {.sink = sink, .key = key};
+    struct rdb_writer writer = {.flush = stop, .flush_bytes = COMMAND_BYTES};
+    struct keyspace_entry entry;
+    if (!kv_keyspace_get(keys, key, &entry))
+        return true;
+    if (entry.type == KV_STRING) {
+        begin(&builder, "SET");
+        add(&builder, (struct kv_arg){entry.value, entry.value_bytes});
+        if (entry.expiry_ms)
+            add_words(&builder, "PXAT %" PRIu64, entry.expiry_ms);
+    } else {
+        rdb_write_value(&writer, keys, key, &entry);
+        rdb_write_payload_end(&writer);
+        begin(&builder, "RESTORE");
+        add_words(&builder, "%" PRIu64, entry.expiry_ms);
+        add(&builder, (struct kv_arg){writer.out.data, writer.out.count});
+        add_words(&builder, "REPLACE ABSTTL");
+    }
+    bool is_small = rdb_goes_on(&writer);
+    if (is_small)
+        finish(&builder);
+    wire_writer_deinit(&writer.out);
+    builder_deinit(&builder);
+    kv_keyspace_entry_deinit(&entry);
+    return is_small;
+}
+
+static void
+put_elements(struct builder *builder, struct keyspace *keys, enum kv_type type)
+{
+    static const char *const commands[] = {
+        [KV_LIST] = "RPUSH", [KV_SET] = "SADD", [KV_ZSET] = "ZADD", [KV_HASH] = "HSET"};
+    struct kv_object object;
+    struct tree_cursor cursor;
+    struct kv_element element;
+    if (!kv_object_open(&object, keys, builder->key, type))
+        return;
+    kv_elements_open(&cursor, &object, 0);
+    while (!builder->stopped && kv_elements_next(&cursor, &element)) {
+        if (builder->argc == 0)
+            begin(builder, commands[type]);
+        if (type == KV_ZSET)
+            add_words(builder, "%.17g", element.score);
+        add(builder, element.name);
+        if (type == KV_HASH)
+            add(builder, element.value);
+        if (builder->text.count >= COMMAND_BYTES || builder->argc >= COMMAND_ARGUMENTS)
+            finish(builder);
+    }
+    finish(builder);
+    kv_tree_close(&cursor);
+    kv_object_close(&object);
+}
+
+static void
+put_entries(struct builder *builder, struct kv_stream *stream)
+{
+    struct stream_range range = kv_stream_entries(stream, STREAM_ID_MIN, STREAM_ID_MAX);
+    struct tree_cursor cursor;
+    struct stream_entry entry;
+    struct kv_arg name, value;
+    if (range.count == 0) {
+        begin(builder, "XADD");
+        add_words(builder, "MAXLEN 0 0-1 field value");
+        finish(builder);
+    }
+    kv_tree_at(&cursor, &stream->object, range.first);
+    for (; range.count > 0 && !builder->stopped && kv_stream_step(stream, &cursor, false, &entry);
+         range.count--) {
+        begin(builder, "XADD");
+        add_id(builder, entry.id);
+        while (kv_stream_field(&entry, &name, &value)) {
+            add(builder, name);
+            add(builder, value);
+        }
+        finish(builder);
+    }
+    kv_tree_close(&cursor);
+}
+
+static void
+put_pending(struct builder *builder, struct kv_stream *stream, const struct stream_group *group)
+{
+    struct stream_range range =
+        kv_stream_pending(stream, group, NULL, STREAM_ID_MIN, STREAM_ID_MAX);
+    for (uint64_t i = 0; i < range.count && !builder->stopped; i++) {
+        struct stream_id id = kv_stream_pending_id(stream, range.first + i);
+        struct stream_pending pending;
+        struct tree_cursor cursor;
+        if (kv_stream_find_pending(stream, &cursor, group, id, &pending)) {
+            begin(builder, "XCLAIM");
+            add(builder, group->name);
+            add(builder, pending.consumer_name);
+            add_words(builder, "0");
+            add_id(builder, id);
+            add_words(builder, "TIME %" PRId64 " RETRYCOUNT %" PRIu64 " FORCE JUSTID",
+                      pending.delivered_ms, pending.delivery_count);
+            finish(builder);
+        }
+        kv_tree_close(&cursor);
+    }
+}
+
+static void
+put_group(struct builder *builder, struct kv_stream *stream, const struct stream_group *group)
+{
+    struct stream_range range = kv_stream_consumers(stream, group);
+    struct stream_consumer consumer;
+    struct tree_cursor cursor;
+    begin(builder, "XGROUP CREATE");
+    add(builder, group->name);
+    add_id(builder, group->last_id);
+    add_words(builder, "ENTRIESREAD %" PRId64, group->read_count);
+    finish(builder);
+    kv_tree_at(&cursor, &stream->object, range.first);
+    for (; range.count > 0 && kv_stream_step_consumer(&cursor, &consumer); range.count--) {
+        begin(builder, "XGROUP CREATECONSUMER");
+        add(builder, group->name);
+        add(builder, consumer.name);
+        finish(builder);
+    }
+    kv_tree_close(&cursor);
+    put_pending(builder, stream, group);
+}
+
+static void
+put_stream(struct builder *builder, struct keyspace *keys)
+{
+    struct kv_stream stream;
+    struct stream_group group;
+    struct tree_cursor cursor;
+    if (!kv_stream_open(&stream, keys, builder->key))
+        return;
+    put_entries(builder, &stream);
+    begin(builder, "XSETID");
+    add_id(builder, stream.last_id);
+    add_words(builder, "ENTRIESADDED %" PRIu64 " MAXDELETEDID", stream.added_count);
+    add_id(builder, stream.max_deleted_id);
+    finish(builder);
+    struct stream_range range = kv_stream_groups(&stream);
+    kv_tree_at(&cursor, &stream.object, range.first);
+    for (; range.count > 0 && kv_stream_step_group(&cursor, &group); range.count--)
+        put_group(builder, &stream, &group);
+    kv_tree_close(&cursor);
+    kv_stream_close(&stream, NULL);
+}
+
+void
+kv_commands_of_large(struct keyspace *keys, struct kv_arg key, struct kv_command_sink *sink)
+{
+    struct builder builder = {.sink = sink, .key = key};
+    struct keyspace_entry entry;
+    if (!kv_keyspace_get(keys, key, &entry))
+        return;
+    begin(&builder, "DEL");
+    finish(&builder);
+    if (entry.type == KV_STREAM)
+        put_stream(&builder, keys);
+    else
+        put_elements(&builder, keys, entry.type);
+    if (entry.expiry_ms) {
+        begin(&builder, "PEXPIREAT");
+        add_words(&builder, "%" PRIu64, entry.expiry_ms);
+        finish(&builder);
+    }
+    builder_deinit(&builder);
+    kv_keyspace_entry_deinit(&entry);
+}

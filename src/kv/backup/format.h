@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_BACKUP_FORMAT_H
+#define KV_BACKUP_FORMAT_H
+
+/* The backup of a partitioned store is an RDB file with these auxiliary fields
+ * (docs/design/0010-backups.md). */
+#define KV_BACKUP_AUX_VERSION "skein-backup"
+#define KV_BACKUP_AUX_REGISTRY "skein-registry"     /* one row: u8 key bytes | key | value */
+#define KV_BACKUP_AUX_PARTITIONS "skein-partitions" /* their number, in decimal */
+
+#define KV_BACKUP_VERSION "1"
+
+/* The first word of the first reply to SKEIN SNAPSHOT, if such a file follows. */
+#define KV_BACKUP_ANNOUNCEMENT "PIECES"
+
+#endif

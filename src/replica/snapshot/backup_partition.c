@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A checkpoint of a partitioned cluster is no backup: most of the data is in other Raft groups, and
+ * its map names nodes and cells that a restored cluster does not have. */
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "replica/control/fence.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/snapshot/backup.h"
+#include "replica/state.h"
+#include "skein/error.h"
+
+int
+replica_check_unpartitioned(const struct replica *replica)
+{
+    if (replica->load)
+        return -SKEIN_EBUSY;
+    return fence_generation(replica) > 0 || fence_map(replica, NULL) > 0 ? -SKEIN_EMOVED : 0;
+}
+
+struct file_source {
+    struct replica_source base;
+    struct checkpoint_reader *reader;
+};
+
+static int
+read_file(struct replica_source *source, void *data, size_t count)
+{
+    return checkpoint_read(BASE_CONTAINER_OF(source, struct file_source, base)->reader, data,
+                           count);
+}
+
+static int
+skip_machine(void *machine, struct replica_source *source)
+{
+    return 0;
+}
+
+static bool
+is_partition(const char *path, struct checkpoint_part part, char why[512])
+{
+    static const struct replica_machine_ops ops = {.snapshot_load = skip_machine};
+    struct file_source source = {.base.read = read_file};
+    struct checkpoint_info info;
+    struct sessions *sessions = NULL;
+    if (checkpoint_open_part(&source.reader, path, part, NULL, &info, why) < 0)
+        return false;
+    bool found = edition_unpack(info.edition).log >= REPLICA_EDITION_CONTROL &&
+                 sessions_open(&sessions) == 0 &&
+                 sessions_load(sessions, &ops, NULL, &source.base) == 0 &&
+                 fence_is_in(sessions->table);
+    sessions_close(sessions);
+    checkpoint_close(source.reader);
+    return found;
+}
+
+int
+backup_check_unpartitioned(const char *path, char out_why[512])
+{
+    struct checkpoint_set *set = mem_alloc(sizeof *set);
+    char ignored[512];
+    bool found = false;
+    if (checkpoint_set_open(path, set, ignored) == 0)
+        for (uint32_t i = 0; i < set->count && !found; i++)
+            found = is_partition(path, set->parts[i], ignored);
+    mem_free(set);
+    if (found)
+        snprintf(out_why, 512,
+                 "%.300s is a checkpoint of one part of a partitioned cluster, and lacks the other "
+                 "partitions; use a file from skein snapshot save",
+                 path);
+    return found ? -SKEIN_EREFUSED : 0;
+}
