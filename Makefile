@@ -68,6 +68,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/db
 	@bench/kit
 	@bench/gossip
+	@bench/hundred-nodes
 
 fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)
 	@tools/fuzz

@@ -10,6 +10,7 @@ if build_tests
   test('bench/hosts', bench_hosts, args: ['--groups', '100', '--writes', '1000', '--seconds', '1'],
     suite: ['program', 'long'], timeout: 180)
 endif
+executable('bench_partitions_sim', 'partitions_sim.c', dependencies: sim, build_by_default: false)
 executable('bench_raft', 'raft.c', include_directories: inc, dependencies: [raft, base],
   build_by_default: false)
 executable('bench_shards_echo', 'shards_echo.c', 'echo_bare.c', include_directories: inc,

@@ -174,6 +174,7 @@ take(struct sim_end *end, const struct backend_op *op, size_t space)
             segment->bytes += n;
         }
         push_segment(end, SEGMENT_DATA, segment);
+        end->host->sent_bytes += bytes;
     }
     return (int64_t)bytes;
 }

@@ -2,12 +2,13 @@
 #include "sim/partitions.h"
 
 #include <inttypes.h>
-#include <string.h>
 
+#include "sim/disk.h"
+#include "sim/user.h"
 #include "skein/call.h"
-#include "skein/sim.h"
 
 #define ROOT_COUNT 3u
+#define SHARD_COUNT_MAX 3u
 #define VALUE_MAX 65536u
 #define PARTITIONS_MAX 16u
 #define CALL_NS (3 * SIM_SECOND)
@@ -28,7 +29,7 @@ struct ledger {
     enum skein_partition_scheme scheme;
     struct skein_partition_policy policy;
     uint64_t think_ns_max;
-    bool settled;
+    bool settled, may_lose_disk;
     uint32_t verified; /* nodes, a bit each */
     struct counter counters[SIM_COUNTER_COUNT];
 };
@@ -244,34 +245,21 @@ operator_main(void *arg)
 
 /* ---- processes ---- */
 
-static size_t
-format_address(char *out, uint32_t node)
+/* A node returns with any number of shards, and once in a run with a disk that has lost data. */
+static void
+before_restart(struct user_node *node)
 {
-    struct skein_endpoint endpoint = {.addr = skein_sim_addr(node, SIM_PEER_PORT)};
-    return strlen(skein_net_format(&endpoint, out));
-}
-
-static int
-open_node(struct process *process)
-{
-    char peers[ROOT_COUNT * (SKEIN_ENDPOINT_TEXT_BYTES + 4)], address[SKEIN_ENDPOINT_TEXT_BYTES];
-    char zone[] = {(char)('a' + process->number % 3), '\0'}, why[SKEIN_REPLICA_WHY_BYTES];
-    size_t at = 0;
-    for (uint32_t node = 1; node <= ROOT_COUNT; node++) {
-        at += (size_t)sprintf(peers + at, "%s%u=", at ? "," : "", node);
-        at += format_address(peers + at, node);
-    }
-    format_address(address, process->number);
-    struct skein_partitions_options options = {
-        .replica = {"simulated", process->number, peers, "data", &sim_counters_ops,
-                    .segment_bytes = 64 << 10, .checkpoint_log_bytes = 8 << 10,
-                    .keep_log_bytes = 2 << 10},
-        .address = address,
-        .zone = zone,
-        .scheme = process->ledger->scheme,
-        .policy = process->ledger->policy,
-        .drop = sim_counters_drop};
-    return skein_partitions_open(&process->node, &options, why);
+    struct ledger *ledger = node->sim->options.arg;
+    struct sim_world *world = &node->sim->world;
+    if (sim_chance(world, 300))
+        node->host->shard_count = (unsigned)sim_draw(world, 1, SHARD_COUNT_MAX);
+    if (!ledger->may_lose_disk || ledger->result->checked_ops == 0 || !sim_chance(world, 300))
+        return;
+    ledger->may_lose_disk = false;
+    if (sim_chance(world, 500))
+        sim_disk_wipe(node->host->disk);
+    else
+        sim_partitions_corrupt(node->host->disk);
 }
 
 /* Now and then a node stops in an orderly way, as it does when its disk fails. */
@@ -281,16 +269,28 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     struct process process = {arg, number, NULL};
     struct skein_scope scope;
     char why[SKEIN_REPLICA_WHY_BYTES];
-    bool restarts = process.ledger->options->faults_off == 0;
+    bool restarts = process.ledger->options->faults_off == 0, described = false;
     process.ledger->sim = sim;
-    if (open_node(&process) < 0)
+    sim->before_restart = before_restart;
+    if (process.ledger->options->log)
+        user_log(sim);
+    struct skein_partitions_options options = {.scheme = process.ledger->scheme,
+                                               .policy = process.ledger->policy};
+    if (sim_partitions_open(&process.node, number, ROOT_COUNT, options) < 0)
         return 1;
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "clients", clients_main, &process, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&scope, "operator", operator_main, &process, SKEIN_STACK_LARGE);
-    while (rc == 0 && nap(200 * SIM_MS) && !(restarts && !skein_sim_calm(sim) && below(1000) == 0))
+    while (rc == 0 && nap(200 * SIM_MS) &&
+           !(restarts && !skein_sim_calm(sim) && below(1000) == 0)) {
         rc = skein_partitions_failure(process.node, why);
+        /* Shortly before a liveness failure, --log shows what is stuck. */
+        if (!described && sim->world.now_ns > sim->options.time_ns_max - 5 * SIM_SECOND) {
+            sim_partitions_log(partition_api_shard(process.node));
+            described = true;
+        }
+    }
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_partitions_stop(process.node, skein_deadline_in(SIM_SECOND));
@@ -325,10 +325,11 @@ sim_partitions_run(const struct sim_run_options *options, struct sim_run_result 
     ledger->policy.down_ns = prng_chance(&random, 1, 3) ? 4 * SIM_SECOND : 0;
     ledger->policy.manual = prng_chance(&random, 1, 4);
     ledger->think_ns_max = prng_range(&random, 30, 200) * SIM_MS;
+    ledger->may_lose_disk = ledger->policy.replica_count == 3 && ledger->policy.down_ns == 0;
     struct skein_sim_options world = {
         .seed = options->seed,
         .node_count = ledger->node_count,
-        .shard_count = (uint32_t)prng_range(&random, 1, 3),
+        .shard_count = (uint32_t)prng_range(&random, 1, SHARD_COUNT_MAX),
         .node_main = node_main,
         .workload_main = workload_main,
         .arg = ledger,

@@ -2,6 +2,7 @@
 #ifndef SIM_PARTITIONS_H
 #define SIM_PARTITIONS_H
 
+#include "cluster/partition/node.h"
 #include "sim/run.h"
 #include "skein/partition.h"
 
@@ -21,7 +22,14 @@
 void sim_partitions_run(const struct sim_run_options *options, struct sim_run_result *out_result);
 
 /* ---- partitions_machine.c ---- */
-extern const struct skein_machine_ops sim_counters_ops;
-bool sim_counters_drop(void *machine, const struct skein_partition_range *keep);
+/* sim_partitions_open - start the counters on machine @number, with the scheme and the policy of
+ * @options. The first @root_count machines are the root. **Returns** as skein_partitions_open. */
+int sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
+                        struct skein_partitions_options options) SKEIN_MUST_CHECK;
+/* sim_partitions_log - log the state of each of the node's cells. Suspends. */
+void sim_partitions_log(struct partition_shard *shard);
+/* sim_partitions_corrupt - delete the identity of every cell on the disk of a machine that is down.
+ */
+void sim_partitions_corrupt(struct sim_disk *disk);
 
 #endif

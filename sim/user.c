@@ -38,8 +38,11 @@ static void
 on_restart(struct sim_event *event)
 {
     struct user_node *node = event->owner;
-    if (node->host->state == SIM_HOST_DOWN)
-        sim_host_start(node->host);
+    if (node->host->state != SIM_HOST_DOWN)
+        return;
+    if (node->sim->before_restart)
+        node->sim->before_restart(node);
+    sim_host_start(node->host);
 }
 
 static void
@@ -69,6 +72,14 @@ user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille
     sim_disk_faults(node->host->disk)->torn_per_mille = torn_per_mille;
     sim_host_crash(node->host, power_loss);
     restart_later(node);
+}
+
+void
+user_log(struct skein_sim *sim)
+{
+    sim->world.log = true;
+    for (uint32_t i = 0; i < sim->world.host_count; i++)
+        sim->world.hosts[i]->sink.level = OBS_DEBUG;
 }
 
 static void

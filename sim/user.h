@@ -22,11 +22,16 @@ struct skein_sim {
     struct sim_host *workload;
     struct sim_event fault_event, calm_event;
     bool calm, done, failed;
+    /* May change the machine, such as its disk, while it is down. NULL for users' programs. */
+    void (*before_restart)(struct user_node *node);
 };
 
 /* user_node_crash - and it is started again later. @torn_per_mille: of the blocks that are under
  * way, when the power goes. */
 void user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille);
+
+/* user_log - print the log lines of all machines from now on. */
+void user_log(struct skein_sim *sim);
 
 void user_faults_start(struct skein_sim *sim);
 /* user_faults_end - all is mended. */

@@ -148,7 +148,7 @@ on_turn(struct sim_event *event)
 struct sim_host *
 sim_host_add(struct sim_world *world, struct sim_disk *disk)
 {
-    skein_assert(world->host_count < SIM_HOST_MAX);
+    skein_assert(world->host_count < SIM_MACHINE_MAX);
     struct sim_host *host = mem_zalloc(sizeof(*host));
     host->world = world;
     host->number = world->host_count + 1;

@@ -34,7 +34,8 @@
  * after the disk has drawn what became of its part of them.
  */
 
-#define SIM_HOST_MAX 17 /* 15 nodes, the clients, one spare */
+#define SIM_HOST_MAX 17     /* on simulated links: 15 nodes, the clients, one spare */
+#define SIM_MACHINE_MAX 255 /* on the simulated network */
 #define SIM_SHARD_MAX 4
 #define SIM_MS 1000000ull
 #define SIM_SECOND 1000000000ull
@@ -102,8 +103,9 @@ struct sim_host {
     struct sim_world *world;
     uint32_t number; /* 1 ... */
     enum sim_host_state state;
-    uint64_t boot;  /* counts starts; late events of an earlier life are told by it */
-    uint64_t turns; /* counts times that its code ran */
+    uint64_t boot;       /* counts starts; late events of an earlier life are told by it */
+    uint64_t turns;      /* counts times that its code ran */
+    uint64_t sent_bytes; /* on streams, in all its lives */
     void *region;
     struct mem_arena *arena; /* while up */
     struct skein_shard *shard;
@@ -152,7 +154,7 @@ struct sim_world {
     struct prng random; /* the environment's */
     struct sim_trace trace;
     struct skein_stack_pool *stacks;
-    struct sim_host *hosts[SIM_HOST_MAX]; /* by number - 1 */
+    struct sim_host *hosts[SIM_MACHINE_MAX]; /* by number - 1 */
     uint32_t host_count;
     struct sim_net *net;
     struct sim_op *free_ops;

@@ -178,6 +178,9 @@ edit_described(struct partition_map *map, void *arg)
         return 0;
     if (map->epoch == 0 || (!node && (said->flags & PARTITION_NODE_ROOT)))
         return -SKEIN_ENOLEADER; /* the controller adds members */
+    /* The controller would notice the newcomer, but the map must not look settled meanwhile. */
+    if (!no_data && (!node || (node->flags & PARTITION_NODE_NO_DATA)))
+        map->rebalancing |= !map->policy.manual;
     if (!node && !(node = partition_map_add_node(map, said->peer.node)))
         return -SKEIN_ETOOBIG;
     if (!is_member)

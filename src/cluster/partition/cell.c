@@ -232,21 +232,20 @@ static int
 run(struct cell *cell, char out_why[512])
 {
     struct partition_shard *shard = cell->shard;
-    bool removed = false;
     while (!skein_cancelled() && cell_partition(cell, shard->map)) {
         uint32_t epoch = shard->map->epoch;
         if (awaits_recovery(cell)) {
             recover(cell);
-            removed = false;
             continue;
         }
-        int rc = cell->replica || removed ? 0 : try_to_open(cell, out_why);
+        int rc = cell->replica ? 0 : try_to_open(cell, out_why);
         if (rc == 0 && cell->replica && !cell->is_home)
             rc = replica_failure(cell->replica, out_why);
         if (rc < 0 && rc != -SKEIN_EREMOVED)
             return rc;
-        removed |= rc == -SKEIN_EREMOVED;
-        if (cell->replica && (removed || has_outdated_peers(cell))) {
+        /* A removed replica is reopened while it is listed. A member that has crashed may have
+         * forgotten the removal, and needs its vote. */
+        if (cell->replica && (rc == -SKEIN_EREMOVED || has_outdated_peers(cell))) {
             close_replica(cell);
             continue;
         }

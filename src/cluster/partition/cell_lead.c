@@ -72,7 +72,8 @@ static int
 edit_arrived(struct partition_map *map, void *arg)
 {
     struct partition *seen = arg, *now = partition_map_find(map, seen->id);
-    if (!now || !now->moving || now->holder_count != seen->holder_count)
+    if (!now || !now->moving || now->recovering != seen->recovering ||
+        now->holder_count != seen->holder_count)
         return 0;
     for (uint32_t i = 0; i < now->holder_count; i++) {
         const struct partition_holder *was = partition_holder(seen, now->holders[i].node);
@@ -88,6 +89,25 @@ edit_arrived(struct partition_map *map, void *arg)
     return 1;
 }
 
+/*
+ * Once a move has ended, the old replicas are deleted. Two things must be certain by then. This
+ * node still leads, since a deposed leader's members could match a later move. And a majority has
+ * stored that the change is committed, or after a crash it would wait for the old members' votes.
+ * One more entry shows both. The child of a split removes nobody, and must get no entry with a time
+ * of its own.
+ */
+static bool
+confirm_members(struct replica *replica, bool is_copy, uint64_t deadline_ns)
+{
+    struct bytes reply = {0};
+    uint64_t term = raft_term(replica->raft);
+    bool confirmed = is_copy ? control_catch_up(replica, deadline_ns) == 0
+                             : control_submit(replica, CONTROL_PROBE, (struct bytes){0},
+                                              deadline_ns, &reply) == -SKEIN_EINVALID;
+    bytes_unref(&reply);
+    return confirmed && replica_leads(replica) && raft_term(replica->raft) == term;
+}
+
 static void
 move_members(struct cell *cell, struct partition *known)
 {
@@ -101,16 +121,16 @@ move_members(struct cell *cell, struct partition *known)
         partition_read_map(cell->shard, deadline_ns, &map) < 0)
         return;
     struct partition *partition = cell_partition(cell, map);
-    /* A deposed leader's members could match a later move, and directories would then be deleted
-     * that are still needed. So a majority confirms the leadership after the map was read. */
-    if (partition && partition->moving && control_catch_up(replica, deadline_ns) == 0 &&
+    if (partition && partition->moving && partition->recovering == known->recovering &&
         replica_leads(replica) && raft_term(replica->raft) == term &&
         !raft_config_joint(&replica->config)) {
         goal_of(cell, partition, &goal);
-        if (has_reached(replica, &goal))
+        if (!has_reached(replica, &goal)) {
+            if (!is_changing_to(replica, &goal))
+                (void)members_begin(replica, &goal.roster, goal.roles, false);
+        } else if (confirm_members(replica, partition == &map->split.child, deadline_ns)) {
             (void)!partition_update(cell->shard, edit_arrived, partition, deadline_ns);
-        else if (!is_changing_to(replica, &goal))
-            (void)members_begin(replica, &goal.roster, goal.roles, false);
+        }
     }
     partition_map_unref(map);
 }
