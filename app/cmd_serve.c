@@ -14,6 +14,7 @@
 #include "kv/admin.h"
 #include "net/addr.h"
 #include "replica/link/link_tcp.h"
+#include "skein/call.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/io.h"
@@ -117,8 +118,9 @@ watch_reloads(void *arg)
 static void
 log_backend(const struct skein_backend_choice *choice)
 {
-    obs_log(choice->refusal ? OBS_WARN : OBS_INFO, "serve", "backend", "name=%s why=\"%s\"",
-            skein_backend_kind_name(choice->kind), choice->why);
+    obs_log(choice->refusal ? OBS_WARN : OBS_INFO, "serve", "backend",
+            "name=%s why=\"%s\" shards=%u", skein_backend_kind_name(choice->kind), choice->why,
+            skein_shard_count());
 }
 
 static int
@@ -253,6 +255,15 @@ open_node(struct serve *serve)
     link.loopback_only = !serve->config->allow_plaintext;
     serve_keys_apply(serve->config, &link);
     serve_cluster_apply(&serve->config->cluster, &link);
+    for (uint32_t i = 0; options->partitions.is_data_node && i < link.peer_count; i++) {
+        if (link.peers[i].node == link.node) { /* its link is there only for the port */
+            link.peers += i;
+            link.peer_count = 1;
+        }
+    }
+    options->partitions.enabled = true;
+    options->partitions.key = link.key;
+    options->partitions.zone = serve->config->cluster.zone;
     int rc = link_tcp_open(&options->replica.link, &link);
     if (rc < 0)
         return rc;
@@ -490,7 +501,8 @@ run(struct serve_config *config)
     struct obs_sink sink = world_sink(&config->log_levels);
     serve.sink = &sink;
     obs_set_sink(&sink);
-    int status = world_run_on("serve", config->backend, &serve.backend, serve_main, &serve);
+    int status = world_run_shards("serve", config->shard_count, config->backend, &serve.backend,
+                                  serve_main, &serve);
     obs_set_sink(NULL);
     skein_signals_close(serve.signals);
     return status;

@@ -42,8 +42,8 @@ struct serve_cluster {
      "0.0.0.0:7301. Raft uses the port 200 below it, unless --peer-listen names another.",         \
      serve_parse_peer_listen, FIELD(cluster.gossip)},                                              \
     {"zone", "NAME", NULL,                                                                         \
-     "With --discover, this node's rack or availability zone. Voters are chosen from different "   \
-     "zones where possible.",                                                                      \
+     "This node's rack or availability zone. The replicas of a partition, and with --discover "    \
+     "the voters, are in different zones where possible.",                                         \
      flags_parse_text, FIELD(cluster.zone), .max = 63},                                            \
     {"spare-learner", NULL, NULL,                                                                  \
      "With --discover, join as a learner if this node is a spare, so that it has the data and "    \

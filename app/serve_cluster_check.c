@@ -14,9 +14,9 @@ object(const struct serve_config *config)
     if (replica->witness && !replica->join && config->peers.count == 1)
         return "--witness: a witness cannot lead, so --peers needs data nodes too";
     if (!cluster->discover)
-        return cluster->expect_count || cluster->secret_path || cluster->zone ||
-                       cluster->gossip.port || cluster->learner || cluster->replace_after_ns
-                   ? "--expect, --secret-file, --gossip, --zone, --spare-learner and "
+        return cluster->expect_count || cluster->secret_path || cluster->gossip.port ||
+                       cluster->learner || cluster->replace_after_ns
+                   ? "--expect, --secret-file, --gossip, --spare-learner and "
                      "--replace-after-ms need --discover"
                    : NULL;
     if (cluster->pilot)

@@ -135,9 +135,43 @@ static const struct flags_row rows[] = {
               "the directory and let the node get its state from the others."},
     {"groups", "N", "1",
      "The number of Raft groups, over which keys are partitioned by Redis Cluster slot. Each group "
-     "has its own leader and order of writes. It must be the same on every node, and is fixed when "
+     "has its own leader and order of writes, but all share one shard and are on every node. It "
+     "must be the same on every node, and is fixed when "
      "the data directory is created.",
      flags_parse_number, FIELD(node.replica.group_count), 1, KV_GROUPS_MAX},
+    {"shards", "N", "0",
+     "The number of threads that serve. 0 means one for each core that the process may use. They "
+     "share the busy client connections and the partitions. It may change at any restart.",
+     flags_parse_number, FIELD(shard_count), 0, 256,
+     .notes = "Each partition runs on one shard, so writes use all cores only with --partitions. "
+              "Give --shards 1 to nodes that share a machine."},
+    {"partitions", "N", "0",
+     "Split the keys into at least this many partitions, which spread over the shards and nodes. "
+     "Commands whose keys are in several partitions then mostly fail with CROSSSLOT.",
+     flags_parse_number, FIELD(node.partitions.policy.partition_count), 0,
+     SKEIN_PARTITION_COUNT_MAX,
+     .notes = "This flag, --replicas and --read-replicas only create a cluster's first partition "
+              "map. After that, skein cluster rebalance changes the numbers."},
+    {"replicas", "R", "0",
+     "Keep each partition on this many nodes, and rebalance when nodes join. 0 means every node, "
+     "and "
+     "at most 7 once there are partitions.",
+     flags_parse_number, FIELD(node.partitions.policy.replica_count), 0,
+     SKEIN_PARTITION_REPLICAS_MAX},
+    {"read-replicas", "N", "0",
+     "Keep this many further copies of each partition. They do not vote, and serve follower and "
+     "stale reads.",
+     flags_parse_number, FIELD(node.partitions.policy.read_replica_count), 0,
+     SKEIN_PARTITION_READ_REPLICAS_MAX},
+    {"data-node", NULL, NULL,
+     "Hold partitions without being a member, so that a cluster can exceed 15 nodes. --peers lists "
+     "this node and some members. skein cluster attach admits it.",
+     flags_parse_switch, FIELD(node.partitions.is_data_node)},
+    {"redirect", NULL, NULL,
+     "With partitions, behave like Redis Cluster: reply MOVED or ASK for keys that another node "
+     "leads, and let DBSIZE, KEYS and SCAN cover only what this node leads.",
+     flags_parse_switch, FIELD(node.partitions.redirects),
+     .notes = "Without it, a client can ask for this with CLIENT CAPA redirect."},
     {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",
      serve_parse_listen, FIELD(node.listen)},
     {"advertise", "ADDR:PORT", NULL,
@@ -477,12 +511,32 @@ check_lease(const struct serve_config *config, char out_why[256])
     return -SKEIN_EINVALID;
 }
 
+static int
+check_partitions(const struct serve_config *config, char out_why[256])
+{
+    const struct kv_node_options *node = &config->node;
+    const char *why = NULL;
+    if (config->cluster.zone && strpbrk(config->cluster.zone, " \t\r\n") &&
+        !config->cluster.discover)
+        why = "--zone: a name without spaces";
+    else if (!node->partitions.is_data_node)
+        return 0;
+    else if (config->cluster.discover || serve_keys_has_ticket(&config->keys) ||
+             node->replica.witness || node->replica.join || config->admin.has_http)
+        why = "--data-node: --discover, --ticket, --witness, --join and --http are for members";
+    else if (config->peers.count == 1)
+        why = "--data-node: --peers needs this node and at least one member";
+    if (why)
+        snprintf(out_why, 256, "%s", why);
+    return why ? -SKEIN_EINVALID : 0;
+}
+
 /* These are independent of each other, so that all their problems can be reported at once. A node
  * with a ticket has no peers yet, and is checked again when the ticket has been read. */
 static int (*const checks[])(const struct serve_config *config, char out_why[256]) = {
-    serve_cluster_check, serve_keys_check,  check_self,
-    check_command_room,  check_query_room,  check_lease,
-    serve_access_check,  serve_admin_check, check_plaintext,
+    serve_cluster_check, serve_keys_check, check_self,         check_command_room,
+    check_query_room,    check_lease,      serve_access_check, serve_admin_check,
+    check_plaintext,     check_partitions,
 };
 
 /* Settings that had room for the earlier default of 1 MiB remain valid. */

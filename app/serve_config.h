@@ -35,6 +35,7 @@ struct serve_config {
     struct serve_admin admin;
     const char *io_properties; /* a file of skein iotune; NULL: none */
     struct skein_backend_options backend;
+    uint32_t shard_count;                     /* 0: one for each core */
     bool has_value_limit;                     /* --value-bytes-max was given */
     bool allow_plaintext;                     /* peers or clients that are not on loopback */
     bool allow_unauthenticated, has_tls_port; /* app/serve_access.h */

@@ -5,6 +5,7 @@
 
 #include "skein/shard.h"
 #include "skein/error.h"
+#include "skein/runtime.h"
 
 /* Listing directories, work ops and the log's zero-filling: rarely two at once. */
 #define HELPER_COUNT 2
@@ -41,6 +42,32 @@ world_run_on(const char *command, struct skein_backend_options wanted,
     skein_stack_pool_close(stacks);
     skein_backend_close(backend);
     return rc;
+}
+
+int
+world_run_shards(const char *command, unsigned shard_count, struct skein_backend_options wanted,
+                 struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg)
+{
+    struct backend *backend;
+    char why[SKEIN_WHY_BYTES];
+    int status;
+    /* The runtime does not say which backend it chose, or why. */
+    if (shard_count == 1 || skein_backend_open(&backend, &wanted, out_choice) < 0)
+        return world_run_on(command, wanted, out_choice, main_fn, arg);
+    skein_backend_close(backend);
+    /* Not pinned, because other programs may share the cores. */
+    struct skein_runtime_options options = {.shard_count = shard_count,
+                                            .backend = wanted.kind,
+                                            .gather_ns = wanted.gather_ns,
+                                            .helper_count = HELPER_COUNT};
+    if (skein_runtime_run(&options, main_fn, arg, &status, why) == 0)
+        return status;
+    if (shard_count > 0) {
+        fprintf(stderr, "skein %s: --shards %u: %s\n", command, shard_count, why);
+        return 1;
+    }
+    obs_log(OBS_WARN, command, "using one shard", "why=\"%s\"", why);
+    return world_run_on(command, wanted, out_choice, main_fn, arg);
 }
 
 struct obs_sink

@@ -8,6 +8,7 @@
 #include "kv/backup/export.h"
 #include "kv/group_stats.h"
 #include "kv/server/conn.h"
+#include "kv/server/submit.h"
 #include "kv/shortage.h"
 #include "resp/resp_reply.h"
 #include "skein/memory.h"
@@ -19,8 +20,9 @@ log_in(struct kv_guard *guard, const struct kv_face *face, struct kv_arg token,
        struct kv_user *out_user)
 {
     struct access_record record;
-    if (access_token_check(face->options.replica, (const char *)token.data, token.count, &record) <
-        0)
+    if (!face->options.replica ||
+        access_token_check(face->options.replica, (const char *)token.data, token.count, &record) <
+            0)
         return false;
     /* The rights only have to let through whatever the role allows. */
     *out_user = (struct kv_user){.rights = KV_RIGHTS_ADMIN, .token_id = record.id};
@@ -34,6 +36,8 @@ role_of(const struct kv_face *face, uint64_t token_id)
 {
     struct kv_admin *admin = BASE_CONTAINER_OF(face->options.guard, struct kv_admin, guard);
     enum skein_role role = SKEIN_ROLE_ADMIN; /* of a cluster that has not formed yet */
+    if (!face->options.replica)
+        return admin->node ? kv_node_anonymous_role(admin->node) : SKEIN_ROLE_NONE;
     if (token_id)
         return access_token_role(face->options.replica, token_id);
     if (admin->admin)
@@ -145,6 +149,26 @@ take_reply(struct skein_admin_key_call *call, struct bytes bytes)
     return rc;
 }
 
+/* The face waits for this call before it closes. Only the root's log keeps a write's metadata. */
+static int
+submit(struct kv_face *face, const struct skein_admin_key_call *call, struct kv_slots slots,
+       struct bytes command, struct bytes *out_reply)
+{
+    struct replica_call inner = {
+        .kind = call->action == SKEIN_ADMIN_GET ? REPLICA_READ : REPLICA_WRITE, .command = command};
+    int rc = -SKEIN_EMOVED;
+    face->caller_count++;
+    if (inner.kind == REPLICA_WRITE && call->metadata && !face->layout->epoch)
+        rc = control_write(kv_face_group(face, kv_layout_find(face->layout, slots)->id),
+                           call->metadata, command, call->deadline_ns, &inner.reply);
+    if (rc == -SKEIN_EMOVED)
+        rc = kv_submit(face, slots, &inner, call->deadline_ns);
+    face->caller_count--;
+    skein_wake_all(&face->empty_q);
+    *out_reply = inner.reply;
+    return rc;
+}
+
 static int
 call_keys(void *arg, struct skein_admin_key_call *call)
 {
@@ -159,17 +183,15 @@ call_keys(void *arg, struct skein_admin_key_call *call)
     struct bytes reply = {0};
     if (!face)
         return -SKEIN_ECLOSED;
-    struct replica *group = kv_face_group(face, kv_slot_group(kv_slot(argv[1]), face->group_count));
     kv_batch_begin(&batch, &face->options.limits);
     kv_batch_add(&batch, argv, call->action == SKEIN_ADMIN_PUT ? 3 : 2);
     struct bytes command = bytes_copy(batch.data, batch.count);
     wire_writer_deinit(&batch);
     admin->key_call_count++;
     uint64_t begun_ns = skein_now_ns();
-    int rc = !has_room(face->options.shortage, call) ? -SKEIN_EREFUSED
-             : call->action == SKEIN_ADMIN_GET
-                 ? replica_submit(group, REPLICA_READ, command, call->deadline_ns, &reply)
-                 : control_write(group, call->metadata, command, call->deadline_ns, &reply);
+    int rc = !has_room(face->options.shortage, call)
+                 ? -SKEIN_EREFUSED
+                 : submit(face, call, kv_slots_of(argv[1]), command, &reply);
     if (rc == 0 && (face = kv_node_face(admin->node)))
         kv_face_metrics_batch(face, call->action != SKEIN_ADMIN_GET, skein_now_ns() - begun_ns);
     if (rc == 0)
@@ -217,6 +239,8 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     options.usage = report_usage;
     options.check_password = check_password;
     admin->node = node;
+    if (!server->replica)
+        return 0;
     int rc = admin_open(&admin->admin, server->replica, &options, out_why);
     if (rc == 0)
         admin_use_partitions(admin->admin, face->partitions);

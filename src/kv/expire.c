@@ -6,6 +6,7 @@
 #include "kv/machine/machine.h"
 #include "kv/route.h"
 #include "obs/log.h"
+#include "replica/control/fence.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -27,8 +28,10 @@ submit_empty(const struct kv_expirer *expirer, struct replica **groups, uint32_t
     int rc = 0;
     wire_writer_deinit(&out);
     for (uint32_t i = 0; i < count; i++)
-        calls[i] = (struct replica_call){
-            .replica = groups[i / each], .kind = REPLICA_WRITE, .command = command};
+        calls[i] = (struct replica_call){.replica = groups[i / each],
+                                         .kind = REPLICA_WRITE,
+                                         .generation = fence_generation(groups[i / each]),
+                                         .command = command};
     replica_submit_all(calls, count, skein_deadline_in(expirer->command_timeout_ns));
     for (uint32_t i = 0; i < count; i++) {
         bytes_unref(&calls[i].reply);

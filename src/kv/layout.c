@@ -5,11 +5,12 @@
 #include "cluster/partition/map.h"
 
 static struct kv_layout *
-create(uint32_t capacity, uint32_t epoch)
+create(uint32_t capacity, uint32_t epoch, uint32_t group_count)
 {
     struct kv_layout *layout = mem_zalloc(sizeof(*layout) + capacity * sizeof(layout->parts[0]));
     layout->refs = 1;
     layout->epoch = epoch;
+    layout->group_count = group_count;
     return layout;
 }
 
@@ -23,7 +24,7 @@ first_slot(uint32_t group, uint32_t group_count)
 struct kv_layout *
 kv_layout_of_groups(uint32_t group_count)
 {
-    struct kv_layout *layout = create(group_count, 0);
+    struct kv_layout *layout = create(group_count, 0, group_count);
     for (uint32_t i = 0; i < group_count; i++)
         layout->parts[layout->count++] =
             (struct kv_part){.id = i,
@@ -49,7 +50,7 @@ kv_layout_slots(const struct partition_map *map, const struct partition *partiti
 struct kv_layout *
 kv_layout_of_map(const struct partition_map *map)
 {
-    struct kv_layout *layout = create(map->count, map->epoch);
+    struct kv_layout *layout = create(map->count, map->epoch, map->home_count);
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (!partition_is_empty(map, one))
             layout->parts[layout->count++] = (struct kv_part){

@@ -18,7 +18,8 @@ struct kv_part {
 
 struct kv_layout {
     uint32_t refs;
-    uint32_t epoch; /* of the map; 0 without one */
+    uint32_t epoch;       /* of the map; 0 without one */
+    uint32_t group_count; /* of the root */
     uint32_t count;
     struct kv_part parts[]; /* in the order of their slots */
 };

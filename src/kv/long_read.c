@@ -2,6 +2,7 @@
 #include "kv/long_read.h"
 
 #include "kv/machine/long_work.h"
+#include "replica/control/fence.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -9,80 +10,85 @@
 #define RUNNING_MAX 4u
 
 struct job {
-    struct replica *replica;
-    struct bytes batch;
+    const struct replica_call *call;
     struct wire_writer reply;
     int status;
 };
 
+/* After a fence the replica may already have dropped keys that the read is about. */
 static void
 run_job(void *arg)
 {
     struct job *job = arg;
-    job->status =
-        replica_machine_is_whole(job->replica)
-            ? kv_machine_query_snapshot(replica_machine(job->replica), job->batch, &job->reply)
-            : -SKEIN_EBUSY;
+    struct replica *replica = job->call->replica;
+    if (!replica_machine_is_whole(replica))
+        job->status = -SKEIN_EBUSY;
+    else if (fence_generation(replica) != job->call->generation)
+        job->status = -SKEIN_EMOVED;
+    else
+        job->status =
+            kv_machine_query_snapshot(replica_machine(replica), job->call->command, &job->reply);
 }
 
 static int
-await_freshness(struct replica *replica, enum replica_level level, uint64_t stale_ns,
-                struct bytes batch, uint64_t deadline_ns)
+await_freshness(const struct replica_call *call, uint64_t deadline_ns)
 {
     struct kv_batch_reader reader;
     struct wire_writer out = {0};
-    struct bytes reply = {0};
-    int rc = kv_batch_open(&reader, batch);
+    struct replica_call empty = *call;
+    int rc = kv_batch_open(&reader, call->command);
     if (rc < 0)
         return rc;
     kv_batch_begin(&out, &reader.limits);
-    struct bytes empty = bytes_copy(out.data, out.count);
+    empty.command = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
     /* REPLICA_FOLLOWER is linearizable too, and is answered here. */
-    rc = replica_read(replica, level == REPLICA_STALE ? level : REPLICA_FOLLOWER, stale_ns, empty,
-                      deadline_ns, &reply);
-    bytes_unref(&reply);
-    bytes_unref(&empty);
-    return rc;
+    empty.level = call->level == REPLICA_STALE ? REPLICA_STALE : REPLICA_FOLLOWER;
+    replica_submit_all(&empty, 1, deadline_ns);
+    bytes_unref(&empty.reply);
+    bytes_unref(&empty.command);
+    return empty.status;
 }
 
 /* In a fiber of its own, because commands need a larger stack than a connection has. */
 static int
-query_snapshot(struct replica *replica, struct bytes batch, struct bytes *out_reply)
+query_snapshot(struct replica_call *call)
 {
-    struct job job = {.replica = replica, .batch = batch};
+    struct job job = {.call = call};
     struct skein_scope scope;
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "long-read", run_job, &job, SKEIN_STACK_LARGE);
     skein_scope_join(&scope);
     if (rc == 0 && (rc = job.status) == 0)
-        *out_reply = bytes_copy(job.reply.data, job.reply.count);
+        call->reply = bytes_copy(job.reply.data, job.reply.count);
     wire_writer_deinit(&job.reply);
     return rc;
 }
 
-static int
-read_batch(struct kv_long_reads *reads, struct replica *replica, enum replica_level level,
-           uint64_t stale_ns, struct bytes batch, uint64_t deadline_ns, struct bytes *out_reply)
+static void
+read_batch(struct kv_long_reads *reads, struct replica_call *call, uint64_t deadline_ns)
 {
-    if (!replica_machine_is_whole(replica) ||
-        !kv_machine_is_long_read(replica_machine(replica), batch))
-        return replica_read(replica, level, stale_ns, batch, deadline_ns, out_reply);
-    int rc = await_freshness(replica, level, stale_ns, batch, deadline_ns);
-    while (rc == 0 && reads->running_count >= RUNNING_MAX)
-        rc = skein_wait(&reads->finished, SKEIN_NEVER);
-    if (rc < 0)
-        return rc;
+    call->status = await_freshness(call, deadline_ns);
+    while (call->status == 0 && reads->running_count >= RUNNING_MAX)
+        call->status = skein_wait(&reads->finished, SKEIN_NEVER);
+    if (call->status < 0)
+        return;
     reads->running_count++;
-    rc = query_snapshot(replica, batch, out_reply);
+    call->status = query_snapshot(call);
     reads->running_count--;
     skein_wake_all(&reads->finished);
-    return rc;
+}
+
+bool
+kv_is_long_read(const struct replica_call *call)
+{
+    return replica_machine_is_whole(call->replica) &&
+           kv_machine_is_long_read(replica_machine(call->replica), call->command);
 }
 
 void
 kv_long_reads_init(struct kv_long_reads *reads)
 {
-    *reads = (struct kv_long_reads){.read = read_batch};
+    *reads = (struct kv_long_reads){.is_long = kv_is_long_read, .read = read_batch};
     skein_waitq_init(&reads->finished);
 }

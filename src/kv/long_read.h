@@ -6,20 +6,22 @@
 #include "skein/fiber.h"
 
 /*
- * Reads that take long, such as KEYS, run on a snapshot of the table on the node that the client
- * talks to, in a fiber that yields. Writes, heartbeats and other clients go on meanwhile. An empty
- * read first makes sure that the node's state is as fresh as the connection's level asks.
+ * Reads that take long, such as KEYS, run on a snapshot of a replica's table, in a fiber that
+ * yields. Writes, heartbeats and other clients go on meanwhile. An empty read first makes sure that
+ * the replica's state is as fresh as the call's level asks.
  */
 
+/* The functions are pointers so that the server links without a state machine. */
 struct kv_long_reads {
-    /* As replica_read. It is a pointer so that the server links without a state machine. */
-    int (*read)(struct kv_long_reads *reads, struct replica *replica, enum replica_level level,
-                uint64_t stale_ns, struct bytes batch, uint64_t deadline_ns,
-                struct bytes *out_reply);
+    bool (*is_long)(const struct replica_call *call);
+    /* As replica_submit_all. */
+    void (*read)(struct kv_long_reads *reads, struct replica_call *call, uint64_t deadline_ns);
     uint32_t running_count;
     struct skein_waitq finished;
 };
 
 void kv_long_reads_init(struct kv_long_reads *reads);
+/* kv_is_long_read - @call has its replica. */
+bool kv_is_long_read(const struct replica_call *call);
 
 #endif

@@ -17,14 +17,17 @@ kv_machine_sources += files('command/command_keys.c', 'machine/exec_args.c', 'ma
   'machine/tree_object.c', 'machine/tree_read.c', 'machine/tree_write.c')
 # The face's side: what clients see.
 kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn.c', 'server/conn_buffer.c', 'server/conn_error.c',
-  'server/conn_groups.c', 'server/conn_multi.c', 'server/conn_session.c', 'server/conn_snapshot.c', 'server/conn_spread.c', 'server/conn_watch.c',
+  'server/conn_turn.c', 'server/conn_multi.c', 'server/conn_session.c', 'server/conn_snapshot.c', 'server/conn_spread.c', 'server/conn_watch.c',
   'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local_client.c', 'server/local_cluster.c', 'server/local_command.c', 'server/local_config.c', 'server/local_info.c',
   'server/local_script.c', 'server/local_session.c', 'server/local_skein.c', 'node.c', 'node_metrics.c',
   'route.c', 'server/scrape.c', 'script/script_cache.c')
 kv_face_sources += files('server/blocking.c', 'server/conn_block.c', 'server/conn_evict.c')
 kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
-kv_machine_sources += files('machine/long_work.c')
+kv_machine_sources += files('machine/long_work.c', 'machine/exec_prune.c')
+kv_face_sources += files('partition/cell.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
+  'partition/wait.c', 'partition/wait_serve.c', 'server/conn_lend.c', 'server/conn_multi_mset.c',
+  'server/conn_redirect.c', 'server/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'layout.c')
 kv_face_sources += files('admin.c', 'server/guard.c', 'server/local_partitions.c', 'server/local_slots.c')
 kv_machine_sources += files('machine/exec_dump.c', 'machine/exec_function.c', 'machine/exec_lua.c',

@@ -8,12 +8,13 @@
 #include "kv/long_read.h"
 #include "kv/server/face.h"
 #include "kv/node_metrics.h"
-#include "kv/route.h"
+#include "kv/partition/shards.h"
 #include "kv/server/scrape.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "replica/options.h"
 #include "skein/error.h"
+#include "skein/file.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
@@ -22,6 +23,7 @@
 #define MIB (UINT64_C(1) << 20)
 /* replica.h has no call to wait for a failure; the failed replica serves nothing meanwhile. */
 #define FAILURE_CHECK_NS (200 * MS_NS)
+#define EVICT_NS (10 * MS_NS)
 /* Commands of so many bytes in the log are held in memory with what stands around them; a table on
  * disk is persisted sooner when its changes take more than this many times that. */
 #define MEMORY_FOR_LOG 4
@@ -32,6 +34,9 @@ struct kv_node {
     struct kv_node_options options;
     struct skein_scope expirer_scope;
     struct replica *replica;
+    int lock;                  /* of a data node's directory; else -1 */
+    struct replica_link *link; /* a data node's, until the shards take it */
+    struct kv_shards *shards;
     struct kv_face *face;
     struct kv_expirer expirer;
     struct kv_shortage shortage;
@@ -65,11 +70,16 @@ static int
 open_face(struct kv_node *node, char out_why[512])
 {
     const struct kv_node_options *options = &node->options;
-    uint32_t group_count = options->route_keys ? replica_group_count(node->replica) : 1;
-    for (uint32_t i = 0; i < group_count; i++)
-        kv_machine_place(replica_machine(replica_group(node->replica, i)), i, group_count,
-                         skein_now_ns);
+    uint32_t group_count =
+        options->route_keys && node->replica ? replica_group_count(node->replica) : 1;
     struct kv_face_options face = {.replica = node->replica,
+                                   .node = options->replica.node,
+                                   .is_member = node->replica != NULL,
+                                   .redirects = options->partitions.redirects,
+                                   .deferred = node->shards != NULL,
+                                   .gather_cells = node->shards ? kv_shards_gather : NULL,
+                                   .on_close = node->shards ? kv_shards_forget_face : NULL,
+                                   .owner = node->shards,
                                    .config = options->config,
                                    .slowlog = options->slowlog,
                                    .event_mask = options->event_mask,
@@ -90,13 +100,17 @@ open_face(struct kv_node *node, char out_why[512])
     face.guard = options->guard;
     face.long_reads = &node->long_reads;
     face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
-    int rc = face.shortage ? kv_shortage_start(face.shortage, node->replica, &options->replica,
-                                               &options->resources, &node->expirer_scope)
-                           : 0;
+    int rc = face.shortage
+                 ? kv_shortage_start(face.shortage, node->replica, node->shards, &options->replica,
+                                     &options->resources, &node->expirer_scope)
+                 : 0;
     if (rc == 0)
         rc = kv_face_open(&node->face, &face, out_why);
-    if (rc < 0)
+    if (rc < 0 || !node->replica)
         return rc;
+    for (uint32_t i = 0; i < group_count; i++)
+        kv_machine_place(replica_machine(replica_group(node->replica, i)),
+                         node->face->layout->parts[i].slots, skein_now_ns);
     node->expirer = (struct kv_expirer){.replica = node->replica,
                                         .group_count = group_count,
                                         .limits = options->limits,
@@ -107,8 +121,8 @@ open_face(struct kv_node *node, char out_why[512])
     return rc;
 }
 
-static void
-advertise(struct kv_node *node)
+static struct skein_addr
+client_addr(const struct kv_node *node)
 {
     struct skein_addr addr = node->options.advertise;
     const struct kv_face *face = node->face;
@@ -117,13 +131,78 @@ advertise(struct kv_node *node)
                !net_addr_is_loopback(&face->tls_addr);
     if (addr.port == 0)
         addr = tls ? face->tls_addr : face->addr;
-    if (node->options.advertise_host[0]) {
-        /* Nodes of the first release report only addresses. */
+    if (node->options.advertise_host[0]) /* nodes of the first release report only addresses */
         memcpy(addr.ip, face->addr.ip, sizeof addr.ip);
+    return addr;
+}
+
+static void
+advertise(struct kv_node *node)
+{
+    struct skein_addr addr = client_addr(node);
+    if (node->options.advertise_host[0])
         replica_advertise_host(node->replica, node->options.advertise_host);
-    }
     if (node->options.advertise_host[0] || !net_addr_is_unspecified(&addr))
         replica_advertise(node->replica, &addr);
+}
+
+/* A node that listens on every address is most likely reached where its peers reach it. */
+static void
+format_client(const struct kv_node *node, char out[REPLICA_PLACE_BYTES])
+{
+    const struct replica_options *replica = &node->options.replica;
+    struct replica_peer place = {.addr = client_addr(node)};
+    uint16_t port = place.addr.port;
+    memcpy(place.host, node->options.advertise_host, sizeof(place.host));
+    for (uint32_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].node == replica->node && !place.host[0] &&
+            net_addr_is_unspecified(&place.addr))
+            place = replica->peers[i];
+    place.addr.port = port;
+    replica_place_format(&place, out);
+}
+
+/* With a map, this node also stores what the clients of other nodes write. */
+static void
+evict_for_others(void *arg)
+{
+    struct kv_face *face = arg;
+    bool evicts = false;
+    while (skein_sleep(skein_deadline_in(evicts ? EVICT_NS : FAILURE_CHECK_NS)) == 0)
+        if ((evicts = face->layout->epoch && face->options.shortage->evicts))
+            kv_face_evict(face);
+}
+
+static int
+start_shards(struct kv_node *node, char out_why[512])
+{
+    struct kv_face *face = node->face;
+    char client[REPLICA_PLACE_BYTES];
+    format_client(node, client);
+    kv_face_open_workers(face);
+    node->link = NULL;
+    int rc = kv_shards_start(node->shards, face, client, out_why);
+    if (rc == 0 && face->options.shortage &&
+        (rc = skein_spawn(&face->scope, "evictor", evict_for_others, face, SKEIN_STACK_SMALL)) < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc < 0 ? rc : kv_face_accept(face, out_why);
+}
+
+/* A member's keys would be ignored without a word. */
+static int
+lock_data_node(struct kv_node *node, char out_why[512])
+{
+    const char *dir = node->options.replica.data_dir;
+    char path[4200];
+    struct skein_stat stat;
+    node->link = node->options.replica.link;
+    snprintf(path, sizeof(path), "%.4000s/identity", dir);
+    if (skein_file_stat(path, &stat) < 0)
+        return (node->lock = partition_lock_directory(dir, out_why)) < 0 ? node->lock : 0;
+    snprintf(out_why, 512,
+             "%.300s is the directory of a member; leave out --data-node, or give an empty one",
+             dir);
+    return -SKEIN_EIDENTITY;
 }
 
 static int
@@ -177,16 +256,21 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
         options->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops;
     node->options.replica.machine_config = &machine;
     skein_scope_init(&node->expirer_scope);
-    rc = replica_open(&node->replica, &node->options.replica, out_why);
+    node->lock = -1;
+    rc = options->partitions.is_data_node
+             ? lock_data_node(node, out_why)
+             : replica_open(&node->replica, &node->options.replica, out_why);
     node->options.replica.machine_config = NULL;
-    if (rc < 0) {
-        mem_free(node);
-        return rc;
-    }
-    kv_node_metrics_open(node->replica);
-    rc = open_face(node, out_why);
+    if (rc == 0 && options->partitions.enabled)
+        node->shards = kv_shards_create(&node->options, &machine);
+    if (node->replica)
+        kv_node_metrics_open(node->replica);
     if (rc == 0)
+        rc = open_face(node, out_why);
+    if (rc == 0 && node->replica)
         advertise(node);
+    if (rc == 0 && node->shards)
+        rc = start_shards(node, out_why);
     if (rc == 0 && options->metrics)
         rc = kv_scrape_open(&node->scrape, &options->metrics_listen, out_why);
     if (rc < 0) {
@@ -215,13 +299,23 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
         kv_shortage_set_limits(&node->shortage, &options->resources);
     struct replica_options fitted = options->replica;
     kv_resources_fit(&node->options.resources, &fitted);
-    replica_update(node->replica, &fitted);
+    if (node->replica)
+        replica_update(node->replica, &fitted);
+    if (node->shards)
+        atomic_store(&node->shards->event_mask, options->event_mask);
+    kv_face_recall(node->face);
 }
 
 struct replica *
 kv_node_replica(struct kv_node *node)
 {
     return node->replica;
+}
+
+enum skein_role
+kv_node_anonymous_role(const struct kv_node *node)
+{
+    return node->shards ? node->shards->anonymous_role : SKEIN_ROLE_NONE;
 }
 
 struct kv_face *
@@ -252,7 +346,9 @@ int
 kv_node_wait(struct kv_node *node, char out_why[512])
 {
     for (;;) {
-        int rc = replica_failure(node->replica, out_why);
+        int rc = node->replica ? replica_failure(node->replica, out_why) : 0;
+        if (rc == 0 && node->shards)
+            rc = partition_host_failure(node->shards->host, out_why);
         if (rc < 0)
             return rc;
         rc = skein_sleep(skein_deadline_in(FAILURE_CHECK_NS));
@@ -295,7 +391,15 @@ kv_node_stop_metrics(struct kv_node *node)
 void
 kv_node_stop_replica(struct kv_node *node, uint64_t deadline_ns)
 {
-    replica_stop(node->replica, deadline_ns);
+    struct kv_shards *shards = node->shards;
+    node->shards = NULL;
+    kv_shards_close(shards, deadline_ns);
+    if (node->replica)
+        replica_stop(node->replica, deadline_ns);
+    if (node->link)
+        node->link->ops->stop(node->link);
+    if (node->lock >= 0)
+        skein_close(node->lock);
     node->replica = NULL;
 }
 

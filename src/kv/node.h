@@ -12,11 +12,23 @@
 #include "kv/server/slowlog.h"
 #include "obs/log.h"
 #include "replica/replica.h"
+#include "skein/admin.h"
+#include "skein/partition.h"
 
 /*
  * A whole node of the store: replica + machine + the RESP face. `skein serve` and the simulator run
  * this same function.
  */
+
+struct kv_partition_options {
+    bool enabled;      /* the node can follow a partition map, and uses all shards */
+    bool is_data_node; /* it is no member of the root, whose members are the other peers */
+    /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
+    struct skein_partition_policy policy;
+    const char *zone;            /* may be NULL */
+    const struct skein_key *key; /* the link's; NULL for plaintext */
+    bool redirects;              /* every client gets MOVED and ASK */
+};
 
 struct kv_node_options {
     struct replica_options
@@ -42,6 +54,7 @@ struct kv_node_options {
     bool metrics;                 /* serve them over HTTP (kv/server/scrape.h) on ... */
     struct skein_addr metrics_listen;
     struct kv_resources resources;
+    struct kv_partition_options partitions;
     struct kv_guard *guard;          /* set by kv_admin_init; or NULL */
     struct kv_access_options access; /* TLS and passwords for clients */
     struct kv_slowlog_options slowlog;
@@ -60,7 +73,10 @@ int kv_node_open(struct kv_node **out_node, const struct kv_node_options *option
                  char out_why[512]) SKEIN_MUST_CHECK;
 /* kv_node_update - apply those of @options that can change at run time. It does not suspend. */
 void kv_node_update(struct kv_node *node, const struct kv_node_options *options);
+/* kv_node_replica - the root's; NULL on a data node. */
 struct replica *kv_node_replica(struct kv_node *node);
+/* kv_node_anonymous_role - on a data node, that of clients who have not logged in. */
+enum skein_role kv_node_anonymous_role(const struct kv_node *node);
 /* kv_node_face - the RESP server; NULL from kv_node_drain on. */
 struct kv_face *kv_node_face(struct kv_node *node);
 /* kv_node_addr - where clients connect. */

@@ -49,38 +49,38 @@ kv_slot_group(uint32_t slot, uint32_t group_count)
     return slot * group_count / KV_SLOT_COUNT;
 }
 
-/* SORT reads other keys through BY and GET patterns. Their group is known only if a {tag} comes
+/* SORT reads other keys through BY and GET patterns. Their slot is known only if a {tag} comes
  * before the pattern's star. */
-static kv_groups
-route_patterns(const struct kv_arg *argv, uint32_t argc, uint32_t group_count)
+static struct kv_slots
+route_patterns(const struct kv_arg *argv, uint32_t argc)
 {
-    kv_groups groups = 0;
+    struct kv_slots slots = KV_SLOTS_NONE;
     for (uint32_t i = 3; i < argc; i++) {
         const uint8_t *star = argv[i].count ? memchr(argv[i].data, '*', argv[i].count) : NULL;
         struct kv_arg tag = hashed_part(argv[i]);
         if (star && tag.data + tag.count > star)
-            return kv_route_all(group_count);
+            return KV_SLOTS_ALL;
         if (star)
-            groups |= UINT32_C(1) << kv_slot_group(kv_slot(argv[i]), group_count);
+            slots = kv_slots_join(slots, kv_slots_of(argv[i]));
     }
-    return groups;
+    return slots;
 }
 
-kv_groups
-kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
-         uint32_t group_count)
+struct kv_slots
+kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_groups groups = 0;
-    if (group_count == 1 || command->spread == KV_SPREAD_ANYWHERE)
-        return 1;
+    struct kv_slots slots = KV_SLOTS_NONE;
+    if (command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
+        strncmp(command->name, "sort", 4) != 0)
+        return kv_slots_of(argv[1]);
+    if (command->spread == KV_SPREAD_ANYWHERE || command->internal)
+        return slots;
     if (!kv_command_has_keys(command))
-        return kv_route_all(group_count);
+        return KV_SLOTS_ALL;
     if (strncmp(command->name, "sort", 4) == 0)
-        groups = route_patterns(argv, argc, group_count);
+        slots = route_patterns(argv, argc);
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
-    if (kv_key_count(keys) == 0) /* a script without keys */
-        return 1;
     for (uint32_t n = 0; n < kv_key_count(keys); n++)
-        groups |= UINT32_C(1) << kv_slot_group(kv_slot(argv[kv_key_at(keys, n)]), group_count);
-    return groups;
+        slots = kv_slots_join(slots, kv_slots_of(argv[kv_key_at(keys, n)]));
+    return slots;
 }

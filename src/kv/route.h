@@ -59,22 +59,9 @@ kv_slots_of(struct kv_arg key)
     return (struct kv_slots){slot, slot};
 }
 
-/* The groups of a command as bits; kv_route_one: the one group whose bit is set alone, or -1. */
-typedef uint32_t kv_groups;
-/* kv_route - where the keys of a command of the machine belong; all groups when it names no key.
- * @argv, @argc: kv_command_arity_ok. */
-kv_groups kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
-                   uint32_t group_count);
-static inline int
-kv_route_one(kv_groups groups)
-{
-    return groups && !(groups & (groups - 1)) ? __builtin_ctz(groups) : -1;
-}
-/* kv_route_all - the groups 0 to @group_count - 1. */
-static inline kv_groups
-kv_route_all(uint32_t group_count)
-{
-    return (kv_groups)((UINT64_C(1) << group_count) - 1);
-}
+/* kv_route - the slots of a command of the machine: those of its keys; all if it is about every
+ * key; none if any partition can run it. @argv, @argc: kv_command_arity_ok. */
+struct kv_slots kv_route(const struct kv_command *command, const struct kv_arg *argv,
+                         uint32_t argc);
 
 #endif

@@ -10,7 +10,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "kv/route.h"
+#include "cluster/partition/map.h"
+#include "kv/layout.h"
 
 static struct kv_arg
 arg(const char *text)
@@ -62,51 +63,69 @@ test_even(void **state)
     }
 }
 
-static kv_groups
-route(uint32_t groups, uint32_t argc, const char *const *words)
+static struct kv_slots
+route(uint32_t argc, const char *const *words)
 {
     struct kv_arg argv[8];
     for (uint32_t i = 0; i < argc; i++)
         argv[i] = arg(words[i]);
     const struct kv_command *command = kv_command_find(argv[0]);
     assert_non_null(command);
-    return kv_route(command, argv, argc, groups);
+    return kv_route(command, argv, argc);
 }
 
-#define ROUTE(groups, ...)                                                     \
-    route(groups, sizeof((const char *const[]){__VA_ARGS__}) / sizeof(char *), \
-          (const char *const[]){__VA_ARGS__})
+#define ASSERT_ROUTE(first_, last_, ...)                                        \
+    do {                                                                        \
+        const char *const words[] = {__VA_ARGS__};                              \
+        struct kv_slots slots = route(sizeof(words) / sizeof(words[0]), words); \
+        assert_int_equal(slots.first, first_);                                  \
+        assert_int_equal(slots.last, last_);                                    \
+    } while (0)
 
 static void
 test_commands(void **state)
 {
     (void)state;
-    /* With 4 groups foo (12182) is in group 2, bar (5061) in 1, hello (866) in 0. */
-    assert_int_equal(ROUTE(4, "get", "foo"), 1 << 2);
-    assert_int_equal(ROUTE(4, "set", "bar", "foo", "px", "1"), 1 << 1);
-    assert_int_equal(ROUTE(4, "mget", "foo", "bar", "hello"), 7);
-    assert_int_equal(ROUTE(4, "mset", "foo", "bar", "{foo}2", "hello"), 1 << 2);
-    assert_int_equal(ROUTE(4, "mset", "foo", "1", "bar", "2"), 6);
+    ASSERT_ROUTE(12182, 12182, "get", "foo");
+    ASSERT_ROUTE(5061, 5061, "set", "bar", "foo", "px", "1");
+    ASSERT_ROUTE(866, 12182, "mget", "foo", "bar", "hello");
+    ASSERT_ROUTE(12182, 12182, "mset", "foo", "bar", "{foo}2", "hello");
     /* A pair that is not whole still names its key. */
-    assert_int_equal(ROUTE(4, "mset", "foo", "1", "bar"), 6);
-    assert_int_equal(ROUTE(4, "dbsize"), 15);
-    assert_int_equal(ROUTE(1, "mget", "foo", "bar"), 1);
-    assert_int_equal(ROUTE(1, "dbsize"), 1);
-    assert_int_equal(kv_route_all(KV_GROUPS_MAX), UINT32_MAX);
-    assert_int_equal(kv_route_one(1 << 2), 2);
-    assert_int_equal(kv_route_one(UINT32_C(1) << 31), 31);
-    assert_int_equal(kv_route_one(6), -1);
-    assert_int_equal(kv_route_one(0), -1);
+    ASSERT_ROUTE(5061, 12182, "mset", "foo", "1", "bar");
+    ASSERT_ROUTE(5061, 12182, "sort", "foo", "by", "{bar}*");
+    ASSERT_ROUTE(0, KV_SLOT_COUNT - 1, "sort", "foo", "by", "w*");
+    ASSERT_ROUTE(0, KV_SLOT_COUNT - 1, "dbsize");
+    ASSERT_ROUTE(KV_SLOT_COUNT, 0, "eval", "return 1", "0");
+    ASSERT_ROUTE(KV_SLOT_COUNT, 0, "publish", "foo", "1");
+}
+
+/* A cluster's first map must leave every key in the Raft group that has it. */
+static void
+test_layouts(void **state)
+{
+    (void)state;
+    for (uint32_t groups = 1; groups <= KV_GROUPS_MAX; groups++) {
+        struct partition_map *map = partition_map_create(1, SKEIN_PARTITION_SLOTS, groups);
+        struct kv_layout *layouts[] = {kv_layout_of_groups(groups), kv_layout_of_map(map)};
+        for (size_t i = 0; i < 2; i++) {
+            for (uint32_t slot = 0; slot < KV_SLOT_COUNT; slot++)
+                assert_int_equal(kv_layout_owner(layouts[i], slot)->id,
+                                 kv_slot_group(slot, groups));
+            assert_ptr_equal(kv_layout_find(layouts[i], KV_SLOTS_NONE), layouts[i]->parts);
+            assert_int_equal(kv_layout_find(layouts[i], KV_SLOTS_ALL) != NULL, groups == 1);
+            kv_layout_unref(layouts[i]);
+        }
+        partition_map_unref(map);
+    }
 }
 
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_slots),
-        cmocka_unit_test(test_tags),
-        cmocka_unit_test(test_even),
-        cmocka_unit_test(test_commands),
+        cmocka_unit_test(test_slots),   cmocka_unit_test(test_tags),
+        cmocka_unit_test(test_even),    cmocka_unit_test(test_commands),
+        cmocka_unit_test(test_layouts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

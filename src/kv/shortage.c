@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "kv/group_stats.h"
+#include "kv/partition/shards.h"
 #include "obs/log.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
@@ -35,6 +36,12 @@ static uint64_t
 less(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : 0;
+}
+
+static uint32_t
+group_count(const struct kv_shortage *shortage)
+{
+    return shortage->replica ? replica_group_count(shortage->replica) : 0;
 }
 
 /* ---- limits ---- */
@@ -82,7 +89,7 @@ kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *
         shortage->disk_reserve_bytes = 16 * MIB + shortage->options->segment_bytes;
     shortage->allowance_bytes = 0;
     shortage->policy = resources->policy;
-    for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)
+    for (uint32_t i = 0; i < group_count(shortage); i++)
         kv_usage_track(kv_machine_keys(replica_machine(replica_group(shortage->replica, i))),
                        shortage->policy);
 }
@@ -93,8 +100,34 @@ static struct kv_machine_stats
 stats_of(const struct kv_shortage *shortage)
 {
     struct kv_machine_stats stats;
-    kv_group_stats(shortage->replica, replica_group_count(shortage->replica), &stats);
+    kv_group_stats(shortage->replica, group_count(shortage), &stats);
+    kv_stats_add(&stats, &shortage->cell_stats);
     return stats;
+}
+
+/* Also frees what their deleted data holds. Suspends. */
+static void
+survey_cells(struct kv_shortage *shortage)
+{
+    struct kv_survey survey = {true, shortage->policy, shortage->cells_want_checkpoint};
+    shortage->cells_want_checkpoint = false;
+    kv_cells_survey(shortage->shards, &survey);
+    shortage->cell_stats = survey.stats;
+}
+
+static void
+exchange_with_peers(struct kv_shortage *shortage)
+{
+    struct kv_shards *shards = shortage->shards;
+    uint8_t before = shortage->peers;
+    shortage->peers = shards ? kv_relay_shortage(shards, shortage->own, &shortage->peer_node) : 0;
+    if (shortage->replica)
+        replica_report_shortage(shortage->replica, shortage->own);
+    if (shortage->replica && !shortage->peers)
+        shortage->peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    /* Lent connections have allowances of their own. */
+    if (shards && shards->of[0]->face && (shortage->own || shortage->peers > before))
+        kv_face_recall(shards->of[0]->face);
 }
 
 static uint64_t
@@ -165,8 +198,7 @@ judge(struct kv_shortage *shortage)
         (memory_room ? 0 : KV_SHORT_OF_MEMORY) | (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
     log_change(shortage, own);
     shortage->own = own;
-    replica_report_shortage(shortage->replica, own);
-    shortage->peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    exchange_with_peers(shortage);
     /* A byte that is written takes room in the log and in the data, with their overheads. */
     uint64_t room = smaller(memory_room, shortage->disk_room_bytes);
     shortage->allowance_bytes = shortage->peers ? 0 : room / 4;
@@ -194,7 +226,7 @@ measure_disk(struct kv_shortage *shortage)
 static bool
 reclaim_some(struct kv_shortage *shortage)
 {
-    for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)
+    for (uint32_t i = 0; i < group_count(shortage); i++)
         if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)), RECLAIM_NODES))
             return true;
     return false;
@@ -205,6 +237,8 @@ reclaim_all(struct kv_shortage *shortage)
 {
     while (reclaim_some(shortage) && !skein_cancelled())
         skein_yield();
+    if (shortage->shards)
+        survey_cells(shortage);
 }
 
 /* For a client's write, which must not be refused because of what it has just deleted. */
@@ -251,8 +285,9 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     shortage->compacted_state = state;
     shortage->compacted_kept_bytes = kept_bytes;
     shortage->compacted_ns = now_ns;
+    shortage->cells_want_checkpoint = true;
     shortage->peak_data_bytes = stats->table.data_bytes;
-    for (uint32_t i = 0; i < replica_group_count(shortage->replica); i++)
+    for (uint32_t i = 0; i < group_count(shortage); i++)
         replica_want_checkpoint(replica_group(shortage->replica, i));
 }
 
@@ -263,7 +298,8 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
     if (!has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) || stats->on_disk ||
         now_ns - shortage->compacted_ns < COMPACT_GAP_NS || !shortage->resources.trim_heap)
         return;
-    replica_expect_work(shortage->replica, shortage->peak_memory_bytes / TRIM_BYTES_PER_MS);
+    if (shortage->replica)
+        replica_expect_work(shortage->replica, shortage->peak_memory_bytes / TRIM_BYTES_PER_MS);
     shortage->peak_memory_bytes = stats->table.memory_bytes;
     shortage->resources.trim_heap();
 }
@@ -308,12 +344,15 @@ static const struct skein_metric rows[] = {
 };
 
 int
-kv_shortage_start(struct kv_shortage *shortage, struct replica *replica,
+kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct kv_shards *shards,
                   const struct replica_options *options, const struct kv_resources *resources,
                   struct skein_scope *scope)
 {
-    *shortage = (struct kv_shortage){
-        .measure = measure, .replica = replica, .options = options, .resources = *resources};
+    *shortage = (struct kv_shortage){.measure = measure,
+                                     .replica = replica,
+                                     .shards = shards,
+                                     .options = options,
+                                     .resources = *resources};
     skein_waitq_init(&shortage->measured);
     kv_shortage_set_limits(shortage, resources);
     measure_disk(shortage);

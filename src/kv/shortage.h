@@ -3,6 +3,7 @@
 #define KV_SHORTAGE_H
 
 #include "kv/machine/evict.h"
+#include "kv/machine/machine.h"
 #include "replica/replica.h"
 #include "skein/fiber.h"
 
@@ -12,7 +13,7 @@
  *
  * A write is refused before it enters the log, by the node that the client talks to. What is in the
  * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
- * shortage from their status messages.
+ * shortage from their status messages, and with a partition map from kv/partition/relay.c.
  *
  * A measurement grants an allowance of bytes, a fraction of the room that is left. Writes draw on
  * it, and the write that exhausts it measures again, so the common path costs one subtraction.
@@ -41,6 +42,8 @@ struct kv_resources {
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
 };
 
+struct kv_shards;
+
 struct kv_shortage {
     uint64_t allowance_bytes;
     uint64_t refused_total;
@@ -57,7 +60,10 @@ struct kv_shortage {
     bool evicts; /* there is a policy, and a limit that applies to this store */
 
     /* The rest is private. */
-    struct replica *replica;
+    struct replica *replica;  /* NULL on a data node */
+    struct kv_shards *shards; /* NULL without the partition library */
+    struct kv_machine_stats cell_stats;
+    bool cells_want_checkpoint;
     const struct replica_options *options;
     struct kv_resources resources;
     struct kv_disk_space space;
@@ -78,7 +84,8 @@ uint32_t kv_resources_clients_max(const struct kv_resources *resources, uint32_t
 /* kv_shortage_start - start watching, in a fiber of @scope. @options is borrowed until that ends.
  * Suspends. **Returns** as skein_spawn. */
 int kv_shortage_start(struct kv_shortage *shortage, struct replica *replica,
-                      const struct replica_options *options, const struct kv_resources *resources,
+                      struct kv_shards *shards, const struct replica_options *options,
+                      const struct kv_resources *resources,
                       struct skein_scope *scope) SKEIN_MUST_CHECK;
 /* kv_shortage_set_limits - take new values of maxmemory_bytes and disk_reserve_bytes. */
 void kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources);

@@ -32,7 +32,8 @@ const struct kv_command kv_data_commands[] = {
     {.name = "get", .arity = 2, .kind = KV_READ, .flags = "readonly fast", 1, 1, 1},
     {"keys", 2, KV_READ, "readonly", 0, 0, 0, KV_SPREAD_CONCAT, NULL, NULL},
     {"mget", -2, KV_READ, "readonly fast", 1, -1, 1, KV_SPREAD_GATHER, NULL, NULL},
-    {.name = "mset", .arity = -3, .kind = KV_WRITE, .flags = "write denyoom", 1, -1, 2},
+    {"mset", -3, KV_WRITE, "write denyoom", 1, -1, 2, KV_SPREAD_OK, NULL, NULL},
+    {"msetnx", -3, KV_WRITE, "write denyoom", 1, -1, 2, KV_SPREAD_REFUSED, NULL, NULL},
     {"scan", -2, KV_READ, "readonly", 0, 0, 0, KV_SPREAD_WALK, NULL, NULL},
     {.name = "set", .arity = -3, .kind = KV_WRITE, .flags = "write denyoom", 1, 1, 1},
 };
@@ -433,6 +434,65 @@ kv_machine_stats(void *machine, struct kv_machine_stats *out_stats)
     skein_assert(machine == the_fake);
     *out_stats =
         (struct kv_machine_stats){.key_count = 13, .expiring_key_count = 2, .dbs = {{13, 2}}};
+}
+
+void
+replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    replica_submit_all(calls, count, deadline_ns);
+}
+
+/* A partition answers as the group of its number does, if the call has its generation. */
+void
+partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
+                   uint64_t deadline_ns)
+{
+    for (struct partition_call *one = calls; one < calls + count; one++) {
+        one->call.replica = replica_group(NULL, one->partition);
+        one->call.status = -SKEIN_EMOVED;
+        if (one->call.generation == partition_map_find(the_fake->map, one->partition)->generation)
+            replica_submit_all(&one->call, 1, deadline_ns);
+    }
+}
+
+int
+partition_await_map(struct partition_shard *shard, uint32_t epoch, uint64_t deadline_ns)
+{
+    if (the_fake->map->epoch <= epoch)
+        return -SKEIN_ENOLEADER;
+    kv_face_follow_map(the_fake->face, the_fake->map);
+    return 0;
+}
+
+struct partition_map *
+partition_shard_map(struct partition_shard *shard)
+{
+    return the_fake->map;
+}
+
+uint32_t
+partition_leader(struct partition_shard *shard, const struct partition *partition)
+{
+    return 0;
+}
+
+void
+partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
+{
+    (void)fn(arg);
+}
+
+int
+partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint64_t deadline_ns,
+                       uint64_t *out_session)
+{
+    return replica_session_open(NULL, ttl_ms, deadline_ns, out_session);
+}
+
+int
+partition_session_close(struct partition_shard *shard, uint64_t session, uint64_t deadline_ns)
+{
+    return replica_session_close(NULL, session, deadline_ns);
 }
 
 void

@@ -21,6 +21,7 @@
 #define FAKE_BATCHES_MAX 4096
 
 struct fake {
+    struct partition_map *map; /* the true one, which the face learns when a call is refused */
     struct check check;
     struct kv_face *face;
     struct kv_face_options options;

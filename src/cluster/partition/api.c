@@ -186,24 +186,6 @@ read_peers(const struct skein_partitions_options *given, struct partition_option
 }
 
 static int
-lock_directory(struct skein_partitions *node, const char *dir, char out_why[512])
-{
-    char path[4096];
-    int rc = skein_file_make_path(dir, 0755);
-    snprintf(path, sizeof path, "%.4000s/..", dir);
-    if (rc == 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
-        rc = 0; /* a parent that may not be read did not get the directory from us */
-    snprintf(path, sizeof path, "%.4000s/LOCK", dir);
-    if (rc == 0)
-        rc = node->lock = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0644);
-    if (rc >= 0 && skein_file_lock(node->lock) < 0)
-        rc = -SKEIN_EBUSY;
-    if (rc < 0)
-        snprintf(out_why, 512, "%.300s: cannot be locked: %s", dir, skein_error_text(rc));
-    return rc < 0 ? rc : 0;
-}
-
-static int
 start(struct skein_partitions *node, char out_why[512])
 {
     static const struct partition_hooks hooks = {.prune = prune, .admit = admit};
@@ -227,7 +209,7 @@ start(struct skein_partitions *node, char out_why[512])
     options.link = options.replica.link;
     if (is_member)
         rc = replica_open(&node->root, &options.replica, out_why);
-    else if ((rc = lock_directory(node, wrapped.data_dir, out_why)) < 0)
+    else if ((rc = node->lock = partition_lock_directory(wrapped.data_dir, out_why)) < 0)
         options.link->ops->stop(options.link);
     options.root = node->root;
     return rc < 0 ? rc : partition_host_open(&node->host, &options, out_why);

@@ -154,6 +154,13 @@ local_replica(struct partition_shard *shard, const struct attempt *attempt)
     return stays ? replica : NULL;
 }
 
+bool
+call_is_long(const struct partition_shard *shard, const struct replica_call *call)
+{
+    const struct partition_hooks *hooks = shard->host->options.hooks;
+    return call->kind == REPLICA_READ && hooks->is_long_read && hooks->is_long_read(call);
+}
+
 /* ---- one attempt ---- */
 
 static void
@@ -204,7 +211,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_
     if (now_ns >= deadline_ns) {
         call->call.status = -SKEIN_ENOLEADER;
         attempt->state = ATTEMPT_ANSWERED;
-    } else if (call->call.replica) {
+    } else if (call->call.replica && !call_is_long(shard, &call->call)) {
         attempt->state = ATTEMPT_LOCAL;
     } else {
         send_call(shard, attempt, now_ns);

@@ -94,6 +94,26 @@ partition_make_dir(struct partition_host *host)
     return rc < 0 && rc != -EEXIST ? rc : skein_file_sync_directory(host->root_dir);
 }
 
+int
+partition_lock_directory(const char *dir, char out_why[512])
+{
+    char path[4096];
+    int rc = skein_file_make_path(dir, 0755);
+    snprintf(path, sizeof path, "%.4000s/..", dir);
+    if (rc == 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
+        rc = 0; /* a parent that may not be read did not get the directory from us */
+    snprintf(path, sizeof path, "%.4000s/LOCK", dir);
+    if (rc == 0)
+        rc = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0644);
+    if (rc >= 0 && skein_file_lock(rc) < 0) {
+        skein_close(rc);
+        rc = -SKEIN_EBUSY;
+    }
+    if (rc < 0)
+        snprintf(out_why, 512, "%.300s: cannot be locked: %s", dir, skein_error_text(rc));
+    return rc;
+}
+
 void
 partition_fail(struct partition_host *host, int code, const char *why)
 {

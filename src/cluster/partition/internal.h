@@ -91,8 +91,6 @@ partition_shard_of(const struct partition_host *host, uint32_t lane)
 }
 
 /* ---- host.c ---- */
-/* partition_on_shard - run @fn there and wait for it, whatever happens to the caller meanwhile. */
-void partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);
 /* partition_install - make @encoded this shard's map, if it is valid and newer. */
 void partition_install(struct partition_shard *shard, struct bytes encoded);
 /* partition_make_dir - create the directory for cells, durably. Suspends. */
@@ -161,6 +159,7 @@ int split_serve_feed(struct replica *replica, struct bytes request, struct wire_
 /* ---- call.c, serve.c ---- */
 /* call_one - like partition_call_all. **Returns** the status. */
 int call_one(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns);
+bool call_is_long(const struct partition_shard *shard, const struct replica_call *call);
 void call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
 /* call_on_lost - replies from @node may have been lost. */
 void call_on_lost(struct partition_shard *shard, uint32_t node);

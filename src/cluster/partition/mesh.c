@@ -175,6 +175,13 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
     return put(&queues[overtakes && queues[1].up], head, first, rest);
 }
 
+void
+partition_note(struct partition_shard *shard, uint32_t node, struct bytes first, struct bytes rest)
+{
+    struct mesh_head head = {MESH_NOTE, shard->node, 0, PARTITION_DIRECTORY};
+    (void)mesh_send(shard, node, &head, first, rest, false);
+}
+
 static int
 deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
 {
@@ -193,6 +200,10 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
         serve_on_call(shard, &head, message);
     } else if (head.type == MESH_REPLY) {
         call_on_reply(shard, &head, message);
+    } else if (head.type == MESH_NOTE) {
+        const struct partition_options *options = &shard->host->options;
+        if (options->hooks->on_note && shard->index == 0)
+            options->hooks->on_note(options->owner, head.from, message);
     } else if (head.type == MESH_RAFT) {
         struct cell *cell = cell_find(shard, head.partition);
         if (cell && cell->peers)

@@ -24,7 +24,7 @@
 #define MESH_HANDSHAKE_NS UINT64_C(5000000000)
 #define MESH_BUCKETS 64u
 
-enum mesh_type { MESH_RAFT, MESH_CALL, MESH_REPLY, MESH_TYPE_END };
+enum mesh_type { MESH_RAFT, MESH_CALL, MESH_REPLY, MESH_NOTE, MESH_TYPE_END };
 
 struct mesh_head {
     enum mesh_type type;

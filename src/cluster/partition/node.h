@@ -38,6 +38,12 @@ struct partition_hooks {
     bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
     /* This shard has a newer map. It must not suspend, and may be NULL. */
     void (*on_map)(void *owner, struct partition_shard *shard);
+    /* On shard 0: a partition_note has come. It must not suspend, and may be NULL. */
+    void (*on_note)(void *owner, uint32_t from, struct bytes note);
+    /* A read for which the first is true is answered by the second, in a fiber that is cancelled if
+     * the replica closes. Both may be NULL. */
+    bool (*is_long_read)(const struct replica_call *call);
+    void (*read_long)(void *owner, struct replica_call *call, uint64_t deadline_ns);
 };
 
 struct partition_options {
@@ -70,6 +76,9 @@ void partition_host_stop(struct partition_host *host, uint64_t deadline_ns);
 /* partition_host_failure - 0, or why one of its cells has failed. Runs on any shard. */
 int partition_host_failure(struct partition_host *host, char out_why[512]);
 
+/* partition_on_shard - run @fn there and wait for it, whatever happens to the caller meanwhile. */
+void partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);
+
 /* Everything below runs on the shard that this returns. */
 struct partition_shard *partition_host_shard(struct partition_host *host);
 
@@ -95,6 +104,11 @@ uint32_t partition_leader(struct partition_shard *shard, const struct partition 
 /* partition_node_is_up - whether the root's leader heard @node lately. Runs on shard 0 only. */
 bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
+
+/* partition_note - send @first + @rest to shard 0 of @node, which may be this one. Notes of one
+ * shard arrive in order, or not at all. It does not suspend. */
+void partition_note(struct partition_shard *shard, uint32_t node, struct bytes first,
+                    struct bytes rest);
 
 /* ---- calls (call.c) ---- */
 
@@ -186,6 +200,9 @@ int partition_change(struct partition_shard *shard, const struct partition_chang
 /* partition_cell_dir - where this node keeps its replica of cell @id, of which it has been a holder
  * since epoch @since. **Ownership**: mem_free. */
 char *partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since);
+/* partition_lock_directory - create and lock the directory of a node without a root. **Returns** a
+ * handle to close at the end, or an error with @out_why. */
+int partition_lock_directory(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 /* partition_api_shard - the current shard's part of a node of skein/partition.h. */
 struct partition_shard *partition_api_shard(struct skein_partitions *node);
 

@@ -36,11 +36,15 @@ reply(const struct served *served, int status, struct bytes body)
 static int
 submit(struct served *served)
 {
+    const struct partition_options *options = &served->shard->host->options;
     struct replica_call *call = &served->call.call;
     if (call->level == REPLICA_LEASE && !replica_has_leases(served->replica))
         return -SKEIN_EREFUSED;
     call->replica = served->replica;
-    replica_submit_any(call, 1, served->deadline_ns);
+    if (call_is_long(served->shard, call))
+        options->hooks->read_long(options->owner, call, served->deadline_ns);
+    else
+        replica_submit_any(call, 1, served->deadline_ns);
     return call->status;
 }
 

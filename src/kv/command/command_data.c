@@ -139,7 +139,7 @@ const struct kv_command kv_data_commands[] = {
     ROW("memory", -3, KV_READ, "readonly", SECOND, memory),
     SPREAD("mget", -2, KV_READ, "readonly fast", ALL, mget, KV_SPREAD_GATHER),
     NEW("move", 3, KV_WRITE, "write fast", ONE, move),
-    ROW("mset", -3, KV_WRITE, "write denyoom", PAIRS, mset),
+    SPREAD("mset", -3, KV_WRITE, "write denyoom", PAIRS, mset, KV_SPREAD_OK),
     ROW("msetnx", -3, KV_WRITE, "write denyoom", PAIRS, msetnx),
     ROW("object", -3, KV_READ, "readonly", SECOND, object),
     ROW("persist", 2, KV_WRITE, "write fast", ONE, persist),
@@ -277,6 +277,7 @@ static const struct kv_command internal_commands[] = {
     [KV_INTERNAL_PUBLISH] = INTERNAL("publish", 4, KV_WRITE, publish),
     [KV_INTERNAL_WAITER] = INTERNAL("waiter", -2, KV_READ, waiter),
     [KV_INTERNAL_EVICT] = INTERNAL("evict", -2, KV_WRITE, evict),
+    [KV_INTERNAL_PRUNE] = INTERNAL("prune", 2, KV_WRITE, prune),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

@@ -8,6 +8,7 @@
 
 const struct kv_command kv_local_commands[] = {
     ROW("acl", -2, "noscript loading stale", kv_local_acl),
+    ROW("asking", 1, "fast", kv_local_asking),
     ROW("auth", -2, "noscript loading stale fast no_auth allow_busy", kv_local_auth),
     ROW("client", -2, "noscript loading stale", kv_local_client),
     ROW("cluster", -2, "loading stale", kv_local_cluster),

@@ -154,7 +154,11 @@ enum {
     KV_INTERNAL_EFFECTS, /* of a script (scripting.h) */
     KV_INTERNAL_META,    /* name [value]: put or remove a row that is no key */
     KV_INTERNAL_PUBLISH, /* kv/command/publish.h */
+    /* u16 first slot, u16 last slot, u64 hash: remove some keys of other slots, from that hash on.
+     * The reply is the u64 hash at which to go on, or 0 at the end. */
+    KV_INTERNAL_PRUNE,
 };
+#define KV_PRUNE_BYTES 12u
 
 /*
  * A command that only nodes put into a batch, by a name of one zero byte (exec_watch.c):

@@ -100,6 +100,7 @@ KV_EXEC_COMMAND(pfcount);
 KV_EXEC_COMMAND(pfmerge);
 KV_EXEC_COMMAND(psetex);
 KV_EXEC_COMMAND(pttl);
+KV_EXEC_COMMAND(prune);
 KV_EXEC_COMMAND(publish);
 KV_EXEC_COMMAND(randomkey);
 KV_EXEC_COMMAND(rename);

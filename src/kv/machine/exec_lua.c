@@ -86,12 +86,20 @@ kv_script_host_write(struct kv_script_host *host, const struct kv_arg *argv, uin
     execute(host, kv_data_command_find(argv[0]), argv, argc, false);
 }
 
+/* Just after a split this node may not know the machine's slots, but the batch was routed to it by
+ * the declared keys. */
 static bool
-is_in_group(const struct kv_scripting *scripting, const struct kv_command *command,
+is_in_group(const struct kv_script_host *host, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
 {
-    return scripting->group_count <= 1 || command->spread == KV_SPREAD_ANYWHERE ||
-           kv_route(command, argv, argc, scripting->group_count) == UINT32_C(1) << scripting->group;
+    struct kv_slots owned = host->scripting->slots;
+    if (kv_slots_cover(owned, KV_SLOTS_ALL))
+        return true;
+    struct kv_slots used = kv_route(command, argv, argc);
+    for (uint32_t i = 0; i < host->run.key_count && !kv_slots_cover(owned, used); i++)
+        if (kv_slots_is_empty(host->scripting->slots))
+            owned = kv_slots_join(owned, kv_slots_of(host->run.keys[i]));
+    return kv_slots_cover(owned, used);
 }
 
 /* A write without keys, such as FLUSHALL, needs rights that the script's user may lack. */
@@ -117,7 +125,7 @@ refusal(const struct kv_script_host *host, const struct kv_command *command,
         return "ERR This Redis command is not allowed from script";
     if (command->kind == KV_WRITE && host->run.read_only)
         return "ERR Write commands are not allowed from read-only scripts.";
-    if (command->kind != KV_LOCAL && !is_in_group(host->scripting, command, argv, argc))
+    if (command->kind != KV_LOCAL && !is_in_group(host, command, argv, argc))
         return "ERR Script attempted to access a key of another Raft group than its KEYS";
     return NULL;
 }
@@ -245,6 +253,8 @@ kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv, uint
         kv_reply_error(&host->result, why);
         return false;
     }
+    if (host->scripting->find_slots)
+        host->scripting->slots = host->scripting->find_slots(host->scripting->owner);
     host->run.keys = argv + 3;
     host->run.key_count = (uint32_t)count;
     host->run.args = argv + 3 + count;

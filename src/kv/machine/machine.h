@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "kv/command/batch.h"
+#include "kv/route.h"
 #include "replica/machine.h"
 #include "store/table.h"
 
@@ -61,10 +62,12 @@ struct kv_machine_stats {
 };
 void kv_machine_stats(void *machine, struct kv_machine_stats *out_stats);
 
-/* kv_machine_place - say which Raft group's keys the machine holds, for scripts that use keys which
- * they did not declare, and give it a clock that limits their time. */
-void kv_machine_place(void *machine, uint32_t group, uint32_t group_count,
-                      uint64_t (*now_ns)(void));
+/* kv_machine_place - say which slots the machine owns, for scripts that use keys which they did not
+ * declare, and give it a clock that limits their time. */
+void kv_machine_place(void *machine, struct kv_slots slots, uint64_t (*now_ns)(void));
+/* kv_machine_follow_slots - until the next kv_machine_place, ask for them before each script. */
+void kv_machine_follow_slots(void *machine, struct kv_slots (*find_slots)(void *owner),
+                             void *owner);
 
 /* kv_machine_next_expiry_ms - the earliest expiry, UINT64_MAX: none. The leader proposes an empty
  * batch when its wall clock has passed it (kv/expire.c), so that log time moves on. While

@@ -101,6 +101,7 @@ machine_open(void **out_machine, const char *dir, void *opaque)
         return rc;
     }
     machine->scripting = mem_zalloc(sizeof(*machine->scripting));
+    machine->scripting->slots = KV_SLOTS_ALL;
     *out_machine = machine;
     return 0;
 }

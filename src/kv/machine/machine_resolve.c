@@ -201,10 +201,18 @@ const struct replica_resolver_ops kv_machine_resolver = {.is_needed = is_needed,
                                                          .long_ms = KV_LUA_TIME_NS_MAX / 1000000};
 
 void
-kv_machine_place(void *opaque, uint32_t group, uint32_t group_count, uint64_t (*now_ns)(void))
+kv_machine_place(void *opaque, struct kv_slots slots, uint64_t (*now_ns)(void))
 {
     struct kv_scripting *scripting = kv_machine_of(opaque)->scripting;
-    scripting->group = group;
-    scripting->group_count = group_count;
+    scripting->slots = slots;
+    scripting->find_slots = NULL;
     scripting->now_ns = now_ns;
+}
+
+void
+kv_machine_follow_slots(void *opaque, struct kv_slots (*find_slots)(void *owner), void *owner)
+{
+    struct kv_scripting *scripting = kv_machine_of(opaque)->scripting;
+    scripting->find_slots = find_slots;
+    scripting->owner = owner;
 }

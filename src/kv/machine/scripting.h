@@ -4,6 +4,7 @@
 
 #include "kv/lua/vm.h"
 #include "kv/machine/exec.h"
+#include "kv/route.h"
 
 /*
  * Scripts and functions in the machine (docs/design/0044-lua-and-pubsub.md).
@@ -31,7 +32,10 @@ enum kv_script_mode {
 /* A machine's state for scripts. None of it is replicated. */
 struct kv_scripting {
     struct kv_lua *vm; /* NULL until the first script */
-    uint32_t group, group_count;
+    /* The slots that the machine owns; find_slots, if it is set, knows better. */
+    struct kv_slots slots;
+    struct kv_slots (*find_slots)(void *owner);
+    void *owner;
     uint64_t (*now_ns)(void);
     const struct keyspace_listener *listener; /* the real keyspace's, while resolving */
     uint64_t run_count;

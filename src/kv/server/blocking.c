@@ -7,7 +7,6 @@
 #define BUCKET_COUNT 1024u
 /* Places kept for clients of other nodes. Beyond that, the oldest are forgotten. */
 #define REMOTE_PLACES_MAX 100000u
-#define SESSIONS_MAX 1024u
 
 /* Those who wait for the same thing: a list, a sorted set, or a stream through one group. */
 struct queue {
@@ -28,13 +27,12 @@ struct kv_place {
 struct kv_blocking {
     struct keyspace_observer observer;
     struct keyspace *keys;
+    uint32_t refs; /* its opener's, and one for each adopted waiter */
     uint32_t node, entered_count;
     uint64_t local_place_count, remote_place_count;
     struct skein_list remote;
     struct queue *queues[BUCKET_COUNT];
     struct kv_waiter *waiters[BUCKET_COUNT];
-    struct kv_lent_session *sessions;
-    size_t session_count, session_capacity;
 };
 
 static struct queue **
@@ -189,23 +187,29 @@ forget_some(struct kv_blocking *blocking)
     }
 }
 
+static struct kv_waiter *
+add_remote(struct kv_blocking *blocking, const struct keyspace_waiter *wanted)
+{
+    struct kv_waiter *waiter = *find_waiter(blocking, wanted->id) = mem_alloc(sizeof(*waiter));
+    *waiter = (struct kv_waiter){.id = wanted->id,
+                                 .blocking = blocking,
+                                 .deadline_ms = wanted->timeout_ms
+                                                    ? blocking->keys->time_ms + wanted->timeout_ms
+                                                    : UINT64_MAX};
+    list_push_back(&blocking->remote, &waiter->link);
+    return waiter;
+}
+
 static void
 on_blocked(struct keyspace_observer *observer, const struct keyspace_waiter *wanted)
 {
     struct kv_blocking *blocking = BASE_CONTAINER_OF(observer, struct kv_blocking, observer);
     forget_some(blocking);
-    struct kv_waiter **link = find_waiter(blocking, wanted->id);
-    if (!*link && wanted->id >> 32 != blocking->node) {
-        *link = mem_alloc(sizeof(**link));
-        **link = (struct kv_waiter){.id = wanted->id,
-                                    .blocking = blocking,
-                                    .deadline_ms = wanted->timeout_ms ? blocking->keys->time_ms +
-                                                                            wanted->timeout_ms
-                                                                      : UINT64_MAX};
-        list_push_back(&blocking->remote, &(*link)->link);
-    }
-    if (*link)
-        kv_blocking_enqueue(*link, wanted);
+    struct kv_waiter *waiter = *find_waiter(blocking, wanted->id);
+    if (!waiter && wanted->id >> 32 != blocking->node)
+        waiter = add_remote(blocking, wanted);
+    if (waiter)
+        kv_blocking_enqueue(waiter, wanted);
 }
 
 static void
@@ -314,23 +318,74 @@ kv_blocking_dispatch(struct kv_waiter *waiter, uint64_t now_ns)
     return again_ns;
 }
 
-bool
-kv_blocking_borrow(struct kv_blocking *blocking, struct kv_lent_session *out_session)
+static void
+set_local(struct kv_waiter *waiter, bool is_local)
 {
-    if (blocking->session_count == 0)
-        return false;
-    *out_session = blocking->sessions[--blocking->session_count];
-    return true;
+    struct kv_blocking *blocking = waiter->blocking;
+    for (struct kv_place *place = waiter->places; place != waiter->places + waiter->place_count;
+         place++) {
+        if (is_local)
+            list_push_back(&place->queue->local_places, &place->local_link);
+        else
+            list_remove(&place->local_link);
+    }
+    *(is_local ? &blocking->remote_place_count : &blocking->local_place_count) -=
+        waiter->place_count;
+    *(is_local ? &blocking->local_place_count : &blocking->remote_place_count) +=
+        waiter->place_count;
+    waiter->is_local = is_local;
+    if (is_local)
+        list_remove(&waiter->link);
+    else
+        list_push_back(&blocking->remote, &waiter->link);
+}
+
+struct kv_waiter *
+kv_blocking_adopt(struct kv_blocking *blocking, const struct keyspace_waiter *wanted)
+{
+    struct kv_waiter *waiter = *find_waiter(blocking, wanted->id);
+    if (waiter && waiter->is_local)
+        return NULL;
+    if (!waiter)
+        waiter = add_remote(blocking, wanted);
+    skein_waitq_init(&waiter->wake);
+    waiter->go = false;
+    set_local(waiter, true);
+    kv_blocking_enqueue(waiter, wanted);
+    blocking->refs++;
+    return waiter;
+}
+
+static void
+release(struct kv_blocking *blocking)
+{
+    if (--blocking->refs > 0)
+        return;
+    list_for_each_safe (link, &blocking->remote)
+        forget(LIST_ENTRY(link, struct kv_waiter, link));
+    skein_assert(blocking->local_place_count == 0);
+    mem_free(blocking);
 }
 
 void
-kv_blocking_return(struct kv_blocking *blocking, const struct kv_lent_session *session)
+kv_blocking_disown(struct kv_waiter *waiter)
 {
-    if (blocking->session_count == SESSIONS_MAX)
-        return;
-    mem_grow(&blocking->sessions, &blocking->session_capacity, blocking->session_count,
-             sizeof(*session));
-    blocking->sessions[blocking->session_count++] = *session;
+    struct kv_blocking *blocking = waiter->blocking;
+    set_local(waiter, false);
+    if (waiter->place_count == 0 || waiter->places[0].queue->type == KV_NONE) {
+        forget(waiter);
+    } else {
+        /* It may have been the one to look at its queues for the others. */
+        for (uint32_t i = 0; i < waiter->place_count; i++)
+            poke(waiter->places[i].queue);
+    }
+    release(blocking);
+}
+
+struct kv_blocking *
+kv_blocking_of(struct keyspace *keys)
+{
+    return keys->observer ? BASE_CONTAINER_OF(keys->observer, struct kv_blocking, observer) : NULL;
 }
 
 struct kv_blocking *
@@ -339,6 +394,7 @@ kv_blocking_open(struct keyspace *keys, uint32_t node)
     struct kv_blocking *blocking = mem_zalloc(sizeof(*blocking));
     blocking->observer = (struct keyspace_observer){on_changed, on_blocked, on_unblocked};
     blocking->keys = keys;
+    blocking->refs = 1;
     blocking->node = node;
     list_init(&blocking->remote);
     keys->observer = &blocking->observer;
@@ -350,10 +406,6 @@ kv_blocking_close(struct kv_blocking *blocking)
 {
     if (!blocking)
         return;
-    list_for_each_safe (link, &blocking->remote)
-        forget(LIST_ENTRY(link, struct kv_waiter, link));
-    skein_assert(blocking->local_place_count == 0);
     blocking->keys->observer = NULL;
-    mem_free(blocking->sessions);
-    mem_free(blocking);
+    release(blocking);
 }

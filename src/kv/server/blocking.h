@@ -54,12 +54,30 @@ void kv_blocking_enqueue(struct kv_waiter *waiter, const struct keyspace_waiter 
  * Returns when to call it again even without a poke, or SKEIN_NEVER. */
 uint64_t kv_blocking_dispatch(struct kv_waiter *waiter, uint64_t now_ns);
 
-/* A session of the replica, so that an attempt survives a change of leader with its reply. */
+/*
+ * With a partition map, a client's partition is usually on another shard or node, where its waiter
+ * is one of the other nodes'. The client's node asks that replica to report its turn
+ * (kv/partition/wait.c), and for that time the replica treats the waiter as its own.
+ */
+/* kv_blocking_adopt - NULL if it is adopted already. It keeps @blocking from being freed. */
+struct kv_waiter *kv_blocking_adopt(struct kv_blocking *blocking,
+                                    const struct keyspace_waiter *wanted);
+/* kv_blocking_disown - it keeps its places, until its client uses its turn or lets it pass. */
+void kv_blocking_disown(struct kv_waiter *waiter);
+/* kv_blocking_of - NULL if nobody observes @keys. */
+struct kv_blocking *kv_blocking_of(struct keyspace *keys);
+
+/* A session in one partition, so that an attempt survives a change of leader with its reply. */
 struct kv_lent_session {
+    uint32_t partition;
     uint64_t id, sequence, used_ns;
 };
-/* kv_blocking_borrow - false: no session is spare. kv_blocking_return makes one spare. */
-bool kv_blocking_borrow(struct kv_blocking *blocking, struct kv_lent_session *out_session);
-void kv_blocking_return(struct kv_blocking *blocking, const struct kv_lent_session *session);
+
+/* The clients' side. */
+struct kv_far_blocking {
+    uint32_t node, entered_count;     /* the two halves of a waiter's id */
+    struct kv_lent_session *sessions; /* spare */
+    size_t session_count, session_capacity;
+};
 
 #endif

@@ -9,17 +9,18 @@
 #include "skein/socket.h"
 #include "kv/command/command.h"
 #include "kv/edition.h"
-#include "kv/long_read.h"
 #include "kv/machine/exec.h"
 #include "kv/server/guard.h"
 #include "kv/server/local.h"
+#include "kv/server/submit.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define EDITION_LOOK_NS UINT64_C(5000000)
-#define SEND_BYTES_SOON ((size_t)256 << 10)
+/* An idle connection returns to shard 0 after this long, which also bounds a recall. */
+#define LOAN_IDLE_NS UINT64_C(100000000)
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 
 static int
@@ -29,132 +30,20 @@ send_pending(struct kv_conn *conn)
 }
 
 int
-kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes command,
+kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,
                struct bytes *out_reply)
 {
     struct kv_face *face = conn->face;
-    struct replica *replica = kv_face_group(face, group);
+    struct replica_call call = kv_conn_call(conn, write, command);
     uint64_t begun_ns = skein_coarse_now_ns();
-    uint64_t deadline_ns = begun_ns + face->options.command_timeout_ns;
-    struct kv_long_reads *reads = face->options.long_reads;
     struct kv_measure measure;
-    int rc;
     kv_measure_begin(&measure, begun_ns);
-    if (write)
-        rc = replica_submit(replica, REPLICA_WRITE, command, deadline_ns, out_reply);
-    else if (reads)
-        rc = reads->read(reads, replica, conn->level, conn->stale_ns, command, deadline_ns,
-                         out_reply);
-    else
-        rc = replica_read(replica, conn->level, conn->stale_ns, command, deadline_ns, out_reply);
+    int rc = kv_submit(face, slots, &call, begun_ns + face->options.command_timeout_ns);
     uint64_t ended_ns = skein_coarse_now_ns();
+    *out_reply = call.reply;
     kv_face_metrics_batch(face, write, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, command, 0, rc, ended_ns);
     return rc;
-}
-
-struct bytes
-kv_conn_take_batch(struct kv_face *face, uint32_t group, struct bytes_buf *buf)
-{
-    struct wire_writer *batch = &face->batches[group];
-    struct bytes command = {0};
-    if (buf) {
-        memcpy(buf->data, batch->data, batch->count);
-        command = bytes_of(buf, batch->count);
-    }
-    batch->count = 0;
-    if (batch->capacity > 4 * KV_CONN_BATCH_BYTES)
-        wire_writer_deinit(batch);
-    return command;
-}
-
-/* All commands are for one group: its reply goes out as it came. */
-static void
-submit_one(struct kv_conn *conn, const struct kv_turn *turn)
-{
-    struct kv_face *face = conn->face;
-    uint32_t group = (uint32_t)kv_route_one(turn->groups);
-    bool guarded = kv_conn_watches(conn, group);
-    if (guarded)
-        kv_conn_guard(conn, &face->batches[group], KV_GUARD_LOOK);
-    struct bytes_buf *buf = conn_buffer_command(conn, face->batches[group].count);
-    struct bytes reply = {0}, command = kv_conn_take_batch(face, group, buf);
-    int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
-    if (buf && face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
-        rc = kv_conn_submit(conn, group, turn->writes != 0, command, &reply);
-    conn_buffer_command_done(conn, &command);
-    face->stats.batches++;
-    if (rc == 0) {
-        if (guarded)
-            kv_conn_unguard(conn, &reply);
-        conn_buffer_reply(conn, reply);
-        return;
-    }
-    face->stats.failed_batches++;
-    for (uint32_t i = 0; i < turn->count; i++)
-        kv_conn_error(conn_buffer_out(conn), rc, turn->reads[i / 64] >> (i % 64) & 1,
-                      face->options.command_timeout_ns);
-}
-
-/* Without group_of, which is written before it is read. */
-static void
-begin_turn(struct kv_turn *turn)
-{
-    turn->count = 0;
-    turn->groups = turn->writes = 0;
-    memset(turn->reads, 0, sizeof(turn->reads));
-}
-
-/* Submit the batches and take their replies. */
-static int
-end_turn(struct kv_conn *conn, struct kv_turn *turn)
-{
-    int rc = 0;
-    if (!turn->count)
-        return 0;
-    if (kv_route_one(turn->groups) >= 0)
-        submit_one(conn, turn);
-    else
-        rc = kv_conn_submit_turn(conn, turn);
-    begin_turn(turn);
-    return rc == 0 && conn_buffer_pending(conn) > SEND_BYTES_SOON ? send_pending(conn) : rc;
-}
-
-static int
-add_to_turn(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
-            uint32_t group)
-{
-    struct kv_face *face = conn->face;
-    struct wire_writer *batch = &face->batches[group];
-    const struct kv_resp *parser = &conn->parser;
-    size_t bytes = 4;
-    for (uint32_t i = 0; i < parser->argc; i++)
-        bytes += 4 + parser->argv[i].count;
-    kv_groups bit = UINT32_C(1) << group;
-    /* A message often announces the writes before it, which other groups must then have. */
-    bool alone = conn->watch || command->publishes;
-    if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && (turn->groups & ~bit)) ||
-        (batch->count && batch->count + bytes > KV_CONN_BATCH_BYTES)) {
-        int rc = end_turn(conn, turn);
-        if (rc < 0)
-            return rc;
-    }
-    if (!(turn->groups & bit)) {
-        skein_assert(!batch->count);
-        kv_batch_begin(batch, &face->options.limits);
-        if (kv_conn_watches(conn, group))
-            kv_conn_guard(conn, batch, KV_GUARD_LOOK);
-        turn->groups |= bit;
-    }
-    kv_conn_batch_add(conn, batch, kv_conn_context(conn), command, parser->argv, parser->argc);
-    if (command->kind == KV_WRITE || command->timed)
-        turn->writes |= bit;
-    if (command->kind == KV_READ)
-        turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
-    if (face->group_count > 1)
-        turn->group_of[turn->count] = (uint8_t)group;
-    turn->count++;
-    return 0;
 }
 
 static void
@@ -239,29 +128,35 @@ kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
     return true;
 }
 
-/* A command of the machine: into the turn, or, when it is for several groups, behind it. */
+static bool
+needs_own_turn(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_resp *parser = &conn->parser;
+    return (command->blocks && kv_conn_may_block(command, parser->argv, parser->argc)) ||
+           is_too_new(conn->face, parser->argv, parser->argc);
+}
+
+/* A command of the machine: into the turn, or, when it is for several partitions, after it. */
 static int
 handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
 {
-    const struct kv_resp *parser = &conn->parser;
-    uint32_t group_count = conn->face->group_count;
-    kv_groups groups = kv_route(command, parser->argv, parser->argc, group_count);
-    int one = kv_route_one(groups);
-    bool too_new = is_too_new(conn->face, parser->argv, parser->argc);
-    bool blocks = command->blocks && kv_conn_may_block(command, parser->argv, parser->argc);
-    if (one >= 0 && !too_new && !blocks)
-        return add_to_turn(conn, turn, command, (uint32_t)one);
-    int rc = end_turn(conn, turn);
-    if (rc < 0 || kv_conn_too_new(conn, parser->argv, parser->argc))
+    const struct kv_arg *argv = conn->parser.argv;
+    uint32_t argc = conn->parser.argc;
+    int rc;
+    if (!conn->loan && needs_own_turn(conn, command)) {
+        if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_too_new(conn, argv, argc))
+            return rc;
+        if (command->blocks && kv_conn_may_block(command, argv, argc))
+            return kv_conn_block(conn, kv_route(command, argv, argc), command);
+    }
+    if ((rc = kv_turn_add(conn, turn, command, argv, argc)) != KV_TURN_SEVERAL ||
+        (rc = kv_turn_end(conn, turn)) < 0)
         return rc;
-    if (one >= 0)
-        return blocks ? kv_conn_block(conn, (uint32_t)one, command)
-                      : add_to_turn(conn, turn, command, (uint32_t)one);
     if (conn->watch && command->first_key)
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
     else
-        kv_conn_spread(conn, 0, 0, command, parser->argv, parser->argc);
-    return conn_buffer_pending(conn) > SEND_BYTES_SOON ? send_pending(conn) : 0;
+        kv_conn_spread(conn, 0, 0, command, argv, argc);
+    return conn_buffer_send_if_long(conn);
 }
 
 /* A web page or a server-side request forgery can send an HTTP request here, and its body would be
@@ -283,6 +178,38 @@ drop_http_client(struct kv_conn *conn)
     conn->closing = true;
 }
 
+/* Whether the command needs nothing that only shard 0 has. */
+static bool
+is_plain(const struct kv_command *command)
+{
+    return command && (command->kind == KV_LOCAL
+                           ? command->local == kv_local_ping
+                           : !command->blocks && !command->publishes && !command->script);
+}
+
+static void
+count_command(struct kv_conn *conn, const struct kv_command *command)
+{
+    conn->commands++;
+    conn->last = command ? command : conn->last;
+    kv_face_count_command(conn->face, conn->active_ns);
+    kv_face_metrics_command(conn->face, command);
+}
+
+/* Replies, and returns 1, if the command of the machine is not to run here and now. */
+static int
+turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
+{
+    int rc;
+    if (kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) {
+        if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_redirect(conn, command))
+            return rc < 0 ? rc : 1;
+    }
+    if (kv_conn_has_room(conn, command, conn->parser.argv, conn->parser.argc))
+        return 0;
+    return (rc = kv_turn_end(conn, turn)) < 0 ? rc : kv_conn_refuse_growth(conn);
+}
+
 static int
 handle_command(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -298,26 +225,45 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok)
         command = kv_conn_script(conn, command);
-    conn->commands++;
-    conn->last = command ? command : conn->last;
-    kv_face_count_command(conn->face, conn->active_ns);
-    kv_face_metrics_command(conn->face, command);
-    if (arity_ok && !kv_conn_has_room(conn, command, parser->argv, parser->argc)) {
-        int ended = end_turn(conn, turn);
-        if (ended < 0 || kv_conn_refuse_growth(conn))
-            return ended;
-    }
-    if (arity_ok && command->kind != KV_LOCAL && !conn->multi.open && !only_listens(conn))
+    count_command(conn, command);
+    if (!is_plain(command))
+        conn->plain_count = 0;
+    bool is_data = arity_ok && command->kind != KV_LOCAL;
+    int rc = is_data ? turn_away(conn, turn, command) : 0;
+    conn->asking &= conn->multi.open || (command && command->local == kv_local_multi);
+    if (rc != 0)
+        return rc < 0 ? rc : 0;
+    if (is_data && !conn->multi.open && !only_listens(conn))
         return handle_data(conn, turn, command);
-    int rc = end_turn(conn, turn);
+    rc = kv_turn_end(conn, turn);
     if (rc == 0 && !permitted)
         kv_conn_deny(conn, command);
     else if (rc == 0)
         rc = carry_out(conn, command, arity_ok);
-    if (rc < 0)
-        return rc;
-    /* Replies are longer than commands may be: they do not gather. */
-    return conn_buffer_pending(conn) > SEND_BYTES_SOON ? send_pending(conn) : 0;
+    return rc < 0 ? rc : conn_buffer_send_if_long(conn);
+}
+
+/* On another shard, anything but the common case ends the loan and is left for shard 0. */
+static int
+handle_lent_command(struct kv_conn *conn, struct kv_turn *turn)
+{
+    const struct kv_resp *parser = &conn->parser;
+    const struct kv_command *command = kv_command_find(parser->argv[0]);
+    if (!is_plain(command) || !kv_command_arity_ok(command, parser->argc) ||
+        (conn->user.rights != KV_RIGHTS_ADMIN && !kv_conn_permit(conn, &command)) ||
+        needs_own_turn(conn, command) ||
+        (kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) ||
+        !kv_conn_has_room(conn, command, parser->argv, parser->argc)) {
+        conn->is_parsed = conn->loan->is_over = true;
+        return 0;
+    }
+    count_command(conn, command);
+    if (command->kind != KV_LOCAL)
+        return handle_data(conn, turn, command);
+    int rc = kv_turn_end(conn, turn);
+    struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+    command->local(&local, parser->argv, parser->argc);
+    return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
 
 /* CLIENT REPLY SKIP mutes one command, whose reply must therefore be complete. */
@@ -328,7 +274,7 @@ count_skipped(struct kv_conn *conn, struct kv_turn *turn)
         conn->replies = KV_REPLIES_SKIP;
         return 0;
     }
-    int rc = end_turn(conn, turn);
+    int rc = kv_turn_end(conn, turn);
     conn_buffer_set_replies(conn, KV_REPLIES_ON);
     return rc;
 }
@@ -338,24 +284,27 @@ static int
 handle_received(struct kv_conn *conn)
 {
     struct kv_turn turn;
-    begin_turn(&turn);
+    kv_turn_begin(&turn);
     int rc = 0;
     int parsed = 1;
     while (!conn->closing && (!conn->face->stopping || turn.count)) {
-        size_t consumed;
-        parsed = kv_resp_next(&conn->parser, conn->in + conn->in_begin,
-                              conn->in_end - conn->in_begin, &consumed);
+        size_t consumed = 0;
+        if (!conn->is_parsed)
+            parsed = kv_resp_next(&conn->parser, conn->in + conn->in_begin,
+                                  conn->in_end - conn->in_begin, &consumed);
+        conn->is_parsed = false;
         conn->in_begin += consumed;
         if (parsed <= 0)
             break;
-        rc = handle_command(conn, &turn);
+        rc = conn->loan ? handle_lent_command(conn, &turn) : handle_command(conn, &turn);
         if (rc == 0 && conn->replies >= KV_REPLIES_SKIP_NEXT)
             rc = count_skipped(conn, &turn);
-        if (rc < 0)
+        if (rc < 0 || conn->is_parsed)
             break;
     }
+    conn->plain_count += conn->plain_count < UINT32_MAX;
     /* The batches are shared: they are left empty whatever happened. */
-    int flushed = end_turn(conn, &turn);
+    int flushed = kv_turn_end(conn, &turn);
     if (rc == 0)
         rc = flushed;
     if (rc == 0 && parsed < 0) {
@@ -366,6 +315,14 @@ handle_received(struct kv_conn *conn)
     if (rc == 0 && !conn->closing && (conn->guest_until_ns || conn->commands == 0))
         kv_conn_check_input(conn);
     return rc < 0 ? rc : send_pending(conn);
+}
+
+static void
+note_received(struct kv_conn *conn, size_t count)
+{
+    conn->in_end += count;
+    conn->face->stats.input_bytes += count;
+    conn->active_ns = skein_coarse_now_ns();
 }
 
 /* Bytes received, 0 at the end of the stream. A big buffer is given back after an idle second. */
@@ -398,12 +355,48 @@ receive(struct kv_conn *conn)
     }
     conn->receiving = false;
     conn->face->access.guest_drop_count += n == -SKEIN_ETIMEDOUT && conn->guest_until_ns;
-    if (n > 0) {
-        conn->in_end += (size_t)n;
-        conn->face->stats.input_bytes += (uint64_t)n;
-        conn->active_ns = skein_coarse_now_ns();
-    }
+    if (n > 0)
+        note_received(conn, (size_t)n);
     return n;
+}
+
+/* The end of the stream and a full buffer are left for shard 0 to find again. */
+static ssize_t
+receive_lent(struct kv_conn *conn)
+{
+    if (conn_buffer_room(conn) < 0)
+        return 0;
+    size_t room_bytes = conn->in_capacity - conn->in_end;
+    ssize_t n = conn->ahead.count
+                    ? (ssize_t)kv_conn_take_ahead(conn, conn->in + conn->in_end, room_bytes)
+                    : skein_stream_read(conn->stream, conn->in + conn->in_end, room_bytes,
+                                        skein_coarse_now_ns() + LOAN_IDLE_NS);
+    if (n > 0)
+        note_received(conn, (size_t)n);
+    return n == -SKEIN_ETIMEDOUT ? 0 : n;
+}
+
+int
+kv_conn_serve_loan(struct kv_conn *conn)
+{
+    const struct kv_loan *loan = conn->loan;
+    bool had_company = false;
+    int rc = 0;
+    while (rc == 0 && !loan->is_over && !conn->closing) {
+        ssize_t n = receive_lent(conn);
+        if (n <= 0 ||
+            atomic_load_explicit(conn->face->recalls, memory_order_relaxed) != loan->recall_count) {
+            conn->plain_count = 0;
+            return n < 0 ? (int)n : 0;
+        }
+        if (conn->active_ns >= loan->until_ns) {
+            conn->was_busy = had_company;
+            break;
+        }
+        had_company |= conn->face->waiting_count > 0;
+        rc = handle_received(conn);
+    }
+    return rc;
 }
 
 /* Closing with bytes unread resets the connection and can take the last replies with it: send the
@@ -433,8 +426,11 @@ conn_main(void *arg)
     struct kv_face *face = conn->face;
     ssize_t n = 1;
     int rc = kv_conn_secure(conn);
-    while (!conn->closing && !face->stopping && rc == 0 && (n = receive(conn)) > 0)
+    while (!conn->closing && !face->stopping && rc == 0 && (n = receive(conn)) > 0) {
         rc = handle_received(conn);
+        while (rc == 0 && kv_conn_may_lend(conn) && (rc = kv_conn_lend(conn)) == 0)
+            rc = handle_received(conn);
+    }
     kv_conn_push_close(conn);
     if (rc == 0 && n > 0)
         linger(conn);
@@ -461,6 +457,7 @@ kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
     conn->stream = stream;
     conn->tls = tls;
     conn->peer = *peer;
+    conn->wants_redirects = face->options.redirects;
     conn->opened_ns = conn->active_ns = skein_coarse_now_ns();
     kv_resp_init(&conn->parser, face->options.query_bytes_max);
     skein_scope_init(&conn->scope);

@@ -14,12 +14,12 @@
  *   recv --> parse all complete commands --> batches and local answers, in order --> one send -->
  * recv
  *
- * Consecutive READ and WRITE commands become a turn: one kv_batch for each group that they are for
- * (kv/route.h), up to KV_CONN_BATCH_BYTES a batch or KV_CONN_BATCH_COMMANDS together. With no WRITE
- * in it a batch is submitted as REPLICA_READ, otherwise as REPLICA_WRITE: reads inside a mixed
- * batch go through the log with it and keep their place. The batches of a turn are carried out
- * beside each other; their replies are sent in the commands' order. LOCAL commands, and commands
- * for several groups (conn_spread.c), are answered between turns.
+ * Consecutive READ and WRITE commands become a turn: one kv_batch for each partition that they are
+ * for (kv/layout.h), up to KV_CONN_BATCH_BYTES a batch or KV_CONN_BATCH_COMMANDS together. With no
+ * WRITE in it a batch is submitted as REPLICA_READ, otherwise as REPLICA_WRITE: reads inside a
+ * mixed batch go through the log with it and keep their place. The batches of a turn are carried
+ * out beside each other; their replies are sent in the commands' order. LOCAL commands, and
+ * commands for several partitions (conn_spread.c), are answered between turns.
  *
  * A client that does not read its replies is not read from: while they are being sent no further
  * command is looked at, and after send_timeout_ns the connection is closed.
@@ -51,22 +51,30 @@
  * A transaction: between MULTI and EXEC the commands are kept as a batch, which EXEC submits as
  * one. So it is one entry of the log, and all of it is carried out, or nothing, with nothing in
  * between. LOCAL commands are kept beside the batch, and run after it at their places in the reply.
- * A command that cannot be kept (unknown, too much, for another group than those
+ * A command that cannot be kept (unknown, too much, for another partition than those
  * before it) spoils it, and EXEC refuses.
  * Its bytes count as query_bytes of the face.
  */
 #define KV_CONN_MULTI_COMMANDS 65536u
 struct kv_conn_multi {
     bool open, spoilt;
-    bool write;     /* there is a WRITE among the commands */
-    bool placed;    /* a command has fixed the group */
-    uint8_t db;     /* after the queued SELECTs */
-    uint32_t count; /* in the batch */
-    uint32_t group; /* of all of them */
+    bool write;            /* there is a WRITE among the commands */
+    bool is_divisible;     /* conn_multi_mset.c */
+    uint8_t db;            /* after the queued SELECTs */
+    uint32_t count;        /* in the batch */
+    struct kv_slots slots; /* of all of them, if there are any */
     struct wire_writer batch;
     /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
      */
     struct wire_writer locals, places;
+};
+
+/* The terms on which a connection runs on another shard (conn_lend.c). */
+struct kv_loan {
+    uint64_t until_ns;
+    uint64_t allowance_bytes; /* its share of kv_shortage's */
+    uint32_t recall_count;    /* of the home face, when the loan began */
+    bool is_over;
 };
 
 /* CLIENT REPLY */
@@ -101,6 +109,13 @@ struct kv_conn {
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
     uint8_t sending;                  /* kv_conn_push_pause */
     bool killed;
+    bool wants_redirects, asking; /* conn_redirect.c */
+    bool replaying; /* replies are being collected, and must not be sent (conn_turn.c) */
+    /* Lending (conn_lend.c). */
+    struct kv_loan *loan; /* set in the copy on the other shard */
+    uint32_t plain_count; /* reads in a row that brought only commands which may run there */
+    bool is_lent, was_busy;
+    bool is_parsed; /* the parser holds a command that the other shard has left for shard 0 */
     enum kv_replies replies;
     size_t muted_begin; /* unless replies are on, `out` is dropped from here on */
     struct {
@@ -127,6 +142,15 @@ kv_conn_context(const struct kv_conn *conn)
     return (struct kv_context){.db = conn->db, .resp3 = conn->resp3};
 }
 
+static inline struct replica_call
+kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
+{
+    return (struct replica_call){.kind = write ? REPLICA_WRITE : REPLICA_READ,
+                                 .level = write ? REPLICA_LINEARIZABLE : conn->level,
+                                 .stale_ns = write ? 0 : conn->stale_ns,
+                                 .command = command};
+}
+
 /* kv_conn_lacks_edition - as kv_conn_too_new, for an edition. */
 bool kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition);
 /* kv_conn_too_new - not every node reads this command yet (kv/edition.h); the error is replied.
@@ -138,9 +162,9 @@ bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. Suspends. */
 bool kv_conn_refuse_growth(struct kv_conn *conn);
-/* kv_conn_submit - a batch to @group's replica, within the command's time (conn.c). Suspends.
- * Returns as replica_submit and replica_read. */
-int kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct bytes command,
+/* kv_conn_submit - an atomic batch to the partition of @slots, within the command's time (conn.c).
+ * Suspends. Returns as kv_submit. */
+int kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,
                    struct bytes *out_reply) SKEIN_MUST_CHECK;
 
 /* kv_conn_open - a connection on @stream, with its fiber. **Ownership**: takes @stream on success.
@@ -148,24 +172,26 @@ int kv_conn_submit(struct kv_conn *conn, uint32_t group, bool write, struct byte
 int kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
                  const struct skein_addr *peer) SKEIN_MUST_CHECK;
 
-/* What is known of the batches under construction in face->batches. */
+/* What is known of the batches under construction in face->batches (conn_turn.c). Connections share
+ * those, so a turn that has commands is ended before its fiber suspends. */
 struct kv_turn {
-    uint32_t count;                              /* commands */
-    kv_groups groups, writes;                    /* with commands; with a WRITE among them */
+    uint32_t count, batch_count;
     uint64_t reads[KV_CONN_BATCH_COMMANDS / 64]; /* bit: this command is a READ */
-    uint8_t group_of[KV_CONN_BATCH_COMMANDS];    /* unset when the face has one group */
+    uint8_t batch_of[KV_CONN_BATCH_COMMANDS];
 };
 
-/* kv_conn_submit_turn - submit the batches of @turn to their groups and put the replies, in the
- * commands' order, into the buffer (conn_groups.c); empties face->batches. @turn->groups has more
- * than one. Suspends. Negative: the connection is broken. */
-int kv_conn_submit_turn(struct kv_conn *conn, const struct kv_turn *turn) SKEIN_MUST_CHECK;
-/* kv_conn_take_batch - what face->batches[@group] holds, which is empty then, in @buf, which has as
- * many bytes. NULL: it is thrown away. **Ownership**: @buf's goes to the result: bytes_unref. */
-struct bytes kv_conn_take_batch(struct kv_face *face, uint32_t group, struct bytes_buf *buf);
+#define KV_TURN_SEVERAL 1
+void kv_turn_begin(struct kv_turn *turn);
+/* kv_turn_add - add a command of the machine, after ending a turn that is full. **Returns** 0;
+ * KV_TURN_SEVERAL, without adding it, if it is for several partitions; as kv_turn_end. */
+int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+                const struct kv_arg *argv, uint32_t argc) SKEIN_MUST_CHECK;
+/* kv_turn_end - submit the batches, put the replies into the buffer in the commands' order, and
+ * begin the next turn. Suspends. Negative: the connection is broken. */
+int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
 
 /*
- * kv_conn_spread - carry out a command whose keys are in several groups, or which is for all, a
+ * kv_conn_spread - carry out a command whose keys are in several partitions, or which is for all, a
  * part in each, and append one reply. @session: 0, or a write's, with @sequence. Suspends.
  */
 void kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
@@ -175,13 +201,17 @@ void kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
  * WATCH (conn_watch.c). The digest of each key is kept, and EXEC's entry begins with a guard: the
  * commands behind it are carried out when every key is as it was. So that a client has not seen a
  * value come and go in between, each of its batches is guarded, too, at both ends. All keys, and
- * what is done while they are watched, are in one group.
+ * what is done while they are watched, are in one partition.
  *
  * kv_conn_watch - one reply into the buffer. Suspends.
  */
 void kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
 void kv_conn_unwatch(struct kv_conn *conn);
-bool kv_conn_watches(const struct kv_conn *conn, uint32_t group);
+/* kv_conn_watched_slots - none if no key is watched. */
+struct kv_slots kv_conn_watched_slots(const struct kv_conn *conn);
+bool kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part);
+/* kv_conn_assume_changed - a batch ran without its guards, so the next EXEC must fail. */
+void kv_conn_assume_changed(struct kv_conn *conn);
 /* kv_conn_guard - add a guard to @batch; @mode: kv/machine/exec.h. kv_conn_unguard - take the
  * answers of the two guards round a batch out of its reply. Both: kv_conn_watches. */
 void kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, uint8_t mode);
@@ -194,19 +224,37 @@ bool kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply);
  * that it stands for (local_script.c). Returns the command that it is now. */
 const struct kv_command *kv_conn_script(struct kv_conn *conn, const struct kv_command *command);
 
-/* kv_conn_evict - evict keys if the last measurement calls for it (conn_evict.c). Suspends. */
-void kv_conn_evict(struct kv_conn *conn);
+/* Redirection (conn_redirect.c), of the command just parsed. */
+static inline bool
+kv_conn_wants_redirects(const struct kv_conn *conn)
+{
+    return conn->wants_redirects && conn->face->layout->epoch;
+}
+/* kv_conn_is_misplaced - as far as this shard knows, the client should go to another node. */
+bool kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_redirect - if the partition confirms that, reply so and return true. Suspends. */
+bool kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command);
+
+/* Lending (conn_lend.c). kv_conn_lend - let another shard serve the connection for a while.
+ * Suspends. Negative: the connection is broken. */
+bool kv_conn_may_lend(const struct kv_conn *conn);
+int kv_conn_lend(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_conn_serve_loan - the other shard's part (conn.c). */
+int kv_conn_serve_loan(struct kv_conn *conn) SKEIN_MUST_CHECK;
 
 /* Blocking commands (conn_block.c). kv_conn_may_block - can this command make its client wait? */
 bool kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_block - execute the command just parsed, and put one reply into the buffer. Suspends.
  * Negative: the connection is broken. */
-int kv_conn_block(struct kv_conn *conn, uint32_t group,
+int kv_conn_block(struct kv_conn *conn, struct kv_slots slots,
                   const struct kv_command *command) SKEIN_MUST_CHECK;
 bool kv_conn_is_blocked(const struct kv_conn *conn);
 /* kv_conn_unblock - end the wait as a timeout or with an error. false: the client is not blocked.
  */
 bool kv_conn_unblock(struct kv_conn *conn, bool with_error);
+/* kv_conn_follow_layout - a blocked client whose partition has changed since @old attempts its
+ * command again, because the replica that it waits at may see no further write. */
+void kv_conn_follow_layout(struct kv_conn *conn, const struct kv_layout *old);
 /* kv_conn_take_ahead - move bytes out of conn->ahead, which is not empty. Returns how many. */
 size_t kv_conn_take_ahead(struct kv_conn *conn, uint8_t *to, size_t room_bytes);
 /* kv_conn_batch_add - add a client's command to a batch (local_script.c). */
@@ -253,6 +301,13 @@ void kv_conn_multi_spoil(struct kv_conn *conn);
 /* kv_conn_multi_reset - no transaction. */
 void kv_conn_multi_reset(struct kv_conn *conn);
 
+/* kv_multi_stays_divisible - whether the transaction may span partitions once it has @command
+ * (conn_multi_mset.c). kv_multi_divide - run such a transaction. Returns as kv_conn_submit. */
+bool kv_multi_stays_divisible(const struct kv_conn *conn, const struct kv_command *command,
+                              const struct kv_arg *argv, uint32_t argc);
+int kv_multi_divide(struct kv_conn *conn, struct bytes batch,
+                    struct bytes *out_reply) SKEIN_MUST_CHECK;
+
 /* conn_buffer_room - room for at least one byte behind in_end. -SKEIN_ENOMEM: the limit of all
  * connections together is reached. */
 int conn_buffer_room(struct kv_conn *conn) SKEIN_MUST_CHECK;
@@ -277,5 +332,8 @@ struct bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) SKEIN_
 void conn_buffer_command_done(struct kv_conn *conn, struct bytes *command);
 /* conn_buffer_send - send what is pending. Suspends. */
 int conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* conn_buffer_send_if_long - the same if much is pending, because replies can be far longer than
+ * their commands. */
+int conn_buffer_send_if_long(struct kv_conn *conn) SKEIN_MUST_CHECK;
 
 #endif

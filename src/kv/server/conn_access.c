@@ -31,6 +31,8 @@ void
 kv_conn_end(struct kv_conn *conn)
 {
     conn->closing = true;
+    if (conn->is_lent)
+        kv_face_recall(conn->face);
     if (conn->receiving)
         skein_scope_cancel(&conn->scope);
 }

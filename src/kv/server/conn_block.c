@@ -14,8 +14,10 @@
 
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
+#include "kv/partition/wait.h"
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
+#include "kv/server/submit.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
@@ -30,13 +32,16 @@
 #define SESSION_TTL_MS 120000
 /* A session that was idle for longer is abandoned, so that none expires while it is in use. */
 #define SESSION_IDLE_NS (30000 * MS_NS)
+#define SPARE_SESSIONS_MAX 1024u
 #define AHEAD_BYTES_MAX ((size_t)256 << 10)
 #define ID_TEXT_BYTES 44
 
 struct kv_block {
     struct kv_conn *conn;
     const struct kv_command *command;
-    uint32_t group;
+    struct kv_slots slots;
+    /* With a map the waiter is in no queue of this shard, and a third fiber asks for its turn. */
+    bool is_far;
     struct kv_waiter waiter;
     struct keyspace_waiter wanted;
     struct bytes batch;
@@ -139,33 +144,59 @@ read_ahead(void *arg)
     skein_scope_cancel(&conn->scope);
 }
 
+static bool
+borrow_session(struct kv_far_blocking *far, struct kv_lent_session *session, uint64_t now_ns)
+{
+    for (size_t i = far->session_count; i-- > 0;) {
+        struct kv_lent_session spare = far->sessions[i];
+        bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
+        if (!is_old && spare.partition != session->partition)
+            continue;
+        far->sessions[i] = far->sessions[--far->session_count];
+        if (is_old)
+            continue;
+        *session = spare;
+        return true;
+    }
+    return false;
+}
+
+static void
+return_session(struct kv_far_blocking *far, const struct kv_lent_session *session)
+{
+    if (far->session_count == SPARE_SESSIONS_MAX)
+        return;
+    mem_grow(&far->sessions, &far->session_capacity, far->session_count, sizeof(*session));
+    far->sessions[far->session_count++] = *session;
+}
+
 /* In a session, an attempt is repeated at the next leader and gets its reply from there. Without
  * one, a leader that died after the commit would take the popped element with it. */
 static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
     struct kv_face *face = block->conn->face;
-    struct replica *replica = kv_face_group(face, block->group);
-    struct kv_blocking *blocking = face->blocking[block->group];
-    struct kv_lent_session session;
+    struct kv_lent_session session = {kv_layout_owner(face->layout, block->slots.first)->id};
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + face->options.command_timeout_ns;
-    int rc = 0;
-    if (!kv_blocking_borrow(blocking, &session) || now_ns - session.used_ns > SESSION_IDLE_NS) {
-        session = (struct kv_lent_session){0};
-        rc = replica_session_open(replica, SESSION_TTL_MS, deadline_ns, &session.id);
-    }
+    int rc = borrow_session(&face->far, &session, now_ns)
+                 ? 0
+                 : kv_submit_session(face, block->slots, SESSION_TTL_MS, deadline_ns, &session.id);
     if (rc == -SKEIN_EBUSY)
-        return kv_conn_submit(block->conn, block->group, true, block->batch, out_reply);
+        return kv_conn_submit(block->conn, block->slots, true, block->batch, out_reply);
     if (rc < 0)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
-    rc = replica_submit_once(replica, session.id, ++session.sequence, block->batch, deadline_ns,
-                             out_reply);
+    struct replica_call call = {.kind = REPLICA_WRITE,
+                                .session = session.id,
+                                .sequence = ++session.sequence,
+                                .command = block->batch};
+    rc = kv_submit(face, block->slots, &call, deadline_ns);
+    *out_reply = call.reply;
     kv_face_metrics_batch(face, true, skein_coarse_now_ns() - now_ns);
     session.used_ns = now_ns;
     if (rc == 0)
-        kv_blocking_return(blocking, &session);
-    return rc == -SKEIN_ESESSION || rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
+        return_session(&face->far, &session);
+    return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
 /* Returns whether the client has its reply. */
@@ -178,11 +209,13 @@ attempt(struct kv_block *block)
     bool reads = block->command->kind == KV_READ;
     uint64_t begun_ns = skein_now_ns();
     int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY
-             : reads ? kv_conn_submit(conn, block->group, false, block->batch, &reply)
+             : reads ? kv_conn_submit(conn, block->slots, false, block->batch, &reply)
                      : submit_once(block, &reply);
     face->stats.batches++;
     face->stats.failed_batches += rc < 0;
-    if (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY)) {
+    /* A session that was opened just as its partition split is in only one of the halves. */
+    if (rc == -SKEIN_ESESSION ||
+        (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY))) {
         block->waiter.go = true;
         (void)skein_sleep(skein_deadline_in(RETRY_NS));
         return false;
@@ -242,13 +275,47 @@ await_turn(struct kv_block *block)
     }
 }
 
+static void
+attempt_again(struct kv_block *block)
+{
+    block->waiter.go = true;
+    skein_wake_one(&block->waiter.wake);
+}
+
+static void
+ask_for_turn(void *arg)
+{
+    struct kv_block *block = arg;
+    struct keyspace_waiter wanted = block->wanted;
+    uint64_t now_ns = skein_now_ns();
+    wanted.id = block->waiter.id;
+    if (block->deadline_ns != SKEIN_NEVER)
+        wanted.timeout_ms =
+            block->deadline_ns > now_ns ? (block->deadline_ns - now_ns) / MS_NS + 1 : 1;
+    if (kv_wait_for_turn(block->conn->face, block->slots, &wanted, block->batch))
+        attempt_again(block);
+}
+
+static bool
+await_far_turn(struct kv_block *block)
+{
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    if (!block->waiter.go &&
+        skein_spawn(&scope, "blocked client", ask_for_turn, block, SKEIN_STACK_SMALL) < 0)
+        block->waiter.go = skein_sleep(skein_deadline_in(PENDING_NS)) == 0;
+    bool goes = await_turn(block);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    return goes;
+}
+
 /* Other nodes know when a waiter times out. They are told if it leaves earlier, so that their
  * clients need not wait for it. */
 static void
 give_up(struct kv_block *block)
 {
     struct kv_conn *conn = block->conn;
-    struct bytes reply = {0};
     if (conn->face->stopping) {
         kv_conn_error(conn_buffer_out(conn), -SKEIN_ECLOSED, true, 0);
         return;
@@ -261,24 +328,55 @@ give_up(struct kv_block *block)
         return;
     build_batch(block, NULL, 0);
     skein_shield(true);
-    if (replica_submit(kv_face_group(conn->face, block->group), REPLICA_WRITE, block->batch,
-                       skein_deadline_in(CANCEL_NS), &reply) == 0)
-        bytes_unref(&reply);
+    struct replica_call call = {.kind = REPLICA_WRITE, .command = block->batch};
+    (void)kv_submit(conn->face, block->slots, &call, skein_deadline_in(CANCEL_NS));
+    bytes_unref(&call.reply);
     skein_shield(false);
+}
+
+static void
+enter(struct kv_block *block)
+{
+    struct kv_face *face = block->conn->face;
+    block->is_far = face->layout->epoch || !face->group_count;
+    if (block->is_far) {
+        block->waiter =
+            (struct kv_waiter){.id = (uint64_t)face->far.node << 32 | ++face->far.entered_count};
+        skein_waitq_init(&block->waiter.wake);
+        return;
+    }
+    kv_blocking_enter(face->blocking[kv_layout_owner(face->layout, block->slots.first)->id],
+                      &block->waiter);
+    /* Reads do not pass through the log. Enqueued before the first, they miss no later write. */
+    if (block->wanted.type == KV_NONE)
+        kv_blocking_enqueue(&block->waiter, &block->wanted);
+}
+
+/* The cluster has got its map. A read keeps its batch, which has the ids that it has pinned. */
+static void
+go_far(struct kv_block *block)
+{
+    kv_blocking_leave(&block->waiter);
+    enter(block);
+    if (block->wanted.type != KV_NONE)
+        build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
+    block->waiter.go = true;
 }
 
 static void
 serve(struct kv_block *block)
 {
     bool answered;
-    kv_blocking_enter(block->conn->face->blocking[block->group], &block->waiter);
+    enter(block);
     build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
-    /* Reads do not pass through the log. Enqueued before the first, they miss no later write. */
-    if (block->wanted.type == KV_NONE)
-        kv_blocking_enqueue(&block->waiter, &block->wanted);
-    while (!(answered = attempt(block)) && await_turn(block))
-        ;
-    kv_blocking_leave(&block->waiter);
+    while (!(answered = attempt(block))) {
+        if (!block->is_far && block->conn->face->layout->epoch)
+            go_far(block);
+        if (!(block->is_far ? await_far_turn(block) : await_turn(block)))
+            break;
+    }
+    if (!block->is_far)
+        kv_blocking_leave(&block->waiter);
     block->conn->face->blocked_count -= block->has_waited;
     block->has_waited = false;
     if (!answered)
@@ -287,14 +385,16 @@ serve(struct kv_block *block)
 }
 
 int
-kv_conn_block(struct kv_conn *conn, uint32_t group, const struct kv_command *command)
+kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_command *command)
 {
     struct kv_block block = {.conn = conn,
                              .command = command,
-                             .group = group,
+                             .slots = slots,
                              .wanted = wanted_by(conn, command),
                              .deadline_ns = SKEIN_NEVER};
     struct skein_scope scope;
+    if (kv_slots_is_empty(slots)) /* it is malformed, and any partition can say how */
+        block.slots = (struct kv_slots){0, 0};
     int rc = conn_buffer_send(conn, skein_deadline_in(conn->face->options.send_timeout_ns));
     if (rc < 0)
         return rc;
@@ -326,6 +426,17 @@ kv_conn_unblock(struct kv_conn *conn, bool with_error)
     conn->block->unblocked = with_error ? UNBLOCKED_ERROR : UNBLOCKED_TIMEOUT;
     skein_wake_one(&conn->block->waiter.wake);
     return true;
+}
+
+void
+kv_conn_follow_layout(struct kv_conn *conn, const struct kv_layout *old)
+{
+    if (!conn->block)
+        return;
+    const struct kv_part *was = kv_layout_owner(old, conn->block->slots.first);
+    const struct kv_part *is = kv_layout_owner(conn->face->layout, conn->block->slots.first);
+    if (old->epoch == 0 || was->generation != is->generation || was->moving > is->moving)
+        attempt_again(conn->block);
 }
 
 size_t

@@ -6,9 +6,11 @@
 #include "kv/server/conn.h"
 #include "resp/resp3.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 #define IN_BYTES_MIN ((size_t)4 << 10)
 #define IN_BYTES_TOGETHER ((size_t)64 << 10)
+#define SEND_BYTES_SOON ((size_t)256 << 10)
 /* A buffer of commands is at least so big, and not kept when it is bigger. */
 #define COMMAND_BYTES ((size_t)512)
 
@@ -198,8 +200,9 @@ static void
 count_replies(struct kv_face *face, uint64_t more, uint64_t less)
 {
     face->reply_bytes += more - less;
-    replica_refuse_long_replies(face->options.replica,
-                                face->reply_bytes > KV_FACE_REPLY_BYTES_MAX / 2);
+    if (face->options.replica)
+        replica_refuse_long_replies(face->options.replica,
+                                    face->reply_bytes > KV_FACE_REPLY_BYTES_MAX / 2);
 }
 
 int
@@ -225,4 +228,12 @@ conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
     if (rc == 0)
         face->stats.output_bytes += bytes;
     return rc;
+}
+
+int
+conn_buffer_send_if_long(struct kv_conn *conn)
+{
+    if (conn_buffer_pending(conn) <= SEND_BYTES_SOON || conn->replaying)
+        return 0;
+    return conn_buffer_send(conn, skein_coarse_now_ns() + conn->face->options.send_timeout_ns);
 }

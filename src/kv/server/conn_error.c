@@ -38,6 +38,13 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         kv_reply_error(out, "BUSY too many commands are waiting on this node; the command was not "
                             "applied, try again");
         return;
+    case -SKEIN_EMOVED:
+        kv_reply_error(out, KV_REPLY_CROSSSLOT);
+        return;
+    case -EINPROGRESS:
+        kv_reply_error(out, "TRYAGAIN a partition has just been split and is still removing the "
+                            "other half's keys");
+        return;
     case -SKEIN_ETOOBIG:
         kv_reply_error(out,
                        "ERR the command is larger than a log entry may be; it was not applied");

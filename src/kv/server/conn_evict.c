@@ -4,7 +4,7 @@
 #include "kv/edition.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
-#include "kv/server/conn.h"
+#include "kv/server/submit.h"
 #include "kv/shortage.h"
 #include "skein/timer.h"
 
@@ -15,29 +15,28 @@
 
 /* Without @argv the batch is empty. Read on this node, it waits until the node has caught up. */
 static int
-call(struct kv_face *face, uint32_t group, enum kv_command_kind kind, uint8_t db,
+call(struct kv_face *face, struct kv_slots slots, enum kv_command_kind kind, uint8_t db,
      const struct kv_arg *argv, uint32_t argc, struct bytes *out_reply)
 {
-    struct replica *replica = kv_face_group(face, group);
     uint64_t deadline_ns = skein_deadline_in(face->options.command_timeout_ns);
     struct wire_writer out = {0};
     kv_batch_begin(&out, &face->options.limits);
     if (argv)
         kv_batch_add_in(&out, (struct kv_context){.db = db}, argv, argc);
-    struct bytes batch = bytes_copy(out.data, out.count);
+    struct replica_call call = {.kind = kind == KV_WRITE ? REPLICA_WRITE : REPLICA_READ,
+                                .level = argv ? REPLICA_LINEARIZABLE : REPLICA_FOLLOWER,
+                                .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
     bytes_unref(out_reply);
-    int rc = kind == KV_WRITE
-                 ? replica_submit(replica, REPLICA_WRITE, batch, deadline_ns, out_reply)
-                 : replica_read(replica, argv ? REPLICA_LINEARIZABLE : REPLICA_FOLLOWER, 0, batch,
-                                deadline_ns, out_reply);
-    bytes_unref(&batch);
+    int rc = kv_submit(face, slots, &call, deadline_ns);
+    *out_reply = call.reply;
+    bytes_unref(&call.command);
     return rc;
 }
 
 /* Returns whether it freed anything. */
 static bool
-evict_in(struct kv_face *face, uint32_t group, uint64_t wanted_bytes)
+evict_in(struct kv_face *face, struct kv_slots slots, uint64_t wanted_bytes)
 {
     static const uint8_t names[] = {KV_INTERNAL_VICTIMS, KV_INTERNAL_EVICT};
     const uint8_t policy = (uint8_t)face->options.shortage->policy;
@@ -45,7 +44,7 @@ evict_in(struct kv_face *face, uint32_t group, uint64_t wanted_bytes)
         {&names[0], 1}, {&policy, 1}, {(const uint8_t *)&wanted_bytes, 8}};
     struct bytes victims = {0}, reply = {0};
     uint32_t argc = 2;
-    if (call(face, group, KV_READ, 0, argv, 3, &victims) < 0)
+    if (call(face, slots, KV_READ, 0, argv, 3, &victims) < 0)
         return false;
     struct wire_reader in = wire_reader_of(victims.data, victims.count);
     bool has_garbage = wire_get_u8(&in) == 1;
@@ -56,8 +55,8 @@ evict_in(struct kv_face *face, uint32_t group, uint64_t wanted_bytes)
     }
     argv[0].data = &names[1];
     bool freed = wire_done(&in) && db < KV_DB_COUNT && (has_garbage || argc > 2) &&
-                 call(face, group, KV_WRITE, db, argv, argc, &reply) == 0 &&
-                 call(face, group, KV_READ, 0, NULL, 0, &reply) == 0;
+                 call(face, slots, KV_WRITE, db, argv, argc, &reply) == 0 &&
+                 call(face, slots, KV_READ, 0, NULL, 0, &reply) == 0;
     bytes_unref(&victims);
     bytes_unref(&reply);
     return freed;
@@ -71,10 +70,26 @@ excess_bytes(const struct kv_shortage *shortage)
     return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
 }
 
-void
-kv_conn_evict(struct kv_conn *conn)
+/* Evicts an equal share from each partition of which this node has a replica. */
+static bool
+evict_in_all(struct kv_face *face)
 {
-    struct kv_face *face = conn->face;
+    struct kv_layout *layout = kv_layout_ref(face->layout);
+    uint32_t count = 0;
+    bool freed = false;
+    for (uint32_t i = 0; i < layout->count; i++)
+        count += kv_face_holds(face, &layout->parts[i]);
+    uint64_t share_bytes = count ? excess_bytes(face->options.shortage) / count + 1 : 0;
+    for (uint32_t i = 0; i < layout->count; i++)
+        if (kv_face_holds(face, &layout->parts[i]))
+            freed |= evict_in(face, layout->parts[i].slots, share_bytes);
+    kv_layout_unref(layout);
+    return freed;
+}
+
+void
+kv_face_evict(struct kv_face *face)
+{
     struct kv_shortage *shortage = face->options.shortage;
     uint64_t deadline_ns = skein_deadline_in(face->options.command_timeout_ns);
     bool freed = kv_face_edition(face) >= KV_EDITION_TYPES;
@@ -86,9 +101,7 @@ kv_conn_evict(struct kv_conn *conn)
             continue;
         }
         face->evicting = true;
-        freed = false;
-        for (uint32_t group = 0; group < face->group_count; group++)
-            freed |= evict_in(face, group, excess_bytes(shortage) / face->group_count + 1);
+        freed = evict_in_all(face);
         shortage->measure(shortage);
         face->evicting = false;
         face->eviction_freed = freed;

@@ -49,16 +49,18 @@ batch_bytes(const struct kv_arg *argv, uint32_t argc)
     return bytes;
 }
 
-/* Is there room for it, here and on the node, and is it for the transaction's group? NULL: yes,
- * else why not. @group: -1: it is for several. */
+static struct kv_slots
+slots_so_far(const struct kv_conn *conn)
+{
+    return conn->multi.count ? conn->multi.slots : kv_conn_watched_slots(conn);
+}
+
+/* Is there room for it, here and on the node? NULL: yes, else why not. */
 static const char *
-refusal(const struct kv_conn *conn, size_t bytes, int group)
+refusal(const struct kv_conn *conn, size_t bytes)
 {
     const struct kv_face *face = conn->face;
     uint64_t bytes_max = face->options.query_bytes_max;
-    if (group < 0 || (conn->multi.placed && (uint32_t)group != conn->multi.group) ||
-        (conn->watch && !kv_conn_watches(conn, (uint32_t)group)))
-        return KV_REPLY_CROSSSLOT;
     if (conn->multi.count + kv_batch_count(&conn->multi.locals) == KV_CONN_MULTI_COMMANDS)
         return "ERR the transaction has too many commands";
     if (held_bytes(&conn->multi) + bytes > bytes_max)
@@ -74,16 +76,6 @@ begin(struct kv_conn *conn)
     kv_batch_begin(&conn->multi.batch, &conn->face->options.limits);
     if (conn->watch)
         kv_conn_guard(conn, &conn->multi.batch, KV_GUARD_STOP);
-}
-
-/* The group for a command that any group can take. */
-static uint32_t
-usual_group(const struct kv_conn *conn)
-{
-    for (uint32_t group = 0; conn->watch && group < conn->face->group_count; group++)
-        if (kv_conn_watches(conn, group))
-            return group;
-    return conn->multi.group;
 }
 
 static void
@@ -107,15 +99,17 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
 {
     struct kv_conn_multi *multi = &conn->multi;
     bool is_local = command->kind == KV_LOCAL;
-    bool anywhere = is_local || command->spread == KV_SPREAD_ANYWHERE;
-    int group = anywhere ? (int)usual_group(conn)
-                         : kv_route_one(kv_route(command, argv, argc, conn->face->group_count));
     if (!is_local && (kv_conn_too_new(conn, argv, argc) ||
                       (multi->db && kv_conn_lacks_edition(conn, KV_EDITION_TYPES)))) {
         kv_conn_multi_spoil(conn);
         return;
     }
-    const char *why = refusal(conn, batch_bytes(argv, argc), group);
+    struct kv_slots slots =
+        kv_slots_join(slots_so_far(conn), is_local ? KV_SLOTS_NONE : kv_route(command, argv, argc));
+    bool is_divisible = !is_local && kv_multi_stays_divisible(conn, command, argv, argc);
+    const char *why = is_divisible || kv_layout_find(conn->face->layout, slots)
+                          ? refusal(conn, batch_bytes(argv, argc))
+                          : KV_REPLY_CROSSSLOT;
     if (why) {
         kv_reply_error(conn_buffer_out(conn), why);
         kv_conn_multi_spoil(conn);
@@ -125,8 +119,8 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     if (multi->spoilt)
         return;
     size_t before = held_bytes(multi);
-    multi->group = (uint32_t)group;
-    multi->placed = multi->placed || !anywhere;
+    multi->slots = slots;
+    multi->is_divisible = is_divisible;
     if (is_local) {
         keep_local(conn, command, argv, argc);
     } else {
@@ -273,8 +267,8 @@ submit(struct kv_conn *conn, const struct locals *locals)
 {
     struct kv_face *face = conn->face;
     uint32_t count = conn->multi.count;
-    uint32_t group = conn->multi.group;
-    bool write = conn->multi.write;
+    struct kv_slots slots = slots_so_far(conn);
+    bool write = conn->multi.write, is_divisible = conn->multi.is_divisible;
     size_t bytes = conn->multi.batch.count;
     struct bytes_buf *buf = bytes_try_new(bytes);
     struct bytes reply = {0}, batch = {0};
@@ -285,7 +279,9 @@ submit(struct kv_conn *conn, const struct locals *locals)
     kv_conn_multi_reset(conn);
     int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
     if (buf && face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
-        rc = kv_conn_submit(conn, group, write, batch, &reply);
+        rc = kv_conn_submit(conn, slots, write, batch, &reply);
+    if (rc == -SKEIN_EMOVED && is_divisible)
+        rc = kv_multi_divide(conn, batch, &reply);
     bytes_unref(&batch);
     face->stats.batches++;
     if (rc < 0) {

@@ -3,9 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cluster/partition/node.h"
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "kv/server/local.h"
+#include "kv/server/submit.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
 
@@ -35,6 +37,27 @@ parse_id(const struct kv_arg *arg, uint64_t *out_id)
     return arg->count == ID_DIGITS && id != 0;
 }
 
+static bool
+uses_map(const struct kv_face *face)
+{
+    return face->layout->epoch || !face->options.replica;
+}
+
+/* A cluster that gets its map meanwhile may have copied its groups before the session was in. */
+static int
+open_everywhere(struct kv_conn *conn, uint64_t ttl_ms, uint64_t *out_id)
+{
+    struct kv_face *face = conn->face;
+    struct replica *replica = face->options.replica;
+    int rc = uses_map(face) ? 0
+             : face->group_count > 1
+                 ? replica_session_open_all(replica, ttl_ms, deadline(conn), out_id)
+                 : replica_session_open(replica, ttl_ms, deadline(conn), out_id);
+    return rc == 0 && uses_map(face)
+               ? partition_session_open(face->partitions, ttl_ms, deadline(conn), out_id)
+               : rc;
+}
+
 static void
 open_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
@@ -48,11 +71,7 @@ open_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
                         SESSIONS_TTL_MS_MIN, SESSIONS_TTL_MS_MAX);
         return;
     }
-    struct kv_face *face = conn->face;
-    struct replica *replica = face->options.replica;
-    int rc = face->group_count > 1
-                 ? replica_session_open_all(replica, (uint64_t)ttl_ms, deadline(conn), &id)
-                 : replica_session_open(replica, (uint64_t)ttl_ms, deadline(conn), &id);
+    int rc = open_everywhere(conn, (uint64_t)ttl_ms, &id);
     if (rc == -SKEIN_EBUSY) {
         kv_reply_errorf(
             conn_buffer_out(conn),
@@ -78,8 +97,10 @@ close_session(struct kv_conn *conn, const struct kv_arg *argv)
         return;
     }
     struct replica *replica = conn->face->options.replica;
-    int rc = conn->face->group_count > 1 ? replica_session_close_all(replica, id, deadline(conn))
-                                         : replica_session_close(replica, id, deadline(conn));
+    int rc = uses_map(conn->face)
+                 ? partition_session_close(conn->face->partitions, id, deadline(conn))
+             : conn->face->group_count > 1 ? replica_session_close_all(replica, id, deadline(conn))
+                                           : replica_session_close(replica, id, deadline(conn));
     if (rc < 0)
         kv_conn_error(conn_buffer_out(conn), rc, false, conn->face->options.command_timeout_ns);
     else
@@ -103,31 +124,35 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return NULL;
 }
 
-/* The write, as a batch of its own, in @group. */
-static void
-submit_once(struct kv_conn *conn, uint32_t group, uint64_t id, uint64_t sequence,
+/* The write, as a batch of its own. False, without a reply, if it is for several partitions. */
+static bool
+submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t sequence,
             const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_face *face = conn->face;
     struct wire_writer out = {0};
-    struct bytes batch, reply = {0};
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
     kv_batch_begin(&out, &face->options.limits);
     kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
-    batch = bytes_copy(out.data, out.count);
+    struct replica_call call = {.kind = REPLICA_WRITE,
+                                .session = id,
+                                .sequence = sequence,
+                                .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
     if (face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
-        rc = replica_submit_once(kv_face_group(face, group), id, sequence, batch, deadline(conn),
-                                 &reply);
-    bytes_unref(&batch);
+        rc = kv_submit(face, slots, &call, deadline(conn));
+    bytes_unref(&call.command);
+    if (rc == -SKEIN_EMOVED)
+        return false;
     kv_face_metrics_batch(face, true, skein_now_ns() - begun_ns);
     face->stats.batches++;
     face->stats.failed_batches += rc < 0;
     if (rc < 0)
         kv_conn_error(conn_buffer_out(conn), rc, false, face->options.command_timeout_ns);
     else
-        conn_buffer_reply(conn, reply);
+        conn_buffer_reply(conn, call.reply);
+    return true;
 }
 
 static void
@@ -147,11 +172,8 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     if (!command || (!kv_conn_has_room(conn, command, argv, argc) && kv_conn_refuse_growth(conn)))
         return;
     kv_face_metrics_command(conn->face, command);
-    int group = kv_route_one(kv_route(command, argv, argc, conn->face->group_count));
-    if (group < 0)
+    if (!submit_once(conn, kv_route(command, argv, argc), id, (uint64_t)sequence, argv, argc))
         kv_conn_spread(conn, id, (uint64_t)sequence, command, argv, argc);
-    else
-        submit_once(conn, (uint32_t)group, id, (uint64_t)sequence, argv, argc);
 }
 
 bool

@@ -39,16 +39,18 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
                  uint32_t argc)
 {
     struct kv_shortage *shortage = conn->face->options.shortage;
-    if (!shortage || command->kind != KV_WRITE)
+    if ((!shortage && !conn->loan) || command->kind != KV_WRITE)
         return true;
+    uint64_t *allowance_bytes =
+        conn->loan ? &conn->loan->allowance_bytes : &shortage->allowance_bytes;
     uint64_t bytes = OVERHEAD_BYTES;
     for (uint32_t i = 1; i < argc; i++)
         bytes += argv[i].count + 16;
     if (strlen(command->name) > 3) /* SET and DEL need no look */
         bytes += amplified_bytes(command->name, argv, conn->face->options.limits.value_bytes_max);
-    if (bytes > shortage->allowance_bytes)
+    if (bytes > *allowance_bytes)
         return !may_grow(command);
-    shortage->allowance_bytes -= bytes;
+    *allowance_bytes -= bytes;
     return true;
 }
 
@@ -57,7 +59,7 @@ kv_conn_refuse_growth(struct kv_conn *conn)
 {
     struct kv_shortage *shortage = conn->face->options.shortage;
     shortage->measure(shortage);
-    kv_conn_evict(conn);
+    kv_face_evict(conn->face);
     uint8_t lack = shortage->own ? shortage->own : shortage->peers;
     if (!lack) {
         /* This write was not counted. Without an allowance the next one measures again. */

@@ -1,83 +1,87 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A command whose keys are in several groups, or which is for all of them: its parts are carried
- * out beside each other, and one reply is made of theirs (enum kv_spread, kv/command/command.h). */
+/* Dividing a command among partitions, and submitting its pieces (kv/server/spread.h). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/server/conn.h"
 #include "kv/machine/keyspace.h"
-#include "resp/resp.h"
-#include "resp/resp_reply.h"
-#include "skein/error.h"
-#include "skein/fiber.h"
+#include "kv/server/spread.h"
+#include "skein/shard.h"
 
-struct spread {
-    struct kv_conn *conn;
-    const struct kv_command *command;
-    const struct kv_arg *argv;
-    uint32_t argc;
-    uint8_t *group_of; /* by argument, for KV_SPREAD_GATHER; else NULL */
-    uint32_t walked;   /* KV_SPREAD_WALK: the cursor's group */
-    struct replica_call calls[KV_GROUPS_MAX];
-    uint32_t groups[KV_GROUPS_MAX]; /* of each call, ascending */
-    uint32_t count;
-};
-
-/* ---- the parts ---- */
-
-static struct bytes
-part_of(const struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
+static void
+add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_arg *argv,
+          uint32_t argc)
 {
+    const struct kv_command *command = spread->command;
+    struct kv_conn *conn = spread->conn;
     struct wire_writer out = {0};
     kv_batch_begin(&out, &conn->face->options.limits);
     kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
-    struct bytes part = bytes_copy(out.data, out.count);
+    mem_grow(&spread->calls, &spread->capacity, spread->count, sizeof(*spread->calls));
+    struct kv_call *call = &spread->calls[spread->count++];
+    *call = (struct kv_call){
+        .slots = slots,
+        .call = kv_conn_call(conn, command->kind == KV_WRITE, bytes_copy(out.data, out.count)),
+        /* The keys in the replies to KEYS and SCAN can be filtered instead. */
+        .awaits_pruning = command->kind == KV_READ && !command->first_key &&
+                          (command->spread == KV_SPREAD_SUM || command->spread == KV_SPREAD_ANY)};
+    call->call.session = spread->session;
+    call->call.sequence = spread->sequence;
     wire_writer_deinit(&out);
-    return part;
 }
 
-static void
-add_part(struct spread *spread, uint32_t group, const struct kv_arg *argv, uint32_t argc)
-{
-    struct kv_face *face = spread->conn->face;
-    struct replica_call *call = &spread->calls[spread->count];
-    bool write = spread->command->kind == KV_WRITE;
-    *call = (struct replica_call){.replica = kv_face_group(face, group),
-                                  .kind = write ? REPLICA_WRITE : REPLICA_READ,
-                                  .command = part_of(spread->conn, argv, argc)};
-    if (!write) {
-        call->level = spread->conn->level;
-        call->stale_ns = spread->conn->stale_ns;
-    }
-    spread->groups[spread->count++] = group;
-}
-
-/* The command's name and the keys of one group; every argument behind the name is a key. */
+/* Every argument after the name is a key, or with MSET a key and its value. */
 static int
-split_keys(struct spread *spread)
+divide_keys(struct kv_spreading *spread)
 {
-    uint32_t group_count = spread->conn->face->group_count;
+    const struct kv_layout *layout = spread->conn->face->layout;
+    const struct kv_arg *argv = spread->argv;
+    uint32_t step = (uint32_t)spread->command->key_step;
+    /* A list of keys for each partition: its first key, and after each key the next. */
+    size_t link_count = (size_t)layout->count + spread->argc;
+    uint32_t *firsts = mem_try_alloc(link_count * sizeof(*firsts));
     struct kv_arg *own = mem_try_alloc(spread->argc * sizeof(*own));
-    spread->group_of = mem_try_alloc(spread->argc);
-    if (!own || !spread->group_of) {
+    if (!firsts || !own) {
+        mem_free(firsts);
         mem_free(own);
         return -SKEIN_ENOMEM;
     }
-    for (uint32_t i = 1; i < spread->argc; i++)
-        spread->group_of[i] = (uint8_t)kv_slot_group(kv_slot(spread->argv[i]), group_count);
-    own[0] = spread->argv[0];
-    for (uint32_t group = 0; group < group_count; group++) {
-        uint32_t argc = 1;
-        for (uint32_t i = 1; i < spread->argc; i++)
-            if (spread->group_of[i] == group)
-                own[argc++] = spread->argv[i];
-        if (argc > 1)
-            add_part(spread, group, own, argc);
+    uint32_t *nexts = firsts + layout->count;
+    memset(firsts, 0, link_count * sizeof(*firsts));
+    for (uint32_t i = spread->argc; i > step;) {
+        i -= step;
+        if (spread->call_of[i] && kv_spread_counts(&spread->calls[spread->call_of[i] - 1]))
+            continue;
+        uint32_t *first = &firsts[kv_layout_owner(layout, kv_slot(argv[i])) - layout->parts];
+        nexts[i] = *first;
+        *first = i;
     }
+    own[0] = argv[0];
+    for (uint32_t part = 0; part < layout->count; part++) {
+        uint32_t argc = 1;
+        for (uint32_t i = firsts[part]; i; i = nexts[i], argc += step) {
+            memcpy(&own[argc], &argv[i], step * sizeof(*own));
+            spread->call_of[i] = (uint32_t)spread->count + 1;
+        }
+        if (argc > 1)
+            add_piece(spread, layout->parts[part].slots, own, argc);
+    }
+    mem_free(firsts);
     mem_free(own);
     return 0;
+}
+
+/* Partitions never merge, so those of a newer layout lie within @slots or outside. */
+static void
+divide_slots(struct kv_spreading *spread, struct kv_slots slots, const struct kv_arg *argv)
+{
+    struct kv_conn *conn = spread->conn;
+    const struct kv_layout *layout = conn->face->layout;
+    bool own_only = spread->command->kind == KV_READ && kv_conn_wants_redirects(conn);
+    for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
+        if (kv_slots_cover(slots, part->slots) && (!own_only || kv_face_holds(conn->face, part)))
+            add_piece(spread, part->slots, argv, spread->argc);
 }
 
 /* What the machine, too, takes for a cursor; UINT64_MAX: nothing, or larger. */
@@ -94,289 +98,168 @@ parse_cursor(struct kv_arg arg)
     return value;
 }
 
-/* A cursor is group x 2^48 + the group's own. Another number the last group ends, or refuses. */
+/* A step of SCAN is begun anew after a split. A cursor beyond all groups is left to the machine,
+ * which ends the scan or refuses it. */
 static int
-walk_one(struct spread *spread)
+divide_scan(struct kv_spreading *spread)
 {
-    uint32_t last = spread->conn->face->group_count - 1;
+    const struct kv_layout *layout = spread->conn->face->layout;
     uint64_t cursor = parse_cursor(spread->argv[1]);
-    uint64_t group = cursor / (KEYSPACE_HASH_MAX + 1);
+    uint64_t group = cursor / (KEYSPACE_HASH_MAX + 1), hash = cursor & KEYSPACE_HASH_MAX;
+    uint32_t last = layout->group_count - 1;
     struct kv_arg *own = mem_try_alloc(spread->argc * sizeof(*own));
     char text[24];
     if (!own)
         return -SKEIN_ENOMEM;
+    for (size_t i = 0; i < spread->count; i++)
+        spread->calls[i].call.status = -SKEIN_EMOVED;
+    if (layout->epoch && group < last) /* it is from before the map */
+        hash = 0;
     memcpy(own, spread->argv, spread->argc * sizeof(*own));
-    if (group <= last) {
-        int count = snprintf(text, sizeof(text), "%" PRIu64, cursor & KEYSPACE_HASH_MAX);
-        own[1] = (struct kv_arg){(const uint8_t *)text, (size_t)count};
-    }
-    spread->walked = group <= last ? (uint32_t)group : last;
-    add_part(spread, spread->walked, own, spread->argc);
+    if (group <= last)
+        own[1] = (struct kv_arg){(const uint8_t *)text,
+                                 (size_t)snprintf(text, sizeof(text), "%" PRIu64, hash)};
+    spread->group_count = layout->group_count;
+    spread->cursor_group = group <= last && !layout->epoch ? (uint32_t)group : last;
+    divide_slots(spread, layout->epoch ? KV_SLOTS_ALL : layout->parts[spread->cursor_group].slots,
+                 own);
     mem_free(own);
     return 0;
 }
 
+/* Adds the pieces that are missing after the calls from @begun on. */
 static int
-split(struct spread *spread)
+divide(struct kv_spreading *spread, size_t begun)
 {
+    size_t count = spread->count;
+    spread->is_partitioned = spread->conn->face->layout->epoch != 0;
     if (spread->command->spread == KV_SPREAD_WALK)
-        return walk_one(spread);
-    if (spread->command->first_key != 0)
-        return split_keys(spread);
-    for (uint32_t group = 0; group < spread->conn->face->group_count; group++)
-        add_part(spread, group, spread->argv, spread->argc);
+        return divide_scan(spread);
+    if (spread->call_of)
+        return divide_keys(spread);
+    if (count == 0)
+        divide_slots(spread, KV_SLOTS_ALL, spread->argv);
+    for (size_t i = begun; i < count; i++)
+        if (!kv_spread_counts(&spread->calls[i]))
+            divide_slots(spread, spread->calls[i].slots, spread->argv);
     return 0;
 }
 
-/* ---- the outcome ---- */
-
 /*
- * One for all parts. Of a write "not applied" may be said only when it is true of every part: once
- * some are done, or may be, and others not, its outcome is what UNKNOWN says.
+ * One status for all pieces. Of a write "not applied" may be said only when it is true of every
+ * piece: once some are done, or may be, and others not, its outcome is what UNKNOWN says.
+ * @missing: why further pieces could not be made, or 0.
  */
 static int
-outcome(const struct spread *spread)
+outcome(const struct kv_spreading *spread, int missing)
 {
-    bool touched = false;
-    int first = 0, last = 0;
-    for (uint32_t i = 0; i < spread->count; i++) {
-        int status = spread->calls[i].status;
-        first = first < 0 ? first : status;
-        last = status < 0 ? status : last;
+    bool touched = false, differ = false;
+    int first = missing;
+    for (size_t i = 0; i < spread->count; i++) {
+        int status = spread->calls[i].call.status;
+        if (kv_spread_counts(&spread->calls[i]) && first == 0)
+            first = status;
+    }
+    for (size_t i = 0; i < spread->count; i++) {
+        int status = spread->calls[i].call.status;
+        differ |= kv_spread_counts(&spread->calls[i]) && status != first;
         touched |= status == 0 || status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED ||
                    status == -SKEIN_EREPEATED || status == -SKEIN_ESESSION;
     }
-    if (first == 0 || spread->command->kind == KV_READ || !touched)
-        return first;
-    for (uint32_t i = 0; i < spread->count; i++)
-        if (spread->calls[i].status != last)
-            return -SKEIN_EUNKNOWN;
-    return last;
+    return spread->command->kind == KV_WRITE && touched && differ ? -SKEIN_EUNKNOWN : first;
 }
 
-/* ---- the reply ---- */
-
-struct cursor {
-    const uint8_t *data;
-    size_t left;
-};
-
-/* The next whole reply, as it is; its bytes, 0: there is none. */
-static size_t
-take(struct cursor *cursor)
+static int
+submit(struct kv_spreading *spread, uint64_t deadline_ns)
 {
-    struct kv_reply_scan scan = {.resp3 = true};
-    if (kv_reply_scan(&scan, cursor->data, cursor->left, cursor->left) != 1)
-        return 0;
-    cursor->data += scan.position;
-    cursor->left -= scan.position;
-    return scan.position;
-}
-
-/* ":3\r\n" or "*3\r\n". */
-static bool
-take_number(struct cursor *cursor, uint8_t kind, int64_t *out_value)
-{
-    const uint8_t *end = cursor->left ? memchr(cursor->data, '\r', cursor->left) : NULL;
-    if (!end || cursor->data[0] != kind || (size_t)(end - cursor->data) + 2 > cursor->left ||
-        !kv_resp_integer(cursor->data + 1, (size_t)(end - cursor->data) - 1, out_value) ||
-        *out_value < 0)
-        return false;
-    cursor->left -= (size_t)(end - cursor->data) + 2;
-    cursor->data = end + 2;
-    return true;
-}
-
-static bool
-put_sum(const struct spread *spread, struct cursor *parts, struct wire_writer *out)
-{
-    int64_t sum = 0, value = 0;
-    for (uint32_t i = 0; i < spread->count; i++) {
-        if (!take_number(&parts[i], ':', &value))
-            return false;
-        sum += value;
+    bool moved = true;
+    int rc = 0;
+    for (size_t begun = 0; moved && rc == 0;) {
+        size_t count = spread->count;
+        rc = divide(spread, begun);
+        begun = count;
+        moved = false;
+        if (spread->count > begun)
+            kv_submit_all(spread->conn->face, spread->calls + begun,
+                          (uint32_t)(spread->count - begun), deadline_ns);
+        for (size_t i = begun; i < spread->count; i++)
+            moved |= !kv_spread_counts(&spread->calls[i]);
     }
-    kv_reply_integer(out, sum);
-    return true;
+    return outcome(spread, rc);
 }
 
-static bool
-put_gathered(const struct spread *spread, struct cursor *parts, struct wire_writer *out)
-{
-    struct cursor *of_group[KV_GROUPS_MAX] = {NULL};
-    int64_t count;
-    for (uint32_t i = 0; i < spread->count; i++) {
-        if (!take_number(&parts[i], '*', &count))
-            return false;
-        of_group[spread->groups[i]] = &parts[i];
-    }
-    kv_reply_array(out, spread->argc - 1);
-    for (uint32_t i = 1; i < spread->argc; i++) {
-        struct cursor *part = of_group[spread->group_of[i]];
-        const uint8_t *data = part->data;
-        size_t bytes = take(part);
-        if (bytes == 0)
-            return false;
-        wire_put_raw(out, data, bytes);
-    }
-    return true;
-}
-
-static bool
-put_joined(const struct spread *spread, struct cursor *parts, struct wire_writer *out)
-{
-    int64_t sum = 0, count;
-    for (uint32_t i = 0; i < spread->count; i++) {
-        if (!take_number(&parts[i], '*', &count))
-            return false;
-        sum += count;
-    }
-    kv_reply_array(out, (uint64_t)sum);
-    for (uint32_t i = 0; i < spread->count; i++)
-        wire_put_raw(out, parts[i].data, parts[i].left);
-    return true;
-}
-
-/* *2: the next cursor, an array. At a group's end the next group begins. */
-static bool
-put_walked(const struct spread *spread, struct cursor *part, struct wire_writer *out)
-{
-    int64_t two, bytes;
-    char text[24];
-    uint64_t next = 0;
-    if (!take_number(part, '*', &two) || two != 2 || !take_number(part, '$', &bytes) ||
-        part->left < (uint64_t)bytes + 2)
-        return false;
-    for (int64_t i = 0; i < bytes; i++)
-        next = next * 10 + (uint64_t)(part->data[i] - '0');
-    part->data += bytes + 2;
-    part->left -= (size_t)bytes + 2;
-    uint32_t group = spread->walked + (next == 0);
-    if (group == spread->conn->face->group_count)
-        next = 0;
-    else
-        next += group * (KEYSPACE_HASH_MAX + 1);
-    kv_reply_array(out, 2);
-    kv_reply_bulk(out, text, (size_t)snprintf(text, sizeof(text), "%" PRIu64, next));
-    wire_put_raw(out, part->data, part->left);
-    return true;
-}
-
-/* Not always the same part's, where several have one. */
-static bool
-put_any(const struct spread *spread, const struct cursor *parts, struct wire_writer *out)
-{
-    skein_assert(spread->count > 0);
-    uint32_t at = (uint32_t)(spread->conn->commands % spread->count);
-    for (uint32_t i = 0; i < spread->count; i++, at = (at + 1) % spread->count)
-        if (parts[at].left && parts[at].data[1] != '-')
-            break;
-    wire_put_raw(out, parts[at].data, parts[at].left);
-    return parts[at].left > 0;
-}
-
-static bool
-put_parts(const struct spread *spread, struct cursor *parts, struct wire_writer *out)
-{
-    switch (spread->command->spread) {
-    case KV_SPREAD_SUM:
-        return put_sum(spread, parts, out);
-    case KV_SPREAD_GATHER:
-        return put_gathered(spread, parts, out);
-    case KV_SPREAD_CONCAT:
-        return put_joined(spread, parts, out);
-    case KV_SPREAD_WALK:
-        return put_walked(spread, parts, out);
-    case KV_SPREAD_ANY:
-        return put_any(spread, parts, out);
-    case KV_SPREAD_OK:
-    case KV_SPREAD_ANYWHERE:
-    case KV_SPREAD_REFUSED:
-        break;
-    }
-    kv_reply_simple(out, "OK");
-    return true;
-}
-
-/* An error of one part is the command's. */
+/* The machine refuses an MSET as a whole for a key or a value that is too long. Such a pair is
+ * therefore sent alone, and nothing is written. */
 static void
-put_reply(const struct spread *spread)
+keep_refused_pair(struct kv_spreading *spread, struct kv_arg pair[3])
 {
     const struct kv_limits *limits = &spread->conn->face->options.limits;
-    struct wire_writer *out = conn_buffer_out(spread->conn);
-    struct cursor parts[KV_GROUPS_MAX];
-    uint64_t bytes = 0;
-    size_t begun = out->count;
-    for (uint32_t i = 0; i < spread->count; i++) {
-        const struct bytes *reply = &spread->calls[i].reply;
-        parts[i] = (struct cursor){reply->data, reply->count};
-        bytes += reply->count;
-        if (reply->count && reply->data[0] == '-') {
-            wire_put_raw(out, reply->data, reply->count);
-            return;
-        }
-    }
-    if (bytes > limits->reply_bytes_max) {
-        kv_reply_too_large(out, limits);
+    for (uint32_t i = 1; i < spread->argc; i += 2) {
+        const struct kv_arg *argv = spread->argv;
+        if (argv[i].count <= limits->key_bytes_max && argv[i + 1].count <= limits->value_bytes_max)
+            continue;
+        pair[0] = argv[0];
+        pair[1] = argv[i];
+        pair[2] = argv[i + 1];
+        spread->argv = pair;
+        spread->argc = 3;
         return;
     }
-    if (put_parts(spread, parts, out))
-        return;
-    /* Another node's mistake. */
-    out->count = begun;
-    kv_conn_error(out, -SKEIN_EUNKNOWN, spread->command->kind == KV_READ,
-                  spread->conn->face->options.command_timeout_ns);
 }
 
 static void
-carry_out(struct spread *spread, uint64_t session, uint64_t sequence)
+carry_out(struct kv_spreading *spread)
 {
-    struct kv_face *face = spread->conn->face;
-    uint64_t begun_ns = skein_now_ns();
-    uint64_t timeout_ns = face->options.command_timeout_ns;
+    struct kv_conn *conn = spread->conn;
+    struct kv_face *face = conn->face;
+    uint64_t begun_ns = skein_now_ns(), timeout_ns = face->options.command_timeout_ns;
     bool read = spread->command->kind == KV_READ;
-    int rc = split(spread);
-    for (uint32_t i = 0; i < spread->count; i++) {
-        spread->calls[i].session = session;
-        spread->calls[i].sequence = sequence;
+    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY : 0;
+    if (spread->command->first_key) {
+        spread->call_of = mem_try_alloc(spread->argc * sizeof(*spread->call_of));
+        if (spread->call_of)
+            memset(spread->call_of, 0, spread->argc * sizeof(*spread->call_of));
+        else
+            rc = -SKEIN_ENOMEM;
     }
-    if (rc == 0 && face->reply_bytes > KV_FACE_REPLY_BYTES_MAX)
-        rc = -SKEIN_EBUSY;
     if (rc == 0) {
         struct kv_measure measure;
         kv_measure_begin(&measure, begun_ns);
-        replica_submit_all(spread->calls, spread->count, begun_ns + timeout_ns);
-        kv_measure_end_command(&measure, spread->conn);
-        rc = outcome(spread);
+        face->waiting_count++;
+        rc = submit(spread, begun_ns + timeout_ns);
+        face->waiting_count--;
+        kv_measure_end_command(&measure, conn);
     }
     kv_face_metrics_batch(face, !read, skein_now_ns() - begun_ns);
     face->stats.batches += spread->count;
-    if (rc == 0) {
-        put_reply(spread);
-        return;
-    }
-    face->stats.failed_batches += spread->count;
-    kv_conn_error(conn_buffer_out(spread->conn), rc, read, timeout_ns);
+    face->stats.failed_batches += rc < 0 ? spread->count : 0;
+    if (rc == 0)
+        kv_spread_reply(spread);
+    else
+        kv_conn_error(conn_buffer_out(conn), rc, read, timeout_ns);
 }
 
 void
 kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
                const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
+    struct kv_spreading spread = {conn, command, argv, argc, session, sequence};
+    struct kv_arg pair[3];
     if (command->spread == KV_SPREAD_REFUSED) {
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
         return;
     }
-    struct spread *spread = mem_zalloc(sizeof(*spread));
-    spread->conn = conn;
-    spread->command = command;
-    spread->argv = argv;
-    spread->argc = argc;
-    carry_out(spread, session, sequence);
-    for (uint32_t i = 0; i < spread->count; i++) {
-        bytes_unref(&spread->calls[i].command);
-        bytes_unref(&spread->calls[i].reply);
+    if (command->key_step == 2 && argc % 2 == 0) {
+        kv_reply_wrong_arity(conn_buffer_out(conn), command);
+        return;
     }
-    mem_free(spread->group_of);
-    mem_free(spread);
+    if (command->key_step == 2)
+        keep_refused_pair(&spread, pair);
+    carry_out(&spread);
+    for (size_t i = 0; i < spread.count; i++) {
+        bytes_unref(&spread.calls[i].call.command);
+        bytes_unref(&spread.calls[i].call.reply);
+    }
+    mem_free(spread.calls);
+    mem_free(spread.call_of);
 }

@@ -16,7 +16,7 @@
 #define ANSWER_BYTES 4u
 
 struct kv_conn_watch {
-    uint32_t group;
+    struct kv_slots slots;
     uint32_t count;
     bool changed; /* seen by one of the connection's own commands */
     struct {
@@ -39,10 +39,23 @@ kv_conn_unwatch(struct kv_conn *conn)
     conn->watch = NULL;
 }
 
-bool
-kv_conn_watches(const struct kv_conn *conn, uint32_t group)
+struct kv_slots
+kv_conn_watched_slots(const struct kv_conn *conn)
 {
-    return conn->watch && conn->watch->group == group;
+    return conn->watch ? conn->watch->slots : KV_SLOTS_NONE;
+}
+
+/* If a split has separated the watched keys, no partition guards them, and EXEC is refused. */
+bool
+kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part)
+{
+    return conn->watch && kv_slots_cover(part->slots, conn->watch->slots);
+}
+
+void
+kv_conn_assume_changed(struct kv_conn *conn)
+{
+    conn->watch->changed = true;
 }
 
 void
@@ -100,15 +113,19 @@ is_watched(const struct kv_conn_watch *watch, uint8_t db, const struct kv_arg *k
     return false;
 }
 
+/* Pruning has extended every partition that is no group of the root. */
 static bool
-is_extended(const struct kv_face *face, uint32_t group)
+is_extended(const struct kv_face *face, struct kv_slots slots)
 {
-    return kv_machine_keys(replica_machine(kv_face_group(face, group)))->extended;
+    uint32_t id = kv_layout_owner(face->layout, slots.first)->id;
+    if (id >= face->group_count)
+        return id >= face->layout->group_count;
+    return kv_machine_keys(replica_machine(kv_face_group(face, id)))->extended;
 }
 
 /* Their digests as they are now, in one query. */
 static int
-ask(struct kv_conn *conn, uint32_t group, const struct kv_arg *keys, uint32_t count,
+ask(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys, uint32_t count,
     struct bytes *out_reply)
 {
     static const uint8_t mode = KV_GUARD_DIGEST;
@@ -120,28 +137,18 @@ ask(struct kv_conn *conn, uint32_t group, const struct kv_arg *keys, uint32_t co
     /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
      */
     bool extends =
-        kv_face_edition(conn->face) >= KV_EDITION_TYPES && !is_extended(conn->face, group);
+        kv_face_edition(conn->face) >= KV_EDITION_TYPES && !is_extended(conn->face, slots);
     if (extends)
         kv_batch_require(&out, KV_EDITION_TYPES);
     struct bytes batch = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    int rc = kv_conn_submit(conn, group, extends, batch, out_reply);
+    int rc = kv_conn_submit(conn, slots, extends, batch, out_reply);
     bytes_unref(&batch);
     if (rc == 0 && out_reply->count < count * DIGEST_REPLY_BYTES) {
         bytes_unref(out_reply);
         rc = -SKEIN_ENOLEADER; /* another node's mistake */
     }
     return rc;
-}
-
-/* The one group of all keys, those before included; -1: there are several. */
-static int
-group_of(const struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
-{
-    kv_groups groups = conn->watch ? UINT32_C(1) << conn->watch->group : 0;
-    for (uint32_t i = 0; i < count; i++)
-        groups |= UINT32_C(1) << kv_slot_group(kv_slot(keys[i]), conn->face->group_count);
-    return kv_route_one(groups);
 }
 
 /* Is there room for their copies? What is longer than any key is none. */
@@ -169,18 +176,21 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
     struct bytes reply = {0};
     uint32_t count = argc - 1, before = conn->watch ? conn->watch->count : 0;
-    int group = group_of(conn, argv + 1, count);
-    if (conn->multi.open || group < 0 || count > KEYS_MAX - before) {
+    struct kv_slots slots = kv_conn_watched_slots(conn);
+    for (uint32_t i = 1; i < argc; i++)
+        slots = kv_slots_join(slots, kv_slots_of(argv[i]));
+    bool apart = !kv_layout_find(conn->face->layout, slots);
+    if (conn->multi.open || apart || count > KEYS_MAX - before) {
         kv_reply_error(conn_buffer_out(conn), conn->multi.open
                                                   ? "ERR WATCH inside MULTI is not allowed"
-                                              : group < 0 ? KV_REPLY_CROSSSLOT
-                                                          : "ERR at most 64 keys can be watched");
+                                              : apart ? KV_REPLY_CROSSSLOT
+                                                      : "ERR at most 64 keys can be watched");
         return;
     }
     const struct kv_arg guard = {(const uint8_t *)"", 1};
     if (!has_room(conn, argv + 1, count) || kv_conn_too_new(conn, &guard, 1))
         return;
-    int rc = ask(conn, (uint32_t)group, argv + 1, count, &reply);
+    int rc = ask(conn, slots, argv + 1, count, &reply);
     if (rc < 0) {
         kv_conn_error(conn_buffer_out(conn), rc, true, conn->face->options.command_timeout_ns);
         return;
@@ -188,7 +198,7 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     if (!conn->watch)
         conn->watch = mem_zalloc(sizeof(*conn->watch));
     struct kv_conn_watch *watch = conn->watch;
-    watch->group = (uint32_t)group;
+    watch->slots = slots;
     const uint8_t *digests = reply.data + reply.count - count * DIGEST_REPLY_BYTES;
     for (uint32_t i = 0; i < count; i++) {
         if (is_watched(watch, conn->db, &argv[1 + i]))

@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
+#include "kv/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/machine/machine.h"
 #include "kv/server/blocking.h"
@@ -171,8 +172,14 @@ start(struct kv_face *face, char out_why[512])
         return rc;
     if (!plain)
         face->addr = face->tls_addr;
-    rc = skein_spawn(&face->scope, "reaper", reaper_main, face, SKEIN_STACK_SMALL);
-    if (rc == 0 && plain)
+    return face->options.deferred ? 0 : kv_face_accept(face, out_why);
+}
+
+int
+kv_face_accept(struct kv_face *face, char out_why[512])
+{
+    int rc = skein_spawn(&face->scope, "reaper", reaper_main, face, SKEIN_STACK_SMALL);
+    if (rc == 0 && !face->options.access.tls_only)
         rc = skein_spawn(&face->scope, "listener", listener_main, face, SKEIN_STACK_SMALL);
     if (rc == 0 && face->access.tls)
         rc = skein_spawn(&face->scope, "tls-listener", tls_listener_main, face, SKEIN_STACK_SMALL);
@@ -195,14 +202,17 @@ end_fibers(struct kv_face *face)
     kv_access_close(face);
 }
 
-int
-kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, char out_why[512])
+struct kv_face *
+kv_face_create(const struct kv_face_options *options)
 {
     struct kv_face *face = mem_zalloc(sizeof(*face));
     face->options = *options;
     face->group_count = options->group_count ? options->group_count : 1;
     skein_assert(face->group_count <= KV_GROUPS_MAX);
     face->layout = kv_layout_of_groups(face->group_count);
+    if (!options->replica)
+        face->group_count = 0;
+    face->edition = KV_EDITION_TYPES; /* a map needs it */
     face->opened_ns = skein_now_ns();
     skein_scope_init(&face->scope);
     skein_waitq_init(&face->reaper_q);
@@ -213,18 +223,39 @@ kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, c
     list_init(&face->slowlog.entries);
     draw_run_id(face);
     kv_face_metrics_open(face);
+    return face;
+}
+
+void
+kv_face_free(struct kv_face *face)
+{
+    if (face->options.on_close)
+        face->options.on_close(face->options.owner);
+    for (uint32_t i = 0; i < KV_FACE_BATCHES_MAX; i++)
+        wire_writer_deinit(&face->batches[i].data);
+    while (face->spare_count > 0)
+        mem_free(face->spares[--face->spare_count]);
+    kv_slowlog_trim(&face->slowlog, 0);
+    kv_layout_unref(face->layout);
+    kv_face_metrics_close(face);
+    mem_free(face);
+}
+
+int
+kv_face_open(struct kv_face **out_face, const struct kv_face_options *options, char out_why[512])
+{
+    struct kv_face *face = kv_face_create(options);
     int rc = start(face, out_why);
     if (rc < 0) {
         end_fibers(face);
-        kv_face_metrics_close(face);
-        kv_layout_unref(face->layout);
-        mem_free(face);
+        kv_face_free(face);
         return rc;
     }
     uint32_t node = (uint32_t)kv_keyspace_hash((struct kv_arg){(const uint8_t *)face->run_id, 40});
     for (uint32_t i = 0; i < face->group_count; i++)
         face->blocking[i] =
             kv_blocking_open(kv_machine_keys(replica_machine(kv_face_group(face, i))), node);
+    face->far.node = ~node;
     face->pubsub.outbox_bytes_max = KV_PUBSUB_OUTBOX_BYTES;
     face->pubsub.event_mask = options->event_mask;
     kv_notify_attach(face);
@@ -248,7 +279,7 @@ kv_face_group(const struct kv_face *face, uint32_t group)
 uint32_t
 kv_face_edition(const struct kv_face *face)
 {
-    uint32_t edition = UINT32_MAX;
+    uint32_t edition = face->group_count ? UINT32_MAX : face->edition;
     for (uint32_t i = 0; i < face->group_count; i++) {
         uint32_t one = replica_edition(kv_face_group(face, i)).machine;
         edition = one < edition ? one : edition;
@@ -269,7 +300,7 @@ cancel_conns(struct kv_face *face, bool all)
 static void
 wait_empty(struct kv_face *face, uint64_t deadline_ns)
 {
-    while (!list_is_empty(&face->conns))
+    while (!list_is_empty(&face->conns) || face->caller_count > 0)
         if (skein_wait(&face->empty_q, deadline_ns) < 0)
             return;
 }
@@ -280,6 +311,7 @@ kv_face_stop_accepting(struct kv_face *face)
     if (face->stopping)
         return;
     face->stopping = true;
+    kv_face_recall(face);
     skein_scope_cancel(&face->scope);
     cancel_conns(face, false);
 }
@@ -297,27 +329,27 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     cancel_conns(face, true);
     wait_empty(face, SKEIN_NEVER);
     end_fibers(face);
-    for (uint32_t i = 0; i < face->group_count; i++) {
-        wire_writer_deinit(&face->batches[i]);
+    kv_face_close_workers(face);
+    for (uint32_t i = 0; i < face->group_count; i++)
         kv_blocking_close(face->blocking[i]);
-    }
-    while (face->spare_count > 0)
-        mem_free(face->spares[--face->spare_count]);
+    mem_free(face->far.sessions);
     kv_scripts_clear(&face->scripts);
-    kv_slowlog_trim(&face->slowlog, 0);
     kv_lua_close(face->compiler);
     kv_notify_detach(face);
     kv_pubsub_deinit(&face->pubsub);
     mem_free(face->info_base);
-    kv_layout_unref(face->layout);
-    kv_face_metrics_close(face);
-    mem_free(face);
+    kv_face_free(face);
     skein_shield(false);
 }
 
 void
-kv_face_gather(struct kv_face *face)
+kv_face_follow_map(struct kv_face *face, const struct partition_map *map)
 {
+    struct kv_layout *old = face->layout;
+    face->layout = kv_layout_of_map(map);
+    list_for_each (link, &face->conns)
+        kv_conn_follow_layout(LIST_ENTRY(link, struct kv_conn, link), old);
+    kv_layout_unref(old);
 }
 
 void

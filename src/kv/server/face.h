@@ -2,6 +2,7 @@
 #ifndef KV_FACE_H
 #define KV_FACE_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -11,6 +12,7 @@
 #include "skein/fiber.h"
 #include "kv/command/batch.h"
 #include "kv/server/access.h"
+#include "kv/server/blocking.h"
 #include "kv/server/face_metrics.h"
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
@@ -19,6 +21,7 @@
 #include "kv/machine/machine.h"
 #include "replica/replica.h"
 #include "skein/net.h"
+#include "skein/partition.h"
 
 /*
  * The face: the RESP2 port of a node.
@@ -42,8 +45,19 @@
 /* Sent at a time. Each holds a buffer, and an old state that would be gone otherwise. */
 #define KV_FACE_SNAPSHOTS_MAX 4u
 
+/* Batches of one turn, each for another partition. */
+#define KV_FACE_BATCHES_MAX 64u
+
 struct kv_face_options {
-    struct replica *replica; /* borrowed */
+    struct replica *replica; /* of the root, borrowed; NULL on a data node and on other shards */
+    uint32_t node;
+    bool is_member; /* of the root */
+    bool redirects; /* every client gets MOVED and ASK (conn_redirect.c) */
+    bool deferred;  /* nobody is accepted before kv_face_accept */
+    /* Sums the statistics of this node's cells. Suspends. It may be NULL. */
+    void (*gather_cells)(void *owner, struct kv_machine_stats *out_stats);
+    void (*on_close)(void *owner); /* on the face's shard, also for each worker; may be NULL */
+    void *owner;
     /* 0, 1: all keys are @replica's; up to KV_GROUPS_MAX: they belong to so many groups of its
      * process, by their slots. */
     uint32_t group_count;
@@ -75,6 +89,20 @@ struct kv_face_stats {
     uint64_t commands_last_second; /* in the last full second in which any came */
 };
 
+struct kv_open_batch {
+    struct wire_writer data;
+    struct kv_slots slots;
+    uint16_t part; /* its place in the layout */
+    bool writes, is_guarded;
+};
+
+/* What the faces of the other shards have counted, as of kv_face_gather. */
+struct kv_face_others {
+    struct kv_face_stats stats;
+    uint64_t commands_per_second;
+    uint64_t *data, *local; /* as in kv_face_metrics */
+};
+
 struct kv_face {
     struct kv_face_options options;
     struct kv_face_stats stats;
@@ -86,6 +114,7 @@ struct kv_face {
     struct skein_waitq reaper_q;
     struct skein_waitq empty_q;
     uint32_t conn_count;
+    uint32_t caller_count; /* fibers of the management API that are submitting a command */
     uint64_t next_id;
     uint64_t opened_ns;
     struct kv_blocking *blocking[KV_GROUPS_MAX];
@@ -109,9 +138,21 @@ struct kv_face {
     struct partition_shard *partitions;
     struct kv_layout *layout;
     struct kv_machine_stats cell_stats; /* of this node's cells on all shards: kv_face_gather */
-    /* A batch under construction for each group. Connections share them: none suspends while they
-     * hold anything. */
-    struct wire_writer batches[KV_GROUPS_MAX];
+    /* The batches of the turn under construction (struct kv_turn). */
+    struct kv_open_batch batches[KV_FACE_BATCHES_MAX];
+    uint8_t batch_of_part[SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX]; /* 1 + its number; 0: none */
+    uint32_t waiting_count;     /* clients whose commands are submitted */
+    struct kv_far_blocking far; /* kv/server/blocking.h */
+
+    /* Shard 0's face lends connections to a worker face on each other shard (conn_lend.c). */
+    struct kv_face **workers;
+    uint32_t worker_count;
+    atomic_uint recall_count; /* a change ends every loan */
+    struct kv_face_others others;
+    struct kv_face *home;       /* of a worker; only shard 0 may use it */
+    const atomic_uint *recalls; /* of a worker: its home's recall_count */
+    uint32_t edition;           /* of a face without a replica */
+
     struct kv_scripts scripts;
     struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
     struct kv_pubsub pubsub;
@@ -125,6 +166,20 @@ struct kv_face {
  * **Returns** 0, or as net_listen and skein_spawn. **Runs on** a fiber, suspends. */
 int kv_face_open(struct kv_face **out_face, const struct kv_face_options *options,
                  char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_face_accept - begin to serve, after options.deferred. **Returns** as skein_spawn. */
+int kv_face_accept(struct kv_face *face, char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_face_open_workers - give every other shard a worker face, until kv_face_stop. Suspends. */
+void kv_face_open_workers(struct kv_face *face);
+/* kv_face_recall - bring every lent connection back before its next command. */
+void kv_face_recall(struct kv_face *face);
+/* kv_face_follow_map - route by @map from now on. */
+void kv_face_follow_map(struct kv_face *face, const struct partition_map *map);
+/* kv_face_holds, kv_face_leads - whether this node has a replica of @part, and leads it as far as
+ * this shard knows. The second needs a map. */
+bool kv_face_holds(const struct kv_face *face, const struct kv_part *part);
+bool kv_face_leads(const struct kv_face *face, const struct kv_part *part);
+/* kv_face_evict - evict keys if the last measurement calls for it (conn_evict.c). Suspends. */
+void kv_face_evict(struct kv_face *face);
 /* kv_face_stop_accepting - the first phase. Does not suspend; twice does nothing. */
 void kv_face_stop_accepting(struct kv_face *face);
 /* kv_face_stop - both phases, then free. **Runs on** a fiber, suspends, also a cancelled one. */
@@ -146,5 +201,10 @@ void kv_face_gather(struct kv_face *face);
 void kv_face_count_command(struct kv_face *face, uint64_t now_ns);
 /* kv_face_commands_per_second - of the last full second. */
 uint64_t kv_face_commands_per_second(const struct kv_face *face, uint64_t now_ns);
+
+/* For face.c and face_workers.c: the part that every face has. */
+struct kv_face *kv_face_create(const struct kv_face_options *options);
+void kv_face_free(struct kv_face *face);
+void kv_face_close_workers(struct kv_face *face);
 
 #endif

@@ -18,10 +18,10 @@
 /* With 4 groups: hello is in group 0, bar in 1, foo in 2, {a} in 3. */
 #define GROUPS 4
 
-static kv_groups
+static uint32_t
 seen(const struct fake *fake, uint32_t from)
 {
-    kv_groups groups = 0;
+    uint32_t groups = 0;
     for (uint32_t i = from; i < fake->batch_count; i++)
         groups |= UINT32_C(1) << fake->batches[i].group;
     return groups;
@@ -68,7 +68,7 @@ long_pipeline_body(struct fake *fake)
 {
     struct kv_client *client = fake_client(fake);
     const uint32_t count = 3000;
-    kv_groups groups = 0;
+    uint32_t groups = 0;
     for (uint32_t i = 0; i < count; i++) {
         char key[16];
         size_t bytes = (size_t)snprintf(key, sizeof(key), "k%u", i);
@@ -103,7 +103,7 @@ long_pipeline(void **state)
 static void
 spread_body(struct fake *fake)
 {
-    fake_exchange(fake, "mset foo 1 bar 2\r\nmset foo 1 {foo}x 2\r\n",
+    fake_exchange(fake, "msetnx foo 1 bar 2\r\nmset foo 1 {foo}x 2\r\n",
                   "-CROSSSLOT Keys in request don't hash to the same slot\r\n:5\r\n");
     CHECK(&fake->check, fake->batch_count == 1);
     fake_exchange(fake, "get foo\r\nmget foo bar foo hello {foo}2\r\nget bar\r\n",
@@ -180,7 +180,7 @@ outcomes_body(struct fake *fake)
                   "-NOSESSION no such session, or it has expired; whether an earlier copy of this "
                   "write was applied is not known\r\n");
     fake->rc_of[1] = fake->rc_of[2] = 0;
-    fake_exchange(fake, "skein once 000000000000feed 3 mset foo 1 bar 2\r\n",
+    fake_exchange(fake, "skein once 000000000000feed 3 msetnx foo 1 bar 2\r\n",
                   "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
     fake_exchange(fake, "skein once 000000000000feed 4 set bar 2\r\n", "+OK\r\n");
     CHECK(&fake->check, fake->batches[fake->batch_count - 1].group == 1);

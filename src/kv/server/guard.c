@@ -25,7 +25,7 @@ static const struct rule rules[] = {
     {"ping", SKEIN_ROLE_OBSERVER},
     {"info", SKEIN_ROLE_OBSERVER},
     {"command", SKEIN_ROLE_OBSERVER},
-    {"client", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"getname", "id", "setinfo", "setname"}},
+    {"client", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"capa", "getname", "id", "setinfo", "setname"}},
     {"skein", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"help", "leader", "slot"}},
     {"skein", SKEIN_ROLE_OBSERVER, READS, {"members", "partitions"}},
     {"config", SKEIN_ROLE_MONITOR, READS, {"get"}},

@@ -44,6 +44,7 @@ void kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t
 void kv_local_quit(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_asking(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_readonly(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_watch(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);

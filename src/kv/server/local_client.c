@@ -328,6 +328,15 @@ client_no_evict(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         kv_reply_error(local->out, "ERR syntax error");
 }
 
+/* Capabilities that this server does not know are ignored, as in Valkey. */
+static void
+client_capa(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 2; i < argc; i++)
+        local->conn->wants_redirects |= kv_local_is(&argv[i], "redirect");
+    kv_reply_simple(local->out, "OK");
+}
+
 static void
 client_getredir(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -338,6 +347,8 @@ void
 kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     static const struct kv_subcommand rows[] = {
+        {"capa", -3, client_capa, "REDIRECT",
+         "Get MOVED or ASK for keys whose partition another node leads."},
         {"getname", 2, client_getname, "", "Return the name of this connection."},
         {"getredir", 2, client_getredir, "", "Always -1, because keys are not tracked."},
         {"id", 2, client_id, "", "Return the ID of this connection."},

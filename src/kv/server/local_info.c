@@ -64,11 +64,11 @@ struct kv_info_base {
 static void
 read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
 {
-    const struct kv_face_stats *stats = &face->stats;
+    const struct kv_face_stats *stats = &face->stats, *others = &face->others.stats;
     uint64_t counters[COUNTER_COUNT] = {[CONNECTIONS] = stats->connections,
-                                        [COMMANDS] = stats->commands,
-                                        [INPUT_BYTES] = stats->input_bytes,
-                                        [OUTPUT_BYTES] = stats->output_bytes,
+                                        [COMMANDS] = stats->commands + others->commands,
+                                        [INPUT_BYTES] = stats->input_bytes + others->input_bytes,
+                                        [OUTPUT_BYTES] = stats->output_bytes + others->output_bytes,
                                         [REJECTED] = stats->rejected,
                                         [EXPIRED] = face->cell_stats.expired_total,
                                         [EVICTED] = face->cell_stats.evicted_total,
@@ -90,8 +90,10 @@ read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
 static uint64_t
 calls_of(const struct kv_face *face, const struct kv_command *command)
 {
-    return command->kind == KV_LOCAL ? face->metrics.local[command - kv_local_commands]
-                                     : face->metrics.data[command - kv_data_commands];
+    bool is_local = command->kind == KV_LOCAL;
+    size_t at = (size_t)(command - (is_local ? kv_local_commands : kv_data_commands));
+    const uint64_t *others = is_local ? face->others.local : face->others.data;
+    return (is_local ? face->metrics.local : face->metrics.data)[at] + (others ? others[at] : 0);
 }
 
 void
@@ -197,7 +199,8 @@ info_stats(struct wire_writer *text, const struct view *view)
                         counters[i] > base ? counters[i] - base : 0);
     }
     kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
-                    kv_face_commands_per_second(face, view->now_ns));
+                    kv_face_commands_per_second(face, view->now_ns) +
+                        face->others.commands_per_second);
     kv_local_printf(text,
                     "pubsub_channels:%" PRIu64 "\r\npubsub_patterns:%" PRIu64
                     "\r\npubsubshard_channels:%" PRIu64 "\r\n",
@@ -303,12 +306,15 @@ skein_traffic(struct wire_writer *text, const struct view *view)
 {
     const struct replica_status *status = &view->status;
     const struct replica_link_stats *link = &status->link;
+    const struct kv_face_stats *others = &view->face->others.stats;
     kv_local_printf(text,
                     "proposals:%" PRIu64 "\r\nreads:%" PRIu64 "\r\nforwarded:%" PRIu64
                     "\r\nbatches:%" PRIu64 "\r\nbatches_failed:%" PRIu64
                     "\r\nprotocol_errors:%" PRIu64 "\r\n",
-                    status->proposals, status->reads, status->forwarded, view->face->stats.batches,
-                    view->face->stats.failed_batches, view->face->stats.protocol_errors);
+                    status->proposals, status->reads, status->forwarded,
+                    view->face->stats.batches + others->batches,
+                    view->face->stats.failed_batches + others->failed_batches,
+                    view->face->stats.protocol_errors + others->protocol_errors);
     kv_local_printf(text,
                     "link_sent:%" PRIu64 "\r\nlink_received:%" PRIu64 "\r\nlink_sent_bytes:%" PRIu64
                     "\r\nlink_received_bytes:%" PRIu64 "\r\n",

@@ -129,6 +129,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     conn->db = 0;
     conn->level = REPLICA_LINEARIZABLE;
     conn->stale_ns = 0;
+    conn->wants_redirects = local->face->options.redirects;
     kv_reply_simple(local->out, "RESET");
 }
 

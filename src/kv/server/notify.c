@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the machines report as they apply the log: published messages, and keyspace events. Every
- * node applies every write, so each node notifies its own subscribers by its own setting. */
+/* What the machines report as they apply the log: published messages, and keyspace events. Each
+ * node notifies its own subscribers by its own setting. With a partition map they come through
+ * kv/partition/relay.c. */
 #include <stdio.h>
 #include <string.h>
 
@@ -59,8 +60,14 @@ notify(struct kv_pubsub *pubsub, const char *prefix, uint8_t db, struct kv_arg s
     wire_writer_deinit(&channel);
 }
 
-static void
-on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key)
+bool
+kv_events_include(uint32_t mask, char kind)
+{
+    return (mask & bit_of(kind)) && (mask & (bit_of('K') | bit_of('E')));
+}
+
+void
+kv_notify_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
     struct kv_pubsub *pubsub = owner;
     if (!pubsub->client_count || !(pubsub->event_mask & bit_of(kind)))
@@ -88,8 +95,9 @@ set_listener(struct kv_face *face, struct keyspace_listener listener)
 void
 kv_notify_attach(struct kv_face *face)
 {
-    set_listener(face, (struct keyspace_listener){
-                           .owner = &face->pubsub, .event = on_event, .publish = on_publish});
+    set_listener(face, (struct keyspace_listener){.owner = &face->pubsub,
+                                                  .event = kv_notify_event,
+                                                  .publish = on_publish});
 }
 
 void

@@ -95,6 +95,10 @@ void kv_conn_push_wake(struct kv_conn *conn);
 /* kv_events_parse - the letters of notify-keyspace-events; false if one is unknown. */
 bool kv_events_parse(struct kv_arg text, uint32_t *out_mask);
 const char *kv_events_format(uint32_t mask, char out[KV_EVENTS_TEXT_BYTES]);
+/* kv_events_include - whether @mask sends events of @kind to any channel. */
+bool kv_events_include(uint32_t mask, char kind);
+/* kv_notify_event - deliver an event to the subscribers of a struct kv_pubsub. */
+void kv_notify_event(void *pubsub, char kind, const char *name, uint8_t db, struct kv_arg key);
 /* kv_notify_attach, kv_notify_detach - begin and end listening to the machines of all groups. */
 void kv_notify_attach(struct kv_face *face);
 void kv_notify_detach(struct kv_face *face);

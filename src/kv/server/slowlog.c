@@ -19,7 +19,8 @@
 
 struct entry {
     struct skein_list link;
-    struct wire_writer reply; /* this entry's part of the reply to SLOWLOG GET */
+    uint64_t id;
+    struct wire_writer reply; /* its part of the reply to SLOWLOG GET, after the id */
 };
 
 /* What was measured. */
@@ -38,6 +39,17 @@ kv_slowlog_trim(struct kv_slowlog *slowlog, uint32_t count_max)
         list_remove(&entry->link);
         wire_writer_deinit(&entry->reply);
         mem_free(entry);
+    }
+}
+
+void
+kv_slowlog_move(struct kv_slowlog *to, struct kv_slowlog *from)
+{
+    for (; from->count > 0; from->count--, to->count++) {
+        struct entry *entry = LIST_ENTRY(from->entries.prev, struct entry, link);
+        list_remove(&entry->link);
+        entry->id = to->next_id++;
+        list_push_front(&to->entries, &entry->link);
     }
 }
 
@@ -139,8 +151,7 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
     struct kv_slowlog *slowlog = &conn->face->slowlog;
     struct entry *entry = mem_zalloc(sizeof(*entry));
     char address[NET_ADDR_TEXT_BYTES];
-    kv_reply_array(&entry->reply, 6);
-    kv_reply_integer(&entry->reply, (int64_t)slowlog->next_id++);
+    entry->id = slowlog->next_id++;
     kv_reply_integer(&entry->reply, (int64_t)(skein_wall_ns() / 1000000000));
     kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
     put_arguments(&entry->reply, measure, subject, took_ns);
@@ -307,6 +318,8 @@ get(struct kv_local *local, const struct kv_arg *argument)
     for (const struct skein_list *link = slowlog->entries.next; count > 0;
          count--, link = link->next) {
         const struct entry *entry = LIST_ENTRY(link, struct entry, link);
+        kv_reply_array(local->out, 6);
+        kv_reply_integer(local->out, (int64_t)entry->id);
         wire_put_raw(local->out, entry->reply.data, entry->reply.count);
     }
 }
@@ -327,6 +340,7 @@ kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
         "HELP",
         "    Print this help.",
     };
+    kv_face_gather(local->face);
     if (kv_local_is(&argv[1], "get") && argc <= 3) {
         get(local, argc == 3 ? &argv[2] : NULL);
     } else if (kv_local_is(&argv[1], "len") && argc == 2) {

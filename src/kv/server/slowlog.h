@@ -39,6 +39,8 @@ void kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, stru
 /* kv_measure_end_command - the subject was the command in @conn's parser. */
 void kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn);
 
+/* kv_slowlog_move - make the entries of @from the newest of @to. */
+void kv_slowlog_move(struct kv_slowlog *to, struct kv_slowlog *from);
 /* kv_slowlog_trim - drop the oldest entries beyond @count_max. */
 void kv_slowlog_trim(struct kv_slowlog *slowlog, uint32_t count_max);
 

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* After a split both halves have all keys, and each removes the other's in steps. No client sees
+ * these keys go, so there are no events. */
+#include "kv/machine/exec.h"
+#include "kv/route.h"
+
+/* Keys that one step looks at in each database. This is part of the log's meaning. */
+#define STEP_COUNT 512u
+
+/* Returns the hash of the first key that it has not looked at, or 0. */
+static uint64_t
+prune_database(struct keyspace *keys, struct kv_slots keep, uint64_t from)
+{
+    struct keyspace_cursor cursor;
+    struct keyspace_item item;
+    struct wire_writer foreign = {0};
+    uint64_t next = 0, last = 0;
+    kv_keyspace_cursor_open(keys, &cursor, from);
+    for (uint32_t count = 0; !next && kv_keyspace_cursor_next(&cursor, &item); count++) {
+        if (count >= STEP_COUNT && item.hash != last) {
+            next = item.hash;
+        } else if (!kv_slots_cover(keep, kv_slots_of(item.key))) {
+            wire_put_u32(&foreign, (uint32_t)item.key.count);
+            wire_put_raw(&foreign, item.key.data, item.key.count);
+        }
+        last = item.hash;
+    }
+    kv_keyspace_cursor_close(&cursor);
+    for (struct wire_reader in = wire_reader_of(foreign.data, foreign.count); wire_left(&in);) {
+        struct kv_arg key = {.count = wire_get_u32(&in)};
+        key.data = wire_get_raw(&in, key.count);
+        kv_keyspace_remove(keys, key);
+    }
+    wire_writer_deinit(&foreign);
+    return next;
+}
+
+/* Every step covers the same hashes in all databases, so SWAPDB between steps does no harm. */
+void
+kv_exec_cmd_prune(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    struct keyspace *keys = exec->keys;
+    uint64_t next = 0;
+    if (argv[1].count != KV_PRUNE_BYTES || wire_load(argv[1].data + 4, 8) > KEYSPACE_HASH_MAX) {
+        kv_exec_syntax_error(exec);
+        return;
+    }
+    struct kv_slots keep = {(uint16_t)wire_load(argv[1].data, 2),
+                            (uint16_t)wire_load(argv[1].data + 2, 2)};
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        uint64_t own = 0;
+        if (keys->dbs[keys->db].key_count > 0 && kv_slots_is_empty(keep))
+            kv_keyspace_flush(keys);
+        else if (keys->dbs[keys->db].key_count > 0)
+            own = prune_database(keys, keep, wire_load(argv[1].data + 4, 8));
+        next = own && (!next || own < next) ? own : next;
+    }
+    keys->db = 0;
+    if (exec->out)
+        wire_put_u64(exec->out, next);
+}

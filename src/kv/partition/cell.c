@@ -1,0 +1,220 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The machine of one partition on this node, and what runs beside it. */
+#include <stdio.h>
+
+#include "kv/group_stats.h"
+#include "kv/machine/exec.h"
+#include "kv/node_metrics.h"
+#include "kv/partition/shards.h"
+#include "replica/control/fence.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
+
+/* A node's limits are for about this many cells together. */
+#define CELLS_EXPECTED 8u
+/* Tree nodes of 64 keys that are freed without yielding: about a millisecond. */
+#define RECLAIM_NODES 128u
+
+struct kv_slots
+kv_cell_slots(const struct kv_cell *cell)
+{
+    const struct kv_shard *shard = cell->shard;
+    struct partition_map *map = shard->partitions ? partition_shard_map(shard->partitions) : NULL;
+    uint32_t generation = fence_generation(cell->replica);
+    if (!map)
+        return cell->is_home && generation == 0 ? cell->first_slots : KV_SLOTS_NONE;
+    /* A map that is newer than the replica shows no more slots than it has. */
+    const struct partition *partition = partition_map_find(map, cell->id);
+    bool is_known = partition && partition != &map->split.child &&
+                    partition->generation >= generation && !partition_is_empty(map, partition);
+    return is_known ? kv_layout_slots(map, partition) : KV_SLOTS_NONE;
+}
+
+static struct kv_slots
+slots_of(void *cell)
+{
+    return kv_cell_slots(cell);
+}
+
+static struct kv_cell *
+add_cell(struct kv_shard *shard, uint32_t id, struct replica *replica)
+{
+    struct kv_cell *cell = mem_alloc(sizeof(*cell));
+    *cell = (struct kv_cell){.shard = shard, .id = id, .replica = replica};
+    list_push_back(&shard->cells, &cell->link);
+    kv_machine_follow_slots(replica_machine(replica), slots_of, cell);
+    return cell;
+}
+
+static void
+remove_cell(struct kv_cell *cell)
+{
+    void *machine = replica_machine(cell->replica);
+    kv_machine_place(machine, kv_cell_slots(cell), skein_now_ns);
+    kv_machine_keys(machine)->listener = (struct keyspace_listener){0};
+    list_remove(&cell->link);
+    mem_free(cell);
+}
+
+void
+kv_cells_adopt_root(struct kv_shard *shard, struct replica *root)
+{
+    for (uint32_t i = 0; i < shard->face->group_count; i++) {
+        struct kv_cell *cell = add_cell(shard, i, replica_group(root, i));
+        cell->is_home = true;
+        cell->first_slots = shard->face->layout->parts[i].slots;
+    }
+}
+
+void
+kv_cells_release_root(struct kv_shard *shard)
+{
+    shard->partitions = NULL;
+    list_for_each_safe (link, &shard->cells)
+        remove_cell(LIST_ENTRY(link, struct kv_cell, link));
+}
+
+/* ---- cells ---- */
+
+int
+kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
+             struct replica **out_replica, char out_why[512])
+{
+    struct kv_shards *shards = owner;
+    struct kv_machine_config machine = shards->machine;
+    machine.data_dir = options->data_dir;
+    machine.memory_bytes_max /= CELLS_EXPECTED;
+    machine.map_bytes /= CELLS_EXPECTED;
+    machine.out_why = out_why;
+    options->machine_config = &machine;
+    if (shards->options.resources.process_bytes_max)
+        options->checkpoint_log_bytes = options->checkpoint_log_bytes / CELLS_EXPECTED + 1;
+    int rc = replica_open(out_replica, options, out_why);
+    options->machine_config = NULL;
+    if (rc < 0)
+        return rc;
+    struct replica *replica = *out_replica;
+    kv_machine_place(replica_machine(replica), KV_SLOTS_NONE, skein_now_ns);
+    struct kv_cell *cell = add_cell(kv_shard_here(shards), id, replica);
+    cell->blocking =
+        kv_blocking_open(kv_machine_keys(replica_machine(replica)), (uint32_t)skein_random());
+    cell->expirer = (struct kv_expirer){.replica = replica,
+                                        .group_count = 1,
+                                        .limits = shards->options.limits,
+                                        .command_timeout_ns = shards->options.command_timeout_ns};
+    kv_relay_attach(cell);
+    kv_node_metrics_open(replica);
+    skein_scope_init(&cell->scope);
+    if ((rc = kv_expirer_start(&cell->expirer, &cell->scope)) < 0) {
+        snprintf(out_why, 512, "cannot start the expirer: %s", skein_error_text(rc));
+        kv_cell_close(shards, id, replica);
+        replica_stop(replica, 0);
+    }
+    return rc;
+}
+
+void
+kv_cell_close(void *owner, uint32_t id, struct replica *replica)
+{
+    struct kv_cell *cell = NULL;
+    list_for_each (link, &kv_shard_here(owner)->cells)
+        if (LIST_ENTRY(link, struct kv_cell, link)->replica == replica)
+            cell = LIST_ENTRY(link, struct kv_cell, link);
+    skein_assert(cell);
+    skein_scope_cancel(&cell->scope);
+    skein_scope_join(&cell->scope);
+    skein_metrics_remove(skein_shard_metrics(), replica);
+    kv_blocking_close(cell->blocking);
+    remove_cell(cell);
+}
+
+static uint32_t
+slot_at(const struct partition_bound *bound)
+{
+    return (uint32_t)(partition_bound_number(bound) >> PARTITION_SLOT_SHIFT);
+}
+
+int
+kv_cell_prune(void *owner, struct replica *replica, uint32_t generation,
+              const struct skein_partition_range *keep, struct wire_writer *cursor,
+              uint64_t deadline_ns)
+{
+    static const uint8_t name = KV_INTERNAL_PRUNE;
+    const struct kv_shards *shards = owner;
+    uint32_t first = slot_at(&keep->start),
+             end = keep->endless ? KV_SLOT_COUNT : slot_at(&keep->end);
+    struct kv_slots slots =
+        first < end ? (struct kv_slots){(uint16_t)first, (uint16_t)(end - 1)} : KV_SLOTS_NONE;
+    uint8_t what[KV_PRUNE_BYTES];
+    struct wire_writer out = {0};
+    wire_store(what, slots.first, 2);
+    wire_store(what + 2, slots.last, 2);
+    wire_store(what + 4, cursor->count ? wire_load(cursor->data, 8) : 0, 8);
+    kv_batch_begin(&out, &shards->options.limits);
+    kv_batch_add(&out, (const struct kv_arg[]){{&name, 1}, {what, sizeof(what)}}, 2);
+    struct replica_call call = {.replica = replica,
+                                .kind = REPLICA_WRITE,
+                                .generation = generation,
+                                .command = bytes_copy(out.data, out.count)};
+    wire_writer_deinit(&out);
+    replica_submit_all(&call, 1, deadline_ns);
+    int rc = call.status < 0 ? call.status : call.reply.count == 8 ? 0 : -SKEIN_EPROTO;
+    if (rc == 0) {
+        cursor->count = 0;
+        wire_put_raw(cursor, call.reply.data, 8);
+        rc = wire_load(cursor->data, 8) == 0;
+    }
+    bytes_unref(&call.reply);
+    bytes_unref(&call.command);
+    return rc;
+}
+
+/* ---- surveying ---- */
+
+static bool
+reclaim_some(struct kv_shard *shard)
+{
+    list_for_each (link, &shard->cells) {
+        const struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
+        if (!cell->is_home && kv_machine_reclaim(replica_machine(cell->replica), RECLAIM_NODES))
+            return true;
+    }
+    return false;
+}
+
+struct visit {
+    struct kv_shards *shards;
+    struct kv_survey *survey;
+};
+
+static int64_t
+survey_shard(void *arg)
+{
+    const struct visit *visit = arg;
+    struct kv_survey *survey = visit->survey;
+    struct kv_shard *shard = kv_shard_here(visit->shards);
+    while (survey->tends && reclaim_some(shard))
+        skein_yield();
+    list_for_each (link, &shard->cells) {
+        const struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
+        struct kv_machine_stats stats;
+        if (cell->is_home)
+            continue;
+        if (survey->tends)
+            kv_usage_track(kv_machine_keys(replica_machine(cell->replica)), survey->policy);
+        if (survey->checkpoints)
+            replica_want_checkpoint(cell->replica);
+        kv_machine_stats(replica_machine(cell->replica), &stats);
+        kv_stats_add(&survey->stats, &stats);
+    }
+    return 0;
+}
+
+void
+kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey)
+{
+    struct partition_shard *partitions = shards->of[0]->partitions;
+    survey->stats = (struct kv_machine_stats){0};
+    for (unsigned i = 0; partitions && partition_shard_map(partitions) && i < shards->count; i++)
+        partition_on_shard(i, survey_shard, &(struct visit){shards, survey});
+}

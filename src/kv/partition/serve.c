@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* PARTITION_SERVE requests. Their first byte is an enum kv_service. */
+#include "cluster/admin/access.h"
+#include "kv/partition/shards.h"
+#include "kv/partition/wait.h"
+
+static int
+serve_role(const struct replica *root, struct wire_writer *reply)
+{
+    enum skein_role role = SKEIN_ROLE_ADMIN;
+    if (!access_anonymous_role(root, &role))
+        return -SKEIN_ENOTLEADER;
+    wire_put_u8(reply, (uint8_t)role);
+    return 0;
+}
+
+int
+kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
+         struct wire_writer *reply, uint64_t deadline_ns)
+{
+    struct wire_reader in = wire_reader_of(request.data, request.count);
+    switch (wire_get_u8(&in)) {
+    case KV_SERVE_WAIT:
+        return kv_wait_serve(replica, &in, reply, deadline_ns);
+    case KV_SERVE_ROLE:
+        return serve_role(replica, reply);
+    default:
+        return -SKEIN_EPROTO;
+    }
+}

@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/partition/shards.h"
+
+#include <stdio.h>
+
+#include "obs/log.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+
+/* ---- hooks ---- */
+
+static void
+on_map(void *owner, struct partition_shard *partitions)
+{
+    struct kv_shard *shard = kv_shard_here(owner);
+    shard->partitions = partitions;
+    if (!shard->face)
+        return;
+    if (shard->face->layout->epoch == 0) {
+        /* Data nodes do not see the root's log, so its messages are relayed too from now on. */
+        list_for_each (link, &shard->cells)
+            kv_relay_attach(LIST_ENTRY(link, struct kv_cell, link));
+    }
+    kv_face_follow_map(shard->face, partition_shard_map(partitions));
+}
+
+static void
+read_long(void *owner, struct replica_call *call, uint64_t deadline_ns)
+{
+    struct kv_long_reads *reads = &kv_shard_here(owner)->long_reads;
+    reads->read(reads, call, deadline_ns);
+}
+
+static const struct partition_hooks hooks = {.open = kv_cell_open,
+                                             .close = kv_cell_close,
+                                             .prune = kv_cell_prune,
+                                             .serve = kv_serve,
+                                             .on_map = on_map,
+                                             .on_note = kv_relay_on_note,
+                                             .is_long_read = kv_is_long_read,
+                                             .read_long = read_long};
+
+void
+kv_shards_gather(void *shards, struct kv_machine_stats *out_stats)
+{
+    struct kv_survey survey = {0};
+    kv_cells_survey(shards, &survey);
+    *out_stats = survey.stats;
+}
+
+void
+kv_shards_forget_face(void *shards)
+{
+    kv_shard_here(shards)->face = NULL;
+}
+
+/* ---- once a second ---- */
+
+static int64_t
+set_levels(void *levels)
+{
+    (void)!skein_log_set_levels(levels); /* a shard without a sink logs nothing */
+    return 0;
+}
+
+static void
+fetch_role(struct kv_shards *shards)
+{
+    uint8_t service = KV_SERVE_ROLE;
+    struct partition_call call = {
+        PARTITION_SERVE, 0, 0, {.kind = REPLICA_READ, .command = bytes_borrow(&service, 1)}};
+    partition_call_all(shards->of[0]->partitions, &call, 1, skein_deadline_in(SECOND_NS));
+    if (call.call.reply.count == 1 && call.call.reply.data[0] <= SKEIN_ROLE_ADMIN)
+        shards->anonymous_role = call.call.reply.data[0];
+    bytes_unref(&call.call.reply);
+}
+
+static void
+follow_settings(void *arg)
+{
+    struct kv_shards *shards = arg;
+    struct skein_log_levels levels, known = {0};
+    do {
+        if (shards->count > 1 && skein_log_get_levels(&levels) &&
+            memcmp(&levels, &known, sizeof(levels)) != 0) {
+            memcpy(&known, &levels, sizeof(levels));
+            for (unsigned i = 1; i < shards->count; i++)
+                partition_on_shard(i, set_levels, &known);
+        }
+        if (shards->options.partitions.is_data_node)
+            fetch_role(shards);
+    } while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
+}
+
+/* ---- opening and closing ---- */
+
+static int64_t
+open_shard(void *arg)
+{
+    struct kv_shards *shards = arg;
+    struct kv_shard *shard = shards->of[skein_shard_index()] = mem_zalloc(sizeof(*shard));
+    shard->shards = shards;
+    list_init(&shard->cells);
+    kv_long_reads_init(&shard->long_reads);
+    return 0;
+}
+
+struct kv_shards *
+kv_shards_create(const struct kv_node_options *options, const struct kv_machine_config *machine)
+{
+    struct kv_shards *shards = mem_zalloc(sizeof(*shards));
+    shards->options = *options;
+    shards->machine = *machine;
+    shards->count = skein_shard_count();
+    shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
+    atomic_store(&shards->event_mask, options->event_mask);
+    skein_scope_init(&shards->scope);
+    for (unsigned i = 0; i < shards->count; i++)
+        partition_on_shard(i, open_shard, shards);
+    return shards;
+}
+
+static int64_t
+connect_shard(void *arg)
+{
+    struct kv_shards *shards = arg;
+    struct kv_shard *shard = kv_shard_here(shards);
+    shard->face->partitions = shard->partitions = partition_host_shard(shards->host);
+    return 0;
+}
+
+static void
+describe(const struct kv_shards *shards, const char *client, struct partition_options *out_options)
+{
+    const struct kv_partition_options *given = &shards->options.partitions;
+    const struct replica_options *replica = &shards->options.replica;
+    *out_options = (struct partition_options){
+        .link = replica->link,
+        .replica = *replica,
+        .self.flags = replica->witness ? PARTITION_NODE_NO_DATA : 0,
+        .key = given->key,
+        .creates_map = given->policy.replica_count || given->policy.partition_count ||
+                       given->policy.read_replica_count,
+        .scheme = SKEIN_PARTITION_SLOTS,
+        .policy = given->policy,
+        .hooks = &hooks};
+    /* Recovery opens a cell's directory with the template's machine, so that needs no directory. */
+    out_options->replica.machine_config = NULL;
+    snprintf(out_options->self.zone, sizeof(out_options->self.zone), "%s",
+             given->zone ? given->zone : "");
+    snprintf(out_options->self.client, sizeof(out_options->self.client), "%s", client);
+    for (uint32_t i = 0; i < replica->peer_count; i++) {
+        if (replica->peers[i].node == replica->node)
+            out_options->self.peer = replica->peers[i];
+        else
+            out_options->seeds.list[out_options->seeds.count++] = replica->peers[i];
+    }
+    if (given->key)
+        out_options->self.peer.key = given->key->public_key;
+}
+
+int
+kv_shards_start(struct kv_shards *shards, struct kv_face *face, const char *client,
+                char out_why[512])
+{
+    struct partition_options options;
+    describe(shards, client, &options);
+    options.root = face->options.replica;
+    options.owner = shards;
+    for (unsigned i = 0; i < shards->count; i++)
+        shards->of[i]->face = i ? face->workers[i - 1] : face;
+    if (options.root)
+        kv_cells_adopt_root(shards->of[0], options.root);
+    int rc = partition_host_open(&shards->host, &options, out_why);
+    if (rc < 0)
+        return rc;
+    for (unsigned i = 0; i < shards->count; i++)
+        partition_on_shard(i, connect_shard, shards);
+    if (shards->count > 1 || !options.root)
+        rc = skein_spawn(&shards->scope, "settings", follow_settings, shards, SKEIN_STACK_SMALL);
+    if (rc < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc;
+}
+
+void
+kv_shards_close(struct kv_shards *shards, uint64_t deadline_ns)
+{
+    if (!shards)
+        return;
+    skein_scope_cancel(&shards->scope);
+    skein_scope_join(&shards->scope);
+    if (shards->host)
+        partition_host_stop(shards->host, deadline_ns);
+    kv_cells_release_root(shards->of[0]);
+    for (unsigned i = 0; i < shards->count; i++)
+        mem_free(shards->of[i]);
+    mem_free(shards->of);
+    mem_free(shards);
+}

@@ -1,0 +1,127 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SHARDS_H
+#define KV_SHARDS_H
+
+#include "cluster/partition/node.h"
+#include "kv/expire.h"
+#include "kv/long_read.h"
+#include "kv/node.h"
+#include "kv/server/face.h"
+#include "skein/admin.h"
+#include "skein/call.h"
+
+/*
+ * The store on the partition library (docs/design/0046-the-store-on-partitions.md).
+ *
+ *   shards.c   opening and stopping, and the library's hooks
+ *   cell.c     the machine of one partition on this node
+ *   relay.c    published messages, keyspace events and shortages, between nodes
+ *   serve.c    requests that need a partition's replica, but are no commands
+ */
+
+/* A replica on this shard: a cell, or one of the root's groups. */
+struct kv_cell {
+    struct skein_list link;
+    struct kv_shard *shard;
+    uint32_t id;
+    bool is_home;
+    struct kv_slots first_slots; /* of a group of the root, before any fence */
+    struct replica *replica;
+    /* The node runs these itself for the root. */
+    struct kv_blocking *blocking;
+    struct kv_expirer expirer;
+    struct skein_scope scope;
+};
+
+struct kv_shard {
+    struct kv_shards *shards;
+    struct partition_shard *partitions;
+    struct kv_face *face; /* NULL once it is closed */
+    struct skein_list cells;
+    struct kv_long_reads long_reads;
+};
+
+#define KV_SHORT_NODES_MAX 32u
+
+struct kv_shards {
+    /* Fixed while the shards run. */
+    struct kv_node_options options;
+    struct kv_machine_config machine; /* for a cell, without its directory */
+    struct partition_host *host;
+    unsigned count;
+    struct kv_shard **of;
+    atomic_uint event_mask;
+
+    /* The rest belongs to shard 0. */
+    struct skein_scope scope;
+    enum skein_role anonymous_role; /* on a data node: as the root last said */
+    uint8_t reported_shortage;
+    uint64_t reported_ns;
+    struct {
+        uint32_t node;
+        uint8_t shortage;
+        uint64_t until_ns;
+    } short_nodes[KV_SHORT_NODES_MAX];
+};
+
+static inline struct kv_shard *
+kv_shard_here(const struct kv_shards *shards)
+{
+    return shards->of[skein_shard_index()];
+}
+
+/* ---- shards.c; on shard 0, and all suspend ---- */
+
+/* kv_shards_create - nothing runs yet. @options are copied. */
+struct kv_shards *kv_shards_create(const struct kv_node_options *options,
+                                   const struct kv_machine_config *machine);
+/* kv_shards_start - open this node's partitions for @face and its workers. @client: where clients
+ * connect. **Ownership**: without a root it takes the link, also on failure. */
+int kv_shards_start(struct kv_shards *shards, struct kv_face *face, const char *client,
+                    char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_shards_close - after the faces, and before the root. @shards may be NULL. */
+void kv_shards_close(struct kv_shards *shards, uint64_t deadline_ns);
+/* For kv_face_options. */
+void kv_shards_gather(void *shards, struct kv_machine_stats *out_stats);
+void kv_shards_forget_face(void *shards);
+
+/* ---- cell.c ---- */
+
+/* What kv/shortage.h wants of every cell. */
+struct kv_survey {
+    bool tends; /* free deleted data, and track the use of keys for `policy` */
+    enum kv_evict_policy policy;
+    bool checkpoints;
+    struct kv_machine_stats stats; /* set: the sum */
+};
+/* kv_cells_survey - on shard 0. Suspends. */
+void kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey);
+void kv_cells_adopt_root(struct kv_shard *shard, struct replica *root);
+void kv_cells_release_root(struct kv_shard *shard);
+/* The hooks of the same names. */
+int kv_cell_open(void *shards, uint32_t id, struct replica_options *options,
+                 struct replica **out_replica, char out_why[512]);
+void kv_cell_close(void *shards, uint32_t id, struct replica *replica);
+int kv_cell_prune(void *shards, struct replica *replica, uint32_t generation,
+                  const struct skein_partition_range *keep, struct wire_writer *cursor,
+                  uint64_t deadline_ns);
+/* kv_cell_slots - those that it certainly owns as of its last applied entry. */
+struct kv_slots kv_cell_slots(const struct kv_cell *cell);
+
+/* ---- relay.c ---- */
+
+/* kv_relay_attach - while the cell leads, send what its machine reports to every node. */
+void kv_relay_attach(struct kv_cell *cell);
+void kv_relay_on_note(void *shards, uint32_t from, struct bytes note);
+/* kv_relay_shortage - on shard 0: report this node's shortage to all, when that is due.
+ * **Returns** that of another node, with its number, or 0. */
+uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);
+
+/* ---- serve.c ---- */
+
+/* The first byte of a PARTITION_SERVE request. */
+enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE };
+int kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
+             struct wire_writer *reply, uint64_t deadline_ns);
+
+#endif

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/partition/wait.h"
+
+#include "kv/partition/shards.h"
+#include "skein/shard.h"
+
+#define GENERATION_AT 1
+#define RETRY_NS UINT64_C(50000000)
+
+static void
+put_text(struct wire_writer *out, struct kv_arg text)
+{
+    wire_put_u32(out, (uint32_t)text.count);
+    wire_put_raw(out, text.data, text.count);
+}
+
+static void
+encode(struct wire_writer *out, const struct keyspace_waiter *wanted, struct bytes batch)
+{
+    wire_put_u8(out, KV_SERVE_WAIT);
+    wire_put_u32(out, 0);
+    wire_put_u64(out, wanted->id);
+    wire_put_u64(out, wanted->timeout_ms);
+    wire_put_u8(out, wanted->db);
+    wire_put_u8(out, (uint8_t)wanted->type);
+    wire_put_u32(out, wanted->key_count);
+    for (uint32_t i = 0; i < wanted->key_count; i++)
+        put_text(out, wanted->keys[i]);
+    put_text(out, wanted->group);
+    if (wanted->type == KV_NONE)
+        wire_put_raw(out, batch.data, batch.count);
+}
+
+bool
+kv_wait_for_turn(struct kv_face *face, struct kv_slots slots, const struct keyspace_waiter *wanted,
+                 struct bytes batch)
+{
+    struct wire_writer out = {0};
+    const struct kv_part *part;
+    bool goes = false;
+    encode(&out, wanted, batch);
+    /* If a split has separated the keys, the next attempt says so. */
+    while (!goes && !skein_cancelled() && (part = kv_layout_find(face->layout, slots))) {
+        wire_store(out.data + GENERATION_AT, part->generation, 4);
+        struct partition_call call = {
+            PARTITION_SERVE,
+            part->id,
+            0,
+            {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
+        partition_call_all(face->partitions, &call, 1, skein_deadline_in(2 * KV_WAIT_NS));
+        goes = call.call.reply.count == 1 && call.call.reply.data[0];
+        bytes_unref(&call.call.reply);
+        if (call.call.status < 0)
+            (void)!skein_sleep(skein_deadline_in(RETRY_NS));
+    }
+    wire_writer_deinit(&out);
+    return !skein_cancelled();
+}

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_WAIT_H
+#define KV_WAIT_H
+
+#include "kv/server/face.h"
+
+/*
+ * A blocked client's node asks a replica of the partition for the client's turn, and asks again
+ * every KV_WAIT_NS (kv/server/blocking.h). The pop itself always comes from the client's node.
+ *
+ *   request: u8 KV_SERVE_WAIT | u32 generation | u64 id | u64 timeout ms | u8 db | u8 type |
+ *            u32 count | (count + 1) x ( u32 bytes | a key, and last the consumer group ) |
+ *            for a read, its batch
+ *   reply:   u8 whether to attempt the command again
+ */
+
+#define KV_WAIT_NS UINT64_C(1000000000)
+
+/* kv_wait_for_turn - suspends until the command in @batch should be attempted again. False if the
+ * fiber is cancelled. */
+bool kv_wait_for_turn(struct kv_face *face, struct kv_slots slots,
+                      const struct keyspace_waiter *wanted, struct bytes batch);
+/* kv_wait_serve - the replica's side (wait_serve.c). @in is past the first byte. */
+int kv_wait_serve(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,
+                  uint64_t deadline_ns);
+
+#endif

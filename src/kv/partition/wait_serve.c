@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The replica's side of kv/partition/wait.h. */
+#include "kv/machine/exec.h"
+#include "kv/partition/wait.h"
+#include "replica/control/fence.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+
+static struct kv_arg
+take_text(struct wire_reader *in)
+{
+    struct kv_arg text = {.count = wire_get_u32(in)};
+    text.data = wire_get_raw(in, text.count);
+    return text;
+}
+
+/* **Ownership**: mem_free the keys, also on failure. */
+static bool
+decode(struct wire_reader *in, struct keyspace_waiter *wanted, struct kv_arg **out_keys)
+{
+    wanted->id = wire_get_u64(in);
+    wanted->timeout_ms = wire_get_u64(in);
+    wanted->db = wire_get_u8(in);
+    uint8_t type = wire_get_u8(in);
+    wanted->key_count = wire_get_u32(in);
+    if (in->failed || wanted->db >= KV_DB_COUNT || type > KV_STREAM || wanted->key_count == 0 ||
+        wanted->key_count > wire_left(in) / 4)
+        return false;
+    wanted->type = type;
+    wanted->keys = *out_keys = mem_alloc(wanted->key_count * sizeof(**out_keys));
+    for (uint32_t i = 0; i < wanted->key_count; i++) {
+        (*out_keys)[i] = take_text(in);
+        in->failed |= (*out_keys)[i].count > KV_KEY_BYTES_MAX;
+    }
+    wanted->group = take_text(in);
+    return !in->failed;
+}
+
+/* A write may have come between the client's attempt and this request. */
+static bool
+finds_nothing(struct replica *replica, struct bytes batch, uint64_t deadline_ns)
+{
+    struct replica_call call = {.replica = replica,
+                                .kind = REPLICA_READ,
+                                .level = REPLICA_FOLLOWER,
+                                .generation = fence_generation(replica),
+                                .command = batch};
+    replica_submit_all(&call, 1, deadline_ns);
+    bool nothing = call.reply.count >= KV_BLOCKED_BYTES && call.reply.data[0] == KV_BLOCKED;
+    bytes_unref(&call.reply);
+    return nothing;
+}
+
+static void
+await_turn(struct kv_waiter *waiter, uint64_t until_ns)
+{
+    for (uint64_t look_ns = 0, now_ns; !waiter->go && (now_ns = skein_now_ns()) < until_ns;) {
+        if (waiter->poked || now_ns >= look_ns)
+            look_ns = kv_blocking_dispatch(waiter, now_ns);
+        else if (skein_wait(&waiter->wake, look_ns < until_ns ? look_ns : until_ns) ==
+                 -SKEIN_ECANCELED)
+            return;
+    }
+}
+
+int
+kv_wait_serve(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,
+              uint64_t deadline_ns)
+{
+    struct kv_blocking *blocking = kv_blocking_of(kv_machine_keys(replica_machine(replica)));
+    struct keyspace_waiter wanted = {0};
+    struct kv_arg *keys = NULL;
+    uint32_t generation = wire_get_u32(in);
+    int rc = !decode(in, &wanted, &keys) ? -SKEIN_EPROTO : !blocking ? -SKEIN_ENOTLEADER : 0;
+    /* An earlier request for the same waiter may not have ended yet. */
+    struct kv_waiter *waiter = rc == 0 ? kv_blocking_adopt(blocking, &wanted) : NULL;
+    mem_free(keys);
+    if (!waiter)
+        return rc < 0 ? rc : -SKEIN_EBUSY;
+    bool is_short = wanted.timeout_ms && wanted.timeout_ms < KV_WAIT_NS / MS_NS;
+    uint64_t until_ns = skein_deadline_in(is_short ? wanted.timeout_ms * MS_NS : KV_WAIT_NS);
+    until_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
+    bool goes = fence_generation(replica) > generation ||
+                (wanted.type == KV_NONE &&
+                 !finds_nothing(replica, bytes_borrow(in->at, wire_left(in)), deadline_ns));
+    if (!goes)
+        await_turn(waiter, until_ns);
+    wire_put_u8(reply, goes || waiter->go);
+    kv_blocking_disown(waiter);
+    return 0;
+}

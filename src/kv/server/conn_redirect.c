@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* MOVED and ASK, for clients that want to talk to each partition's leader themselves. Any node can
+ * serve any command, so in every doubt the command is served here instead. */
+#include <string.h>
+
+#include "cluster/partition/node.h"
+#include "kv/server/local.h"
+#include "skein/shard.h"
+
+#define PROBE_NS UINT64_C(250000000)
+
+static struct partition *
+partition_of(const struct kv_face *face, const struct kv_part *part)
+{
+    return partition_map_find(partition_shard_map(face->partitions), part->id);
+}
+
+bool
+kv_face_holds(const struct kv_face *face, const struct kv_part *part)
+{
+    struct partition *partition = face->layout->epoch ? partition_of(face, part) : NULL;
+    if (!partition || partition->holder_count == 0)
+        return face->options.is_member;
+    return partition_holder(partition, face->options.node) != NULL;
+}
+
+static uint32_t
+leader_of(const struct kv_face *face, const struct kv_part *part)
+{
+    const struct partition *partition = partition_of(face, part);
+    return partition ? partition_leader(face->partitions, partition) : 0;
+}
+
+bool
+kv_face_leads(const struct kv_face *face, const struct kv_part *part)
+{
+    return leader_of(face, part) == face->options.node;
+}
+
+/* NULL unless the keys are all in one partition. */
+static const struct kv_part *
+part_of(const struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_slots slots = kv_route(command, conn->parser.argv, conn->parser.argc);
+    return kv_command_has_keys(command) && !kv_slots_is_empty(slots)
+               ? kv_layout_find(conn->face->layout, slots)
+               : NULL;
+}
+
+bool
+kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_part *part = conn->asking ? NULL : part_of(conn, command);
+    bool any_replica = command->kind == KV_READ && conn->level >= REPLICA_FOLLOWER;
+    return part && !kv_face_leads(conn->face, part) &&
+           !(any_replica && kv_face_holds(conn->face, part));
+}
+
+/* Without this, two nodes with outdated knowledge would send a client back and forth. */
+static bool
+refresh_leader(struct kv_face *face, uint32_t id)
+{
+    struct partition_call probe = {PARTITION_GENERATION, id, 0, {.kind = REPLICA_READ}};
+    partition_call_all(face->partitions, &probe, 1, skein_deadline_in(PROBE_NS));
+    bytes_unref(&probe.call.reply);
+    return probe.call.status == 0;
+}
+
+bool
+kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_face *face = conn->face;
+    const struct kv_part *part = part_of(conn, command);
+    if (!part || !refresh_leader(face, part->id) || !kv_conn_is_misplaced(conn, command))
+        return false;
+    part = part_of(conn, command);
+    const struct partition_node *node =
+        partition_map_node(partition_shard_map(face->partitions), leader_of(face, part));
+    const char *port = node ? strrchr(node->client, ':') : NULL;
+    if (!port)
+        return false;
+    /* Redis writes IPv6 addresses without brackets. */
+    int bracket = node->client[0] == '[';
+    struct kv_key_range keys = kv_command_keys(command, conn->parser.argv, conn->parser.argc);
+    /* During a move the leader may change again, so the client should not update its map yet. */
+    kv_reply_errorf(conn_buffer_out(conn), "%s %u %.*s%s", part->moving ? "ASK" : "MOVED",
+                    kv_slot(conn->parser.argv[kv_key_at(keys, 0)]),
+                    (int)(port - node->client) - 2 * bracket, node->client + bracket, port);
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    return true;
+}
+
+void
+kv_local_asking(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    local->conn->asking = true;
+    kv_reply_simple(local->out, "OK");
+}

@@ -1,0 +1,249 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A turn (kv/server/conn.h): a batch for each partition, submitted together, answered in order. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "kv/machine/exec.h"
+#include "kv/server/conn.h"
+#include "kv/server/submit.h"
+#include "resp/resp_reply.h"
+#include "skein/timer.h"
+
+void
+kv_turn_begin(struct kv_turn *turn)
+{
+    turn->count = turn->batch_count = 0;
+    memset(turn->reads, 0, sizeof(turn->reads));
+}
+
+static bool
+is_read(const struct kv_turn *turn, uint32_t command)
+{
+    return turn->reads[command / 64] >> (command % 64) & 1;
+}
+
+/* ---- after a split ---- */
+
+static void
+replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    int rc = kv_batch_open(&reader, batch);
+    while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (command->internal && argv[0].data[0] == KV_INTERNAL_GUARD) {
+            kv_conn_assume_changed(conn);
+            continue;
+        }
+        if (kv_turn_add(conn, turn, command, argv, argc) != KV_TURN_SEVERAL)
+            continue;
+        (void)!kv_turn_end(conn, turn); /* only sending fails, and nothing is sent */
+        kv_conn_spread(conn, 0, 0, command, argv, argc);
+    }
+    (void)!kv_turn_end(conn, turn);
+    mem_free(argv);
+}
+
+/* The partition of @call has been split, and has applied nothing of it. Its commands are routed
+ * again one by one, and their replies become those of the call. */
+static __attribute__((noinline)) void
+replay(struct kv_conn *conn, struct replica_call *call)
+{
+    struct kv_turn *turn = mem_alloc(sizeof(*turn));
+    struct wire_writer out = conn->out;
+    struct bytes reply = conn->reply;
+    bool was_replaying = conn->replaying;
+    conn->out = (struct wire_writer){0};
+    conn->reply = (struct bytes){0};
+    conn->replaying = true;
+    kv_turn_begin(turn);
+    replay_commands(conn, turn, call->command);
+    const struct wire_writer *replies = conn_buffer_out(conn);
+    call->reply = bytes_copy(replies->data, replies->count);
+    call->status = 0;
+    wire_writer_deinit(&conn->out);
+    conn->out = out;
+    conn->reply = reply;
+    conn->replaying = was_replaying;
+    mem_free(turn);
+}
+
+/* ---- submitting ---- */
+
+/* Empties the face's batch, which other connections use once this one suspends. False if there is
+ * no memory for the call's copy. */
+static bool
+take(struct kv_conn *conn, struct kv_open_batch *batch, struct kv_call *out_call)
+{
+    struct wire_writer *data = &batch->data;
+    if (batch->is_guarded)
+        kv_conn_guard(conn, data, KV_GUARD_LOOK);
+    struct bytes_buf *buf = conn_buffer_command(conn, data->count);
+    *out_call = (struct kv_call){.slots = batch->slots,
+                                 .call = kv_conn_call(conn, batch->writes, (struct bytes){0})};
+    if (buf) {
+        memcpy(buf->data, data->data, data->count);
+        out_call->call.command = bytes_of(buf, data->count);
+    }
+    conn->face->batch_of_part[batch->part] = 0;
+    data->count = 0;
+    if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (batch == conn->face->batches ? 1 : 16))
+        wire_writer_deinit(data);
+    return buf != NULL;
+}
+
+static void
+submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, bool is_guarded)
+{
+    struct kv_face *face = conn->face;
+    struct kv_measure measure;
+    uint64_t begun_ns = skein_coarse_now_ns();
+    uint32_t other_count = 0;
+    for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
+        other_count += turn->batch_of[i] != 0;
+    kv_measure_begin(&measure, begun_ns);
+    face->waiting_count++;
+    kv_submit_all(face, calls, turn->batch_count, begun_ns + face->options.command_timeout_ns);
+    face->waiting_count--;
+    if (is_guarded && calls[0].call.status == 0)
+        kv_conn_unguard(conn, &calls[0].call.reply);
+    for (uint32_t i = 0; i < turn->batch_count; i++)
+        if (calls[i].call.status == -SKEIN_EMOVED)
+            replay(conn, &calls[i].call);
+    uint64_t ended_ns = skein_coarse_now_ns();
+    for (uint32_t i = 0; i < turn->batch_count; i++)
+        kv_face_metrics_batch(face, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
+    kv_measure_end_batch(&measure, conn, calls[0].call.command, other_count, calls[0].call.status,
+                         ended_ns);
+}
+
+/* Moves the next reply of @call to @out. False if there is none, by another node's mistake. */
+static bool
+put_next(struct wire_writer *out, struct bytes *replies)
+{
+    struct kv_reply_scan scan = {.resp3 = true};
+    if (kv_reply_scan(&scan, replies->data, replies->count, replies->count) != 1)
+        return false;
+    wire_put_raw(out, replies->data, scan.position);
+    replies->data += scan.position;
+    replies->count -= scan.position;
+    return true;
+}
+
+static int
+put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
+{
+    uint64_t timeout_ns = conn->face->options.command_timeout_ns;
+    int rc = 0;
+    if (turn->batch_count == 1 && calls[0].call.status == 0) {
+        conn_buffer_reply(conn, calls[0].call.reply);
+        calls[0].call.reply = (struct bytes){0};
+        return conn_buffer_send_if_long(conn);
+    }
+    for (uint32_t i = 0; i < turn->count && rc == 0; i++) {
+        struct replica_call *call = &calls[turn->batch_of[i]].call;
+        struct wire_writer *out = conn_buffer_out(conn);
+        if (call->status < 0 || !put_next(out, &call->reply))
+            kv_conn_error(out, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i),
+                          timeout_ns);
+        rc = conn_buffer_send_if_long(conn);
+    }
+    return rc;
+}
+
+int
+kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
+{
+    struct kv_face *face = conn->face;
+    uint32_t count = turn->batch_count;
+    if (count == 0)
+        return 0;
+    struct kv_call one, *calls = count == 1 ? &one : mem_alloc(count * sizeof(*calls));
+    bool is_guarded = face->batches[0].is_guarded;
+    int refusal = face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX ? 0 : -SKEIN_EBUSY;
+    for (uint32_t i = 0; i < count; i++)
+        refusal = take(conn, &face->batches[i], &calls[i]) ? refusal : -SKEIN_ENOMEM;
+    if (refusal == 0)
+        submit(conn, turn, calls, is_guarded);
+    for (uint32_t i = 0; i < count; i++) {
+        calls[i].call.status = refusal ? refusal : calls[i].call.status;
+        conn_buffer_command_done(conn, &calls[i].call.command);
+        face->stats.failed_batches += calls[i].call.status < 0;
+    }
+    face->stats.batches += count;
+    int rc = put_replies(conn, turn, calls);
+    for (uint32_t i = 0; i < count; i++)
+        bytes_unref(&calls[i].call.reply);
+    if (calls != &one)
+        mem_free(calls);
+    kv_turn_begin(turn);
+    return rc;
+}
+
+/* ---- collecting ---- */
+
+/* @at: 1 + the number of the command's batch, or 0 if it needs a new one. */
+static bool
+has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_command *command,
+         uint32_t at, size_t bytes)
+{
+    /* A message often announces the writes before it, which other partitions must then have. */
+    bool alone = conn->watch || command->publishes || command->internal;
+    if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && turn->batch_count > (at != 0)))
+        return false;
+    return at ? conn->face->batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
+              : turn->batch_count < KV_FACE_BATCHES_MAX;
+}
+
+static uint32_t
+open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part)
+{
+    struct kv_face *face = conn->face;
+    struct kv_open_batch *batch = &face->batches[turn->batch_count++];
+    skein_assert(batch->data.count == 0);
+    batch->part = (uint16_t)(part - face->layout->parts);
+    batch->slots = part->slots;
+    batch->writes = false;
+    batch->is_guarded = kv_conn_watches(conn, part);
+    kv_batch_begin(&batch->data, &face->options.limits);
+    if (batch->is_guarded)
+        kv_conn_guard(conn, &batch->data, KV_GUARD_LOOK);
+    return face->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
+}
+
+int
+kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+            const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_face *face = conn->face;
+    const struct kv_part *part;
+    size_t bytes = 4;
+    uint32_t at;
+    for (uint32_t i = 0; i < argc; i++)
+        bytes += 4 + argv[i].count;
+    /* The layout changes only while this fiber is suspended, and then the turn is empty. */
+    for (;;) {
+        const struct kv_layout *layout = face->layout;
+        part = layout->count == 1 ? layout->parts
+                                  : kv_layout_find(layout, kv_route(command, argv, argc));
+        if (!part)
+            return KV_TURN_SEVERAL;
+        at = face->batch_of_part[part - layout->parts];
+        if (has_room(conn, turn, command, at, bytes))
+            break;
+        int rc = kv_turn_end(conn, turn);
+        if (rc < 0)
+            return rc;
+    }
+    at = at ? at : open_batch(conn, turn, part);
+    struct kv_open_batch *batch = &face->batches[at - 1];
+    kv_conn_batch_add(conn, &batch->data, kv_conn_context(conn), command, argv, argc);
+    batch->writes |= command->kind == KV_WRITE || command->timed;
+    if (command->kind == KV_READ)
+        turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
+    turn->batch_of[turn->count++] = (uint8_t)(at - 1);
+    return 0;
+}

@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The faces on the other shards. They have no port, and serve the connections that shard 0 lends
+ * them (conn_lend.c). Their metrics are their own, and a scrape sums them. */
+#include "cluster/partition/node.h"
+#include "kv/server/face.h"
+#include "skein/call.h"
+#include "skein/shard.h"
+
+static int64_t
+open_worker(void *arg)
+{
+    struct kv_face *home = arg;
+    const struct kv_face_options *given = &home->options;
+    struct kv_face *face =
+        kv_face_create(&(struct kv_face_options){.node = given->node,
+                                                 .is_member = given->is_member,
+                                                 .on_close = given->on_close,
+                                                 .owner = given->owner,
+                                                 .group_count = given->group_count,
+                                                 .send_timeout_ns = given->send_timeout_ns,
+                                                 .query_bytes_max = given->query_bytes_max});
+    face->home = home;
+    face->recalls = &home->recall_count;
+    home->workers[skein_shard_index() - 1] = face;
+    return 0;
+}
+
+void
+kv_face_open_workers(struct kv_face *face)
+{
+    uint32_t count = skein_shard_count() - 1;
+    face->workers = mem_zalloc(count * sizeof(struct kv_face *));
+    for (uint32_t i = 0; i < count; i++)
+        partition_on_shard(i + 1, open_worker, face);
+    face->worker_count = count;
+}
+
+static int64_t
+close_worker(void *face)
+{
+    kv_face_free(face);
+    return 0;
+}
+
+void
+kv_face_close_workers(struct kv_face *face)
+{
+    for (uint32_t i = 0; i < face->worker_count; i++)
+        partition_on_shard(i + 1, close_worker, face->workers[i]);
+    mem_free(face->workers);
+    mem_free(face->others.data);
+}
+
+void
+kv_face_recall(struct kv_face *face)
+{
+    atomic_fetch_add(&face->recall_count, 1);
+}
+
+struct gathering {
+    struct kv_face *worker;
+    struct kv_face_others sum;
+    struct kv_slowlog slowlog;
+};
+
+static int64_t
+add_worker(void *arg)
+{
+    struct gathering *gathering = arg;
+    struct kv_face *face = gathering->worker;
+    struct kv_face_others *sum = &gathering->sum;
+    sum->stats.commands += face->stats.commands;
+    sum->stats.batches += face->stats.batches;
+    sum->stats.failed_batches += face->stats.failed_batches;
+    sum->stats.protocol_errors += face->stats.protocol_errors;
+    sum->stats.input_bytes += face->stats.input_bytes;
+    sum->stats.output_bytes += face->stats.output_bytes;
+    sum->commands_per_second += kv_face_commands_per_second(face, skein_now_ns());
+    for (size_t i = 0; i < kv_data_command_count; i++)
+        sum->data[i] += face->metrics.data[i];
+    for (size_t i = 0; i < kv_local_command_count; i++)
+        sum->local[i] += face->metrics.local[i];
+    kv_slowlog_move(&gathering->slowlog, &face->slowlog);
+    return 0;
+}
+
+void
+kv_face_gather(struct kv_face *face)
+{
+    if (face->options.gather_cells && face->layout->epoch) {
+        struct kv_machine_stats stats;
+        face->options.gather_cells(face->options.owner, &stats);
+        face->cell_stats = stats;
+    }
+    if (face->worker_count == 0)
+        return;
+    struct gathering gathering = {
+        .sum.data =
+            mem_zalloc((kv_data_command_count + kv_local_command_count) * sizeof(uint64_t))};
+    gathering.sum.local = gathering.sum.data + kv_data_command_count;
+    list_init(&gathering.slowlog.entries);
+    for (uint32_t i = 0; i < face->worker_count; i++) {
+        gathering.worker = face->workers[i];
+        partition_on_shard(i + 1, add_worker, &gathering);
+    }
+    mem_free(face->others.data);
+    face->others = gathering.sum;
+    kv_slowlog_move(&face->slowlog, &gathering.slowlog);
+    kv_slowlog_trim(&face->slowlog, face->options.slowlog.entries_max);
+}

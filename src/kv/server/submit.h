@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SUBMIT_H
+#define KV_SUBMIT_H
+
+#include "kv/server/face.h"
+
+/*
+ * How a batch reaches the partition that has its keys, on whichever shard or node that is.
+ *
+ *   no map:      the root's Raft groups on shard 0
+ *   with a map:  cluster/partition/node.h
+ *
+ * A partition refuses a batch that was routed by an outdated map, without applying any of it. The
+ * batch is then routed again. Only if its slots are no longer in one partition does the caller see
+ * -SKEIN_EMOVED, and divide or refuse it.
+ */
+
+struct kv_call {
+    struct kv_slots slots;
+    struct replica_call call; /* without a replica and a generation */
+    bool awaits_pruning;      /* the reply would count keys that the partition no longer owns */
+    struct kv_part part;      /* set: the partition that was asked last */
+
+    bool is_pending, is_doubtful; /* private */
+};
+
+/* kv_submit_all - make the calls concurrently and wait for all. Each status is as of
+ * replica_submit_any, or -SKEIN_EMOVED, or -EINPROGRESS if pruning outlasts the deadline. */
+void kv_submit_all(struct kv_face *face, struct kv_call *calls, uint32_t count,
+                   uint64_t deadline_ns);
+/* kv_submit - one call. **Returns** its status. */
+int kv_submit(struct kv_face *face, struct kv_slots slots, struct replica_call *call,
+              uint64_t deadline_ns);
+
+/* kv_submit_session - open a session in the partition of @slots. **Returns** as kv_submit. */
+int kv_submit_session(struct kv_face *face, struct kv_slots slots, uint64_t ttl_ms,
+                      uint64_t deadline_ns, uint64_t *out_session) SKEIN_MUST_CHECK;
+
+#endif
