@@ -33,6 +33,7 @@ struct loader {
     uint32_t command_count;
     uint8_t db;
     bool repeatable;
+    bool asks; /* the cluster redirects its clients, unless each command follows ASKING */
     struct kv_arg *argv;
     size_t argv_capacity;
     uint64_t give_up_ns; /* 0 unless the last attempt failed */
@@ -41,12 +42,18 @@ struct loader {
 };
 
 static bool
+has_code(struct bytes error, const char *code)
+{
+    return error.count >= strlen(code) && memcmp(error.data, code, strlen(code)) == 0;
+}
+
+static bool
 is_transient(struct bytes error)
 {
     static const char *const codes[] = {"NOLEADER ", "UNKNOWN ", "BUSY ",       "STOPPING ",
                                         "NOTYET ",   "WITNESS ", "DISKFAILED ", "TRYAGAIN "};
     for (size_t i = 0; i < BASE_COUNT_OF(codes); i++)
-        if (error.count >= strlen(codes[i]) && memcmp(error.data, codes[i], strlen(codes[i])) == 0)
+        if (has_code(error, codes[i]))
             return true;
     return false;
 }
@@ -89,7 +96,9 @@ receive_all(struct loader *loader, uint32_t count, int64_t *out_sum)
         if (reply.type == KV_REPLY_ERROR && verdict == 0) {
             snprintf(loader->why, sizeof loader->why, "the node answers: %.*s",
                      (int)reply.text.count, reply.text.data);
-            verdict = is_transient(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
+            bool redirected = has_code(reply.text, "MOVED ") || has_code(reply.text, "ASK ");
+            loader->asks |= redirected;
+            verdict = redirected || is_transient(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
         }
         *out_sum += reply.type == KV_REPLY_INTEGER ? reply.integer : 0;
         kv_reply_deinit(&reply);
@@ -123,9 +132,11 @@ exchange(struct loader *loader, int64_t *out_sum)
     kv_client_send(loader->client, select, 2);
     for (uint32_t i = 0; i < loader->command_count; i++) {
         uint32_t argc = next_command(loader, &in);
+        if (loader->asks)
+            kv_client_send(loader->client, &(struct kv_arg)ARG("ASKING"), 1);
         kv_client_send(loader->client, loader->argv, argc);
     }
-    return receive_all(loader, loader->command_count + 1, out_sum);
+    return receive_all(loader, 1 + loader->command_count * (loader->asks ? 2 : 1), out_sum);
 }
 
 /* After a failure: whether to try again, at the next node. */

@@ -12,6 +12,7 @@
 #include "disk/explain.h"
 #include "kv/backup/format.h"
 #include "kv/layout.h"
+#include "kv/partition/shards.h"
 #include "kv/rdb/rdb.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/throttle.h"

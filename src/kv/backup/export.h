@@ -54,7 +54,6 @@ struct kv_sources {
 };
 void kv_sources_init(struct kv_sources *sources);
 
-#define KV_SERVE_EXPORT 'x'
 /* kv_sources_serve - answer a request whose first byte was KV_SERVE_EXPORT, as
  * partition_hooks.serve does. @request lacks that byte. */
 int kv_sources_serve(struct kv_sources *sources, struct partition_shard *shard, uint32_t id,

@@ -18,12 +18,16 @@ int
 kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
          struct wire_writer *reply, uint64_t deadline_ns)
 {
+    struct kv_shard *shard = kv_shard_here(shards);
     struct wire_reader in = wire_reader_of(request.data, request.count);
     switch (wire_get_u8(&in)) {
     case KV_SERVE_WAIT:
         return kv_wait_serve(replica, &in, reply, deadline_ns);
     case KV_SERVE_ROLE:
         return serve_role(replica, reply);
+    case KV_SERVE_EXPORT:
+        return kv_sources_serve(&shard->sources, shard->partitions, id, replica,
+                                bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
     default:
         return -SKEIN_EPROTO;
     }

@@ -104,6 +104,7 @@ open_shard(void *arg)
     shard->shards = shards;
     list_init(&shard->cells);
     kv_long_reads_init(&shard->long_reads);
+    kv_sources_init(&shard->sources);
     return 0;
 }
 

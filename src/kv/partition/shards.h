@@ -3,6 +3,7 @@
 #define KV_SHARDS_H
 
 #include "cluster/partition/node.h"
+#include "kv/backup/export.h"
 #include "kv/expire.h"
 #include "kv/long_read.h"
 #include "kv/node.h"
@@ -39,6 +40,7 @@ struct kv_shard {
     struct kv_face *face; /* NULL once it is closed */
     struct skein_list cells;
     struct kv_long_reads long_reads;
+    struct kv_sources sources;
 };
 
 #define KV_SHORT_NODES_MAX 32u
@@ -120,7 +122,7 @@ uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_n
 /* ---- serve.c ---- */
 
 /* The first byte of a PARTITION_SERVE request. */
-enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE };
+enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE, KV_SERVE_EXPORT };
 int kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
              struct wire_writer *reply, uint64_t deadline_ns);
 
