@@ -2,10 +2,12 @@
 /*
  * Goal: no RDB file and no DUMP payload crashes the reader, a refused value leaves its key alone,
  * and whatever is accepted is written as a file that is accepted again with the same content. An
- * input that does not begin like a file is a payload without its checksum.
+ * input that does not begin like a file is a payload without its checksum. A backup gets a valid
+ * checksum, and is also turned into the commands of skein snapshot load.
  */
 #include <string.h>
 
+#include "kv/backup/commands.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/import.h"
 #include "kv/rdb/rdb.h"
@@ -61,6 +63,43 @@ read_payload(struct keyspace *keys, const uint8_t *data, size_t size)
     kv_keyspace_entry_deinit(&entry);
 }
 
+static bool
+check_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    skein_assert(command && kv_command_arity_ok(command, argc));
+    return true;
+}
+
+static bool
+load_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key, size_t offset)
+{
+    struct kv_command_sink sink = {check_command};
+    struct keyspace_entry entry;
+    bool found = kv_keyspace_get(keys, key, &entry);
+    skein_assert(found);
+    (void)kv_commands_of_small(keys, key, &sink);
+    if (entry.type != KV_STRING)
+        kv_commands_of_large(keys, key, &sink);
+    kv_keyspace_entry_deinit(&entry);
+    return true;
+}
+
+static void
+read_backup(const uint8_t *data, size_t size)
+{
+    struct wire_writer file = {0};
+    struct kv_import import;
+    char why[256];
+    wire_put_raw(&file, data, size - 8);
+    wire_put_u64(&file, rdb_crc64(0, data, size - 8));
+    int rc = kv_import_scan(&import, file.data, file.count, 1, TIME_MS,
+                            &(struct kv_import_visitor){load_key}, why);
+    skein_assert(rc == 0 || strncmp(why, "offset ", 7) == 0);
+    kv_import_close(&import);
+    wire_writer_deinit(&file);
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -68,6 +107,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     bool is_file = rdb_is_file(data, size);
     struct kv_import import;
     char why[256];
+    if (kv_import_is_backup(data, size))
+        read_backup(data, size);
     int rc = is_file ? kv_import_open(&import, data, size, 1, TIME_MS, why)
                      : kv_import_open(&import, empty, sizeof(empty) - 1, 1, TIME_MS, why);
     skein_assert(rc == 0 || (is_file && strncmp(why, "offset ", 7) == 0));

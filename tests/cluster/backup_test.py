@@ -1,0 +1,313 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: a backup of a partitioned store has everything exactly once, or fails and says why.
+
+    backup_test.py SKEIN CASE...
+
+backup_sample.rdb is version 1 of the format. The case `new_sample` wrote it; never replace it.
+"""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import threading
+import time
+
+sys.dont_write_bytecode = True
+from resp_client import Client, Error, encode  # noqa: E402
+from store import Store, until  # noqa: E402
+
+SKEIN = sys.argv[1]
+SAMPLE = pathlib.Path(__file__).with_name("backup_sample.rdb")
+FAR = 4102444800000
+LIBRARY = "#!lua name=lib\nredis.register_function('echo', function(keys, args) return args[1] end)"
+PARTITIONED = ("--partitions", "4", "--replicas", "2", "--shards", "2")
+# No election may put a write in doubt on a busy machine.
+CALM = ("--election-ticks", "40")
+
+
+def commands(size):
+    """Keys of every type in two databases. The collections have `size` elements."""
+    items = [f"item-{i:040}" for i in range(size)]
+    result = [("FUNCTION", "LOAD", LIBRARY), ("SET", "binary\0\xff", "\r\n\0"), ("SET", "", ""),
+              ("RPUSH", "list", *items, "same", "same"), ("SADD", "set", *items),
+              ("HSET", "hash", *(word for item in items for word in (item, item[::-1]))),
+              ("ZADD", "zset", "-inf", "low", *(word for i, item in enumerate(items) for word in (i / 3, item))),
+              *(("XADD", "stream", f"{i + 1}-1", "field", item) for i, item in enumerate(items)),
+              "XDEL stream 3-1", "XGROUP CREATE stream group 0", "XGROUP CREATE stream idle $",
+              "XREADGROUP GROUP group reader COUNT 2 STREAMS stream >", "XGROUP CREATE empty group 0 MKSTREAM",
+              f"PEXPIREAT list {FAR}", f"PEXPIREAT stream {FAR + 1}", f"SET expiring v PXAT {FAR + 2}"]
+    return [*result, *(f"SET key-{i} {i}" for i in range(40)), "SELECT 15", *(f"SET key-{i} other" for i in range(20))]
+
+
+def write(store, node, size):
+    with Client(store, node) as client:
+        errors = [reply for reply in client.pipeline(commands(size)) if isinstance(reply, Error)]
+        assert not errors, errors[:3]
+
+
+def value_of(client, key):
+    kind = client("TYPE", key)
+    if kind == "stream":
+        groups = client("XINFO", "GROUPS", key)
+        facts = client("XINFO", "STREAM", key)
+        facts = {name: value for name, value in zip(facts[::2], facts[1::2]) if not name.startswith("radix")}
+        return client("XRANGE", key, "-", "+"), facts, groups, [client("XPENDING", key, group[1]) for group in groups]
+    reply = client(*{"string": ("GET", key), "list": ("LRANGE", key, 0, -1), "set": ("SMEMBERS", key),
+                     "hash": ("HGETALL", key), "zset": ("ZRANGE", key, 0, -1, "WITHSCORES")}[kind])
+    return set(reply) if kind == "set" else dict(zip(reply[::2], reply[1::2])) if kind == "hash" else reply
+
+
+def content(store, node):
+    result = {}
+    with Client(store, node) as client:
+        assert client("FCALL echo 1 key-7 hello") == "hello"
+        for db in (0, 15):
+            client("SELECT", db)
+            result |= {(db, key): (value_of(client, key), client("PEXPIRETIME", key)) for key in client("KEYS *")}
+    return result
+
+
+def same(got, wanted):
+    assert got == wanted, sorted(key for key in {*got, *wanted} if got.get(key) != wanted.get(key))
+
+
+def snapshot(store, *words):
+    return json.loads(store.run("snapshot", *words, "--json").stdout)
+
+
+def refused(store, status, why, *words):
+    done = store.run("snapshot", *words, check=False)
+    assert done.returncode == status and why in done.stderr, (words, done.returncode, done.stderr)
+
+
+def restored(path, count, *flags, options=()):
+    store = Store(SKEIN, count, *flags, keyed=False)
+    store.run("snapshot", "restore", path, "--data", store.dir / "1", *options)
+    return store
+
+
+def token_names(store):
+    return [token["name"] for token in store.api(1, "GET", "access")["tokens"]]
+
+
+def add_token(store):
+    return store.api(1, "POST", "access/tokens", {"name": "kept", "role": "admin"})["token"]
+
+
+def crc64(data):
+    crc = 0
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x95AC9329AC4BC9B5 if crc & 1 else 0)
+    return crc.to_bytes(8, "little")
+
+
+def new_sample():
+    with Store(SKEIN, 3, *PARTITIONED, keyed=False) as store:
+        store.settled()
+        write(store, 1, 4)
+        add_token(store)
+        snapshot(store, "save", SAMPLE, "--connect", store.connect())
+
+
+def sample():
+    with Store(SKEIN, 1, keyed=False) as store:
+        write(store, 1, 4)
+        wanted, data, bad = content(store, 1), SAMPLE.read_bytes(), store.dir / "bad"
+        assert snapshot(store, "verify", SAMPLE) == {
+            "format": "partitions", "partitions": 8, "keys": len(wanted), "expired": 0, "libraries": 1}
+        for damaged in (data[:-1], data[:len(data) // 2], data[:-8] + bytes(8), data + b"\n",
+                        data[:200] + bytes([data[200] ^ 1]) + data[201:]):
+            bad.write_bytes(damaged)
+            refused(store, 2, "damaged or incomplete", "verify", bad)
+            refused(store, 2, "nothing was imported", "restore", bad, "--data", store.dir / "new")
+            refused(store, 2, "nothing was loaded", "load", bad, "--replace", "--connect", store.connect())
+        newer = data[:-8].replace(b"skein-backup\x011", b"skein-backup\x012")
+        bad.write_bytes(newer + crc64(newer))
+        refused(store, 1, "use a newer one", "verify", bad)
+        assert not (store.dir / "new").exists()
+
+        refused(store, 1, "give --replace", "load", SAMPLE, "--connect", store.connect())
+        store.pipeline(1, ["SET list string", "RPUSH key-1 list", "FUNCTION FLUSH"])
+        snapshot(store, "load", SAMPLE, "--replace", "--connect", store.connect())
+        same(content(store, 1), wanted)
+        assert "index" in snapshot(store, "save", store.dir / "plain", "--connect", store.connect())
+        refused(store, 1, "use a plain restore", "load", store.dir / "plain", "--connect", store.connect())
+    with restored(SAMPLE, 1, "--store", "lmdb", "--groups", "2", options=("--groups", 2)) as store:
+        same(content(store, 1), wanted)
+        assert token_names(store) == ["kept"] and not store.map()["partitioned"]
+
+
+def redis_cli_rdb(store, node, path, option="--rdb"):
+    subprocess.run(["redis-cli", "-h", "127.0.0.1", "-p", str(store.base + node), option, path],
+                   check=True, capture_output=True, timeout=120)
+    return snapshot(store, "verify", path)
+
+
+def routes(store, key_count):
+    """Every way to a backup has every key. Returns the data node's file."""
+    for node in (2, 4):
+        path = store.dir / f"backup-{node}"
+        said = snapshot(store, "save", path, "--connect", store.connect([node]))
+        assert said["keys"] == key_count and said["partitions"] >= 4 and said["libraries"] == 1, said
+    assert snapshot(store, "save", store.dir / "api", "--connect", store.url(3))["keys"] == key_count
+    if shutil.which("redis-cli"):
+        assert redis_cli_rdb(store, 4, store.dir / "dump") == {
+            "format": "rdb", "keys": key_count, "expired": 0, "libraries": 1}
+        assert b"skein-registry" not in (store.dir / "dump").read_bytes()
+    store.api(1, "POST", "snapshot")
+    checkpoint = max((store.dir / "1").glob("checkpoint-*.skc"))
+    refused(store, 1, "lacks the other partitions", "verify", checkpoint)
+    refused(store, 1, "lacks the other partitions", "restore", checkpoint, "--data", store.dir / "new")
+    assert not list(store.dir.glob("*/backup-*.tmp"))
+    return path
+
+
+def attach(store, node):
+    store.ctl("attach", f"{node}={store.peer(node)}", "--no-wait")
+    store.start_data_node(node)
+    until(lambda: int(store.info(node)["partition_epoch"]), "the data node has the map")
+
+
+def whole():
+    with Store(SKEIN, 3, *PARTITIONED, *CALM, keyed=False) as store:
+        store.settled()
+        write(store, 1, 7000)
+        token, wanted = add_token(store), content(store, 2)
+        attach(store, 4)
+        path = routes(store, len(wanted))
+        with restored(path, 1) as new:
+            same(content(new, 1), wanted)
+            assert not new.map()["partitioned"]
+        with restored(path, 2, "--partitions", "2", "--redirect", *CALM, options=["--without-keys"]) as new:
+            new.settled()
+            new.run("snapshot", "load", path, "--connect", new.connect(), "--token", token)
+            assert token_names(new) == ["kept"]
+            snapshot(new, "save", store.dir / "again", "--connect", new.connect())
+        with restored(store.dir / "again", 1) as new:
+            same(content(new, 1), wanted)
+
+
+def strings_in(path):
+    """The keys of a backup that has only strings. None may appear twice."""
+    data, at, result = path.read_bytes(), 9, {}
+
+    def text():
+        nonlocal at
+        first = data[at]
+        size = 1 if first < 0x40 else 2 if first < 0x80 else 5
+        count = int.from_bytes(data[at + 1:at + 5], "big") if size == 5 else (
+            int.from_bytes(data[at:at + size], "big") & 0x3fff)
+        at += size + count
+        return data[at - count:at].decode("latin-1")
+    while (opcode := data[at]) != 255:
+        at += {254: 2, 252: 9}.get(opcode, 1)
+        if opcode in (0, 250):
+            key, value = text(), text()
+            assert opcode == 250 or key not in result, f"{key} appears twice"
+            result |= {key: value} if opcode == 0 else {}
+    return result
+
+
+class Writer(threading.Thread):
+    """Each round sets both keys of every pair to its number, and moves a marker to a new key."""
+    PAIRS = 200
+
+    def __init__(self, store):
+        super().__init__(daemon=True)
+        self.store, self.acknowledged, self.running = store, 0, True
+
+    def run(self):
+        while self.running:
+            number = self.acknowledged + 1
+            self.store.pipeline(1, [f"MSET {{{i}}}a {number} {{{i}}}b {number}" for i in range(self.PAIRS)] +
+                                [f"SET marker-{number} v", f"DEL marker-{number - 1}"])
+            self.acknowledged = number
+            time.sleep(0.02)
+
+    def check_backup(self, node, filler):
+        before, path = self.acknowledged, self.store.dir / "backup"
+        self.store.run("snapshot", "save", path, "--connect", self.store.connect([node] if node else None))
+        if not path.read_bytes().startswith(b"REDIS"):
+            return
+        keys = strings_in(path)
+        for i in range(self.PAIRS):
+            assert int(keys[f"{{{i}}}a"]) == int(keys[f"{{{i}}}b"]) >= before, (i, before)
+        assert all(int(key[7:]) >= before for key in keys if key.startswith("marker-")), "a deleted key is back"
+        assert sum(key.startswith("filler-") for key in keys) == filler
+
+
+def moving(*flags):
+    filler, counts = 30000, []
+    with Store(SKEIN, 3, "--groups", "2", "--shards", "2", *flags, keyed=False) as store:
+        store.fill(filler)
+        writer = Writer(store)
+        writer.start()
+        until(lambda: writer.acknowledged, "a write")
+
+        def during(*words):
+            store.ctl(*words, "--no-wait")
+            counts.append(0)
+            while not counts[-1] or not store.map()["settled"]:
+                writer.check_backup(counts[-1] % len(store.processes) + 1 if len(counts) > 1 else None, filler)
+                counts[-1] += 1
+        during("rebalance", "--partitions", 8, "--replicas", 2)
+        attach(store, 4)
+        during("rebalance")
+        during("drain", 2)
+        writer.running = False
+        writer.join()
+        print("backups during each change:", counts)
+
+
+def moving_lmdb():
+    moving("--store", "lmdb")
+
+
+def open_files(store, node):
+    folder = pathlib.Path(f"/proc/{store.processes[node].pid}/fd")
+    return [link for link in folder.iterdir() if "/backup-" in os.path.realpath(link)]
+
+
+def failures():
+    filler = 20000
+    with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", "--snapshot-bytes-per-second", "400K",
+               "--command-timeout-ms", "2000", keyed=False) as store:
+        store.settled()
+        store.fill(filler)
+        path = store.dir / "backup"
+        with Client(store, 1) as client:
+            client.socket.sendall(encode("SKEIN SNAPSHOT"))
+            assert client.read().startswith("PIECES")
+            until(lambda: open_files(store, 1), "the backup runs")
+        until(lambda: not open_files(store, 1), "the backup of a client that left has ended")
+
+        def begin():
+            return subprocess.Popen([SKEIN, "snapshot", "save", path, "--connect", store.connect([1])],
+                                    stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True)
+
+        def sent(node):
+            return int(store.http(node, "GET", "/metrics").body.decode().split(
+                "\nskein_replica_snapshot_sent_bytes_total ")[1].split()[0])
+        before, begun, saving = sent(1), time.monotonic(), begin()
+        until(lambda: sent(1) > before + 500000, "the first partition is being sent")
+        store.stop(2)
+        assert saving.wait(120) == 0, saving.stderr.read()
+        print(f"{path.stat().st_size} bytes at a limit of 400K/s: {time.monotonic() - begun:.1f} s")
+        assert len(strings_in(path)) == filler and sent(1) - before > 0.99 * path.stat().st_size
+        path.unlink()
+
+        before, saving = sent(1), begin()
+        until(lambda: sent(1) > before + 300000, "the first partition is being sent")
+        store.stop(3)
+        assert saving.wait(120) == 1 and "is unavailable" in saving.stderr.read()
+        assert not list(store.dir.glob("backup*"))
+
+
+for case in sys.argv[2:]:
+    globals()[case]()
+    print("ok", case, flush=True)
