@@ -61,7 +61,7 @@ if build_tests
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/conn_multi', 'server/face', 'server/groups', 'server/local']
+  foreach t : ['caller', 'server/client', 'server/conn_multi', 'server/face', 'server/groups', 'server/local', 'server/split']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
       dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
       protocol: 'exitcode')

@@ -298,7 +298,7 @@ static const struct kv_doc connection_docs[] = {
 };
 
 static const struct kv_doc cluster_docs[] = {
-    {"asking", "", "Accepted for cluster clients."},
+    {"asking", "", "Serve the next command here, without redirection."},
     {"cluster", "<INFO|NODES|SLOTS|SHARDS|KEYSLOT|MYID> [arg]+",
      "Describe the cluster to cluster clients."},
     {"readonly", "", "Accepted for cluster clients."},

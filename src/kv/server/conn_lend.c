@@ -8,7 +8,7 @@
  */
 #include "kv/server/conn.h"
 #include "kv/shortage.h"
-#include "net/stream/socket.h"
+#include "net/tls/transport.h"
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "skein/socket.h"
@@ -45,33 +45,41 @@ kv_conn_may_lend(const struct kv_conn *conn)
     const struct kv_face *face = conn->face;
     return conn->plain_count >= PLAIN_COUNT_MIN && face->worker_count > 0 &&
            (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) && shard_for(conn) != 0 &&
-           !conn->tls && !conn->guest_until_ns && !conn->user.token_id && !conn->subscriber &&
+           !conn->guest_until_ns && !conn->user.token_id && !conn->subscriber &&
            !conn->multi.open && !conn->watch && conn->replies == KV_REPLIES_ON && !conn->closing &&
            !face->stopping && allowance_for(face) >= ALLOWANCE_BYTES_MIN;
 }
 
-/* Detaches the socket from this shard. What was received ahead goes to conn->ahead. */
+/* Detaches the socket from this shard, and keeps what the shard has received ahead. */
 static int
-release_socket(struct kv_conn *conn)
+release_stream(struct kv_conn *conn)
 {
+    struct wire_writer cipher = {0}, *to = conn->tls ? &cipher : &conn->ahead;
     ssize_t n = -SKEIN_ETOOBIG;
     int handle = skein_stream_socket(conn->stream);
     for (size_t room = 1; n == -SKEIN_ETOOBIG; room = room == 1 ? AHEAD_BYTES : 4 * room) {
-        size_t count = conn->ahead.count;
-        n = skein_socket_release(handle, wire_put_space(&conn->ahead, room), room);
-        conn->ahead.count = count + (n > 0 ? (size_t)n : 0);
+        size_t count = to->count;
+        n = skein_socket_release(handle, wire_put_space(to, room), room);
+        to->count = count + (n > 0 ? (size_t)n : 0);
     }
-    if (n < 0)
-        return (int)n;
-    (void)socket_stream_take(conn->stream);
-    skein_stream_close(conn->stream);
-    conn->stream = NULL;
-    return handle;
+    if (cipher.count > 0)
+        n = tls_stream_take_input(conn->stream, cipher.data, cipher.count);
+    wire_writer_deinit(&cipher);
+    return n < 0 ? (int)n : 0;
+}
+
+static void
+adopt_stream(struct kv_conn *conn)
+{
+    conn->stream->shard = skein_shard_current();
+    if (conn->tls)
+        tls_stream_transport(conn->stream)->shard = skein_shard_current();
 }
 
 static void
 move_input(struct kv_conn *to, struct kv_conn *from)
 {
+    to->stream = from->stream;
     to->parser = from->parser;
     to->in = from->in;
     to->in_begin = from->in_begin;
@@ -95,7 +103,6 @@ struct lending {
     struct kv_loan loan;
     struct kv_face_options options;
     uint32_t edition;
-    int handle; /* -1 once the connection has ended */
     int status;
 };
 
@@ -110,14 +117,15 @@ borrow(void *arg)
     face->options.slowlog = lending->options.slowlog;
     face->edition = lending->edition;
     face->query_bytes += conn->in_capacity;
-    conn->stream = skein_stream_from_socket(lending->handle);
+    adopt_stream(conn);
     lending->status = kv_conn_serve_loan(conn);
     face->query_bytes -= conn->in_capacity;
     bytes_unref(&conn->reply);
-    lending->handle = release_socket(conn);
-    if (lending->handle < 0) {
-        lending->status = lending->handle;
+    int rc = release_stream(conn);
+    if (rc < 0) {
+        lending->status = rc;
         skein_stream_close(conn->stream);
+        conn->stream = NULL;
     }
     return 0;
 }
@@ -130,22 +138,22 @@ kv_conn_lend(struct kv_conn *conn)
     uint64_t allowance_bytes = allowance_for(face);
     conn->was_busy = false;
     conn->plain_count = PLAIN_COUNT_MIN;
-    int handle = release_socket(conn);
-    if (handle < 0)
-        return handle;
+    int rc = release_stream(conn);
+    if (rc < 0)
+        return rc;
     struct lending *lending = mem_alloc(sizeof(*lending));
     *lending = (struct lending){
         .copy = {.face = face->workers[shard - 1], .id = conn->id, .peer = conn->peer},
         .loan = {skein_deadline_in(LOAN_NS), allowance_bytes, atomic_load(&face->recall_count)},
         .options = face->options,
-        .edition = kv_face_edition(face),
-        .handle = handle};
+        .edition = kv_face_edition(face)};
     struct kv_conn *copy = &lending->copy;
     copy->loan = &lending->loan;
     copy->user = conn->user;
     copy->level = conn->level;
     copy->stale_ns = conn->stale_ns;
     copy->db = conn->db;
+    copy->tls = conn->tls;
     copy->resp3 = conn->resp3;
     copy->wants_redirects = conn->wants_redirects;
     memcpy(copy->name, conn->name, sizeof(copy->name));
@@ -160,8 +168,8 @@ kv_conn_lend(struct kv_conn *conn)
     move_input(conn, copy);
     face->query_bytes += conn->in_capacity;
     conn->closing |= copy->closing;
-    if (lending->handle >= 0)
-        conn->stream = skein_stream_from_socket(lending->handle);
+    if (conn->stream)
+        adopt_stream(conn);
     int status = lending->status;
     explicit_bzero(&copy->user, sizeof(copy->user));
     mem_free(lending);

@@ -34,7 +34,7 @@ replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch)
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        if (command->internal && argv[0].data[0] == KV_INTERNAL_GUARD) {
+        if (argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_GUARD) {
             kv_conn_assume_changed(conn);
             continue;
         }

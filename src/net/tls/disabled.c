@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "net/identity/digest.h"
+#include "net/tls/transport.h"
 #include "skein/tls.h"
 
 bool
@@ -125,4 +126,16 @@ void
 skein_tls_stats_read(struct skein_tls *tls, struct skein_tls_stats *out_stats)
 {
     *out_stats = (struct skein_tls_stats){0};
+}
+
+struct skein_stream *
+tls_stream_transport(struct skein_stream *stream)
+{
+    skein_unreachable();
+}
+
+int
+tls_stream_take_input(struct skein_stream *stream, const void *data, size_t count)
+{
+    skein_unreachable();
 }

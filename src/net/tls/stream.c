@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "net/tls/transport.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -346,6 +347,24 @@ tls_stream_open(struct skein_stream *transport)
     skein_stream_init(&s->base, &tls_ops);
     s->transport = transport;
     return s;
+}
+
+struct skein_stream *
+tls_stream_transport(struct skein_stream *stream)
+{
+    skein_assert(stream->ops == &tls_ops);
+    return tls_of(stream)->transport;
+}
+
+int
+tls_stream_take_input(struct skein_stream *stream, const void *data, size_t count)
+{
+    struct tls_buffer *in = &tls_of(stream)->in;
+    if (!reserve(in, count))
+        return -SKEIN_ENOMEM;
+    memcpy(in->data + in->end, data, count);
+    in->end += count;
+    return 0;
 }
 
 int

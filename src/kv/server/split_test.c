@@ -1,0 +1,156 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: every kind of command that meets a split is applied once, in the right partitions, or is
+ * refused as a whole. The face learns of each split only when a call is refused. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "cluster/partition/map.h"
+#include "tests/support/face_fake.h"
+
+#define CROSSSLOT "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+
+/* The slots of the keys: hello 866, bar 5061, foo 12182. */
+static void
+split_at(struct fake *fake, uint64_t slot)
+{
+    if (!fake->map)
+        fake->map = partition_map_create(1, SKEIN_PARTITION_SLOTS, 1);
+    struct partition_map *map = fake->map;
+    struct partition child = {.id = map->next_id++,
+                              .start = partition_bound_of_number(slot << PARTITION_SLOT_SHIFT)};
+    const struct partition *parent = partition_map_owner(map, &child.start);
+    child.generation = parent->generation;
+    map->split = (struct partition_split){.pending = true, .parent = parent->id, .child = child};
+    partition_map_commit_split(map);
+    map->epoch++;
+}
+
+/* Partition 0 has the slots below 16,000, and 1 the rest. */
+static void
+begin(struct fake *fake)
+{
+    split_at(fake, 16000);
+    fake->face->partitions = (struct partition_shard *)fake;
+    kv_face_follow_map(fake->face, fake->map);
+}
+
+static uint32_t
+commands_in(const struct fake *fake, uint32_t partition)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < fake->batch_count; i++)
+        count += fake->batches[i].group == partition ? fake->batches[i].count : 0;
+    return count;
+}
+
+static void
+pipeline(struct fake *fake)
+{
+    split_at(fake, 8000);
+    fake_exchange(
+        fake, "set bar 1\r\nget foo\r\nmget foo hello\r\nmsetnx foo 1 bar 1\r\nget bar\r\n",
+        "+OK\r\n$3\r\nfoo\r\n*2\r\n$3\r\nfoo\r\n$5\r\nhello\r\n" CROSSSLOT "$3\r\nbar\r\n");
+    CHECK(&fake->check, commands_in(fake, 0) == 3 && commands_in(fake, 2) == 2);
+}
+
+static void
+spread(struct fake *fake)
+{
+    split_at(fake, 8000);
+    fake_exchange(fake, "flushall\r\n", "+OK\r\n");
+    for (uint32_t partition = 0; partition < 3; partition++)
+        CHECK(&fake->check, commands_in(fake, partition) == 1);
+    split_at(fake, 4000);
+    fake_exchange(fake, "del hello foo bar\r\n", ":3\r\n");
+    CHECK(&fake->check,
+          commands_in(fake, 0) == 2 && commands_in(fake, 2) == 2 && commands_in(fake, 3) == 1);
+}
+
+static void
+transactions(struct fake *fake)
+{
+    split_at(fake, 8000);
+    fake_exchange(fake, "multi\r\nset foo 1\r\nset {foo}2 1\r\nexec\r\n",
+                  "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n");
+    split_at(fake, 4000);
+    fake_exchange(fake, "multi\r\nset hello 1\r\nset bar 1\r\nexec\r\n",
+                  "+OK\r\n+QUEUED\r\n+QUEUED\r\n" CROSSSLOT);
+    CHECK(&fake->check, fake->batch_count == 1 && commands_in(fake, 2) == 2);
+}
+
+/* The fake's limits allow keys of 3 bytes and values of 5. */
+static void
+divided_mset(struct fake *fake)
+{
+    split_at(fake, 8000);
+    fake_exchange(fake, "mset foo 1 bar 2\r\nmset foo 1 bar\r\n",
+                  "+OK\r\n-ERR wrong number of arguments for 'mset' command\r\n");
+    CHECK(&fake->check, commands_in(fake, 0) == 1 && commands_in(fake, 2) == 1);
+    fake_exchange(fake, "mset foo 1 bar 123456\r\n", "+OK\r\n");
+    CHECK(&fake->check, commands_in(fake, 0) == 2 && commands_in(fake, 2) == 1);
+    fake_exchange(fake, "multi\r\nmset foo 1 bar 2\r\nset foo 1\r\nexec\r\n",
+                  "+OK\r\n+QUEUED\r\n" CROSSSLOT
+                  "-EXECABORT Transaction discarded because of previous errors.\r\n");
+    fake->rc_of[2] = -SKEIN_ENOLEADER;
+    fake_exchange(fake, "multi\r\nmset foo 1 bar 2\r\nexec\r\n",
+                  "+OK\r\n+QUEUED\r\n-UNKNOWN the outcome of this write is unknown (no answer in "
+                  "time, or the leader or the way to it was lost); it may or may not have been "
+                  "applied\r\n");
+}
+
+static void
+watch(struct fake *fake)
+{
+    struct kv_client *client = fake_client(fake);
+    const char *const steps[][3] = {
+        {"watch", "foo"}, {"get", "foo"}, {"multi"}, {"set", "foo", "1"}, {"exec"}};
+    struct kv_reply reply = {0};
+    for (size_t i = 0; i < BASE_COUNT_OF(steps); i++) {
+        struct kv_arg argv[3];
+        uint32_t argc = 0;
+        for (; argc < 3 && steps[i][argc]; argc++)
+            argv[argc] = (struct kv_arg){(const uint8_t *)steps[i][argc], strlen(steps[i][argc])};
+        kv_reply_deinit(&reply);
+        kv_client_send(client, argv, argc);
+        CHECK(&fake->check, kv_client_receive(client, &reply, fake_soon()) == 0);
+        CHECK(&fake->check, reply.type != KV_REPLY_ERROR);
+        if (i == 0)
+            split_at(fake, 8000);
+    }
+    /* The GET ran without its guards, so it may have seen a value that has gone again. */
+    CHECK(&fake->check, reply.type == KV_REPLY_NULL);
+    kv_reply_deinit(&reply);
+    kv_client_close(client);
+}
+
+static void
+body(struct fake *fake)
+{
+    static void (*const cases[])(struct fake * fake) = {pipeline, spread, transactions,
+                                                        divided_mset, watch};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        fake->batch_count = 0;
+        memset(fake->rc_of, 0, sizeof(fake->rc_of));
+        begin(fake);
+        cases[i](fake);
+        partition_map_unref(fake->map);
+        fake->map = NULL;
+    }
+}
+
+static void
+splits(void **state)
+{
+    (void)state;
+    assert_int_equal(fake_run_groups(body, 1), 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(splits)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
