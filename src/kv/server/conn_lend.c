@@ -162,6 +162,7 @@ kv_conn_lend(struct kv_conn *conn)
     face->query_bytes -= conn->in_capacity;
     move_input(copy, conn);
     conn->is_lent = true;
+    face->stats.loans++;
     if (skein_call(shard, borrow, lending, SKEIN_NEVER) < 0)
         copy->plain_count = 0; /* it never left */
     conn->is_lent = false;

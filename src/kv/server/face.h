@@ -85,6 +85,7 @@ struct kv_face_stats {
     uint64_t commands;                /* of every kind */
     uint64_t batches, failed_batches; /* submitted; answered by an error of the replica */
     uint64_t protocol_errors;
+    uint64_t loans; /* conn_lend.c */
     uint64_t input_bytes, output_bytes;
     uint64_t commands_last_second; /* in the last full second in which any came */
 };
