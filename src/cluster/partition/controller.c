@@ -127,8 +127,9 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
         struct sighting *sighting = sighting_of(host, node);
         if (is_witness(root, node) && members_answers(root, node))
             sighting->heard_ns = now_ns;
-        uint64_t silent_ns =
-            now_ns - (sighting->heard_ns ? sighting->heard_ns : sighting->since_ns);
+        /* A sighting that has just been made is later than now_ns. */
+        uint64_t last_ns = sighting->heard_ns ? sighting->heard_ns : sighting->since_ns;
+        uint64_t silent_ns = now_ns > last_ns ? now_ns - last_ns : 0;
         known &= sighting->heard_ns || silent_ns >= SILENCE_NS || !has_data;
         out_health[i] = silent_ns < SILENCE_NS ? PARTITION_UP
                         : silent_ns < down_ns  ? PARTITION_SILENT
