@@ -14,6 +14,7 @@
 #include "app/serve_config.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "skein/partition.h"
 #include "skein/socket.h"
 #include "skein/shard.h"
 #include "kv/route.h"
@@ -36,6 +37,14 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct dev_options, store)},
     {"groups", "N", "1", "The number of Raft groups (see skein serve --help).", flags_parse_number,
      FLAGS_FIELD(struct dev_options, groups), 1, KV_GROUPS_MAX},
+    {"shards", "N", "1", "The number of threads of each node. 0 means one for each core.",
+     flags_parse_number, FLAGS_FIELD(struct dev_options, shards), 0, 256},
+    {"partitions", "N", "0",
+     "Split the keys into at least this many partitions (see skein serve --help).",
+     flags_parse_number, FLAGS_FIELD(struct dev_options, partitions), 0, SKEIN_PARTITION_COUNT_MAX},
+    {"replicas", "R", "0", "Keep each partition on this many nodes. 0 means every node.",
+     flags_parse_number, FLAGS_FIELD(struct dev_options, replicas), 0,
+     SKEIN_PARTITION_REPLICAS_MAX},
     {"plaintext", NULL, NULL,
      "Let the nodes talk plain TCP. By default they talk QUIC, each with a key in DIR/node-N.key.",
      flags_parse_switch, FLAGS_FIELD(struct dev_options, plaintext)},

@@ -41,7 +41,7 @@ struct dev_options {
     const char *data_dir;
     bool no_restart;
     enum kv_store store;
-    uint32_t groups;
+    uint32_t groups, shards, partitions, replicas;
     bool plaintext;
 };
 

@@ -38,7 +38,8 @@ dev_node_init(struct dev_node *node, struct dev *dev, uint32_t number)
 /* What the child is started with; made before the fork, which allows no allocation behind it. */
 struct arguments {
     char number[16], peers[DEV_NODES_MAX * 100], listen[32], metrics[32], groups[16];
-    const char *argv[32];
+    char shards[16], partitions[16], replicas[16];
+    const char *argv[40];
 };
 
 static void
@@ -52,18 +53,22 @@ arguments_init(struct arguments *a, const struct dev_node *node)
     snprintf(a->metrics, sizeof(a->metrics), "127.0.0.1:%" PRIu32,
              options->base_port + DEV_METRICS_PORT_OFFSET + node->number - 1);
     snprintf(a->groups, sizeof(a->groups), "%" PRIu32, options->groups);
+    snprintf(a->shards, sizeof(a->shards), "%" PRIu32, options->shards);
+    snprintf(a->partitions, sizeof(a->partitions), "%" PRIu32, options->partitions);
+    snprintf(a->replicas, sizeof(a->replicas), "%" PRIu32, options->replicas);
     for (uint32_t i = 1; i <= options->nodes; i++)
         at += (size_t)snprintf(a->peers + at, sizeof(a->peers) - at,
                                "%s%" PRIu32 "=%s%s127.0.0.1:%" PRIu32, i > 1 ? "," : "", i,
                                node->dev->nodes[i - 1].key, options->plaintext ? "" : "@",
                                options->base_port + DEV_PEER_PORT_OFFSET + i - 1);
-    const char *const argv[] = {"skein",        "serve",        "--node",
-                                a->number,      "--peers",      a->peers,
-                                "--listen",     a->listen,      "--data",
-                                node->data_dir, "--store",      kv_store_name(options->store),
-                                "--cluster",    "dev",          "--metrics",
-                                a->metrics,     "--groups",     a->groups,
-                                "--key",        node->key_path, NULL};
+    const char *const argv[] = {
+        "skein",        "serve",        "--node",     a->number,
+        "--peers",      a->peers,       "--listen",   a->listen,
+        "--data",       node->data_dir, "--store",    kv_store_name(options->store),
+        "--cluster",    "dev",          "--metrics",  a->metrics,
+        "--groups",     a->groups,      "--shards",   a->shards,
+        "--partitions", a->partitions,  "--replicas", a->replicas,
+        "--key",        node->key_path, NULL};
     size_t count = BASE_COUNT_OF(argv) - (options->plaintext ? 3 : 1);
     memcpy(a->argv, argv, sizeof(argv));
 #ifdef SKEIN_HAVE_ADMIN
