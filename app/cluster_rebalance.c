@@ -62,7 +62,8 @@ read_progress(const struct cluster *cluster, struct bytes text)
         if (cluster_partition_parse(&line, &partition)) {
             progress.count++;
             progress.is_led |= is_action(cluster, "recover-partition") &&
-                               partition.id == subject_of(cluster) && partition.leader;
+                               partition.id == subject_of(cluster) && partition.leader &&
+                               strcmp(partition.state, "recovering") != 0;
             progress.splitting_count += strcmp(partition.state, "splitting") == 0;
             progress.moving_count += strcmp(partition.state, "moving") == 0;
             progress.dropping_count += strcmp(partition.state, "dropping") == 0;

@@ -93,8 +93,16 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     struct kv_machine_stats stats;
     if (!face)
         return;
+    face->caller_count++;
+    kv_face_gather(face);
+    face->caller_count--;
+    skein_wake_all(&face->empty_q);
+    if (!kv_node_face(admin->node) || face->stopping)
+        return;
     kv_group_stats(face->options.replica, face->group_count, &stats);
-    usage->request_count = face->stats.commands + admin->key_call_count;
+    kv_stats_add(&stats, &face->cell_stats);
+    usage->request_count =
+        face->stats.commands + face->others.stats.commands + admin->key_call_count;
     usage->key_count = control_registry(face->options.replica) ? (int64_t)stats.key_count : -1;
     usage->latencies[0] = face->metrics.read_latency;
     usage->latencies[1] = face->metrics.write_latency;

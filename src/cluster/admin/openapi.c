@@ -41,7 +41,7 @@ static const struct {
     {"Policy", "As last given to rebalance; 0 selects the default.",
      "partitions:integer replicas:integer read_replicas:integer bytes_per_second:integer "
      "moves:integer"},
-    {"Range", "A partition. `state` is stable, splitting, moving, dropping or root.",
+    {"Range", "A partition. `state` is stable, splitting, moving, recovering, dropping or root.",
      "id:integer first_slot:integer last_slot:integer leader:integer? state:string "
      "voters:integer[] readers:integer[] leaving:integer[]"},
     {"Host",

@@ -16,9 +16,9 @@
 /* A partition that owns keys. */
 struct partition_summary {
     uint32_t id, first_slot, last_slot;
-    uint32_t leader; /* 0 if it has not answered */
-    const char
-        *state; /* stable, splitting, moving, dropping, or root while the root has its keys */
+    uint32_t leader;   /* 0 if it has not answered */
+    const char *state; /* stable, splitting, moving, recovering, dropping, or root while the root
+                          has its keys */
     uint32_t holder_count;
     struct partition_holder holders[PARTITION_HOLDERS_MAX];
 };

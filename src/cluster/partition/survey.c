@@ -65,6 +65,7 @@ describe_partition(struct partition_shard *shard, const struct partition_map *ma
         .last_slot = (range.endless ? SKEIN_PARTITION_SLOT_COUNT : slot_of(&range.end)) - 1,
         .leader = partition_leader(shard, partition),
         .state = map->split.pending && map->split.parent == partition->id ? "splitting"
+                 : partition->recovering                                  ? "recovering"
                  : partition->moving                                      ? "moving"
                  : partition->pruning                                     ? "dropping"
                  : is_home                                                ? "root"

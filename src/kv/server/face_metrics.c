@@ -3,6 +3,7 @@
 
 #include "kv/command/command.h"
 #include "kv/server/face.h"
+#include "skein/call.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
@@ -41,6 +42,39 @@ static const struct skein_metric rows[] = {
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_face, pubsub.overflow_count)},
 };
 
+static int64_t
+read_partitions(const void *object)
+{
+    const struct kv_layout *layout = ((const struct kv_face *)object)->layout;
+    return layout->epoch ? layout->count : 0;
+}
+
+static int64_t
+read_moving(const void *object)
+{
+    const struct kv_layout *layout = ((const struct kv_face *)object)->layout;
+    int64_t count = 0;
+    for (uint32_t i = 0; i < layout->count; i++)
+        count += layout->parts[i].moving;
+    return count;
+}
+
+static int64_t
+read_epoch(const void *object)
+{
+    return ((const struct kv_face *)object)->layout->epoch;
+}
+
+/* On shard 0 only, because a scrape sums the shards. */
+static const struct skein_metric map_rows[] = {
+    {"skein_kv_partitions", "Partitions in the map; 0 without one.", SKEIN_GAUGE,
+     .read = read_partitions},
+    {"skein_kv_partitions_moving", "Partitions whose replicas are changing.", SKEIN_GAUGE,
+     .read = read_moving},
+    {"skein_kv_partition_epoch", "The version of this node's partition map.", SKEIN_GAUGE,
+     .read = read_epoch},
+};
+
 static const struct skein_metric command_row = {
     "skein_kv_commands_total", "Commands received, by name.", SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
@@ -77,6 +111,9 @@ kv_face_metrics_open(struct kv_face *face)
         .lowest = 1000, .highest = 60000000000, .digits = 2};
     struct kv_face_metrics *own = &face->metrics;
     (void)!skein_metrics_add(skein_shard_metrics(), face, rows, BASE_COUNT_OF(rows), NULL, 0);
+    if (skein_shard_index() == 0)
+        (void)!skein_metrics_add(skein_shard_metrics(), face, map_rows, BASE_COUNT_OF(map_rows),
+                                 NULL, 0);
     add_commands(&own->data, kv_data_commands, kv_data_command_count);
     add_commands(&own->local, kv_local_commands, kv_local_command_count);
     add_labelled(&own->unknown, &command_row, "command", "unknown");
