@@ -25,3 +25,21 @@ foreach mode, tier : {'keys': 'long', 'plaintext': 'soak'}
   test('partition/processes_' + mode, find_program('partitions_test.py'),
     args: [example_partitions, skein_exe, mode], suite: ['program', tier], timeout: 600)
 endforeach
+
+# These drive the nodes through their management API too.
+if jansson.found() and have_quic
+  foreach name, run : {
+      'growth': ['soak', []],
+      'growth_kill': ['soak', ['--kill', '2']],
+      'growth_soak': ['soak', ['--kill', '6', '--rounds', '3', '--keys', '50000', '--shards', '2']]}
+    test('partition/store_' + name, find_program('growth_test.py'), args: [skein_exe, run[1]],
+      suite: ['program', run[0], 'unsanitized'], timeout: 1800)
+  endforeach
+  foreach case : ['commands', 'one_group', 'four_groups', 'lmdb', 'release', 'zones', 'recover',
+      'plaintext']
+    test('partition/store_' + case, find_program('operator_test.py'), args: [skein_exe, case],
+      suite: ['program', 'soak'], timeout: 600)
+  endforeach
+  test('partition/store_clients', find_program('clients_test.py'), args: skein_exe, suite: 'soak',
+    timeout: 1200)
+endif
