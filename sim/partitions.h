@@ -7,10 +7,13 @@
 #include "skein/partition.h"
 
 /*
- * skein/partition.h under the faults of skein/sim.h. The state is a few counters. Clients on every
- * shard of every node increment and read them while operators split, move and drain. A ledger
- * outside the nodes checks each counter: no value is returned twice, none is older than what was
- * acknowledged before its call, and none counts more increments than may have been applied.
+ * Partitions under the faults of skein/sim.h, while operators split, move and drain them. Clients
+ * increment and read a few counters. A ledger outside the nodes checks each counter: no value is
+ * returned twice, none is older than what was acknowledged before its call, and none counts more
+ * increments than may have been applied.
+ *
+ * Odd seeds run skein/partition.h, with clients on every shard. Even seeds run the store, which
+ * mostly starts unpartitioned, with RESP clients on another machine.
  */
 
 #define SIM_COUNTER_COUNT 24u

@@ -7,7 +7,6 @@
 
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
-#include "replica/recovery/quorum_rescue.h"
 #include "skein/file.h"
 
 #define PATH_BYTES 4096u
@@ -98,7 +97,8 @@ cell_dir_quarantine(struct cell *cell, char why[512])
 int
 cell_dir_recover(struct cell *cell)
 {
-    const struct replica_options *replica = &cell->shard->host->options.replica;
+    const struct partition_options *given = &cell->shard->host->options;
+    const struct replica_options *replica = &given->replica;
     struct rescue_options options = {cell->dir, replica->machine_ops, replica->machine_config,
                                      .confirmed = true};
     struct rescue_report report = {0};
@@ -106,7 +106,8 @@ cell_dir_recover(struct cell *cell)
     char why[512] = "", quoted[600];
     int rc = skein_file_stat(cell->dir, &stat);
     if (rc == 0)
-        rc = rescue_run(&options, &report, why);
+        rc = given->hooks->rescue ? given->hooks->rescue(given->owner, &options, &report, why)
+                                  : rescue_run(&options, &report, why);
     else if (rc == -ENOENT)
         rc = -SKEIN_ENOTFOUND;
     rescue_report_deinit(&report);

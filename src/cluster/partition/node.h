@@ -3,6 +3,7 @@
 #define PARTITION_NODE_H
 
 #include "cluster/partition/map.h"
+#include "replica/recovery/quorum_rescue.h"
 #include "replica/replica.h"
 
 /*
@@ -23,6 +24,9 @@ struct partition_hooks {
     /* Open the replica of cell @id, after adjusting @options. NULL means replica_open. */
     int (*open)(void *owner, uint32_t id, struct replica_options *options,
                 struct replica **out_replica, char out_why[512]);
+    /* Run rescue_run on a closed cell, after adjusting @options. NULL means rescue_run. */
+    int (*rescue)(void *owner, struct rescue_options *options, struct rescue_report *out_report,
+                  char out_why[512]);
     /* The replica of a cell is about to be stopped. It may suspend, and may be NULL. */
     void (*close)(void *owner, uint32_t id, struct replica *replica);
     /* On the leader: remove some of the data outside @keep, with writes of @generation. @cursor is

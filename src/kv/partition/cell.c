@@ -76,16 +76,34 @@ kv_cells_release_root(struct kv_shard *shard)
 
 /* ---- cells ---- */
 
+static struct kv_machine_config
+machine_for(const struct kv_shards *shards, const char *dir, char out_why[512])
+{
+    struct kv_machine_config machine = shards->machine;
+    machine.data_dir = dir;
+    machine.memory_bytes_max /= CELLS_EXPECTED;
+    machine.map_bytes /= CELLS_EXPECTED;
+    machine.out_why = out_why;
+    return machine;
+}
+
+int
+kv_cell_rescue(void *owner, struct rescue_options *options, struct rescue_report *out_report,
+               char out_why[512])
+{
+    struct kv_machine_config machine = machine_for(owner, options->data_dir, out_why);
+    options->machine_config = &machine;
+    int rc = rescue_run(options, out_report, out_why);
+    options->machine_config = NULL;
+    return rc;
+}
+
 int
 kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
              struct replica **out_replica, char out_why[512])
 {
     struct kv_shards *shards = owner;
-    struct kv_machine_config machine = shards->machine;
-    machine.data_dir = options->data_dir;
-    machine.memory_bytes_max /= CELLS_EXPECTED;
-    machine.map_bytes /= CELLS_EXPECTED;
-    machine.out_why = out_why;
+    struct kv_machine_config machine = machine_for(shards, options->data_dir, out_why);
     options->machine_config = &machine;
     if (shards->options.resources.process_bytes_max)
         options->checkpoint_log_bytes = options->checkpoint_log_bytes / CELLS_EXPECTED + 1;

@@ -34,6 +34,7 @@ read_long(void *owner, struct replica_call *call, uint64_t deadline_ns)
 }
 
 static const struct partition_hooks hooks = {.open = kv_cell_open,
+                                             .rescue = kv_cell_rescue,
                                              .close = kv_cell_close,
                                              .prune = kv_cell_prune,
                                              .serve = kv_serve,
@@ -147,8 +148,6 @@ describe(const struct kv_shards *shards, const char *client, struct partition_op
         .scheme = SKEIN_PARTITION_SLOTS,
         .policy = given->policy,
         .hooks = &hooks};
-    /* Recovery opens a cell's directory with the template's machine, so that needs no directory. */
-    out_options->replica.machine_config = NULL;
     snprintf(out_options->self.zone, sizeof(out_options->self.zone), "%s",
              given->zone ? given->zone : "");
     snprintf(out_options->self.client, sizeof(out_options->self.client), "%s", client);

@@ -103,6 +103,8 @@ void kv_cells_release_root(struct kv_shard *shard);
 /* The hooks of the same names. */
 int kv_cell_open(void *shards, uint32_t id, struct replica_options *options,
                  struct replica **out_replica, char out_why[512]);
+int kv_cell_rescue(void *shards, struct rescue_options *options, struct rescue_report *out_report,
+                   char out_why[512]);
 void kv_cell_close(void *shards, uint32_t id, struct replica *replica);
 int kv_cell_prune(void *shards, struct replica *replica, uint32_t generation,
                   const struct skein_partition_range *keep, struct wire_writer *cursor,
