@@ -20,8 +20,8 @@
 /* A command is one byte: a counter's number. This query instead lists the counters above 0. */
 #define SIM_COUNTERS_PRESENT 0xffu
 
-/* sim_partitions_run - as sim_run. It uses the seed, the nodes, the seconds and the trace,
- * and injects no faults if all kinds are switched off. */
+/* sim_partitions_run - as sim_run. It uses the seed, nodes, groups, seconds, trace and log, and
+ * injects no faults if all kinds are switched off. */
 void sim_partitions_run(const struct sim_run_options *options, struct sim_run_result *out_result);
 
 /* ---- partitions_machine.c ---- */

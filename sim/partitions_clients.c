@@ -160,8 +160,9 @@ pipeline(struct client *client)
     uint64_t least[PLAIN_COUNTER_COUNT], begun_ns = skein_now_ns();
     uint8_t keys[PIPELINE_MAX];
     bool writes[PIPELINE_MAX];
-    /* A data node serves nothing until it is attached. */
-    bool is_timed = client->node <= ROOT_COUNT || (ledger->mapped >> client->node & 1);
+    /* Nothing is served before the first election, or by a data node before it is attached. */
+    bool is_timed = ledger->result->checked_ops > 0 &&
+                    (client->node <= ROOT_COUNT || (ledger->mapped >> client->node & 1));
     for (uint32_t i = 0; i < depth; i++) {
         keys[i] = draw_counter();
         writes[i] = below(3) > 0;
@@ -176,8 +177,7 @@ pipeline(struct client *client)
             count(client, keys[i], outcome, least[keys[i]], value);
         else if (outcome == DONE)
             ledger_judge(ledger, keys[i], false, least[keys[i]], value);
-        if (outcome == DONE && is_timed && least[keys[i]] > 0 &&
-            skein_now_ns() - begun_ns > ledger->result->write_ns_max)
+        if (outcome == DONE && is_timed && skein_now_ns() - begun_ns > ledger->result->write_ns_max)
             ledger->result->write_ns_max = skein_now_ns() - begun_ns;
         least[keys[i]] = value;
     }

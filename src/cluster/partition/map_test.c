@@ -238,6 +238,8 @@ a_move_to_the_last_spare_node_ends_if_that_dies(void **state)
     add_nodes(map, 4, 4, 0);
     struct partition *one = &map->partitions[1];
     assert_null(partition_plan_move(map, one, 1, 4));
+    map->nodes[3].flags = PARTITION_NODE_DRAINING;
+    assert_false(partition_plan(map, health)); /* it can still end with all three copies */
     health[3] = PARTITION_DEAD;
     assert_true(partition_plan(map, health));
     assert_int_equal(partition_holder(one, 4)->role, PARTITION_LEAVING);

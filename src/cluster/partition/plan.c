@@ -325,8 +325,10 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
     int to = barred || count < p->wanted[role]
                  ? best_node(p, partition, role, barred ? worst->node : 0)
                  : -1;
-    /* If only a leaving node can replace it, the move ends without both and that node returns. */
-    bool is_blocked = barred && to < 0 && has_usable_leaver(p, partition);
+    /* If it is down and only a leaving node can replace it, the move ends without both of them, and
+     * that node then returns. */
+    bool is_blocked =
+        barred && to < 0 && !is_up(p, place_of(p, worst->node)) && has_usable_leaver(p, partition);
     if ((count > p->wanted[role] || is_blocked) && (count > 1 || role == PARTITION_LEARNER)) {
         retire_holder(partition, worst);
         return true;
