@@ -11,7 +11,7 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS (100 * UINT64_C(1000000))
-/* Longer than a node's own limit for a command, so that its explanation arrives. */
+/* Longer than a node's own limit for an order, so that its explanation arrives. */
 #define ORDER_NS (15000 * UINT64_C(1000000))
 
 struct progress {

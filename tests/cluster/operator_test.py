@@ -20,9 +20,13 @@ OTHER_TYPES = {"HSET hash f v": ("HGET hash f", "v"), "ZADD zset 1.5 m": ("ZSCOR
                "SADD set m": ("SMEMBERS set", "m"), "SET forever v": ("TTL forever", ":-1")}
 
 
+def write_types(store):
+    until(lambda: all(reply[0] != "-" for reply in store.pipeline(1, list(OTHER_TYPES))), "all types are taken")
+
+
 def write(store):
     store.fill(KEYS)
-    store.pipeline(1, list(OTHER_TYPES))
+    write_types(store)
 
 
 def check(store, node):
@@ -81,7 +85,7 @@ def case_release():
     for groups in ("1", "4"):
         with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--groups", groups,
                    keyed=False) as store:
-            write(store)
+            store.fill(KEYS)
             store.skein = SKEIN
             store.refused("upgrade all nodes", "rebalance")
             for node in (1, 2, 3):
@@ -90,6 +94,7 @@ def case_release():
                 store.await_ready(node)
                 if node == 2:
                     store.refused("older version", "rebalance")
+            write_types(store)
             partition_and_check(store)
 
 
@@ -144,7 +149,7 @@ def case_commands():
         assert [node["state"] for node in store.map()["nodes"]][3:] == ["attached"] * 2
         store.ctl("detach", 21, at=store.url(1))
 
-        store.start_data_node(20)
+        store.start(20, "--data-node")
         store.settled("node 20 has a share", lambda now: now["nodes"][-1]["slots"] > SLOTS / 4)
         store.await_copies([1, 2, 3, 20], 2 * KEYS, lambda counts: counts[20] > KEYS / 5)
         check(store, 20)
@@ -218,6 +223,24 @@ def case_recover():
         store.ctl("remove", 3, "--wait")
         check(store, 1)
         store.await_copies([1, 2], 2 * KEYS)
+
+
+def case_recover_root():
+    """Two of three nodes are lost, so the root is recovered first and then each partition."""
+    with Store(SKEIN, 3, "--partitions", "2", "--shards", "1", keyed=False) as store:
+        store.settled()
+        write(store)
+        store.await_copies([1, 2, 3], 3 * KEYS)
+        check(store, 1)
+        for node in (3, 2, 1):
+            store.stop(node)
+        store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss")
+        store.start(1)
+        store.await_ready(1)
+        for one in store.map()["partitions"]:
+            store.ctl("recover-partition", one["id"], 1, "--accept-loss")
+        check(store, 1)
+        store.settled("the lost nodes are forgotten", lambda now: len(now["nodes"]) == 1)
 
 
 def case_plaintext():

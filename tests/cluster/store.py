@@ -3,6 +3,7 @@
 import binascii
 import itertools
 import json
+import os
 import pathlib
 import random
 import subprocess
@@ -14,7 +15,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "admin")
 from harness import ENVIRONMENT, PATIENCE, Cluster, until  # noqa: E402
 
 SLOTS = 16384
-NOT_APPLIED = ("-NOLEADER", "-BUSY", "-STOPPING")
+NOT_APPLIED = ("-NOLEADER", "-BUSY", "-STOPPING", "-TRYAGAIN")
 
 
 def slot(key):
@@ -47,15 +48,18 @@ class Store(Cluster):
         with self.resp(node) as resp:
             return dict(line.split(":", 1) for line in resp("INFO", "skein").split("\r\n") if ":" in line)
 
-    def start_data_node(self, node, *flags):
-        peers = ",".join(f"{n}={self.peer(n)}" for n in [*range(1, self.count + 1), node])
+    def start(self, node, *flags):
+        peers = ",".join(f"{n}={self.peer(n)}" for n in sorted({*range(1, self.count + 1), node}))
+        has_api = "--data-node" not in flags and self.skein != os.environ.get("RELEASED_SKEIN")
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
-                [self.skein, "serve", "--node", str(node), "--peers", peers,
-                 "--data-node", "--data", self.dir / str(node),
-                 "--listen", f"127.0.0.1:{self.base + node}", "--segment-bytes", "1M",
-                 "--command-timeout-ms", "20000", *(["--key", self.key_file(node)] * self.keyed),
-                 *self.flags, *flags], stderr=log, env=ENVIRONMENT)
+                [self.skein, "serve", "--node", str(node), "--peers", peers, "--data", self.dir / str(node),
+                 "--listen", self.connect([node]), "--segment-bytes", "1M", "--command-timeout-ms", "20000",
+                 *["--http", str(self.base + 200 + node)] * has_api,
+                 *["--key", self.key_file(node)] * self.keyed, *self.flags, *flags], stderr=log, env=ENVIRONMENT)
+
+    def await_ready(self, node):
+        until(lambda: self.info(node).get("leader", "0") != "0", f"node {node} knows the leader")
 
     def await_exit(self, node):
         assert self.processes[node].wait(PATIENCE) == 0

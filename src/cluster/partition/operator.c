@@ -9,6 +9,8 @@
 
 /* A recovery first waits this long for the partition to answer. */
 #define RECOVER_NS (2 * PARTITION_SECOND)
+/* An operator should hear soon that a member is down or too old, whatever the nodes' timeout. */
+#define ORDER_NS (5 * PARTITION_SECOND)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
 
 struct edit {
@@ -140,6 +142,8 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
 {
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
+    if (deadline_ns > skein_deadline_in(ORDER_NS))
+        deadline_ns = skein_deadline_in(ORDER_NS);
     int rc = order->kind == PARTITION_ORDER_REBALANCE
                  ? 0
                  : check_map(shard, order, deadline_ns, out_why);
