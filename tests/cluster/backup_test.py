@@ -275,12 +275,12 @@ def open_files(store, node):
 
 def failures():
     filler = 20000
-    with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", "--snapshot-bytes-per-second", "400K",
-               "--command-timeout-ms", "2000", keyed=False) as store:
+    with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", "--snapshot-bytes-per-second", "400K", keyed=False) as store:
         store.settled()
         store.fill(filler)
         path = store.dir / "backup"
         with Client(store, 1) as client:
+            assert client("CONFIG SET command-timeout-ms 3000") == "OK"
             client.socket.sendall(encode("SKEIN SNAPSHOT"))
             assert client.read().startswith("PIECES")
             until(lambda: open_files(store, 1), "the backup runs")
