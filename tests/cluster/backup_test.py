@@ -6,6 +6,7 @@
 
 backup_sample.rdb is version 1 of the format. The case `new_sample` wrote it; never replace it.
 """
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -243,22 +244,23 @@ class Writer(threading.Thread):
 
 def moving(*flags):
     filler, counts = 30000, []
-    with Store(SKEIN, 3, "--groups", "2", "--shards", "2", *flags, keyed=False) as store:
+    with Store(SKEIN, 3, "--groups", "2", "--shards", "2", "--snapshot-bytes-per-second", "8M", *flags, keyed=False) as store:
         store.fill(filler)
         writer = Writer(store)
         writer.start()
         until(lambda: writer.acknowledged, "a write")
 
-        def during(*words):
-            store.ctl(*words, "--no-wait")
-            counts.append(0)
-            while not counts[-1] or not store.map()["settled"]:
-                writer.check_backup(counts[-1] % len(store.processes) + 1 if len(counts) > 1 else None, filler)
-                counts[-1] += 1
-        during("rebalance", "--partitions", 8, "--replicas", 2)
-        attach(store, 4)
-        during("rebalance")
-        during("drain", 2)
+        def during(change, nodes):
+            with concurrent.futures.ThreadPoolExecutor(1) as pool:
+                changing, count = pool.submit(change), 0
+                while not changing.done():
+                    writer.check_backup(nodes[count % len(nodes)], filler)
+                    count += 1
+                changing.result()
+                counts.append(count)
+        during(lambda: store.ctl("rebalance", "--partitions", 8, "--replicas", 2), [None])
+        during(lambda: (attach(store, 4), store.ctl("rebalance")), [2, 3])
+        during(lambda: store.ctl("drain", 2), [4, 2, 1])
         writer.running = False
         writer.join()
         print("backups during each change:", counts)
