@@ -131,10 +131,17 @@ def check_messages(store, client):
         same(client("EXISTS", *(f"{tag}set" for tag in TAGS)), 0)
 
 
+def check_roles(client):
+    """Cluster clients send SCRIPT LOAD and SCAN only to nodes that were never listed as replicas."""
+    ranges = client("CLUSTER SLOTS")
+    assert not {one[2][1] for one in ranges} & {node[1] for one in ranges for node in one[3:]}, ranges
+
+
 def check_all(store, nodes):
     everyone = list(store.processes)
     for node in nodes:
         with Client(store, node) as client, Client(store, everyone[everyone.index(node) - 1]) as other:
+            check_roles(client)
             check_many_keys(client)
             check_transactions(client, other)
             check_scripts(client, other)

@@ -70,6 +70,19 @@ range_count(const struct partition_survey *survey)
     return count;
 }
 
+/* Clients keep one role for each node. One that they took for a replica would miss their SCRIPT
+ * LOAD and SCAN, which go to every master. So a node that leads anything is nobody's replica here.
+ */
+static uint32_t
+drop_masters(const struct partition_node_summary **nodes, uint32_t count)
+{
+    uint32_t kept = 1;
+    for (uint32_t i = 1; i < count; i++)
+        if (nodes[i]->leader_count == 0)
+            nodes[kept++] = nodes[i];
+    return kept;
+}
+
 static void
 put_slots(struct kv_local *local, const struct partition_survey *survey)
 {
@@ -79,6 +92,7 @@ put_slots(struct kv_local *local, const struct partition_survey *survey)
         uint32_t count = list_nodes(survey, &survey->partitions[i], true, nodes);
         if (count == 0)
             continue;
+        count = drop_masters(nodes, count);
         kv_reply_array(local->out, 2 + count);
         kv_reply_integer(local->out, survey->partitions[i].first_slot);
         kv_reply_integer(local->out, survey->partitions[i].last_slot);
