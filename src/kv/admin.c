@@ -104,8 +104,8 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     usage->request_count =
         face->stats.commands + face->others.stats.commands + admin->key_call_count;
     usage->key_count = control_registry(face->options.replica) ? (int64_t)stats.key_count : -1;
-    usage->latencies[0] = face->metrics.read_latency;
-    usage->latencies[1] = face->metrics.write_latency;
+    usage->latencies[0] = face->others.latency ? face->others.latency : face->metrics.read_latency;
+    usage->latencies[1] = face->others.latency ? NULL : face->metrics.write_latency;
     uint8_t lack = face->options.shortage ? face->options.shortage->own : 0;
     if (lack)
         usage->warning = lack & KV_SHORT_OF_MEMORY ? "writes are refused: --maxmemory is reached"

@@ -70,12 +70,13 @@ static int
 open_face(struct kv_node *node, char out_why[512])
 {
     const struct kv_node_options *options = &node->options;
+    const struct kv_partition_options *partitions = &options->partitions;
     uint32_t group_count =
         options->route_keys && node->replica ? replica_group_count(node->replica) : 1;
     struct kv_face_options face = {.replica = node->replica,
                                    .node = options->replica.node,
                                    .is_member = node->replica != NULL,
-                                   .redirects = options->partitions.redirects,
+                                   .redirects = partitions->redirects,
                                    .deferred = node->shards != NULL,
                                    .gather_cells = node->shards ? kv_shards_gather : NULL,
                                    .on_close = node->shards ? kv_shards_forget_face : NULL,
@@ -236,6 +237,7 @@ table_memory_bytes(const struct kv_node_options *options)
 int
 kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, char out_why[512])
 {
+    const struct kv_partition_options *partitions = &options->partitions;
     int rc = check_options(options, out_why);
     if (rc < 0) {
         options->replica.link->ops->stop(options->replica.link);
@@ -257,11 +259,10 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     node->options.replica.machine_config = &machine;
     skein_scope_init(&node->expirer_scope);
     node->lock = -1;
-    rc = options->partitions.is_data_node
-             ? lock_data_node(node, out_why)
-             : replica_open(&node->replica, &node->options.replica, out_why);
+    rc = partitions->is_data_node ? lock_data_node(node, out_why)
+                                  : replica_open(&node->replica, &node->options.replica, out_why);
     node->options.replica.machine_config = NULL;
-    if (rc == 0 && options->partitions.enabled)
+    if (rc == 0 && partitions->enabled)
         node->shards = kv_shards_create(&node->options, &machine);
     if (node->replica)
         kv_node_metrics_open(node->replica);

@@ -75,11 +75,14 @@ def until_all_closed(jobs):
 with workspace(MAKE_CERTIFICATES):
     users = pathlib.Path("users")
     users.write_text(USERS)
-    with Node(SKEIN, "--shards=3", "--users-file=users") as node:
+    with Node(SKEIN, "--shards=3", "--users-file=users", "--slowlog-us=0") as node:
         admin = log_in(node, 0, "admin", "secret")
         counts = under_load(node, ("app", "one"), lambda jobs: None)
         assert f"cmdstat_incr:calls={sum(counts)}," in admin("INFO", "commandstats")
         assert node.metric('skein_kv_commands_total{command="incr"}') == sum(counts)
+
+        entries = [entry[3] for entry in admin("SLOWLOG", "GET", "128") if entry[3][0] == "INCR"]
+        assert entries and all(words[-1].startswith("(cause=") for words in entries), entries
 
         def revoke(jobs):
             users.write_text(USERS.replace("one", "two"))

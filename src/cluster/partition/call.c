@@ -2,6 +2,7 @@
 /* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
 #include "cluster/partition/internal.h"
 #include "replica/state.h"
+#include "skein/timer.h"
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
 #define ATTEMPT_NS (500 * PARTITION_MS)
@@ -16,7 +17,8 @@ struct attempt {
     struct skein_list link;
     struct partition_call *call;
     enum { ATTEMPT_NONE, ATTEMPT_LOCAL, ATTEMPT_SENT, ATTEMPT_ANSWERED, ATTEMPT_FINAL } state;
-    uint64_t id, until_ns;
+    uint64_t id, sent_ns, until_ns;
+    struct trace_stages *stages; /* the caller's, if it watches them */
     uint32_t node;
     uint32_t count;
     bool doubtful; /* an earlier attempt may have been applied */
@@ -169,7 +171,8 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     const struct partition_call *outer = attempt->call;
     const struct replica_call *call = &outer->call;
     struct choices choices;
-    uint8_t head[CALL_HEAD_BYTES];
+    const struct skein_trace_context *trace = trace_may_be_on() ? skein_trace_current() : NULL;
+    uint8_t head[CALL_HEAD_BYTES + sizeof *trace];
     list_choices(shard, outer, &choices);
     attempt->node = choose(shard, &choices, attempt->count);
     attempt->id = ++shard->last_call_id;
@@ -177,7 +180,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     uint64_t left_ns = attempt->until_ns - now_ns;
     wire_store(head, attempt->id, 8);
     wire_store(head + 8, shard->index, 2);
-    head[10] = (uint8_t)outer->op;
+    head[10] = (uint8_t)(outer->op | (trace ? CALL_TRACED : 0));
     head[11] = (uint8_t)call->kind;
     head[12] = (uint8_t)call->level;
     wire_store(head + 13, call->generation, 4);
@@ -185,8 +188,13 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     wire_store(head + 25, call->session, 8);
     wire_store(head + 33, call->sequence, 8);
     wire_store(head + 41, left_ns - left_ns / 8, 8);
+    if (trace)
+        memcpy(head + CALL_HEAD_BYTES, trace, sizeof *trace);
+    attempt->sent_ns = now_ns;
+    attempt->stages = trace_watched_stages();
     struct mesh_head to = {MESH_CALL, shard->node, choices.lane, outer->partition};
-    int rc = attempt->node ? mesh_send(shard, attempt->node, &to, bytes_borrow(head, sizeof head),
+    int rc = attempt->node ? mesh_send(shard, attempt->node, &to,
+                                       bytes_borrow(head, trace ? sizeof head : CALL_HEAD_BYTES),
                                        call->command, false)
                            : -SKEIN_ENOLEADER;
     attempt->call->call.status = rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc;
@@ -233,6 +241,22 @@ unanswered_status(const struct attempt *attempt)
     return attempt->call->call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
+/* What the other side does not account for was spent on the way. */
+static void
+note_stages(const struct attempt *attempt, const uint8_t *reported)
+{
+    struct trace_stages stages = {0};
+    uint64_t now_ns = skein_coarse_now_ns();
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
+        stages.total_ns += stages.ns[i] = wire_load(reported + 4 * i, 4) * 1000;
+    if (now_ns > attempt->sent_ns + stages.total_ns) {
+        stages.ns[TRACE_FORWARD] += now_ns - attempt->sent_ns - stages.total_ns;
+        stages.total_ns = now_ns - attempt->sent_ns;
+    }
+    if (stages.total_ns >= attempt->stages->total_ns)
+        *attempt->stages = stages;
+}
+
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
@@ -248,6 +272,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         if (status == 0)
             attempt->call->call.reply =
                 bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
+        if (attempt->stages)
+            note_stages(attempt, body.data + REPLY_STAGES_AT);
         answer(attempt, status);
         return;
     }

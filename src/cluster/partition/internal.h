@@ -9,6 +9,7 @@
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
 #include "replica/control/fence.h"
+#include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
 #include "skein/call.h"
 #include "skein/shard.h"
@@ -168,7 +169,11 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 /* u64 id | u16 the caller's shard | u8 op | u8 kind | u8 level | u32 generation | u64 stale_ns |
  * u64 session | u64 sequence | u64 time left | command */
 #define CALL_HEAD_BYTES 49u
-/* u64 id | u16 error | u16 the partition's leader | reply */
-#define REPLY_HEAD_BYTES 12u
+/* This bit of the op says that a struct skein_trace_context precedes the command. */
+#define CALL_TRACED 0x80u
+/* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
+ */
+#define REPLY_STAGES_AT 12u
+#define REPLY_HEAD_BYTES (REPLY_STAGES_AT + 4u * TRACE_STAGE_COUNT)
 
 #endif

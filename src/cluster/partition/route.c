@@ -112,7 +112,7 @@ int
 partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint64_t deadline_ns,
                        uint64_t *out_session)
 {
-    uint8_t ttl[8];
+    uint8_t ttl[8] = {0};
     struct replica_call call = {
         .kind = REPLICA_WRITE, .sequence = SESSIONS_OPEN, .command = bytes_borrow(ttl, sizeof ttl)};
     if (ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)

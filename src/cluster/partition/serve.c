@@ -11,6 +11,9 @@ struct served {
     uint32_t from, from_shard;
     uint64_t id, deadline_ns;
     struct partition_call call;
+    bool is_traced;
+    struct skein_trace_context trace;
+    struct trace_stages stages;
 };
 
 static void
@@ -29,6 +32,8 @@ reply(const struct served *served, int status, struct bytes body)
     wire_store(head + 8, (uint64_t)-status, 2);
     wire_store(head + 10,
                replica && replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0, 2);
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
+        wire_store(head + REPLY_STAGES_AT + 4 * i, served->stages.ns[i] / 1000, 4);
     (void)mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head),
                     status == 0 ? body : (struct bytes){0}, false);
 }
@@ -77,7 +82,13 @@ serve_main(void *arg)
     struct served *served = arg;
     struct replica_call *call = &served->call.call;
     struct wire_writer out = {0};
+    struct skein_span span = {0};
+    if (served->is_traced)
+        skein_span_begin(&span, "partition", SKEIN_SPAN_INTERNAL, &served->trace);
+    trace_watch_stages(&served->stages);
     int status = carry_out(served, &out);
+    trace_watch_stages(NULL);
+    skein_span_end(&span, status);
     reply(served, status, call->reply.count ? call->reply : bytes_borrow(out.data, out.count));
     if (served->cell)
         served->cell->user_count--;
@@ -100,6 +111,11 @@ decode(struct bytes body, struct served *served)
     call->session = wire_get_u64(&in);
     call->sequence = wire_get_u64(&in);
     served->deadline_ns = skein_deadline_in(wire_get_u64(&in));
+    served->is_traced = op & CALL_TRACED;
+    op &= (uint8_t)~CALL_TRACED;
+    const uint8_t *trace = served->is_traced ? wire_get_raw(&in, sizeof served->trace) : NULL;
+    if (trace)
+        memcpy(&served->trace, trace, sizeof served->trace);
     if (in.failed || op >= PARTITION_OP_END || kind > REPLICA_READ || level > REPLICA_STALE ||
         (kind == REPLICA_READ ? call->session != 0 : level != REPLICA_LINEARIZABLE))
         return false;
@@ -143,7 +159,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
         mem_free(served);
         return;
     }
-    served->call.call.command = bytes_slice(body, CALL_HEAD_BYTES, body.count - CALL_HEAD_BYTES);
+    size_t head_bytes = CALL_HEAD_BYTES + (served->is_traced ? sizeof served->trace : 0);
+    served->call.call.command = bytes_slice(body, head_bytes, body.count - head_bytes);
     if (served->cell)
         served->cell->user_count++;
 }

@@ -101,7 +101,8 @@ struct kv_open_batch {
 struct kv_face_others {
     struct kv_face_stats stats;
     uint64_t commands_per_second;
-    uint64_t *data, *local; /* as in kv_face_metrics */
+    struct skein_histogram *latency; /* of their batches and shard 0's; may be NULL */
+    uint64_t *data, *local;          /* as in kv_face_metrics */
 };
 
 struct kv_face {

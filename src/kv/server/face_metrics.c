@@ -104,11 +104,23 @@ add_commands(uint64_t **counts, const struct kv_command *commands, size_t count)
         add_labelled(&(*counts)[i], &command_row, "command", commands[i].name);
 }
 
+static const struct skein_histogram_options latency = {
+    .lowest = 1000, .highest = 60000000000, .digits = 2};
+
+void
+kv_face_metrics_add_latencies(const struct kv_face *face, struct skein_histogram **sum)
+{
+    if (!*sum && skein_histogram_open(sum, &latency) < 0)
+        return;
+    if (face->metrics.read_latency)
+        skein_histogram_merge(*sum, face->metrics.read_latency);
+    if (face->metrics.write_latency)
+        skein_histogram_merge(*sum, face->metrics.write_latency);
+}
+
 void
 kv_face_metrics_open(struct kv_face *face)
 {
-    static const struct skein_histogram_options latency = {
-        .lowest = 1000, .highest = 60000000000, .digits = 2};
     struct kv_face_metrics *own = &face->metrics;
     (void)!skein_metrics_add(skein_shard_metrics(), face, rows, BASE_COUNT_OF(rows), NULL, 0);
     if (skein_shard_index() == 0)
@@ -156,8 +168,8 @@ kv_face_metrics_command(struct kv_face *face, const struct kv_command *command)
 void
 kv_face_metrics_batch(struct kv_face *face, bool write, uint64_t duration_ns)
 {
-    struct skein_histogram *latency =
+    struct skein_histogram *histogram =
         write ? face->metrics.write_latency : face->metrics.read_latency;
-    if (latency)
-        skein_histogram_record(latency, duration_ns);
+    if (histogram)
+        skein_histogram_record(histogram, duration_ns);
 }

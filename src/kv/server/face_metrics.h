@@ -25,5 +25,7 @@ void kv_face_metrics_close(struct kv_face *face);
 void kv_face_metrics_command(struct kv_face *face, const struct kv_command *command);
 /* kv_face_metrics_batch - one batch was answered after @duration_ns. */
 void kv_face_metrics_batch(struct kv_face *face, bool write, uint64_t duration_ns);
+/* kv_face_metrics_add_latencies - to *@sum, which is opened if it is NULL and there is memory. */
+void kv_face_metrics_add_latencies(const struct kv_face *face, struct skein_histogram **sum);
 
 #endif

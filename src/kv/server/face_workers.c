@@ -4,6 +4,7 @@
 #include "cluster/partition/node.h"
 #include "kv/server/face.h"
 #include "skein/call.h"
+#include "skein/metrics.h"
 #include "skein/shard.h"
 
 static int64_t
@@ -48,6 +49,7 @@ kv_face_close_workers(struct kv_face *face)
     for (uint32_t i = 0; i < face->worker_count; i++)
         partition_on_shard(i + 1, close_worker, face->workers[i]);
     mem_free(face->workers);
+    skein_histogram_close(face->others.latency);
     mem_free(face->others.data);
 }
 
@@ -80,6 +82,7 @@ add_worker(void *arg)
         sum->data[i] += face->metrics.data[i];
     for (size_t i = 0; i < kv_local_command_count; i++)
         sum->local[i] += face->metrics.local[i];
+    kv_face_metrics_add_latencies(face, &sum->latency);
     kv_slowlog_move(&gathering->slowlog, &face->slowlog);
     return 0;
 }
@@ -99,10 +102,12 @@ kv_face_gather(struct kv_face *face)
             mem_zalloc((kv_data_command_count + kv_local_command_count) * sizeof(uint64_t))};
     gathering.sum.local = gathering.sum.data + kv_data_command_count;
     list_init(&gathering.slowlog.entries);
+    kv_face_metrics_add_latencies(face, &gathering.sum.latency);
     for (uint32_t i = 0; i < face->worker_count; i++) {
         gathering.worker = face->workers[i];
         partition_on_shard(i + 1, add_worker, &gathering);
     }
+    skein_histogram_close(face->others.latency);
     mem_free(face->others.data);
     face->others = gathering.sum;
     kv_slowlog_move(&face->slowlog, &gathering.slowlog);

@@ -67,13 +67,21 @@ struct hop {
     struct kv_call *calls;
     uint32_t count;
     uint64_t deadline_ns;
+    struct trace_stages *stages;
+    const struct skein_trace_context *trace;
 };
 
 static int64_t
 arrive(void *arg)
 {
     const struct hop *hop = arg;
+    struct skein_span span = {0};
+    if (hop->trace)
+        skein_span_begin(&span, "shard 0", SKEIN_SPAN_INTERNAL, hop->trace);
+    trace_watch_stages(hop->stages);
     call_groups(hop->home, hop->calls, hop->count, hop->deadline_ns);
+    trace_watch_stages(NULL);
+    skein_span_end(&span, 0);
     return 0;
 }
 
@@ -88,9 +96,14 @@ fail_pending(struct kv_call *calls, uint32_t count, int status)
 static void
 call_home(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
+    struct hop hop = {face->home,
+                      calls,
+                      count,
+                      deadline_ns,
+                      trace_watched_stages(),
+                      trace_may_be_on() ? skein_trace_current() : NULL};
     skein_hurry(true);
-    int64_t rc =
-        skein_call(0, arrive, &(struct hop){face->home, calls, count, deadline_ns}, SKEIN_NEVER);
+    int64_t rc = skein_call(0, arrive, &hop, SKEIN_NEVER);
     skein_hurry(false);
     if (rc < 0)
         fail_pending(calls, count, rc == -SKEIN_ECANCELED ? -SKEIN_ECANCELED : -SKEIN_EBUSY);
