@@ -82,6 +82,21 @@ print_done(const struct cluster *cluster, const struct rescue_report *report)
            report->node, cluster_id, cluster->options.data_dir, report->former_dir);
 }
 
+/* The general advice to empty the other directories would destroy the partitions' replicas. */
+static void
+print_partitions(const struct rescue_report *report)
+{
+    printf(
+        "\nTHE CLUSTER IS PARTITIONED. This recovers only the partition map, as of epoch %u.\n"
+        "  - When you empty another member's directory, KEEP ITS FOLDER \"partitions\", which has "
+        "the keys.\n"
+        "  - Data nodes need no change. If a node that is left shows a higher partition_epoch in "
+        "INFO,\n    this map is outdated and would delete replicas: restore a backup instead.\n"
+        "  - Once the others are added again, see skein cluster partitions. For each partition "
+        "that still\n    has no leader: skein cluster recover-partition\n",
+        report->map_epoch);
+}
+
 static void
 print_json(const struct rescue_report *report, bool recovered)
 {
@@ -98,7 +113,7 @@ print_json(const struct rescue_report *report, bool recovered)
         format_id(report->cluster, id);
         printf(", \"cluster\": \"%s\", \"voters\": [", id);
         print_voters(&report->config, ", ");
-        printf("], \"damage\": ");
+        printf("], \"partition_epoch\": %u, \"damage\": ", report->map_epoch);
         cluster_print_string(report->damage);
         printf(", \"groups\": [");
         for (uint32_t i = 0; i < report->group_count; i++) {
@@ -151,6 +166,8 @@ cluster_recover(const struct cluster *cluster)
             print_done(cluster, &report);
         else
             print_warning(cluster);
+        if (report.map_epoch)
+            print_partitions(&report);
     }
     rescue_report_deinit(&report);
     return rc < 0 ? 1 : 0;

@@ -17,7 +17,7 @@
  */
 
 #define ARENA_REGION_BYTES ((size_t)1 << 32)
-#define ARENA_MAX 64
+#define ARENA_MAX 256
 
 struct mem_arena;
 

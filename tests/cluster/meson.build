@@ -36,7 +36,7 @@ if jansson.found() and have_quic
       suite: ['program', run[0], 'unsanitized'], timeout: 1800)
   endforeach
   foreach case : ['commands', 'one_group', 'four_groups', 'lmdb', 'release', 'zones', 'recover',
-      'recover_root', 'plaintext']
+      'recover_root', 'keep_partitions', 'witness', 'plaintext']
     test('partition/store_' + case, find_program('operator_test.py'), args: [skein_exe, case],
       suite: ['program', 'soak'], timeout: 600)
   endforeach

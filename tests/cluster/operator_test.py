@@ -243,6 +243,40 @@ def case_recover_root():
         store.settled("the lost nodes are forgotten", lambda now: len(now["nodes"]) == 1)
 
 
+def case_keep_partitions():
+    """Members 3 and 4 are lost. Member 2 keeps its replicas through the recovery of the root."""
+    with Store(SKEIN, 4, "--replicas", "3", "--shards", "1", "--store", "lmdb", keyed=False) as store:
+        store.settled()
+        write(store)
+        ranges = store.settled()["partitions"]
+        store.await_copies([1, 2, 3, 4], 3 * KEYS)
+        for node in (1, 2, 3, 4):
+            store.stop(node)
+        said = store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss").stdout
+        assert 'KEEP ITS FOLDER "partitions"' in said, said
+        (store.dir / "2").rename(store.dir / "old")
+        (store.dir / "2").mkdir()
+        (store.dir / "old" / "partitions").rename(store.dir / "2" / "partitions")
+        store.count = 2
+        store.start(1)
+        store.start(2, "--join")
+        store.ctl("add", f"2={store.peer(2)}", "--wait")
+        for one in ranges:
+            if {3, 4} <= set(one["voters"]):
+                store.ctl("recover-partition", one["id"], min(one["voters"]), "--accept-loss")
+        store.settled()
+        check(store, 2)
+        store.await_copies([1, 2], 2 * KEYS)
+
+
+def case_witness():
+    with Store(SKEIN, 3, "--partitions", "2", keyed=False, node_flags={3: ["--witness"]}) as store:
+        now = store.settled()
+        assert all(sorted(one["voters"]) == [1, 2] for one in now["partitions"]), now
+        write(store)
+        check(store, 2)
+
+
 def case_plaintext():
     """In a network namespace of its own, because a node that accepted the address might dial it."""
     if not os.environ.get("IN_TEST_NAMESPACE"):

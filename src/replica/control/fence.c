@@ -48,6 +48,12 @@ fence_is_in(struct store_table *table)
     return get(table, GENERATION_KEY, NULL) > 0 || get(table, MAP_KEY, NULL) > 0;
 }
 
+uint32_t
+fence_offline_epoch(const struct replica *replica)
+{
+    return get(replica->sessions->table, MAP_KEY, NULL);
+}
+
 int
 fence_raise(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
 {

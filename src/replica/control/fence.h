@@ -55,6 +55,8 @@ int fence_raise(struct replica *replica, uint32_t generation,
 /* fence_map - this node's copy of the map. **Returns** its epoch, or 0 if there is none.
  * @out_map may be NULL. **Ownership**: bytes_unref. */
 uint32_t fence_map(const struct replica *replica, struct bytes *out_map);
+/* fence_offline_epoch - the map's epoch in a replica that was read without being started. */
+uint32_t fence_offline_epoch(const struct replica *replica);
 /* fence_store_map - store @map if the stored epoch is the one before @epoch. **Returns** as
  * control_update; -SKEIN_EAGAIN if it is another. */
 int fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map,

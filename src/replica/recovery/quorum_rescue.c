@@ -127,8 +127,10 @@ take_all(struct rescue *rescue)
         rc = take_group(rescue, host->groups[i], &own);
         wal_group_recovery_deinit(&own);
     }
-    if (rc == 0)
+    if (rc == 0) {
         note_damage(report, &log);
+        report->map_epoch = fence_offline_epoch(host->groups[0]);
+    }
     report->config = host->groups[0]->config;
     wal_inspect_deinit(&log);
     return rc;
