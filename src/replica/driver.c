@@ -238,6 +238,7 @@ round_of_driver(struct host *host)
     membership_turn(host, now_ns);
     inbox_process(host);
     report_lost(host);
+    wave_turn(host, now_ns);
     take_turns(host);
     inbox_flush(host);
     forward_flush(host);
@@ -255,6 +256,8 @@ next_deadline_ns(const struct host *host)
         tick_ns += beat_period_ns(host) - host->options.tick_ns;
     if (host->driver.gather_end_ns && host->driver.gather_end_ns < tick_ns)
         tick_ns = host->driver.gather_end_ns;
+    if (wave_due_ns(host) < tick_ns)
+        tick_ns = wave_due_ns(host);
     uint64_t appends_ns = inbox_due_ns(host);
     if (appends_ns < tick_ns)
         tick_ns = appends_ns;

@@ -104,6 +104,61 @@ one_node(struct test_cluster *cluster)
     expect_ids(cluster, 1, 30);
 }
 
+#define WRITERS 24u
+#define WRITES_EACH 10u
+
+struct writer {
+    struct test_cluster *cluster;
+    uint32_t first_id;
+};
+
+static void
+write_some(void *arg)
+{
+    const struct writer *writer = arg;
+    for (uint32_t id = writer->first_id; id < writer->first_id + WRITES_EACH; id++) {
+        uint64_t total;
+        skein_assert(carry_out(writer->cluster, 1, id % GROUPS, REPLICA_WRITE, id, &total) == 0);
+    }
+}
+
+/* Concurrent writes to different groups leave together, and one that gives up while it is held is
+ * never applied. */
+static void
+waves(struct test_cluster *cluster)
+{
+    struct writer writers[WRITERS];
+    struct skein_scope scope;
+    struct bytes reply = {0};
+    uint8_t command[4];
+    uint64_t value;
+    cluster->group_count = GROUPS;
+    test_start_all(cluster);
+    write_ids(cluster, 0, GROUPS, 0);
+    struct replica *replica = cluster->nodes[0].replica;
+    struct host_wave *wave = &replica->host->wave;
+    uint64_t before = wave->number;
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < WRITERS; i++) {
+        writers[i] = (struct writer){cluster, GROUPS + i * WRITES_EACH};
+        skein_assert(skein_spawn(&scope, "writer", write_some, &writers[i], SKEIN_STACK_LARGE) ==
+                     0);
+    }
+    skein_scope_join(&scope);
+    skein_assert(wave->number - before <= WRITERS * WRITES_EACH / 2);
+
+    uint32_t id = GROUPS + WRITERS * WRITES_EACH;
+    wire_store(command, id, 4);
+    wave->expected_count = 2;
+    wave->end_ns = SKEIN_NEVER;
+    skein_assert(replica_submit(replica, REPLICA_WRITE, bytes_borrow(command, 4),
+                                skein_deadline_in(1000000), &reply) == -SKEIN_ENOLEADER);
+    skein_assert(wave->held_count == 0 && wave->held_bytes == 0 && list_is_empty(&wave->held));
+    wave->end_ns = 0;
+    skein_assert(carry_out(cluster, 1, 0, REPLICA_READ, id, &value) == 0 && value == 0);
+    expect_ids(cluster, 1, id);
+}
+
 static void
 three_nodes(struct test_cluster *cluster)
 {
@@ -258,6 +313,13 @@ test_one_node(void **state)
 }
 
 static void
+test_waves(void **state)
+{
+    (void)state;
+    test_run(1, waves);
+}
+
+static void
 test_three_nodes(void **state)
 {
     (void)state;
@@ -282,9 +344,8 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_one_node),
-        cmocka_unit_test(test_three_nodes),
-        cmocka_unit_test(test_sent_together),
+        cmocka_unit_test(test_one_node),    cmocka_unit_test(test_waves),
+        cmocka_unit_test(test_three_nodes), cmocka_unit_test(test_sent_together),
         cmocka_unit_test(test_asleep),
     };
     test_prepare();

@@ -110,6 +110,7 @@ host_create(const struct replica_options *options)
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
     list_init(&host->checkpoints.due);
     skein_waitq_init(&host->checkpoints.wake);
+    list_init(&host->wave.held);
     list_init(&host->driver.ready);
     list_init(&host->driver.awake);
     list_init(&host->driver.held);

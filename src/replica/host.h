@@ -23,6 +23,7 @@
 #include "replica/peer/inbox.h"
 #include "replica/request/forward.h"
 #include "replica/request/request.h"
+#include "replica/request/wave.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/transfer.h"
 #include "skein/fiber.h"
@@ -141,6 +142,7 @@ struct host {
     struct replica_ahead ahead; /* scratch */
 
     struct host_requests requests;
+    struct host_wave wave;
     struct host_forwarding forwarding;
 
     struct host_checkpoints checkpoints;

@@ -81,11 +81,24 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
     skein_assert(ordinal == count);
 }
 
+static bool
+has_only_held_writes(const struct replica *replica)
+{
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind == REPLICA_WRITE && !wave_holds(request))
+            return false;
+    }
+    return true;
+}
+
 /* Behind an entry that is under way, the next one gathers; and after it, until most of those who
  * wrote it are back. A half that is complete goes as soon as the other is committed. */
 static bool
 is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
+    if (replica->host->group_count > 1)
+        return has_only_held_writes(replica);
     if (bytes >= GATHER_BYTES)
         return false;
     if (list_is_empty(&replica->proposals))
@@ -102,6 +115,8 @@ void
 propose_answered(struct replica *replica, const struct proposal *proposal)
 {
     size_t bytes;
+    if (replica->host->group_count > 1)
+        return;
     uint32_t waiting = measure(replica, &bytes);
     if (proposal->link.next != &replica->proposals)
         waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
@@ -156,7 +171,7 @@ hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
     uint32_t target = relay_target(replica, leader, now_ns);
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        if (request->origin == 0 && !reads_is_local(request))
+        if (request->origin == 0 && !reads_is_local(request) && !wave_holds(request))
             (void)!hand_to(replica, request, target, now_ns);
         else if (request->origin != 0 &&
                  (leader == request->origin || !hand_to(replica, request, leader, now_ns)))

@@ -29,6 +29,7 @@ leave(struct replica *replica, struct request *request)
 {
     unlink_request(replica, request);
     timing_leave(request);
+    wave_leave(replica->host, request);
     request->state = REQUEST_DONE;
     skein_assert(replica->host->requests.pending_bytes >= cost(request));
     replica->host->requests.pending_bytes -= cost(request);
@@ -72,7 +73,7 @@ request_enqueue(struct replica *replica, struct request *request)
 {
     list_push_back(&replica->queue, &request->link);
     replica->host->requests.pending_bytes += cost(request);
-    if (request->kind == REPLICA_WRITE)
+    if (request->kind == REPLICA_WRITE && replica->host->group_count == 1)
         gather_on_request(&replica->writers, skein_now_ns());
 }
 
@@ -201,7 +202,8 @@ begin(struct replica *replica, struct request *request)
         replica->counters.proposals++;
     else
         replica->counters.reads++;
-    replica_signal(replica);
+    if (!wave_join(host, request))
+        replica_signal(replica);
     return 0;
 }
 

@@ -54,6 +54,8 @@ struct request {
     uint32_t ordinal;                /* in its entry */
     const struct proposal *proposal; /* while it is proposed */
     struct request_timing timing;
+    struct skein_list wave_link; /* host_wave.held */
+    uint64_t wave;               /* in which it left; 0: none */
 
     /* where it came from; 0: here */
     uint32_t origin;

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/request/wave.h"
+
+#include "replica/state.h"
+#include "skein/shard.h"
+
+/* So much is worth its own syncs, and the clients then prepare more while it is in flight. */
+#define WAVE_BYTES ((size_t)128 << 10)
+/* A wave costs an entry in each group on each node, so its clients get more time to come back than
+ * it took itself. */
+#define WAIT_FACTOR 3u
+
+static bool
+is_complete(const struct host_wave *wave)
+{
+    return wave->held_bytes >= WAVE_BYTES ||
+           (wave->unanswered_count == 0 && wave->held_count >= wave->expected_count);
+}
+
+bool
+wave_join(struct host *host, struct request *request)
+{
+    struct host_wave *wave = &host->wave;
+    if (host->group_count == 1 || request->kind != REPLICA_WRITE)
+        return false;
+    list_push_back(&wave->held, &request->wave_link);
+    wave->held_bytes += request->command.count;
+    /* After the first request the driver knows the deadline. */
+    if (++wave->held_count == 1 || is_complete(wave))
+        driver_signal(host);
+    return true;
+}
+
+bool
+wave_holds(const struct request *request)
+{
+    return list_is_linked(&request->wave_link);
+}
+
+void
+wave_leave(struct host *host, struct request *request)
+{
+    struct host_wave *wave = &host->wave;
+    if (wave_holds(request)) {
+        list_remove(&request->wave_link);
+        wave->held_count--;
+        wave->held_bytes -= request->command.count;
+        return;
+    }
+    /* Earlier waves do not count, so a group without a leader delays the others only once. */
+    if (request->wave == 0 || request->wave != wave->number)
+        return;
+    skein_assert(wave->unanswered_count > 0);
+    /* Before the first answer, the held writes are from other clients than this wave's. */
+    if (wave->unanswered_count == wave->count)
+        wave->expected_count = wave->held_count + wave->count * 4 / 5;
+    if (--wave->unanswered_count > 0)
+        return;
+    uint64_t now_ns = skein_now_ns(), wait_ns = WAIT_FACTOR * (now_ns - wave->begun_ns);
+    wave->end_ns = now_ns + (wait_ns < GATHER_NS_MAX ? wait_ns : GATHER_NS_MAX);
+    if (wave->held_count > 0)
+        driver_signal(host);
+}
+
+void
+wave_turn(struct host *host, uint64_t now_ns)
+{
+    struct host_wave *wave = &host->wave;
+    if (wave->held_count == 0 || (now_ns < wave->end_ns && !is_complete(wave)))
+        return;
+    wave->number++;
+    wave->begun_ns = now_ns;
+    wave->end_ns = now_ns + GATHER_NS_MAX;
+    wave->count = wave->unanswered_count = wave->held_count;
+    wave->held_count = 0;
+    wave->held_bytes = 0;
+    for (struct skein_list *link; (link = list_pop_front(&wave->held));) {
+        struct request *request = LIST_ENTRY(link, struct request, wave_link);
+        request->wave = wave->number;
+        replica_signal(request->replica);
+    }
+}
+
+uint64_t
+wave_due_ns(const struct host *host)
+{
+    return host->wave.held_count > 0 ? host->wave.end_ns : SKEIN_NEVER;
+}

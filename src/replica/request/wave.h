@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_WAVE_H
+#define REPLICA_WAVE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/list.h"
+
+/*
+ * Group commit across the Raft groups of a host. The groups share one log and one link to each
+ * peer, so their entries share a sync and a message if they are proposed in the same round of the
+ * driver. Each group alone sees too few writes to wait for the others.
+ *
+ * Therefore the writes that are submitted on this node leave in waves, whether it proposes or
+ * forwards them. The next wave collects while the last one is in flight, and then until most of the
+ * last one's clients are back. Each of the two waits ends after GATHER_NS_MAX. A leader proposes a
+ * forwarded write at once, because the write has waited at its origin.
+ *
+ * A host with one group has no waves: its leader collects the writes (gather.c).
+ */
+
+struct host;
+struct request;
+
+struct host_wave {
+    struct skein_list held; /* the next wave; its requests are also in their groups' queues */
+    uint32_t held_count;
+    size_t held_bytes;
+
+    uint64_t number; /* of the last wave that left */
+    uint64_t begun_ns;
+    uint32_t count, unanswered_count;
+
+    uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
+    uint64_t end_ns;         /* or at this time */
+};
+
+/* wave_join - hold the queued @request for the next wave. false: it is to go at once. */
+bool wave_join(struct host *host, struct request *request);
+/* wave_holds - whether @request waits for its wave. */
+bool wave_holds(const struct request *request);
+/* wave_leave - @request has ended. */
+void wave_leave(struct host *host, struct request *request);
+/* wave_turn - release the next wave if it is due, and signal its groups. */
+void wave_turn(struct host *host, uint64_t now_ns);
+/* wave_due_ns - the latest time for wave_turn, or SKEIN_NEVER. */
+uint64_t wave_due_ns(const struct host *host);
+
+#endif
