@@ -21,6 +21,14 @@
  * ones included.
  */
 
+#define HINT_DEPTH_MAX 6
+
+/* The position that a key's lookup took on each level (store/memtable_find.c). */
+struct memtable_hint {
+    uint16_t tag;
+    uint8_t at[HINT_DEPTH_MAX];
+};
+
 struct memtable {
     struct store_table base;
     struct node *root;
@@ -58,6 +66,9 @@ const struct record *memtable_find(struct memtable *table, const void *key, size
 /* memtable_find_owned - the leaf of @key, if it was found recently and no snapshot shares it. */
 struct node *memtable_find_owned(const struct memtable *table, const void *key, size_t key_bytes,
                                  uint16_t *out_at);
+/* memtable_suggest - @key is probably at the positions in @path. */
+void memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
+                      struct memtable_hint path);
 
 /* store/memtable_prefetch.c */
 void memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key_count);

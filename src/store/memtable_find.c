@@ -10,13 +10,7 @@
 #include "store/memtable.h"
 
 #define HINT_BITS 12
-#define HINT_DEPTH_MAX 6
 #define HINTED_KEY_COUNT_MIN 1024
-
-struct memtable_hint {
-    uint16_t tag;
-    uint8_t at[HINT_DEPTH_MAX];
-};
 
 static struct memtable_hint *
 hint_of(const struct memtable *table, const uint8_t *key, size_t key_bytes, uint16_t *out_tag)
@@ -64,6 +58,24 @@ memtable_find_owned(const struct memtable *table, const void *key, size_t key_by
     return hint->tag == tag ? follow(table, hint, key, key_bytes, true, out_at) : NULL;
 }
 
+static bool
+has_hints(struct memtable *table)
+{
+    if (!table->hints && table->key_count >= HINTED_KEY_COUNT_MIN)
+        table->hints = mem_zalloc(sizeof(*table->hints) << HINT_BITS);
+    return table->hints;
+}
+
+void
+memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
+                 struct memtable_hint path)
+{
+    if (!has_hints(table))
+        return;
+    struct memtable_hint *hint = hint_of(table, key, key_bytes, &path.tag);
+    *hint = path;
+}
+
 const struct record *
 memtable_find(struct memtable *table, const void *key, size_t key_bytes)
 {
@@ -71,9 +83,7 @@ memtable_find(struct memtable *table, const void *key, size_t key_bytes)
     const struct node *node;
     uint16_t at;
     bool found;
-    if (!table->hints && table->key_count >= HINTED_KEY_COUNT_MIN)
-        table->hints = mem_zalloc(sizeof(*table->hints) << HINT_BITS);
-    if (table->hints && key_bytes > 0) {
+    if (has_hints(table) && key_bytes > 0) {
         hint = hint_of(table, key, key_bytes, &taken.tag);
         if (hint->tag == taken.tag && (node = follow(table, hint, key, key_bytes, false, &at)))
             return node->records[at];

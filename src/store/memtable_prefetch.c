@@ -17,37 +17,52 @@ prefetch_node(const struct node *node)
 }
 
 static void
-prefetch_some(const struct node *root, const struct bytes *keys, size_t count)
+prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
 {
     const struct node *nodes[TOGETHER_MAX];
+    struct memtable_hint paths[TOGETHER_MAX] = {0};
     uint16_t at[TOGETHER_MAX];
-    bool equal;
+    bool equal[TOGETHER_MAX];
+    size_t depth = 0;
     skein_assert(count > 0);
     for (size_t i = 0; i < count; i++)
-        nodes[i] = root;
+        nodes[i] = table->root;
     /* All leaves are equally deep. */
-    while (!nodes[0]->is_leaf) {
+    for (; !nodes[0]->is_leaf; depth++) {
         for (size_t i = 0; i < count; i++) {
-            nodes[i] = nodes[i]->children[node_child_index(nodes[i], keys[i].data, keys[i].count)];
+            at[i] = node_child_index(nodes[i], keys[i].data, keys[i].count);
+            __builtin_prefetch(&nodes[i]->children[at[i]]);
+        }
+        for (size_t i = 0; i < count; i++) {
+            if (depth < HINT_DEPTH_MAX)
+                paths[i].at[depth] = (uint8_t)at[i];
+            nodes[i] = nodes[i]->children[at[i]];
             prefetch_node(nodes[i]);
         }
     }
     for (size_t i = 0; i < count; i++) {
-        at[i] = node_search_heads(nodes[i], 0, keys[i].data, keys[i].count, &equal);
+        at[i] = node_search_heads(nodes[i], 0, keys[i].data, keys[i].count, &equal[i]);
         __builtin_prefetch(&nodes[i]->records[at[i] < NODE_MAX ? at[i] : 0]);
     }
-    for (size_t i = 0; i < count; i++)
-        if (at[i] < nodes[i]->count)
-            record_prefetch(nodes[i]->records[at[i]]);
+    /* A key that is absent needs no record, and the others need not be searched for again. */
+    for (size_t i = 0; i < count; i++) {
+        if (!equal[i])
+            continue;
+        record_prefetch(nodes[i]->records[at[i]]);
+        if (depth < HINT_DEPTH_MAX) {
+            paths[i].at[depth] = (uint8_t)at[i];
+            memtable_suggest(table, keys[i].data, keys[i].count, paths[i]);
+        }
+    }
 }
 
 void
 memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key_count)
 {
-    const struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
+    struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
     /* One alone has nothing to overlap with. */
     for (size_t i = 0; i + 1 < key_count; i += TOGETHER_MAX) {
         size_t left = key_count - i;
-        prefetch_some(table->root, keys + i, left < TOGETHER_MAX ? left : TOGETHER_MAX);
+        prefetch_some(table, keys + i, left < TOGETHER_MAX ? left : TOGETHER_MAX);
     }
 }

@@ -120,12 +120,10 @@ node_search_heads(const struct node *node, uint16_t first, const uint8_t *key, s
     if (node->count <= first)
         return first;
     size_t prefix = node->prefix_bytes;
-    size_t common = key_bytes < prefix ? key_bytes : prefix;
-    int order = common ? memcmp(key, node->prefix, common) : 0;
-    if (order == 0 && key_bytes < prefix)
-        order = -1;
-    if (order)
-        return order < 0 ? first : node->count;
+    /* Prefixes are a few bytes long, for which a loop is faster than a call of memcmp. */
+    size_t same = common_prefix(key, key_bytes, node->prefix, prefix);
+    if (same < prefix)
+        return same == key_bytes || key[same] < node->prefix[same] ? first : node->count;
 
     uint64_t head = head_of(key, key_bytes, prefix);
     const uint64_t *base = node->heads + first;
