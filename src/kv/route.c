@@ -3,19 +3,15 @@
 
 #include <string.h>
 
-/* CRC-16/XMODEM: polynomial 1021, begins at 0, no reflection. Four bits at a time: keys are short.
- */
-static const uint16_t nibbles[16] = {0x0000, 0x1021, 0x2042, 0x3063, 0x4084, 0x50a5,
-                                     0x60c6, 0x70e7, 0x8108, 0x9129, 0xa14a, 0xb16b,
-                                     0xc18c, 0xd1ad, 0xe1ce, 0xf1ef};
-
+/* CRC-16/XMODEM. The polynomial x^16 + x^12 + x^5 + 1 is so sparse that shifts do a whole byte. */
 static uint16_t
 crc16(const uint8_t *data, size_t count)
 {
     uint16_t crc = 0;
     for (size_t i = 0; i < count; i++) {
-        crc = (uint16_t)(crc << 4) ^ nibbles[(crc >> 12) ^ (data[i] >> 4)];
-        crc = (uint16_t)(crc << 4) ^ nibbles[(crc >> 12) ^ (data[i] & 15)];
+        unsigned top = (unsigned)(crc >> 8) ^ data[i];
+        top ^= top >> 4;
+        crc = (uint16_t)((unsigned)crc << 8 ^ top << 12 ^ top << 5 ^ top);
     }
     return crc;
 }

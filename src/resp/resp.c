@@ -9,6 +9,7 @@
 
 #define ARGV_KEPT 1024
 #define SCRATCH_BYTES_KEPT 4096
+#define USUAL_DIGITS_MAX 9
 
 void
 kv_resp_init(struct kv_resp *parser, size_t command_bytes_max)
@@ -96,18 +97,38 @@ header_number(const uint8_t *line, size_t bytes, int64_t *out_value)
     return bytes >= 3 && line[bytes - 1] == '\r' && kv_resp_integer(line + 1, bytes - 2, out_value);
 }
 
+/* Consumes the usual header, a complete line such as "$42\r\n" with a number from 1 to @max.
+ * Anything else is left to the general path, which also words the errors. */
+static inline bool
+take_usual_header(struct kv_resp *parser, const uint8_t *data, size_t count, uint64_t max,
+                  int64_t *out_value)
+{
+    size_t first = parser->position + 1, at = first;
+    uint64_t value = 0;
+    for (; at < count && at < first + USUAL_DIGITS_MAX && data[at] >= '0' && data[at] <= '9'; at++)
+        value = value * 10 + (uint64_t)(data[at] - '0');
+    if (at == first || data[first] == '0' || value > max || at + 2 > count || data[at] != '\r' ||
+        data[at + 1] != '\n')
+        return false;
+    parser->position = at + 2;
+    *out_value = (int64_t)value;
+    return true;
+}
+
 /* *3\r\n: 1 when argc_wanted is known (0: an empty array, consumed). */
 static int
 begin_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
 {
-    size_t bytes;
-    int rc = take_line(parser, data, count, "too big mbulk count string", &bytes);
-    if (rc <= 0)
-        return rc;
     int64_t argc;
-    if (!header_number(data + parser->position, bytes, &argc) || argc > KV_ARGC_MAX)
-        return broken(parser, "invalid multibulk length");
-    parser->position += bytes + 1;
+    if (!take_usual_header(parser, data, count, KV_ARGC_MAX, &argc)) {
+        size_t bytes;
+        int rc = take_line(parser, data, count, "too big mbulk count string", &bytes);
+        if (rc <= 0)
+            return rc;
+        if (!header_number(data + parser->position, bytes, &argc) || argc > KV_ARGC_MAX)
+            return broken(parser, "invalid multibulk length");
+        parser->position += bytes + 1;
+    }
     parser->argc = 0;
     parser->argc_wanted = argc > 0 ? (uint32_t)argc : 0;
     parser->bulk_bytes = -1;
@@ -125,6 +146,8 @@ begin_bulk(struct kv_resp *parser, const uint8_t *data, size_t count)
         snprintf(text, sizeof(text), "expected '$', got '%c'", first < ' ' ? ' ' : first);
         return broken(parser, text);
     }
+    if (take_usual_header(parser, data, count, parser->command_bytes_max, &parser->bulk_bytes))
+        return 1;
     size_t bytes;
     int rc = take_line(parser, data, count, "too big bulk count string", &bytes);
     if (rc <= 0)

@@ -106,12 +106,14 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
         *argv = mem_realloc(*argv, argc * sizeof(**argv));
         *argv_capacity = argc;
     }
-    for (uint32_t i = 0; i < argc; i++) {
-        uint32_t bytes = wire_get_u32(&reader->in);
-        const uint8_t *data = wire_get_raw(&reader->in, bytes);
-        (*argv)[i] = (struct kv_arg){.data = data, .count = bytes};
+    /* A local copy stays in registers; the stores into argv might alias the reader. */
+    struct wire_reader in = reader->in;
+    for (struct kv_arg *arg = *argv, *end = arg + argc; arg < end; arg++) {
+        uint32_t bytes = wire_get_u32(&in);
+        *arg = (struct kv_arg){.data = wire_get_raw(&in, bytes), .count = bytes};
     }
-    if (reader->in.failed)
+    reader->in = in;
+    if (in.failed)
         return -SKEIN_EPROTO;
     reader->left--;
     *out_argc = argc;

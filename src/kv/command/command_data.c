@@ -281,19 +281,35 @@ static const struct kv_command internal_commands[] = {
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 
-/* An open-addressed hash table of row numbers plus one. Every command is looked up several times on
- * its way, so a binary search would show in the profile. */
-#define SLOT_COUNT 1024u
+/* An open-addressed hash table. Every command is looked up several times on its way, so a name of
+ * up to eight bytes is compared as one word. */
+#define SLOT_BITS 9u
+#define SLOT_COUNT (1u << SLOT_BITS)
 #define NAME_BYTES_MAX 32u
-static uint16_t slots[SLOT_COUNT];
+#define CASE_BITS UINT64_C(0x2020202020202020)
+
+_Static_assert(BASE_COUNT_OF(kv_data_commands) <= SLOT_COUNT / 2, "probes stay short");
+
+static struct slot {
+    uint64_t word;
+    uint64_t letters; /* the case bits of the word's letters */
+    size_t name_bytes;
+    const struct kv_command *command; /* NULL: free */
+} slots[SLOT_COUNT];
+
+/* The first and the last four bytes, which overlap in a short name. @count is at least 1. */
+static uint64_t
+word_of(const uint8_t *name, size_t count)
+{
+    if (count < 4)
+        return name[0] | (uint64_t)name[count / 2] << 8 | (uint64_t)name[count - 1] << 16;
+    return wire_load(name, 4) | wire_load(name + count - 4, 4) << 32;
+}
 
 static uint32_t
-slot_of(const uint8_t *name, size_t count)
+slot_of(uint64_t word)
 {
-    uint32_t hash = 0;
-    for (size_t i = 0; i < count; i++)
-        hash = hash * 37 + (name[i] | 0x20u);
-    return hash % SLOT_COUNT;
+    return (uint32_t)((word | CASE_BITS) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - SLOT_BITS));
 }
 
 __attribute__((constructor)) static void
@@ -301,10 +317,15 @@ fill_slots(void)
 {
     for (size_t i = 0; i < BASE_COUNT_OF(kv_data_commands); i++) {
         const char *name = kv_data_commands[i].name;
-        uint32_t slot = slot_of((const uint8_t *)name, strlen(name));
-        while (slots[slot])
-            slot = (slot + 1) % SLOT_COUNT;
-        slots[slot] = (uint16_t)(i + 1);
+        struct slot slot = {.name_bytes = strlen(name), .command = &kv_data_commands[i]};
+        slot.word = word_of((const uint8_t *)name, slot.name_bytes);
+        for (unsigned shift = 0; shift < 64; shift += 8)
+            if ((uint8_t)(slot.word >> shift) >= 'a')
+                slot.letters |= UINT64_C(0x20) << shift;
+        uint32_t at = slot_of(slot.word);
+        while (slots[at].command)
+            at = (at + 1) % SLOT_COUNT;
+        slots[at] = slot;
     }
 }
 
@@ -313,12 +334,15 @@ kv_data_command_find(struct kv_arg name)
 {
     if (name.count == 1 && name.data[0] < BASE_COUNT_OF(internal_commands))
         return internal_commands[name.data[0]].exec ? &internal_commands[name.data[0]] : NULL;
-    if (name.count > NAME_BYTES_MAX)
+    if (name.count == 0 || name.count > NAME_BYTES_MAX)
         return NULL;
-    for (uint32_t slot = slot_of(name.data, name.count); slots[slot];
-         slot = (slot + 1) % SLOT_COUNT)
-        if (kv_exec_is(name, kv_data_commands[slots[slot] - 1].name))
-            return &kv_data_commands[slots[slot] - 1];
+    uint64_t word = word_of(name.data, name.count);
+    for (uint32_t at = slot_of(word); slots[at].command; at = (at + 1) % SLOT_COUNT) {
+        const struct slot *slot = &slots[at];
+        if ((word | slot->letters) == slot->word && name.count == slot->name_bytes &&
+            (name.count <= sizeof(word) || kv_exec_is(name, slot->command->name)))
+            return slot->command;
+    }
     return NULL;
 }
 

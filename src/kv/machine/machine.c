@@ -60,6 +60,8 @@ check_batch(struct machine *machine, struct bytes batch)
     int rc = kv_batch_open(&reader, batch);
     if (rc == 0 && reader.edition > machine->edition_max)
         rc = -SKEIN_EFORMAT;
+    if (rc == 0 && kv_machine_is_long_batch(machine, &reader))
+        return kv_machine_prepare_long(machine, &reader);
     while (rc == 0)
         rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc);
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
@@ -100,6 +102,8 @@ run_batch(struct machine *machine, struct bytes batch, struct wire_writer *reply
     int rc = kv_batch_open(&reader, batch);
     if (rc < 0)
         return rc;
+    if (!may_write && kv_machine_is_long_batch(machine, &reader)) /* else check_batch has done it */
+        (void)kv_machine_prepare_long(machine, &reader);
     if (machine->replaces && reader.edition < KV_EDITION_TYPES)
         reader.edition = KV_EDITION_TYPES; /* as its replacement will be */
     size_t start = reply ? reply->count : 0;

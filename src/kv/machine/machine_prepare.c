@@ -7,6 +7,9 @@
 /* Handed to the table at once, and what of a key counts. */
 #define PREFETCH_KEYS_MAX 64u
 #define PREFETCH_KEY_BYTES_MAX 64u
+/* A batch this long has enough keys of its own to overlap their cache misses. They are fetched just
+ * before it runs, because the keys of a whole entry of such batches do not fit in the cache. */
+#define LONG_BATCH_COMMANDS 8u
 
 static void
 visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t argc,
@@ -20,22 +23,29 @@ visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t 
         visit(owner, space, argv[kv_key_at(keys, n)]);
 }
 
+/* 0, or -SKEIN_EPROTO at the first command that cannot be read. */
+static inline int
+visit_batch(struct machine *machine, struct kv_batch_reader reader, kv_machine_key_fn *visit,
+            void *owner)
+{
+    uint32_t argc;
+    int rc;
+    while ((rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
+        machine->keys.db = reader.context.db;
+        visit_command(&machine->keys, machine->argv, argc, visit, owner);
+    }
+    machine->keys.db = 0;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
 void
 kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_t count,
                     kv_machine_key_fn *visit, void *owner)
 {
-    for (size_t i = 0; i < count; i++) {
-        struct kv_batch_reader reader;
-        uint32_t argc;
-        int rc = kv_batch_open(&reader, commands[i]);
-        while (rc == 0) {
-            rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc);
-            machine->keys.db = reader.context.db;
-            if (rc == 0)
-                visit_command(&machine->keys, machine->argv, argc, visit, owner);
-        }
-    }
-    machine->keys.db = 0;
+    struct kv_batch_reader reader;
+    for (size_t i = 0; i < count; i++)
+        if (kv_batch_open(&reader, commands[i]) == 0)
+            (void)visit_batch(machine, reader, visit, owner);
 }
 
 struct prefetching {
@@ -64,14 +74,35 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 }
 
 bool
+kv_machine_is_long_batch(const struct machine *machine, const struct kv_batch_reader *reader)
+{
+    return reader->left >= LONG_BATCH_COMMANDS && machine->keys.table->ops->prefetch;
+}
+
+bool
 kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count)
 {
     struct machine *machine = kv_machine_of(opaque);
+    struct kv_batch_reader reader;
     struct prefetching prefetching;
     prefetching.table = machine->keys.table;
     prefetching.count = 0;
-    kv_machine_each_key(machine, commands, count, add_key, &prefetching);
+    for (size_t i = 0; i < count; i++)
+        if (kv_batch_open(&reader, commands[i]) == 0 && !kv_machine_is_long_batch(machine, &reader))
+            (void)visit_batch(machine, reader, add_key, &prefetching);
     if (prefetching.count > 0)
         prefetch(&prefetching);
     return false;
+}
+
+int
+kv_machine_prepare_long(struct machine *machine, const struct kv_batch_reader *reader)
+{
+    struct prefetching prefetching;
+    prefetching.table = machine->keys.table;
+    prefetching.count = 0;
+    int rc = visit_batch(machine, *reader, add_key, &prefetching);
+    if (prefetching.count > 0)
+        prefetch(&prefetching);
+    return rc;
 }

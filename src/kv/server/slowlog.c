@@ -250,6 +250,7 @@ report_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batc
     struct subject subject = {.more_count = other_count};
     struct kv_arg *argv[2] = {NULL, NULL}; /* the first command, and the current one after it */
     size_t capacities[2] = {0, 0}, at = 0;
+    struct kv_arg noted = {0};
     uint32_t argc;
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && (rc = kv_batch_next(&reader, &argv[at], &capacities[at], &argc)) == 0) {
@@ -261,8 +262,13 @@ report_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batc
             continue;
         }
         subject.more_count++;
-        if (is_slow(conn, took_ns))
-            note_name(&subject, argv[at][0]);
+        /* Under overload every batch is slow, and most repeat one command. */
+        struct kv_arg name = argv[at][0];
+        bool repeats =
+            noted.count == name.count && noted.data && !memcmp(noted.data, name.data, name.count);
+        if (!repeats && is_slow(conn, took_ns))
+            note_name(&subject, name);
+        noted = name;
     }
     if (subject.argv)
         report(measure, conn, &subject, took_ns);
