@@ -103,14 +103,21 @@ struct hop {
     struct wire_writer frames;
 };
 
+static int deliver(struct partition_shard *shard, uint32_t node, struct bytes message);
+
+/* The frames have not left the process, so their headers have a length but no checksum. */
 static int64_t
 arrive(void *arg)
 {
     const struct hop *hop = arg;
-    struct link_frame_parser parser = {.limit_bytes = MESH_MESSAGE_BYTES_MAX, .trusted = true};
-    if (!hop->target->mesh.closed)
-        (void)mesh_receive(hop->target, &parser, 0, hop->frames.data, hop->frames.count);
-    link_frame_parser_deinit(&parser);
+    for (size_t at = 0; at < hop->frames.count && !hop->target->mesh.closed;) {
+        const uint8_t *frame = hop->frames.data + at;
+        size_t count = wire_load(frame, 4);
+        struct bytes message = bytes_copy(frame + LINK_FRAME_HEADER_BYTES, count);
+        (void)deliver(hop->target, 0, message);
+        bytes_unref(&message);
+        at += LINK_FRAME_HEADER_BYTES + count;
+    }
     return 0;
 }
 
@@ -137,7 +144,8 @@ carry_hops(void *arg)
 /* ---- sending and receiving ---- */
 
 static int
-put(struct mesh_queue *queue, const struct mesh_head *head, struct bytes first, struct bytes rest)
+put(struct mesh_queue *queue, bool is_hop, const struct mesh_head *head, struct bytes first,
+    struct bytes rest)
 {
     struct wire_writer *out = &queue->frames;
     size_t start = out->count, count = MESH_HEAD_BYTES + first.count + rest.count;
@@ -152,7 +160,10 @@ put(struct mesh_queue *queue, const struct mesh_head *head, struct bytes first, 
     wire_put_u32(out, head->partition);
     wire_put_raw(out, first.data, first.count);
     wire_put_raw(out, rest.data, rest.count);
-    link_frame_header(out->data + start, out->data + start + LINK_FRAME_HEADER_BYTES, count);
+    if (is_hop)
+        wire_store(out->data + start, count, LINK_FRAME_HEADER_BYTES);
+    else
+        link_frame_header(out->data + start, out->data + start + LINK_FRAME_HEADER_BYTES, count);
     skein_wake_all(&queue->wake);
     return 0;
 }
@@ -164,7 +175,7 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
     if (node == shard->node) {
         struct mesh_queue *hop = &shard->mesh.hops[partition_shard_of(shard->host, head->lane)];
         want(hop, carry_hops);
-        return put(hop, head, first, rest);
+        return put(hop, true, head, first, rest);
     }
     struct mesh_queue *queues = mesh_peer(shard, node)->queues;
     want(&queues[0], mesh_dial);
@@ -172,7 +183,7 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
     bool overtakes = ahead && queues[0].frames.count + queues[0].writing_bytes > CONGESTED_BYTES;
     if (ahead)
         want(&queues[1], mesh_dial);
-    return put(&queues[overtakes && queues[1].up], head, first, rest);
+    return put(&queues[overtakes && queues[1].up], false, head, first, rest);
 }
 
 void
