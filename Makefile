@@ -55,6 +55,7 @@ bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare 
 	@bench/profiles
 	@bench/store
 	@bench/types
+	@bench/scaling
 	@bench/wal
 	@bench/tls
 	@bench/tracing

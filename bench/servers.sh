@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Starting and stopping what bench/run measures. Sourced; wants: work, build, systems, die.
+# Starting and stopping what bench/run measures. Sourced; wants: work, build, etcd, systems, die.
 # After start_X: pids[X] (all server processes), ports[X] (where clients connect).
 # shellcheck disable=SC2154
 
@@ -55,7 +55,7 @@ start_skein() {
         peers+="${peers:+,}$((i + 1))=127.0.0.1:${free_ports[i + 3]}"
     done
     for i in 0 1 2; do
-        launch skein "$build/skein" serve --node $((i + 1)) --peers "$peers" \
+        launch skein "$build/skein" serve --node $((i + 1)) --peers "$peers" --shards 1 \
             --data "$work/skein-$((i + 1))" --listen "127.0.0.1:${free_ports[i]}"
     done
     wait_until skein has_leader skein
@@ -72,7 +72,7 @@ start_etcd() {
     for i in 0 1 2; do
         client=http://127.0.0.1:${free_ports[i]}
         peer=http://127.0.0.1:${free_ports[i + 3]}
-        launch etcd etcd --name "n$i" --data-dir "$work/etcd-$i" \
+        launch etcd "$etcd" --name "n$i" --data-dir "$work/etcd-$i" \
             --listen-client-urls "$client" --advertise-client-urls "$client" \
             --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer" \
             --initial-cluster "$cluster" --initial-cluster-state new \
