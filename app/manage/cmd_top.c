@@ -145,7 +145,7 @@ static void
 print_partitions(const struct top *top, const json_t *partitions)
 {
     size_t count = json_array_size(partitions);
-    printf("\n%sPARTITIONS%s (group:leader)", color(top, BOLD), color(top, PLAIN));
+    printf("\n%sRAFT GROUPS%s (group:leader)", color(top, BOLD), color(top, PLAIN));
     for (size_t i = 0; i < count && i < PARTITIONS_SHOWN_MAX; i++) {
         int64_t leader = admin_integer(json_array_get(partitions, i), "leader");
         printf("%s%s%zu:", i % 11 == 0 && count > 8 ? "\n" : "  ", color(top, leader ? "" : RED),

@@ -76,6 +76,12 @@ with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwr
     expect(page.locator("#nodes .meter")).to_have_count(6)
     shoot(page, "healthy")
 
+    expect(page.locator("#map")).to_be_hidden()
+    cluster.api(1, "POST", "partitions/rebalance", {"partitions": 4})
+    expect(page.locator("#ranges .badge", has_text="stable")).to_have_count(4)
+    expect(page.locator("#map-state")).to_contain_text("settled")
+    shoot(page, "partitioned")
+
     # From here on the page needs a token, which it also has to take to the next node.
     admin, observer = (cluster.api(1, "POST", "access/tokens", {"name": role, "role": role})["token"]
                        for role in ("admin", "observer"))
