@@ -29,8 +29,8 @@ endforeach
 # These drive the nodes through their management API too.
 if jansson.found() and have_quic
   foreach name, run : {
-      'growth': ['soak', []],
-      'growth_kill': ['soak', ['--kill', '2']],
+      'growth': ['long', []],
+      'growth_kill': ['long', ['--kill', '2']],
       'growth_soak': ['soak', ['--kill', '6', '--rounds', '3', '--keys', '50000', '--shards', '2']]}
     test('partition/store_' + name, find_program('growth_test.py'), args: [skein_exe, run[1]],
       suite: ['program', run[0], 'unsanitized'], timeout: 1800)

@@ -121,7 +121,7 @@ skein_change(struct kv_local *local, enum replica_change_kind kind, const struct
 {
     struct replica_change change = {.kind = kind};
     char why[512];
-    uint64_t id;
+    uint64_t id = 0;
     if (kv_local_needs_root(local))
         return;
     change.force = argc > 0 && kv_local_is(&argv[0], "force");
