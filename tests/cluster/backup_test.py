@@ -26,7 +26,7 @@ FAR = 4102444800000
 LIBRARY = "#!lua name=lib\nredis.register_function('echo', function(keys, args) return args[1] end)"
 PARTITIONED = ("--partitions", "4", "--replicas", "2", "--shards", "2")
 # No election may put a write in doubt on a busy machine.
-CALM = ("--election-ticks", "40")
+CALM = ("--election-ticks", "60", "--shutdown-timeout-ms", "500")
 
 
 def commands(size):
@@ -170,7 +170,7 @@ def routes(store, key_count):
 
 def attach(store, node):
     store.ctl("attach", f"{node}={store.peer(node)}", "--no-wait")
-    store.start_data_node(node)
+    store.start(node, "--data-node")
     until(lambda: int(store.info(node)["partition_epoch"]), "the data node has the map")
 
 

@@ -40,6 +40,15 @@ if jansson.found() and have_quic
     test('partition/store_' + case, find_program('operator_test.py'), args: [skein_exe, case],
       suite: ['program', 'soak'], timeout: 600)
   endforeach
+  foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
+    test('partition/store_' + name, find_program('store_partitions_test.py'),
+      args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)
+  endforeach
+  foreach case, tiers : {'sample': [], 'whole': ['long'], 'moving': ['soak'],
+      'moving_lmdb': ['soak'], 'failures': ['soak']}
+    test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
+      suite: ['program'] + tiers, timeout: 600)
+  endforeach
   test('partition/store_clients', find_program('clients_test.py'), args: skein_exe, suite: 'soak',
     timeout: 1200)
 endif

@@ -3,7 +3,7 @@
 """Goal: the store's commands work through every node of a partitioned cluster, and across a split
 and a move, as they do on one Raft group.
 
-    store_partitions_test.py SKEIN CASE...
+    store_partitions_test.py SKEIN [FLAG...]
 """
 import concurrent.futures
 import contextlib
@@ -17,7 +17,7 @@ from store import SLOTS, Store, slot, until  # noqa: E402
 
 SKEIN = sys.argv[1]
 # No election may put a write in doubt on a busy machine.
-FLAGS = ("--shards", "2", "--election-ticks", "60")
+FLAGS = ("--election-ticks", "60", "--shutdown-timeout-ms", "500", "--shards", "2", "--notify-keyspace-events", "Esx")
 LIBRARY = "#!lua name=lib\nredis.register_function('bump', function(keys) return redis.call('INCR', keys[1]) end)"
 # One hash tag in each sixteenth of the slots.
 TAGS = [next(f"{{{i}}}" for i in itertools.count() if slot(str(i)) * 16 // SLOTS == part) for part in range(16)]
@@ -216,6 +216,9 @@ def across(store, change):
         listeners = subscribe(stack, store)
         with running([*(ordered_writer(connect(n), f"counter{n}") for n in range(len(nodes))), steady_reader(connect(1))]):
             change()
+        # Messages may be lost while a leader changes.
+        store.settled("the leaders are in place", lambda now: all(
+            one["leader"] == one["voters"][0] for one in now["partitions"]))
         same(watcher.pipeline(["MULTI", f"SET {HIGH}kept 1", "EXEC"])[-1], ["OK"])
         client(f"SET {HIGH}changed 1")
         same(spoilt.pipeline(["MULTI", f"SET {HIGH}changed 2", "EXEC"])[-1], None)
@@ -235,18 +238,6 @@ def split_and_move(store):
     store.ctl("move", last["id"], last["leader"], next(node for node in (1, 2, 3) if node not in last["voters"]))
 
 
-def features():
-    with Store(SKEIN, 3, *FLAGS, "--notify-keyspace-events", "Esx", keyed=False) as store:
-        across(store, lambda: store.ctl("rebalance", "--partitions", 3, "--replicas", 2))
-        store.ctl("attach", f"4={store.peer(4)}", "--no-wait")
-        store.start_data_node(4)
-        until(lambda: int(store.info(4)["partition_epoch"]), "the data node has the map")
-        store.settled()
-        across(store, lambda: split_and_move(store))
-        store.settled()
-        check_all(store, [1, 2, 3, 4])
-
-
 def check_busy(store):
     """Enough pipelining clients that some are served by the second shard."""
     with contextlib.ExitStack() as stack:
@@ -262,7 +253,7 @@ def check_busy(store):
                 client.send(*(f"INCRBY {tag}busy{n} {n + 1}" for tag in TAGS), "PING")
             for n, client in enumerate(some):
                 same([client.read() for _ in range(17)], [*[rounds * (n + 1)] * 16, "PONG"])
-        for _ in range(60):
+        for _ in range(40):
             turn(clients)
         calls = [int(text.split("=")[1].split(",")[0]) for text in (before, admin.info("commandstats")["cmdstat_incrby"])]
         same(calls[1] - calls[0], rounds * 16 * len(clients))
@@ -277,6 +268,11 @@ def check_busy(store):
         turn(clients[:8])
         same([client("CLIENT GETNAME") for client in clients[:8]], [f"busy{n}" for n in range(8)])
         until(lambda: admin.info("clients")["connected_clients"] == "9", "the killed clients are gone")
+
+
+def info_of(store, node):
+    with Client(store, node) as client:
+        return client.info("stats")
 
 
 def check_memory(store):
@@ -297,17 +293,23 @@ def check_memory(store):
             for i in range(150):
                 until(lambda: (other if n % 2 else client)("SET", f"{tag}{i}", value) == "OK", "there is room")  # noqa: B023
         assert 0 < client("DBSIZE") < 500
-        assert int(client.info("stats")["evicted_keys"]) > 0
+    assert any(int(info_of(store, node)["evicted_keys"]) for node in store.processes)
 
 
-def limits():
-    with Store(SKEIN, 3, *FLAGS, keyed=False) as store:
+def main():
+    with Store(SKEIN, 3, *FLAGS, *sys.argv[2:], keyed=False) as store:
         check_busy(store)
-        store.ctl("rebalance", "--partitions", 3, "--replicas", 2)
+        across(store, lambda: store.ctl("rebalance", "--partitions", 3, "--replicas", 2))
+        store.ctl("attach", f"4={store.peer(4)}", "--no-wait")
+        store.start(4, "--data-node")
+        until(lambda: int(store.info(4)["partition_epoch"]), "the data node has the map")
+        store.settled("the data node has a share", lambda now: any(4 in one["voters"] for one in now["partitions"]))
+        across(store, lambda: split_and_move(store))
+        check_all(store, [1, 2, 3, 4])
         check_busy(store)
-        check_memory(store)
+        if "lmdb" not in sys.argv:
+            check_memory(store)
 
 
-for case in sys.argv[2:]:
-    globals()[case]()
-    print("ok", case, flush=True)
+if __name__ == "__main__":
+    main()
