@@ -26,7 +26,7 @@ FAR = 4102444800000
 LIBRARY = "#!lua name=lib\nredis.register_function('echo', function(keys, args) return args[1] end)"
 PARTITIONED = ("--partitions", "4", "--replicas", "2", "--shards", "2")
 # No election may put a write in doubt on a busy machine.
-CALM = ("--election-ticks", "60", "--shutdown-timeout-ms", "500")
+CALM = ("--election-ticks", "60")
 
 
 def commands(size):
@@ -181,16 +181,16 @@ def whole():
         token, wanted = add_token(store), content(store, 2)
         attach(store, 4)
         path = routes(store, len(wanted))
-        with restored(path, 1) as new:
-            same(content(new, 1), wanted)
-            assert not new.map()["partitioned"]
-        with restored(path, 2, "--partitions", "2", "--redirect", *CALM, options=["--without-keys"]) as new:
+        store.stop_all()
+        with restored(path, 2, "--partitions", "2", "--redirect", options=["--without-keys"]) as new:
             new.settled()
             new.run("snapshot", "load", path, "--connect", new.connect(), "--token", token)
             assert token_names(new) == ["kept"]
             snapshot(new, "save", store.dir / "again", "--connect", new.connect())
+            new.stop_all()
         with restored(store.dir / "again", 1) as new:
             same(content(new, 1), wanted)
+            assert not new.map()["partitioned"]
 
 
 def strings_in(path):
@@ -301,13 +301,20 @@ def failures():
         assert saving.wait(120) == 0, saving.stderr.read()
         print(f"{path.stat().st_size} bytes at a limit of 400K/s: {time.monotonic() - begun:.1f} s")
         assert len(strings_in(path)) == filler and sent(1) - before > 0.99 * path.stat().st_size
-        path.unlink()
+        path.rename(store.dir / "kept")
 
         before, saving = sent(1), begin()
         until(lambda: sent(1) > before + 300000, "the first partition is being sent")
         store.stop(3)
         assert saving.wait(120) == 1 and "is unavailable" in saving.stderr.read()
         assert not list(store.dir.glob("backup*"))
+        with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", keyed=False) as new:
+            new.settled()
+            with subprocess.Popen([SKEIN, "snapshot", "load", store.dir / "kept", "--connect", new.connect()]) as loading:
+                until(lambda: int(new.info(2)["keys_expiring"]), "the load has begun")
+                new.stop(1)
+            assert loading.returncode == 0
+            new.check_filler(2, filler)
 
 
 for case in sys.argv[2:]:

@@ -65,6 +65,13 @@ class Store(Cluster):
         assert self.processes[node].wait(PATIENCE) == 0
         del self.processes[node]
 
+    def stop_all(self):
+        """At once, because each node would wait for a successor that is gone."""
+        for process in self.processes.values():
+            process.terminate()
+        for node in list(self.processes):
+            self.await_exit(node)
+
     def pipeline(self, node, commands):
         """The replies. A command that was not applied, or is in doubt, is repeated."""
         replies, left = [None] * len(commands), list(range(len(commands)))

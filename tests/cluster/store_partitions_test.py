@@ -17,7 +17,7 @@ from store import SLOTS, Store, slot, until  # noqa: E402
 
 SKEIN = sys.argv[1]
 # No election may put a write in doubt on a busy machine.
-FLAGS = ("--election-ticks", "60", "--shutdown-timeout-ms", "500", "--shards", "2", "--notify-keyspace-events", "Esx")
+FLAGS = ("--election-ticks", "60", "--shards", "2", "--notify-keyspace-events", "Esx")
 LIBRARY = "#!lua name=lib\nredis.register_function('bump', function(keys) return redis.call('INCR', keys[1]) end)"
 # One hash tag in each sixteenth of the slots.
 TAGS = [next(f"{{{i}}}" for i in itertools.count() if slot(str(i)) * 16 // SLOTS == part) for part in range(16)]
@@ -309,6 +309,7 @@ def main():
         check_busy(store)
         if "lmdb" not in sys.argv:
             check_memory(store)
+        store.stop_all()
 
 
 if __name__ == "__main__":
