@@ -20,8 +20,6 @@
 #define COMPACT_GAP_NS (500 * MS_NS)
 /* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
 #define SHRUNK_BYTES_MIN (32 * MIB)
-/* Tree nodes of 64 keys that are freed without yielding: about a millisecond. */
-#define RECLAIM_NODES 128u
 #define TRIM_BYTES_PER_MS (2 * MIB)
 #define MEMORY_BYTES_PER_ROW 56u
 #define CHECKPOINT_BYTES_PER_KEY 16u
@@ -227,7 +225,8 @@ static bool
 reclaim_some(struct kv_shortage *shortage)
 {
     for (uint32_t i = 0; i < group_count(shortage); i++)
-        if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)), RECLAIM_NODES))
+        if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)),
+                               KV_RECLAIM_NODES))
             return true;
     return false;
 }
@@ -291,15 +290,24 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
         replica_want_checkpoint(replica_group(shortage->replica, i));
 }
 
-/* After the checkpoint that the loss has caused, so that the log's memory is free too. */
+static bool
+has_map(const struct kv_shortage *shortage)
+{
+    struct partition_shard *partitions =
+        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
+    return !shortage->replica || (partitions && partition_shard_map(partitions));
+}
+
+/* After the checkpoint that the loss has caused, so that the log's memory is free too. It stops the
+ * node for a while, and with partitions every split and move would cause it. */
 static void
 trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
 {
-    if (!has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) || stats->on_disk ||
-        now_ns - shortage->compacted_ns < COMPACT_GAP_NS || !shortage->resources.trim_heap)
+    if (has_map(shortage) || !has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) ||
+        stats->on_disk || now_ns - shortage->compacted_ns < COMPACT_GAP_NS ||
+        !shortage->resources.trim_heap)
         return;
-    if (shortage->replica)
-        replica_expect_work(shortage->replica, shortage->peak_memory_bytes / TRIM_BYTES_PER_MS);
+    replica_expect_work(shortage->replica, shortage->peak_memory_bytes / TRIM_BYTES_PER_MS);
     shortage->peak_memory_bytes = stats->table.memory_bytes;
     shortage->resources.trim_heap();
 }

@@ -5,7 +5,7 @@
 #include "kv/route.h"
 
 /* Keys that one step looks at in each database. This is part of the log's meaning. */
-#define STEP_COUNT 512u
+#define STEP_COUNT 1024u
 
 /* Returns the hash of the first key that it has not looked at, or 0. */
 static uint64_t

@@ -8,6 +8,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
 #include "skein/error.h"
+#include "skein/fiber.h"
 #include "store/table_stream.h"
 
 /* Version 2 adds the fields of an extended keyspace, with their length. */
@@ -38,11 +39,23 @@ kv_machine_of(void *opaque)
 }
 
 void
+kv_machine_close_slowly(void *opaque)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    machine->closes_slowly = !machine->keys.table->ops->disk;
+}
+
+void
 kv_machine_close(void *opaque)
 {
     if (!opaque)
         return;
     struct machine *machine = kv_machine_of(opaque);
+    if (machine->closes_slowly) {
+        kv_keyspace_reset(&machine->keys);
+        while (kv_machine_reclaim(machine, KV_RECLAIM_NODES))
+            skein_yield();
+    }
     kv_keyspace_deinit(&machine->keys);
     kv_scripting_deinit(machine->scripting);
     mem_free(machine->scripting);

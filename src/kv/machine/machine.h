@@ -81,8 +81,14 @@ struct keyspace *kv_machine_keys(void *machine);
  */
 uint32_t kv_machine_checksum(void *machine);
 
+/* Tree nodes of 64 keys that can be freed without yielding: about a millisecond. */
+#define KV_RECLAIM_NODES 128u
 /* kv_machine_reclaim - free up to @node_count tree nodes of deleted data. True: there are more. */
 bool kv_machine_reclaim(void *machine, size_t node_count);
+
+/* kv_machine_close_slowly - make its close yield while it frees the data, which then needs a fiber.
+ */
+void kv_machine_close_slowly(void *machine);
 
 /* kv_machine_set_snapshot_time - replace the log time in the first 9 bytes of a snapshot. */
 void kv_machine_set_snapshot_time(uint8_t *head, uint64_t time_ms);

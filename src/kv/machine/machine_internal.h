@@ -18,7 +18,8 @@ struct machine {
     size_t argv_capacity;
     struct kv_scripting *scripting; /* shared with the fork */
     struct kv_fork *fork;           /* while the leader resolves scripts (machine_resolve.c) */
-    bool replaces;                  /* this is the fork, and the batch has scripts to replace */
+    bool closes_slowly;
+    bool replaces; /* this is the fork, and the batch has scripts to replace */
 };
 
 struct machine *kv_machine_of(void *opaque);

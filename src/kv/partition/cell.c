@@ -12,8 +12,6 @@
 
 /* A node's limits are for about this many cells together. */
 #define CELLS_EXPECTED 8u
-/* Tree nodes of 64 keys that are freed without yielding: about a millisecond. */
-#define RECLAIM_NODES 128u
 
 struct kv_slots
 kv_cell_slots(const struct kv_cell *cell)
@@ -143,6 +141,7 @@ kv_cell_close(void *owner, uint32_t id, struct replica *replica)
     skein_scope_join(&cell->scope);
     skein_metrics_remove(skein_shard_metrics(), replica);
     kv_blocking_close(cell->blocking);
+    kv_machine_close_slowly(replica_machine(replica)); /* other partitions share this shard */
     remove_cell(cell);
 }
 
@@ -194,7 +193,7 @@ reclaim_some(struct kv_shard *shard)
 {
     list_for_each (link, &shard->cells) {
         const struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
-        if (!cell->is_home && kv_machine_reclaim(replica_machine(cell->replica), RECLAIM_NODES))
+        if (!cell->is_home && kv_machine_reclaim(replica_machine(cell->replica), KV_RECLAIM_NODES))
             return true;
     }
     return false;
