@@ -2,6 +2,7 @@
 /* Goal: members come and go one at a time, and whoever is removed neither leads nor disturbs
  * (thesis section 4). */
 #include "raft/confchange.h"
+#include "raft/internal.h"
 #include "tests/support/raft_test_util.h"
 
 static void
@@ -326,6 +327,41 @@ test_leaves_joint_after_a_failed_transfer(void **state)
     testnet_deinit(&net);
 }
 
+static uint64_t
+lag_of_learner(const struct testnet *net)
+{
+    return testnet_status(net, 1).last_index - testnet_status(net, 3).last_index;
+}
+
+static void
+test_learners_are_paced_for_a_while(void **state)
+{
+    struct testnet net;
+    uint64_t index, term;
+    lead(&net, 3);
+    const struct raft_conf_change demote = {.changes = {{RAFT_CHANGE_ADD_LEARNER, 3}},
+                                            .change_count = 1};
+    assert_int_equal(raft_propose_config(net.nodes[1].raft, &demote, &index, &term), 0);
+    testnet_run(&net);
+    testnet_tick(&net, 2);
+    testnet_isolate(&net, 3, true);
+    for (int i = 0; i < 40; i++)
+        propose(&net, 1, "x");
+    const uint32_t entry_bytes = 1 + RAFT_ENTRY_OVERHEAD_BYTES;
+    raft_pace_learners(net.nodes[1].raft, 2 * entry_bytes, 20 * entry_bytes);
+    net.nodes[1].raft->options.append_bytes_max = 2 * entry_bytes;
+    testnet_isolate(&net, 3, false);
+    testnet_tick(&net, 3);
+    uint64_t lag = lag_of_learner(&net);
+    assert_in_range(lag, 20, 38);
+    for (int i = 0; i < 10; i++)
+        propose(&net, 1, "x");
+    assert_in_range(lag_of_learner(&net), 1, lag + 2);
+    testnet_tick(&net, 10);
+    assert_int_equal(lag_of_learner(&net), 0);
+    testnet_deinit(&net);
+}
+
 static void
 test_undecodable_change_is_skipped(void **state)
 {
@@ -356,6 +392,7 @@ main(void)
         cmocka_unit_test(test_config_survives_compaction_and_rollback),
         cmocka_unit_test(test_no_campaign_with_unapplied_change),
         cmocka_unit_test(test_leaves_joint_after_a_failed_transfer),
+        cmocka_unit_test(test_learners_are_paced_for_a_while),
         cmocka_unit_test(test_undecodable_change_is_skipped),
     };
     return cmocka_run_group_tests_name("raft config", tests, NULL, NULL);

@@ -137,6 +137,8 @@ struct raft_progress {
     bool paused;         /* PROBE: one is on its way; REPLICATE: as much as may be is on its way */
     bool needs_snapshot; /* said so itself */
     struct raft_inflights inflights;
+    int64_t credit_bytes; /* raft_pace_learners: what may be sent now, and was paced so far */
+    uint64_t paced_bytes;
 };
 
 void raft_progress_become_probe(struct raft_progress *p);
@@ -231,6 +233,8 @@ struct raft {
     struct raft_options options;   /* its entries and snapshot are not kept here */
     struct raft_config config;     /* in force: as of config_index */
     struct raft_snapshot restored; /* to be written with the next append; index 0: none */
+    uint32_t pace_tick_bytes;      /* these two: raft_pace_learners */
+    uint64_t pace_bytes_max;
     struct raft_progress peers[RAFT_MEMBERS_MAX]; /* beside config.ids; a leader's */
 
     enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* beside config.ids */
@@ -292,6 +296,9 @@ void raft_send_append(struct raft *raft, struct raft_progress *p);
 void raft_send_appends(struct raft *raft);
 void raft_send_one(struct raft *raft, struct raft_progress *p);
 void raft_send_rest(struct raft *raft, struct raft_progress *p);
+/* raft_pace_tick, raft_pace_append - give the learners their credit for a tick, or an entry. */
+void raft_pace_tick(struct raft *raft);
+void raft_pace_append(struct raft *raft, uint64_t bytes);
 void raft_send_heartbeats(struct raft *raft);
 /* raft_flush - the appends that wait. */
 void raft_flush(struct raft *raft);

@@ -23,6 +23,8 @@ raft_append_own(struct raft *raft, const struct raft_entry *entries, size_t coun
                                    .data = bytes_ref(entries[i].data)};
         skein_assert(entry.data.count <= UINT32_MAX);
         raft->uncommitted_bytes += raft_entry_charge(raft, &entry);
+        if (raft->pace_tick_bytes)
+            raft_pace_append(raft, raft_entry_charge(raft, &entry));
         raft_log_push(&raft->log, entry);
         if (raft_entry_is_config(entry.type))
             raft_config_foresee(raft);

@@ -365,6 +365,11 @@ int raft_read_index(struct raft *raft, uint64_t context) SKEIN_MUST_CHECK;
  * voter. */
 int raft_transfer(struct raft *raft, uint64_t target) SKEIN_MUST_CHECK;
 
+/* raft_pace_learners - let each learner catch up by at most @tick_bytes a tick, on top of what is
+ * newly proposed. After @bytes_max the rest goes at full speed, so that compaction cannot outrun it
+ * for ever. A @tick_bytes of 0, the default, ends the pacing. */
+void raft_pace_learners(struct raft *raft, uint32_t tick_bytes, uint64_t bytes_max);
+
 /* raft_campaign - start an election now (pre-vote first, when it is on). */
 void raft_campaign(struct raft *raft);
 

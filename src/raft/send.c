@@ -135,6 +135,52 @@ end_for(const struct raft *raft, const struct raft_progress *p)
     return end < raft->log.stable ? end : raft->log.stable;
 }
 
+void
+raft_pace_learners(struct raft *raft, uint32_t tick_bytes, uint64_t bytes_max)
+{
+    skein_assert(raft->magic == RAFT_MAGIC);
+    raft->pace_tick_bytes = tick_bytes;
+    raft->pace_bytes_max = bytes_max;
+}
+
+static bool
+is_paced(const struct raft *raft, const struct raft_progress *p)
+{
+    return raft->pace_tick_bytes && p->learner && p->state == RAFT_REPLICATE &&
+           p->paced_bytes < raft->pace_bytes_max;
+}
+
+void
+raft_pace_tick(struct raft *raft)
+{
+    for (struct raft_progress *p = raft->peers; p < raft->peers + raft->config.count; p++) {
+        if (!is_paced(raft, p) || p->credit_bytes > 0)
+            continue;
+        p->credit_bytes += raft->pace_tick_bytes;
+        p->paced_bytes += raft->pace_tick_bytes;
+    }
+}
+
+void
+raft_pace_append(struct raft *raft, uint64_t bytes)
+{
+    for (struct raft_progress *p = raft->peers; p < raft->peers + raft->config.count; p++)
+        if (is_paced(raft, p))
+            p->credit_bytes += (int64_t)bytes;
+}
+
+/* How many bytes of entries the next append may carry. */
+static uint64_t
+room_for(const struct raft *raft, const struct raft_progress *p)
+{
+    uint64_t bytes = raft->options.append_bytes_max;
+    if (!is_paced(raft, p))
+        return bytes;
+    return p->credit_bytes <= 0                ? 0
+           : (uint64_t)p->credit_bytes < bytes ? (uint64_t)p->credit_bytes
+                                               : bytes;
+}
+
 /* One append, or a snapshot. Returns whether anything was sent. */
 static bool
 send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
@@ -147,9 +193,9 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
 
     size_t count = 0;
     struct raft_entry *entries = NULL;
-    if (p->state == RAFT_PROBE || !raft_inflights_full(&p->inflights, &raft->options))
-        entries = raft_log_copy(&raft->log, p->next, end_for(raft, p),
-                                raft->options.append_bytes_max, &count);
+    uint64_t room = room_for(raft, p);
+    if (p->state == RAFT_PROBE || (room && !raft_inflights_full(&p->inflights, &raft->options)))
+        entries = raft_log_copy(&raft->log, p->next, end_for(raft, p), room, &count);
     if (!count && !even_empty)
         return false;
     if (p->witness)
@@ -164,6 +210,8 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
                                           .commit = raft->log.commit,
                                           .entries = entries,
                                           .entry_count = count});
+    if (is_paced(raft, p))
+        p->credit_bytes -= (int64_t)bytes;
     raft_progress_sent(p, count, bytes, &raft->options);
     p->sent_commit = raft->log.commit;
     return true;

@@ -47,6 +47,8 @@ tick_leader(struct raft *raft)
 {
     if (raft->options.witnesses_trail && raft_config_count(&raft->config, RAFT_WITNESS))
         watch_laggards(raft);
+    if (raft->pace_tick_bytes)
+        raft_pace_tick(raft);
     raft->heartbeat_elapsed++;
     if (raft_quiesce_tick(raft))
         return;

@@ -22,6 +22,7 @@
 /* A node has many cells, so each gets a smaller log than the root. */
 #define SEGMENT_BYTES_MAX (UINT64_C(8) << 20)
 #define CHECKPOINT_LOG_BYTES_MAX (UINT64_C(32) << 20)
+#define REPLAY_BYTES_PER_SECOND_MAX (UINT64_C(10) << 20)
 #define KEEP_LOG_BYTES_MAX (UINT64_C(4) << 20)
 
 /* Member lists need distinct addresses, and the real ones may change. */
@@ -196,15 +197,28 @@ has_outdated_peers(const struct cell *cell)
            cell->opened_with != holders_checksum(cell_partition(cell, cell->shard->map));
 }
 
+/* A new replica also replays the log since the last checkpoint. In one burst, that would stall the
+ * syncs of the other partitions on its disk. */
 static void
 follow_rate(struct cell *cell)
 {
+    const struct replica_options *options = &cell->shard->host->options.replica;
+    const struct partition *partition = cell_partition(cell, cell->shard->map);
     struct throttle *throttle = &cell->replica->host->snapshot_throttle;
     uint64_t rate = cell->shard->map->policy.move_bytes_per_second;
+    if (cell->is_home)
+        return;
     if (rate == 0)
-        rate = cell->shard->host->options.replica.snapshot_bytes_per_second;
-    if (!cell->is_home && rate != throttle->bytes_per_second)
+        rate = options->snapshot_bytes_per_second;
+    if (rate != throttle->bytes_per_second)
         throttle_init(throttle, rate, skein_now_ns());
+    if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
+        rate = REPLAY_BYTES_PER_SECOND_MAX;
+    uint64_t tick_bytes = at_most(rate * (options->tick_ns / PARTITION_MS) / 1000 + 1, UINT32_MAX);
+    if (cell->replica->raft)
+        raft_pace_learners(cell->replica->raft,
+                           partition && partition->moving ? (uint32_t)tick_bytes : 0,
+                           CHECKPOINT_LOG_BYTES_MAX);
 }
 
 static void
