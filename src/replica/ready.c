@@ -125,13 +125,11 @@ note_stamps(struct replica *replica, const struct raft_ready *ready)
 }
 
 static void
-begin_write(struct replica *replica, struct raft_ready *ready)
+begin_write(struct replica *replica, const struct raft_ready *ready)
 {
     struct durable_write *write = mem_zalloc(sizeof *write);
     write->replica = replica;
     write->ready = *ready;
-    /* The arrays are the write's now; messages and applied entries are done with. */
-    *ready = (struct raft_ready){0};
     struct raft_ready *own = &write->ready;
     /* Responses promise durability. */
     skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
@@ -195,16 +193,21 @@ take_one(struct replica *replica)
         load_begin(replica, &ready.snapshot);
     note_stamps(replica, &ready);
     backlog_note_logged(replica, ready.entries, ready.entry_count);
-    bool leader_changed = ready.leader_changed;
+    /* The write keeps only what it needs until it is durable. The rest is freed while it is still
+     * in the processor's cache, and the next group's turn reuses the memory. */
     struct raft_ready rest = ready;
+    ready.messages = NULL;
+    ready.apply = NULL;
+    ready.read_states = NULL;
+    ready.message_count = ready.apply_count = ready.read_state_count = 0;
     if (ready.has_append) {
+        rest.entries = NULL;
+        rest.responses = NULL;
+        rest.entry_count = rest.response_count = 0;
         begin_write(replica, &ready);
-        /* The write has taken its own parts; it frees all arrays together when it is durable, so
-         * the entries to apply and the read states stay readable until then, but not beyond a
-         * failure. */
     }
     if (replica->phase == REPLICA_FAILED) {
-        raft_ready_deinit(&ready);
+        raft_ready_deinit(&rest);
         return false;
     }
     if (rest.apply_count > 0)
@@ -212,10 +215,10 @@ take_one(struct replica *replica)
     if (!load_holds(replica, rest.apply, rest.apply_count))
         apply_entries(replica, rest.apply, rest.apply_count);
     settle_reads(replica, &rest);
-    raft_ready_deinit(&ready);
-    if (leader_changed)
+    raft_ready_deinit(&rest);
+    if (ready.leader_changed)
         announce(replica);
-    return rest.apply_deferred;
+    return ready.apply_deferred;
 }
 
 bool

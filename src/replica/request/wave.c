@@ -5,10 +5,18 @@
 #include "skein/shard.h"
 
 /* So much is worth its own syncs, and the clients then prepare more while it is in flight. */
-#define WAVE_BYTES ((size_t)128 << 10)
-/* A wave costs an entry in each group on each node, so its clients get more time to come back than
- * it took itself. */
-#define WAIT_FACTOR 3u
+#define WAVE_BYTES ((size_t)256 << 10)
+#define WAIT_NS_EACH UINT64_C(50000)
+#define WAIT_NS_MAX UINT64_C(10000000)
+
+/* A large wave takes long because the nodes are busy. Sending the next one early would add its
+ * fixed costs, an entry in each group on each node, just when there is no time for them. */
+static uint64_t
+wait_ns_max(const struct host_wave *wave)
+{
+    uint64_t wait_ns = GATHER_NS_MAX + wave->count * WAIT_NS_EACH;
+    return wait_ns < WAIT_NS_MAX ? wait_ns : WAIT_NS_MAX;
+}
 
 static bool
 is_complete(const struct host_wave *wave)
@@ -56,8 +64,8 @@ wave_leave(struct host *host, struct request *request)
         wave->expected_count = wave->held_count + wave->count * 4 / 5;
     if (--wave->unanswered_count > 0)
         return;
-    uint64_t now_ns = skein_now_ns(), wait_ns = WAIT_FACTOR * (now_ns - wave->begun_ns);
-    wave->end_ns = now_ns + (wait_ns < GATHER_NS_MAX ? wait_ns : GATHER_NS_MAX);
+    uint64_t now_ns = skein_now_ns(), took_ns = now_ns - wave->begun_ns;
+    wave->end_ns = now_ns + (took_ns < wait_ns_max(wave) ? took_ns : wait_ns_max(wave));
     if (wave->held_count > 0)
         driver_signal(host);
 }
@@ -70,8 +78,8 @@ wave_turn(struct host *host, uint64_t now_ns)
         return;
     wave->number++;
     wave->begun_ns = now_ns;
-    wave->end_ns = now_ns + GATHER_NS_MAX;
     wave->count = wave->unanswered_count = wave->held_count;
+    wave->end_ns = now_ns + wait_ns_max(wave);
     wave->held_count = 0;
     wave->held_bytes = 0;
     for (struct skein_list *link; (link = list_pop_front(&wave->held));) {

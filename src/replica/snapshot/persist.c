@@ -15,6 +15,8 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
+#define PREFETCH_BYTES_MAX ((size_t)16 << 10)
+
 /* In place of the machine: it writes its own state. */
 static int
 save_nothing(void *machine, struct replica_sink *sink)
@@ -208,6 +210,10 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
 {
     if (!replica->host->options.machine_ops->prepare)
         return;
+    /* The entry has left the caches since it was logged, and each length in it is needed to find
+     * the next one. */
+    size_t bytes = entry->data.count;
+    mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
     add_entry(&replica->host->ahead, entry);
     prepare(replica);
 }
