@@ -97,6 +97,12 @@ kv_keyspace_each_expiring(struct keyspace *keys,
 void
 kv_keyspace_expire(struct keyspace *keys, size_t count_max)
 {
+    /* This runs before every batch, and usually no key has an expiry. */
+    uint64_t any = 0;
+    for (size_t i = 0; i < KV_DB_COUNT; i++)
+        any |= keys->dbs[i].expiring_count;
+    if (!any)
+        return;
     struct wire_writer key = {0};
     uint8_t selected = keys->db;
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {

@@ -12,7 +12,7 @@
 #define IN_BYTES_TOGETHER ((size_t)64 << 10)
 #define SEND_BYTES_SOON ((size_t)256 << 10)
 /* A buffer of commands is at least so big, and not kept when it is bigger. */
-#define COMMAND_BYTES ((size_t)512)
+#define COMMAND_BYTES ((size_t)1024)
 
 static void
 compact(struct kv_conn *conn)
