@@ -173,7 +173,8 @@ static const struct flags_row rows[] = {
      .parse = flags_parse_switch,
      FLAGS_FIELD(struct sim_flags, members)},
     {.name = "partitions",
-     .help = "Simulate counters on partitions that split and move, with several shards per node.",
+     .help = "Simulate the library (odd seeds) and the store (even seeds) on partitions that "
+             "split and move.",
      .parse = flags_parse_switch,
      FLAGS_FIELD(struct sim_flags, partitions)},
     {.name = "shuffle",

@@ -179,6 +179,7 @@ shard_spread(struct partition_map *map, uint32_t node_count, bool of_leaders)
     uint32_t spread = 0;
     for (uint32_t node = 1; node <= node_count; node++) {
         uint32_t counts[8] = {0};
+        skein_assert(shard_count > 0);
         for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
             counts[one->lane % shard_count] +=
                 of_leaders ? one->holders[0].node == node : partition_holder(one, node) != NULL;
