@@ -335,7 +335,7 @@ check_rdb(const char *path, struct kv_import *import, char why[512])
 static int
 save_whole(const struct snapshot_options *options)
 {
-    struct checkpoint_info info;
+    struct checkpoint_info info = {0};
     uint32_t group_count = 0;
     struct kv_import import = {0};
     struct skein_addr addr = {0};
@@ -459,7 +459,7 @@ refuse_checkpoint(const struct snapshot_options *options, const char *what)
 static int
 restore(const struct snapshot_options *options)
 {
-    struct checkpoint_info info;
+    struct checkpoint_info info = {0};
     uint32_t group_count = 0;
     char why[512] = "";
     struct progress progress = progress_begin();
