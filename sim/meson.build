@@ -43,7 +43,7 @@ if build_tests
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   test('sim/partitions', executable('sim_partitions_test', 'partitions_test.c',
-    dependencies: [sim, cmocka]), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)
+    dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
   test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)
   test('sim/run', executable('sim_run_test', 'run_test.c', dependencies: [sim, cmocka]),
