@@ -270,6 +270,14 @@ def check_busy(store):
         until(lambda: admin.info("clients")["connected_clients"] == "9", "the killed clients are gone")
 
 
+def check_backup(store):
+    """backup_test.py compares the contents."""
+    with Client(store, 1) as client:
+        client.pipeline(["FLUSHALL", *(f"SET {tag}saved v" for tag in TAGS)])
+    said = store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect([4])).stdout
+    assert f"keys {len(TAGS)}," in said and "functions 1" in said, said
+
+
 def info_of(store, node):
     with Client(store, node) as client:
         return client.info("stats")
@@ -307,6 +315,7 @@ def main():
         across(store, lambda: split_and_move(store))
         check_all(store, [1, 2, 3, 4])
         check_busy(store)
+        check_backup(store)
         if "lmdb" not in sys.argv:
             check_memory(store)
         store.stop_all()
