@@ -14,6 +14,9 @@
 #define GATHERED_BYTES_MAX (UINT64_C(64) << 20)
 /* Until a machine that was full is asked again. */
 #define PAUSE_NS (5 * UINT64_C(1000000))
+/* A machine in memory applies for this long before the replies leave. The clients and the other
+ * shards then work on the next commands while it applies the rest. */
+#define TURN_NS UINT64_C(500000)
 
 static bool
 is_full(const struct replica *replica)
@@ -32,8 +35,8 @@ ask_again_soon(struct replica *replica)
 uint64_t
 backlog_turn_end_ns(const struct replica *replica)
 {
-    return persist_is_machines(replica) ? skein_now_ns() + replica->host->options.tick_ns
-                                        : SKEIN_NEVER;
+    return skein_now_ns() +
+           (persist_is_machines(replica) ? replica->host->options.tick_ns : TURN_NS);
 }
 
 bool
@@ -41,7 +44,7 @@ backlog_takes(struct replica *replica, const struct raft_entry *entries, size_t 
               uint64_t turn_end_ns)
 {
     struct backlog *backlog = &replica->backlog;
-    uint64_t now_ns = turn_end_ns == SKEIN_NEVER ? 0 : skein_now_ns();
+    uint64_t now_ns = skein_now_ns();
     bool full = is_full(replica);
     if (backlog->count == 0 && !full && now_ns < turn_end_ns)
         return false;

@@ -12,6 +12,8 @@
 #define TURN_ENTRIES 16u
 /* So much does not wait for more (gather.c). */
 #define GATHER_BYTES ((size_t)64 << 10)
+/* An entry is applied in one piece, and none of its clients is answered before its end. */
+#define FULL_ENTRY_BYTES ((size_t)96 << 10)
 
 uint64_t
 replica_stamp(struct replica *replica)
@@ -30,7 +32,7 @@ measure(const struct replica *replica, size_t *out_bytes)
         if (request->kind != REPLICA_WRITE)
             continue;
         size_t more = request->command.count + ENTRY_COMMAND_HEADER_BYTES;
-        if (count > 0 && bytes + more > ENTRY_BYTES_MAX)
+        if (count > 0 && (bytes >= FULL_ENTRY_BYTES || bytes + more > ENTRY_BYTES_MAX))
             break;
         bytes += more;
         count++;
