@@ -147,6 +147,7 @@ def case_commands():
         store.ctl("split", first["id"], 100)
         assert [one["last_slot"] for one in store.map()["partitions"]][:2] == [99, first["last_slot"]]
         assert [node["state"] for node in store.map()["nodes"]][3:] == ["attached"] * 2
+        store.refused("a data node has that number", "invite", 21)
         store.ctl("detach", 21, at=store.url(1))
 
         store.start(20, "--data-node")

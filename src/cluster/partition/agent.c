@@ -253,6 +253,15 @@ load(struct partition_host *host)
     bytes_unref(&stored);
 }
 
+static bool
+is_taken(struct fence_guard *guard, uint32_t number)
+{
+    const struct partition_map *map =
+        BASE_CONTAINER_OF(guard, struct partition_host, guard)->shards[0]->map;
+    const struct partition_node *node = map ? partition_map_node(map, number) : NULL;
+    return node && !(node->flags & PARTITION_NODE_ROOT);
+}
+
 int
 agent_start(struct partition_host *host)
 {
@@ -262,7 +271,7 @@ agent_start(struct partition_host *host)
         rc = skein_spawn(&host->agent, "partition-poll", poll_main, host, SKEIN_STACK_LARGE);
     if (rc < 0 || !host->options.root)
         return rc;
-    host->guard.objects = controller_objects;
+    host->guard = (struct fence_guard){controller_objects, is_taken};
     host->options.root->fence.guard = &host->guard;
     host->options.root->fence.map_changed = &host->root_changed;
     return skein_spawn(&host->agent, "partition-watch", watch_main, host, SKEIN_STACK_LARGE);

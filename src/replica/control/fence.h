@@ -34,6 +34,8 @@ struct fence_tap {
 /* Consulted before a change of members that is not forced. It must not suspend. */
 struct fence_guard {
     bool (*objects)(struct fence_guard *guard, const struct roster *wanted, char out_why[512]);
+    /* Whether a node that is no member has this number, so that nobody may be invited under it. */
+    bool (*is_taken)(struct fence_guard *guard, uint32_t node);
 };
 
 struct fence {

@@ -161,6 +161,13 @@ replica_has_key(const struct replica *replica)
 
 /* ---- issuing ---- */
 
+static bool
+is_data_node(const struct host *host, uint32_t node)
+{
+    struct fence_guard *guard = host->groups[0]->fence.guard;
+    return guard && guard->is_taken(guard, node);
+}
+
 /* Above the members and the last invitation, so that several tickets can be out at once. */
 static uint32_t
 next_number(const struct host *host, const struct roster *roster)
@@ -170,7 +177,7 @@ next_number(const struct host *host, const struct roster *roster)
         node = host->keys.last_invited;
     do
         node = node % UINT16_MAX + 1;
-    while (roster_find(roster, node));
+    while (roster_find(roster, node) || is_data_node(host, node));
     return node;
 }
 
@@ -191,6 +198,8 @@ object(const struct host *host, const struct replica_invitation *invitation)
 {
     const struct roster *roster = members_roster(host->groups[0]);
     const struct replica_peer *self = roster_find(roster, host->options.node);
+    if (is_data_node(host, invitation->invited.node))
+        return "a data node has that number; choose another";
     if (!host->keys.own || !self || !replica_key_is_set(&self->key))
         return "tickets need a cluster whose members have keys (see skein-keys(7))";
     if (!skein_public_key_equal(&self->key, &host->keys.own->key))
