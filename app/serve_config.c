@@ -192,7 +192,8 @@ static const struct flags_row rows[] = {
      "busiest node at least N requests per second. 0 disables balancing.",
      flags_parse_number, FIELD(node.replica.balance_load), 0, 1000000000,
      .notes = "Each KiB of a command and its reply counts as one more request. Groups move one at "
-              "a time, and only between nodes of equal priority. See load and leaders_moved in "
+              "a time, only between nodes of equal priority, and not away from the node whose "
+              "clients send most of their writes. See load and leaders_moved in "
               "skein-status(1)."},
     {"cluster", "NAME", "skein",
      "The cluster's name. A data directory or peer with another name is refused.", flags_parse_text,

@@ -34,8 +34,12 @@ void
 balance_note(struct replica *replica, const struct request *request, size_t reply_bytes)
 {
     bool led = request->state == REQUEST_PROPOSED || request->state == REQUEST_READING;
-    if (led && !reads_is_local(request) && replica_is_leader(replica))
-        replica->load_now.bytes += REQUEST_BYTES + request->command.count + reply_bytes;
+    uint64_t bytes = REQUEST_BYTES + request->command.count + reply_bytes;
+    if (!led || reads_is_local(request) || !replica_is_leader(replica))
+        return;
+    replica->load_now.bytes += bytes;
+    if (request->origin == 0 && request->kind == REPLICA_WRITE)
+        replica->load_now.own_bytes += bytes;
 }
 
 void
@@ -73,7 +77,8 @@ balance_measure(struct host *host, uint64_t now_ns)
         load->faded_bytes += load->bytes - load->faded_bytes / FADE;
         load->span_ms += (now_ns - load->from_ns) / MS_NS - load->span_ms / FADE;
         load->from_ns = now_ns;
-        load->bytes = 0;
+        load->faded_own_bytes += load->own_bytes - load->faded_own_bytes / FADE;
+        load->bytes = load->own_bytes = 0;
         known = known && load->span_ms >= KNOWN_MS;
         total += balance_of(replica);
     }
@@ -119,6 +124,15 @@ gain_of(uint64_t load, uint64_t difference)
     return load < left ? load : left;
 }
 
+/* Forwarding a write costs its node more than proposing it, and every node applies it either way.
+ */
+static bool
+is_at_its_writers(const struct replica *replica)
+{
+    const struct group_load *load = &replica->load_now;
+    return load->faded_own_bytes > load->faded_bytes - load->faded_bytes / 4;
+}
+
 /* The best one for @peer, if it is better than @best. */
 static void
 look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct move *best)
@@ -127,7 +141,7 @@ look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct mov
     list_for_each (link, &host->driver.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         uint64_t load = balance_of(replica), gain = gain_of(load, difference);
-        if (gain < host->options.balance_load || gain <= best->gain ||
+        if (gain < host->options.balance_load || gain <= best->gain || is_at_its_writers(replica) ||
             now_ns < replica->next_yield_ns || !card_may_yield(replica))
             continue;
         uint64_t heir = card_heir(replica, peer->node);

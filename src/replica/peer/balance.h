@@ -26,7 +26,8 @@ struct request;
 struct group_load {
     uint64_t bytes; /* since from_ns */
     uint64_t from_ns;
-    uint64_t faded_bytes, span_ms; /* before */
+    uint64_t faded_bytes, span_ms;       /* before */
+    uint64_t own_bytes, faded_own_bytes; /* of those, in writes submitted on this node */
 };
 
 struct host_balance {
