@@ -10,8 +10,8 @@
 #include <stdlib.h>
 
 #include "cluster/partition/internal.h"
-#include "sim/disk.h"
-#include "sim/partitions.h"
+#include "sim/world/disk.h"
+#include "sim/partitions/partitions.h"
 
 #define IDLE_SECONDS 10u
 #define SETTLE_SECONDS_MAX 1800u

@@ -5,12 +5,12 @@
 #include "skein/fiber.h"
 #include "kv/node.h"
 #include "replica/link/link_frame.h"
-#include "sim/disk.h"
+#include "sim/world/disk.h"
 #include "sim/faults.h"
 #include "sim/link.h"
 #include "skein/linear.h"
-#include "sim/net.h"
-#include "sim/world.h"
+#include "sim/world/net.h"
+#include "sim/world/world.h"
 
 /*
  * A cluster of production nodes (kv_node_open, unchanged), its clients and its troubles.
@@ -312,7 +312,7 @@ struct link_versions sim_upgrade_versions(const struct sim_node *node);
 /* sim_upgrade_edition - and which entries its replicas read. */
 struct replica_edition sim_upgrade_edition(const struct sim_node *node);
 
-/* ---- oracle*.c (sim/oracle.h) ---- */
+/* ---- oracle*.c (sim/oracle/oracle.h) ---- */
 void sim_oracle_start(struct sim_cluster *cluster);
 /* sim_oracle_look_now - a node has read its disk: what it lacks is to be seen before its leader
  * sends it again. */

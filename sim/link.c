@@ -6,7 +6,7 @@
 #include "base/crc32c.h"
 #include "skein/fiber.h"
 #include "replica/wire/envelope.h"
-#include "sim/net.h"
+#include "sim/world/net.h"
 #include "skein/error.h"
 
 /* A message on its way; the world's memory. */

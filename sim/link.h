@@ -4,11 +4,11 @@
 
 #include "replica/link.h"
 #include "sim/link_keys.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 /*
  * replica/link.h between simulated hosts: whole messages that are delayed, lost, repeated,
- * overtaken, cut off by partitions (sim/net.h), and now and then forged:
+ * overtaken, cut off by partitions (sim/world/net.h), and now and then forged:
  *
  *   node 1 -- message that claims to be from 1 --> node 3
  *                         |

@@ -3,7 +3,7 @@
 #define SIM_LINK_KEYS_H
 
 #include "replica/link.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 /*
  * Keys on the simulated link. There are no connections and no cryptography. Each message carries

@@ -3,15 +3,15 @@
 subdir('linear')
 
 sim_world_lib = static_library('skein_sim_world',
-  'backend.c', 'backend_file.c', 'disk.c', 'disk_crash.c', 'disk_names.c', 'disk_watch.c', 'net.c',
-  'net_datagram.c', 'net_options.c',
-  'net_stream.c', 'queue.c', 'setting_text.c', 'trace.c', 'world.c',
+  'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
+  'world/net_datagram.c', 'world/net_options.c',
+  'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
 
 # What users get: their own programs on simulated machines (skein/sim.h).
-sim_user_lib = static_library('skein_sim_user', 'user.c', 'user_faults.c', 'user_settings.c',
+sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_settings.c',
   include_directories: inc)
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])
 libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
@@ -20,12 +20,12 @@ libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_page.c',
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 sim_lib = static_library('skein_sim', draw_page,
-  'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle.c', 'oracle_append_only.c', 'oracle_commit.c',
-  'oracle_completeness.c', 'oracle_durability.c', 'oracle_election.c', 'oracle_forgery.c',
-  'oracle_history.c', 'oracle_lease.c', 'oracle_log_matching.c', 'oracle_memory.c', 'oracle_progress.c', 'oracle_removal.c',
-  'oracle_state.c', 'oracle_state_machine.c', 'oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
-  'partitions.c', 'partitions_clients.c', 'partitions_library.c', 'partitions_machine.c',
-  'partitions_store.c', 'workload_bank.c', 'workload_call.c',
+  'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c', 'oracle/oracle_append_only.c', 'oracle/oracle_commit.c',
+  'oracle/oracle_completeness.c', 'oracle/oracle_durability.c', 'oracle/oracle_election.c', 'oracle/oracle_forgery.c',
+  'oracle/oracle_history.c', 'oracle/oracle_lease.c', 'oracle/oracle_log_matching.c', 'oracle/oracle_memory.c', 'oracle/oracle_progress.c', 'oracle/oracle_removal.c',
+  'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'oracle/oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
+  'partitions/partitions.c', 'partitions/partitions_clients.c', 'partitions/partitions_library.c', 'partitions/partitions_machine.c',
+  'partitions/partitions_store.c', 'workload_bank.c', 'workload_call.c',
   'workload_queue.c',
   include_directories: inc)
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
@@ -33,16 +33,16 @@ sim = declare_dependency(link_with: sim_lib, include_directories: inc,
 
 if build_tests
   foreach t : ['disk', 'net']
-    test('sim/' + t, executable('sim_' + t + '_test', t + '_test.c',
+    test('sim/' + t, executable('sim_' + t + '_test', 'world' / t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('sim/user', executable('sim_user_test', 'user_test.c', dependencies: [sim_user, net, cmocka]),
+  test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')
-  foreach t : ['oracle', 'oracle_fire', 'settings']
-    test('sim/' + t, executable('sim_' + t + '_test', t + '_test.c',
+  foreach t : ['oracle/oracle', 'oracle/oracle_fire', 'settings']
+    test('sim/' + fs.name(t), executable('sim_' + fs.name(t) + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('sim/partitions', executable('sim_partitions_test', 'partitions_test.c',
+  test('sim/partitions', executable('sim_partitions_test', 'partitions/partitions_test.c',
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
   test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)

@@ -6,7 +6,7 @@
 
 #include "replica/state.h"
 #include "sim/faults.h"
-#include "sim/partitions.h"
+#include "sim/partitions/partitions.h"
 
 #define PHASE_SECONDS 30
 /* Runs have some 5000 events a second; a storm has millions. */

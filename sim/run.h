@@ -32,7 +32,7 @@ struct sim_run_options {
     uint32_t group_count;         /* of each node; 0: by seed, mostly 1 */
     bool quiesce;                 /* idle groups sleep, whatever the seed says */
     bool members;    /* three nodes of six begin, and an operator changes the members */
-    bool partitions; /* another simulation altogether: sim/partitions.h */
+    bool partitions; /* another simulation altogether: sim/partitions/partitions.h */
     bool shuffle;    /* ready fibers run in an order drawn from the seed */
     FILE *history;   /* where the clients' history goes; NULL: nowhere */
     FILE *report;    /* where a history that does not fit is explained; NULL: nowhere */

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "sim/cluster.h"
-#include "sim/setting_text.h"
+#include "sim/world/setting_text.h"
 
 /*
  * What a person wants otherwise than the seed has drawn it: NAME=VALUE, from the command line

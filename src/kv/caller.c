@@ -148,7 +148,7 @@ is_passing(const struct kv_reply *reply)
 {
     static const char *const words[] = {
         "NOLEADER", "UNKNOWN", "BUSY", "STOPPING", "DISKFAILED", "STALE",
-        /* A connection's end, kv/server/face.c and kv/server/conn.c. */
+        /* A connection's end, kv/server/face.c and kv/server/conn/conn.c. */
         "ERR max number of clients", "ERR this node cannot serve", "ERR the memory of this node"};
     for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
         if (begins_with(reply, words[i]))

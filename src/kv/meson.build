@@ -1,43 +1,43 @@
 # SPDX-License-Identifier: Apache-2.0
 # The machine's side: what every member carries out alike.
-kv_machine_sources = files('command/batch.c', 'command/command.c', 'command/command_data.c', 'edition.c', 'machine/exec.c', 'machine/exec_bit.c',
-  'machine/exec_expire.c', 'machine/exec_float.c', 'machine/exec_key.c', 'machine/exec_look.c', 'machine/exec_scan.c', 'machine/exec_script.c', 'machine/exec_set.c', 'machine/exec_watch.c', 'machine/exec_string.c', 'command/glob.c',
+kv_machine_sources = files('command/batch.c', 'command/command.c', 'command/command_data.c', 'edition.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
+  'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_script.c', 'machine/exec/exec_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c',
   'script/script_compile.c', 'script/script_lex.c', 'script/script_lib.c', 'script/script_run.c', 'script/script_value.c')
-kv_machine_sources += files('machine/exec_stream.c', 'machine/exec_stream_claim.c', 'machine/exec_stream_group.c',
-  'machine/exec_stream_info.c', 'machine/exec_stream_read.c', 'machine/exec_stream_shared.c', 'machine/stream.c',
+kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_stream_claim.c', 'machine/exec/exec_stream_group.c',
+  'machine/exec/exec_stream_info.c', 'machine/exec/exec_stream_read.c', 'machine/exec/exec_stream_shared.c', 'machine/stream.c',
   'machine/stream_group.c')
-kv_machine_sources += files('machine/exec_bitmap.c', 'machine/exec_geo.c', 'machine/exec_geo_search.c',
-  'machine/exec_hyperloglog.c', 'machine/exec_lcs.c', 'machine/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c',
-  'machine/exec_evict.c', 'machine/usage.c')
-kv_machine_sources += files('command/command_keys.c', 'machine/exec_args.c', 'machine/exec_block.c',
-  'machine/exec_hash.c', 'machine/exec_list.c', 'machine/exec_pop.c', 'machine/collection.c', 'machine/exec_members.c',
-  'machine/exec_combine.c', 'machine/exec_random.c', 'machine/exec_zset.c', 'machine/exec_zset_range.c',
+kv_machine_sources += files('machine/exec/exec_bitmap.c', 'machine/exec/exec_geo.c', 'machine/exec/exec_geo_search.c',
+  'machine/exec/exec_hyperloglog.c', 'machine/exec/exec_lcs.c', 'machine/exec/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c',
+  'machine/exec/exec_evict.c', 'machine/usage.c')
+kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c', 'machine/exec/exec_block.c',
+  'machine/exec/exec_hash.c', 'machine/exec/exec_list.c', 'machine/exec/exec_pop.c', 'machine/collection.c', 'machine/exec/exec_members.c',
+  'machine/exec/exec_combine.c', 'machine/exec/exec_random.c', 'machine/exec/exec_zset.c', 'machine/exec/exec_zset_range.c',
   'machine/keyspace_flush.c', 'machine/keyspace_state.c', 'machine/keyspace_walk.c', 'machine/object.c',
   'machine/tree_object.c', 'machine/tree_read.c', 'machine/tree_write.c')
 # The face's side: what clients see.
-kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn.c', 'server/conn_buffer.c', 'server/conn_error.c',
-  'server/conn_turn.c', 'server/conn_multi.c', 'server/conn_session.c', 'server/conn_snapshot.c', 'server/conn_spread.c', 'server/conn_watch.c',
-  'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local_client.c', 'server/local_cluster.c', 'server/local_command.c', 'server/local_config.c', 'server/local_info.c',
-  'server/local_script.c', 'server/local_session.c', 'server/local_skein.c', 'node.c', 'node_metrics.c',
+kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_error.c',
+  'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_spread.c', 'server/conn/conn_watch.c',
+  'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
+  'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'node.c', 'node_metrics.c',
   'route.c', 'server/scrape.c', 'script/script_cache.c')
-kv_face_sources += files('server/blocking.c', 'server/conn_block.c', 'server/conn_evict.c')
-kv_face_sources += files('server/access.c', 'server/conn_access.c', 'server/rights.c', 'server/users.c')
-kv_face_sources += files('server/conn_shortage.c', 'shortage.c', 'long_read.c')
-kv_machine_sources += files('machine/long_work.c', 'machine/exec_prune.c')
+kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
+kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/rights.c', 'server/users.c')
+kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
+kv_machine_sources += files('machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_face_sources += files('partition/cell.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
-  'partition/wait.c', 'partition/wait_serve.c', 'server/conn_lend.c', 'server/conn_multi_mset.c',
-  'server/conn_redirect.c', 'server/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
+  'partition/wait.c', 'partition/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
+  'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'layout.c')
-kv_face_sources += files('admin.c', 'server/guard.c', 'server/local_partitions.c', 'server/local_slots.c')
-kv_machine_sources += files('machine/exec_dump.c', 'machine/exec_function.c', 'machine/exec_lua.c',
-  'machine/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
+kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
+kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
+  'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
   'lua/lib_struct.c', 'lua/library.c', 'lua/pattern.c', 'lua/reply.c', 'lua/sandbox.c', 'lua/vm.c',
   'rdb/crc64.c', 'rdb/import.c', 'rdb/input.c', 'rdb/packed.c', 'rdb/read_file.c', 'rdb/read_value.c', 'rdb/stream_read.c',
   'rdb/stream_write.c', 'rdb/write.c')
-kv_face_sources += files('command/docs.c', 'server/conn_push.c', 'server/conn_sync.c', 'server/local_acl.c',
-  'server/local_dispatch.c', 'server/local_docs.c', 'server/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
+kv_face_sources += files('command/docs.c', 'server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
+  'server/local/local_dispatch.c', 'server/local/local_docs.c', 'server/local/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
 kv_face_sources += files('backup/commands.c', 'backup/export.c', 'backup/source.c')
 
 # As LMDB, these are for the program alone.
@@ -54,14 +54,14 @@ if build_tests
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['lua/vm', 'machine/exec', 'machine/machine', 'script/script']
+  foreach t : ['lua/vm', 'machine/exec/exec', 'machine/machine', 'script/script']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
       dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/conn_multi', 'server/face', 'server/groups', 'server/local', 'server/split']
+  foreach t : ['caller', 'server/client', 'server/conn/conn_multi', 'server/face', 'server/groups', 'server/local/local', 'server/split']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
       dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
       protocol: 'exitcode')

@@ -9,8 +9,8 @@
 #include <cmocka.h>
 
 #include "conformance/backend_suite.h"
-#include "sim/disk.h"
-#include "sim/world.h"
+#include "sim/world/disk.h"
+#include "sim/world/world.h"
 
 #define SEED_COUNT 5
 

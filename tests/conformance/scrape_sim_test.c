@@ -14,8 +14,8 @@
 
 #include "kv/server/scrape.h"
 #include "tests/support/metric_check.h"
-#include "sim/disk.h"
-#include "sim/world.h"
+#include "sim/world/disk.h"
+#include "sim/world/world.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/group.h"

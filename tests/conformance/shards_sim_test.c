@@ -11,8 +11,8 @@
 
 #include "conformance/listener_suite.h"
 #include "conformance/shards_suite.h"
-#include "sim/disk.h"
-#include "sim/world.h"
+#include "sim/world/disk.h"
+#include "sim/world/world.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 #include "net/quic/internal.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 #define PROTOCOL "fuzz"
 #define TAG_BYTES 16

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "http/h2/h2.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 #include "skein/backend.h"
 #ifdef HAVE_TLS
 #include "tests/support/tls_fixture.h"

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "sim/disk.h"
-#include "sim/world.h"
+#include "sim/world/disk.h"
+#include "sim/world/world.h"
 
 #define RUN_SECONDS_MAX 3600
 

@@ -13,7 +13,7 @@
 #include "kv/node.h"
 #include "net/addr.h"
 #include "replica/link/link_tcp.h"
-#include "sim/net.h"
+#include "sim/world/net.h"
 
 #define SECOND 1000000000ull
 

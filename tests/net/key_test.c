@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "net/identity/digest.h"
-#include "sim/disk.h"
-#include "sim/world.h"
+#include "sim/world/disk.h"
+#include "sim/world/world.h"
 #include "tests/conformance/stream_suite.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/tls_pair.h"

@@ -9,8 +9,8 @@
 
 #include "base/wire.h"
 #include "replica/link/link_tcp.h"
-#include "sim/net.h"
-#include "sim/world.h"
+#include "sim/world/net.h"
+#include "sim/world/world.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"

@@ -7,8 +7,8 @@
  */
 #include <stdlib.h>
 
-#include "sim/net.h"
-#include "sim/world.h"
+#include "sim/world/net.h"
+#include "sim/world/world.h"
 #include "tests/quic/cases.h"
 #include "tests/support/net_fixture.h"
 

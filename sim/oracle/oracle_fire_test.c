@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: each oracle fires when what it watches over is violated, and is silent as long as it is
+ * not. The states are made by hand. Those of the vote and of completeness are in oracle_test.c;
+ * those of the lease and of the states' checksums need whole nodes: tools/mutation-gate feeds them
+ * (lease-too-long, local-clock).
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "replica/host.h"
+#include "sim/oracle/oracle.h"
+#include "sim/workload.h"
+
+#define ID(node) ((uint64_t)(node) << 48 | 7)
+#define TERM 5
+
+struct scene {
+    struct sim_cluster cluster;
+    struct sim_oracle oracle;
+    struct replica replica;
+    struct host replica_host;
+    struct sim_host host;
+    struct oracle_view view;
+};
+
+static struct scene *
+scene_open(void)
+{
+    struct scene *scene = mem_zalloc(sizeof(*scene));
+    struct sim_cluster *cluster = &scene->cluster;
+    sim_trace_init(&cluster->world.trace, &cluster->world.now_ns, NULL);
+    cluster->oracle = &scene->oracle;
+    cluster->plan.node_count = 3;
+    cluster->plan.group_count = 1;
+    for (uint32_t i = 0; i < 3; i++)
+        cluster->nodes[i] = (struct sim_node){.cluster = cluster, .host = &scene->host};
+    scene->host.world = &cluster->world;
+    scene->host.number = 1;
+    scene->replica.host = &scene->replica_host;
+    scene->view.cluster = cluster;
+    scene->view.oracle = &scene->oracle;
+    scene->view.known = &scene->oracle.groups[0];
+    scene->view.replica = &scene->replica;
+    scene->view.node = &cluster->nodes[0];
+    return scene;
+}
+
+/* From now on the view is of node @number in TERM, whose log has entries of @terms ("1123"). */
+static const struct oracle_view *
+look(struct scene *scene, uint32_t number, enum raft_role role, const char *terms)
+{
+    const uint64_t ids[] = {ID(1), ID(2), ID(3)};
+    struct raft_entry entries[16];
+    size_t count = strlen(terms);
+    struct raft_options options = {.id = ID(number),
+                                   .seed = 1,
+                                   .entries = entries,
+                                   .entry_count = count,
+                                   .snapshot.config = raft_config_of(ids, 3),
+                                   .hard_state.term = TERM};
+    for (size_t i = 0; i < count; i++)
+        entries[i] = (struct raft_entry){.term = (uint64_t)(terms[i] - '0'), .index = i + 1};
+    raft_close(scene->replica.raft);
+    assert_int_equal(raft_open(&scene->replica.raft, &options), 0);
+    raft_status(scene->replica.raft, &scene->view.status);
+    scene->view.status.role = role;
+    scene->view.number = number;
+    scene->replica_host.raft_id = ID(number);
+    return &scene->view;
+}
+
+/* The verdict so far, forgotten. */
+static enum sim_verdict
+found(struct scene *scene)
+{
+    enum sim_verdict verdict = scene->cluster.verdict;
+    scene->cluster.verdict = SIM_PASSED;
+    return verdict;
+}
+
+static void
+scene_close(struct scene *scene)
+{
+    struct oracle_group *known = scene->view.known;
+    raft_close(scene->replica.raft);
+    mem_free(known->leaders);
+    mem_free(known->applied);
+    mem_free(known->before);
+    mem_free(scene);
+}
+
+static void
+two_leaders_in_a_term(void **state)
+{
+    struct scene *scene = scene_open();
+    scene->view.known->votes[2][TERM] = (struct vote){ID(3), TERM, ID(1)};
+    oracle_election(look(scene, 1, RAFT_LEADER, "12"));
+    oracle_election(look(scene, 2, RAFT_FOLLOWER, "12"));
+    oracle_election(look(scene, 1, RAFT_LEADER, "12"));
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_election(look(scene, 2, RAFT_LEADER, "12"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_leader_without_votes(void **state)
+{
+    struct scene *scene = scene_open();
+    scene->view.known->votes[2][TERM] = (struct vote){ID(3), TERM, ID(2)};
+    oracle_election(look(scene, 1, RAFT_LEADER, "12"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_leader_changes_its_log(void **state)
+{
+    struct scene *scene = scene_open();
+    scene->view.reign = (struct reign){.boot = 1, .term = TERM, .last_index = 3, .last_term = 2};
+    oracle_append_only(look(scene, 1, RAFT_LEADER, "112"));
+    oracle_append_only(look(scene, 1, RAFT_LEADER, "11255"));
+    oracle_append_only(look(scene, 1, RAFT_FOLLOWER, "11"));
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_append_only(look(scene, 1, RAFT_LEADER, "11"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    oracle_append_only(look(scene, 1, RAFT_LEADER, "1155"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+logs_differ_before_an_equal_entry(void **state)
+{
+    struct scene *scene = scene_open();
+    oracle_log_matching(look(scene, 1, RAFT_LEADER, "1123"));
+    oracle_log_matching(look(scene, 2, RAFT_FOLLOWER, "1124"));
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_log_matching(look(scene, 3, RAFT_FOLLOWER, "1113"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_commit_counts_what_it_must_not(void **state)
+{
+    struct scene *scene = scene_open();
+    struct promise *promises = scene->view.known->promises;
+    scene->view.reign = (struct reign){.boot = 1, .term = TERM, .commit = 1};
+    look(scene, 1, RAFT_LEADER, "1145");
+    scene->view.status.hard_state.commit = 4;
+    promises[1] = (struct promise){ID(2), 4, TERM};
+    oracle_commit(&scene->view);
+    assert_int_equal(found(scene), SIM_PASSED);
+    promises[1].index = 3; /* on the leader's own disk alone */
+    oracle_commit(&scene->view);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene->view.status.hard_state.commit = 3; /* figure 8 */
+    oracle_commit(&scene->view);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+another_entry_is_applied(void **state)
+{
+    struct scene *scene = scene_open();
+    scene->replica.applied_index = 3;
+    scene->replica.log_time_ms = 50;
+    oracle_state_machine(look(scene, 1, RAFT_LEADER, "1124"));
+    oracle_state_machine(look(scene, 2, RAFT_FOLLOWER, "1125"));
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_state_machine(look(scene, 3, RAFT_FOLLOWER, "1134"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene->replica.log_time_ms = 49; /* node 1 was at 50 */
+    oracle_state_machine(look(scene, 1, RAFT_LEADER, "1124"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+an_acknowledged_entry_is_forgotten(void **state)
+{
+    struct scene *scene = scene_open();
+    scene->view.known->promises[0] = (struct promise){ID(1), 3, 2};
+    oracle_durability(
+        look(scene, 1, RAFT_FOLLOWER, "11")); /* never committed, as far as is known */
+    *oracle_seen_at(scene->view.known, 3) = (struct seen){.node = 2, .term = 2};
+    oracle_durability(look(scene, 1, RAFT_FOLLOWER, "112"));
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_durability(look(scene, 1, RAFT_FOLLOWER, "11"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    oracle_durability(look(scene, 1, RAFT_FOLLOWER, "113"));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_forged_sender_is_believed(void **state)
+{
+    struct scene *scene = scene_open();
+    look(scene, 1, RAFT_FOLLOWER, "1");
+    scene->oracle.forged[0] = 50;
+    scene->replica_host.counters.forged_dropped = 1;
+    oracle_forgery(&scene->view);
+    assert_int_equal(found(scene), SIM_PASSED);
+    scene->replica_host.counters.forged_dropped = 0;
+    oracle_forgery(&scene->view);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_voter_ends_as_removed(void **state)
+{
+    struct scene *scene = scene_open();
+    const uint64_t ids[] = {ID(1), ID(2)};
+    scene->replica.config = raft_config_of(ids + 1, 1);
+    oracle_members(look(scene, 2, RAFT_LEADER, "1"));
+    sim_oracle_removed(&scene->cluster.nodes[0]);
+    assert_int_equal(found(scene), SIM_PASSED);
+    scene->replica.config = raft_config_of(ids, 2);
+    oracle_members(&scene->view);
+    sim_oracle_removed(&scene->cluster.nodes[0]);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+memory_and_clients_are_watched(void **state)
+{
+    struct scene *scene = scene_open();
+    struct sim_client client = {.done_count = 8, .mark_count = 7};
+    scene->cluster.clients = &client;
+    scene->cluster.plan.client_count = 1;
+    sim_oracle_memory(&scene->cluster, 100 << 20);
+    sim_oracle_progress(&scene->cluster, 3);
+    assert_int_equal(found(scene), SIM_PASSED);
+    sim_oracle_memory(&scene->cluster, (uint64_t)1 << 30);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    client.done_count = 7;
+    sim_oracle_progress(&scene->cluster, 3);
+    assert_int_equal(found(scene), SIM_LIVENESS);
+    scene_close(scene);
+}
+
+static void
+a_history_is_wrong_or_too_short(void **state)
+{
+    const struct skein_linear_value none = SKEIN_LINEAR_ABSENT, some = {"a", 1};
+    struct scene *scene = scene_open();
+    struct skein_linear_history *history = skein_linear_open(0);
+    scene->cluster.history = history;
+    scene->cluster.plan.safety_ns = SIM_SECOND;
+    sim_oracle_history(&scene->cluster, NULL);
+    assert_int_equal(found(scene), SIM_LIVENESS);
+    for (int i = 0; i < SIM_CHECKED_PER_SECOND; i++)
+        skein_linear_ok(history,
+                        skein_linear_call(history, 1, SKEIN_LINEAR_WRITE, some, some, none, 0),
+                        false, none, 0);
+    sim_oracle_history(&scene->cluster, NULL);
+    assert_int_equal(found(scene), SIM_PASSED);
+    skein_linear_ok(history, skein_linear_call(history, 2, SKEIN_LINEAR_READ, some, none, none, 0),
+                    true, none, 0);
+    sim_oracle_history(&scene->cluster, NULL);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    skein_linear_close(history);
+    scene_close(scene);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(two_leaders_in_a_term),
+        cmocka_unit_test(a_leader_without_votes),
+        cmocka_unit_test(a_leader_changes_its_log),
+        cmocka_unit_test(logs_differ_before_an_equal_entry),
+        cmocka_unit_test(a_commit_counts_what_it_must_not),
+        cmocka_unit_test(another_entry_is_applied),
+        cmocka_unit_test(an_acknowledged_entry_is_forgotten),
+        cmocka_unit_test(a_forged_sender_is_believed),
+        cmocka_unit_test(a_voter_ends_as_removed),
+        cmocka_unit_test(memory_and_clients_are_watched),
+        cmocka_unit_test(a_history_is_wrong_or_too_short),
+    };
+    return cmocka_run_group_tests_name("oracle_fire", tests, NULL, NULL);
+}

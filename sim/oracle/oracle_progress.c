@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/oracle/oracle.h"
+
+/* By then every group has had its first leader. */
+#define FORMED_NS (5 * SIM_SECOND)
+
+void
+sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority)
+{
+    uint32_t stuck = sim_workload_stuck_client(cluster, 1);
+    if (stuck)
+        sim_violation(cluster, SIM_LIVENESS,
+                      "client %u got nowhere although the nodes of bits %u were healed", stuck,
+                      majority);
+}
+
+void
+sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns)
+{
+    uint64_t now_ns = cluster->world.now_ns, before_ns = cluster->written_ns;
+    cluster->written_ns = now_ns;
+    if (before_ns && !cluster->workload_stopping && now_ns - before_ns > cluster->write_gap_ns_max)
+        cluster->write_gap_ns_max = now_ns - before_ns;
+    if (cluster->faults_on && begun_ns > SIM_TIME_START + FORMED_NS &&
+        now_ns - begun_ns > cluster->write_ns_max)
+        cluster->write_ns_max = now_ns - begun_ns;
+}

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/oracle/oracle.h"
+
+/* A checksum walks the whole state: at every so many looks only, and of what is the same index
+ * still at every so many of those. */
+#define CHECKSUM_EVERY 10
+#define AGAIN_EVERY 200
+
+static bool
+is_due(const struct oracle_view *view, uint64_t applied)
+{
+    struct summed *summed = &view->known->summed[view->number - 1];
+    uint64_t sample = view->oracle->sample_count;
+    if (sample % CHECKSUM_EVERY != 0)
+        return false;
+    if (summed->boot == view->node->host->boot && summed->applied == applied &&
+        sample - summed->sample < AGAIN_EVERY)
+        return false;
+    *summed = (struct summed){view->node->host->boot, applied, sample};
+    return true;
+}
+
+void
+oracle_state(const struct oracle_view *view)
+{
+    uint64_t applied = view->replica->applied_index;
+    if (view->loading || applied == 0 || applied > ORACLE_NUMBER_MAX || !is_due(view, applied))
+        return;
+    struct seen *seen = oracle_seen_at(view->known, applied);
+    struct sim_context context = sim_host_enter(view->node->host);
+    uint32_t checksum =
+        kv_machine_checksum(view->replica->machine) ^ sessions_checksum(view->replica->sessions);
+    sim_host_leave(context);
+    if (seen->has_checksum && seen->checksum != checksum)
+        oracle_violation(view, "the state of node %u at index %" PRIu64 " differs from the others'",
+                         view->number, applied);
+    seen->has_checksum = true;
+    seen->checksum = checksum;
+}

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The library under test: clients and operators run on the nodes, and call skein/partition.h. */
+#include <inttypes.h>
+
+#include "sim/partitions/partitions_ledger.h"
+#include "skein/call.h"
+
+#define PARTITIONS_MAX 16u
+#define CALL_NS (3 * SIM_SECOND)
+#define SESSION_TTL_MS 600000u
+
+struct process {
+    struct ledger *ledger;
+    uint32_t number;
+    struct skein_partitions *node;
+};
+
+/* ---- clients ---- */
+
+static bool
+read_counter(struct process *process, uint8_t key, enum skein_read_level level)
+{
+    struct ledger *ledger = process->ledger;
+    struct skein_partition_request request = {&key, &key, 1, 1, .level = level};
+    uint64_t value, least = ledger->counters[key].acknowledged;
+    if (skein_partitions_request(process->node, &request, &value, 8, skein_deadline_in(CALL_NS)) !=
+        8)
+        return false;
+    ledger->result->reads[level]++;
+    ledger_judge(ledger, key, false, least, value);
+    return true;
+}
+
+/* In a session, the write is repeated until its outcome is known, and still counts once. */
+static void
+increment(struct process *process, uint8_t key, uint64_t session, uint64_t sequence)
+{
+    struct ledger *ledger = process->ledger;
+    struct sim_run_result *result = ledger->result;
+    struct skein_partition_request request = {
+        &key, &key, 1, 1, true, .session = session, .sequence = sequence};
+    uint64_t value, least = ledger->counters[key].acknowledged, begun_ns = skein_now_ns();
+    bool doubtful = false;
+    ssize_t n;
+    ledger->counters[key].possible++;
+    do {
+        n = skein_partitions_request(
+            process->node, &request, &value, 8,
+            skein_deadline_in(session && below(4) == 0 ? below(20 * SIM_MS) : CALL_NS));
+        doubtful |= n == -SKEIN_EUNKNOWN || n == -SKEIN_ECANCELED;
+        result->once_attempts += session != 0;
+    } while (n < 0 && n != -SKEIN_ESESSION && doubtful && session && nap(20 * SIM_MS));
+    if (n == -SKEIN_ESESSION || n == -SKEIN_EINVALID || n == -SKEIN_EREPEATED || n == -SKEIN_EMOVED)
+        skein_sim_fail(ledger->sim, "a write to counter %u ended with %s", key,
+                       skein_error_name((int)n));
+    if (n != 8) {
+        ledger->counters[key].possible -= !doubtful;
+        *(doubtful ? &result->unknown_ops : &result->failed_ops) += 1;
+        return;
+    }
+    result->once_ops += session != 0;
+    /* The first map takes a while. */
+    if (least > 0 && skein_now_ns() - begun_ns > result->write_ns_max)
+        result->write_ns_max = skein_now_ns() - begun_ns;
+    ledger_judge(ledger, key, true, least, value);
+}
+
+struct census {
+    uint64_t present, twice;
+};
+
+static void
+count_present(void *arg, const void *reply, size_t reply_bytes)
+{
+    struct census *census = arg;
+    uint64_t present = wire_load(reply, 8);
+    census->twice |= census->present & present;
+    census->present |= present;
+}
+
+static bool
+read_everything(struct process *process)
+{
+    struct census census = {0};
+    uint64_t expected = 0;
+    for (uint32_t i = 0; i < SIM_COUNTER_COUNT; i++)
+        expected |= (uint64_t)(process->ledger->counters[i].acknowledged > 0) << i;
+    if (skein_partitions_read_all(process->node, &(uint8_t){SIM_COUNTERS_PRESENT}, 1, count_present,
+                                  &census, skein_deadline_in(CALL_NS)) < 0)
+        return false;
+    if (census.twice || (expected & ~census.present))
+        skein_sim_fail(process->ledger->sim,
+                       "a read of all partitions saw the counters %#" PRIx64 " twice and %#" PRIx64
+                       " never",
+                       census.twice, expected & ~census.present);
+    return true;
+}
+
+static int64_t
+client_main(void *arg)
+{
+    struct process *process = arg;
+    uint64_t session = 0, sequence = 0;
+    while (!process->ledger->settled && nap(process->ledger->think_ns_max)) {
+        /* Half of the calls meet on a few counters, where a fault shows soonest. */
+        uint8_t key = (uint8_t)below(below(2) ? 4 : SIM_COUNTER_COUNT);
+        uint64_t dice = below(100);
+        if (dice < 30)
+            (void)read_counter(process, key,
+                               dice < 20 ? SKEIN_READ_LINEARIZABLE : SKEIN_READ_FOLLOWER);
+        else if (dice < 32)
+            (void)read_everything(process);
+        else if (dice < 70)
+            increment(process, key, 0, 0);
+        else if (session)
+            increment(process, key, session, ++sequence);
+        else if (skein_partitions_session_open(process->node, SESSION_TTL_MS, &session,
+                                               skein_deadline_in(CALL_NS)) < 0)
+            session = 0;
+    }
+    return 0;
+}
+
+static void
+clients_main(void *arg)
+{
+    (void)!skein_call_all(client_main, arg, NULL, SKEIN_NEVER);
+}
+
+/* ---- operators ---- */
+
+static void
+change_something(struct process *process)
+{
+    struct ledger *ledger = process->ledger;
+    struct skein_partition_info all[PARTITIONS_MAX];
+    struct skein_partitions_status status;
+    uint64_t deadline_ns = skein_deadline_in(CALL_NS), dice = below(10);
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    if (skein_partitions_list(process->node, &status, all, PARTITIONS_MAX, deadline_ns) < 0 ||
+        status.partition_count > PARTITIONS_MAX)
+        return;
+    const struct skein_partition_info *one = &all[below(status.partition_count)];
+    uint32_t other = 1 + (uint32_t)below(ledger->node_count);
+    uint8_t key = (uint8_t)below(SIM_COUNTER_COUNT);
+    if (dice < 5)
+        (void)!skein_partitions_split(process->node, one->id,
+                                      ledger->scheme == SKEIN_PARTITION_RANGES ? &key : NULL, 1,
+                                      deadline_ns, why);
+    else if (dice < 8)
+        (void)!skein_partitions_move(process->node, one->id, one->nodes[below(one->node_count)],
+                                     other, deadline_ns, why);
+    else
+        (void)!skein_partitions_set_use(process->node, other,
+                                        dice < 9 ? SKEIN_PARTITION_DRAIN : SKEIN_PARTITION_USE,
+                                        deadline_ns, why);
+}
+
+static bool
+has_settled(struct process *process)
+{
+    struct ledger *ledger = process->ledger;
+    struct skein_partition_info all[PARTITIONS_MAX];
+    struct skein_partitions_status status;
+    if (skein_partitions_list(process->node, &status, all, PARTITIONS_MAX,
+                              skein_deadline_in(CALL_NS)) < 0)
+        return false;
+    bool settled = status.settled && status.node_count == ledger->node_count;
+    for (uint32_t i = 0; i < status.partition_count && i < PARTITIONS_MAX; i++)
+        settled &= all[i].voter_count == ledger->policy.replica_count;
+    ledger->result->group_count = status.partition_count;
+    ledger->result->map_epoch = status.epoch;
+    return settled;
+}
+
+static void
+operator_main(void *arg)
+{
+    struct process *process = arg;
+    struct ledger *ledger = process->ledger;
+    while (nap(2 * SIM_SECOND * ledger->node_count) && !skein_sim_calm(ledger->sim))
+        change_something(process);
+    while (!ledger->settled && nap(SIM_SECOND))
+        ledger->settled |= has_settled(process);
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT && !skein_cancelled();)
+        key += read_counter(process, key, SKEIN_READ_LINEARIZABLE);
+    while (!skein_cancelled() && !read_everything(process))
+        continue;
+    ledger->verified |= (uint32_t)!skein_cancelled() << process->number;
+}
+
+/* ---- processes ---- */
+
+int
+sim_library_node(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct process process = {arg, number, NULL};
+    struct skein_scope scope;
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    ledger_attach(process.ledger, sim);
+    struct skein_partitions_options options = {.scheme = process.ledger->scheme,
+                                               .policy = process.ledger->policy};
+    if (sim_partitions_open(&process.node, number, ROOT_COUNT, options) < 0)
+        return 1;
+    skein_scope_init(&scope);
+    int rc = skein_spawn(&scope, "clients", clients_main, &process, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&scope, "operator", operator_main, &process, SKEIN_STACK_LARGE);
+    while (rc == 0 && ledger_keeps_running(process.ledger, partition_api_shard(process.node)))
+        rc = skein_partitions_failure(process.node, why);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_partitions_stop(process.node, skein_deadline_in(SIM_SECOND));
+    return 1;
+}
+
+int
+sim_library_workload(struct skein_sim *sim, void *arg)
+{
+    const struct ledger *ledger = arg;
+    while (ledger->verified != (2u << ledger->node_count) - 2 && nap(SIM_SECOND))
+        continue;
+    return 0;
+}

@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The counters of sim/partitions/partitions.h. A counter's key is the one byte of its number. */
+#include <string.h>
+
+#include "base/mem.h"
+#include "cluster/partition/internal.h"
+#include "obs/log.h"
+#include "replica/membership/member_change.h"
+#include "sim/world/disk.h"
+#include "sim/partitions/partitions.h"
+#include "skein/sim.h"
+
+#define STATE_BYTES (SIM_COUNTER_COUNT * sizeof(uint64_t))
+
+static int
+counters_open(void **out_machine, void *config)
+{
+    *out_machine = mem_zalloc(STATE_BYTES);
+    return 0;
+}
+
+static void
+counters_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    uint64_t *counter = (uint64_t *)machine + *(const uint8_t *)command->data;
+    ++*counter;
+    skein_reply_put(reply, counter, sizeof *counter);
+}
+
+static void
+counters_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    const uint64_t *counters = machine;
+    uint8_t number = *(const uint8_t *)command->data;
+    uint64_t answer = number < SIM_COUNTER_COUNT ? counters[number] : 0;
+    for (uint32_t i = 0; number == SIM_COUNTERS_PRESENT && i < SIM_COUNTER_COUNT; i++)
+        answer |= (uint64_t)(counters[i] > 0) << i;
+    skein_reply_put(reply, &answer, sizeof answer);
+}
+
+static int
+counters_save(void *machine, struct skein_sink *sink)
+{
+    return skein_sink_put(sink, machine, STATE_BYTES);
+}
+
+static int
+counters_load(void *machine, struct skein_source *source)
+{
+    int rc = skein_source_get(source, machine, STATE_BYTES);
+    if (rc < 0)
+        memset(machine, 0, STATE_BYTES);
+    return rc;
+}
+
+static const struct skein_machine_ops counters_ops = {"counters",     counters_open, counters_apply,
+                                                      counters_query, counters_save, counters_load,
+                                                      mem_free};
+
+/* One counter at a time, so that dropping takes several entries. */
+static bool
+counters_drop(void *machine, const struct skein_partition_range *keep)
+{
+    uint64_t *counters = machine;
+    for (uint8_t i = 0; i < SIM_COUNTER_COUNT; i++) {
+        if (counters[i] > 0 && !skein_partition_contains(keep, &i, 1)) {
+            counters[i] = 0;
+            return false;
+        }
+    }
+    return true;
+}
+
+static size_t
+format_address(char *out, uint32_t node)
+{
+    struct skein_endpoint endpoint = {.addr = skein_sim_addr(node, SIM_PEER_PORT)};
+    return strlen(skein_net_format(&endpoint, out));
+}
+
+int
+sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
+                    struct skein_partitions_options options)
+{
+    char peers[SKEIN_REPLICA_NODES_MAX * (SKEIN_ENDPOINT_TEXT_BYTES + 4)];
+    char address[SKEIN_ENDPOINT_TEXT_BYTES];
+    char zone[] = {(char)('a' + number % 3), '\0'}, why[SKEIN_REPLICA_WHY_BYTES];
+    size_t at = 0;
+    for (uint32_t node = 1; node <= root_count; node++) {
+        at += (size_t)sprintf(peers + at, "%s%u=", at ? "," : "", node);
+        at += format_address(peers + at, node);
+    }
+    format_address(address, number);
+    options.replica = (struct skein_replica_options){"simulated",
+                                                     number,
+                                                     peers,
+                                                     "data",
+                                                     &counters_ops,
+                                                     .segment_bytes = 64 << 10,
+                                                     .checkpoint_log_bytes = 8 << 10,
+                                                     .keep_log_bytes = 2 << 10};
+    options.address = address;
+    options.zone = zone;
+    options.drop = counters_drop;
+    return skein_partitions_open(out_node, &options, why);
+}
+
+static int64_t
+log_cells(void *host)
+{
+    struct partition_shard *shard = partition_host_shard(host);
+    list_for_each (link, &shard->cells) {
+        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        const struct partition *partition = cell_partition(cell, shard->map);
+        struct replica_status status = {0};
+        struct replica_change_status change = {0};
+        char holders[128] = "";
+        if (cell->replica) {
+            replica_status(cell->replica, &status);
+            replica_change_status(cell->replica, &change);
+        }
+        for (uint32_t i = 0; partition && i < partition->holder_count; i++)
+            sprintf(holders + strlen(holders), "%u%c", partition->holders[i].node,
+                    "VRL"[partition->holders[i].role]);
+        obs_log(OBS_WARN, "sim", "cell",
+                "epoch=%u partition=%u holders=%s moving=%d pruning=%d phase=%s leader=%u "
+                "members=%u note=\"%s\"",
+                shard->map->epoch, cell->id, holders, partition && partition->moving,
+                partition && partition->pruning,
+                cell->replica ? replica_phase_name(status.phase) : "closed", status.leader_node,
+                status.raft.config.count, change.note);
+    }
+    return 0;
+}
+
+void
+sim_partitions_log(struct partition_shard *shard)
+{
+    for (unsigned i = 0; i < skein_shard_count(); i++)
+        partition_on_shard(i, log_cells, shard->host);
+}
+
+void
+sim_partitions_corrupt(struct sim_disk *disk)
+{
+    struct skein_names names = {0};
+    if (sim_disk_list(disk, "data/partitions", &names, NULL) < 0)
+        return;
+    for (size_t i = 0; i < names.count; i++) {
+        char path[256];
+        snprintf(path, sizeof path, "data/partitions/%.100s/identity", names.names[i]);
+        (void)sim_disk_unlink(disk, path, false);
+    }
+    skein_names_deinit(&names);
+}

@@ -1,0 +1,288 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A stream's entries: XADD, XTRIM, XDEL, XLEN, XRANGE and XSETID. */
+#include "kv/machine/exec/exec_stream.h"
+
+/* Approximate trimming removes entries in the blocks that Redis uses by default. */
+#define TRIM_BLOCK 100
+#define TRIM_LIMIT 10000
+
+struct options {
+    enum { TRIM_NONE, TRIM_LENGTH, TRIM_ID } trim;
+    bool approximate, only_existing;
+    int64_t length_max;
+    struct stream_id min_id;
+    int64_t limit; /* -1: not given; 0: none */
+    /* XADD's id. */
+    bool has_ms, has_seq;
+    struct stream_id id;
+};
+
+static bool
+fail(struct kv_exec *exec, const char *error)
+{
+    kv_exec_error(exec, error);
+    return false;
+}
+
+/* MAXLEN or MINID at *@at, which is moved to its last argument. */
+static bool
+parse_threshold(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t *at,
+                struct options *out)
+{
+    if (out->trim != TRIM_NONE)
+        return fail(
+            exec, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
+    out->trim = kv_exec_is(argv[(*at)++], "maxlen") ? TRIM_LENGTH : TRIM_ID;
+    if (*at + 1 < argc && (kv_exec_is(argv[*at], "~") || kv_exec_is(argv[*at], "=")))
+        out->approximate = argv[(*at)++].data[0] == '~';
+    if (out->trim == TRIM_ID)
+        return kv_exec_id_arg(exec, argv[*at], &out->min_id);
+    return kv_exec_integer_arg(exec, argv[*at], &out->length_max) &&
+           (out->length_max >= 0 || fail(exec, "ERR The MAXLEN argument must be >= 0."));
+}
+
+static bool
+parse_new_id(struct kv_exec *exec, struct kv_arg arg, struct options *out)
+{
+    out->has_ms = !kv_exec_is(arg, "*");
+    out->has_seq = arg.count < 3 || memchr(arg.data, '-', arg.count) != arg.data + arg.count - 2 ||
+                   arg.data[arg.count - 1] != '*';
+    arg.count -= out->has_seq ? 0 : 2;
+    return !out->has_ms || kv_exec_id_arg(exec, arg, &out->id);
+}
+
+/* Leaves *@at at XADD's id. */
+static bool
+parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bool adds,
+              uint32_t *at, struct options *out)
+{
+    *out = (struct options){.limit = -1};
+    for (*at = 2; *at < argc; ++*at) {
+        bool has_value = *at + 1 < argc;
+        if (has_value && (kv_exec_is(argv[*at], "maxlen") || kv_exec_is(argv[*at], "minid"))) {
+            if (!parse_threshold(exec, argv, argc, at, out))
+                return false;
+        } else if (has_value && kv_exec_is(argv[*at], "limit")) {
+            if (!kv_exec_integer_arg(exec, argv[++*at], &out->limit))
+                return false;
+            if (out->limit < 0)
+                return fail(exec, "ERR The LIMIT argument must be >= 0.");
+        } else if (adds && kv_exec_is(argv[*at], "nomkstream")) {
+            out->only_existing = true;
+        } else if (!adds) {
+            return fail(exec, "ERR syntax error");
+        } else if (parse_new_id(exec, argv[*at], out)) {
+            break;
+        } else {
+            return false;
+        }
+    }
+    if (out->limit > 0 && out->trim == TRIM_NONE)
+        return fail(
+            exec, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
+    if (!adds && out->trim == TRIM_NONE)
+        return fail(exec, "ERR syntax error, XTRIM must be called with a trimming strategy");
+    if (out->limit >= 0 && !out->approximate)
+        return fail(exec, "ERR syntax error, LIMIT cannot be used without the special ~ option");
+    return true;
+}
+
+static uint64_t
+trim(struct kv_stream *stream, const struct options *options)
+{
+    uint64_t count = 0, limit = options->limit < 0 ? TRIM_LIMIT : (uint64_t)options->limit;
+    if (options->trim == TRIM_LENGTH && stream->length > (uint64_t)options->length_max)
+        count = stream->length - (uint64_t)options->length_max;
+    if (options->trim == TRIM_ID)
+        count = stream->length - kv_stream_entries(stream, options->min_id, STREAM_ID_MAX).count;
+    if (options->approximate && limit > 0 && count > limit)
+        count = limit;
+    if (options->approximate && count < stream->length)
+        count -= count % TRIM_BLOCK;
+    kv_stream_trim(stream, count);
+    return count;
+}
+
+static bool
+choose_id(struct kv_exec *exec, struct stream_id last, struct options *options)
+{
+    struct stream_id next = last;
+    if (!kv_stream_id_step(&next, true))
+        return fail(exec,
+                    "ERR The stream has exhausted the last possible ID, unable to add more items");
+    if (!options->has_ms)
+        options->id =
+            exec->keys->time_ms > last.ms ? (struct stream_id){exec->keys->time_ms, 0} : next;
+    else if (!options->has_seq && options->id.ms == last.ms)
+        options->id.seq = next.seq;
+    return kv_stream_id_compare(options->id, last) > 0 ||
+           fail(exec,
+                "ERR The ID specified in XADD is equal or smaller than the target stream top item");
+}
+
+KV_EXEC_COMMAND(xadd)
+{
+    struct options options;
+    struct kv_stream stream;
+    uint64_t trimmed = 0;
+    uint32_t at;
+    if (!parse_options(exec, argv, argc, true, &at, &options))
+        return;
+    if (++at + 2 > argc || (argc - at) % 2) {
+        kv_exec_wrong_arity(exec);
+        return;
+    }
+    if (options.has_ms && options.has_seq && !options.id.ms && !options.id.seq) {
+        kv_exec_error(exec, "ERR The ID specified in XADD must be greater than 0-0");
+        return;
+    }
+    if (!kv_exec_elements_ok(exec, argv, at, argc) || !kv_exec_open_stream(exec, &stream, argv[1]))
+        return;
+    if (options.only_existing && !kv_stream_exists(&stream)) {
+        kv_exec_null(exec);
+    } else if (choose_id(exec, stream.last_id, &options)) {
+        kv_stream_add(&stream, options.id, argv + at, (argc - at) / 2);
+        trimmed = trim(&stream, &options);
+        kv_exec_id(exec, options.id);
+    }
+    kv_stream_close(&stream, "xadd");
+    if (trimmed)
+        kv_keyspace_event(exec->keys, 't', "xtrim", argv[1]);
+}
+
+KV_EXEC_COMMAND(xtrim)
+{
+    struct options options;
+    struct kv_stream stream;
+    uint32_t at;
+    if (!parse_options(exec, argv, argc, false, &at, &options) ||
+        !kv_exec_open_stream(exec, &stream, argv[1]))
+        return;
+    kv_exec_integer(exec, (int64_t)trim(&stream, &options));
+    kv_stream_close(&stream, "xtrim");
+}
+
+KV_EXEC_COMMAND(xdel)
+{
+    struct kv_stream stream;
+    struct stream_id id;
+    int64_t deleted = 0;
+    bool valid = true;
+    if (!kv_exec_open_stream(exec, &stream, argv[1]))
+        return;
+    for (uint32_t i = 2; i < argc && valid && kv_stream_exists(&stream); i++)
+        valid = kv_exec_id_arg(exec, argv[i], &id);
+    for (uint32_t i = 2; i < argc && valid; i++)
+        deleted += kv_stream_parse_id(argv[i], 0, &id) && kv_stream_delete(&stream, id);
+    if (valid)
+        kv_exec_integer(exec, deleted);
+    kv_stream_close(&stream, "xdel");
+}
+
+KV_EXEC_COMMAND(xlen)
+{
+    struct kv_stream stream;
+    if (!kv_exec_open_stream(exec, &stream, argv[1]))
+        return;
+    kv_exec_integer(exec, (int64_t)stream.length);
+    kv_stream_close(&stream, NULL);
+}
+
+static void
+get_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bool reverse)
+{
+    struct kv_stream stream;
+    struct stream_id min, max;
+    int64_t count = INT64_MAX;
+    if (!kv_exec_bound_arg(exec, argv[2 + reverse], false, &min) ||
+        !kv_exec_bound_arg(exec, argv[3 - reverse], true, &max))
+        return;
+    for (uint32_t i = 4; i < argc; i += 2)
+        if (i + 1 < argc && kv_exec_is(argv[i], "count")
+                ? !kv_exec_integer_arg(exec, argv[i + 1], &count)
+                : !fail(exec, "ERR syntax error"))
+            return;
+    if (!kv_exec_open_stream(exec, &stream, argv[1]))
+        return;
+    struct stream_range range = kv_stream_entries(&stream, min, max);
+    if (count > 0 && range.count > (uint64_t)count) {
+        range.first += reverse ? range.count - (uint64_t)count : 0;
+        range.count = (uint64_t)count;
+    }
+    if (count <= 0 && kv_stream_exists(&stream)) {
+        kv_exec_null_array(exec);
+    } else {
+        kv_exec_array(exec, range.count);
+        kv_exec_entries(exec, &stream, range, reverse);
+    }
+    kv_stream_close(&stream, NULL);
+}
+
+KV_EXEC_COMMAND(xrange)
+{
+    get_range(exec, argv, argc, false);
+}
+
+KV_EXEC_COMMAND(xrevrange)
+{
+    get_range(exec, argv, argc, true);
+}
+
+struct setid {
+    struct stream_id id, max_deleted_id;
+    int64_t added_count; /* -1: not given */
+};
+
+static bool
+parse_setid(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struct setid *out)
+{
+    bool valid = kv_exec_id_arg(exec, argv[2], &out->id);
+    for (uint32_t i = 3; i < argc && valid; i += 2) {
+        if (i + 1 < argc && kv_exec_is(argv[i], "entriesadded"))
+            valid = kv_exec_integer_arg(exec, argv[i + 1], &out->added_count) &&
+                    (out->added_count >= 0 || fail(exec, "ERR entries_added must be positive"));
+        else if (i + 1 < argc && kv_exec_is(argv[i], "maxdeletedid"))
+            valid = kv_exec_id_arg(exec, argv[i + 1], &out->max_deleted_id) &&
+                    (kv_stream_id_compare(out->id, out->max_deleted_id) >= 0 ||
+                     fail(exec, "ERR The ID specified in XSETID is smaller than the provided "
+                                "max_deleted_entry_id"));
+        else
+            valid = fail(exec, "ERR syntax error");
+    }
+    return valid;
+}
+
+static const char *
+refuse_setid(struct kv_stream *stream, const struct setid *wanted)
+{
+    if (!kv_stream_exists(stream))
+        return "ERR no such key";
+    if (kv_stream_id_compare(wanted->id, stream->max_deleted_id) < 0)
+        return "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id";
+    if (kv_stream_id_compare(wanted->id, kv_stream_end_id(stream, true)) < 0)
+        return "ERR The ID specified in XSETID is smaller than the target stream top item";
+    if (wanted->added_count >= 0 && (uint64_t)wanted->added_count < stream->length)
+        return "ERR The entries_added specified in XSETID is smaller than the target stream length";
+    return NULL;
+}
+
+KV_EXEC_COMMAND(xsetid)
+{
+    struct setid wanted = {.added_count = -1};
+    struct kv_stream stream;
+    if (!parse_setid(exec, argv, argc, &wanted) || !kv_exec_open_stream(exec, &stream, argv[1]))
+        return;
+    const char *error = refuse_setid(&stream, &wanted);
+    if (error) {
+        kv_exec_error(exec, error);
+    } else {
+        stream.last_id = wanted.id;
+        if (wanted.added_count >= 0)
+            stream.added_count = (uint64_t)wanted.added_count;
+        if (wanted.max_deleted_id.ms || wanted.max_deleted_id.seq)
+            stream.max_deleted_id = wanted.max_deleted_id;
+        stream.object.changed = true;
+        kv_exec_ok(exec);
+    }
+    kv_stream_close(&stream, "xsetid");
+}

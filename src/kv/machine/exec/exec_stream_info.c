@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Describing streams: XINFO and XPENDING. */
+#include "base/decimal.h"
+#include "kv/machine/exec/exec_stream.h"
+
+#define FULL_COUNT 10
+
+static void
+number_field(struct kv_exec *exec, const char *name, int64_t value)
+{
+    kv_exec_text(exec, name);
+    kv_exec_integer(exec, value);
+}
+
+static void
+optional_field(struct kv_exec *exec, const char *name, bool known, int64_t value)
+{
+    kv_exec_text(exec, name);
+    if (known)
+        kv_exec_integer(exec, value);
+    else
+        kv_exec_null(exec);
+}
+
+static void
+id_field(struct kv_exec *exec, const char *name, struct stream_id id)
+{
+    kv_exec_text(exec, name);
+    kv_exec_id(exec, id);
+}
+
+static int64_t
+since_ms(const struct kv_exec *exec, int64_t then_ms)
+{
+    return then_ms < (int64_t)exec->keys->time_ms
+               ? (int64_t)(exec->keys->time_ms - (uint64_t)then_ms)
+               : 0;
+}
+
+static struct stream_range
+all_pending(struct kv_stream *stream, const struct stream_group *group,
+            const struct stream_consumer *consumer)
+{
+    return kv_stream_pending(stream, group, consumer, STREAM_ID_MIN, STREAM_ID_MAX);
+}
+
+/* Which pending entries a reply lists, and how. */
+struct listing {
+    struct stream_range rows;
+    uint64_t count;
+    int64_t idle_ms_min;
+    bool with_consumer, as_idle;
+};
+
+static void
+list_pending(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group,
+             const struct listing *listing)
+{
+    struct tree_cursor cursor;
+    struct stream_pending pending;
+    size_t mark = kv_exec_mark(exec);
+    uint64_t listed = 0;
+    for (uint64_t i = 0;
+         i < listing->rows.count && listed < listing->count && kv_exec_replying(exec); i++) {
+        struct stream_id id = kv_stream_pending_id(stream, listing->rows.first + i);
+        if (kv_stream_find_pending(stream, &cursor, group, id, &pending) &&
+            since_ms(exec, pending.delivered_ms) >= listing->idle_ms_min) {
+            kv_exec_array(exec, 3 + listing->with_consumer);
+            kv_exec_id(exec, id);
+            if (listing->with_consumer)
+                kv_exec_arg(exec, pending.consumer_name);
+            kv_exec_integer(exec, listing->as_idle ? since_ms(exec, pending.delivered_ms)
+                                                   : pending.delivered_ms);
+            kv_exec_integer(exec, (int64_t)pending.delivery_count);
+            listed++;
+        }
+        kv_tree_close(&cursor);
+    }
+    kv_exec_array_at(exec, mark, listed);
+}
+
+static void
+summarize_pending(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group)
+{
+    struct stream_range rows = all_pending(stream, group, NULL);
+    struct stream_consumer consumer;
+    struct tree_cursor cursor;
+    char text[DECIMAL_BYTES_MAX];
+    uint64_t listed = 0;
+    kv_exec_array(exec, 4);
+    kv_exec_integer(exec, (int64_t)rows.count);
+    if (rows.count == 0) {
+        kv_exec_null(exec);
+        kv_exec_null(exec);
+        kv_exec_null_array(exec);
+        return;
+    }
+    kv_exec_id(exec, kv_stream_pending_id(stream, rows.first));
+    kv_exec_id(exec, kv_stream_pending_id(stream, rows.first + rows.count - 1));
+    size_t mark = kv_exec_mark(exec);
+    rows = kv_stream_consumers(stream, group);
+    kv_tree_at(&cursor, &stream->object, rows.first);
+    for (; rows.count > 0 && kv_stream_step_consumer(&cursor, &consumer); rows.count--) {
+        uint64_t count = all_pending(stream, group, &consumer).count;
+        if (count == 0)
+            continue;
+        kv_exec_array(exec, 2);
+        kv_exec_arg(exec, consumer.name);
+        kv_exec_bulk(exec, text, decimal_put(text, count));
+        listed++;
+    }
+    kv_tree_close(&cursor);
+    kv_exec_array_at(exec, mark, listed);
+}
+
+/* key group [[IDLE ms] start end count [consumer]] */
+KV_EXEC_COMMAND(xpending)
+{
+    struct listing listing = {.with_consumer = true, .as_idle = true};
+    struct kv_stream stream;
+    struct stream_group group;
+    struct stream_consumer consumer;
+    struct stream_id min = STREAM_ID_MIN, max = STREAM_ID_MAX;
+    int64_t count = 0;
+    bool in_range = argc >= 6 && argc <= 9;
+    uint32_t at = in_range && kv_exec_is(argv[3], "idle") ? 5 : 3;
+    if (at == 5 && !kv_exec_integer_arg(exec, argv[4], &listing.idle_ms_min))
+        return;
+    if (argc != 3 && (!in_range || argc < at + 3)) {
+        kv_exec_syntax_error(exec);
+        return;
+    }
+    if (in_range && (!kv_exec_integer_arg(exec, argv[at + 2], &count) ||
+                     !kv_exec_bound_arg(exec, argv[at], false, &min) ||
+                     !kv_exec_bound_arg(exec, argv[at + 1], true, &max)))
+        return;
+    if (!kv_exec_open_group(exec, &stream, argv[1], argv[2], "", &group))
+        return;
+    bool of_consumer = at + 3 < argc;
+    listing.count = count > 0 ? (uint64_t)count : 0;
+    if (!of_consumer || kv_stream_find_consumer(&stream, &group, argv[at + 3], &consumer))
+        listing.rows = kv_stream_pending(&stream, &group, of_consumer ? &consumer : NULL, min, max);
+    if (in_range)
+        list_pending(exec, &stream, &group, &listing);
+    else
+        summarize_pending(exec, &stream, &group);
+    kv_stream_close(&stream, NULL);
+}
+
+/* ---- XINFO; a @count of 0 gives the short form, others the FULL one ---- */
+
+static void
+describe_pending(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group,
+                 const struct stream_consumer *consumer, uint64_t count)
+{
+    struct listing listing = {all_pending(stream, group, consumer), count,
+                              .with_consumer = !consumer};
+    number_field(exec, count ? "pel-count" : "pending", (int64_t)listing.rows.count);
+    if (count) {
+        kv_exec_text(exec, "pending");
+        list_pending(exec, stream, group, &listing);
+    }
+}
+
+static void
+describe_consumers(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group,
+                   uint64_t count)
+{
+    struct stream_range rows = kv_stream_consumers(stream, group);
+    struct stream_consumer consumer;
+    struct tree_cursor cursor;
+    kv_exec_array(exec, rows.count);
+    kv_tree_at(&cursor, &stream->object, rows.first);
+    for (; rows.count > 0 && kv_exec_replying(exec) && kv_stream_step_consumer(&cursor, &consumer);
+         rows.count--) {
+        kv_exec_map(exec, count ? 5 : 4);
+        kv_exec_text(exec, "name");
+        kv_exec_arg(exec, consumer.name);
+        if (count) {
+            number_field(exec, "seen-time", consumer.seen_ms);
+            number_field(exec, "active-time", consumer.active_ms);
+        }
+        describe_pending(exec, stream, group, &consumer, count);
+        if (!count) {
+            number_field(exec, "idle", since_ms(exec, consumer.seen_ms));
+            number_field(exec, "inactive",
+                         consumer.active_ms < 0 ? -1 : since_ms(exec, consumer.active_ms));
+        }
+    }
+    kv_tree_close(&cursor);
+}
+
+static void
+describe_progress(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group)
+{
+    int64_t read = group->read_count;
+    id_field(exec, "last-delivered-id", group->last_id);
+    optional_field(exec, "entries-read", read >= 0, read);
+    struct stream_id first_id = kv_stream_end_id(stream, false);
+    if (stream->length == 0 || (kv_stream_id_compare(group->last_id, first_id) < 0 &&
+                                kv_stream_id_compare(stream->max_deleted_id, first_id) < 0))
+        read = (int64_t)(stream->added_count - stream->length);
+    else if (read < 0 || kv_stream_has_holes(stream, group->last_id))
+        read = kv_stream_read_count_at(stream, group->last_id);
+    optional_field(exec, "lag", read >= 0, (int64_t)(stream->added_count - (uint64_t)read));
+}
+
+static void
+describe_groups(struct kv_exec *exec, struct kv_stream *stream, uint64_t count)
+{
+    struct stream_range rows = kv_stream_groups(stream);
+    struct stream_group group;
+    struct tree_cursor cursor;
+    kv_exec_array(exec, rows.count);
+    kv_tree_at(&cursor, &stream->object, rows.first);
+    for (; rows.count > 0 && kv_exec_replying(exec) && kv_stream_step_group(&cursor, &group);
+         rows.count--) {
+        kv_exec_map(exec, count ? 7 : 6);
+        kv_exec_text(exec, "name");
+        kv_exec_arg(exec, group.name);
+        if (count) {
+            describe_progress(exec, stream, &group);
+            describe_pending(exec, stream, &group, NULL, count);
+            kv_exec_text(exec, "consumers");
+            describe_consumers(exec, stream, &group, count);
+        } else {
+            number_field(exec, "consumers", (int64_t)kv_stream_consumers(stream, &group).count);
+            describe_pending(exec, stream, &group, NULL, 0);
+            describe_progress(exec, stream, &group);
+        }
+    }
+    kv_tree_close(&cursor);
+}
+
+static void
+describe_stream(struct kv_exec *exec, struct kv_stream *stream, uint64_t count)
+{
+    struct stream_range all = kv_stream_entries(stream, STREAM_ID_MIN, STREAM_ID_MAX);
+    kv_exec_map(exec, count ? 9 : 10);
+    number_field(exec, "length", (int64_t)stream->length);
+    /* There is no radix tree. Clients expect these fields, so they describe the tree of pages. */
+    number_field(exec, "radix-tree-keys", (int64_t)stream->object.count);
+    number_field(exec, "radix-tree-nodes", stream->object.height + 1);
+    id_field(exec, "last-generated-id", stream->last_id);
+    id_field(exec, "max-deleted-entry-id", stream->max_deleted_id);
+    number_field(exec, "entries-added", (int64_t)stream->added_count);
+    id_field(exec, "recorded-first-entry-id", kv_stream_end_id(stream, false));
+    if (count) {
+        all.count = all.count < count ? all.count : count;
+        kv_exec_text(exec, "entries");
+        kv_exec_array(exec, all.count);
+        kv_exec_entries(exec, stream, all, false);
+        kv_exec_text(exec, "groups");
+        describe_groups(exec, stream, count);
+        return;
+    }
+    number_field(exec, "groups", (int64_t)kv_stream_groups(stream).count);
+    for (int last = 0; last < 2; last++) {
+        kv_exec_text(exec, last ? "last-entry" : "first-entry");
+        if (all.count == 0)
+            kv_exec_null(exec);
+        else
+            kv_exec_entries(exec, stream,
+                            (struct stream_range){all.first + (last ? all.count - 1 : 0), 1},
+                            false);
+    }
+}
+
+static void
+info_stream(struct kv_exec *exec, struct kv_stream *stream, const struct kv_arg *argv,
+            uint32_t argc)
+{
+    int64_t count = FULL_COUNT;
+    if (argc == 3)
+        describe_stream(exec, stream, 0);
+    else if (!kv_exec_is(argv[3], "full") ||
+             (argc != 4 && (argc != 6 || !kv_exec_is(argv[4], "count"))))
+        kv_exec_subcommand_error(exec, "XINFO", argv[1]);
+    else if (argc == 4 || kv_exec_integer_arg(exec, argv[5], &count))
+        describe_stream(exec, stream,
+                        count > 0   ? (uint64_t)count
+                        : count < 0 ? FULL_COUNT
+                                    : UINT64_MAX);
+}
+
+static void
+info(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_stream stream;
+    struct stream_group group;
+    if (!kv_exec_open_stream(exec, &stream, argv[2]))
+        return;
+    if (!kv_stream_exists(&stream))
+        kv_exec_error(exec, "ERR no such key");
+    else if (kv_exec_is(argv[1], "stream"))
+        info_stream(exec, &stream, argv, argc);
+    else if (kv_exec_is(argv[1], "groups"))
+        describe_groups(exec, &stream, 0);
+    else if (kv_exec_group_of(exec, &stream, argv[3], &group))
+        describe_consumers(exec, &stream, &group, 0);
+    kv_stream_close(&stream, NULL);
+}
+
+static void
+help(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    static const char *const lines[] = {"XINFO STREAM <key> [FULL [COUNT <n>]]",
+                                        "XINFO GROUPS <key>", "XINFO CONSUMERS <key> <group>",
+                                        NULL};
+    kv_exec_help(exec, lines);
+}
+
+KV_EXEC_COMMAND(xinfo)
+{
+    static const struct kv_subcommand table[] = {
+        {"stream", -3, info}, {"groups", 3, info}, {"consumers", 4, info}, {"help", 2, help}};
+    kv_exec_subcommand(exec, "XINFO", table, BASE_COUNT_OF(table), argv, argc);
+}

@@ -1,0 +1,286 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* XREAD and XREADGROUP. */
+#include "kv/machine/exec/exec_stream.h"
+
+#define NOGROUP_HINT " in XREADGROUP with GROUP option"
+
+struct read {
+    bool in_group, no_ack;
+    int64_t timeout_ms; /* -1: it does not block */
+    uint64_t count;
+    const struct kv_arg *group; /* followed by the consumer */
+    const struct kv_arg *keys, *ids;
+    uint32_t key_count;
+};
+
+static bool
+parse_timeout(struct kv_exec *exec, struct kv_arg arg, int64_t *out_ms)
+{
+    if (!kv_exec_range_arg(exec, arg, INT64_MIN, INT64_MAX,
+                           "ERR timeout is not an integer or out of range", out_ms))
+        return false;
+    if (*out_ms >= 0 && *out_ms <= INT64_MAX - (int64_t)exec->keys->time_ms)
+        return true;
+    kv_exec_error(exec, *out_ms < 0 ? "ERR timeout is negative" : "ERR timeout is out of range");
+    return false;
+}
+
+/* Returns the number of arguments that the option at @at takes, or 0 after an error. */
+static uint32_t
+parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t at,
+             struct read *out)
+{
+    int64_t count;
+    bool is_group = at + 2 < argc && kv_exec_is(argv[at], "group");
+    if (at + 1 < argc && kv_exec_is(argv[at], "block"))
+        return parse_timeout(exec, argv[at + 1], &out->timeout_ms) ? 2 : 0;
+    if (at + 1 < argc && kv_exec_is(argv[at], "count")) {
+        if (!kv_exec_integer_arg(exec, argv[at + 1], &count))
+            return 0;
+        out->count = count > 0 ? (uint64_t)count : UINT64_MAX;
+        return 2;
+    }
+    if (!is_group && !kv_exec_is(argv[at], "noack")) {
+        kv_exec_syntax_error(exec);
+        return 0;
+    }
+    if (!out->in_group) {
+        kv_exec_errorf(
+            exec, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
+            is_group ? "GROUP" : "NOACK");
+        return 0;
+    }
+    out->group = is_group ? &argv[at + 1] : out->group;
+    out->no_ack |= !is_group;
+    return is_group ? 3 : 1;
+}
+
+static bool
+parse_read(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struct read *out)
+{
+    uint32_t at = 1;
+    while (at < argc && (at + 1 == argc || !kv_exec_is(argv[at], "streams"))) {
+        uint32_t taken = parse_option(exec, argv, argc, at, out);
+        if (taken == 0)
+            return false;
+        at += taken;
+    }
+    if (at++ == argc) {
+        kv_exec_syntax_error(exec);
+    } else if ((argc - at) % 2) {
+        kv_exec_errorf(
+            exec,
+            "ERR Unbalanced '%s' list of streams: for each stream key an ID or '%c' must "
+            "be specified.",
+            exec->command->name, out->in_group ? '>' : '$');
+    } else if (out->in_group && !out->group) {
+        kv_exec_error(exec, "ERR Missing GROUP option for XREADGROUP");
+    } else {
+        out->key_count = (argc - at) / 2;
+        out->keys = argv + at;
+        out->ids = out->keys + out->key_count;
+        return true;
+    }
+    return false;
+}
+
+/* Checks stream @i, and finds the id after which it is read. */
+static bool
+check_stream(struct kv_exec *exec, const struct read *read, uint32_t i, struct stream_id *out_after)
+{
+    struct kv_stream stream;
+    struct stream_group group;
+    if (read->group
+            ? !kv_exec_open_group(exec, &stream, read->keys[i], *read->group, NOGROUP_HINT, &group)
+            : !kv_exec_open_stream(exec, &stream, read->keys[i]))
+        return false;
+    *out_after = stream.last_id;
+    kv_stream_close(&stream, NULL);
+    if (kv_exec_is(read->ids[i], read->group ? ">" : "$"))
+        return true;
+    if (!kv_exec_is(read->ids[i], read->group ? "$" : ">"))
+        return kv_exec_id_arg(exec, read->ids[i], out_after);
+    kv_exec_error(
+        exec, read->group ? "ERR The $ ID is meaningless in the context of XREADGROUP: you want to "
+                            "read the history of this consumer by specifying a proper ID, or use "
+                            "the > ID to get new messages. The $ ID would just return an empty "
+                            "result set."
+                          : "ERR The > ID can be specified only when calling XREADGROUP using the "
+                            "GROUP <group> <consumer> option.");
+    return false;
+}
+
+static struct stream_range
+entries_after(struct kv_stream *stream, struct stream_id id, uint64_t count_max)
+{
+    struct stream_range range = {0};
+    if (kv_stream_id_step(&id, true))
+        range = kv_stream_entries(stream, id, STREAM_ID_MAX);
+    range.count = range.count < count_max ? range.count : count_max;
+    return range;
+}
+
+/* In RESP3 the reply is a map from key to entries. */
+static void
+reply_key(struct kv_exec *exec, struct kv_arg key)
+{
+    if (!exec->resp3)
+        kv_exec_array(exec, 2);
+    kv_exec_arg(exec, key);
+}
+
+static struct stream_id
+id_at(struct kv_stream *stream, uint64_t rank)
+{
+    struct tree_cursor cursor;
+    struct stream_entry entry = {0};
+    kv_tree_at(&cursor, &stream->object, rank);
+    (void)kv_stream_step(stream, &cursor, false, &entry);
+    kv_tree_close(&cursor);
+    return entry.id;
+}
+
+/* Delivers the last @left entries of the stream, or some of them. Returns how many. */
+static uint64_t
+deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+            struct stream_group *group, struct stream_consumer *consumer, uint64_t left)
+{
+    struct stream_pending pending = {.delivered_ms = (int64_t)exec->keys->time_ms,
+                                     .delivery_count = 1,
+                                     .consumer_number = consumer->number,
+                                     .consumer_name = consumer->name};
+    struct stream_id first_id = kv_stream_end_id(stream, false);
+    uint64_t count = 0;
+    for (; left > 0 && count < read->count && kv_exec_may_deliver(exec); count++, left--) {
+        /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
+        uint64_t rank = stream->object.count - left;
+        pending.id = id_at(stream, rank);
+        kv_exec_entries(exec, stream, (struct stream_range){rank, 1}, false);
+        if (group->read_count >= 0 && kv_stream_id_compare(group->last_id, first_id) >= 0 &&
+            !kv_stream_has_holes(stream, group->last_id))
+            group->read_count += group->read_count < INT64_MAX;
+        else if (stream->added_count > 0)
+            group->read_count = kv_stream_read_count_at(stream, pending.id);
+        group->last_id = pending.id;
+        if (!read->no_ack)
+            kv_stream_put_pending(stream, group, &pending);
+    }
+    kv_stream_put_group(stream, group);
+    if (!read->no_ack) {
+        consumer->active_ms = pending.delivered_ms;
+        kv_stream_put_consumer(stream, group, consumer);
+    }
+    return count;
+}
+
+/* Delivers the consumer's pending entries after @after again. Returns how many. */
+static uint64_t
+deliver_again(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+              const struct stream_group *group, const struct stream_consumer *consumer,
+              struct stream_id after)
+{
+    struct stream_range rows = {0};
+    struct stream_pending pending;
+    struct tree_cursor cursor;
+    uint64_t count = 0;
+    if (kv_stream_id_step(&after, true))
+        rows = kv_stream_pending(stream, group, consumer, after, STREAM_ID_MAX);
+    for (; count < rows.count && count < read->count && kv_exec_may_deliver(exec); count++) {
+        struct stream_id id = kv_stream_pending_id(stream, rows.first + count);
+        struct stream_range entry = kv_stream_entries(stream, id, id);
+        bool found = kv_stream_find_pending(stream, &cursor, group, id, &pending);
+        kv_tree_close(&cursor);
+        if (entry.count == 0 || !found) {
+            kv_exec_array(exec, 2);
+            kv_exec_id(exec, id);
+            kv_exec_null_array(exec);
+            exec->returned_bytes += 4 * (uint64_t)STREAM_ID_BYTES;
+            continue;
+        }
+        kv_exec_entries(exec, stream, entry, false);
+        pending.consumer_name = consumer->name;
+        pending.delivered_ms = (int64_t)exec->keys->time_ms;
+        pending.delivery_count++;
+        kv_stream_put_pending(stream, group, &pending);
+    }
+    return count;
+}
+
+/* Both return whether the stream is part of the reply. */
+static bool
+read_in_group(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+              const struct stream_id *after)
+{
+    struct stream_group group;
+    struct stream_consumer consumer;
+    if (!kv_stream_find_group(stream, read->group[0], &group))
+        return false;
+    kv_exec_see_consumer(exec, stream, &group, read->group[1], &consumer);
+    uint64_t left = after ? 0 : entries_after(stream, group.last_id, UINT64_MAX).count;
+    if (!after && (left == 0 || !kv_exec_may_deliver(exec)))
+        return false;
+    reply_key(exec, stream->object.key);
+    size_t mark = kv_exec_mark(exec);
+    kv_exec_array_at(exec, mark,
+                     after ? deliver_again(exec, read, stream, &group, &consumer, *after)
+                           : deliver_new(exec, read, stream, &group, &consumer, left));
+    return true;
+}
+
+static bool
+read_alone(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+           struct stream_id after)
+{
+    struct stream_range range = entries_after(stream, after, read->count);
+    if (range.count == 0)
+        return false;
+    reply_key(exec, stream->object.key);
+    kv_exec_array(exec, range.count);
+    kv_exec_entries(exec, stream, range, false);
+    return true;
+}
+
+static void
+serve(struct kv_exec *exec, const struct read *read, const struct stream_id *after)
+{
+    struct kv_stream stream;
+    size_t mark = kv_exec_mark(exec);
+    uint64_t served = 0;
+    for (uint32_t i = 0; i < read->key_count && kv_stream_open(&stream, exec->keys, read->keys[i]);
+         i++) {
+        if (read->group)
+            served += read_in_group(exec, read, &stream,
+                                    kv_exec_is(read->ids[i], ">") ? NULL : &after[i]);
+        else
+            served += read_alone(exec, read, &stream, after[i]);
+        kv_stream_close(&stream, NULL);
+    }
+    if (served > 0) {
+        kv_exec_array_at(exec, mark, served);
+        if (exec->out && exec->resp3)
+            exec->out->data[mark] = '%';
+    } else if (read->timeout_ms < 0 ||
+               !kv_exec_block(exec, KV_STREAM, read->keys, read->key_count,
+                              read->group ? *read->group : (struct kv_arg){0},
+                              (uint64_t)read->timeout_ms)) {
+        kv_exec_null_array(exec);
+    } else if (exec->out && !read->group) {
+        wire_put_raw(exec->out, after, read->key_count * sizeof(*after));
+    }
+}
+
+KV_EXEC_COMMAND(xread)
+{
+    struct read read = {
+        .in_group = exec->command->kind == KV_WRITE, .timeout_ms = -1, .count = UINT64_MAX};
+    if (!parse_read(exec, argv, argc, &read))
+        return;
+    struct stream_id *after = mem_alloc(read.key_count * sizeof(*after));
+    bool valid = true;
+    for (uint32_t i = 0; i < read.key_count && valid; i++)
+        valid = check_stream(exec, &read, i, &after[i]);
+    if (valid &&
+        (!read.group || (kv_exec_sizes_ok(exec, read.group[1], 0) && kv_exec_return_fits(exec, 0))))
+        serve(exec, &read, after);
+    mem_free(after);
+}

@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Dividing a command among partitions, and submitting its pieces (kv/server/conn/spread.h). */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "kv/machine/keyspace.h"
+#include "kv/server/conn/spread.h"
+#include "skein/shard.h"
+
+static void
+add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_arg *argv,
+          uint32_t argc)
+{
+    const struct kv_command *command = spread->command;
+    struct kv_conn *conn = spread->conn;
+    struct wire_writer out = {0};
+    kv_batch_begin(&out, &conn->face->options.limits);
+    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
+    mem_grow(&spread->calls, &spread->capacity, spread->count, sizeof(*spread->calls));
+    struct kv_call *call = &spread->calls[spread->count++];
+    *call = (struct kv_call){
+        .slots = slots,
+        .call = kv_conn_call(conn, command->kind == KV_WRITE, bytes_copy(out.data, out.count)),
+        /* The keys in the replies to KEYS and SCAN can be filtered instead. */
+        .awaits_pruning = command->kind == KV_READ && !command->first_key &&
+                          (command->spread == KV_SPREAD_SUM || command->spread == KV_SPREAD_ANY)};
+    call->call.session = spread->session;
+    call->call.sequence = spread->sequence;
+    wire_writer_deinit(&out);
+}
+
+/* Every argument after the name is a key, or with MSET a key and its value. */
+static int
+divide_keys(struct kv_spreading *spread)
+{
+    const struct kv_layout *layout = spread->conn->face->layout;
+    const struct kv_arg *argv = spread->argv;
+    uint32_t step = (uint32_t)spread->command->key_step;
+    /* A list of keys for each partition: its first key, and after each key the next. */
+    size_t link_count = (size_t)layout->count + spread->argc;
+    uint32_t *firsts = mem_try_alloc(link_count * sizeof(*firsts));
+    struct kv_arg *own = mem_try_alloc(spread->argc * sizeof(*own));
+    if (!firsts || !own) {
+        mem_free(firsts);
+        mem_free(own);
+        return -SKEIN_ENOMEM;
+    }
+    uint32_t *nexts = firsts + layout->count;
+    memset(firsts, 0, link_count * sizeof(*firsts));
+    for (uint32_t i = spread->argc; i > step;) {
+        i -= step;
+        if (spread->call_of[i] && kv_spread_counts(&spread->calls[spread->call_of[i] - 1]))
+            continue;
+        uint32_t *first = &firsts[kv_layout_owner(layout, kv_slot(argv[i])) - layout->parts];
+        nexts[i] = *first;
+        *first = i;
+    }
+    own[0] = argv[0];
+    for (uint32_t part = 0; part < layout->count; part++) {
+        uint32_t argc = 1;
+        for (uint32_t i = firsts[part]; i; i = nexts[i], argc += step) {
+            memcpy(&own[argc], &argv[i], step * sizeof(*own));
+            spread->call_of[i] = (uint32_t)spread->count + 1;
+        }
+        if (argc > 1)
+            add_piece(spread, layout->parts[part].slots, own, argc);
+    }
+    mem_free(firsts);
+    mem_free(own);
+    return 0;
+}
+
+/* Partitions never merge, so those of a newer layout lie within @slots or outside. */
+static void
+divide_slots(struct kv_spreading *spread, struct kv_slots slots, const struct kv_arg *argv)
+{
+    struct kv_conn *conn = spread->conn;
+    const struct kv_layout *layout = conn->face->layout;
+    bool own_only = spread->command->kind == KV_READ && kv_conn_wants_redirects(conn);
+    for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
+        if (kv_slots_cover(slots, part->slots) && (!own_only || kv_face_holds(conn->face, part)))
+            add_piece(spread, part->slots, argv, spread->argc);
+}
+
+/* What the machine, too, takes for a cursor; UINT64_MAX: nothing, or larger. */
+static uint64_t
+parse_cursor(struct kv_arg arg)
+{
+    uint64_t value = arg.count ? 0 : UINT64_MAX;
+    for (size_t i = 0; i < arg.count; i++) {
+        uint8_t digit = (uint8_t)(arg.data[i] - '0');
+        if (digit > 9 || value > (UINT64_MAX - digit) / 10)
+            return UINT64_MAX;
+        value = value * 10 + digit;
+    }
+    return value;
+}
+
+/* A step of SCAN is begun anew after a split. A cursor beyond all groups is left to the machine,
+ * which ends the scan or refuses it. */
+static int
+divide_scan(struct kv_spreading *spread)
+{
+    const struct kv_layout *layout = spread->conn->face->layout;
+    uint64_t cursor = parse_cursor(spread->argv[1]);
+    uint64_t group = cursor / (KEYSPACE_HASH_MAX + 1), hash = cursor & KEYSPACE_HASH_MAX;
+    uint32_t last = layout->group_count - 1;
+    struct kv_arg *own = mem_try_alloc(spread->argc * sizeof(*own));
+    char text[24];
+    if (!own)
+        return -SKEIN_ENOMEM;
+    for (size_t i = 0; i < spread->count; i++)
+        spread->calls[i].call.status = -SKEIN_EMOVED;
+    if (layout->epoch && group < last) /* it is from before the map */
+        hash = 0;
+    memcpy(own, spread->argv, spread->argc * sizeof(*own));
+    if (group <= last)
+        own[1] = (struct kv_arg){(const uint8_t *)text,
+                                 (size_t)snprintf(text, sizeof(text), "%" PRIu64, hash)};
+    spread->group_count = layout->group_count;
+    spread->cursor_group = group <= last && !layout->epoch ? (uint32_t)group : last;
+    divide_slots(spread, layout->epoch ? KV_SLOTS_ALL : layout->parts[spread->cursor_group].slots,
+                 own);
+    mem_free(own);
+    return 0;
+}
+
+/* Adds the pieces that are missing after the calls from @begun on. */
+static int
+divide(struct kv_spreading *spread, size_t begun)
+{
+    size_t count = spread->count;
+    spread->is_partitioned = spread->conn->face->layout->epoch != 0;
+    if (spread->command->spread == KV_SPREAD_WALK)
+        return divide_scan(spread);
+    if (spread->call_of)
+        return divide_keys(spread);
+    if (count == 0)
+        divide_slots(spread, KV_SLOTS_ALL, spread->argv);
+    for (size_t i = begun; i < count; i++)
+        if (!kv_spread_counts(&spread->calls[i]))
+            divide_slots(spread, spread->calls[i].slots, spread->argv);
+    return 0;
+}
+
+/*
+ * One status for all pieces. Of a write "not applied" may be said only when it is true of every
+ * piece: once some are done, or may be, and others not, its outcome is what UNKNOWN says.
+ * @missing: why further pieces could not be made, or 0.
+ */
+static int
+outcome(const struct kv_spreading *spread, int missing)
+{
+    bool touched = false, differ = false;
+    int first = missing;
+    for (size_t i = 0; i < spread->count; i++) {
+        int status = spread->calls[i].call.status;
+        if (kv_spread_counts(&spread->calls[i]) && first == 0)
+            first = status;
+    }
+    for (size_t i = 0; i < spread->count; i++) {
+        int status = spread->calls[i].call.status;
+        differ |= kv_spread_counts(&spread->calls[i]) && status != first;
+        touched |= status == 0 || status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED ||
+                   status == -SKEIN_EREPEATED || status == -SKEIN_ESESSION;
+    }
+    return spread->command->kind == KV_WRITE && touched && differ ? -SKEIN_EUNKNOWN : first;
+}
+
+static int
+submit(struct kv_spreading *spread, uint64_t deadline_ns)
+{
+    bool moved = true;
+    int rc = 0;
+    for (size_t begun = 0; moved && rc == 0;) {
+        size_t count = spread->count;
+        rc = divide(spread, begun);
+        begun = count;
+        moved = false;
+        if (spread->count > begun)
+            kv_submit_all(spread->conn->face, spread->calls + begun,
+                          (uint32_t)(spread->count - begun), deadline_ns);
+        for (size_t i = begun; i < spread->count; i++)
+            moved |= !kv_spread_counts(&spread->calls[i]);
+    }
+    return outcome(spread, rc);
+}
+
+/* The machine refuses an MSET as a whole for a key or a value that is too long. Such a pair is
+ * therefore sent alone, and nothing is written. */
+static void
+keep_refused_pair(struct kv_spreading *spread, struct kv_arg pair[3])
+{
+    const struct kv_limits *limits = &spread->conn->face->options.limits;
+    for (uint32_t i = 1; i < spread->argc; i += 2) {
+        const struct kv_arg *argv = spread->argv;
+        if (argv[i].count <= limits->key_bytes_max && argv[i + 1].count <= limits->value_bytes_max)
+            continue;
+        pair[0] = argv[0];
+        pair[1] = argv[i];
+        pair[2] = argv[i + 1];
+        spread->argv = pair;
+        spread->argc = 3;
+        return;
+    }
+}
+
+static void
+carry_out(struct kv_spreading *spread)
+{
+    struct kv_conn *conn = spread->conn;
+    struct kv_face *face = conn->face;
+    uint64_t begun_ns = skein_now_ns(), timeout_ns = face->options.command_timeout_ns;
+    bool read = spread->command->kind == KV_READ;
+    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY : 0;
+    if (spread->command->first_key) {
+        spread->call_of = mem_try_alloc(spread->argc * sizeof(*spread->call_of));
+        if (spread->call_of)
+            memset(spread->call_of, 0, spread->argc * sizeof(*spread->call_of));
+        else
+            rc = -SKEIN_ENOMEM;
+    }
+    if (rc == 0) {
+        struct kv_measure measure;
+        kv_measure_begin(&measure, begun_ns);
+        face->waiting_count++;
+        rc = submit(spread, begun_ns + timeout_ns);
+        face->waiting_count--;
+        kv_measure_end_command(&measure, conn);
+    }
+    kv_face_metrics_batch(face, !read, skein_now_ns() - begun_ns);
+    face->stats.batches += spread->count;
+    face->stats.failed_batches += rc < 0 ? spread->count : 0;
+    if (rc == 0)
+        kv_spread_reply(spread);
+    else
+        kv_conn_error(conn_buffer_out(conn), rc, read, timeout_ns);
+}
+
+void
+kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
+               const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_spreading spread = {conn, command, argv, argc, session, sequence};
+    struct kv_arg pair[3];
+    if (command->spread == KV_SPREAD_REFUSED) {
+        kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
+        return;
+    }
+    if (command->key_step == 2 && argc % 2 == 0) {
+        kv_reply_wrong_arity(conn_buffer_out(conn), command);
+        return;
+    }
+    if (command->key_step == 2)
+        keep_refused_pair(&spread, pair);
+    carry_out(&spread);
+    for (size_t i = 0; i < spread.count; i++) {
+        bytes_unref(&spread.calls[i].call.command);
+        bytes_unref(&spread.calls[i].call.reply);
+    }
+    mem_free(spread.calls);
+    mem_free(spread.call_of);
+}
