@@ -91,7 +91,7 @@ print_partitions(const struct rescue_report *report)
         "  - When you empty another member's directory, KEEP ITS FOLDER \"partitions\", which has "
         "the keys.\n"
         "  - Data nodes need no change. If a node that is left shows a higher partition_epoch in "
-        "INFO,\n    this map is outdated and would delete replicas: restore a backup instead.\n"
+        "INFO,\n    this map may be outdated. If that node then exits, restore a backup.\n"
         "  - Once the others are added again, see skein cluster partitions. For each partition "
         "that still\n    has no leader: skein cluster recover-partition\n",
         report->map_epoch);

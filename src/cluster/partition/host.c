@@ -67,6 +67,15 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
         partition_map_unref(map);
         return;
     }
+    /* Following it would delete replicas that have the only copy of their keys. */
+    if (shard->map && !partition_map_continues(map, shard->map)) {
+        partition_fail(shard->host, -SKEIN_EIDENTITY,
+                       "the cluster's partition map lacks a split or move that this node has seen, "
+                       "so the root was recovered from an outdated member; this node's replicas "
+                       "are untouched: recover from a later member, or restore a backup");
+        partition_map_unref(map);
+        return;
+    }
     partition_map_unref(shard->map);
     shard->map = map;
     cells_follow_map(shard);

@@ -161,6 +161,27 @@ partition_share(const struct partition_map *map, const struct partition *partiti
     return (end - (double)partition_bound_number(&partition->start)) / 0x1p64;
 }
 
+/* Partitions keep their order, and a holder that has left returns only with a later epoch. */
+bool
+partition_map_continues(const struct partition_map *map, const struct partition_map *old)
+{
+    const struct partition *now = map->partitions, *end = now + map->count;
+    for (struct partition *was = old->partitions; was < old->partitions + old->count; was++) {
+        while (now < end && now->id != was->id)
+            now++;
+        if (now == end || now->generation < was->generation ||
+            partition_bound_compare(&now->start, &was->start) != 0)
+            return false;
+        for (uint32_t i = 0; i < now->holder_count; i++) {
+            const struct partition_holder *holder = partition_holder(was, now->holders[i].node);
+            uint32_t since = now->holders[i].since;
+            if (since <= old->epoch && !(holder && holder->since == since))
+                return false;
+        }
+    }
+    return true;
+}
+
 void
 partition_map_commit_split(struct partition_map *map)
 {

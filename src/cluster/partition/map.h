@@ -119,6 +119,9 @@ struct partition_node *partition_map_add_node(struct partition_map *map, uint32_
 uint32_t partition_map_holds(const struct partition_map *map, uint32_t node);
 /* partition_map_is_settled - no split, move, pruning or rebalancing is in progress. */
 bool partition_map_is_settled(const struct partition_map *map);
+/* partition_map_continues - whether @map can have come from @old, which has a lower epoch. It has
+ * not if the root was recovered from a member that had missed a split or move. */
+bool partition_map_continues(const struct partition_map *map, const struct partition_map *old);
 /* partition_map_owning_count - the number of partitions that own keys. */
 uint32_t partition_map_owning_count(const struct partition_map *map);
 

@@ -301,6 +301,45 @@ the_stored_form(void **state)
     }
 }
 
+static struct partition_map *
+copy_of(const struct partition_map *map)
+{
+    struct wire_writer out = {0};
+    partition_map_encode(&out, map);
+    struct partition_map *copy = partition_map_decode(bytes_borrow(out.data, out.count));
+    assert_non_null(copy);
+    wire_writer_deinit(&out);
+    return copy;
+}
+
+static void
+a_map_that_went_back_is_noticed(void **state)
+{
+    (void)state;
+    struct partition_map *map = cluster_of(1, 4, 0);
+    map->rebalancing = true;
+    map->epoch = 1;
+    uint32_t noticed = 0;
+    for (bool changed = true; changed;) {
+        struct partition_map *old = copy_of(map);
+        changed = partition_plan(map, health);
+        bool splits = map->split.pending;
+        bool moves = carry_out(map) > 0;
+        map->epoch++;
+        assert_true(partition_map_continues(map, old));
+        old->epoch = map->epoch + 1;
+        assert_int_equal(partition_map_continues(old, map), !splits && !moves);
+        noticed |= (uint32_t)splits | (uint32_t)moves << 1;
+        partition_map_unref(old);
+        if (!changed && map->node_count == 4) {
+            add_nodes(map, 5, 5, 0);
+            changed = map->rebalancing = true;
+        }
+    }
+    assert_int_equal(noticed, 3);
+    partition_map_unref(map);
+}
+
 int
 main(void)
 {
@@ -315,6 +354,7 @@ main(void)
         cmocka_unit_test(a_lost_majority_blocks_no_other_repair),
         cmocka_unit_test(a_move_to_the_last_spare_node_ends_if_that_dies),
         cmocka_unit_test(a_node_is_needed_while_a_majority_depends_on_it),
+        cmocka_unit_test(a_map_that_went_back_is_noticed),
         cmocka_unit_test(the_stored_form)};
     return cmocka_run_group_tests_name("partition map", tests, NULL, NULL);
 }
