@@ -9,10 +9,10 @@
 #include "disk/wal/wal.h"
 #include "raft/raft.h"
 
-/* Log writes with entries under way before proposals are gathered instead of proposed. */
+/* Log writes with entries in flight before proposals are gathered instead of proposed. */
 #define REPLICA_WRITES_AHEAD 2u
 
-/* A Ready whose log write is under way. */
+/* A Ready whose log write is in flight. */
 struct durable_write {
     struct skein_list link;
     struct wal_write write;

@@ -18,7 +18,7 @@
 enum kv_command_kind { KV_LOCAL, KV_READ, KV_WRITE };
 
 /* What becomes of a command whose keys are in several groups, or which is for all of them
- * (kv/server/conn/conn_spread.c): its parts, one a group, are carried out beside each other, and
+ * (kv/server/conn/conn_spread.c): its parts, one a group, are executed in parallel, and
  * the replies made one. */
 enum kv_spread {
     KV_SPREAD_REFUSED, /* it is one write, or none: CROSSSLOT */

@@ -21,7 +21,7 @@ struct replica_removal {
 void members_note_removed(struct replica *replica);
 /* members_note_other_disk - a core named @commit to another disk of this node. When this one lacks
  * it, and no leader speaks to it either, the other one has its place: members_tick ends this one. A
- * new disk hears what is for the one before it, too: nothing that it lacks once it is let in. */
+ * new disk hears what is for the one before it, too: nothing that it lacks once it is admitted. */
 void members_note_other_disk(struct replica *replica, uint64_t commit);
 
 #endif

@@ -36,7 +36,7 @@ void forward_retry_reads(struct replica *replica, uint32_t leader);
 void forward_give_up(struct replica *replica, uint64_t now_ns);
 /* forward_lost - the link to @node broke: reads start again, writes keep waiting. */
 void forward_lost(struct replica *replica, uint32_t node);
-/* forward_forget_token - the link to @peer broke: what is handed on to it from now on carries no
+/* forward_forget_token - the link to @peer broke: what is forwarded to it from now on carries no
  * token until it has named one. */
 void forward_forget_token(struct host *host, struct peer *peer);
 

@@ -44,7 +44,7 @@ bool reads_is_local(const struct request *request);
 void reads_drop(struct replica *replica);
 void reads_tick(struct replica *replica, uint64_t now_ns);
 /* reads_prove - the state holds what was committed before @since_boot_ns, by the boot clock; false:
- * not proven yet, and a round for it is under way if there is anybody to ask. */
+ * not proven yet, and a round for it is in flight if there is anybody to ask. */
 bool reads_prove(struct replica *replica, uint64_t since_boot_ns, uint64_t now_ns);
 /* reads_answered - @batch, @count reads. */
 void reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t count);

@@ -16,7 +16,7 @@
  *   QUEUED --leader here, write--> PROPOSED --applied--> done
  *     |  ^ \--leader here, read--> READING  --applied--> done
  *     |  |  \-leader elsewhere---> FORWARDED --reply---> done
- *     |  +---- certainly not carried out (NOT_LEADER), or repeatable: reads, writes in sessions
+ *     |  +---- certainly not executed (NOT_LEADER), or repeatable: reads, writes in sessions
  *     +--deadline--> -SKEIN_ENOLEADER
  *
  * A local request lies on its submitter's stack, which leaves it only through request_finish or
@@ -44,7 +44,7 @@ struct request {
     enum replica_level level; /* of a read */
     uint64_t stale_ns;
     bool in_session;     /* a write, its command as sessions_encode makes it */
-    bool doubtful;       /* it was handed on before, and may have been executed then */
+    bool doubtful;       /* it was forwarded before, and may have been executed then */
     bool is_control;     /* marked as in_session, but never resent (control/control.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     uint32_t generation; /* control/fence.h */
@@ -100,7 +100,7 @@ struct host_requests {
  * freed. */
 void request_finish(struct replica *replica, struct request *request, int status, const void *reply,
                     size_t reply_bytes);
-/* request_repeatable - may be carried out again whatever became of it: a read, or a write in a
+/* request_repeatable - may be executed again whatever became of it: a read, or a write in a
  * session. */
 static inline bool
 request_repeatable(const struct request *request)
@@ -109,11 +109,11 @@ request_repeatable(const struct request *request)
 }
 /* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);
-/* request_requeue - certainly not carried out, or repeatable: back to the queue. */
+/* request_requeue - certainly not executed, or repeatable: back to the queue. */
 void request_requeue(struct replica *replica, struct request *request);
-/* request_repeat - of a repeatable one nobody knows whether it was carried out: once more. */
+/* request_repeat - of a repeatable one nobody knows whether it was executed: once more. */
 void request_repeat(struct replica *replica, struct request *request);
-/* request_finish_all - every request; queued ones with @queued_status, writes under way are
+/* request_finish_all - every request; queued ones with @queued_status, writes in flight are
  * unknown. */
 void request_finish_all(struct replica *replica, int queued_status);
 /* request_send_away - queued ones, by a node that was removed: another one carries them out. */
