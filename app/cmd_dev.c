@@ -121,7 +121,7 @@ prepare(struct dev *dev)
     }
     if (rc < 0)
         return rc;
-    rc = skein_file_mkdir(dev->options.data_dir, 0755);
+    rc = skein_file_mkdir(dev->options.data_dir, 0700);
     if (rc < 0 && rc != -EEXIST) {
         fprintf(stderr,
                 "skein dev: %s: cannot be made: %s; choose another folder with --data (its parent "

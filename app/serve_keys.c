@@ -104,7 +104,7 @@ load_or_make_key(const char *dir, struct skein_key *out_key, char out_why[512])
     snprintf(path, sizeof path, "%s/node.key", dir);
     int rc = skein_key_load(out_key, path);
     if (rc == -ENOENT) {
-        rc = skein_file_mkdir(dir, 0755);
+        rc = skein_file_mkdir(dir, 0700);
         if (rc == 0 || rc == -EEXIST)
             rc = skein_key_generate(out_key);
         if (rc == 0)

@@ -26,7 +26,7 @@ static int
 file_write(const char *path, const uint8_t *file, size_t bytes)
 {
     int handle =
-        skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0644);
+        skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     if (handle < 0)
         return handle;
     int rc = skein_file_pwrite(handle, file, bytes, 0, 0);

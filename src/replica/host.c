@@ -206,7 +206,7 @@ int
 host_lock(struct host *host, char out_why[512])
 {
     char path[4200], parent[4100];
-    int rc = skein_file_mkdir(host->data_dir, 0755);
+    int rc = skein_file_mkdir(host->data_dir, 0700);
     bool is_new = rc == 0;
     if (is_new || rc == -EEXIST) {
         /* Also when it is there: whoever made it may have died, or failed, before this. A parent
@@ -223,7 +223,7 @@ host_lock(struct host *host, char out_why[512])
         return rc;
     }
     snprintf(path, sizeof path, "%s/LOCK", host->data_dir);
-    rc = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0644);
+    rc = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
     if (rc < 0)
         return disk_explain(rc, "cannot open", path, out_why);
     host->lock = rc;

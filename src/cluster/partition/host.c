@@ -99,7 +99,7 @@ partition_await_map(struct partition_shard *shard, uint32_t epoch, uint64_t dead
 int
 partition_make_dir(struct partition_host *host)
 {
-    int rc = skein_file_mkdir(host->data_dir, 0755);
+    int rc = skein_file_mkdir(host->data_dir, 0700);
     return rc < 0 && rc != -EEXIST ? rc : skein_file_sync_directory(host->root_dir);
 }
 
@@ -107,13 +107,13 @@ int
 partition_lock_directory(const char *dir, char out_why[512])
 {
     char path[4096];
-    int rc = skein_file_make_path(dir, 0755);
+    int rc = skein_file_make_path(dir, 0700);
     snprintf(path, sizeof path, "%.4000s/..", dir);
     if (rc == 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
         rc = 0; /* a parent that may not be read did not get the directory from us */
     snprintf(path, sizeof path, "%.4000s/LOCK", dir);
     if (rc == 0)
-        rc = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0644);
+        rc = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
     if (rc >= 0 && skein_file_lock(rc) < 0) {
         skein_close(rc);
         rc = -SKEIN_EBUSY;

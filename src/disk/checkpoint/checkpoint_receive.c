@@ -52,7 +52,7 @@ checkpoint_receive_begin(struct checkpoint_receiver **out_receiver, const char *
     receiver->handle =
         rc < 0 ? rc
                : skein_file_open(receiver->path,
-                                 SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_DIRECT, 0644);
+                                 SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_DIRECT, 0600);
     if (receiver->handle < 0) {
         rc = receiver->handle;
         mem_free(receiver);

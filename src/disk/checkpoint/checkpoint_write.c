@@ -37,7 +37,7 @@ file_open(struct checkpoint_writer *writer, const char *dir)
     checkpoint_spare_path(dir, spare);
     writer->recycled = skein_file_rename(spare, writer->path) == 0;
     if (!writer->recycled)
-        return skein_file_open(writer->path, flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0644);
+        return skein_file_open(writer->path, flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     int rc = skein_file_sync_directory(dir);
     if (rc == 0)
         rc = skein_file_open(writer->path, flags, 0);

@@ -155,7 +155,7 @@ directory_make(struct wal *wal, char out_why[512])
 {
     if (strlen(wal->dir) > WAL_PATH_BYTES - 32)
         return disk_explain(-ENAMETOOLONG, "cannot use the log's directory", wal->dir, out_why);
-    int rc = skein_file_mkdir(wal->dir, 0755);
+    int rc = skein_file_mkdir(wal->dir, 0700);
     if (rc == -EEXIST)
         return 0;
     if (rc < 0)

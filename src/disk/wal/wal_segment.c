@@ -50,7 +50,7 @@ segment_open(struct wal *wal, uint32_t number)
     else
         wal_path(wal, number, ".tmp", name);
     int handle =
-        skein_file_open(name, again ? flags : flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0644);
+        skein_file_open(name, again ? flags : flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     if (handle < 0)
         return handle;
     int rc = again ? segment_renew(wal, handle, number) : segment_fill(wal, handle, number);

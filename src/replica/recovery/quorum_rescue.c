@@ -161,7 +161,7 @@ stage_group(struct rescue *rescue, struct replica *replica, const struct identit
         if (snprintf(dir, sizeof dir, "%s/groups/%" PRIu32, rescue->dir, replica->group) >=
             (int)sizeof dir)
             return -ENAMETOOLONG;
-        rc = skein_file_mkdir(dir, 0755);
+        rc = skein_file_mkdir(dir, 0700);
     }
     if (rc < 0 || replica->applied_index == 0)
         return rc;
@@ -205,11 +205,11 @@ stage(struct rescue *rescue)
     next.map.ids[0] = genesis_raft_id(next.node, next.incarnation);
     next.map.count = 1;
     snprintf(groups, sizeof groups, "%s/groups", rescue->dir);
-    int rc = skein_file_mkdir(rescue->dir, 0755);
+    int rc = skein_file_mkdir(rescue->dir, 0700);
     if (rc == 0)
         rc = skein_file_sync_directory(rescue->options->data_dir);
     if (rc == 0 && host->group_count > 1)
-        rc = skein_file_mkdir(groups, 0755);
+        rc = skein_file_mkdir(groups, 0700);
     for (uint32_t i = 0; i < host->group_count && rc == 0; i++)
         rc = stage_group(rescue, host->groups[i], &next);
     if (rc == 0 && host->group_count > 1)

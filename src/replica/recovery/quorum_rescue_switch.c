@@ -131,7 +131,7 @@ mark_moved(struct rescue *rescue)
     int rc = path_in(path, rescue->dir, "moved");
     if (rc == 0)
         rc = step(rescue);
-    int file = rc == 0 ? skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0644) : rc;
+    int file = rc == 0 ? skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600) : rc;
     if (file < 0)
         return file;
     rc = skein_file_sync(file, 0);
@@ -148,7 +148,7 @@ move_old(struct rescue *rescue)
     char former[RESCUE_PATH_BYTES];
     int rc = path_in(former, data_dir, rescue->report->former_dir);
     if (rc == 0)
-        rc = skein_file_mkdir(former, 0755);
+        rc = skein_file_mkdir(former, 0700);
     if (rc == 0 || rc == -EEXIST)
         rc = skein_file_list(data_dir, &names);
     for (size_t i = 0; rc == 0 && i < names.count; i++)

@@ -299,9 +299,9 @@ recover_make_directories(struct host *host, char out_why[512])
     if (host->group_count == 1)
         return 0;
     snprintf(path, sizeof path, "%s/groups", host->data_dir);
-    rc = skein_file_mkdir(path, 0755);
+    rc = skein_file_mkdir(path, 0700);
     for (uint32_t i = 1; i < host->group_count && (rc == 0 || rc == -EEXIST); i++) {
-        rc = skein_file_mkdir(host->groups[i]->dir, 0755);
+        rc = skein_file_mkdir(host->groups[i]->dir, 0700);
         if (rc == -EEXIST) /* what an earlier process has renamed there: host.c, sync_names */
             rc = skein_file_sync_directory(host->groups[i]->dir);
     }

@@ -160,7 +160,7 @@ static int
 target_make(const char *dir, char out_why[512])
 {
     struct skein_names names = {0};
-    int rc = skein_file_mkdir(dir, 0755);
+    int rc = skein_file_mkdir(dir, 0700);
     if (rc < 0 && rc != -EEXIST)
         return disk_explain(rc, "cannot create the data directory", dir, out_why);
     rc = skein_file_list(dir, &names);
@@ -256,7 +256,7 @@ make_group_dir(const char *data_dir, uint32_t group, char out_dir[4096])
                            : snprintf(out_dir, 4096, "%s/groups/%" PRIu32, data_dir, group);
     if (count >= 4096)
         return -ENAMETOOLONG;
-    return group == 0 ? 0 : skein_file_mkdir(out_dir, 0755);
+    return group == 0 ? 0 : skein_file_mkdir(out_dir, 0700);
 }
 
 static int
@@ -267,7 +267,7 @@ write_all(const struct backup_restore *restore, const struct identity *identity,
     int rc = 0;
     snprintf(groups, sizeof groups, "%.4000s/groups", restore->data_dir);
     if (set->count > 1)
-        rc = skein_file_mkdir(groups, 0755);
+        rc = skein_file_mkdir(groups, 0700);
     for (uint32_t i = 0; rc == 0 && i < set->count; i++) {
         struct checkpoint_reader *reader;
         struct checkpoint_info info;
@@ -392,7 +392,7 @@ backup_create(const struct backup_restore *restore, const struct backup_state *s
     draw_identity(restore, state->group_count, &identity);
     snprintf(groups, sizeof groups, "%.4000s/groups", restore->data_dir);
     if (state->group_count > 1)
-        rc = skein_file_mkdir(groups, 0755);
+        rc = skein_file_mkdir(groups, 0700);
     for (uint32_t i = 0; rc == 0 && i < state->group_count; i++) {
         rc = make_group_dir(restore->data_dir, i, dir);
         if (rc == 0)

@@ -117,7 +117,7 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
     if (rc == 0)
         rc = mdb_env_set_maxreaders(table->env, READERS_MAX);
     if (rc == 0)
-        rc = mdb_env_open(table->env, table->dir, MDB_NOTLS | MDB_NORDAHEAD, 0644);
+        rc = mdb_env_open(table->env, table->dir, MDB_NOTLS | MDB_NORDAHEAD, 0600);
     if (rc == 0)
         return 0;
     mdb_env_close(table->env);
@@ -180,7 +180,7 @@ static int
 make_dir(const char *dir, char out_why[512])
 {
     char parent[4200];
-    int rc = skein_file_mkdir(dir, 0755);
+    int rc = skein_file_mkdir(dir, 0700);
     if (rc == -EEXIST)
         return 0;
     snprintf(parent, sizeof(parent), "%.4000s/..", dir);
