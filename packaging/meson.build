@@ -15,7 +15,11 @@ man3 = custom_target('man3', output: 'man3', depfile: 'man3.d',
   install: true, install_dir: get_option('mandir'))
 
 # Everything that has to be built for an installation, without tests and examples.
-alias_target('installable', skein_exe, libskein, libskein_sim, libskein_test, man3)
+installable = [skein_exe, archives, libskein, libskein_sim, libskein_test, man3]
+if is_variable('protoc_gen_skein')
+  installable += protoc_gen_skein
+endif
+alias_target('installable', installable)
 
 systemd_dir = prefix / 'lib/systemd/system'
 foreach unit : ['skein@.service', 'skein-snapshot.service']

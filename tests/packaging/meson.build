@@ -2,7 +2,6 @@
 # Skein as other projects and operators get it. Sanitized libraries cannot be linked or loaded as
 # a user would, so these tests are all `unsanitized`.
 build_root = meson.project_build_root()
-installable = [skein_exe, archives, libskein, libskein_sim, man3]
 test('symbols', bash, args: [files('symbols_test.sh'), build_root, meson.project_version()],
   depends: installable, suite: ['program', 'unsanitized'], timeout: 120)
 test('install', bash, args: [files('install_test.sh'), build_root],
