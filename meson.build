@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 project('skein', 'c',
-  version: '0.1.0',
+  version: '0.3.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0',
   default_options: ['c_std=gnu11', 'warning_level=2', 'buildtype=debugoptimized', 'b_ndebug=false'])
@@ -70,7 +70,7 @@ subdir('testkit')
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.
-soversion = '0'
+soversion = '1'
 archives = custom_target('archives', input: libskein_parts + libskein_sim_parts + testkit_lib,
   output: ['libskein.a', 'libskein-sim.a', 'libskein-test.a', 'libskein.map'],
   command: [find_program('tools/pack-libraries'), meson.project_version(), '@OUTPUT@',

@@ -5,7 +5,8 @@
 #include "app/flags.h"
 #include "replica/link/link_tcp.h"
 
-/* The options of `skein serve` for a cluster that forms and repairs itself (docs/cluster.md). */
+/* The options of `skein serve` for a cluster that forms and repairs itself
+ * (docs/store/cluster.md). */
 
 struct kv_node;
 struct replica;

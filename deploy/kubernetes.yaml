@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Three voters and one learner, which replaces a voter that stays dead. See docs/deployment.md.
+# Three voters and one learner, which replaces a voter that stays dead. See docs/store/deployment.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -67,7 +67,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: skein}
       containers:
         - name: skein
-          image: skein:0.1.0
+          image: skein:0.3.0
           args:
             - serve
             - --discover=dns:skein-peers

@@ -49,7 +49,7 @@ if build_tests
   refuse_io_uring = executable('refuse_io_uring', 'refuse_io_uring.c')
   foreach t : [
       ['man', 'man_test.sh', [meson.project_source_root() / 'docs/man'], []],
-      ['reference', 'reference_test.sh', [meson.project_source_root() / 'docs'], ['unsanitized']],
+      ['reference', 'reference_test.sh', [meson.project_source_root() / 'docs/store'], ['unsanitized']],
       ['backend', 'backend_test.sh', [refuse_io_uring], []],
       ['dev', 'dev_test.sh', [], []],
       ['redis_compare', 'redis_compare.sh', [], []],

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Goal: docs/commands.md and docs/metrics.md name every command and metric of a running node.
+# Goal: docs/store/commands.md and docs/store/metrics.md name every command and metric of a running node.
 #
 #   tests/reference_test.sh SKEIN DOCS
 set -u
@@ -18,12 +18,12 @@ within 60 "$skein" set --connect "$(client_of 1)" key value || { cat "$dir/log";
 commands=$(redis-cli -u "redis://$(client_of 1)" command list)
 grep -qx get <<<"$commands" || fault "COMMAND LIST failed: $commands"
 for command in $commands; do
-    grep -qF "\`${command^^}\`" "$docs/commands.md" || fault "commands.md lacks ${command^^}"
+    grep -qF "\`${command^^}\`" "$docs/store/commands.md" || fault "commands.md lacks ${command^^}"
 done
 
 metrics=$("$skein" metrics --connect "$(client_of 2)" | awk '$2 == "TYPE" { print $3 }')
 grep -qx skein_kv_keys <<<"$metrics" || fault "skein metrics failed: $metrics"
 for metric in $metrics; do
-    grep -qE "\`${metric}[\`{]" "$docs/metrics.md" || fault "metrics.md lacks $metric"
+    grep -qE "\`${metric}[\`{]" "$docs/store/metrics.md" || fault "metrics.md lacks $metric"
 done
 [ "$faults" -eq 0 ]

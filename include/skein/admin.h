@@ -11,7 +11,7 @@ extern "C" {
 
 /*
  * The management API, roles, events and dashboard of `skein serve`, for your own replicated
- * service (docs/management.md).
+ * service (docs/store/management.md).
  *
  *     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
  *     options.http_listen = "127.0.0.1:8080";

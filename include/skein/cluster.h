@@ -31,7 +31,7 @@ extern "C" {
  *
  * A node's id is its public key. It uses one port number, with UDP for gossip and TCP for the rest,
  * and encrypts both. Only nodes with the cluster's secret or a ticket are admitted, and members
- * trust each other. The member list is eventually consistent. See docs/cluster.md.
+ * trust each other. The member list is eventually consistent. See docs/store/cluster.md.
  *
  * A cluster object belongs to the shard that opened it. A function that takes a deadline runs in a
  * fiber, may suspend, and also returns -SKEIN_ETIMEDOUT and -SKEIN_ECANCELED. The others do not
@@ -261,7 +261,7 @@ struct skein_cluster_founders {
 /*
  * skein_cluster_founders - wait until the nodes have agreed on expect_count founders, such as the
  * first voters of a Raft group. The choice is durable and final, and every member learns it.
- * docs/cluster.md says under which conditions there can be only one. **Returns** 0.
+ * docs/store/cluster.md says under which conditions there can be only one. **Returns** 0.
  */
 int skein_cluster_founders(struct skein_cluster *cluster,
                            struct skein_cluster_founders *out_founders,

@@ -29,7 +29,7 @@ extern "C" {
  * `index`.
  *
  * Open and stop a node on shard 0. Every other function runs in a fiber on any shard and may
- * suspend. See docs/partitions.md and examples/10_partitions.c.
+ * suspend. See docs/library/partitions.md and examples/10_partitions.c.
  */
 
 #define SKEIN_PARTITION_NODES_MAX 256

@@ -34,7 +34,7 @@ extern "C" {
  * Open a node in a fiber, under skein/runtime.h or in the simulator (skein/sim.h). A fiber on any
  * shard of the runtime may then call its functions. From another shard every call suspends, and a
  * request that cannot be passed to the node's shard fails with -SKEIN_EBUSY. skein/members.h
- * changes the membership. See docs/guide.md and examples/07_counter.c.
+ * changes the membership. See docs/library/guide.md and examples/07_counter.c.
  */
 
 struct skein_command {
@@ -223,7 +223,7 @@ ssize_t skein_replica_write(struct skein_replica *replica, const void *command, 
 ssize_t skein_replica_read(struct skein_replica *replica, const void *command, size_t count,
                            void *reply, size_t capacity, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* The consistency of a read (docs/guide.md, "Reads"). */
+/* The consistency of a read (docs/library/guide.md, "Reads"). */
 enum skein_read_level {
     SKEIN_READ_LINEARIZABLE, /* the leader answers after confirming with a majority */
     SKEIN_READ_LEASE,        /* the leader answers alone, trusting lease_drift_ppm */

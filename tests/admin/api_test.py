@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: the management API does what docs/management.md says, against real nodes.
+"""Goal: the management API does what docs/store/management.md says, against real nodes.
 
     api_test.py SKEIN GROUP...
 

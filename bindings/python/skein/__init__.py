@@ -7,7 +7,7 @@
         client.connect("tcp://127.0.0.1:7000")
         print(client.request(b"hello").body)
 
-The module loads libskein.so.0, or the file that the variable SKEIN_LIBRARY names.
+The module loads libskein.so.1, or the file that the variable SKEIN_LIBRARY names.
 """
 
 from ._socket import Closed, CloseReport, Error, Message, RemoteError, Socket, Stats, Timeout

@@ -169,7 +169,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
 
 def _load() -> ctypes.CDLL:
     try:
-        library = ctypes.CDLL(os.environ.get("SKEIN_LIBRARY") or "libskein.so.0")
+        library = ctypes.CDLL(os.environ.get("SKEIN_LIBRARY") or "libskein.so.1")
         for name, (result, *arguments) in _PROTOTYPES.items():
             function = getattr(library, name)
             function.restype = result

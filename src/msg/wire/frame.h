@@ -10,8 +10,9 @@
 #include "base/wire.h"
 
 /*
- * Frame headers of the three dialects, as pure functions. docs/messaging-wire.md has the formats.
- * A parser returns FRAME_PARSED once the whole header is there, whether or not the body is.
+ * Frame headers of the three dialects, as pure functions. docs/library/messaging-wire.md has the
+ * formats. A parser returns FRAME_PARSED once the whole header is there, whether or not the body
+ * is.
  */
 
 enum frame_result { FRAME_PARSED, FRAME_INCOMPLETE, FRAME_MALFORMED };
