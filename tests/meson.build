@@ -71,14 +71,15 @@ if build_tests
       ['redis_types', 'redis_types.py', ['1', '1000'], []],
       ['redis_types_resp3_lmdb', 'redis_types.py', ['6', '3000'], ['long']],
       ['redis_blocking', 'redis_blocking.py', [], ['long']],
-      ['redis_eviction', 'redis_eviction.py', [], ['soak']],
+      ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
+      ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],
       ['redis_queue_drill', 'redis_queue_drill.py', ['20'], ['soak']],
       ['redis_queue_drill_lmdb', 'redis_queue_drill.py', ['20', '--store', 'lmdb'], ['soak']],
     ]
     test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 600)
   endforeach
   test('redis_tools', find_program('redis_tools.py'), args: [skein_exe], suite: 'program', timeout: 300)
-  test('redis_nodes', find_program('redis_nodes.py'), args: [skein_exe], suite: ['program', 'soak'], timeout: 300)
+  test('redis_nodes', find_program('redis_nodes.py'), args: [skein_exe], suite: ['program', 'long'], timeout: 300)
   test('redis_random', find_program('redis_random.py'), args: [skein_exe, '1', '3000'],
     suite: 'program', timeout: 300)
 endif

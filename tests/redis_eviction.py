@@ -3,7 +3,7 @@
 """Goal: with an eviction policy, a cluster takes several times --maxmemory without refusing a write,
 keeps the keys that the policy protects, and removes the same keys on every node.
 
-    tests/redis_eviction.py SKEIN
+    tests/redis_eviction.py SKEIN [POLICY...]
 """
 import sys
 
@@ -41,7 +41,7 @@ def check(servers, policy):
 
 
 def main():
-    for policy in ("allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-ttl"):
+    for policy in sys.argv[2:] or ("allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-ttl"):
         flags = ["--maxmemory", str(LIMIT), "--maxmemory-policy", policy, "--election-ticks", "30"]
         with Servers(sys.argv[1], 3, flags) as servers:
             check(servers, policy)

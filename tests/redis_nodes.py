@@ -2,9 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: on three nodes, messages reach the subscribers of every node in order, a slow subscriber is
 dropped alone, scripts leave the replicas alike through kills and restarts, and a runaway script
-writes nothing. With OLD, the released program, it also upgrades a cluster under scripts.
+writes nothing. With the program of 0.1.0 in $RELEASED_SKEIN, it upgrades a cluster under scripts instead.
 
-    tests/redis_nodes.py SKEIN [OLD]
+    tests/redis_nodes.py SKEIN
 """
 import os
 import sys
@@ -130,13 +130,12 @@ def upgrade(old, new):
 
 
 def main():
+    if "RELEASED_SKEIN" in os.environ:
+        return upgrade(os.environ["RELEASED_SKEIN"], sys.argv[1])
     with Servers(sys.argv[1], 3, ["--groups", "4"]) as servers:
         for check in (messages, slow_subscriber, partitions, scripts, runaway):
             check(servers)
             print("ok", check.__name__, flush=True)
-    if len(sys.argv) > 2:
-        upgrade(sys.argv[2], sys.argv[1])
-        print("ok upgrade")
 
 
 if __name__ == "__main__":

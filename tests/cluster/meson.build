@@ -14,7 +14,7 @@ foreach scenario : ['formation', 'messages']
 endforeach
 
 foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
-    'return': 'soak', 'witness': 'soak', 'witness_by_hand': 'soak', 'example': 'soak',
+    'return': 'soak', 'witness': 'long', 'witness_by_hand': 'soak', 'example': 'soak',
     'stuck': 'soak', 'compose': 'soak', 'kubernetes': 'soak'}
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
     depends: example_cluster, suite: ['program', tier], timeout: 600)
@@ -35,16 +35,18 @@ if jansson.found() and have_quic
     test('partition/store_' + name, find_program('growth_test.py'), args: [skein_exe, run[1]],
       suite: ['program', run[0], 'unsanitized'], timeout: 1800)
   endforeach
-  foreach case : ['commands', 'one_group', 'four_groups', 'lmdb', 'release', 'zones', 'recover',
+  foreach case : ['commands', 'one_group', 'four_groups', 'lmdb', 'zones', 'recover',
       'recover_root', 'keep_partitions', 'witness', 'plaintext']
     test('partition/store_' + case, find_program('operator_test.py'), args: [skein_exe, case],
-      suite: ['program', 'soak'], timeout: 600)
+      suite: ['program', case == 'commands' ? 'long' : 'soak'], timeout: 600)
   endforeach
+  test('partition/store_redirect', find_program('redirect_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
     test('partition/store_' + name, find_program('store_partitions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)
   endforeach
-  foreach case, tiers : {'sample': [], 'whole': ['soak'], 'moving': ['soak'],
+  foreach case, tiers : {'sample': [], 'whole': ['soak'], 'moving': ['long'],
       'moving_lmdb': ['soak'], 'failures': ['soak']}
     test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)

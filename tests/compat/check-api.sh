@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Goal: what was written against release 0.1.0 goes on working. The programs compile with pkg-config's flags and pass; each
-# name of the lists is still there (new ones are welcome), and each function can be linked.
+# Goal: what was written against a release (a folder each) goes on working. The programs compile with
+# pkg-config's flags and pass; each name of the lists is still there, and each function can be linked.
 #   PREFIX=where/make/install/put/it check-api.sh        ports: see nodes.py, and $COMPAT_PORT + 10 to 13
 # Exit status: 0 when all holds, else 1. The last line is the result.
 set -u
@@ -14,20 +14,23 @@ pc=$(find "$prefix" -name skein.pc -print -quit)
 export LC_ALL=C SKEIN=$prefix/bin/skein PKG_CONFIG_PATH=${pc%/*} LD_LIBRARY_PATH=${pc%/*/*}
 faults=0 programs=0 passed=0 names=0 kept=0
 fault() { echo "FAULT $*"; faults=$((faults + 1)); }
-build() { # SOURCE PROGRAM PACKAGE
+build() { # SOURCE PROGRAM PACKAGE...
     local flags
-    read -ra flags < <(pkg-config --cflags --libs "$3")
+    read -ra flags < <(pkg-config --cflags --libs "${@:3}")
     cc -std=gnu11 -Werror=implicit-function-declaration -Werror=incompatible-pointer-types -Werror=int-conversion \
         -o "$2" "$1" "${flags[@]}" >"$dir/out" 2>&1
 }
 
-for source in "$here"/programs/*.c; do
-    name=$(basename "$source" .c) package=skein programs=$((programs + 1))
-    grep -q skein/sim.h "$source" && package=skein-sim
+for source in "$here"/*/programs/*.c; do
+    name=${source#"$here"/} name=${name//\//-} packages=(skein) programs=$((programs + 1))
+    grep -q skein/sim.h "$source" && packages+=(skein-sim)
+    grep -q skein/test/ "$source" && packages+=(skein-test)
+    port=()
+    [[ $name != 0.1.0-* ]] || port=($((${COMPAT_PORT:-7560} + 10)))
     mkdir "$dir/$name"
-    if ! build "$source" "$dir/program" $package; then
+    if ! build "$source" "$dir/program" "${packages[@]}"; then
         fault "$name does not build: $(grep -m 2 -E 'error|undefined' "$dir/out")"
-    elif (cd "$dir/$name" && timeout -s KILL 120 ../program $((${COMPAT_PORT:-7560} + 10))) >"$dir/out" 2>&1; then
+    elif (cd "$dir/$name" && timeout -s KILL 120 ../program "${port[@]}") >"$dir/out" 2>&1; then
         passed=$((passed + 1))
     else
         fault "$name: status $?: $(tail -n 2 "$dir/out")"
@@ -35,19 +38,20 @@ for source in "$here"/programs/*.c; do
 done
 
 {
-    for header in "$prefix"/include/skein/*.h; do echo "#include <skein/${header##*/}>"; done
+    (cd "$prefix/include" && find skein -name '*.h' -printf '#include <%p>\n' | sort)
     echo 'void (*const all[])(void) = {'
-    sed 's/.*/(void (*)(void))&,/' "$here/functions.txt"
+    sort -u "$here"/*/functions.txt | sed 's/.*/(void (*)(void))&,/'
     echo '}; int main(void) { return 0; }'
 } >"$dir/all.c"
-build "$dir/all.c" "$dir/program" skein-sim || fault "not every function links: $(grep -m 2 -E 'error|undefined' "$dir/out")"
+build "$dir/all.c" "$dir/program" skein-test skein-sim || fault "not every function links: $(grep -m 2 -E 'error|undefined' "$dir/out")"
 
 python3 -B "$here/names.py" "$prefix" "$dir" 2>"$dir/out" || fault "names.py: $(tail -n 1 "$dir/out")"
-for list in functions flags commands info-fields metrics; do
-    [ -s "$here/$list.txt" ] || { fault "no $list.txt"; continue; }
+for list in functions flags commands info-fields metrics routes; do
+    sort -u "$here"/*/"$list.txt" >"$dir/released"
+    [ -s "$dir/released" ] || { fault "no $list.txt"; continue; }
     touch "$dir/$list.txt"
-    gone=$(comm -23 <(sort "$here/$list.txt") <(sort "$dir/$list.txt"))
-    count=$(wc -l <"$here/$list.txt")
+    gone=$(comm -23 "$dir/released" <(sort "$dir/$list.txt"))
+    count=$(wc -l <"$dir/released")
     names=$((names + count)) kept=$((kept + count - $(grep -c . <<<"$gone")))
     [ -z "$gone" ] || fault "$list.txt, gone: $(head -n 10 <<<"$gone" | paste -sd ,)"
 done

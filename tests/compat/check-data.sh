@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Goal: what release 0.1.0 stored opens whole. Each archive of data/ is unpacked, its three nodes are started, and each
+# Goal: what a release stored opens whole. Each archive of 0.1.0/data is unpacked, its three nodes are started, and each
 # node's own keys, values and expiries are compared with the listing (hex key, hex value, expiry in ms; valid until 2046).
 #   SKEIN=path/to/skein check-data.sh        ports: see nodes.py
-# Exit status: 0 when all open whole, else 1. The last line is "N of M".
+# 0.2.0/stored.py then does the same for its release.
+# Exit status: 0 when all open whole, else 1. The last line is the result.
 set -u
 export SKEIN=${1:-${SKEIN:?the program to check}}
 here=$(cd "$(dirname "$0")" && pwd)
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-PYTHONPATH=$here python3 -B - "$here/data" "$dir" <<'PYTHON'
+export PYTHONPATH=$here
+status=0
+python3 -B - "$here/0.1.0/data" "$dir" <<'PYTHON' || status=1
 import glob, os, signal, subprocess, sys
 from nodes import *
 
@@ -58,3 +61,6 @@ signal.alarm(0)
 print(f"{good} of {len(SETS)}")
 sys.exit(good != len(SETS))
 PYTHON
+python3 -B "$here/0.2.0/stored.py" check || status=1
+[ $status = 0 ] && echo "ok: the data of every release opens whole" || echo "FAILED: see the lines that begin with FAULT"
+exit $status

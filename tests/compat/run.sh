@@ -1,9 +1,27 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Runs a compatibility check against a temporary installation of a build, on free ports.
-#   tests/compat/run.sh BUILD api|data
+# Runs a compatibility check of a build, on free ports. Each release has a folder beside this file.
+#   tests/compat/run.sh BUILD api|data|abi
+#   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
+#   tests/compat/run.sh BUILD with RELEASE COMMAND...      the release's program is $RELEASED_SKEIN
 set -uo pipefail
+here=${BASH_SOURCE%/*}
 # shellcheck source=tests/packaging/consumer.bash
-. "${BASH_SOURCE%/*}/../packaging/consumer.bash"
-install_from "$1"
-COMPAT_PORT=$base PREFIX=$prefix SKEIN=$prefix/bin/skein bash "${BASH_SOURCE%/*}/check-$2.sh"
+. "$here/../packaging/consumer.bash"
+export COMPAT_PORT=$base SKEIN=$1/skein
+case $2 in
+api | abi)
+    install_from "$1"
+    PREFIX=$prefix bash "$here/check-$2.sh"
+    ;;
+data) bash "$here/check-data.sh" ;;
+upgrade | with)
+    released=$("$here/../../tools/build-release" "$3")/bin/skein || exit
+    if [ "$2" = upgrade ]; then
+        python3 -B "$here/check-upgrade.py" "$released" "${@:4}"
+    else
+        RELEASED_SKEIN=$released "${@:4}"
+    fi
+    ;;
+*) echo "run.sh: '$2' is not api, data, abi, upgrade or with" >&2 && exit 64 ;;
+esac

@@ -8,9 +8,17 @@ test('install', bash, args: [files('install_test.sh'), build_root],
   depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('wrap', bash, args: files('wrap_test.sh'),
   suite: ['program', 'soak', 'unsanitized'], timeout: 1200)
-# What was written against release 0.1.0, and what it stored.
-foreach check : ['api', 'data']
-  test('compat_' + check, bash, args: [files('../compat/run.sh'), build_root, check],
+# What was written against the releases, what they stored, and their running clusters.
+foreach name, arguments : {
+    'api': ['api'], 'data': ['data'], 'abi': ['abi'],
+    'upgrade_0.1.0': ['upgrade', '0.1.0'],
+    'upgrade_0.1.0_groups': ['upgrade', '0.1.0', '--groups', '4'],
+    'upgrade_0.2.0': ['upgrade', '0.2.0'],
+    'upgrade_0.2.0_keys': ['upgrade', '0.2.0', '--keys'],
+    'upgrade_0.2.0_partitions': ['upgrade', '0.2.0', '--partitions', '4'],
+    'upgrade_0.1.0_then_partition': ['with', '0.1.0', files('../cluster/operator_test.py'), skein_exe, 'release'],
+    'upgrade_0.1.0_scripts': ['with', '0.1.0', files('../redis_nodes.py'), skein_exe]}
+  test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 endforeach
 test('units', bash, args: [files('units_test.sh'), skein_exe, build_root / 'packaging'],
