@@ -5,10 +5,14 @@
 #include <glob.h>
 #include <inttypes.h>
 #include <malloc.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/utsname.h>
+#include <unistd.h>
 
 #include "core/process/limits.h"
 #include "obs/log.h"
@@ -82,6 +86,42 @@ trim_heap(void)
     (void)malloc_trim(0);
 }
 
+static uint64_t
+resident_pages(void)
+{
+    char line[128] = "";
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (!file)
+        return 0;
+    const char *second = fgets(line, sizeof line, file) ? strchr(line, ' ') : NULL;
+    fclose(file);
+    return second ? strtoull(second, NULL, 10) : 0;
+}
+
+static uint64_t
+microseconds(struct timeval time)
+{
+    return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_usec;
+}
+
+static void
+measure_process(struct kv_process *out_process)
+{
+    uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
+    struct rusage usage = {0};
+    struct utsname system;
+    (void)getrusage(RUSAGE_SELF, &usage);
+    *out_process =
+        (struct kv_process){.id = (uint64_t)getpid(),
+                            .resident_bytes = resident_pages() * page_bytes,
+                            .system_memory_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * page_bytes,
+                            .user_us = microseconds(usage.ru_utime),
+                            .system_us = microseconds(usage.ru_stime)};
+    if (uname(&system) == 0)
+        snprintf(out_process->os, sizeof out_process->os, "%s %s %s", system.sysname,
+                 system.release, system.machine);
+}
+
 static uint32_t
 raise_descriptor_limit(void)
 {
@@ -100,6 +140,7 @@ serve_resources_find(struct kv_node_options *options)
     uint32_t groups = options->replica.group_count ? options->replica.group_count : 1;
     resources->measure_disk = measure_disk;
     resources->trim_heap = trim_heap;
+    resources->measure_process = measure_process;
     resources->process_bytes_max = limits_memory();
     resources->descriptor_count = raise_descriptor_limit();
     if (options->store == KV_STORE_LMDB)

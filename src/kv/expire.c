@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "kv/command/batch.h"
+#include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/route.h"
 #include "obs/log.h"
@@ -14,6 +15,8 @@
 
 /* Empty batches in one round, of all Raft groups together. Each removes up to 64 keys. */
 #define ROUND_BATCHES_MAX 256u
+
+_Static_assert(EXPIRE_CHECK_NS <= KEYSPACE_SOON_MS * MS_NS, "no expiry is slept through");
 
 /* Submits @each empty batches to every one of @groups, and returns the first failure. */
 static int
@@ -50,6 +53,12 @@ is_behind(struct replica *replica)
            kv_machine_next_expiry_ms(replica_machine(replica)) <= replica_log_time_ms(replica);
 }
 
+static struct replica *
+group_of(const struct kv_expirer *expirer, uint32_t index)
+{
+    return expirer->group_count > 1 ? replica_group(expirer->replica, index) : expirer->replica;
+}
+
 /* Expires what is due in every group that this node leads, and returns how long to wait. */
 static uint64_t
 expire_due(struct kv_expirer *expirer)
@@ -58,8 +67,7 @@ expire_due(struct kv_expirer *expirer)
     uint64_t wait_ns = EXPIRE_CHECK_NS;
     uint32_t due = 0;
     for (uint32_t i = 0; i < expirer->group_count; i++) {
-        struct replica *replica =
-            expirer->group_count > 1 ? replica_group(expirer->replica, i) : expirer->replica;
+        struct replica *replica = group_of(expirer, i);
         if (!replica_leads(replica))
             continue;
         uint64_t next_ms = kv_machine_next_expiry_ms(replica_machine(replica));
@@ -89,11 +97,25 @@ expire_due(struct kv_expirer *expirer)
 }
 
 static void
+set_alarm(const struct kv_expirer *expirer, struct skein_waitq *alarm)
+{
+    for (uint32_t i = 0; i < expirer->group_count; i++)
+        kv_machine_keys(replica_machine(group_of(expirer, i)))->expires_soon = alarm;
+}
+
+static void
 expirer_main(void *arg)
 {
     struct kv_expirer *expirer = arg;
-    while (skein_sleep(skein_deadline_in(expire_due(expirer))) == 0)
-        ;
+    struct skein_waitq alarm;
+    skein_waitq_init(&alarm);
+    set_alarm(expirer, &alarm);
+    for (int rc = 0; rc == 0 || rc == -SKEIN_ETIMEDOUT;) {
+        uint64_t wait_ns = expire_due(expirer), deadline_ns = skein_deadline_in(wait_ns);
+        /* The gap between rounds is kept whatever is written meanwhile. */
+        rc = wait_ns <= EXPIRE_GAP_NS ? skein_sleep(deadline_ns) : skein_wait(&alarm, deadline_ns);
+    }
+    set_alarm(expirer, NULL);
 }
 
 int

@@ -15,10 +15,9 @@
  * the expirer keeps up by submitting more batches: while expired keys remain, it doubles the
  * batches of a round and does not pause. Otherwise rounds are EXPIRE_GAP_NS apart.
  *
- * There is no way to be woken when a key with an expiry appears (it comes through the log, from any
- * node), so the fiber looks every EXPIRE_CHECK_NS: one flag on a follower, one cursor step on the
- * leader. A key is therefore absent at most about EXPIRE_CHECK_NS after its time, and nothing is
- * written for keys that do not expire.
+ * The fiber looks every EXPIRE_CHECK_NS, and the keyspace wakes it for an expiry that comes sooner.
+ * A key is therefore absent one commit after its time, or EXPIRE_GAP_NS later if many expire, and
+ * nothing is written for keys that do not expire.
  */
 
 #define EXPIRE_CHECK_NS UINT64_C(100000000)

@@ -26,8 +26,8 @@ run_job(void *arg)
     else if (fence_generation(replica) != job->call->generation)
         job->status = -SKEIN_EMOVED;
     else
-        job->status =
-            kv_machine_query_snapshot(replica_machine(replica), job->call->command, &job->reply);
+        job->status = kv_machine_query_snapshot(replica_machine(replica), job->call->command,
+                                                replica_now_ms(replica), &job->reply);
 }
 
 static int

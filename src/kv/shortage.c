@@ -183,6 +183,8 @@ judge(struct kv_shortage *shortage)
     /* A table on disk bounds its own memory, by holding writers back. */
     bool limited = shortage->maxmemory_bytes && !stats.on_disk;
     shortage->memory_bytes = stats.table.memory_bytes;
+    if (stats.table.memory_bytes > shortage->highest_memory_bytes)
+        shortage->highest_memory_bytes = stats.table.memory_bytes;
     shortage->evicts = limited && shortage->policy != KV_EVICT_NONE;
     /* Eviction frees nothing that a checkpoint in progress still holds, so that does not count. */
     if (shortage->evicts && stats.table.snapshot_count > 0)

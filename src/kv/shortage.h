@@ -29,6 +29,12 @@ struct kv_disk_space {
     uint64_t checkpoint_bytes; /* of files that the next checkpoints will be written into */
 };
 
+struct kv_process {
+    uint64_t id, resident_bytes, system_memory_bytes;
+    uint64_t user_us, system_us;
+    char os[200];
+};
+
 /* What a program knows of its machine. The simulator's nodes leave it zeroed. */
 struct kv_resources {
     uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
@@ -40,6 +46,7 @@ struct kv_resources {
     /* Measures the data directory's file system. Suspends. NULL: nothing is watched. */
     int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
+    void (*measure_process)(struct kv_process *out_process); /* for INFO; may be NULL */
 };
 
 struct kv_shards;
@@ -50,8 +57,9 @@ struct kv_shortage {
     /* As of the last measurement. */
     uint8_t own, peers; /* KV_SHORT_OF_ bits of this node, and of the voter peer_node */
     uint32_t peer_node;
-    uint64_t memory_bytes;    /* what maxmemory limits */
-    uint64_t disk_room_bytes; /* free, less the reserve and what the next checkpoint needs */
+    uint64_t memory_bytes;         /* what maxmemory limits */
+    uint64_t highest_memory_bytes; /* of the tables, ever */
+    uint64_t disk_room_bytes;      /* free, less the reserve and what the next checkpoint needs */
     /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
     void (*measure)(struct kv_shortage *shortage);
     /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */

@@ -242,7 +242,7 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
     if (batch->begun_boot_ns > replica->reads.fresh_ns)
         replica->reads.fresh_ns = batch->begun_boot_ns;
     struct wire_writer *out = &replica->host->reply;
-    uint64_t now_ns = skein_now_ns();
+    uint64_t now_ns = skein_now_ns(), now_ms = replica_now_ms(replica);
     uint32_t count = 0, generation = fence_generation(replica);
     while (!list_is_empty(&batch->requests)) {
         if (*bytes >= TURN_REPLY_BYTES)
@@ -258,7 +258,9 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
         }
         struct replica_command command = {.index = replica->applied_index,
                                           .time_ms = replica->log_time_ms,
-                                          .data = request->command};
+                                          .data = request->command,
+                                          .now_ms = now_ms,
+                                          .edition = replica->edition.machine};
         if (!request->is_barrier)
             replica->host->options.machine_ops->query(replica->machine, &command, out);
         if (persist_machine_failed(replica)) {

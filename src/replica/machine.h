@@ -37,6 +37,9 @@ struct replica_command {
     uint64_t index;    /* of the log entry; several commands may share one */
     uint64_t time_ms;  /* log time */
     struct bytes data; /* borrowed for the call; take a reference to keep parts of it */
+    /* Only for query and resolve, because members differ in them. */
+    uint64_t now_ms;  /* the log time that an entry would get now */
+    uint16_t edition; /* of the machine's commands, in force */
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */

@@ -338,6 +338,8 @@ bool replica_edition_comes(const struct replica *replica, uint32_t machine);
 uint64_t replica_log_time_ms(const struct replica *replica);
 /* replica_stamp - the log time that an entry gets which is proposed now (log_clock.h). */
 uint64_t replica_stamp(struct replica *replica);
+/* replica_now_ms - the same on any member, without affecting later stamps. */
+uint64_t replica_now_ms(struct replica *replica);
 /* replica_machine - the machine, to look at from its own shard (between calls; not to change). */
 void *replica_machine(struct replica *replica);
 

@@ -38,6 +38,12 @@ kv_batch_require(struct wire_writer *out, uint8_t edition)
 }
 
 void
+kv_batch_set_edition(struct wire_writer *out, uint8_t edition)
+{
+    out->data[0] = edition;
+}
+
+void
 kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc)
 {
     kv_batch_add_in(out, (struct kv_context){0}, argv, argc);

@@ -59,6 +59,9 @@ void kv_batch_add_in(struct wire_writer *out, struct kv_context context, const s
                      uint32_t argc);
 /* kv_batch_require - raise the edition of a batch under construction. */
 void kv_batch_require(struct wire_writer *out, uint8_t edition);
+/* kv_batch_set_edition - of a complete batch whose commands have been executed by the rules of
+ * @edition. Those that need a higher one were refused then, and must be refused again. */
+void kv_batch_set_edition(struct wire_writer *out, uint8_t edition);
 /* kv_batch_count - commands so far in a batch under construction. */
 uint32_t kv_batch_count(const struct wire_writer *out);
 

@@ -68,10 +68,10 @@ struct kv_command {
     struct kv_key_range (*find_keys)(const struct kv_arg *argv, uint32_t argc);
     uint8_t edition; /* of the command as a whole; 0: kv_edition_of decides */
     bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
-    bool timed;  /* a read that reports idle times, and goes through the log to advance log time */
-    bool script; /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
-    bool publishes; /* kv/command/publish.h */
-    bool internal;  /* only nodes use it, and it runs even where nobody waits for a reply */
+    bool revised;    /* it behaves differently in a batch of KV_EDITION_FIELDS */
+    bool script;     /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
+    bool publishes;  /* kv/command/publish.h */
+    bool internal;   /* only nodes use it, and it runs even where nobody waits for a reply */
 };
 
 static inline bool

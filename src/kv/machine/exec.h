@@ -26,6 +26,7 @@ struct kv_exec {
     struct keyspace *keys;
     const struct kv_limits *limits;
     uint8_t edition;         /* of the batch: what its commands may be (kv/edition.h) */
+    uint8_t group_edition;   /* in force; 0 while the log is applied */
     struct wire_writer *out; /* NULL: nobody waits */
     size_t out_bytes_max;    /* out->count stays below */
     uint64_t returned_bytes; /* by the writes of this batch */
@@ -157,6 +158,9 @@ enum {
     /* u16 first slot, u16 last slot, u64 hash: remove some keys of other slots, from that hash on.
      * The reply is the u64 hash at which to go on, or 0 at the end. */
     KV_INTERNAL_PRUNE,
+    /* In a query: the edition in force in this Raft group, as an integer. Earlier releases reply
+     * that the command is unknown. */
+    KV_INTERNAL_EDITION,
 };
 #define KV_PRUNE_BYTES 12u
 

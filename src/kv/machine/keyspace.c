@@ -9,6 +9,7 @@
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
 #include "skein/error.h"
+#include "skein/fiber.h"
 #include "store/view.h"
 
 /* Values up to this are put together on the stack; the table copies them. */
@@ -130,6 +131,13 @@ report_change(struct keyspace *keys, struct kv_arg key)
 }
 
 static void
+report_expiry(struct keyspace *keys, uint64_t expiry_ms)
+{
+    if (keys->expires_soon && expiry_ms <= keys->time_ms + KEYSPACE_SOON_MS)
+        skein_wake_one(keys->expires_soon);
+}
+
+static void
 move_in_index(struct keyspace *keys, struct kv_arg key, uint64_t old_ms, uint64_t new_ms)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
@@ -144,6 +152,7 @@ move_in_index(struct keyspace *keys, struct kv_arg key, uint64_t old_ms, uint64_
         kv_row_put(keys, keys->scratch, kv_row_index_key(keys, new_ms, key), (struct bytes){0});
         db->expiring_count++;
         db->counted += new_ms <= db->counted_ms;
+        report_expiry(keys, new_ms);
     }
 }
 

@@ -51,6 +51,7 @@
 /* The most that precedes a user's key in a table key. */
 #define KEYSPACE_KEY_HEAD_BYTES_MAX 14
 #define KEYSPACE_DELETIONS 64
+#define KEYSPACE_SOON_MS 100u
 
 /* These numbers are stored. */
 enum kv_type { KV_NONE, KV_STRING, KV_LIST, KV_SET, KV_ZSET, KV_HASH, KV_STREAM };
@@ -119,7 +120,10 @@ struct keyspace {
     bool loading;                   /* a snapshot is half loaded, so the table must not be read */
     uint64_t hit_count, miss_count; /* of the keys that read commands looked up */
     bool reading;                   /* a read command is running */
-    uint64_t drawn;                 /* random numbers that reads have used */
+    uint64_t query_ms;              /* the present during a query, else 0 */
+    /* Woken when something is set to expire within KEYSPACE_SOON_MS; may be NULL. */
+    struct skein_waitq *expires_soon;
+    uint64_t drawn; /* random numbers that reads have used */
     /* Of values written, or read to their end: what a script pays for. */
     uint64_t worked_bytes;
     uint64_t new_page_count; /* in the current batch */
@@ -139,6 +143,14 @@ struct keyspace_entry {
     uint64_t version; /* changes with every write; 0 if written before the keyspace was extended */
     enum kv_type type;
 };
+
+/* kv_keyspace_now_ms - the time from which replies count durations. Log time stands still between
+ * writes, so a query uses its node's clock. Only log time decides which keys exist. */
+static inline uint64_t
+kv_keyspace_now_ms(const struct keyspace *keys)
+{
+    return keys->query_ms > keys->time_ms ? keys->query_ms : keys->time_ms;
+}
 
 /* kv_type_name - as TYPE replies. */
 const char *kv_type_name(enum kv_type type);

@@ -295,7 +295,8 @@ kv_machine_is_long_read(void *opaque, struct bytes batch)
 }
 
 int
-kv_machine_query_snapshot(void *opaque, struct bytes batch, struct wire_writer *reply)
+kv_machine_query_snapshot(void *opaque, struct bytes batch, uint64_t now_ms,
+                          struct wire_writer *reply)
 {
     struct machine *machine = kv_machine_of(opaque);
     struct machine *copy = mem_alloc(sizeof *copy);
@@ -307,8 +308,7 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, struct wire_writer *
     copy->scripting = NULL;
     copy->argv = NULL;
     copy->argv_capacity = 0;
-    kv_machine_query(copy, &(struct replica_command){.time_ms = copy->keys.time_ms, .data = batch},
-                     reply);
+    kv_machine_query(copy, &(struct replica_command){.data = batch, .now_ms = now_ms}, reply);
     int rc = copy->keys.failure;
     copy->keys.table->ops->close(copy->keys.table);
     mem_free(copy->keys.scratch);

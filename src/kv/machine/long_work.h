@@ -17,8 +17,8 @@ uint64_t kv_machine_expected_ms(void *machine, const struct bytes *batches, size
 bool kv_machine_is_long_read(void *machine, struct bytes batch);
 
 /* kv_machine_query_snapshot - answer @batch from the state as it is at the call, yielding often.
- * **Returns** 0; -SKEIN_ECANCELED, or a code of the table. */
-int kv_machine_query_snapshot(void *machine, struct bytes batch,
+ * @now_ms: replica_now_ms. **Returns** 0; -SKEIN_ECANCELED, or a code of the table. */
+int kv_machine_query_snapshot(void *machine, struct bytes batch, uint64_t now_ms,
                               struct wire_writer *reply) SKEIN_MUST_CHECK;
 
 #endif

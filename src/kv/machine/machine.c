@@ -108,22 +108,24 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
 
 /* The commands that can be read; -SKEIN_EPROTO: there was one that cannot. */
 static int
-run_batch(struct machine *machine, struct bytes batch, struct wire_writer *reply, bool may_write)
+run_batch(struct machine *machine, const struct replica_command *command, struct wire_writer *reply,
+          bool may_write)
 {
     struct kv_batch_reader reader;
     uint32_t argc;
-    int rc = kv_batch_open(&reader, batch);
+    int rc = kv_batch_open(&reader, command->data);
     if (rc < 0)
         return rc;
     if (!may_write && kv_machine_is_long_batch(machine, &reader)) /* else check_batch has done it */
         (void)kv_machine_prepare_long(machine, &reader);
-    if (machine->replaces && reader.edition < KV_EDITION_TYPES)
-        reader.edition = KV_EDITION_TYPES; /* as its replacement will be */
+    if (machine->replaces)
+        reader.edition = machine->replacement_edition;
     size_t start = reply ? reply->count : 0;
     machine->keys.extended |= may_write && reader.edition >= KV_EDITION_TYPES;
     struct kv_exec exec = {.keys = &machine->keys,
                            .limits = &reader.limits,
                            .edition = reader.edition,
+                           .group_edition = (uint8_t)command->edition,
                            .scripting = machine->scripting,
                            .out = reply,
                            .out_bytes_max = start + reader.limits.reply_bytes_max};
@@ -163,7 +165,7 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     int rc = check_batch(machine, command->data);
     if (rc == -SKEIN_EFORMAT)
         machine->unread = command->data.data[0];
-    else if (rc < 0 || run_batch(machine, command->data, reply, true) < 0)
+    else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
     kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
 }
@@ -176,7 +178,9 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
     size_t start = reply ? reply->count : 0;
     if (machine->scripting)
         kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, KV_SCRIPT_QUERY_STEPS);
-    int rc = run_batch(machine, command->data, reply, false);
+    machine->keys.query_ms = command->now_ms;
+    int rc = run_batch(machine, command, reply, false);
+    machine->keys.query_ms = 0;
     if (machine->scripting)
         machine->scripting->mode = KV_SCRIPT_REPLAY;
     if (rc == 0)

@@ -19,7 +19,8 @@ struct machine {
     struct kv_scripting *scripting; /* shared with the fork */
     struct kv_fork *fork;           /* while the leader resolves scripts (machine_resolve.c) */
     bool closes_slowly;
-    bool replaces; /* this is the fork, and the batch has scripts to replace */
+    bool replaces;               /* this is the fork, and the batch has scripts to replace */
+    uint8_t replacement_edition; /* by whose rules that batch runs */
 };
 
 struct machine *kv_machine_of(void *opaque);

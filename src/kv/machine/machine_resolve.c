@@ -137,6 +137,7 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     uint8_t name = KV_INTERNAL_EFFECTS, head[KV_EFFECTS_HEAD_BYTES];
     wire_store(head, fork->checksum, 4);
     wire_store(head + 4, scripting->write_steps / STEPS_PER_US, 4);
+    kv_batch_set_edition(&scripting->writes, exec->edition);
     bool wrote = kv_batch_count(&scripting->writes) > 0;
     const struct kv_arg argv[] = {{&name, 1},
                                   {head, sizeof(head)},
@@ -158,7 +159,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     fork->machine.replaces = (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(&reader, batch) == 0;
     if (fork->machine.replaces) {
         kv_batch_begin(&fork->batch, &reader.limits);
-        kv_batch_require(&fork->batch, KV_EDITION_TYPES);
+        fork->machine.replacement_edition = kv_script_edition(reader.edition, command->edition);
         fork->checksum =
             flags & REPLICA_RESOLVE_IN_SESSION
                 ? crc32c(0, batch.data + KV_BATCH_LIMITS_BYTES, batch.count - KV_BATCH_LIMITS_BYTES)
@@ -171,8 +172,10 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     kv_machine_apply(&fork->machine, command, NULL);
     if (scripting->ran_out && !is_long)
         return REPLICA_RESOLVED_TOO_LONG;
-    if (fork->machine.replaces)
+    if (fork->machine.replaces) {
+        kv_batch_set_edition(&fork->batch, fork->machine.replacement_edition);
         wire_put_raw(out, fork->batch.data, fork->batch.count);
+    }
     fork->steps += scripting->steps;
     return fork->steps < KV_SCRIPT_QUICK_STEPS ? REPLICA_RESOLVED : REPLICA_RESOLVED_LAST;
 }

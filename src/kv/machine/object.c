@@ -130,8 +130,8 @@ name_key(struct tree_buffer *key, const struct kv_object *object, struct kv_arg 
 }
 
 uint64_t
-kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count, kv_element_fn *visit,
-                 void *owner)
+kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count, unsigned dropped_bits,
+                 kv_element_fn *visit, void *owner)
 {
     struct tree_cursor cursor;
     struct tree_buffer key;
@@ -148,7 +148,7 @@ kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count, kv
     for (uint64_t seen = 0;
          cursor.rank < kv_object_size(object) && kv_elements_next(&cursor, &element); seen++) {
         uint64_t hash = paged ? kv_keyspace_hash(element.name) : 0;
-        if (seen >= count && hash != last) {
+        if (seen >= count && (hash ^ last) >> dropped_bits) {
             next = hash;
             break;
         }

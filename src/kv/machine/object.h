@@ -37,10 +37,11 @@ bool kv_elements_next(struct tree_cursor *cursor, struct kv_element *out_element
 bool kv_elements_previous(struct tree_cursor *cursor, struct kv_element *out_element);
 
 /* kv_elements_scan - visit about @count elements of a hash, set or sorted set whose names have a
- * hash of at least @position, or all of a small one. Returns the next position, or 0 at the end. */
+ * hash of at least @position, or all of a small one. Returns the next position, or 0 at the end.
+ * It does not stop between hashes that differ only in their low @dropped_bits. */
 typedef void kv_element_fn(void *owner, const struct kv_element *element);
 uint64_t kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count,
-                          kv_element_fn *visit, void *owner);
+                          unsigned dropped_bits, kv_element_fn *visit, void *owner);
 
 void kv_list_push(struct kv_object *list, enum kv_side side, struct kv_arg element);
 

@@ -64,6 +64,10 @@ struct kv_script_host {
     struct wire_writer result;
 };
 
+/* kv_script_edition - by whose rules the commands of a script run, given the edition of its batch
+ * and that of its Raft group. */
+uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
+
 void kv_scripting_deinit(struct kv_scripting *scripting);
 /* kv_scripting_begin - before a batch that may run scripts. */
 void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,

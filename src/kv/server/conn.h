@@ -108,6 +108,7 @@ struct kv_conn {
     struct kv_conn_watch *watch;      /* NULL: no key is watched */
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
     uint8_t sending;                  /* kv_conn_push_pause */
+    bool executing; /* pushes wait for the replies, unless the client is blocked */
     bool killed;
     bool wants_redirects, asking; /* conn_redirect.c */
     bool replaying; /* replies are being collected, and must not be sent (conn_turn.c) */
@@ -178,6 +179,7 @@ struct kv_turn {
     uint32_t count, batch_count;
     uint64_t reads[KV_CONN_BATCH_COMMANDS / 64]; /* bit: this command is a READ */
     uint8_t batch_of[KV_CONN_BATCH_COMMANDS];
+    uint8_t row_of[KV_CONN_BATCH_COMMANDS]; /* in kv_data_commands; not while replaying */
 };
 
 #define KV_TURN_SEVERAL 1
@@ -292,7 +294,7 @@ void kv_conn_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t a
  * ends the transaction. @command: NULL: unknown. */
 bool kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool arity_ok,
                          const struct kv_arg *argv, uint32_t argc);
-/* kv_conn_is_exec - EXEC of a transaction with commands, for kv_conn_exec. */
+/* kv_conn_is_exec - EXEC of a transaction with commands or watched keys, for kv_conn_exec. */
 bool kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_exec - one reply into the buffer. Suspends. */
 void kv_conn_exec(struct kv_conn *conn);
@@ -321,6 +323,10 @@ struct wire_writer *conn_buffer_out(struct kv_conn *conn);
 /* conn_buffer_reply - append a reply of the replica. **Ownership**: takes @reply. */
 void conn_buffer_reply(struct kv_conn *conn, struct bytes reply);
 size_t conn_buffer_pending(const struct kv_conn *conn);
+/* conn_buffer_count_reply - kv_stats_count_reply, of the reply that was appended when @mark bytes
+ * were pending. */
+void conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t mark,
+                             bool rejected);
 /* conn_buffer_speak - from the next reply on RESP3, or RESP2. */
 void conn_buffer_speak(struct kv_conn *conn, bool resp3);
 /* conn_buffer_set_replies - it applies to the replies that are appended from now on. */

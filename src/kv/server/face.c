@@ -212,7 +212,7 @@ kv_face_create(const struct kv_face_options *options)
     face->layout = kv_layout_of_groups(face->group_count);
     if (!options->replica)
         face->group_count = 0;
-    face->edition = KV_EDITION_TYPES; /* a map needs it */
+    face->edition.known = KV_EDITION_TYPES; /* a map needs it */
     face->opened_ns = skein_now_ns();
     skein_scope_init(&face->scope);
     skein_waitq_init(&face->reaper_q);
@@ -274,17 +274,6 @@ kv_face_group(const struct kv_face *face, uint32_t group)
 {
     struct replica *replica = face->options.replica;
     return face->group_count > 1 ? replica_group(replica, group) : replica;
-}
-
-uint32_t
-kv_face_edition(const struct kv_face *face)
-{
-    uint32_t edition = face->group_count ? UINT32_MAX : face->edition;
-    for (uint32_t i = 0; i < face->group_count; i++) {
-        uint32_t one = replica_edition(kv_face_group(face, i)).machine;
-        edition = one < edition ? one : edition;
-    }
-    return edition;
 }
 
 static void
@@ -350,6 +339,7 @@ kv_face_follow_map(struct kv_face *face, const struct partition_map *map)
     list_for_each (link, &face->conns)
         kv_conn_follow_layout(LIST_ENTRY(link, struct kv_conn, link), old);
     kv_layout_unref(old);
+    kv_face_follow_editions(face);
 }
 
 void

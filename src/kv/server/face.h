@@ -13,6 +13,7 @@
 #include "kv/command/batch.h"
 #include "kv/server/access.h"
 #include "kv/server/blocking.h"
+#include "kv/server/command_stats.h"
 #include "kv/server/face_metrics.h"
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
@@ -101,14 +102,22 @@ struct kv_open_batch {
 struct kv_face_others {
     struct kv_face_stats stats;
     uint64_t commands_per_second;
-    struct skein_histogram *latency; /* of their batches and shard 0's; may be NULL */
-    uint64_t *data, *local;          /* as in kv_face_metrics */
+    struct skein_histogram *latency;        /* of their batches and shard 0's; may be NULL */
+    uint64_t *data, *local;                 /* as in kv_face_metrics */
+    struct kv_command_stats *command_stats; /* may be NULL */
+};
+
+/* Of the partitions (face_edition.c). A worker is told by its home. */
+struct kv_face_edition {
+    uint32_t known; /* all have at least this one */
+    bool is_followed, has_older_leader;
 };
 
 struct kv_face {
     struct kv_face_options options;
     struct kv_face_stats stats;
     struct kv_face_metrics metrics;
+    struct kv_command_stats command_stats;
     struct kv_slowlog slowlog;
     struct skein_scope scope; /* listener and reaper */
     struct skein_list conns;  /* struct kv_conn, oldest first */
@@ -153,7 +162,7 @@ struct kv_face {
     struct kv_face_others others;
     struct kv_face *home;       /* of a worker; only shard 0 may use it */
     const atomic_uint *recalls; /* of a worker: its home's recall_count */
-    uint32_t edition;           /* of a face without a replica */
+    struct kv_face_edition edition;
 
     struct kv_scripts scripts;
     struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
@@ -191,6 +200,10 @@ struct skein_acceptor *kv_face_acceptor(struct kv_face *face, bool tls);
 struct replica *kv_face_group(const struct kv_face *face, uint32_t group);
 /* kv_face_edition - of commands that every node reads, in every group (kv/edition.h). */
 uint32_t kv_face_edition(const struct kv_face *face);
+/* kv_face_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
+bool kv_face_edition_comes(const struct kv_face *face, uint32_t edition);
+/* kv_face_follow_editions - there is a map: begin to ask its partitions. */
+void kv_face_follow_editions(struct kv_face *face);
 /* kv_face_catch_up - wait until this node has applied every write that was acknowledged before the
  * call (conn_snapshot.c). Suspends. Returns as replica_read. */
 int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST_CHECK;

@@ -51,6 +51,7 @@ kv_face_close_workers(struct kv_face *face)
     mem_free(face->workers);
     skein_histogram_close(face->others.latency);
     mem_free(face->others.data);
+    mem_free(face->others.command_stats);
 }
 
 void
@@ -82,6 +83,7 @@ add_worker(void *arg)
         sum->data[i] += face->metrics.data[i];
     for (size_t i = 0; i < kv_local_command_count; i++)
         sum->local[i] += face->metrics.local[i];
+    kv_stats_combine(sum->command_stats, &face->command_stats, 1);
     kv_face_metrics_add_latencies(face, &sum->latency);
     kv_slowlog_move(&gathering->slowlog, &face->slowlog);
     return 0;
@@ -101,6 +103,7 @@ kv_face_gather(struct kv_face *face)
         .sum.data =
             mem_zalloc((kv_data_command_count + kv_local_command_count) * sizeof(uint64_t))};
     gathering.sum.local = gathering.sum.data + kv_data_command_count;
+    gathering.sum.command_stats = mem_zalloc(sizeof(struct kv_command_stats));
     list_init(&gathering.slowlog.entries);
     kv_face_metrics_add_latencies(face, &gathering.sum.latency);
     for (uint32_t i = 0; i < face->worker_count; i++) {
@@ -109,6 +112,7 @@ kv_face_gather(struct kv_face *face)
     }
     skein_histogram_close(face->others.latency);
     mem_free(face->others.data);
+    mem_free(face->others.command_stats);
     face->others = gathering.sum;
     kv_slowlog_move(&face->slowlog, &gathering.slowlog);
     kv_slowlog_trim(&face->slowlog, face->options.slowlog.entries_max);

@@ -21,6 +21,13 @@ replica_stamp(struct replica *replica)
     return log_clock_stamp(&replica->clock, trusted_time_ms(replica), skein_now_ns());
 }
 
+uint64_t
+replica_now_ms(struct replica *replica)
+{
+    struct log_clock clock = replica->clock;
+    return log_clock_stamp(&clock, trusted_time_ms(replica), skein_now_ns());
+}
+
 /* The writes at the front that share an entry. They stay in the queue. */
 static uint32_t
 measure(const struct replica *replica, size_t *out_bytes)

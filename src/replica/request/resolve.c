@@ -86,7 +86,9 @@ static void
 gather_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
              uint64_t time_ms)
 {
-    struct replica_command command = {.index = replica->applied_index + 1, .time_ms = time_ms};
+    struct replica_command command = {.index = replica->applied_index + 1,
+                                      .time_ms = time_ms,
+                                      .edition = replica->edition.machine};
     enum replica_resolved resolved = REPLICA_RESOLVED;
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);

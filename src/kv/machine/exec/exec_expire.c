@@ -133,20 +133,20 @@ reply_expiry(struct kv_exec *exec, struct kv_arg key, uint64_t base_ms, bool in_
         kv_exec_integer(exec, -1);
         return;
     }
-    uint64_t left_ms = expiry_ms - base_ms;
+    uint64_t left_ms = expiry_ms > base_ms ? expiry_ms - base_ms : 0;
     kv_exec_integer(exec, (int64_t)(in_seconds ? (left_ms + 500) / 1000 : left_ms));
 }
 
 void
 kv_exec_cmd_ttl(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
-    reply_expiry(exec, argv[1], exec->keys->time_ms, true);
+    reply_expiry(exec, argv[1], kv_keyspace_now_ms(exec->keys), true);
 }
 
 void
 kv_exec_cmd_pttl(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
-    reply_expiry(exec, argv[1], exec->keys->time_ms, false);
+    reply_expiry(exec, argv[1], kv_keyspace_now_ms(exec->keys), false);
 }
 
 void

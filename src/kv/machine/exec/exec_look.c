@@ -108,3 +108,8 @@ kv_exec_cmd_memory(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     kv_exec_integer(exec, (int64_t)bytes);
     kv_keyspace_entry_deinit(&entry);
 }
+
+KV_EXEC_COMMAND(edition)
+{
+    kv_exec_integer(exec, exec->group_edition);
+}

@@ -17,6 +17,14 @@
 #define WRITE_STEPS 200u
 #define WORKED_BYTES_PER_STEP 8u
 
+uint8_t
+kv_script_edition(uint8_t batch_edition, uint16_t group_edition)
+{
+    return batch_edition >= KV_EDITION_FIELDS || group_edition >= KV_EDITION_FIELDS
+               ? KV_EDITION_FIELDS
+               : KV_EDITION_TYPES;
+}
+
 void
 kv_scripting_deinit(struct kv_scripting *scripting)
 {
@@ -48,7 +56,7 @@ run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
 {
     struct kv_exec inner = {.keys = exec->keys,
                             .limits = exec->limits,
-                            .edition = KV_EDITION_TYPES,
+                            .edition = kv_script_edition(exec->edition, exec->group_edition),
                             .out = out,
                             .out_bytes_max = exec->limits->reply_bytes_max,
                             .resp3 = resp3};
@@ -138,7 +146,8 @@ answer_local(struct kv_script_host *host, const struct kv_command *command,
     struct keyspace *keys = host->exec->keys;
     char text[24];
     if (strcmp(command->name, "time") == 0) {
-        const uint64_t parts[] = {keys->time_ms / 1000, keys->time_ms % 1000 * 1000};
+        uint64_t now_ms = kv_keyspace_now_ms(keys);
+        const uint64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
         kv_reply_array(inner.out, 2);
         for (size_t i = 0; i < 2; i++)
             kv_reply_bulk(inner.out, text,

@@ -32,9 +32,8 @@ id_field(struct kv_exec *exec, const char *name, struct stream_id id)
 static int64_t
 since_ms(const struct kv_exec *exec, int64_t then_ms)
 {
-    return then_ms < (int64_t)exec->keys->time_ms
-               ? (int64_t)(exec->keys->time_ms - (uint64_t)then_ms)
-               : 0;
+    uint64_t now_ms = kv_keyspace_now_ms(exec->keys);
+    return then_ms < (int64_t)now_ms ? (int64_t)(now_ms - (uint64_t)then_ms) : 0;
 }
 
 static struct stream_range

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "kv/edition.h"
 #include "kv/machine/collection.h"
 
 #define SCORE_TEXT_BYTES_MAX 1024
@@ -22,6 +23,7 @@ struct range {
     enum by by;
     bool reverse, with_scores;
     struct bound min, max;
+    bool any_scores;       /* a range by name also works where names and scores rise together */
     int64_t offset, limit; /* limit < 0: none */
 };
 
@@ -58,6 +60,7 @@ parse_name(struct kv_arg arg, struct bound *out)
 static bool
 parse_bounds(struct kv_exec *exec, struct kv_arg min, struct kv_arg max, struct range *range)
 {
+    range->any_scores = exec->edition >= KV_EDITION_FIELDS;
     if (range->by == BY_RANK)
         return kv_exec_integer_arg(exec, min, &range->min.index) &&
                kv_exec_integer_arg(exec, max, &range->max.index);
@@ -69,21 +72,52 @@ parse_bounds(struct kv_exec *exec, struct kv_arg min, struct kv_arg max, struct 
     return false;
 }
 
-/* The number of elements before the bound. Ranges by name assume that all scores are equal. */
-static uint64_t
-rank_of(struct kv_object *zset, enum by by, const struct bound *bound, bool is_max)
+static double
+score_at(struct kv_object *zset, uint64_t rank)
 {
     struct tree_cursor cursor;
-    struct kv_element first = {0};
+    struct kv_element element = {0};
+    kv_elements_open(&cursor, zset, rank);
+    (void)kv_elements_next(&cursor, &element);
+    kv_tree_close(&cursor);
+    return element.score;
+}
+
+/* A binary search that ignores the scores. */
+static uint64_t
+search_name(struct kv_object *zset, struct kv_arg name, bool after)
+{
+    uint64_t low = 0, high = kv_object_size(zset);
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+        struct tree_cursor cursor;
+        struct kv_element element;
+        kv_elements_open(&cursor, zset, middle);
+        int order = kv_elements_next(&cursor, &element) ? kv_tree_compare(element.name, name) : 1;
+        kv_tree_close(&cursor);
+        if (order < 0 || (order == 0 && after))
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* The number of elements before the bound. */
+static uint64_t
+rank_of(struct kv_object *zset, const struct range *range, bool is_max)
+{
+    const struct bound *bound = is_max ? &range->max : &range->min;
+    uint64_t size = kv_object_size(zset);
     bool after = bound->exclusive != is_max;
-    if (by == BY_SCORE)
+    if (range->by == BY_SCORE)
         return kv_zset_score_rank(zset, bound->score, after);
     if (bound->infinite)
-        return bound->infinite < 0 ? 0 : kv_object_size(zset);
-    kv_elements_open(&cursor, zset, 0);
-    (void)kv_elements_next(&cursor, &first);
-    kv_tree_close(&cursor);
-    return kv_zset_rank(zset, first.score, bound->name, after);
+        return bound->infinite < 0 ? 0 : size;
+    double score = score_at(zset, 0);
+    if (range->any_scores && size > 1 && score_at(zset, size - 1) != score)
+        return search_name(zset, bound->name, after);
+    return kv_zset_rank(zset, score, bound->name, after);
 }
 
 /* Returns the number of elements in the range, and the lowest rank among them. */
@@ -97,8 +131,8 @@ resolve(struct kv_object *zset, const struct range *range, uint64_t *out_first)
             *out_first = size - *out_first - count;
         return count;
     }
-    uint64_t first = rank_of(zset, range->by, &range->min, false);
-    uint64_t end = rank_of(zset, range->by, &range->max, true), offset = (uint64_t)range->offset;
+    uint64_t first = rank_of(zset, range, false);
+    uint64_t end = rank_of(zset, range, true), offset = (uint64_t)range->offset;
     *out_first = 0;
     if (end <= first || offset >= end - first)
         return 0;

@@ -52,7 +52,8 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
 {
     struct kv_conn *conn = local->conn;
     struct kv_measure measure;
-    kv_measure_begin(&measure, skein_now_ns());
+    uint64_t begun_ns = skein_now_ns();
+    kv_measure_begin(&measure, begun_ns);
     if (kv_conn_is_exec(conn, command))
         kv_conn_exec(conn);
     else if (kv_conn_is_session(argv, argc))
@@ -60,6 +61,7 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
     else
         kv_guard_run(local, command, argv, argc);
     kv_measure_end_command(&measure, conn);
+    conn->face->command_stats.rows[kv_stats_row(command)].took_ns += skein_now_ns() - begun_ns;
 }
 
 /* In RESP2 a subscriber could not tell a reply from a message. */
@@ -75,7 +77,6 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
 {
     const struct kv_arg *argv = conn->parser.argv;
     uint32_t argc = conn->parser.argc;
-    kv_conn_push_flush(conn);
     if (arity_ok && only_listens(conn) && !kv_conn_allowed_subscribed(command)) {
         kv_reply_errorf(conn_buffer_out(conn),
                         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
@@ -113,12 +114,11 @@ kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 bool
 kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
 {
-    const struct replica *replica = conn->face->options.replica;
     uint64_t deadline_ns = skein_deadline_in(conn->face->options.command_timeout_ns);
     if (edition <= 1)
         return false;
     while (edition > kv_face_edition(conn->face) && skein_now_ns() < deadline_ns &&
-           replica_edition_comes(replica, edition))
+           kv_face_edition_comes(conn->face, edition))
         if (skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) < 0)
             break;
     if (edition <= kv_face_edition(conn->face))
@@ -152,10 +152,12 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     if ((rc = kv_turn_add(conn, turn, command, argv, argc)) != KV_TURN_SEVERAL ||
         (rc = kv_turn_end(conn, turn)) < 0)
         return rc;
+    size_t mark = conn_buffer_pending(conn);
     if (conn->watch && command->first_key)
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
     else
         kv_conn_spread(conn, 0, 0, command, argv, argc);
+    conn_buffer_count_reply(conn, command, mark, false);
     return conn_buffer_send_if_long(conn);
 }
 
@@ -207,7 +209,12 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
     }
     if (kv_conn_has_room(conn, command, conn->parser.argv, conn->parser.argc))
         return 0;
-    return (rc = kv_turn_end(conn, turn)) < 0 ? rc : kv_conn_refuse_growth(conn);
+    if ((rc = kv_turn_end(conn, turn)) < 0)
+        return rc;
+    size_t mark = conn_buffer_pending(conn);
+    bool refused = kv_conn_refuse_growth(conn);
+    conn_buffer_count_reply(conn, command, mark, true);
+    return refused;
 }
 
 static int
@@ -236,10 +243,13 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     if (is_data && !conn->multi.open && !only_listens(conn))
         return handle_data(conn, turn, command);
     rc = kv_turn_end(conn, turn);
+    kv_conn_push_flush(conn);
+    size_t mark = conn_buffer_pending(conn);
     if (rc == 0 && !permitted)
         kv_conn_deny(conn, command);
     else if (rc == 0)
         rc = carry_out(conn, command, arity_ok);
+    conn_buffer_count_reply(conn, command, mark, !arity_ok || is_data);
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
 
@@ -287,6 +297,7 @@ handle_received(struct kv_conn *conn)
     kv_turn_begin(&turn);
     int rc = 0;
     int parsed = 1;
+    conn->executing = true;
     while (!conn->closing && (!conn->face->stopping || turn.count)) {
         size_t consumed = 0;
         if (!conn->is_parsed)
@@ -314,6 +325,8 @@ handle_received(struct kv_conn *conn)
     }
     if (rc == 0 && !conn->closing && (conn->guest_until_ns || conn->commands == 0))
         kv_conn_check_input(conn);
+    conn->executing = false;
+    kv_conn_push_flush(conn);
     return rc < 0 ? rc : send_pending(conn);
 }
 

@@ -154,6 +154,17 @@ conn_buffer_pending(const struct kv_conn *conn)
     return conn->reply.count + conn->out.count;
 }
 
+void
+conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t mark,
+                        bool rejected)
+{
+    const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
+    size_t count = conn_buffer_pending(conn);
+    if (mark < count)
+        kv_stats_count_reply(&conn->face->command_stats, command,
+                             bytes_borrow(data + mark, count - mark), rejected);
+}
+
 static void
 drop_muted(struct kv_conn *conn)
 {

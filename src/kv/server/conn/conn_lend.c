@@ -115,7 +115,7 @@ borrow(void *arg)
     face->options.limits = lending->options.limits;
     face->options.command_timeout_ns = lending->options.command_timeout_ns;
     face->options.slowlog = lending->options.slowlog;
-    face->edition = lending->edition;
+    face->edition.known = lending->edition;
     face->query_bytes += conn->in_capacity;
     adopt_stream(conn);
     lending->status = kv_conn_serve_loan(conn);

@@ -211,7 +211,7 @@ kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
     if (multi->spoilt)
         kv_reply_error(local->out, "EXECABORT Transaction discarded because of previous errors.");
-    else if (!local->conn->watch || !kv_conn_exec_stopped(local->conn, NULL))
+    else
         kv_reply_array(local->out, 0);
     kv_conn_multi_reset(local->conn);
     kv_conn_unwatch(local->conn);
@@ -220,7 +220,9 @@ kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 bool
 kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command)
 {
-    return command->local == kv_local_exec && held_bytes(&conn->multi) > 0;
+    const struct kv_conn_multi *multi = &conn->multi;
+    return command->local == kv_local_exec && multi->open && !multi->spoilt &&
+           (held_bytes(multi) > 0 || conn->watch);
 }
 
 /* The LOCAL commands of a transaction, which outlive it until its reply is made. */

@@ -57,8 +57,10 @@ push_main(void *arg)
     struct kv_conn *conn = arg;
     struct kv_subscriber *subscriber = conn->subscriber;
     for (int rc = 0; rc == 0;) {
-        /* A pending reply may confirm the subscription that a message belongs to. */
-        if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn))
+        /* A pending reply may confirm the subscription that a message belongs to, and what a
+         * command causes must follow its reply. */
+        if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn) &&
+            (!conn->executing || conn->block))
             rc = send_outbox(conn);
         else
             rc = skein_wait(&subscriber->wake, SKEIN_NEVER);

@@ -113,7 +113,9 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
     for (uint32_t i = 0; i < turn->batch_count; i++)
         if (calls[i].call.status == -SKEIN_EMOVED)
             replay(conn, &calls[i].call);
-    uint64_t ended_ns = skein_coarse_now_ns();
+    uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
+    for (uint32_t i = 0; i < turn->count && !conn->replaying; i++)
+        face->command_stats.rows[turn->row_of[i]].took_ns += share_ns;
     for (uint32_t i = 0; i < turn->batch_count; i++)
         kv_face_metrics_batch(face, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, calls[0].call.command, other_count, calls[0].call.status,
@@ -133,12 +135,21 @@ put_next(struct wire_writer *out, struct bytes *replies)
     return true;
 }
 
+/* Replies that have no line beginning with a minus sign hold no error, and need no parsing. */
+static bool
+may_hold_error(struct bytes replies)
+{
+    return replies.count > 0 &&
+           (replies.data[0] == '-' || memmem(replies.data, replies.count, "\n-", 2));
+}
+
 static int
 put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
 {
     uint64_t timeout_ns = conn->face->options.command_timeout_ns;
     int rc = 0;
-    if (turn->batch_count == 1 && calls[0].call.status == 0) {
+    if (turn->batch_count == 1 && calls[0].call.status == 0 &&
+        !may_hold_error(calls[0].call.reply)) {
         conn_buffer_reply(conn, calls[0].call.reply);
         calls[0].call.reply = (struct bytes){0};
         return conn_buffer_send_if_long(conn);
@@ -146,9 +157,12 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
     for (uint32_t i = 0; i < turn->count && rc == 0; i++) {
         struct replica_call *call = &calls[turn->batch_of[i]].call;
         struct wire_writer *out = conn_buffer_out(conn);
+        size_t mark = out->count;
         if (call->status < 0 || !put_next(out, &call->reply))
             kv_conn_error(out, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i),
                           timeout_ns);
+        if (!conn->replaying)
+            conn_buffer_count_reply(conn, &kv_data_commands[turn->row_of[i]], mark, false);
         rc = conn_buffer_send_if_long(conn);
     }
     return rc;
@@ -241,9 +255,11 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     at = at ? at : open_batch(conn, turn, part);
     struct kv_open_batch *batch = &face->batches[at - 1];
     kv_conn_batch_add(conn, &batch->data, kv_conn_context(conn), command, argv, argc);
-    batch->writes |= command->kind == KV_WRITE || command->timed;
+    batch->writes |= command->kind == KV_WRITE;
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
+    if (!conn->replaying)
+        turn->row_of[turn->count] = (uint8_t)kv_stats_row(command);
     turn->batch_of[turn->count++] = (uint8_t)(at - 1);
     return 0;
 }

@@ -34,6 +34,8 @@ struct view {
     struct replica_status status;
     struct kv_machine_stats machine; /* of all groups and cells */
     struct partition_survey survey;
+    struct kv_process process;
+    struct kv_command_stats *commands; /* since CONFIG RESETSTAT */
     uint32_t led_count;
     bool plain; /* no section was named */
     uint64_t now_ns;
@@ -58,6 +60,7 @@ enum counter {
 
 struct kv_info_base {
     uint64_t counters[COUNTER_COUNT];
+    struct kv_command_stats commands;
     uint64_t calls[]; /* in the order of kv_command_at */
 };
 
@@ -96,6 +99,14 @@ calls_of(const struct kv_face *face, const struct kv_command *command)
     return (is_local ? face->metrics.local : face->metrics.data)[at] + (others ? others[at] : 0);
 }
 
+static void
+read_command_stats(const struct kv_face *face, struct kv_command_stats *out)
+{
+    *out = face->command_stats;
+    if (face->others.command_stats)
+        kv_stats_combine(out, face->others.command_stats, 1);
+}
+
 void
 kv_info_reset(struct kv_face *face)
 {
@@ -104,6 +115,7 @@ kv_info_reset(struct kv_face *face)
     if (!face->info_base)
         face->info_base = mem_alloc(sizeof(*face->info_base) + count * sizeof(uint64_t));
     read_counters(face, face->info_base->counters);
+    read_command_stats(face, &face->info_base->commands);
     for (size_t i = 0; i < count; i++)
         face->info_base->calls[i] = calls_of(face, kv_command_at(i));
 }
@@ -131,6 +143,8 @@ info_server(struct wire_writer *text, const struct view *view)
                     KV_REDIS_VERSION);
     kv_local_printf(text, "arch_bits:%zu\r\nserver_time_usec:%" PRIu64 "\r\n", 8 * sizeof(void *),
                     skein_wall_ns() / 1000);
+    kv_local_printf(text, "os:%s\r\nprocess_id:%" PRIu64 "\r\n", view->process.os,
+                    view->process.id);
     kv_local_printf(text, "run_id:%s\r\ntcp_port:%u\r\n", view->face->run_id,
                     view->face->addr.port);
     kv_local_printf(text, "uptime_in_seconds:%" PRIu64 "\r\nuptime_in_days:%" PRIu64 "\r\n", uptime,
@@ -143,6 +157,18 @@ info_clients(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
                     view->face->conn_count, view->face->options.client_count_max,
                     view->face->blocked_count);
+    uint32_t watching_count = 0;
+    size_t input_bytes = 0, output_bytes = 0;
+    list_for_each (link, &view->face->conns) {
+        const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        watching_count += conn->watch != NULL;
+        input_bytes = conn->in_capacity > input_bytes ? conn->in_capacity : input_bytes;
+        output_bytes = conn->out.capacity > output_bytes ? conn->out.capacity : output_bytes;
+    }
+    kv_local_printf(text,
+                    "client_recent_max_input_buffer:%zu\r\nclient_recent_max_output_buffer:%zu\r\n"
+                    "watching_clients:%u\r\n",
+                    input_bytes, output_bytes, watching_count);
     kv_local_printf(text, "pubsub_clients:%u\r\n", view->face->pubsub.client_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",
                     view->face->query_bytes, view->face->reply_bytes);
@@ -152,13 +178,26 @@ static void
 info_memory(struct wire_writer *text, const struct view *view)
 {
     const struct store_stats *table = &view->machine.table;
-    put_size(text, "used_memory", table->memory_bytes);
+    const struct kv_shortage *shortage = view->face->options.shortage;
+    uint64_t used = table->memory_bytes, resident = view->process.resident_bytes;
+    uint64_t peak = shortage ? shortage->highest_memory_bytes : 0;
+    peak = peak > used ? peak : used;
+    put_size(text, "used_memory", used);
+    put_size(text, "used_memory_rss", resident);
+    put_size(text, "used_memory_peak", peak);
+    put_size(text, "used_memory_scripts", view->face->scripts.bytes);
+    put_size(text, "total_system_memory", view->process.system_memory_bytes);
+    kv_local_printf(text,
+                    "used_memory_peak_perc:%.2f%%\r\nused_memory_overhead:%" PRIu64
+                    "\r\nmem_fragmentation_ratio:%.2f\r\nmem_allocator:libc\r\n",
+                    peak ? 100.0 * (double)used / (double)peak : 100.0,
+                    used > table->data_bytes ? used - table->data_bytes : 0,
+                    used ? (double)resident / (double)used : 1.0);
     kv_local_printf(text, "used_memory_dataset:%" PRIu64 "\r\nnumber_of_cached_scripts:%u\r\n",
                     table->data_bytes, view->face->scripts.count);
-    const struct kv_shortage *shortage = view->face->options.shortage;
     uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
-    kv_local_printf(text, "maxmemory:%" PRIu64 "\r\nshortage:%s\r\n",
-                    shortage ? shortage->maxmemory_bytes : 0,
+    put_size(text, "maxmemory", shortage ? shortage->maxmemory_bytes : 0);
+    kv_local_printf(text, "shortage:%s\r\n",
                     lack & KV_SHORT_OF_MEMORY ? "memory"
                     : lack                    ? "disk"
                                               : "none");
@@ -171,6 +210,13 @@ info_persistence(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "loading:0\r\naof_enabled:1\r\naof_last_write_status:%s\r\n",
                     view->status.phase == REPLICA_FAILED ? "err" : "ok");
+    /* Alerts watch these. Every acknowledged write is on disk, and nothing is saved by forking. */
+    kv_local_printf(
+        text,
+        "async_loading:0\r\nrdb_changes_since_last_save:0\r\nrdb_bgsave_in_progress:0\r\n"
+        "rdb_last_save_time:%" PRIu64 "\r\nrdb_last_bgsave_status:%s\r\n"
+        "aof_rewrite_in_progress:0\r\n",
+        skein_wall_ns() / SECOND_NS, view->status.phase == REPLICA_FAILED ? "err" : "ok");
     kv_local_printf(text, "rdb_saves:%" PRIu64 "\r\n", view->status.checkpoints_taken);
 }
 
@@ -198,6 +244,10 @@ info_stats(struct wire_writer *text, const struct view *view)
         kv_local_printf(text, "%s:%" PRIu64 "\r\n", names[i],
                         counters[i] > base ? counters[i] - base : 0);
     }
+    uint64_t error_count = 0;
+    for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
+        error_count += view->commands->error_counts[i];
+    kv_local_printf(text, "total_error_replies:%" PRIu64 "\r\n", error_count);
     kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
                     kv_face_commands_per_second(face, view->now_ns) +
                         face->others.commands_per_second);
@@ -209,18 +259,42 @@ info_stats(struct wire_writer *text, const struct view *view)
                     kv_pubsub_topic_count(&face->pubsub, KV_SHARD_CHANNEL));
 }
 
-/* Commands run in batches and are not timed one by one, but parsers need the fields. */
+static void
+info_cpu(struct wire_writer *text, const struct view *view)
+{
+    kv_local_printf(text,
+                    "used_cpu_sys:%.6f\r\nused_cpu_user:%.6f\r\n"
+                    "used_cpu_sys_children:0.000000\r\nused_cpu_user_children:0.000000\r\n",
+                    (double)view->process.system_us / 1e6, (double)view->process.user_us / 1e6);
+}
+
 static void
 info_commandstats(struct wire_writer *text, const struct view *view)
 {
     const struct kv_info_base *base = view->face->info_base;
     const struct kv_command *command;
     for (size_t i = 0; (command = kv_command_at(i)); i++) {
-        uint64_t calls = calls_of(view->face, command) - (base ? base->calls[i] : 0);
-        if (calls)
-            kv_local_printf(text, "cmdstat_%s:calls=%" PRIu64 ",usec=0,usec_per_call=0.00\r\n",
-                            command->name, calls);
+        const struct kv_command_stat *stat = &view->commands->rows[kv_stats_row(command)];
+        uint64_t received = calls_of(view->face, command) - (base ? base->calls[i] : 0);
+        uint64_t calls = received > stat->rejected_count ? received - stat->rejected_count : 0;
+        if (received)
+            kv_local_printf(text,
+                            "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64
+                            ",usec_per_call=%.2f,rejected_calls=%" PRIu64 ",failed_calls=%" PRIu64
+                            "\r\n",
+                            command->name, calls, stat->took_ns / 1000,
+                            calls ? (double)stat->took_ns / 1000 / (double)calls : 0.0,
+                            stat->rejected_count, stat->failed_count);
     }
+}
+
+static void
+info_errorstats(struct wire_writer *text, const struct view *view)
+{
+    for (size_t i = 0; kv_stats_error_code(i); i++)
+        if (view->commands->error_counts[i])
+            kv_local_printf(text, "errorstat_%s:count=%" PRIu64 "\r\n", kv_stats_error_code(i),
+                            view->commands->error_counts[i]);
 }
 
 static void
@@ -396,6 +470,8 @@ static const struct section {
     {"persistence", "Persistence", info_persistence},
     {"stats", "Stats", info_stats},
     {"replication", "Replication", info_replication},
+    {"cpu", "CPU", info_cpu},
+    {"errorstats", "Errorstats", info_errorstats},
     {"cluster", "Cluster", info_cluster},
     {"keyspace", "Keyspace", info_keyspace},
     {"commandstats", "Commandstats", info_commandstats},
@@ -452,6 +528,17 @@ look(struct view *view)
     }
     kv_group_stats(view->face->options.replica, view->face->group_count, &view->machine);
     kv_stats_add(&view->machine, &view->face->cell_stats);
+    view->commands = mem_alloc(sizeof(*view->commands));
+    read_command_stats(view->face, view->commands);
+    if (view->face->info_base)
+        kv_stats_combine(view->commands, &view->face->info_base->commands, -1);
+    struct kv_shortage *shortage = view->face->options.shortage;
+    if (!shortage)
+        return;
+    if (view->machine.table.memory_bytes > shortage->highest_memory_bytes)
+        shortage->highest_memory_bytes = view->machine.table.memory_bytes;
+    if (shortage->resources.measure_process)
+        shortage->resources.measure_process(&view->process);
 }
 
 void
@@ -468,5 +555,6 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
     kv_local_text(local, &text);
     partition_survey_deinit(&view.survey);
+    mem_free(view.commands);
     wire_writer_deinit(&text);
 }

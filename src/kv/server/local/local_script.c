@@ -49,6 +49,8 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_con
         kv_batch_add_in(batch, context, publish.argv, BASE_COUNT_OF(publish.argv));
         return;
     }
+    if (command->revised && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
+        kv_batch_require(batch, KV_EDITION_FIELDS);
     /* Until every node has real Lua, a script runs in the frozen interpreter. */
     if (command->script && kv_face_edition(conn->face) >= KV_EDITION_TYPES)
         kv_batch_require(batch, KV_EDITION_TYPES);

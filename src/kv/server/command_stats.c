@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/command_stats.h"
+
+#include <string.h>
+
+/* Scripts can invent codes without limit, so the others count as the first. */
+static const char *const codes[KV_STATS_ERROR_CODES] = {
+    "ERR",        "ASK",       "BUSY",     "BUSYGROUP", "BUSYKEY",   "CROSSSLOT",
+    "DISKFAILED", "EXECABORT", "MOVED",    "NOAUTH",    "NOGROUP",   "NOLEADER",
+    "NOPERM",     "NOPROTO",   "NOSCRIPT", "NOSESSION", "NOSPACE",   "NOTBUSY",
+    "NOTLEADER",  "NOTYET",    "OOM",      "REPEATED",  "STALE",     "STOPPING",
+    "TRYAGAIN",   "UNBLOCKED", "UNKNOWN",  "WITNESS",   "WRONGPASS", "WRONGTYPE"};
+
+const char *
+kv_stats_error_code(size_t index)
+{
+    return index < KV_STATS_ERROR_CODES ? codes[index] : NULL;
+}
+
+static size_t
+code_of(struct bytes error)
+{
+    for (size_t i = 0; kv_stats_error_code(i); i++) {
+        size_t count = strlen(codes[i]);
+        if (error.count > count + 1 && memcmp(error.data + 1, codes[i], count) == 0 &&
+            error.data[count + 1] <= ' ')
+            return i;
+    }
+    return 0;
+}
+
+void
+kv_stats_count_reply(struct kv_command_stats *stats, const struct kv_command *command,
+                     struct bytes reply, bool rejected)
+{
+    if (reply.count == 0 || reply.data[0] != '-')
+        return;
+    stats->error_counts[code_of(reply)]++;
+    if (!command)
+        return;
+    skein_assert(kv_stats_row(command) < KV_STATS_ROWS);
+    struct kv_command_stat *row = &stats->rows[kv_stats_row(command)];
+    row->rejected_count += rejected;
+    row->failed_count += !rejected;
+}
+
+void
+kv_stats_combine(struct kv_command_stats *stats, const struct kv_command_stats *other, int sign)
+{
+    uint64_t factor = (uint64_t)(int64_t)sign;
+    for (size_t i = 0; i < KV_STATS_ROWS; i++) {
+        stats->rows[i].took_ns += factor * other->rows[i].took_ns;
+        stats->rows[i].rejected_count += factor * other->rows[i].rejected_count;
+        stats->rows[i].failed_count += factor * other->rows[i].failed_count;
+    }
+    for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
+        stats->error_counts[i] += factor * other->error_counts[i];
+}

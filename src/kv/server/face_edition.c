@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The edition of commands that this node's clients may use (kv/edition.h). Each partition is a Raft
+ * group with its own edition, and may lie on data nodes that the root does not wait for. So a node
+ * with a partition map asks them all, until all have the newest edition. Editions never decrease,
+ * and a new partition inherits its parent's.
+ */
+#include "kv/edition.h"
+#include "kv/machine/exec.h"
+#include "kv/server/face.h"
+#include "kv/server/submit.h"
+#include "resp/resp.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define ASK_NS UINT64_C(1000000000)
+#define PAUSE_NS_MIN UINT64_C(10000000)
+#define PAUSE_NS_MAX UINT64_C(1000000000)
+
+uint32_t
+kv_face_edition(const struct kv_face *face)
+{
+    uint32_t edition = face->group_count && !face->layout->epoch ? UINT32_MAX : face->edition.known;
+    for (uint32_t i = 0; i < face->group_count; i++) {
+        uint32_t one = replica_edition(kv_face_group(face, i)).machine;
+        edition = one < edition ? one : edition;
+    }
+    return edition;
+}
+
+bool
+kv_face_edition_comes(const struct kv_face *face, uint32_t edition)
+{
+    const struct replica *root = face->options.replica;
+    return !face->edition.has_older_leader && (!root || replica_edition_comes(root, edition));
+}
+
+/* 0 if the partition has not answered. An older release replies with an error. */
+static uint32_t
+edition_in(const struct replica_call *call, bool *out_is_older)
+{
+    const struct bytes *reply = &call->reply;
+    int64_t edition = 0;
+    if (call->status < 0 || reply->count < 4)
+        return 0;
+    *out_is_older |= reply->data[0] != ':';
+    return kv_resp_integer(reply->data + 1, reply->count - 3, &edition) && edition > 0 &&
+                   edition <= UINT8_MAX
+               ? (uint32_t)edition
+               : 0;
+}
+
+static void
+ask_partitions(struct kv_face *face)
+{
+    static const uint8_t name = KV_INTERNAL_EDITION;
+    uint32_t count = face->layout->count, lowest = KV_EDITION;
+    struct kv_call *calls = mem_alloc(count * sizeof(*calls));
+    struct wire_writer out = {0};
+    kv_batch_begin(&out, &face->options.limits);
+    kv_batch_add(&out, &(struct kv_arg){&name, 1}, 1);
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct kv_call){
+            .slots = face->layout->parts[i].slots,
+            .call = {.kind = REPLICA_READ, .command = bytes_copy(out.data, out.count)}};
+    wire_writer_deinit(&out);
+    kv_submit_all(face, calls, count, skein_deadline_in(ASK_NS));
+    face->edition.has_older_leader = false;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t one = edition_in(&calls[i].call, &face->edition.has_older_leader);
+        lowest = one < lowest ? one : lowest;
+        bytes_unref(&calls[i].call.command);
+        bytes_unref(&calls[i].call.reply);
+    }
+    mem_free(calls);
+    if (lowest > face->edition.known)
+        face->edition.known = lowest;
+}
+
+static void
+asker_main(void *arg)
+{
+    struct kv_face *face = arg;
+    for (uint64_t pause_ns = PAUSE_NS_MIN;
+         face->edition.known < KV_EDITION && skein_sleep(skein_deadline_in(pause_ns)) == 0;
+         pause_ns = pause_ns < PAUSE_NS_MAX / 2 ? 2 * pause_ns : PAUSE_NS_MAX)
+        ask_partitions(face);
+}
+
+void
+kv_face_follow_editions(struct kv_face *face)
+{
+    if (!face->home && !face->stopping && !face->edition.is_followed)
+        face->edition.is_followed =
+            skein_spawn(&face->scope, "editions", asker_main, face, SKEIN_STACK_SMALL) == 0;
+}

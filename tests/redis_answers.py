@@ -1,0 +1,133 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: replies that applications rely on are right through any node: durations between writes,
+empty transactions, cursors in Lua, the order of replies and messages, and the fields of INFO.
+
+    tests/redis_answers.py SKEIN
+"""
+import sys
+import time
+
+from redis_peer import OK, Error, Servers, until
+
+
+def durations(servers):
+    client = servers.client(servers.leader() % 3 + 1)
+    client.call("XADD", "s", "1-1", "f", "v")
+    client.call("XGROUP", "CREATE", "s", "g", 0)
+    client.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
+    assert client.call("SET", "lock", 1, "EX", 1000) == OK
+    clock = "local t = redis.call('time') return t[1] * 1000 + t[2] / 1000"
+    begun = client.call("EVAL_RO", clock, 0)
+    until(lambda: client.call("PTTL", "lock") < 999_900, "PTTL falls without a write")
+    assert client.call("EVAL_RO", "return redis.call('pttl', KEYS[1])", 1, "lock") < 999_900
+    until(lambda: client.call("EVAL_RO", clock, 0) > begun, "TIME rises without a write")
+    client.send(("MULTI",), ("XPENDING", "s", "g", "-", "+", 1), ("EXEC",))
+    assert [client.reply() for _ in range(3)][2][0][0][2] >= 100
+    assert client.call("SKEIN", "READ", "FOLLOWER") == OK
+    until(lambda: client.call("PTTL", "lock") < 999_800, "PTTL falls on a follower")
+
+
+def short_lives(servers):
+    """The expirer looks every 100 ms unless it is woken. A busy machine delays only some rounds."""
+    client = servers.client(servers.leader())
+
+    def three_are_prompt():
+        for _ in range(3):
+            client.call("SET", "brief", 1, "PX", 15)
+            time.sleep(0.035)
+            if client.call("EXISTS", "brief"):
+                return False
+        return True
+    until(three_are_prompt, "keys expire on time")
+
+
+def empty_transactions(servers):
+    client, other = servers.client(1), servers.client(2)
+    for changes, wanted in ((True, ("*", None)), (False, [])):
+        assert client.call("WATCH", "balance") == OK
+        if changes:
+            other.call("INCR", "balance")
+        assert client.call("MULTI") == OK
+        assert client.call("EXEC") == wanted
+    client.call("WATCH", "balance")
+    assert client.call("EXEC") == "ERR EXEC without MULTI"
+
+
+def cursors(servers):
+    client = servers.client(1)
+    assert client.call("SELECT", 1) == OK
+    names = [f"m{i}" for i in range(300)]
+    client.call("SADD", "set", *names)
+    client.call("HSET", "hash", *[word for name in names for word in (name, 1)])
+    client.call("ZADD", "zset", *[word for name in names for word in (1, name)])
+    client.call("MSET", *[word for name in names for word in (name, 1)])
+    walk = """local cursor, seen = 0, 0
+        repeat
+            local words = {unpack(ARGV)}
+            words[#words + 1] = tostring(cursor)
+            local page = redis.call(unpack(words))
+            cursor, seen = tonumber(page[1]), seen + #page[2]
+        until cursor == 0
+        return seen"""
+    until(lambda: len(client.call("SCAN", 0, "COUNT", 200)[0]) <= 14, "the edition is raised")
+    for name in ("EVAL", "EVAL_RO"):
+        for words, count in ((("sscan", "set"), 300), (("hscan", "hash"), 600),
+                             (("zscan", "zset"), 600), (("scan",), 303)):
+            assert client.call(name, walk, 0, *words) == count, (name, words)
+    # A cursor of an earlier release is a whole hash.
+    assert 0 < len(client.call("SCAN", 2**47, "COUNT", 1000)[1]) < 250
+
+
+def names_in_order(servers):
+    client = servers.client(1)
+    client.call("ZADD", "days", *[word for i in range(100, 400) for word in (i, f"d{i}")])
+    assert client.call("ZRANGEBYLEX", "days", "[d200", "(d202") == [b"d200", b"d201"]
+    assert client.call("ZRANGE", "days", "[d202", "(d200", "BYLEX", "REV") == [b"d202", b"d201"]
+    assert client.call("ZREMRANGEBYLEX", "days", "(d349", "+") == 50
+    assert client.call("ZLEXCOUNT", "days", "-", "[d109") == 10
+
+
+def own_messages(servers):
+    client = servers.client(servers.leader(), resp3=True)
+    client.call("SUBSCRIBE", "self")
+    message = (">", [b"message", b"self", b"hello"])
+    for command in (("PUBLISH", "self", "hello"), ("EVAL", "return redis.call('publish', 'self', 'hello')", 0)):
+        assert [client.call(*command), client.reply()] == [1, message]
+        assert [client.call("MULTI"), client.call(*command)] == [OK, ("+", b"QUEUED")]
+        assert [client.call("EXEC"), client.reply()] == [[1], message]
+    client.send(("BLPOP", "never", 0))
+    servers.client(1).call("PUBLISH", "self", "hello")
+    assert client.reply() == message
+
+
+def statistics(servers):
+    client = servers.client(1)
+    client.call("SET", "large", b"x" * 1_000_000)
+    until(lambda: int(client.info("used_memory")) > 1_000_000, "this node has the value")
+    client.call("DEL", "large")
+    assert int(client.info("used_memory_peak")) > 1_000_000
+    assert int(client.info("used_memory_rss")) > 1_000_000
+    assert int(client.info("process_id")) == servers.processes[1].pid
+    assert client.info("maxmemory_human") and float(client.info("used_cpu_user")) >= 0
+    assert client.call("CONFIG", "RESETSTAT") == OK
+    client.send(("SET", "text", "-\n-"), ("GET", "text"), ("INCR", "text"), ("INCR", "n"), ("INCR",),
+                ("LPOP", "text"), ("NOTHING",))
+    assert sum(isinstance(client.reply(), Error) for _ in range(7)) == 4
+    incr = dict(pair.split("=") for pair in client.info("cmdstat_incr").split(","))
+    assert (incr["calls"], incr["failed_calls"], incr["rejected_calls"]) == ("2", "1", "1"), incr
+    assert int(incr["usec"]) > 0
+    assert client.info("errorstat_WRONGTYPE") == "count=1"
+    assert client.info("total_error_replies") == "4"
+
+
+def main():
+    with Servers(sys.argv[1], 3) as servers:
+        for check in (durations, short_lives, empty_transactions, cursors, names_in_order, own_messages,
+                      statistics):
+            check(servers)
+            print("ok", check.__name__, flush=True)
+
+
+if __name__ == "__main__":
+    main()
