@@ -97,8 +97,9 @@ def copy_options(draw):
 
 
 def bit_range(draw):
-    some = [any_of(draw, INTEGERS), any_of(draw, INTEGERS)]
-    return any_of(draw, [[], some, some + [b"BIT"], some + [b"byte"], some[:1], some + [b"x"]])
+    """Only valid ranges: versions differ in whether they look at the key or the range first."""
+    some = [any_of(draw, INTEGERS[:10]), any_of(draw, INTEGERS[:10])]
+    return any_of(draw, [[], some, some + [b"BIT"], some + [b"byte"]])
 
 
 def pairs(draw):

@@ -139,7 +139,7 @@ def comparable(words, reply, old):
             reply = [row[:2] + row[3:] for row in values]
     if "geo-out" in words:
         return rounded(reply, 9)
-    return rounded(reply, 17) if old or name == "ZSCAN" or "b'-0'" in repr(reply) else reply
+    return rounded(reply, 17) if old or name == "ZSCAN" or name.startswith("GEO") or "b'-0'" in repr(reply) else reply
 
 
 def scan(client, words):
@@ -218,9 +218,9 @@ def main():
     seed = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     count = int(sys.argv[3]) if len(sys.argv) > 3 else 3000
     program = shutil.which(os.environ.get("REDIS_SERVER", "redis-server"))
-    version = program and re.search(r"v=(7\.[02])\.", subprocess.check_output([program, "-v"], text=True))
+    version = program and re.search(r"v=(7\.\d|8\.\d)\.", subprocess.check_output([program, "-v"], text=True))
     if not version:
-        print("skipped: needs redis-server 7.0 or 7.2")
+        print("skipped: needs redis-server 7 or 8")
         return 77
     flags = ["--store", "lmdb", "--checkpoint-log-bytes", "256K"] if seed % 3 == 0 else []
     with Servers(sys.argv[1], 1, flags) as servers:

@@ -39,7 +39,8 @@ def status_of(address, **changes):
 async def echo(address):
     for compression in ("deflate", None):
         async with websockets.connect(f"ws://{address}/ws", compression=compression) as ws:
-            assert bool(ws.extensions) == bool(compression)
+            # Version 14 moved the extensions into the connection's protocol object.
+            assert bool(getattr(ws, "protocol", ws).extensions) == bool(compression)
             for message in ("", "héllo" * 50000, os.urandom(70000)):
                 await ws.send(message)
                 assert await ws.recv() == message
