@@ -19,8 +19,8 @@ help:  ## this list
 run: build  ## start a three-node cluster; installs what is missing and builds first
 	@exec $(BUILD)/skein dev
 
-build: deps-build $(BUILD)/build.ninja  ## build the program: build/skein (PROFILE=dev, bench or maxperf: build-PROFILE/skein)
-	@$(if $(filter maxperf,$(PROFILE)),tools/pgo $(BUILD),ninja -C $(BUILD) $(NINJA_QUIET) skein)
+build: deps-build $(BUILD)/build.ninja  ## build the libraries and build/skein (PROFILE=dev, bench or maxperf: build-PROFILE/skein)
+	@$(if $(filter maxperf,$(PROFILE)),tools/pgo $(BUILD),ninja -C $(BUILD) $(NINJA_QUIET) installable)
 
 test: configure-tests  ## build everything and run the quick tests (TEST=NAME: that test, of any tier)
 	@ninja -C $(BUILD) $(NINJA_QUIET)
@@ -97,12 +97,8 @@ deb: deps-deb  ## build Debian packages in build/deb
 	@packaging/make-deb $(BUILD)/deb/root $(BUILD)/deb
 	@rm -rf $(BUILD)/deb/root
 
-dist: deps-dist  ## pack the last commit as build/dist/skein-VERSION.tar.xz
-	@mkdir -p $(BUILD)/dist
-	@git diff --quiet HEAD || echo "make dist: changes that are not committed are left out" >&2
-	@git -c tar.tar.xz.command='xz -c' archive --prefix=skein-$(VERSION)/ \
-	    -o $(BUILD)/dist/skein-$(VERSION).tar.xz HEAD
-	@echo $(BUILD)/dist/skein-$(VERSION).tar.xz
+dist: deps-dist  ## pack the last commit, or a tree without git, as build/dist/skein-VERSION.tar.xz
+	@packaging/make-dist skein-$(VERSION) $(BUILD)/dist
 
 clean:  ## remove the build folder
 	@rm -rf $(BUILD)

@@ -39,6 +39,8 @@ if build_tests
     subdir('rpc')
   endif
 
+  test('docs', find_program('docs_test.py'), suite: 'unsanitized')
+
   # Every option has a reader, and the check would notice one that has none.
   foreach name, flags : {'options': [], 'options_self_test': ['--self-test']}
     test(name, find_program('../tools/check-options'), args: flags + meson.project_build_root(),
@@ -49,7 +51,7 @@ if build_tests
   refuse_io_uring = executable('refuse_io_uring', 'refuse_io_uring.c')
   foreach t : [
       ['man', 'man_test.sh', [meson.project_source_root() / 'docs/man'], []],
-      ['reference', 'reference_test.sh', [meson.project_source_root() / 'docs/store'], ['unsanitized']],
+      ['reference', 'reference_test.sh', [meson.project_source_root() / 'docs'], ['unsanitized']],
       ['backend', 'backend_test.sh', [refuse_io_uring], []],
       ['dev', 'dev_test.sh', [], []],
       ['redis_compare', 'redis_compare.sh', [], []],
