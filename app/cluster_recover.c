@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "app/cluster.h"
+#include "cluster/partition/owner.h"
 #include "kv/machine/machine.h"
 #include "replica/replica.h"
 #include "replica/recovery/quorum_rescue.h"
@@ -140,11 +141,38 @@ has_table(const char *data_dir)
     return skein_file_stat(path, &stat) == 0;
 }
 
+/* This command recovers a root. The replica of a partition must follow the map instead. */
+static bool
+refuses_directory(const char *data_dir)
+{
+    struct partition_owner owner;
+    struct identity identity;
+    char why[512], parent[4200];
+    snprintf(parent, sizeof parent, "%.4000s/../..", data_dir);
+    const char *what = NULL;
+    if (identity_read(data_dir, &identity, why) == 0) {
+        (void)!partition_owner_read(parent, &owner, why);
+        if (owner.node == identity.node && strncmp(identity.name, "partition-", 10) == 0)
+            what = "the replica of one partition";
+    } else if (partition_owner_read(data_dir, &owner, why) == 0 &&
+               owner.kind == PARTITION_OWNER_DATA_NODE) {
+        what = "the directory of a data node";
+    }
+    if (what)
+        fprintf(stderr,
+                "skein cluster: %s is %s; give a member's data directory, or use skein cluster "
+                "recover-partition\n",
+                data_dir, what);
+    return what != NULL;
+}
+
 int
 cluster_recover(const struct cluster *cluster)
 {
     char why[512] = "";
     const char *data_dir = cluster->options.data_dir;
+    if (refuses_directory(data_dir))
+        return 1;
     bool on_disk = has_table(data_dir);
     struct kv_machine_config machine = {
         .store = on_disk ? KV_STORE_LMDB : KV_STORE_MEMORY, .data_dir = data_dir, .out_why = why};

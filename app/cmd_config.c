@@ -4,6 +4,8 @@
 
 #include "app/commands.h"
 #include "app/serve_config.h"
+#include "app/world.h"
+#include "kv/directory.h"
 #include "config/document.h"
 
 #define EXIT_INVALID 65    /* EX_DATAERR */
@@ -161,6 +163,18 @@ report(const struct skein_config *config, bool with_notes)
     return count;
 }
 
+/* A directory that this user cannot read is not judged: the node may run as another user. */
+static int
+check_directory(void *arg)
+{
+    const struct serve_config *settings = arg;
+    char why[512];
+    if (kv_directory_check(&settings->node, why) != -SKEIN_EIDENTITY)
+        return 0;
+    fprintf(stderr, "skein config: %s\n", why);
+    return EXIT_INVALID;
+}
+
 /* check and show. @argv is the action, perhaps a file, and flags of skein serve. */
 static int
 inspect(int argc, char **argv)
@@ -180,6 +194,10 @@ inspect(int argc, char **argv)
     (void)!serve_config_load(&settings, count + has_file, argv + !has_file);
     struct skein_config *config = settings.node.config;
     int status = report(config, !shows) > 0 ? EXIT_INVALID : 0;
+    /* A ticket, which is not read here, brings a name and a number of its own. */
+    if (status == 0 && !shows && settings.node.replica.data_dir &&
+        !serve_keys_has_ticket(&settings.keys))
+        status = world_run("config", check_directory, &settings);
     if (status == 0 && shows)
         (json ? show_json : show_table)(config);
     else if (status == 0 && settings.file)

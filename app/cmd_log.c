@@ -7,10 +7,10 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/json.h"
+#include "app/log_check.h"
 #include "app/world.h"
-#include "base/mem.h"
-#include "disk/checkpoint/checkpoint.h"
-#include "disk/wal/wal_inspect.h"
+#include "cluster/partition/owner.h"
+#include "disk/explain.h"
 #include "obs/log.h"
 #include "replica/control/control.h"
 #include "skein/error.h"
@@ -35,8 +35,8 @@ static const struct flags_command log_command = {
     .summary = "inspect or verify a node's write-ahead log",
     .details = "DIR is a node's data directory, or the wal directory in it. Nothing is changed.\n"
                "Stop the node first, because a write in progress can look torn. In a data\n"
-               "directory, the newest checkpoint of each Raft group is verified too, but an LMDB\n"
-               "table is not.\n"
+               "directory, the identity, the newest checkpoints, the LMDB tables and the replicas\n"
+               "of all partitions are verified too, and the worst verdict counts.\n"
                "\n"
                "Exit status: 0 intact, or with a torn final write that was never acknowledged; 1\n"
                "unreadable; 2 corrupt, and peers can repair it; 3 corrupt beyond repair, so the\n"
@@ -180,11 +180,16 @@ print_json_group(const struct wal_group_recovery *group, const struct log_option
 }
 
 static void
-print_json(const struct wal_inspect *log, const struct log_options *options)
+print_json_verdict(const struct wal_inspect *log)
 {
-    printf("{\"verdict\":\"%s\",\"why\":", verdict_names[log->verdict]);
+    printf("\"verdict\":\"%s\",\"why\":", verdict_names[log->verdict]);
     json_print(log->why, strlen(log->why));
-    printf(",\"node\":%u,\"raft_id\":\"%" PRIx64 "\",\"torn_bytes\":%" PRIu64 ",\"segments\":[",
+}
+
+static void
+print_json_log(const struct wal_inspect *log, const struct log_options *options)
+{
+    printf("\"node\":%u,\"raft_id\":\"%" PRIx64 "\",\"torn_bytes\":%" PRIu64 ",\"segments\":[",
            (unsigned)(log->identity.node >> 48), log->identity.node, log->log.torn_bytes);
     for (size_t i = 0; i < log->segment_count; i++) {
         const struct wal_inspect_segment *segment = &log->segments[i];
@@ -200,24 +205,106 @@ print_json(const struct wal_inspect *log, const struct log_options *options)
         printf("%s", i ? "," : "");
         print_json_group(&log->log.groups[i], options);
     }
-    printf("]}\n");
+    printf("]");
 }
 
-/* A log is worth nothing without the state that it continues. */
-static int
-judge_checkpoints(const char *data_dir, struct wal_inspect *log, char out_why[512])
+/* One of several logs in a directory. */
+static void
+print_part(const char *name, const struct wal_inspect *log, const struct log_options *options)
 {
-    int rc = 0;
-    for (size_t i = 0; i < log->log.group_count && rc == 0; i++) {
-        char *dir = replica_group_dir(data_dir, log->log.groups[i].group);
-        rc = checkpoint_verify_newest(dir, out_why);
-        mem_free(dir);
+    if (!options->verify && log->segment_count > 0) {
+        printf("\n%s: ", name);
+        print_table(log, options);
     }
-    if (rc != -SKEIN_ECORRUPT)
+    printf("%s: %s%s%s\n", name, verdicts[log->verdict], log->why[0] ? ": " : "", log->why);
+}
+
+/* Prints each replica as it goes, because a log is read into memory. @total gets the worst verdict.
+ * A replica that cannot be read does not hide the others. **Returns** whether all could be read. */
+static bool
+check_partitions(const struct skein_names *names, struct wal_inspect *total,
+                 const struct log_options *options)
+{
+    bool all_read = true;
+    for (size_t i = 0, shown = 0; i < names->count; i++) {
+        struct wal_inspect log;
+        char name[96], dir[4100], why[512] = "";
+        snprintf(name, sizeof name, PARTITION_FOLDER "/%.64s", names->names[i]);
+        snprintf(dir, sizeof dir, "%.4000s/%s", options->dir, name);
+        if (log_check_replica(dir, &log, why) < 0) {
+            fprintf(stderr, "skein log: %s\n", why);
+            all_read = false;
+        } else if (options->json) {
+            printf("%s{\"partition\":%lu,\"directory\":\"%s\",", shown++ ? "," : "",
+                   strtoul(names->names[i], NULL, 10), name);
+            print_json_verdict(&log);
+            printf(",");
+            print_json_log(&log, options);
+            printf("}");
+        } else {
+            print_part(name, &log, options);
+        }
+        if (log.verdict > total->verdict) {
+            total->verdict = log.verdict;
+            total->log.torn_bytes = log.log.torn_bytes;
+            total->mark = log.mark;
+            memcpy(total->why, log.why, sizeof total->why);
+        }
+        wal_inspect_deinit(&log);
+    }
+    return all_read;
+}
+
+/* Fills @out_log, which is to be released in any case, for everything but the partitions. */
+static int
+check_root(const char *dir, struct wal_inspect *out_log, struct skein_names *out_replicas,
+           char out_why[512])
+{
+    struct partition_owner owner;
+    bool is_partitioned = log_check_exists(dir, PARTITION_FOLDER);
+    if (!is_partitioned && !log_check_exists(dir, "wal") && !log_check_exists(dir, "identity")) {
+        int rc = wal_inspect(dir, out_log, out_why);
+        if (rc < 0)
+            *out_log = (struct wal_inspect){0};
         return rc;
-    log->verdict = WAL_INSPECT_DAMAGED;
-    memcpy(log->why, out_why, sizeof log->why);
-    return 0;
+    }
+    int rc = log_check_replica(dir, out_log, out_why);
+    if (rc < 0 || !is_partitioned)
+        return rc;
+    (void)!partition_owner_read(dir, &owner, out_why); /* log_check_map judges the record */
+    if (!out_log->identity.node)
+        out_log->identity.node = genesis_raft_id(owner.node, 0);
+    if ((rc = partition_list_replicas(dir, out_replicas)) < 0)
+        return disk_explain(rc, "cannot list the partitions in", dir, out_why);
+    return log_check_map(dir, out_log, out_why);
+}
+
+static int
+report(struct wal_inspect *log, const struct skein_names *replicas,
+       const struct log_options *options)
+{
+    if (options->json) {
+        printf("{");
+        print_json_log(log, options);
+        printf(",\"partitions\":[");
+    } else if (replicas->count > 0 && (log->segment_count > 0 || log->why[0])) {
+        print_part(log->segment_count > 0 ? "root" : PARTITION_FOLDER, log, options);
+    } else if (!options->verify && log->segment_count > 0) {
+        print_table(log, options);
+    }
+    bool all_read = check_partitions(replicas, log, options);
+    if (!all_read && log->verdict < WAL_INSPECT_REPAIRABLE) {
+        printf("%s", options->json ? "]}\n" : "");
+        return 1;
+    }
+    if (options->json) {
+        printf("],");
+        print_json_verdict(log);
+        printf("}\n");
+    } else {
+        print_verdict(log);
+    }
+    return verdict_exits[log->verdict];
 }
 
 static int
@@ -225,30 +312,14 @@ log_main(void *arg)
 {
     const struct log_options *options = arg;
     struct wal_inspect log;
-    struct skein_stat stat;
-    char dir[4096], why[512] = "";
-    snprintf(dir, sizeof dir, "%s/wal", options->dir);
-    bool is_data_dir = skein_file_stat(dir, &stat) == 0;
-    if (!is_data_dir)
-        snprintf(dir, sizeof dir, "%s", options->dir);
-    int rc = wal_inspect(dir, &log, why);
-    if (rc == 0 && is_data_dir && log.verdict != WAL_INSPECT_DAMAGED) {
-        rc = judge_checkpoints(options->dir, &log, why);
-        if (rc < 0)
-            wal_inspect_deinit(&log);
-    }
-    if (rc < 0) {
+    struct skein_names replicas = {0};
+    char why[512] = "";
+    int status = 1;
+    if (check_root(options->dir, &log, &replicas, why) < 0)
         fprintf(stderr, "skein log: %s\n", why);
-        return 1;
-    }
-    if (options->json) {
-        print_json(&log, options);
-    } else {
-        if (!options->verify)
-            print_table(&log, options);
-        print_verdict(&log);
-    }
-    int status = verdict_exits[log.verdict];
+    else
+        status = report(&log, &replicas, options);
+    skein_names_deinit(&replicas);
     wal_inspect_deinit(&log);
     return status;
 }

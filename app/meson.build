@@ -10,6 +10,7 @@ app_sources = app_flag_sources + files(
 app_sources += files('cmd_key.c', 'nodes_access.c')
 app_sources += files('cluster_map.c', 'cluster_rebalance.c')
 app_sources += files('cmd_relay.c')
+app_sources += files('log_check.c')
 app_sources += files('serve_resources.c')
 app_sources += files('cmd_completion.c', 'cmd_config.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],

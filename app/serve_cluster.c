@@ -8,6 +8,7 @@
 #include "app/serve_config.h"
 #include "base/utf8.h"
 #include "cluster/recovery/pilot.h"
+#include "kv/directory.h"
 #include "net/addr.h"
 #include "replica/membership/member_change.h"
 #include "skein/file.h"
@@ -87,7 +88,9 @@ serve_cluster_open(struct serve_config *config, char out_why[512])
         .voter_count = cluster->expect_count,
         .wants_data = cluster->learner,
         .replace_after_ns = cluster->replace_after_ns};
-    int rc = read_secret(cluster->secret_path, &secret_file, &options.cluster, out_why);
+    int rc = kv_directory_check(&config->node, out_why);
+    if (rc == 0)
+        rc = read_secret(cluster->secret_path, &secret_file, &options.cluster, out_why);
     if (rc == 0)
         rc = pilot_open(&cluster->pilot, &options, out_why);
     skein_free(secret_file);

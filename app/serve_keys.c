@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "app/serve_config.h"
+#include "kv/directory.h"
 #include "obs/log.h"
 #include "replica/keys/join.h"
+#include "replica/membership/identity.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 
@@ -134,6 +136,23 @@ read_ticket(struct serve_keys *keys, struct ticket *out_ticket, char out_why[512
     return rc;
 }
 
+/* Two clusters may have one name. A recovery changes the id, and the node keeps its flags. */
+static int
+check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
+{
+    struct identity identity;
+    char why[512];
+    if (identity_read(dir, &identity, why) < 0 || identity.state == GENESIS_UNBORN ||
+        identity.recovered ||
+        !memcmp(identity.map.cluster, ticket->cluster, sizeof ticket->cluster))
+        return 0;
+    snprintf(out_why, 512,
+             "%.300s: belongs to another cluster than the ticket; give the ticket of this node's "
+             "first start, or an empty directory",
+             dir);
+    return -SKEIN_EIDENTITY;
+}
+
 static int
 follow_ticket(struct serve_config *config, char out_why[512])
 {
@@ -159,7 +178,11 @@ follow_ticket(struct serve_config *config, char out_why[512])
     /* As in skein dev, so that it works beside other nodes: node 4 serves on port 7004. */
     if (!keys->listen_given && replica->node - 1 <= UINT16_MAX - (uint32_t)config->node.listen.port)
         config->node.listen.port += (uint16_t)(replica->node - 1);
-    return serve_config_check(config, out_why);
+    /* Before a key is made in the directory. */
+    rc = serve_config_check(config, out_why);
+    if (rc == 0)
+        rc = kv_directory_check(&config->node, out_why);
+    return rc < 0 ? rc : check_cluster(replica->data_dir, &ticket, out_why);
 }
 
 int

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/directory.h"
 #include "kv/expire.h"
 #include "kv/long_read.h"
 #include "kv/server/face.h"
@@ -189,21 +190,12 @@ start_shards(struct kv_node *node, char out_why[512])
     return rc < 0 ? rc : kv_face_accept(face, out_why);
 }
 
-/* A member's keys would be ignored without a word. */
 static int
 lock_data_node(struct kv_node *node, char out_why[512])
 {
-    const char *dir = node->options.replica.data_dir;
-    char path[4200];
-    struct skein_stat stat;
     node->link = node->options.replica.link;
-    snprintf(path, sizeof(path), "%.4000s/identity", dir);
-    if (skein_file_stat(path, &stat) < 0)
-        return (node->lock = partition_lock_directory(dir, out_why)) < 0 ? node->lock : 0;
-    snprintf(out_why, 512,
-             "%.300s is the directory of a member; leave out --data-node, or give an empty one",
-             dir);
-    return -SKEIN_EIDENTITY;
+    node->lock = partition_lock_directory(&node->options.replica, out_why);
+    return node->lock < 0 ? node->lock : 0;
 }
 
 static int
@@ -239,6 +231,8 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
 {
     const struct kv_partition_options *partitions = &options->partitions;
     int rc = check_options(options, out_why);
+    if (rc == 0)
+        rc = kv_directory_check(options, out_why);
     if (rc < 0) {
         options->replica.link->ops->stop(options->replica.link);
         return rc;

@@ -279,33 +279,10 @@ load_identity(struct host *host, const char *name, uint32_t node, char out_why[5
                      skein_error_text(rc));
         return rc;
     }
-    if (rc < 0)
-        return rc;
-    if (witness_is(identity->incarnation) != host->options.witness) {
-        snprintf(
-            out_why, 512,
-            host->options.witness
-                ? "%.300s: holds data, so it cannot become a witness's; leave out --witness, "
-                  "or give an empty directory"
-                : "%.300s: belongs to a witness and holds no data; give --witness, or an empty "
-                  "directory",
-            host->data_dir);
-        return -SKEIN_EIDENTITY;
-    }
-    if (identity->group_count != host->group_count) {
-        snprintf(out_why, 512,
-                 "%.200s: was founded with %u groups, and that cannot be changed; start it with "
-                 "%u groups, not with %u",
-                 host->data_dir, identity->group_count, identity->group_count, host->group_count);
-        return -SKEIN_EIDENTITY;
-    }
-    if (strcmp(identity->name, name) == 0 && identity->node == node)
-        return 0;
-    snprintf(out_why, 512,
-             "%.200s: belongs to node %u of cluster \"%s\", and this is node %u of cluster \"%s\"; "
-             "give the directory of this node",
-             host->data_dir, identity->node, identity->name, node, name);
-    return -SKEIN_EIDENTITY;
+    struct replica_options wanted = host->options;
+    wanted.data_dir = host->data_dir;
+    wanted.cluster_name = name;
+    return rc < 0 ? rc : identity_check(identity, &wanted, out_why);
 }
 
 static int

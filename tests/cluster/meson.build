@@ -51,6 +51,10 @@ if jansson.found() and have_quic
     test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach
+  foreach kind : ['memory', 'lmdb']
+    test('partition/directory_' + kind, find_program('directory_test.py'),
+      args: [skein_exe, kind], suite: ['program', 'long'], timeout: 600)
+  endforeach
   test('partition/store_clients', find_program('clients_test.py'), args: skein_exe, suite: 'soak',
     timeout: 1200)
 endif

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/owner.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "replica/membership/roster.h"
@@ -131,6 +132,20 @@ take_reply(struct partition_host *host, struct bytes reply)
     return leads;
 }
 
+/* The cluster has answered, so this node has its name right. A failed write is tried again. */
+static void
+record_owner(struct partition_host *host)
+{
+    struct replica_options options = host->options.replica;
+    struct partition_owner found;
+    char why[512];
+    options.cluster_name = host->cluster_name;
+    struct partition_owner owner = partition_owner_of(&options, host->options.root != NULL);
+    host->owner_recorded =
+        (partition_owner_read(host->root_dir, &found, why) == 0 && found.name[0]) ||
+        partition_owner_write(host->root_dir, &owner) == 0;
+}
+
 static void
 poll_once(struct partition_host *host)
 {
@@ -146,6 +161,8 @@ poll_once(struct partition_host *host)
     struct bytes *reply = &call.call.reply;
     if (call_one(shard, &call, skein_deadline_in(POLL_NS)) < 0 || !take_reply(host, *reply))
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
+    else if (!host->owner_recorded)
+        record_owner(host);
     bytes_unref(reply);
     wire_writer_deinit(&out);
 }
@@ -232,6 +249,22 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     if (shard->map->epoch > epoch)
         partition_map_encode(reply, shard->map);
     return 0;
+}
+
+int
+partition_saved_map(const char *dir, struct partition_map **out_map, char out_why[512])
+{
+    struct bytes stored = {0};
+    char folder[4096];
+    snprintf(folder, sizeof folder, "%.4000s/" PARTITION_FOLDER, dir);
+    int rc = smallfile_read(folder, FILE_NAME, magic, FILE_VERSION, PARTITION_MAP_BYTES_MAX,
+                            &stored, out_why);
+    if (rc == 0 && !(*out_map = partition_map_decode(stored))) {
+        snprintf(out_why, 512, "the file %.300s/" FILE_NAME " is malformed", folder);
+        rc = -SKEIN_ECORRUPT;
+    }
+    bytes_unref(&stored);
+    return rc;
 }
 
 static void

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/owner.h"
 #include "replica/api/api.h"
 #include "replica/session/sessions.h"
 #include "skein/call.h"
@@ -207,10 +208,14 @@ start(struct skein_partitions *node, char out_why[512])
     if (rc < 0)
         return rc;
     options.link = options.replica.link;
-    if (is_member)
-        rc = replica_open(&node->root, &options.replica, out_why);
-    else if ((rc = node->lock = partition_lock_directory(wrapped.data_dir, out_why)) < 0)
+    struct partition_owner owner = partition_owner_of(&options.replica, is_member);
+    rc = partition_owner_check(wrapped.data_dir, &owner, out_why);
+    if (rc == 0 && !is_member)
+        rc = node->lock = partition_lock_directory(&options.replica, out_why);
+    if (rc < 0)
         options.link->ops->stop(options.link);
+    else if (is_member)
+        rc = replica_open(&node->root, &options.replica, out_why);
     options.root = node->root;
     return rc < 0 ? rc : partition_host_open(&node->host, &options, out_why);
 }

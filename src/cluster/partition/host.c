@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/owner.h"
+#include "disk/explain.h"
 #include "obs/log.h"
 #include "replica/state.h"
 #include "skein/file.h"
@@ -103,9 +105,21 @@ partition_make_dir(struct partition_host *host)
     return rc < 0 && rc != -EEXIST ? rc : skein_file_sync_directory(host->root_dir);
 }
 
-int
-partition_lock_directory(const char *dir, char out_why[512])
+/* Whose an existing folder without a record is, only the cluster can confirm (agent.c). */
+static int
+claim_if_new(const struct replica_options *options)
 {
+    struct partition_owner owner = partition_owner_of(options, false);
+    struct skein_stat stat;
+    char path[4096];
+    snprintf(path, sizeof path, "%.4000s/" PARTITION_FOLDER, options->data_dir);
+    return skein_file_stat(path, &stat) == 0 ? 0 : partition_owner_write(options->data_dir, &owner);
+}
+
+int
+partition_lock_directory(const struct replica_options *options, char out_why[512])
+{
+    const char *dir = options->data_dir;
     char path[4096];
     int rc = skein_file_make_path(dir, 0700);
     snprintf(path, sizeof path, "%.4000s/..", dir);
@@ -120,6 +134,11 @@ partition_lock_directory(const char *dir, char out_why[512])
     }
     if (rc < 0)
         snprintf(out_why, 512, "%.300s: cannot be locked: %s", dir, skein_error_text(rc));
+    int claimed = rc < 0 ? 0 : claim_if_new(options);
+    if (claimed < 0) {
+        skein_close(rc);
+        return disk_explain(claimed, "cannot write to", dir, out_why);
+    }
     return rc;
 }
 

@@ -80,6 +80,7 @@ struct partition_host {
     struct skein_waitq root_changed;
     struct controller *controller;
     struct fence_guard guard;
+    bool owner_recorded; /* cluster/partition/owner.h */
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;

@@ -2,7 +2,7 @@
 partition_lib = static_library('skein_partition',
   'agent.c', 'api.c', 'api_map.c', 'call.c', 'cell.c', 'cell_dir.c', 'cell_lead.c', 'cell_link.c', 'change.c',
   'controller.c', 'directory.c', 'host.c', 'map.c', 'map_codec.c', 'mesh.c', 'mesh_accept.c',
-  'mesh_dial.c', 'operator.c', 'survey.c',
+  'mesh_dial.c', 'operator.c', 'owner.c', 'survey.c',
   'plan.c', 'route.c', 'scheme.c', 'serve.c', 'split.c',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: replica)

@@ -204,9 +204,10 @@ int partition_change(struct partition_shard *shard, const struct partition_chang
 /* partition_cell_dir - where this node keeps its replica of cell @id, of which it has been a holder
  * since epoch @since. **Ownership**: mem_free. */
 char *partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since);
-/* partition_lock_directory - create and lock the directory of a node without a root. **Returns** a
- * handle to close at the end, or an error with @out_why. */
-int partition_lock_directory(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
+/* partition_lock_directory - create, lock and claim the directory of a node without a root, after
+ * partition_owner_check. **Returns** a handle to close at the end, or an error with @out_why. */
+int partition_lock_directory(const struct replica_options *options,
+                             char out_why[512]) SKEIN_MUST_CHECK;
 /* partition_api_shard - the current shard's part of a node of skein/partition.h. */
 struct partition_shard *partition_api_shard(struct skein_partitions *node);
 

@@ -136,7 +136,8 @@ move_state(const struct pilot *pilot, const char *to_dir)
     int rc = skein_file_list(dir, &names);
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         const char *name = names.names[i];
-        if (!aside_is_state(pilot->options.machine_ops, name) && strcmp(name, "identity") != 0)
+        if (!aside_is_state(pilot->options.machine_ops, name) && strcmp(name, "identity") != 0 &&
+            strcmp(name, "partitions") != 0)
             continue;
         snprintf(from, sizeof from, "%s/%s", dir, name);
         snprintf(to, sizeof to, "%s/%s", to_dir, name);

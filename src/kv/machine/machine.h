@@ -26,6 +26,8 @@ enum kv_store {
 #define KV_TABLE_DIR "table"
 int kv_store_parse(const char *text, enum kv_store *out_store) SKEIN_MUST_CHECK;
 const char *kv_store_name(enum kv_store store);
+/* kv_store_check - -SKEIN_EIDENTITY if @data_dir was begun with another store. Suspends. */
+int kv_store_check(const char *data_dir, enum kv_store store, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* For replica_open; the second with KV_STORE_LMDB. Whatever decides about a command comes with the
  * batch (kv/command/batch.h), so that members cannot differ by their flags. */

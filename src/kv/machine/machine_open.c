@@ -43,18 +43,18 @@ is_there(const char *data_dir, const char *name)
 }
 
 /* A directory is of the store that it was begun with: one on disk has its table there. */
-static int
-check_store(const struct kv_machine_config *config)
+int
+kv_store_check(const char *data_dir, enum kv_store store, char out_why[512])
 {
-    bool on_disk = is_there(config->data_dir, KV_TABLE_DIR);
+    bool on_disk = is_there(data_dir, KV_TABLE_DIR);
     enum kv_store begun = on_disk ? KV_STORE_LMDB : KV_STORE_MEMORY;
-    if (begun == config->store || (!on_disk && !is_there(config->data_dir, "wal")))
+    if (begun == store || (!on_disk && !is_there(data_dir, "wal")))
         return 0;
     snprintf(
-        config->out_why, 512,
+        out_why, 512,
         "%.300s: was begun with --store %s, and this is --store %s; start it with --store %s, or "
         "give an empty directory (the node then gets its state from the others)",
-        config->data_dir, kv_store_name(begun), kv_store_name(config->store), kv_store_name(begun));
+        data_dir, kv_store_name(begun), kv_store_name(store), kv_store_name(begun));
     return -SKEIN_EIDENTITY;
 }
 
@@ -88,7 +88,7 @@ machine_open(void **out_machine, const char *dir, void *opaque)
     struct store_table *table;
     machine->magic = MACHINE_MAGIC;
     machine->edition_max = config && config->edition_max ? config->edition_max : KV_EDITION;
-    int rc = config ? check_store(config) : 0;
+    int rc = config ? kv_store_check(config->data_dir, config->store, config->out_why) : 0;
     if (rc == 0 && config && config->store == KV_STORE_LMDB) {
         rc = open_on_disk(machine, dir, config);
     } else if (rc == 0) {

@@ -108,6 +108,36 @@ identity_read(const char *dir, struct identity *out_identity, char out_why[512])
     return rc;
 }
 
+int
+identity_check(const struct identity *identity, const struct replica_options *options,
+               char out_why[512])
+{
+    const char *dir = options->data_dir;
+    uint32_t group_count = options->group_count ? options->group_count : 1;
+    uint32_t node = options->node ? options->node : identity->node;
+    if (witness_is(identity->incarnation) != options->witness)
+        snprintf(out_why, 512,
+                 options->witness
+                     ? "%.300s: holds data, so it cannot become a witness's; leave out --witness, "
+                       "or give an empty directory"
+                     : "%.300s: belongs to a witness and holds no data; give --witness, or an "
+                       "empty directory",
+                 dir);
+    else if (identity->group_count != group_count)
+        snprintf(out_why, 512,
+                 "%.200s: was founded with %u groups, and that cannot be changed; start it with "
+                 "%u groups, not with %u",
+                 dir, identity->group_count, identity->group_count, group_count);
+    else if (strcmp(identity->name, options->cluster_name) != 0 || identity->node != node)
+        snprintf(out_why, 512,
+                 "%.200s: belongs to node %u of cluster \"%s\", and this is node %u of cluster "
+                 "\"%.64s\"; give the directory of this node",
+                 dir, identity->node, identity->name, node, options->cluster_name);
+    else
+        return 0;
+    return -SKEIN_EIDENTITY;
+}
+
 void
 identity_draw(struct identity *identity, const char *name, uint32_t node)
 {

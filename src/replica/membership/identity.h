@@ -43,6 +43,11 @@ int identity_read(const char *dir, struct identity *out_identity,
                   char out_why[512]) SKEIN_MUST_CHECK;
 /* identity_decode - the content of the file. **Returns** 0 or -SKEIN_ECORRUPT. */
 int identity_decode(struct wire_reader *in, struct identity *out_identity) SKEIN_MUST_CHECK;
+/* identity_check - whether the node of @options, with any number if that is 0, may use the
+ * directory. **Returns** 0; -SKEIN_EIDENTITY with @out_why. */
+struct replica_options;
+int identity_check(const struct identity *identity, const struct replica_options *options,
+                   char out_why[512]) SKEIN_MUST_CHECK;
 /* identity_draw - a new unborn disk. Draws entropy. */
 void identity_draw(struct identity *identity, const char *name, uint32_t node);
 /* identity_make_witness - mark an identity that was just drawn. */

@@ -116,8 +116,9 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
     rc = mdb_env_set_mapsize(table->env, map_bytes);
     if (rc == 0)
         rc = mdb_env_set_maxreaders(table->env, READERS_MAX);
+    unsigned flags = table->read_only ? MDB_RDONLY | MDB_NOLOCK : MDB_NORDAHEAD;
     if (rc == 0)
-        rc = mdb_env_open(table->env, table->dir, MDB_NOTLS | MDB_NORDAHEAD, 0600);
+        rc = mdb_env_open(table->env, table->dir, MDB_NOTLS | flags, 0600);
     if (rc == 0)
         return 0;
     mdb_env_close(table->env);
@@ -145,7 +146,7 @@ read_record(struct opening *opening)
 {
     struct lmdb_table *table = opening->table;
     MDB_txn *txn;
-    int rc = mdb_txn_begin(table->env, NULL, 0, &txn);
+    int rc = mdb_txn_begin(table->env, NULL, table->read_only ? MDB_RDONLY : 0, &txn);
     if (rc)
         return lmdb_code(rc);
     rc = lmdb_code(mdb_dbi_open(txn, NULL, 0, &table->dbi));
@@ -194,7 +195,7 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
 {
     if (table->map_bytes == 0)
         table->map_bytes = MAP_BYTES_DEFAULT;
-    int rc = make_dir(table->dir, out_why);
+    int rc = table->read_only ? 0 : make_dir(table->dir, out_why);
     if (rc < 0)
         return rc;
     struct opening *opening = mem_zalloc(sizeof(*opening));
@@ -202,7 +203,7 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
     rc = (int)skein_work(open_work, opening);
     if (rc < 0) {
         disk_explain(rc, opening->what, table->dir, out_why);
-    } else {
+    } else if (!table->read_only) {
         rc = skein_file_sync_directory(table->dir);
         if (rc < 0)
             disk_explain(rc, "cannot sync the table's directory", table->dir, out_why);

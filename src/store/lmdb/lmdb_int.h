@@ -116,6 +116,7 @@ struct lmdb_table {
     struct store_table base;
     char *dir;
     MDB_env *env;
+    bool read_only; /* for store_lmdb_verify */
     MDB_dbi dbi;
     uint64_t map_bytes;
     uint64_t memory_bytes_max;

@@ -293,11 +293,12 @@ static const struct store_ops lmdb_ops = {
     .cursor_close = lmdb_cursor_close,
 };
 
-int
-store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options *options,
-                char out_why[512])
+static int
+open_table(struct store_table **out_table, const struct store_lmdb_options *options, bool read_only,
+           char out_why[512])
 {
     struct lmdb_table *table = mem_zalloc(sizeof(*table));
+    table->read_only = read_only;
     table->base.ops = &lmdb_ops;
     table->dir = mem_strdup(options->dir);
     table->map_bytes = options->map_bytes;
@@ -314,4 +315,33 @@ store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options 
     }
     *out_table = &table->base;
     return 0;
+}
+
+int
+store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options *options,
+                char out_why[512])
+{
+    return open_table(out_table, options, false, out_why);
+}
+
+int
+store_lmdb_verify(const char *dir, char out_why[512])
+{
+    struct store_table *table;
+    struct bytes key, value, note = {0};
+    int rc = open_table(&table, &(struct store_lmdb_options){.dir = dir}, true, out_why);
+    if (rc < 0)
+        return rc;
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0)
+        continue;
+    table->ops->cursor_close(cursor);
+    if (rc == -SKEIN_ENOTFOUND)
+        rc = lmdb_note_read(BASE_CONTAINER_OF(table, struct lmdb_table, base), &note);
+    bytes_unref(&note);
+    lmdb_table_close(table);
+    if (rc == 0 || rc == -SKEIN_ENOTFOUND)
+        return 0;
+    snprintf(out_why, 512, "the table in %.300s cannot be read: %s", dir, skein_error_text(rc));
+    return rc;
 }

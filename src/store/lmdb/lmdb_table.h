@@ -47,4 +47,8 @@ struct store_lmdb_options {
 int store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options *options,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
+/* store_lmdb_verify - read every entry of the table in @dir, which nobody may have open, and change
+ * nothing. **Returns** as store_lmdb_open. */
+int store_lmdb_verify(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
+
 #endif

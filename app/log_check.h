@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_LOG_CHECK_H
+#define APP_LOG_CHECK_H
+
+#include "disk/wal/wal_inspect.h"
+
+/* What skein log finds in a data directory. Nothing is changed. These suspend, and return 0
+ * whatever the verdict, or an error with @out_why if something cannot be read. */
+
+/* log_check_replica - the identity, log, checkpoints and tables in @dir, which belongs to the root
+ * or to one partition. A replica that has no log yet has no segments.
+ * **Ownership**: wal_inspect_deinit, also after an error. */
+int log_check_replica(const char *dir, struct wal_inspect *out_log,
+                      char out_why[512]) SKEIN_MUST_CHECK;
+
+/* log_check_map - the saved partition map and the record of the owner. A corrupt file raises the
+ * verdict of @log to repairable, because the node fetches or rewrites both. */
+int log_check_map(const char *dir, struct wal_inspect *log, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* log_check_exists - whether @dir has a file or folder @name. */
+bool log_check_exists(const char *dir, const char *name);
+
+#endif

@@ -1,0 +1,41 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/directory.h"
+
+#include <stdio.h>
+
+#include "cluster/partition/owner.h"
+#include "kv/machine/machine.h"
+#include "replica/recovery/quorum_rescue.h"
+
+/* A node with the wrong store would fail at its old replicas, but could create new ones first. */
+static int
+check_stores(const char *dir, enum kv_store store, char out_why[512])
+{
+    struct skein_names names = {0};
+    char path[4200];
+    int rc = kv_store_check(dir, store, out_why);
+    if (rc == 0)
+        rc = partition_list_replicas(dir, &names);
+    for (size_t i = 0; rc == 0 && i < names.count; i++) {
+        snprintf(path, sizeof path, "%.4000s/" PARTITION_FOLDER "/%.64s", dir, names.names[i]);
+        rc = kv_store_check(path, store, out_why);
+    }
+    skein_names_deinit(&names);
+    return rc;
+}
+
+int
+kv_directory_check(const struct kv_node_options *options, char out_why[512])
+{
+    const struct replica_options *replica = &options->replica;
+    bool is_member = !options->partitions.is_data_node;
+    struct partition_owner wanted = partition_owner_of(replica, is_member);
+    struct identity identity;
+    char why[512];
+    int rc = rescue_check(replica->data_dir, out_why);
+    if (rc == 0 && is_member && identity_read(replica->data_dir, &identity, why) == 0)
+        rc = identity_check(&identity, replica, out_why);
+    if (rc == 0)
+        rc = partition_owner_check(replica->data_dir, &wanted, out_why);
+    return rc < 0 ? rc : check_stores(replica->data_dir, options->store, out_why);
+}

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_DIRECTORY_H
+#define KV_DIRECTORY_H
+
+#include "kv/node.h"
+
+/*
+ * kv_directory_check - whether the data directory of @options, if it exists, was made for this
+ * cluster, node, kind of node and store. A node number of 0 fits any. It changes nothing and takes
+ * no lock, and leaves corrupt files to whatever opens them. Suspends.
+ * **Returns** 0; with @out_why, -SKEIN_EIDENTITY or an error of partition_owner_check.
+ */
+int kv_directory_check(const struct kv_node_options *options, char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif
