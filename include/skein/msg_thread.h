@@ -2,6 +2,7 @@
 #ifndef SKEIN_MSG_THREAD_H
 #define SKEIN_MSG_THREAD_H
 
+#include <poll.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -29,13 +30,23 @@ extern "C" {
  * timeout is in milliseconds: -1 waits without limit, and 0 does not wait. A call that runs out of
  * time returns -SKEIN_ETIMEDOUT.
  *
+ * On Linux, a signal whose handler was installed without SA_RESTART makes a waiting call return
+ * -EINTR, as it does read(2). No message was then sent or taken, except that a request may have
+ * left. (signal(3) sets SA_RESTART, so use sigaction.) skein_msgt_poll ends with every signal.
+ *
  * One background thread serves all these sockets while any of them is open, and inproc:// connects
- * them with each other. Hooks and callbacks run on that thread. Messages are copied to it and from
- * it through queues of 256 KiB in each direction, so a burst costs one wake-up and not one for each
- * message. After fork, the child can open new sockets; inherited ones return -SKEIN_ECLOSED.
+ * them with each other. Hooks and callbacks run on that thread, where a call that would wait
+ * returns -EDEADLK. Messages are copied to it and from it through queues of up to 256 KiB in each
+ * direction, so a burst costs one wake-up and not one for each message. Close a socket before the
+ * process exits, or what it has queued is lost. After fork, the child can open new sockets;
+ * inherited ones return -SKEIN_ECLOSED.
  */
 
 struct skein_msgt;
+struct skein_msgt_pending;
+struct skein_tls;
+struct skein_tls_error;
+struct skein_tls_options;
 
 /*
  * skein_msgt_open - open a socket without endpoints. @options and @out_why may be NULL.
@@ -60,10 +71,25 @@ int skein_msgt_connect(struct skein_msgt *socket, const char *url,
 int skein_msgt_endpoint_url(struct skein_msgt *socket, int endpoint,
                             char out_url[SKEIN_MSG_URL_BYTES]) SKEIN_MUST_CHECK;
 
+/* skein_msgt_endpoint_close - stop listening or connecting, and disconnect the endpoint's peers.
+ * **Returns** 0; -SKEIN_ENOTFOUND if there is no such endpoint. */
+int skein_msgt_endpoint_close(struct skein_msgt *socket, int endpoint);
+
+/* skein_msgt_disconnect - end one connection and count its queue as dropped.
+ * **Returns** 0; -SKEIN_ENOTFOUND if the peer is gone. */
+int skein_msgt_disconnect(struct skein_msgt *socket, uint64_t peer_id);
+
+/* skein_msgt_tls_open - make a context for tls:// and quic:// endpoints (skein/msg_tls.h). Any
+ * socket may use it, and skein_tls_close runs on any thread. **Returns** as skein_tls_open. */
+int skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
+                        const struct skein_tls_options *options,
+                        struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
+
 /*
- * skein_msgt_send - queue a copy of @message, waiting while the queues are full. If a ROUTER's
- * addressee turns out to be gone, the message is counted as SKEIN_MSG_DROP_DISCONNECTED.
- * message->deadline_ns is on CLOCK_MONOTONIC.
+ * skein_msgt_send - queue a copy of @message, waiting while the queues are full. A ROUTER waits
+ * only for the addressee's queue, so a peer that does not read delays no other. If the addressee
+ * turns out to be gone, the message is counted as SKEIN_MSG_DROP_DISCONNECTED. message->deadline_ns
+ * is on CLOCK_MONOTONIC.
  * **Returns** 0; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
  */
 int skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message,
@@ -93,6 +119,24 @@ int skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message,
 int skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *request,
                        struct skein_msg **out_reply, int timeout_ms) SKEIN_MUST_CHECK;
 
+/*
+ * skein_msgt_request_start - begin skein_msgt_request with a copy of @request, and do not wait.
+ * This is for a thread that must go on waiting for the same reply after a signal. Pass
+ * *@out_pending to skein_msgt_request_end before the socket is closed. **Returns** 0;
+ * -SKEIN_ENOMEM.
+ */
+int skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *request,
+                             struct skein_msgt_pending **out_pending,
+                             int timeout_ms) SKEIN_MUST_CHECK;
+
+/* skein_msgt_request_wait - wait for the outcome of a request. **Returns** -SKEIN_EAGAIN after
+ * @timeout_ms, or -EINTR, while it is still outstanding; then, once, as skein_msgt_request. */
+int skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg **out_reply,
+                            int timeout_ms) SKEIN_MUST_CHECK;
+
+/* skein_msgt_request_end - give a request up if it is outstanding, and free @pending, or NULL. */
+void skein_msgt_request_end(struct skein_msgt_pending *pending);
+
 /* skein_msgt_free - free a received message, on any thread, also after its socket was closed. Until
  * then it keeps up to 64 KiB of its neighbors' memory alive. @message may be NULL. */
 void skein_msgt_free(struct skein_msg *message);
@@ -117,6 +161,29 @@ int skein_msgt_wait_peers(struct skein_msgt *socket, size_t count, int timeout_m
 /* skein_msgt_flush - wait until everything queued was written or dropped. **Returns** 0. */
 int skein_msgt_flush(struct skein_msgt *socket, int timeout_ms) SKEIN_MUST_CHECK;
 
+/*
+ * skein_msgt_fd - get a descriptor for another event loop. With @event POLLIN it is readable for as
+ * long as skein_msgt_recv would not wait, and with POLLOUT it is *readable* for as long as sending
+ * would not wait (except for one addressee of a ROUTER). Both are readable after a shutdown. Only
+ * poll the descriptor: the socket reads it, and skein_msgt_close closes it.
+ * **Returns** the descriptor; -SKEIN_EINVALID for another @event; -EMFILE.
+ */
+int skein_msgt_fd(struct skein_msgt *socket, short event) SKEIN_MUST_CHECK;
+
+struct skein_msgt_poll_item {
+    struct skein_msgt *socket; /* NULL to wait for `fd` */
+    int fd;
+    short events;  /* as for poll(2); a socket has POLLIN and POLLOUT */
+    short revents; /* a socket that was shut down has its `events` and POLLHUP */
+};
+
+/*
+ * skein_msgt_poll - wait until one of @count sockets or descriptors is ready, as poll(2) does.
+ * **Returns** how many items have revents; 0 after the timeout; -EINTR; -EMFILE; -SKEIN_ENOMEM.
+ */
+int skein_msgt_poll(struct skein_msgt_poll_item *items, size_t count,
+                    int timeout_ms) SKEIN_MUST_CHECK;
+
 /* skein_msgt_stats_read - read the socket's statistics. **Returns** 0; -SKEIN_ECLOSED. */
 int skein_msgt_stats_read(struct skein_msgt *socket,
                           struct skein_msg_stats *out_stats) SKEIN_MUST_CHECK;
@@ -128,8 +195,9 @@ const char *skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN
 /*
  * skein_msgt_call - run @fn in a fiber of the background thread, where it can use the rest of
  * skein/msg.h, except skein_msg_close. It may suspend but must not block that thread, and it must
- * return once a call on the socket has returned -SKEIN_ECLOSED.
- * **Returns** what @fn returned; -SKEIN_ECLOSED; an error of skein_thread_call.
+ * return once a call on the socket has returned -SKEIN_ECLOSED. A signal cancels the fiber.
+ * **Returns** what @fn returned, but -EINTR for that -SKEIN_ECANCELED; -SKEIN_ECLOSED; an error of
+ * skein_spawn.
  */
 int skein_msgt_call(struct skein_msgt *socket,
                     int (*fn)(struct skein_msg_socket *socket, void *arg),
@@ -140,7 +208,8 @@ int skein_msgt_call(struct skein_msgt *socket,
  * Every call that waits, and every later one, returns -SKEIN_ECLOSED: this is how one thread stops
  * the others that use a socket. @out_report may be NULL.
  * **Returns** 0; -SKEIN_ETIMEDOUT if messages were left unsent or unconfirmed; -SKEIN_ECLOSED if
- * the socket had been shut down before.
+ * the socket had been shut down before; -EINTR while sending goes on in the background, and then
+ * the next call waits for the rest, at most for its own @timeout_ms, and has the report.
  */
 int skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
                         struct skein_msg_close_report *out_report);
@@ -148,7 +217,8 @@ int skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
 /*
  * skein_msgt_close - shut the socket down, unless that was done, and free it. Calls in progress end
  * first, but no thread may begin another one. @socket may be NULL.
- * **Returns** 0; -SKEIN_ETIMEDOUT if this call left messages unsent or unconfirmed.
+ * **Returns** 0; -SKEIN_ETIMEDOUT if this call left messages unsent or unconfirmed, or -EINTR if it
+ * did so because of a signal. The socket is freed in every case.
  */
 int skein_msgt_close(struct skein_msgt *socket);
 

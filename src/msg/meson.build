@@ -56,7 +56,9 @@ else
   msg_sources += files('wire/curve_off.c')
 endif
 msg_sources += files(
-  'thread/background.c', 'thread/calls.c', 'thread/handoff.c', 'thread/pump.c', 'thread/socket.c')
+  'thread/background.c', 'thread/calls.c', 'thread/condition.c', 'thread/handoff.c',
+  'thread/inbox.c', 'thread/job.c', 'thread/outbox.c', 'thread/poll.c', 'thread/request.c',
+  'thread/socket.c')
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
 msg = declare_dependency(link_with: msg_lib, include_directories: inc,

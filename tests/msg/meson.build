@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 test('msg/thread', executable('msg_thread_test', 'thread_test.c', dependencies: [msg, cmocka]),
   suite: 'unit', timeout: 120)
+test('msg/thread_wait', executable('msg_thread_wait_test', 'thread_wait_test.c',
+  dependencies: [msg, cmocka]), suite: 'unit', timeout: 120)
 msg_bad_input = executable('msg_bad_input_test', 'bad_input_test.c', dependencies: [msg, cmocka])
 test('msg/bad_input', msg_bad_input, suite: 'unit', timeout: 120)
 test('msg/bad_input_large', msg_bad_input, args: 'large', suite: ['unit', 'long'], timeout: 240)

@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "skein/fiber.h"
 
-/* Every thread that waits in a call occupies one. */
+/* Every thread that waits in background_call occupies one. */
 #define CALL_COUNT_MAX 4096
 
 struct background {
@@ -192,4 +192,11 @@ int
 background_call(struct background *background, int64_t (*fn)(void *arg), void *arg)
 {
     return (int)skein_thread_call(background->runtime, 0, fn, arg);
+}
+
+void
+background_call_surely(struct background *background, int64_t (*fn)(void *arg), void *arg)
+{
+    while (background_call(background, fn, arg) < 0)
+        sched_yield();
 }

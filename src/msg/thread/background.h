@@ -26,4 +26,7 @@ void background_post(struct background *background, void (*fn)(void *arg), void 
 /* background_call - run @fn in a fiber and wait for it. **Returns** as skein_thread_call. */
 int background_call(struct background *background, int64_t (*fn)(void *arg), void *arg);
 
+/* background_call_surely - the same for an @fn that returns 0. It waits until there is room. */
+void background_call_surely(struct background *background, int64_t (*fn)(void *arg), void *arg);
+
 #endif

@@ -4,9 +4,9 @@
 #include <stdio.h>
 
 #include "msg/thread/socket.h"
+#include "skein/tls.h"
 
 struct call {
-    struct skein_msgt *socket;
     int (*fn)(struct skein_msg_socket *socket, void *arg);
     void *arg;
 };
@@ -20,24 +20,18 @@ struct arguments {
     void *out;
 };
 
-static int64_t
-call_on_shard(void *arg)
+static int
+call_on_shard(struct skein_msgt *socket, void *arg)
 {
     struct call *call = arg;
-    return call->socket->core ? call->fn(call->socket->core, call->arg) : -SKEIN_ECLOSED;
+    return call->fn(socket->core, call->arg);
 }
 
 int
 skein_msgt_call(struct skein_msgt *socket, int (*fn)(struct skein_msg_socket *socket, void *arg),
                 void *arg)
 {
-    if (!msgt_enter(socket))
-        return -SKEIN_ECLOSED;
-    pthread_mutex_unlock(&socket->lock);
-    int rc = background_call(socket->background, call_on_shard, &(struct call){socket, fn, arg});
-    pthread_mutex_lock(&socket->lock);
-    msgt_leave(socket);
-    return rc;
+    return msgt_run(socket, call_on_shard, &(struct call){fn, arg});
 }
 
 static int
@@ -100,33 +94,48 @@ skein_msgt_endpoint_url(struct skein_msgt *socket, int endpoint, char out_url[SK
 }
 
 static int
-do_request(struct skein_msg_socket *core, void *arg)
+do_endpoint_close(struct skein_msg_socket *core, void *arg)
 {
-    struct arguments *a = arg;
-    struct skein_msg request = *(const struct skein_msg *)a->data, reply;
-    if (a->deadline_ns != SKEIN_NEVER)
-        request.deadline_ns = a->deadline_ns;
-    int rc = skein_msg_request(core, &request, &reply, a->deadline_ns);
-    if (rc < 0 && rc != -EREMOTEIO)
-        return rc;
-    struct handoff queue = {0};
-    if (handoff_push(&queue, &reply))
-        *(struct skein_msg **)a->out = &handoff_pop(&queue)->message;
-    else
-        rc = -SKEIN_ENOMEM;
-    handoff_deinit(&queue);
-    skein_msg_release(&reply, 1);
-    return rc;
+    return skein_msg_endpoint_close(core, *(int *)arg);
 }
 
 int
-skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *request,
-                   struct skein_msg **out_reply, int timeout_ms)
+skein_msgt_endpoint_close(struct skein_msgt *socket, int endpoint)
 {
-    struct arguments a = {
-        .data = request, .deadline_ns = msgt_deadline(timeout_ms), .out = out_reply};
-    *out_reply = NULL;
-    return skein_msgt_call(socket, do_request, &a);
+    return skein_msgt_call(socket, do_endpoint_close, &endpoint);
+}
+
+static int
+do_disconnect(struct skein_msg_socket *core, void *arg)
+{
+    return skein_msg_disconnect(core, *(uint64_t *)arg);
+}
+
+int
+skein_msgt_disconnect(struct skein_msgt *socket, uint64_t peer_id)
+{
+    return skein_msgt_call(socket, do_disconnect, &peer_id);
+}
+
+struct tls_arguments {
+    struct skein_tls **out_tls;
+    const struct skein_tls_options *options;
+    struct skein_tls_error *out_error;
+};
+
+static int
+do_tls_open(struct skein_msg_socket *core, void *arg)
+{
+    struct tls_arguments *a = arg;
+    return skein_tls_open(a->out_tls, a->options, a->out_error);
+}
+
+int
+skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
+                    const struct skein_tls_options *options, struct skein_tls_error *out_error)
+{
+    return skein_msgt_call(socket, do_tls_open,
+                           &(struct tls_arguments){out_tls, options, out_error});
 }
 
 static int
@@ -166,7 +175,7 @@ do_wait_subscribed(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_wait_subscribed(struct skein_msgt *socket, int timeout_ms)
 {
-    return skein_msgt_call(socket, do_wait_subscribed, &(uint64_t){msgt_deadline(timeout_ms)});
+    return skein_msgt_call(socket, do_wait_subscribed, &(uint64_t){condition_deadline(timeout_ms)});
 }
 
 static int
@@ -183,7 +192,7 @@ skein_msgt_wait_subscribers(struct skein_msgt *socket, const void *topic, size_t
     struct arguments a = {.data = topic,
                           .bytes = topic_bytes,
                           .count = count,
-                          .deadline_ns = msgt_deadline(timeout_ms)};
+                          .deadline_ns = condition_deadline(timeout_ms)};
     return skein_msgt_call(socket, do_wait_subscribers, &a);
 }
 
@@ -197,41 +206,34 @@ do_wait_peers(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_wait_peers(struct skein_msgt *socket, size_t count, int timeout_ms)
 {
-    struct arguments a = {.count = count, .deadline_ns = msgt_deadline(timeout_ms)};
+    struct arguments a = {.count = count, .deadline_ns = condition_deadline(timeout_ms)};
     return skein_msgt_call(socket, do_wait_peers, &a);
 }
 
 static int
-do_flush(struct skein_msg_socket *core, void *arg)
+do_flush(struct skein_msgt *socket, void *arg)
 {
-    return skein_msg_flush(core, *(uint64_t *)arg);
+    int rc = msgt_drain(socket, *(uint64_t *)arg);
+    return rc < 0 ? rc : skein_msg_flush(socket->core, *(uint64_t *)arg);
 }
 
 int
 skein_msgt_flush(struct skein_msgt *socket, int timeout_ms)
 {
-    uint64_t deadline_ns = msgt_deadline(timeout_ms);
-    if (!msgt_enter(socket))
-        return -SKEIN_ECLOSED;
-    int rc = msgt_drain(socket, deadline_ns);
-    msgt_leave(socket);
-    return rc < 0 ? rc : skein_msgt_call(socket, do_flush, &deadline_ns);
+    return msgt_run(socket, do_flush, &(uint64_t){condition_deadline(timeout_ms)});
 }
 
 static int
 do_stats_read(struct skein_msg_socket *core, void *arg)
 {
-    struct arguments *a = arg;
-    skein_msg_stats_read(core, a->out);
-    msgt_stats_adjust(a->data, a->out);
+    skein_msg_stats_read(core, arg);
     return 0;
 }
 
 int
 skein_msgt_stats_read(struct skein_msgt *socket, struct skein_msg_stats *out_stats)
 {
-    return skein_msgt_call(socket, do_stats_read,
-                           &(struct arguments){.data = socket, .out = out_stats});
+    return skein_msgt_call(socket, do_stats_read, out_stats);
 }
 
 static int

@@ -134,6 +134,7 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
     record->bytes = chunk->used_bytes - start;
     *(queue->first ? &queue->last->next : &queue->first) = record;
     queue->last = record;
+    queue->count++;
     queue->bytes += record->bytes;
     if (chunk->capacity_bytes > CHUNK_BYTES_MAX)
         seal(queue); /* or an idle queue would keep a huge message alive */
@@ -146,6 +147,7 @@ handoff_pop(struct handoff *queue)
     struct handoff_record *record = queue->first;
     if (record) {
         queue->first = record->next;
+        queue->count--;
         queue->bytes -= record->bytes;
     }
     return record;
@@ -158,6 +160,7 @@ handoff_move(struct handoff *to, struct handoff *from)
         return;
     *(to->first ? &to->last->next : &to->first) = from->first;
     to->last = from->last;
+    to->count += from->count;
     to->bytes += from->bytes;
     *from = (struct handoff){.open = from->open};
 }

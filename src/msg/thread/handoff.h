@@ -27,7 +27,7 @@ struct handoff_record {
 
 struct handoff {
     struct handoff_record *first, *last;
-    size_t bytes;
+    size_t count, bytes;
     struct handoff_chunk *open; /* the chunk that the next copy goes into */
 };
 

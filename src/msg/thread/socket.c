@@ -2,65 +2,84 @@
 /* The life of a socket that threads share: opening, counting the calls inside it, closing. */
 #include "msg/thread/socket.h"
 
-#include <sched.h>
+#include <errno.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "base/mem.h"
 #include "msg/socket.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-
-uint64_t
-msgt_deadline(int timeout_ms)
+bool
+msgt_enter_anyway(struct skein_msgt *socket)
 {
-    if (timeout_ms < 0)
-        return SKEIN_NEVER;
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec +
-           (uint64_t)timeout_ms * 1000000;
-}
-
-int
-msgt_wait(struct skein_msgt *socket, pthread_cond_t *condition, uint64_t deadline_ns)
-{
-    if (deadline_ns == SKEIN_NEVER)
-        return -pthread_cond_wait(condition, &socket->lock);
-    uint64_t now_ns = msgt_deadline(0);
-    if (deadline_ns <= now_ns)
-        return -SKEIN_ETIMEDOUT;
-#ifdef __APPLE__ /* its conditions have no monotonic clock */
-    uint64_t left_ns = deadline_ns - now_ns;
-    struct timespec left = {(time_t)(left_ns / SECOND_NS), (long)(left_ns % SECOND_NS)};
-    pthread_cond_timedwait_relative_np(condition, &socket->lock, &left);
-#else
-    struct timespec until = {(time_t)(deadline_ns / SECOND_NS), (long)(deadline_ns % SECOND_NS)};
-    pthread_cond_timedwait(condition, &socket->lock, &until);
-#endif
-    return 0;
+    if (background_inherited(socket->background))
+        return false;
+    pthread_mutex_lock(&socket->lock);
+    socket->call_count++;
+    return true;
 }
 
 bool
 msgt_enter(struct skein_msgt *socket)
 {
-    if (background_inherited(socket->background))
+    if (!msgt_enter_anyway(socket))
         return false;
-    pthread_mutex_lock(&socket->lock);
-    if (socket->closing) {
-        pthread_mutex_unlock(&socket->lock);
-        return false;
-    }
-    socket->call_count++;
-    return true;
+    if (!socket->closing)
+        return true;
+    msgt_leave(socket);
+    return false;
 }
 
 void
 msgt_leave(struct skein_msgt *socket)
 {
     if (--socket->call_count == 0 && socket->closing)
-        pthread_cond_broadcast(&socket->calls_ended);
+        condition_broadcast(&socket->calls_ended);
     pthread_mutex_unlock(&socket->lock);
+}
+
+/* Posting can wait for the shard, which may need the lock. */
+void
+msgt_post(struct skein_msgt *socket, void (*fn)(void *arg), void *arg)
+{
+    pthread_mutex_unlock(&socket->lock);
+    background_post(socket->background, fn, arg);
+    pthread_mutex_lock(&socket->lock);
+}
+
+static void
+wake_pump(void *arg)
+{
+    skein_wake_all(&((struct msgt_pump *)arg)->wake);
+}
+
+void
+msgt_pump_wake(struct skein_msgt *socket, struct msgt_pump *pump)
+{
+    pump->asleep = false;
+    msgt_post(socket, wake_pump, pump);
+}
+
+/* ---- opening ---- */
+
+static int
+pumps_start(struct skein_msgt *socket)
+{
+    struct skein_scope *pumps = &socket->pumps;
+    skein_scope_init(pumps);
+    skein_waitq_init(&socket->out.wake);
+    skein_waitq_init(&socket->in.wake);
+    skein_waitq_init(&socket->drained);
+    int rc = skein_spawn(pumps, "msg send pump", msgt_send_pump, socket, SKEIN_STACK_LARGE);
+    if (rc == 0 && !msgt_is_one_of(socket, MSGT_DEAF))
+        rc = skein_spawn(pumps, "msg recv pump", msgt_receive_pump, socket, SKEIN_STACK_LARGE);
+    return rc;
+}
+
+static void
+pumps_stop(struct skein_msgt *socket)
+{
+    skein_scope_cancel(&socket->pumps);
+    skein_scope_join(&socket->pumps);
 }
 
 struct opening {
@@ -79,8 +98,10 @@ open_on_shard(void *arg)
         return rc;
     socket->message_bytes_max = socket->core->options.message_bytes_max;
     socket->linger_ns = socket->core->options.linger_ns;
-    if ((rc = msgt_pumps_start(socket)) < 0) {
-        msgt_pumps_stop(socket);
+    socket->window.conflates = socket->pattern == SKEIN_MSG_SUB &&
+                               socket->core->options.overflow == SKEIN_MSG_OVERFLOW_CONFLATE;
+    if ((rc = pumps_start(socket)) < 0) {
+        pumps_stop(socket);
         skein_msg_close(socket->core, SKEIN_MSG_NOW, NULL);
     }
     return rc;
@@ -92,15 +113,11 @@ socket_new(enum skein_msg_pattern pattern)
     struct skein_msgt *socket = mem_zalloc(sizeof(*socket));
     socket->pattern = pattern;
     socket->out.asleep = true;
-    pthread_condattr_t monotonic;
-    pthread_condattr_init(&monotonic);
-#ifndef __APPLE__
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-#endif
-    pthread_cond_init(&socket->out.changed, &monotonic);
-    pthread_cond_init(&socket->in.changed, &monotonic);
-    pthread_cond_init(&socket->calls_ended, &monotonic);
-    pthread_condattr_destroy(&monotonic);
+    socket->window.caught_up = true;
+    list_init(&socket->lanes.list);
+    condition_init(&socket->out.changed);
+    condition_init(&socket->in.changed);
+    condition_init(&socket->calls_ended);
     pthread_mutex_init(&socket->lock, NULL);
     return socket;
 }
@@ -110,9 +127,13 @@ socket_free(struct skein_msgt *socket)
 {
     if (socket->background)
         background_release(socket->background);
-    pthread_cond_destroy(&socket->out.changed);
-    pthread_cond_destroy(&socket->in.changed);
-    pthread_cond_destroy(&socket->calls_ended);
+    if (socket->in.lamp.exists)
+        wakeup_close(&socket->in.lamp.wakeup);
+    if (socket->out.lamp.exists)
+        wakeup_close(&socket->out.lamp.wakeup);
+    condition_deinit(&socket->out.changed);
+    condition_deinit(&socket->in.changed);
+    condition_deinit(&socket->calls_ended);
     pthread_mutex_destroy(&socket->lock);
     mem_free(socket);
 }
@@ -141,70 +162,85 @@ skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
     return rc;
 }
 
-struct closing {
-    struct skein_msgt *socket;
-    uint64_t deadline_ns;
-    struct skein_msg_close_report report;
-    int result;
-};
+/* ---- closing ---- */
 
-static int64_t
-close_on_shard(void *arg)
+/* When this is cancelled it stops waiting, and still closes. */
+static int
+close_on_shard(struct skein_msgt *socket, void *arg)
 {
-    struct closing *closing = arg;
-    struct skein_msgt *socket = closing->socket;
-    struct skein_msg_close_report *report = &closing->report;
-    msgt_pumps_stop(socket);
+    struct skein_msg_close_report *report = &socket->close.report;
+    msgt_drain(socket, socket->close.deadline_ns);
+    pumps_stop(socket);
 
     pthread_mutex_lock(&socket->lock);
-    size_t unsent = handoff_deinit(&socket->out.queue) + handoff_deinit(&socket->out.in_hand);
+    size_t unsent = msgt_outbox_discard(socket);
     size_t unread = handoff_deinit(&socket->in.queue) + handoff_deinit(&socket->in.in_hand);
-    socket->out.asleep = true; /* ends msgt_drain */
-    pthread_cond_broadcast(&socket->out.changed);
     pthread_mutex_unlock(&socket->lock);
 
     struct skein_msg_socket *core = socket->core;
     socket->core = NULL;
-    closing->result = skein_msg_close(core, closing->deadline_ns, report);
-    msgt_stats_adjust(socket, &report->stats);
+    skein_wake_all(&socket->drained);
+    int rc = skein_msg_close(core, socket->close.deadline_ns, report);
     report->stats.traffic.sent_count += unsent;
     report->stats.traffic.drop_counts[SKEIN_MSG_DROP_CLOSED] += unsent;
     report->unsent_count += unsent;
     report->unread_count += unread;
-    if (unsent > 0)
-        closing->result = -SKEIN_ETIMEDOUT;
-    return 0;
+    return unsent > 0 ? -SKEIN_ETIMEDOUT : rc;
 }
 
-/* Closing cannot fail, so it waits while the shard has no room for another call. */
 static void
-call_surely(struct skein_msgt *socket, int64_t (*fn)(void *arg), void *arg)
+closing_begin(struct skein_msgt *socket, uint64_t deadline_ns)
 {
-    while (background_call(socket->background, fn, arg) < 0)
-        sched_yield();
+    socket->closing = true;
+    socket->close.deadline_ns =
+        msg_min(deadline_ns, msg_after(condition_deadline(0), socket->linger_ns));
+    condition_broadcast(&socket->out.changed);
+    condition_broadcast(&socket->in.changed);
+    msgt_lamps_update(socket);
+    msgt_job_start(&socket->close.job, socket, close_on_shard, NULL);
+}
+
+/* **Returns** the result of closing; -EINTR while it goes on. */
+static int
+closing_await(struct skein_msgt *socket, uint64_t deadline_ns)
+{
+    struct msgt_job *job = &socket->close.job;
+    for (;;) {
+        socket->close.unattended = false;
+        if (msgt_job_wait(job, deadline_ns) == -EINTR) {
+            socket->close.unattended = true;
+            return -EINTR;
+        }
+        int rc = msgt_job_end(job);
+        if (!socket->core)
+            return rc;
+        /* There was no fiber for the job, and closing must not fail. */
+        msgt_job_start(job, socket, close_on_shard, NULL);
+    }
 }
 
 int
 skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
                     struct skein_msg_close_report *out_report)
 {
-    struct closing closing = {socket, msgt_deadline(timeout_ms), .result = -SKEIN_ECLOSED};
-    uint64_t now_ns = msgt_deadline(0);
-    if (closing.deadline_ns > now_ns && closing.deadline_ns - now_ns > socket->linger_ns)
-        closing.deadline_ns = now_ns + socket->linger_ns;
-    if (msgt_enter(socket)) {
-        socket->closing = true;
-        pthread_cond_broadcast(&socket->out.changed);
-        pthread_cond_broadcast(&socket->in.changed);
-        msgt_drain(socket, closing.deadline_ns);
-        pthread_mutex_unlock(&socket->lock);
-        call_surely(socket, close_on_shard, &closing);
-        pthread_mutex_lock(&socket->lock);
-        msgt_leave(socket);
-    }
+    uint64_t deadline_ns = condition_deadline(timeout_ms);
+    int rc = -SKEIN_ECLOSED;
     if (out_report)
-        *out_report = closing.report;
-    return closing.result;
+        *out_report = (struct skein_msg_close_report){0};
+    if (msgt_may_wait() < 0)
+        return -EDEADLK;
+    if (!msgt_enter_anyway(socket))
+        return rc;
+    if (!socket->closing) {
+        closing_begin(socket, deadline_ns);
+        rc = closing_await(socket, SKEIN_NEVER);
+    } else if (socket->close.unattended) {
+        rc = closing_await(socket, deadline_ns);
+    }
+    if (out_report && rc != -SKEIN_ECLOSED && rc != -EINTR)
+        *out_report = socket->close.report;
+    msgt_leave(socket);
+    return rc;
 }
 
 static int64_t
@@ -219,12 +255,20 @@ skein_msgt_close(struct skein_msgt *socket)
     /* A fork's copy may have been made in the middle of a change, so it is left alone. */
     if (!socket || background_inherited(socket->background))
         return 0;
+    skein_assert(msgt_may_wait() == 0);
     int rc = skein_msgt_shutdown(socket, -1, NULL);
     pthread_mutex_lock(&socket->lock);
-    while (socket->call_count > 0)
-        pthread_cond_wait(&socket->calls_ended, &socket->lock);
+    while (socket->call_count > 0 || socket->close.unattended) {
+        if (socket->close.unattended) {
+            int result = closing_await(socket, 0);
+            rc = result < 0 && rc == -EINTR ? rc : result;
+        } else {
+            condition_wait(&socket->calls_ended, &socket->lock, SKEIN_NEVER);
+        }
+    }
     pthread_mutex_unlock(&socket->lock);
-    call_surely(socket, nothing, NULL); /* the last posts, which point into the socket, have run */
+    /* After this the last posts, which point into the socket, have run. */
+    background_call_surely(socket->background, nothing, NULL);
     socket_free(socket);
     return rc == -SKEIN_ECLOSED ? 0 : rc;
 }

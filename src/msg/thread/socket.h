@@ -2,10 +2,13 @@
 #ifndef MSG_THREAD_SOCKET_H
 #define MSG_THREAD_SOCKET_H
 
+#include <errno.h>
 #include <pthread.h>
 
+#include "core/backend/descriptor.h"
 #include "msg/thread/background.h"
 #include "msg/thread/handoff.h"
+#include "msg/thread/job.h"
 #include "skein/fiber.h"
 #include "skein/msg_thread.h"
 
@@ -18,14 +21,52 @@
  */
 
 #define MSGT_QUEUE_BYTES (256 << 10)
+#define MSGT_PATTERN(name) (1u << SKEIN_MSG_##name)
+#define MSGT_SILENT (MSGT_PATTERN(SUB) | MSGT_PATTERN(PULL))
+#define MSGT_DEAF (MSGT_PATTERN(PUB) | MSGT_PATTERN(PUSH))
+
+/* A descriptor that is readable for as long as a call would not block. */
+struct msgt_lamp {
+    struct wakeup wakeup;
+    bool exists, lit;
+};
 
 struct msgt_pump {
     struct handoff queue;
-    pthread_cond_t changed; /* threads wait here, for room or for messages */
-    bool asleep;            /* the pump needs a post to go on */
+    struct condition changed; /* threads wait here, for room or for messages */
+    struct msgt_lamp lamp;
+    bool asleep; /* the pump needs a post to go on */
     /* The rest belongs to the shard. */
     struct skein_waitq wake;
     struct handoff in_hand;
+};
+
+/* The messages for addressees that have no room, so that those for the others can pass. */
+struct msgt_lanes {
+    struct skein_list list; /* only the shard changes it, with the socket's lock */
+    size_t bytes;           /* belongs to the shard */
+};
+
+/* How far the receive pump reads ahead of the threads. */
+struct msgt_window {
+    size_t count_max;
+    size_t taken_count; /* by the threads, since period_ns */
+    uint64_t period_ns;
+    /* Without it the pump takes a message only for a thread that waits. A socket that conflates
+     * never reads ahead, and no socket does before its first skein_msgt_recv or during a proxy. */
+    bool open;
+    bool conflates;
+    bool proxied;        /* the pump keeps away from the socket */
+    size_t waiter_count; /* threads in skein_msgt_recv */
+    bool has_waiting;    /* when the pump last looked, the socket had more */
+    bool caught_up;      /* it had none, and the pump will notice the next one by itself */
+};
+
+struct msgt_closing {
+    struct msgt_job job;
+    uint64_t deadline_ns;
+    struct skein_msg_close_report report;
+    bool unattended; /* a signal has interrupted the thread that waited for the job */
 };
 
 struct skein_msgt {
@@ -34,40 +75,82 @@ struct skein_msgt {
     size_t message_bytes_max;
     uint64_t linger_ns;
 
-    pthread_mutex_t lock; /* of the next five fields */
+    pthread_mutex_t lock; /* of the fields down to `close` */
     struct msgt_pump out, in;
-    unsigned call_count; /* threads that are inside a function and have let go of the lock */
-    pthread_cond_t calls_ended;
+    struct msgt_lanes lanes;
+    struct msgt_window window;
+    unsigned call_count; /* jobs, and threads that are inside a function */
+    struct condition calls_ended;
     bool closing;
+    struct msgt_closing close;
 
     /* These belong to the shard. */
     struct skein_msg_socket *core; /* NULL once it is being closed */
     struct skein_scope pumps;
-    uint64_t undeliverable_count;
+    struct skein_waitq drained; /* the outbox or a lane has shrunk */
 };
 
-/* msgt_deadline - a timeout as a time on CLOCK_MONOTONIC, which is also the shard's clock. */
-uint64_t msgt_deadline(int timeout_ms);
-
-/* msgt_wait - wait for @condition with the lock held. **Returns** 0; -SKEIN_ETIMEDOUT. */
-int msgt_wait(struct skein_msgt *socket, pthread_cond_t *condition, uint64_t deadline_ns);
+/* ---- socket.c ---- */
 
 /* msgt_enter - count the caller and take the lock. **Returns** false if the socket is closing. */
 bool msgt_enter(struct skein_msgt *socket);
 
+/* msgt_enter_anyway - the same for a socket that may be closing. **Returns** false in a fork. */
+bool msgt_enter_anyway(struct skein_msgt *socket);
+
 /* msgt_leave - undo msgt_enter. */
 void msgt_leave(struct skein_msgt *socket);
 
-/* msgt_drain - wait with the lock held until the socket has taken the whole outbox. */
+/* msgt_post - background_post with the lock held, which it lets go of meanwhile. */
+void msgt_post(struct skein_msgt *socket, void (*fn)(void *arg), void *arg);
+
+/* msgt_pump_wake - wake a pump that is asleep, as msgt_post does. */
+void msgt_pump_wake(struct skein_msgt *socket, struct msgt_pump *pump);
+
+/* msgt_may_wait - **Returns** 0; -EDEADLK in a callback, which would wait for its own thread. */
+static inline int
+msgt_may_wait(void)
+{
+    return skein_shard_current() ? -EDEADLK : 0;
+}
+
+static inline bool
+msgt_is_one_of(const struct skein_msgt *socket, unsigned patterns)
+{
+    return patterns >> socket->pattern & 1;
+}
+
+/* ---- outbox.c and inbox.c; these run on the shard ---- */
+
+void msgt_send_pump(void *socket);
+void msgt_receive_pump(void *socket);
+
+/* msgt_drain - wait until the socket has taken the whole outbox.
+ * **Returns** 0; -SKEIN_ECLOSED; an error of skein_wait. */
 int msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns);
 
-/* msgt_pumps_start - spawn the pumps that the pattern needs. Runs on the shard. */
-int msgt_pumps_start(struct skein_msgt *socket) SKEIN_MUST_CHECK;
+/* msgt_outbox_discard - with the lock, after the pumps have ended. **Returns** how many it held. */
+size_t msgt_outbox_discard(struct skein_msgt *socket);
 
-/* msgt_pumps_stop - end the pumps, before the socket is closed. Runs on the shard. */
-void msgt_pumps_stop(struct skein_msgt *socket);
+/* msgt_copy_out - make a received message one that skein_msgt_free frees; NULL without memory. */
+struct skein_msg *msgt_copy_out(const struct skein_msg *message);
 
-/* msgt_stats_adjust - add what the send pump dropped. Runs on the shard. */
-void msgt_stats_adjust(const struct skein_msgt *socket, struct skein_msg_stats *stats);
+/* ---- poll.c ---- */
+
+void msgt_lamp_flip(struct msgt_lamp *lamp);
+
+/* msgt_lamps_update - call it with the lock after a change of either queue. */
+static inline void
+msgt_lamps_update(struct skein_msgt *socket)
+{
+    struct msgt_pump *in = &socket->in, *out = &socket->out;
+    if (in->lamp.exists &&
+        in->lamp.lit != (socket->closing || in->queue.first || socket->window.has_waiting))
+        msgt_lamp_flip(&in->lamp);
+    if (out->lamp.exists &&
+        out->lamp.lit != (socket->closing || (out->queue.bytes < MSGT_QUEUE_BYTES &&
+                                              !msgt_is_one_of(socket, MSGT_SILENT))))
+        msgt_lamp_flip(&out->lamp);
+}
 
 #endif

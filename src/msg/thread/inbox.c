@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Receiving: the shard's and the threads' ends of the inbox. */
+#include <errno.h>
+
+#include "base/mem.h"
+#include "msg/socket.h"
+#include "msg/thread/socket.h"
+
+#define BATCH_COUNT 128
+#define WINDOW_COUNT_MIN 16
+#define WINDOW_NS (2 * MSG_MS)
+
+struct skein_msg *
+msgt_copy_out(const struct skein_msg *message)
+{
+    struct handoff queue = {0};
+    struct handoff_record *record = handoff_push(&queue, message) ? handoff_pop(&queue) : NULL;
+    handoff_deinit(&queue);
+    return record ? &record->message : NULL;
+}
+
+void
+skein_msgt_free(struct skein_msg *message)
+{
+    if (message)
+        handoff_release(BASE_CONTAINER_OF(message, struct handoff_record, message));
+}
+
+/* ---- reading ahead ---- */
+
+/*
+ * Peers take turns in the socket, but what is in the inbox can no longer be overtaken. So the inbox
+ * holds only what the threads take in about WINDOW_NS: fast threads get large batches, and a slow
+ * one does not make a quiet peer wait behind the backlog of a busy peer.
+ */
+static void
+window_adapt(struct msgt_window *window, uint64_t now_ns)
+{
+    uint64_t elapsed_ns = now_ns - window->period_ns;
+    if (elapsed_ns >= WINDOW_NS) {
+        window->count_max = (size_t)(window->taken_count * WINDOW_NS / elapsed_ns);
+        window->taken_count = 0;
+        window->period_ns = now_ns;
+    } else if (window->taken_count > window->count_max) {
+        window->count_max = window->taken_count;
+    }
+    if (window->count_max < WINDOW_COUNT_MIN)
+        window->count_max = WINDOW_COUNT_MIN;
+}
+
+/* Gives the threads what the pump has in hand, and decides whether the pump goes to sleep.
+ * **Returns** how many more messages the inbox takes. */
+static size_t
+hand_over(struct skein_msgt *socket, bool *out_sleep)
+{
+    struct msgt_pump *pump = &socket->in;
+    struct msgt_window *window = &socket->window;
+    pthread_mutex_lock(&socket->lock);
+    handoff_move(&pump->queue, &pump->in_hand);
+    window_adapt(window, skein_coarse_now_ns());
+    size_t count_max = window->open ? window->count_max : window->waiter_count;
+    bool full = pump->queue.bytes >= MSGT_QUEUE_BYTES || pump->queue.count >= count_max;
+    size_t room = full || window->proxied ? 0 : count_max - pump->queue.count;
+    window->has_waiting = !window->proxied && socket->core->inbox.count > 0;
+    bool has_news = pump->queue.first || (!window->has_waiting && !window->caught_up);
+    window->caught_up = !window->has_waiting;
+    *out_sleep = pump->asleep = window->proxied || (full && window->has_waiting);
+    msgt_lamps_update(socket);
+    pthread_mutex_unlock(&socket->lock);
+    if (has_news)
+        condition_broadcast(&pump->changed);
+    return room;
+}
+
+static void
+take(struct skein_msgt *socket, size_t count)
+{
+    struct skein_msg batch[BATCH_COUNT];
+    int n = skein_msg_recv_batch(socket->core, batch, msg_min(count, BATCH_COUNT), SKEIN_MSG_NOW);
+    for (int i = 0; i < n; i++) {
+        if (!handoff_push(&socket->in.in_hand, &batch[i]))
+            mem_exhausted("a received message cannot be copied");
+        skein_msg_release(&batch[i], 1);
+    }
+}
+
+void
+msgt_receive_pump(void *arg)
+{
+    struct skein_msgt *socket = arg;
+    struct skein_msg_socket *core = socket->core;
+    for (int rc = 0; rc == 0 && !skein_cancelled();) {
+        bool sleep;
+        size_t room = hand_over(socket, &sleep);
+        if (sleep)
+            rc = skein_wait(&socket->in.wake, SKEIN_NEVER);
+        else if (core->inbox.count == 0)
+            rc = msg_socket_wait(core, &core->inbox.readable, SKEIN_NEVER);
+        else
+            take(socket, room);
+    }
+}
+
+/* An empty inbox proves nothing while the pump is behind, so that wait has no deadline. */
+static int
+await_message(struct skein_msgt *socket, int timeout_ms)
+{
+    struct msgt_pump *pump = &socket->in;
+    struct msgt_window *window = &socket->window;
+    uint64_t deadline_ns = condition_deadline(timeout_ms);
+    int rc = msgt_may_wait();
+    window->open = !window->conflates && !window->proxied;
+    window->waiter_count++;
+    while (rc == 0 && !pump->queue.first && !socket->closing) {
+        if (pump->asleep && !window->caught_up)
+            msgt_pump_wake(socket, pump);
+        else
+            rc = condition_wait(&pump->changed, &socket->lock,
+                                window->caught_up ? deadline_ns : SKEIN_NEVER);
+    }
+    window->waiter_count--;
+    return rc;
+}
+
+int
+skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message, int timeout_ms)
+{
+    struct msgt_pump *pump = &socket->in;
+    struct msgt_window *window = &socket->window;
+    *out_message = NULL;
+    if (msgt_is_one_of(socket, MSGT_DEAF))
+        return -EOPNOTSUPP;
+    if (!msgt_enter(socket))
+        return -SKEIN_ECLOSED;
+    int rc = pump->queue.first ? 0 : await_message(socket, timeout_ms);
+    if (socket->closing)
+        rc = -SKEIN_ECLOSED;
+    if (rc == 0) {
+        struct handoff_record *record = handoff_pop(&pump->queue);
+        record->receiver = socket;
+        *out_message = &record->message;
+        window->taken_count++;
+        msgt_lamps_update(socket);
+        if (pump->asleep && window->open && pump->queue.bytes < MSGT_QUEUE_BYTES / 2 &&
+            pump->queue.count <= window->count_max / 2)
+            msgt_pump_wake(socket, pump);
+    }
+    msgt_leave(socket);
+    return rc;
+}

@@ -1,0 +1,301 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sending: the threads' and the shard's ends of the outbox, and the lanes of slow addressees. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "msg/peer/peer.h"
+#include "msg/thread/socket.h"
+
+#define RETRY_NS 10000000
+/* All lanes together hold at most this fraction of send_bytes_max. Beyond it the pump waits. */
+#define LANES_BUDGET_DIVISOR 4
+
+#define ANSWERING (MSGT_PATTERN(REP) | MSGT_PATTERN(RESPONDENT))
+#define ADDRESSING (ANSWERING | MSGT_PATTERN(ROUTER))
+
+/* What was in the outbox for one addressee when its queue filled up. A fiber sends it, and threads
+ * with more for the same addressee wait until the lane is gone. */
+struct lane {
+    struct skein_list link;
+    struct skein_msgt *socket;
+    uint64_t peer;
+    struct handoff queue;
+};
+
+static struct lane *
+lane_find(struct skein_msgt *socket, const struct skein_msg *message)
+{
+    list_for_each (link, &socket->lanes.list) {
+        struct lane *lane = LIST_ENTRY(link, struct lane, link);
+        if (lane->peer == message->peer)
+            return lane;
+    }
+    return NULL;
+}
+
+/* ---- on the shard ---- */
+
+static int
+forward_once(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadline_ns)
+{
+    struct skein_msg message = record->message;
+    if (message.body.count >= SKEIN_MSG_NO_COPY_BYTES &&
+        skein_bytes_wrap(message.body.data, message.body.count, handoff_release, record,
+                         &message.body) == 0)
+        handoff_ref(record);
+    int rc = record->is_reply ? skein_msg_reply(socket->core, &message, &message, deadline_ns)
+                              : skein_msg_send_batch(socket->core, &message, 1, deadline_ns);
+    if (message.body.buf)
+        skein_bytes_unref(&message.body);
+    return rc;
+}
+
+static enum skein_msg_drop
+reason_of(int error)
+{
+    switch (-error) {
+    case ENOBUFS:
+        return SKEIN_MSG_DROP_NEWEST;
+    case SKEIN_EINVALID:
+        return SKEIN_MSG_DROP_MALFORMED;
+    case SKEIN_ETOOBIG:
+        return SKEIN_MSG_DROP_TOO_BIG;
+    default:
+        return SKEIN_MSG_DROP_DISCONNECTED;
+    }
+}
+
+/* The sender was told that the message is queued, so it must end up sent or counted.
+ * **Returns** 0 if it has; -SKEIN_EAGAIN; -SKEIN_ECANCELED. */
+static int
+forward(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadline_ns)
+{
+    int rc;
+    while ((rc = forward_once(socket, record, deadline_ns)) == -SKEIN_ENOMEM)
+        if (skein_sleep(skein_deadline_in(RETRY_NS)) < 0)
+            return -SKEIN_ECANCELED;
+    if (rc == -SKEIN_EAGAIN || rc == -SKEIN_ECANCELED)
+        return rc;
+    if (rc < 0) {
+        socket->core->stats.traffic.sent_count++;
+        socket->core->stats.traffic.drop_counts[reason_of(rc)]++;
+    }
+    return 0;
+}
+
+/* **Returns** how many messages it still had. */
+static size_t
+lane_close(struct lane *lane)
+{
+    list_remove(&lane->link);
+    size_t count = handoff_deinit(&lane->queue);
+    mem_free(lane);
+    return count;
+}
+
+static void
+lane_main(void *arg)
+{
+    struct lane *lane = arg;
+    struct skein_msgt *socket = lane->socket;
+    while (lane->queue.first) {
+        if (forward(socket, lane->queue.first, SKEIN_NEVER) < 0)
+            return;
+        socket->lanes.bytes -= lane->queue.first->bytes;
+        handoff_release(handoff_pop(&lane->queue));
+    }
+    pthread_mutex_lock(&socket->lock);
+    lane_close(lane);
+    pthread_mutex_unlock(&socket->lock);
+    condition_broadcast(&socket->out.changed);
+    skein_wake_all(&socket->drained);
+}
+
+static struct lane *
+lane_open(struct skein_msgt *socket, const struct skein_msg *message)
+{
+    struct lane *lane = mem_zalloc(sizeof(*lane));
+    lane->socket = socket;
+    lane->peer = message->peer;
+    if (skein_spawn(&socket->pumps, "msg lane", lane_main, lane, SKEIN_STACK_LARGE) < 0) {
+        mem_free(lane);
+        return NULL;
+    }
+    pthread_mutex_lock(&socket->lock);
+    list_push_back(&socket->lanes.list, &lane->link);
+    pthread_mutex_unlock(&socket->lock);
+    return lane;
+}
+
+/* A lane takes a copy, because the record would keep the messages beside it in memory. */
+static bool
+lane_push(struct lane *lane, const struct handoff_record *record)
+{
+    struct msgt_lanes *lanes = &lane->socket->lanes;
+    if (lanes->bytes > lane->socket->core->options.send_bytes_max / LANES_BUDGET_DIVISOR)
+        return false;
+    struct handoff_record *copy = handoff_push(&lane->queue, &record->message);
+    if (copy) {
+        copy->is_reply = record->is_reply;
+        lanes->bytes += copy->bytes;
+    }
+    return copy != NULL;
+}
+
+/* Sends without waiting for the addressee. **Returns** 0; -SKEIN_ECANCELED. */
+static int
+forward_addressed(struct skein_msgt *socket, struct handoff_record *record)
+{
+    for (;;) {
+        struct lane *lane = lane_find(socket, &record->message);
+        int rc = lane ? -SKEIN_EAGAIN : forward(socket, record, SKEIN_MSG_NOW);
+        if (rc != -SKEIN_EAGAIN)
+            return rc;
+        if ((lane || (lane = lane_open(socket, &record->message))) && lane_push(lane, record))
+            return 0;
+        if (skein_sleep(skein_deadline_in(RETRY_NS)) < 0)
+            return -SKEIN_ECANCELED;
+    }
+}
+
+void
+msgt_send_pump(void *arg)
+{
+    struct skein_msgt *socket = arg;
+    struct msgt_pump *pump = &socket->out;
+    bool addresses = msgt_is_one_of(socket, ADDRESSING);
+    while (!skein_cancelled()) {
+        pthread_mutex_lock(&socket->lock);
+        handoff_move(&pump->in_hand, &pump->queue);
+        pump->asleep = !pump->in_hand.first;
+        msgt_lamps_update(socket);
+        pthread_mutex_unlock(&socket->lock);
+        if (!pump->in_hand.first) {
+            msg_wake_all(&socket->drained);
+            if (skein_wait(&pump->wake, SKEIN_NEVER) < 0)
+                return;
+            continue;
+        }
+        condition_broadcast(&pump->changed);
+        for (struct handoff_record *record; (record = pump->in_hand.first);) {
+            if (addresses ? forward_addressed(socket, record)
+                          : forward(socket, record, SKEIN_NEVER))
+                return;
+            handoff_release(handoff_pop(&pump->in_hand));
+        }
+        skein_yield(); /* the socket writes now, while the threads queue more */
+    }
+}
+
+int
+msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns)
+{
+    for (;;) {
+        pthread_mutex_lock(&socket->lock);
+        bool empty = !socket->out.queue.first && !socket->out.in_hand.first &&
+                     list_is_empty(&socket->lanes.list);
+        pthread_mutex_unlock(&socket->lock);
+        if (!socket->core)
+            return -SKEIN_ECLOSED;
+        int rc = empty ? 0 : skein_wait(&socket->drained, deadline_ns);
+        if (empty || rc < 0)
+            return rc;
+    }
+}
+
+size_t
+msgt_outbox_discard(struct skein_msgt *socket)
+{
+    size_t count = handoff_deinit(&socket->out.queue) + handoff_deinit(&socket->out.in_hand);
+    list_for_each_safe (link, &socket->lanes.list)
+        count += lane_close(LIST_ENTRY(link, struct lane, link));
+    return count;
+}
+
+/* ---- on the program's threads ---- */
+
+static bool
+too_big(const struct skein_msgt *socket, const struct skein_msg *message)
+{
+    if (message->topic.count > SKEIN_MSG_TOPIC_BYTES_MAX ||
+        message->part_count >= SKEIN_MSG_PART_COUNT_MAX)
+        return true;
+    size_t bytes = message->body.count;
+    for (uint32_t i = 0; i < message->part_count; i++)
+        bytes += message->parts[i].count;
+    return bytes > socket->message_bytes_max;
+}
+
+static inline bool
+has_room(struct skein_msgt *socket, const struct skein_msg *message)
+{
+    return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !lane_find(socket, message);
+}
+
+static int
+enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_reply, int timeout_ms)
+{
+    struct msgt_pump *pump = &socket->out;
+    if (too_big(socket, message))
+        return -SKEIN_ETOOBIG;
+    if (!msgt_enter(socket))
+        return -SKEIN_ECLOSED;
+    int rc = 0;
+    if (!has_room(socket, message)) {
+        uint64_t deadline_ns = condition_deadline(timeout_ms);
+        rc = timeout_ms == 0 ? 0 : msgt_may_wait();
+        while (rc == 0 && !has_room(socket, message) && !socket->closing)
+            rc = condition_wait(&pump->changed, &socket->lock, deadline_ns);
+    }
+    if (socket->closing)
+        rc = -SKEIN_ECLOSED;
+    struct handoff_record *record = rc == 0 ? handoff_push(&pump->queue, message) : NULL;
+    if (record) {
+        record->is_reply = is_reply;
+        msgt_lamps_update(socket);
+        if (pump->asleep)
+            msgt_pump_wake(socket, pump);
+    }
+    msgt_leave(socket);
+    return rc == 0 && !record ? -SKEIN_ENOMEM : rc;
+}
+
+int
+skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message, int timeout_ms)
+{
+    if (msgt_is_one_of(socket, MSGT_SILENT | ANSWERING))
+        return -EOPNOTSUPP;
+    struct skein_msg copy = *message;
+    copy.identity = NULL;
+    return enqueue(socket, &copy, false, timeout_ms);
+}
+
+int
+skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void *data, size_t count,
+                   int timeout_ms)
+{
+    if (socket->pattern != SKEIN_MSG_PUB)
+        return -EOPNOTSUPP;
+    struct skein_msg message = skein_msg_of(data, count);
+    message.topic = skein_bytes_static(topic, strlen(topic));
+    return enqueue(socket, &message, false, timeout_ms);
+}
+
+int
+skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
+                 const struct skein_msg *reply, int timeout_ms)
+{
+    if (!msgt_is_one_of(socket, ADDRESSING))
+        return -EOPNOTSUPP;
+    if (BASE_CONTAINER_OF(request, struct handoff_record, message)->receiver != socket)
+        return -SKEIN_EINVALID;
+    /* One record serves as both: it has the request's address and the reply's contents. */
+    struct skein_msg both = *request;
+    both.body = reply->body;
+    both.parts = reply->parts;
+    both.part_count = reply->part_count;
+    both.status = reply->status;
+    both.identity = NULL;
+    return enqueue(socket, &both, true, timeout_ms);
+}

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests whose reply goes to the thread that asked, and not through the inbox. */
+#include <errno.h>
+
+#include "base/mem.h"
+#include "msg/thread/socket.h"
+
+struct exchange {
+    const struct skein_msg *request;
+    uint64_t deadline_ns;
+    struct skein_msg *reply;
+};
+
+struct skein_msgt_pending {
+    struct msgt_job job;
+    struct exchange exchange;
+    struct skein_msg *copy; /* of the request */
+};
+
+static int
+do_request(struct skein_msgt *socket, void *arg)
+{
+    struct exchange *exchange = arg;
+    struct skein_msg request = *exchange->request, reply;
+    if (exchange->deadline_ns != SKEIN_NEVER)
+        request.deadline_ns = exchange->deadline_ns;
+    int rc = skein_msg_request(socket->core, &request, &reply, exchange->deadline_ns);
+    if (rc < 0 && rc != -EREMOTEIO)
+        return rc;
+    exchange->reply = msgt_copy_out(&reply);
+    skein_msg_release(&reply, 1);
+    return exchange->reply ? rc : -SKEIN_ENOMEM;
+}
+
+int
+skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *request,
+                   struct skein_msg **out_reply, int timeout_ms)
+{
+    struct exchange exchange = {request, condition_deadline(timeout_ms)};
+    int rc = msgt_run(socket, do_request, &exchange);
+    *out_reply = exchange.reply;
+    return rc;
+}
+
+int
+skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *request,
+                         struct skein_msgt_pending **out_pending, int timeout_ms)
+{
+    *out_pending = NULL;
+    struct skein_msg *copy = msgt_copy_out(request);
+    if (!copy)
+        return -SKEIN_ENOMEM;
+    if (!msgt_enter(socket)) {
+        skein_msgt_free(copy);
+        return -SKEIN_ECLOSED;
+    }
+    struct skein_msgt_pending *pending = mem_zalloc(sizeof(*pending));
+    pending->exchange = (struct exchange){copy, condition_deadline(timeout_ms)};
+    pending->copy = copy;
+    msgt_job_start(&pending->job, socket, do_request, &pending->exchange);
+    msgt_leave(socket);
+    *out_pending = pending;
+    return 0;
+}
+
+int
+skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg **out_reply,
+                        int timeout_ms)
+{
+    struct skein_msgt *socket = pending->job.socket;
+    *out_reply = NULL;
+    if (!msgt_enter_anyway(socket))
+        return -SKEIN_ECLOSED;
+    int rc = msgt_job_wait(&pending->job, condition_deadline(timeout_ms));
+    if (rc == 0) {
+        rc = pending->job.result;
+        pending->job.result = -SKEIN_EINVALID; /* the outcome is given once */
+        *out_reply = pending->exchange.reply;
+        pending->exchange.reply = NULL;
+    } else if (rc == -SKEIN_ETIMEDOUT) {
+        rc = -SKEIN_EAGAIN;
+    }
+    msgt_leave(socket);
+    return rc;
+}
+
+void
+skein_msgt_request_end(struct skein_msgt_pending *pending)
+{
+    if (!pending || !msgt_enter_anyway(pending->job.socket))
+        return;
+    msgt_job_end(&pending->job);
+    msgt_leave(pending->job.socket);
+    skein_msgt_free(pending->exchange.reply);
+    skein_msgt_free(pending->copy);
+    mem_free(pending);
+}

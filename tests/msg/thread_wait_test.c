@@ -1,0 +1,326 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Threads wait for sockets as they do for descriptors: several at once, until a signal comes, and
+ * never for a peer other than the one that they address. */
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/time.h>
+#include <unistd.h>
+
+#include "skein/msg_thread.h"
+#include "tests/support/net_fixture.h"
+
+#define WAIT_MS 60000
+#define WAIT_NS (WAIT_MS * UINT64_C(1000000))
+
+static char filler[64 << 10];
+static atomic_uint signal_count;
+
+static struct skein_msgt *
+open_with(enum skein_msg_pattern pattern, struct skein_msg_options options)
+{
+    struct skein_msgt *socket;
+    assert_int_equal(skein_msgt_open(&socket, pattern, &options, NULL), 0);
+    return socket;
+}
+
+static struct skein_msgt *
+open_socket(enum skein_msg_pattern pattern)
+{
+    return open_with(pattern, (struct skein_msg_options){.linger_ns = WAIT_NS});
+}
+
+static void
+discard(struct skein_msgt *socket)
+{
+    skein_msgt_shutdown(socket, 0, NULL);
+    skein_msgt_close(socket);
+}
+
+/* **Returns** the client's endpoint. */
+static int
+link_sockets(struct skein_msgt *server, struct skein_msgt *client)
+{
+    char url[SKEIN_MSG_URL_BYTES];
+    int endpoint = skein_msgt_listen(server, "tcp://127.0.0.1:0", NULL, NULL);
+    assert_int_equal(skein_msgt_endpoint_url(server, endpoint, url), 0);
+    endpoint = skein_msgt_connect(client, url, NULL, NULL);
+    assert_true(endpoint >= 0);
+    return endpoint;
+}
+
+static void
+send_text(struct skein_msgt *socket, const char *text)
+{
+    struct skein_msg message = skein_msg_of(text, strlen(text));
+    assert_int_equal(skein_msgt_send(socket, &message, WAIT_MS), 0);
+}
+
+/* **Returns** the sender. */
+static uint64_t
+expect_text(struct skein_msgt *socket, const char *text, int timeout_ms)
+{
+    struct skein_msg *message;
+    assert_int_equal(skein_msgt_recv(socket, &message, timeout_ms), 0);
+    assert_int_equal(message->body.count, strlen(text));
+    assert_memory_equal(message->body.data, text, strlen(text));
+    uint64_t peer = message->peer;
+    skein_msgt_free(message);
+    return peer;
+}
+
+static struct skein_msg_stats
+stats_of(struct skein_msgt *socket)
+{
+    struct skein_msg_stats stats;
+    assert_int_equal(skein_msgt_stats_read(socket, &stats), 0);
+    return stats;
+}
+
+static void
+await_received(struct skein_msgt *socket, uint64_t count)
+{
+    while (stats_of(socket).traffic.received_count < count)
+        usleep(1000);
+}
+
+static bool
+readable(int fd, int timeout_ms)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, timeout_ms) == 1;
+}
+
+static void
+descriptors_follow_the_queues(void **state)
+{
+    struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *push = open_socket(SKEIN_MSG_PUSH);
+    assert_int_equal(skein_msgt_fd(pull, POLLIN | POLLOUT), -SKEIN_EINVALID);
+    int in = skein_msgt_fd(pull, POLLIN), out = skein_msgt_fd(push, POLLOUT);
+    assert_false(readable(in, 0));
+    assert_false(readable(skein_msgt_fd(pull, POLLOUT), 0));
+    struct skein_msg message = skein_msg_of(filler, sizeof(filler)), *received;
+    unsigned count = 0;
+    for (; readable(out, 0); count++)
+        assert_int_equal(skein_msgt_send(push, &message, 0), 0);
+    assert_in_range(count, 4, 10);
+    link_sockets(pull, push);
+    assert_true(readable(out, WAIT_MS));
+    for (; count > 0; count--) {
+        assert_true(readable(in, WAIT_MS));
+        assert_int_equal(skein_msgt_recv(pull, &received, 0), 0);
+        skein_msgt_free(received);
+    }
+    assert_false(readable(in, 0));
+    assert_int_equal(skein_msgt_shutdown(pull, 0, NULL), 0);
+    assert_true(readable(in, 0));
+    discard(push);
+    discard(pull);
+}
+
+static void *
+shut_down(void *socket)
+{
+    skein_msgt_shutdown(socket, 0, NULL);
+    return NULL;
+}
+
+static void
+one_call_waits_for_sockets_and_descriptors(void **state)
+{
+    struct skein_msgt *a = open_socket(SKEIN_MSG_PAIR), *b = open_socket(SKEIN_MSG_PAIR);
+    int ends[2];
+    assert_int_equal(pipe(ends), 0);
+    link_sockets(a, b);
+    struct skein_msgt_poll_item items[] = {
+        {a, 0, POLLIN}, {NULL, ends[0], POLLIN}, {b, 0, POLLIN}, {b, 0, POLLIN | POLLOUT}};
+    assert_int_equal(skein_msgt_poll(items, 3, 5), 0);
+    send_text(a, "to b");
+    assert_int_equal(skein_msgt_poll(items, 3, WAIT_MS), 1);
+    assert_int_equal(items[2].revents, POLLIN);
+    assert_int_equal(write(ends[1], "x", 1), 1);
+    assert_int_equal(skein_msgt_poll(items, 4, WAIT_MS), 3);
+    assert_int_equal(items[1].revents, POLLIN);
+    assert_int_equal(items[3].revents, POLLIN | POLLOUT);
+    pthread_t thread;
+    assert_int_equal(pthread_create(&thread, NULL, shut_down, a), 0);
+    assert_int_equal(skein_msgt_poll(items, 1, WAIT_MS), 1);
+    assert_int_equal(items[0].revents, POLLIN | POLLHUP);
+    pthread_join(thread, NULL);
+    assert_int_equal(skein_msgt_poll(items, 1, -1), 1);
+    close(ends[0]);
+    close(ends[1]);
+    discard(a);
+    discard(b);
+}
+
+static void
+on_signal(int number)
+{
+    signal_count++;
+}
+
+/* Signals repeat, so that one of them finds the call waiting. */
+static void
+signal_every(suseconds_t us, int flags)
+{
+    struct sigaction action = {.sa_handler = on_signal, .sa_flags = flags};
+    assert_int_equal(sigaction(SIGALRM, &action, NULL), 0);
+    assert_int_equal(setitimer(ITIMER_REAL, &(struct itimerval){{0, us}, {0, us}}, NULL), 0);
+}
+
+static void
+a_signal_interrupts_every_wait(void **state)
+{
+    struct skein_msgt *req =
+        open_with(SKEIN_MSG_REQ, (struct skein_msg_options){.timeout_ns = SKEIN_NEVER});
+    struct skein_msgt *sub = open_socket(SKEIN_MSG_SUB), *pub = open_socket(SKEIN_MSG_PUB);
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg message = skein_msg_of(filler, sizeof(filler)), *received;
+    signal_every(2000, 0);
+    for (int timeout_ms = -1; timeout_ms < WAIT_MS; timeout_ms += WAIT_MS) {
+        int rc;
+        while ((rc = skein_msgt_send(push, &message, timeout_ms)) == 0)
+            continue;
+        assert_int_equal(rc, -EINTR);
+        assert_int_equal(skein_msgt_flush(push, timeout_ms), -EINTR);
+        assert_int_equal(skein_msgt_recv(sub, &received, timeout_ms), -EINTR);
+        assert_int_equal(skein_msgt_request(req, &message, &received, timeout_ms), -EINTR);
+        assert_int_equal(skein_msgt_wait_peers(sub, 1, timeout_ms), -EINTR);
+        assert_int_equal(skein_msgt_wait_subscribed(sub, timeout_ms), -EINTR);
+        assert_int_equal(skein_msgt_wait_subscribers(pub, "t", 1, 1, timeout_ms), -EINTR);
+        struct skein_msgt_poll_item item = {sub, 0, POLLIN};
+        assert_int_equal(skein_msgt_poll(&item, 1, timeout_ms), -EINTR);
+    }
+    assert_int_equal(stats_of(req).request_count, 0);
+    assert_int_equal(skein_msgt_close(push), -EINTR);
+
+    /* A program that asks for restarts sees no EINTR, also in a wait with a timeout. */
+    signal_every(2000, SA_RESTART);
+    for (unsigned before = signal_count; signal_count < before + 5;)
+        assert_int_equal(skein_msgt_recv(sub, &received, 20), -SKEIN_ETIMEDOUT);
+    signal_every(0, SA_RESTART);
+    discard(req);
+    discard(sub);
+    discard(pub);
+}
+
+static void
+an_interrupted_shutdown_goes_on_sending(void **state)
+{
+    struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msgt *alone = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg_close_report report;
+    assert_true(skein_msgt_connect(push, "inproc://late", NULL, NULL) >= 0);
+    send_text(push, "job");
+    send_text(alone, "job");
+    signal_every(2000, 0);
+    assert_int_equal(skein_msgt_shutdown(push, -1, &report), -EINTR);
+    assert_int_equal(skein_msgt_shutdown(alone, -1, &report), -EINTR);
+    signal_every(0, SA_RESTART);
+    assert_int_equal(skein_msgt_shutdown(alone, 0, &report), -SKEIN_ETIMEDOUT);
+    assert_int_equal(report.unsent_count, 1);
+    assert_true(skein_msgt_listen(pull, "inproc://late", NULL, NULL) >= 0);
+    expect_text(pull, "job", WAIT_MS);
+    assert_int_equal(skein_msgt_close(push), 0);
+    discard(pull);
+    discard(alone);
+}
+
+static void
+a_request_outlasts_its_waits(void **state)
+{
+    struct skein_msgt *rep = open_socket(SKEIN_MSG_REP), *req = open_socket(SKEIN_MSG_REQ);
+    struct skein_msgt_pending *pending;
+    struct skein_msg message = skein_msg_of("?", 1), *request, *reply;
+    assert_int_equal(skein_msgt_request_start(req, &message, &pending, WAIT_MS), 0);
+    skein_msgt_request_end(pending);
+    assert_int_equal(stats_of(req).request_count, 0);
+    assert_int_equal(skein_msgt_request_start(req, &message, &pending, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_request_wait(pending, &reply, 1), -SKEIN_EAGAIN);
+    int endpoint = link_sockets(rep, req);
+    assert_int_equal(skein_msgt_recv(rep, &request, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_reply(rep, request, request, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_request_wait(pending, &reply, WAIT_MS), 0);
+    assert_true(skein_bytes_equal(reply->body, message.body));
+    skein_msgt_request_end(pending);
+    assert_int_equal(skein_msgt_disconnect(rep, request->peer), 0);
+    assert_int_equal(skein_msgt_disconnect(rep, request->peer), -SKEIN_ENOTFOUND);
+    assert_int_equal(skein_msgt_endpoint_close(req, endpoint), 0);
+    assert_int_equal(skein_msgt_endpoint_close(req, endpoint), -SKEIN_ENOTFOUND);
+    skein_msgt_free(request);
+    skein_msgt_free(reply);
+    discard(req);
+    discard(rep);
+}
+
+static void
+a_stuck_client_delays_no_other(void **state)
+{
+    struct skein_msgt *router =
+        open_with(SKEIN_MSG_ROUTER, (struct skein_msg_options){.overflow = SKEIN_MSG_OVERFLOW_BLOCK,
+                                                               .heartbeat_ns = SKEIN_NEVER});
+    struct skein_msgt *stuck =
+        open_with(SKEIN_MSG_DEALER, (struct skein_msg_options){.heartbeat_ns = SKEIN_NEVER});
+    struct skein_msgt *healthy = open_socket(SKEIN_MSG_DEALER);
+    struct skein_msg update = skein_msg_of(filler, sizeof(filler)), *received;
+    struct skein_msg news = skein_msg_of("news", 4);
+    link_sockets(router, stuck);
+    link_sockets(router, healthy);
+    send_text(stuck, "hi");
+    update.peer = expect_text(router, "hi", WAIT_MS);
+    send_text(healthy, "hi");
+    news.peer = expect_text(router, "hi", WAIT_MS);
+    unsigned count = 0;
+    while (memcpy(filler, &count, sizeof(count)) && skein_msgt_send(router, &update, 200) == 0)
+        count++;
+    assert_int_equal(skein_msgt_send(router, &news, WAIT_MS), 0);
+    expect_text(healthy, "news", WAIT_MS);
+    for (unsigned i = 0; i < count; i++) {
+        assert_int_equal(skein_msgt_recv(stuck, &received, WAIT_MS), 0);
+        assert_memory_equal(received->body.data, &i, sizeof(i));
+        skein_msgt_free(received);
+    }
+    assert_int_equal(skein_msgt_flush(router, WAIT_MS), 0);
+
+    /* What waits for a stuck client is reported at the end. */
+    while (skein_msgt_send(router, &update, 200) == 0)
+        count++;
+    struct skein_msg_close_report report;
+    assert_int_equal(skein_msgt_shutdown(router, 0, &report), -SKEIN_ETIMEDOUT);
+    assert_int_equal(report.stats.traffic.sent_count, count + 1);
+    discard(router);
+    discard(stuck);
+    discard(healthy);
+}
+
+static void
+reading_without_waiting_finds_all_that_arrived(void **state)
+{
+    struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg *none;
+    link_sockets(pull, push);
+    for (unsigned i = 0; i < 500; i++)
+        send_text(push, "job");
+    await_received(pull, 500);
+    for (unsigned i = 0; i < 500; i++)
+        expect_text(pull, "job", 0);
+    assert_int_equal(skein_msgt_recv(pull, &none, 0), -SKEIN_ETIMEDOUT);
+    discard(push);
+    discard(pull);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(descriptors_follow_the_queues),
+        cmocka_unit_test(one_call_waits_for_sockets_and_descriptors),
+        cmocka_unit_test(a_signal_interrupts_every_wait),
+        cmocka_unit_test(an_interrupted_shutdown_goes_on_sending),
+        cmocka_unit_test(a_request_outlasts_its_waits),
+        cmocka_unit_test(a_stuck_client_delays_no_other),
+        cmocka_unit_test(reading_without_waiting_finds_all_that_arrived)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
