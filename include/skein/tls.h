@@ -150,8 +150,11 @@ int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *o
 
 /*
  * skein_tls_reload - read the context's files again. New handshakes use the new contents, and
- * established connections continue. Earlier session tickets become invalid. After a failure the old
- * contents stay in use. **Runs on** a fiber of any shard, suspends.
+ * established connections continue. Earlier session tickets become invalid. A certificate or an
+ * authority that has expired or is not valid yet does not replace a valid one, and is a failure.
+ * The certificates with their keys are one half, and the authorities with the revocation list the
+ * other. A half that fails keeps its old contents, and the other half is still replaced.
+ * **Runs on** a fiber of any shard, suspends.
  * **Returns** 1 if a file had changed, 0 if none had; an error of skein_tls_open.
  */
 int skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error) SKEIN_MUST_CHECK;

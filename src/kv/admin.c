@@ -53,6 +53,19 @@ audit(struct kv_guard *guard, const char *actor, const char *operation, struct b
     struct kv_admin *admin = BASE_CONTAINER_OF(guard, struct kv_admin, guard);
     if (admin->admin)
         admin_audit_command(admin->admin, actor, "resp", operation, arguments, done);
+    else
+        kv_audit_add(&admin->audit,
+                     &(struct kv_audit_record){admin->number, actor, operation, arguments}, done);
+}
+
+static bool
+audit_for(struct kv_guard *guard, const struct kv_audit_record *record)
+{
+    struct kv_admin *admin = BASE_CONTAINER_OF(guard, struct kv_admin, guard);
+    if (admin->admin)
+        admin_audit_for(admin->admin, record->node, record->actor, record->operation,
+                        record->arguments);
+    return admin->admin != NULL;
 }
 
 /* A subscriber or a blocked client sends no further command that could be refused. */
@@ -74,7 +87,7 @@ static enum skein_role
 check_password(void *arg, const char *name, const char *password)
 {
     const struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
-    if (!face || face->access.users.count == 0)
+    if (!face || !face->access.has_passwords)
         return SKEIN_ROLE_NONE;
     name = name[0] ? name : KV_USER_DEFAULT;
     const struct kv_user *user =
@@ -83,6 +96,17 @@ check_password(void *arg, const char *name, const char *password)
     return !user                             ? SKEIN_ROLE_NONE
            : user->rights == KV_RIGHTS_ADMIN ? SKEIN_ROLE_ADMIN
                                              : SKEIN_ROLE_OBSERVER;
+}
+
+/* One counter covers all ports, so that one alert does. */
+static void
+count_failure(void *arg, enum admin_failure failure)
+{
+    struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
+    if (face && failure == ADMIN_LOGIN_FAILED)
+        face->access.auth_failure_count++;
+    else if (face)
+        face->access.reload_failure_count++;
 }
 
 static void
@@ -110,6 +134,9 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     if (lack)
         usage->warning = lack & KV_SHORT_OF_MEMORY ? "writes are refused: --maxmemory is reached"
                                                    : "writes are refused: the disk is nearly full";
+    snprintf(admin->warning, sizeof(admin->warning), "%s", usage->warning ? usage->warning : "");
+    kv_access_describe_troubles(&face->access, admin->warning, sizeof(admin->warning));
+    usage->warning = admin->warning[0] ? admin->warning : NULL;
     if (admin->has_token_clients)
         end_revoked_clients(face);
 }
@@ -225,7 +252,8 @@ save_partitions(void *arg, const char *path, char out_why[512])
 void
 kv_admin_init(struct kv_admin *admin, struct kv_node_options *options)
 {
-    *admin = (struct kv_admin){.guard = {log_in, role_of, audit}};
+    *admin = (struct kv_admin){.guard = {log_in, role_of, audit, audit_for}};
+    kv_audit_init(&admin->audit);
     options->guard = &admin->guard;
 }
 
@@ -236,7 +264,7 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     const struct kv_face *face = kv_node_face(node);
     const struct kv_face_options *server = &face->options;
     /* HTTP must not be a way around the passwords or certificates of the client port. */
-    if (face->access.users.count > 0 || server->access.tls_client_ca_file)
+    if (face->access.has_passwords || server->access.tls_client_ca_file)
         options.anonymous_role = SKEIN_ROLE_NONE;
     options.loopback_peers_only = !server->allow_plaintext;
     options.timeout_ns = server->command_timeout_ns;
@@ -247,13 +275,16 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     options.usage = report_usage;
     options.check_password = check_password;
     admin->node = node;
+    admin->number = server->node;
     if (!server->replica)
-        return 0;
+        return kv_audit_start(&admin->audit, node);
     int rc = admin_open(&admin->admin, server->replica, &options, out_why);
     if (rc == 0)
         admin_use_partitions(admin->admin, face->partitions);
     if (rc == 0)
         admin_set_partitioned_backup(admin->admin, save_partitions);
+    if (rc == 0)
+        admin_on_failure(admin->admin, count_failure);
     if (rc != -EOPNOTSUPP || options.http_listen)
         return rc;
     out_why[0] = '\0';
@@ -263,6 +294,7 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
 void
 kv_admin_close(struct kv_admin *admin)
 {
+    kv_audit_stop(&admin->audit);
     skein_admin_close(admin->admin);
     admin->admin = NULL;
 }

@@ -2,6 +2,7 @@
 #ifndef KV_ADMIN_H
 #define KV_ADMIN_H
 
+#include "kv/audit.h"
 #include "kv/node.h"
 #include "kv/server/guard.h"
 
@@ -10,6 +11,9 @@ struct kv_admin {
     struct kv_guard guard;
     struct kv_node *node;
     struct skein_admin *admin;
+    struct kv_audit audit; /* without `admin` */
+    uint32_t number;
+    char warning[768];
     uint64_t key_call_count;
     bool has_token_clients; /* since the start */
 };

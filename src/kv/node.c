@@ -313,6 +313,12 @@ kv_node_anonymous_role(const struct kv_node *node)
     return node->shards ? node->shards->anonymous_role : SKEIN_ROLE_NONE;
 }
 
+struct partition_shard *
+kv_node_partitions(struct kv_node *node)
+{
+    return node->shards ? node->shards->of[0]->partitions : NULL;
+}
+
 struct kv_face *
 kv_node_face(struct kv_node *node)
 {

@@ -79,6 +79,8 @@ struct replica *kv_node_replica(struct kv_node *node);
 enum skein_role kv_node_anonymous_role(const struct kv_node *node);
 /* kv_node_face - the RESP server; NULL from kv_node_drain on. */
 struct kv_face *kv_node_face(struct kv_node *node);
+/* kv_node_partitions - those of shard 0, until kv_node_stop_replica; NULL without partitions. */
+struct partition_shard *kv_node_partitions(struct kv_node *node);
 /* kv_node_addr - where clients connect. */
 struct skein_addr kv_node_addr(const struct kv_node *node);
 /* kv_node_tls_addr - where clients connect with TLS; all zeros if there is no such port. */

@@ -143,8 +143,8 @@ def files_are_reloaded(node):
     assert old.reply() == "closed" and kept("PING") == "+PONG"
     until(lambda: "certificates reloaded" in node.log.read_text(), "the new certificate")
     assert Client(node.tls_port, client_context("other/ca.pem"))("AUTH", "new", "fresh") == "+OK"
-    pathlib.Path("users").write_text("")
-    until(lambda: "it has no users" in node.log.read_text(), "the complaint")
+    pathlib.Path("users").write_text("app next\n")
+    until(lambda: "line 1: expected NAME" in node.log.read_text(), "the complaint")
     assert kept("PING") == "+PONG" and Client(node.port)("PING").startswith("-NOAUTH")
     assert not any(secret in node.log.read_text() for secret in ("secret", "fresh", "guess"))
 

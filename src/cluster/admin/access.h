@@ -62,4 +62,13 @@ enum skein_role access_key_role(const struct replica *replica, const struct skei
 /* access_anonymous_role - **Returns** false while the node has no registry. */
 bool access_anonymous_role(const struct replica *replica, enum skein_role *out_role);
 
+/* Failed logins after which a connection is closed, on any port. */
+#define ACCESS_FAILED_LOGINS_MAX 32
+
+/* The lines of the log's module `audit`, which are the same for every port and kind of node.
+ * @path: "resp", "http" or "quic". @result: "done", or why the request failed. */
+struct skein_addr;
+void access_log_failed_login(const char *path, const struct skein_addr *client);
+void access_log_change(const char *path, const char *result, const char *message);
+
 #endif

@@ -17,6 +17,19 @@ static const struct skein_metric metrics[] = {
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, audit.dropped_count)},
     {"skein_admin_event_followers", "Clients that follow this node's events.", SKEIN_GAUGE,
      SKEIN_FIELD(struct skein_admin, events.follower_count)},
+    {"skein_admin_auth_failures_total", "Management requests with wrong credentials.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, credentials.login_failure_count)},
+    {"skein_admin_token_expiry_seconds", "When the first token expires, since 1970; 0 for none.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct skein_admin, credentials.token_expiry_s)},
+};
+
+static const struct skein_metric tls_metrics[] = {
+    {"skein_admin_tls_reload_failures_total",
+     "Times that the changed TLS files of the HTTP port could not be used.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_admin, credentials.reload_failure_count)},
+    {"skein_admin_tls_certificate_expiry_seconds",
+     "When the certificate of the HTTP port expires, since 1970.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct skein_admin, credentials.tls.certificate_expiry_s)},
 };
 
 static struct skein_admin *
@@ -102,6 +115,9 @@ admin_open(struct skein_admin **out_admin, struct replica *replica,
         control_want_edition(replica_group(replica, i));
     (void)!skein_metrics_add(skein_shard_metrics(), admin, metrics, BASE_COUNT_OF(metrics), NULL,
                              0);
+    if (admin->credentials.tls.tls)
+        (void)!skein_metrics_add(skein_shard_metrics(), admin, tls_metrics,
+                                 BASE_COUNT_OF(tls_metrics), NULL, 0);
     *out_admin = admin;
     return 0;
 }

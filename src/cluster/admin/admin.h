@@ -27,5 +27,14 @@ enum skein_role admin_anonymous_role(struct skein_admin *admin);
  * @arguments: any bytes. @done: false if the change was refused, which is only logged. */
 void admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
                          const char *operation, struct bytes arguments, bool done);
+/* admin_audit_for - replicate a change that the data node @node has made and logged. */
+void admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor,
+                     const char *operation, struct bytes arguments);
+
+/* admin_on_failure - call @count, with the `arg` of the options, for each failure, so that a
+ * service can count those of all its ports together. It must not suspend. */
+enum admin_failure { ADMIN_LOGIN_FAILED, ADMIN_RELOAD_FAILED };
+typedef void admin_failure_fn(void *arg, enum admin_failure failure);
+void admin_on_failure(struct skein_admin *admin, admin_failure_fn *count);
 
 #endif

@@ -7,7 +7,6 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
-#include "obs/log.h"
 #include "replica/edition.h"
 
 #define QUEUE_COUNT_MAX 1024
@@ -67,17 +66,8 @@ admin_audit_record(const struct admin_call *call)
 static void
 log_record(const json_t *record, const char *result)
 {
-    const json_t *data = json_object_get(record, "data");
-    const char *message = admin_text(record, "message");
-    char quoted[768];
-    bool done = strcmp(result, "done") == 0;
-    obs_quote(quoted, sizeof(quoted), message, strlen(message));
-    /* Refusals have an event of their own, so that they do not use up the rate limit of changes. */
-    if (done)
-        obs_log(OBS_INFO, "audit", "change", "path=%s what=%s", admin_text(data, "path"), quoted);
-    else
-        obs_log(OBS_WARN, "audit", "request failed", "path=%s result=%s what=%s",
-                admin_text(data, "path"), result, quoted);
+    access_log_change(admin_text(json_object_get(record, "data"), "path"), result,
+                      admin_text(record, "message"));
 }
 
 void
@@ -88,8 +78,8 @@ admin_audit_log(const struct admin_call *call)
     json_decref(record);
 }
 
-static void
-enqueue(struct skein_admin *admin, json_t *record)
+void
+admin_audit_enqueue(struct skein_admin *admin, json_t *record)
 {
     if (json_array_size(admin->audit.queue) < QUEUE_COUNT_MAX)
         json_array_append(admin->audit.queue, record);
@@ -108,23 +98,38 @@ admin_audit_call(const struct admin_call *call)
     json_t *record = admin_audit_record(call);
     if (call->status >= 400)
         json_object_set_new(json_object_get(record, "data"), "outcome", json_string("unknown"));
-    enqueue(call->admin, record);
+    admin_audit_enqueue(call->admin, record);
+}
+
+static json_t *
+command_record(uint32_t node, const char *actor, const char *path, const char *operation,
+               struct bytes arguments)
+{
+    json_t *args = json_object();
+    if (arguments.count)
+        json_object_set_new(args, "arguments", admin_json_bytes(arguments.data, arguments.count));
+    json_t *record = make_record(node, actor, path, operation, args);
+    json_decref(args);
+    return record;
 }
 
 void
 admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
                     const char *operation, struct bytes arguments, bool done)
 {
-    json_t *args = json_object();
-    if (arguments.count)
-        json_object_set_new(args, "arguments", admin_json_bytes(arguments.data, arguments.count));
-    json_t *record = make_record(admin->node, actor, path, operation, args);
-    json_decref(args);
+    json_t *record = command_record(admin->node, actor, path, operation, arguments);
     log_record(record, done ? "done" : "refused");
     if (done)
-        enqueue(admin, record);
+        admin_audit_enqueue(admin, record);
     else
         json_decref(record);
+}
+
+void
+admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor, const char *operation,
+                struct bytes arguments)
+{
+    admin_audit_enqueue(admin, command_record(node, actor, "resp", operation, arguments));
 }
 
 /* ---- the background ---- */
@@ -139,6 +144,10 @@ static void
 write_record(void *arg)
 {
     struct write *write = arg;
+    if (control_is_witness(write->admin->replica)) {
+        write->rc = admin_tell_leader(write->admin, "audit", write->record) ? 0 : -SKEIN_ENOLEADER;
+        return;
+    }
     const char *operation = admin_text(json_object_get(write->record, "data"), "operation");
     bool is_key = strcmp(operation, "put-key") == 0 || strcmp(operation, "delete-key") == 0;
     struct registry_update update = {.journal =

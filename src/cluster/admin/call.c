@@ -196,6 +196,8 @@ refuse(struct admin_call *call, int rc)
         admin_fail(call, 403, "forbidden", "%s needs the role %s, and %s has the role %s",
                    call->operation->name, needed, caller->name, skein_role_name(caller->role));
     call->admin->audit.denied_count++;
+    if (rc < 0 || (caller->kind == ADMIN_BY_KEY && caller->role == SKEIN_ROLE_NONE))
+        admin_count_failed_login(call);
     if (rc < 0 || strcmp(call->operation->method, "GET") != 0)
         admin_audit_log(call);
 }

@@ -6,6 +6,7 @@
 #include "base/base64.h"
 #include "cluster/admin/assets.h"
 #include "cluster/admin/internal.h"
+#include "http/server/server.h"
 #include "http/text.h"
 #include "net/addr.h"
 #include "replica/membership/member_change.h"
@@ -14,7 +15,6 @@
 #include "skein/tls.h"
 
 #define CONNECTION_COUNT_MAX 512
-#define RELOAD_NS ADMIN_SECOND_NS
 
 /* The dashboard may ask other members, and loads nothing from anywhere else. */
 #define PAGE_POLICY                                                                            \
@@ -168,6 +168,9 @@ read_credentials(struct admin_call *call, struct skein_http_exchange *x)
     caller->ceiling = admin_anonymous_ceiling(call, x);
     if (!header)
         return true;
+    struct skein_endpoint client;
+    if (skein_http_peer(x, &client) == 0)
+        call->client = client.addr;
     if ((rest = http_skip_prefix(header, "Bearer "))) {
         caller->kind = ADMIN_BY_TOKEN;
         caller->secret = rest + strspn(rest, " ");
@@ -180,6 +183,8 @@ read_credentials(struct admin_call *call, struct skein_http_exchange *x)
         count > 0 && !memchr(pair, 0, (size_t)count) ? memchr(pair, ':', (size_t)count) : NULL;
     if (!colon) {
         admin_fail(call, 401, "unauthenticated", "Authorization is neither Bearer nor Basic");
+        call->admin->audit.denied_count++;
+        admin_count_failed_login(call);
         return false;
     }
     pair[count] = *colon = '\0';
@@ -200,6 +205,8 @@ respond(struct admin_call *call, struct skein_http_exchange *x)
 {
     char length[24];
     admin_seal_result(call);
+    if (call->login_failed)
+        http_count_failed_login(x, ACCESS_FAILED_LOGINS_MAX);
     /* A Basic challenge would make browsers keep the password and send it unasked. */
     if (call->status == 401)
         skein_http_set_header(x, "WWW-Authenticate", "Bearer realm=\"skein\"");
@@ -288,15 +295,6 @@ serve_error(struct skein_http_exchange *x, int status, void *admin)
 
 /* ---- the server ---- */
 
-static void
-reload_certificates(void *arg)
-{
-    struct skein_admin *admin = arg;
-    /* Files that are unusable for now leave the old certificate in place. */
-    while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0)
-        (void)!skein_tls_reload(skein_http_server_tls(admin->http), NULL);
-}
-
 /* A server on all addresses is reached at the host of its peer address. */
 static void
 name_server(struct skein_admin *admin, struct skein_addr addr)
@@ -339,9 +337,12 @@ admin_http_start(struct skein_admin *admin, char out_why[512])
     admin->http_is_loopback = rc == 0 && net_addr_is_loopback(&endpoint.addr);
     if (rc == 0)
         rc = skein_http_server_start(&admin->http, &options, why);
-    if (rc == 0 && options.tls)
-        rc = skein_spawn(&admin->reload_scope, "admin-tls", reload_certificates, admin,
+    if (rc == 0 && options.tls) {
+        tls_watch_init(&admin->credentials.tls, skein_http_server_tls(admin->http), "admin",
+                       "HTTP");
+        rc = skein_spawn(&admin->reload_scope, "admin-tls", admin_reload_main, admin,
                          SKEIN_STACK_LARGE);
+    }
     if (rc == 0)
         name_server(admin, endpoint.addr);
     else

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "cluster/admin/admin.h"
 #include "cluster/admin/operation.h"
+#include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -38,6 +39,14 @@ struct admin_audit {
     json_t *queue; /* records that wait to be replicated */
     struct skein_waitq changed;
     uint64_t dropped_count, denied_count;
+};
+
+struct admin_credentials {
+    struct tls_watch tls;         /* zeroed without TLS */
+    admin_failure_fn *on_failure; /* may be NULL */
+    uint64_t login_failure_count, reload_failure_count;
+    uint64_t token_expiry_s; /* of the first token to expire; 0 if there is none */
+    uint64_t looked_s;       /* when tokens were last looked at */
 };
 
 struct admin_report {
@@ -83,6 +92,7 @@ struct skein_admin {
     struct skein_list quic_conns;   /* oldest first */
     struct admin_events events;
     struct admin_audit audit;
+    struct admin_credentials credentials;
     struct admin_peers peers;
     struct admin_history history;
     struct admin_watch *watch;
@@ -107,6 +117,8 @@ struct admin_call {
     struct skein_admin *admin;
     const struct admin_operation *operation;
     struct admin_caller caller;
+    struct skein_addr client; /* zero if it is not known */
+    bool login_failed;
     json_t *args;
     struct bytes value; /* borrowed; with ADMIN_TAKES_BYTES */
     uint64_t deadline_ns;
@@ -160,10 +172,21 @@ json_t *admin_audit_record(const struct admin_call *call);
 void admin_audit_log(const struct admin_call *call);
 /* admin_audit_call - log it, and if it may have changed something, replicate the record. */
 void admin_audit_call(const struct admin_call *call);
+/* admin_audit_enqueue - replicate @record in the background. **Ownership**: takes it. */
+void admin_audit_enqueue(struct skein_admin *admin, json_t *record);
 void admin_audit_main(void *admin);
 /* admin_journal - apply @update with @event as its note. **Ownership**: takes @event. */
 int admin_journal(struct skein_admin *admin, struct registry_update *update, json_t *event,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- credentials.c ---- */
+
+/* admin_count_failed_login - count and log that the credentials of @call are wrong. */
+void admin_count_failed_login(struct admin_call *call);
+/* admin_reload_main - reload the files of the HTTP port's TLS once a second. */
+void admin_reload_main(void *admin);
+/* admin_judge_credentials - log the tokens that expire soon, and append to @troubles. */
+void admin_judge_credentials(struct skein_admin *admin, json_t *troubles);
 
 /* ---- events.c ---- */
 
@@ -185,6 +208,8 @@ void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
 void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
+/* admin_tell_leader - the same to the leader. **Returns** whether it was sent. */
+bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
 void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);
 /* admin_report_of - @node's last report, borrowed; NULL if there is none, or with @fresh if it is
  * out of date. */

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # Roles are enforced in every build. The API needs JSON.
-admin_sources = files('access.c', 'role.c')
+admin_sources = files('access.c', 'access_log.c', 'role.c')
 if jansson.found()
-  admin_sources += files('admin.c', 'arguments.c', 'audit.c', 'call.c', 'client.c', 'events.c',
+  admin_sources += files('admin.c', 'arguments.c', 'audit.c', 'call.c', 'client.c',
+    'credentials.c', 'events.c',
     'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_members.c',
     'op_node.c', 'op_partitions.c', 'op_storage.c', 'openapi.c', 'operations.c', 'peers.c',
     'quic.c', 'report.c', 'status.c', 'watch.c')

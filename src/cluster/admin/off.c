@@ -59,3 +59,14 @@ admin_audit_command(struct skein_admin *admin, const char *actor, const char *pa
                     const char *operation, struct bytes arguments, bool done)
 {
 }
+
+void
+admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor, const char *operation,
+                struct bytes arguments)
+{
+}
+
+void
+admin_on_failure(struct skein_admin *admin, admin_failure_fn *count)
+{
+}

@@ -4,6 +4,7 @@
  *
  *   {"report": {...}}                           a node's figures, once a second
  *   {"event": {...}}                            something that only its sender can observe
+ *   {"audit": {...}}                            a record of a witness, for the leader to replicate
  *   {"ask": ID, "operation": NAME, "args": {}}  a call that its sender has authorized
  *   {"answer": ID, "status": N, "result": {}}
  */
@@ -46,6 +47,14 @@ admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
     for (uint32_t i = 0; i < count; i++)
         if (members[i].node != admin->node)
             send_to(admin, members[i].node, json_pack("{s:O}", kind, value));
+}
+
+bool
+admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value)
+{
+    uint32_t leader = control_figures(admin->replica).leader;
+    return leader && leader != admin->node &&
+           send_to(admin, leader, json_pack("{s:O}", kind, value));
 }
 
 void
@@ -151,6 +160,8 @@ take(struct skein_admin *admin, uint32_t from, json_t *message)
         admin_emit(admin, admin_event(admin_text(event, "type"), from,
                                       json_string(admin_text(event, "message")),
                                       json_incref(json_object_get(event, "data"))));
+    } else if (json_is_object(json_object_get(json_object_get(message, "audit"), "data"))) {
+        admin_audit_enqueue(admin, json_incref(json_object_get(message, "audit")));
     } else if (json_object_get(message, "ask")) {
         json_t *reply =
             answer(admin, admin_text(message, "operation"), json_object_get(message, "args"));

@@ -26,6 +26,8 @@ struct conn {
     struct skein_quic_conn *quic;
     struct skein_scope scope;
     struct skein_public_key key;
+    struct skein_addr client;
+    uint32_t failed_login_count;
     bool has_role; /* one of its calls has shown a role */
     bool aborted;
 };
@@ -116,6 +118,7 @@ run(struct admin_call *call, struct exchange *exchange, const json_t *request)
     call->caller = (struct admin_caller){token[0] ? ADMIN_BY_TOKEN : ADMIN_BY_KEY, "quic",
                                          .secret = token, .key = exchange->conn->key};
     call->deadline_ns = skein_deadline_in(call->admin->options.timeout_ns);
+    call->client = exchange->conn->client;
     bool authorized = admin_authorize(call);
     exchange->conn->has_role |= call->caller.role > SKEIN_ROLE_NONE;
     if (!authorized || !read_value(call, exchange))
@@ -148,6 +151,11 @@ serve_stream(void *arg)
             skein_quic_stream_reset(stream);
     }
     skein_stream_close(stream);
+    struct conn *conn = exchange->conn;
+    if (call.login_failed && ++conn->failed_login_count == ACCESS_FAILED_LOGINS_MAX) {
+        conn->aborted = true;
+        skein_quic_conn_abort(conn->quic, 0);
+    }
     admin_call_deinit(&call);
     json_decref(request);
     wire_writer_deinit(&exchange->value);
@@ -215,6 +223,7 @@ accept_connections(void *arg)
         skein_scope_init(&conn->scope);
         skein_quic_conn_info(quic, &info);
         memcpy(conn->key.bytes, info.identity->key, sizeof(conn->key.bytes));
+        conn->client = info.peer;
         conn->has_role = access_key_role(admin->replica, &conn->key) > SKEIN_ROLE_NONE;
         if (skein_spawn(&admin->scope, "admin-quic", serve_connection, conn, SKEIN_STACK_SMALL) <
             0) {

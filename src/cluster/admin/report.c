@@ -181,6 +181,7 @@ troubles(struct skein_admin *admin)
             break;
         }
     }
+    admin_judge_credentials(admin, texts);
     return texts;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bearer (RFC 6750) and basic (RFC 7617) authentication. */
-#include "http/exchange.h"
+#include "base/list.h"
+#include "http/server/server.h"
 #include "skein/http_middleware.h"
 
 /* The time taken depends only on the length of @given. */
@@ -93,4 +94,18 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
             return skein_http_next(x);
     }
     return challenge(x, options, "Basic", ", charset=\"UTF-8\"");
+}
+
+void
+http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max)
+{
+    const struct skein_stream *stream = x->ops->transport(x);
+    list_for_each (link, &x->front->conns) {
+        struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
+        if (!stream || conn->stream != stream || ++conn->failed_login_count < count_max)
+            continue;
+        x->out.close = true; /* for HTTP/1 */
+        if (conn->drain)
+            conn->drain(conn->drain_arg);
+    }
 }

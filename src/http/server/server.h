@@ -41,6 +41,7 @@ struct http_conn {
     /* Makes the connection end once its requests are answered. Does not suspend; may be NULL. */
     void (*drain)(void *arg);
     void *drain_arg;
+    uint32_t failed_login_count;
 };
 
 struct skein_http_server {
@@ -66,6 +67,11 @@ void http_front_serve(struct http_front *front, struct skein_stream *stream, boo
 void http_front_adopt(struct http_front *front, struct skein_http_exchange *x);
 /* http_front_date - the value of the Date header. */
 const char *http_front_date(struct http_front *front);
+
+/* ---- auth.c ---- */
+
+/* http_count_failed_login - end the connection of @x with its @count_max-th failure. */
+void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);
 
 /* ---- listen.c ---- */
 

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PARTITION_SERVE requests. Their first byte is an enum kv_service. */
 #include "cluster/admin/access.h"
+#include "kv/audit.h"
 #include "kv/partition/shards.h"
 #include "kv/partition/wait.h"
+#include "kv/server/guard.h"
 
 static int
 serve_role(const struct replica *root, struct wire_writer *reply)
@@ -12,6 +14,16 @@ serve_role(const struct replica *root, struct wire_writer *reply)
         return -SKEIN_ENOTLEADER;
     wire_put_u8(reply, (uint8_t)role);
     return 0;
+}
+
+static int
+serve_audit(const struct kv_shards *shards, struct wire_reader *in)
+{
+    struct kv_guard *guard = shards->options.guard;
+    struct kv_audit_record record;
+    bool taken = skein_shard_index() == 0 && guard && kv_audit_decode(in, &record) &&
+                 guard->audit_for(guard, &record);
+    return taken ? 0 : -SKEIN_EPROTO;
 }
 
 int
@@ -28,6 +40,8 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
     case KV_SERVE_EXPORT:
         return kv_sources_serve(&shard->sources, shard->partitions, id, replica,
                                 bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
+    case KV_SERVE_AUDIT:
+        return serve_audit(shards, &in);
     default:
         return -SKEIN_EPROTO;
     }

@@ -124,7 +124,7 @@ uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_n
 /* ---- serve.c ---- */
 
 /* The first byte of a PARTITION_SERVE request. */
-enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE, KV_SERVE_EXPORT };
+enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE, KV_SERVE_EXPORT, KV_SERVE_AUDIT };
 int kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
              struct wire_writer *reply, uint64_t deadline_ns);
 

@@ -13,6 +13,7 @@
 
 #define FILE_BYTES_MAX ((size_t)1 << 20)
 #define RELOAD_NS UINT64_C(1000000000)
+#define UNUSABLE " is unusable, so its old contents apply; the log has the reason"
 #define FIELD(member) SKEIN_FIELD(struct kv_access, member)
 
 static const struct skein_metric rows[] = {
@@ -36,8 +37,16 @@ static const struct skein_metric tls_rows[] = {
     {"skein_kv_tls_handshakes_pending", "TLS handshakes in progress.", SKEIN_GAUGE,
      FIELD(tls_stats.pending_count)},
     {"skein_kv_tls_certificate_expiry_seconds", "When the certificate expires, since 1970.",
-     SKEIN_GAUGE, FIELD(tls_stats.expiry_wall_ns), .decimals = 9},
+     SKEIN_GAUGE, FIELD(tls_watch.certificate_expiry_s)},
 };
+
+static const struct skein_metric authority_row = {
+    "skein_kv_tls_authority_expiry_seconds",
+    "When the first valid authority of client certificates expires, since 1970.", SKEIN_GAUGE,
+    FIELD(tls_watch.authority_expiry_s)};
+static const struct skein_metric crl_row = {
+    "skein_kv_tls_crl_expiry_seconds", "When the first revocation list is overdue, since 1970.",
+    SKEIN_GAUGE, FIELD(tls_watch.crl_expiry_s)};
 
 static const struct skein_metric failure_row = {
     "skein_kv_tls_failures_total", "TLS connections that failed, by the check that failed.",
@@ -45,7 +54,7 @@ static const struct skein_metric failure_row = {
 
 /* A full registry counts what it refuses, and the server runs all the same. */
 static void
-add_metrics(struct kv_access *access)
+add_metrics(struct kv_access *access, const struct kv_access_options *options)
 {
     struct skein_metrics *metrics = skein_shard_metrics();
     (void)!skein_metrics_add(metrics, access, rows, BASE_COUNT_OF(rows), NULL, 0);
@@ -53,6 +62,10 @@ add_metrics(struct kv_access *access)
         return;
     skein_tls_stats_read(access->tls, &access->tls_stats);
     (void)!skein_metrics_add(metrics, access, tls_rows, BASE_COUNT_OF(tls_rows), NULL, 0);
+    if (options->tls_client_ca_file)
+        (void)!skein_metrics_add(metrics, access, &authority_row, 1, NULL, 0);
+    if (options->tls_crl_file)
+        (void)!skein_metrics_add(metrics, access, &crl_row, 1, NULL, 0);
     for (enum skein_tls_failure f = SKEIN_TLS_TRANSPORT; f < SKEIN_TLS_FAILURE_COUNT; f++) {
         struct skein_label label = {"reason", skein_tls_failure_name(f)};
         (void)!skein_metrics_add(metrics, &access->tls_stats.failure_counts[f], &failure_row, 1,
@@ -99,6 +112,13 @@ read_users(const struct kv_access_options *options, struct kv_users *users, char
         rc = read_file(users, options->password_file, false, out_why);
     if (rc == 0 && options->users_file)
         rc = read_file(users, options->users_file, true, out_why);
+    if (rc == 0 && options->users_file && users->count == 0) {
+        snprintf(out_why, 512,
+                 "--users-file %.200s: it has no users; a line is NAME read-only|read-write|admin "
+                 "PASSWORD",
+                 options->users_file);
+        rc = -SKEIN_EINVALID;
+    }
     if (rc < 0)
         kv_users_deinit(users);
     return rc;
@@ -113,32 +133,58 @@ same_users(const struct kv_users *a, const struct kv_users *b)
     return same;
 }
 
-/* Says it once, and again only after the files were usable in between. */
+/* Says each reason once. */
 static void
-report(struct kv_access *access, bool *failing, int rc, const char *why)
+report(struct kv_access *access, char failure[512], const char why[512])
 {
     char quoted[600];
-    if (rc == -SKEIN_ECANCELED)
-        return;
-    if (rc < 0 && !*failing) {
+    if (why[0] && strcmp(failure, why) != 0) {
         access->reload_failure_count++;
         obs_log(OBS_WARN, "kv", "cannot reload; keeping the old contents", "why=%s",
                 obs_quote(quoted, sizeof(quoted), why, strlen(why)));
     }
-    *failing = rc < 0;
+    memcpy(failure, why, 512);
+}
+
+/* Appends the users of one source, which are the present ones from @begin to @end if it has no file
+ * or an unusable one. So a mistake in one file does not hold up a change in the other.
+ * **Returns** false if the fiber was cancelled. */
+static bool
+reread(struct kv_access *access, struct kv_users *users, const char *path, bool lists_users,
+       size_t begin, size_t end)
+{
+    char why[512] = "";
+    size_t count_before = users->count;
+    int rc = path ? read_file(users, path, lists_users, why) : 0;
+    if (rc == -SKEIN_ECANCELED)
+        return false;
+    report(access, lists_users ? access->users_failure : access->password_failure, why);
+    if (path && rc == 0)
+        return true;
+    users->count = count_before;
+    for (size_t i = begin; i < end; i++) {
+        rc = kv_users_add(users, &access->users.list[i], why);
+        skein_assert(rc == 0);
+    }
+    return true;
 }
 
 static void
 reload_users(struct kv_face *face)
 {
+    const struct kv_access_options *options = &face->options.access;
     struct kv_access *access = &face->access;
     struct kv_users users = {0};
-    char why[512];
-    int rc = read_users(&face->options.access, &users, why);
-    report(access, &access->users_failing, rc, why);
+    size_t first_listed = options->password || options->password_file;
+    if (!reread(access, &users, options->password_file, false, 0, first_listed) ||
+        !reread(access, &users, options->users_file, true, first_listed, access->users.count)) {
+        kv_users_deinit(&users);
+        return;
+    }
     /* A half-written file lacks users or ends in half a password, so a change must be seen twice.
      */
-    bool settled = rc == 0 && same_users(&users, &access->seen_users);
+    bool settled = access->has_seen_users && same_users(&users, &access->seen_users);
+    access->has_seen_users = true;
     kv_users_deinit(&access->seen_users);
     if (!settled || same_users(&users, &access->users)) {
         access->seen_users = users;
@@ -146,6 +192,7 @@ reload_users(struct kv_face *face)
     }
     kv_users_deinit(&access->users);
     access->users = users;
+    access->has_seen_users = false;
     unsigned ended_count = 0;
     list_for_each (link, &face->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
@@ -157,17 +204,30 @@ reload_users(struct kv_face *face)
     }
     obs_log(OBS_INFO, "kv", "users reloaded", "passwords=%zu clients_closed=%u", users.count,
             ended_count);
+    if (users.count == 0)
+        obs_log(OBS_WARN, "kv", "no users are left; only tokens can log in", NULL);
 }
 
 static void
-reload_tls(struct kv_access *access)
+append_trouble(char *text, size_t capacity, const char *before, const char *trouble)
 {
-    struct skein_tls_error error;
-    int rc = skein_tls_reload(access->tls, &error);
-    report(access, &access->tls_failing, rc, error.text);
-    if (rc > 0)
-        obs_log(OBS_INFO, "kv", "certificates reloaded", NULL);
-    skein_tls_stats_read(access->tls, &access->tls_stats);
+    size_t at = strlen(text);
+    if (trouble[0])
+        snprintf(text + at, capacity - at, "%s%s%s", at ? "; " : "", before, trouble);
+}
+
+void
+kv_access_describe_troubles(const struct kv_access *access, char *text, size_t capacity)
+{
+    append_trouble(text, capacity, "", access->tls_watch.warning);
+    append_trouble(text, capacity, "", access->tls_watch.failure);
+    /* The reason may name a user, and observers read this. */
+    if (access->password_failure[0])
+        append_trouble(text, capacity, "--requirepass-file", UNUSABLE);
+    if (access->users_failure[0])
+        append_trouble(text, capacity, "--users-file", UNUSABLE);
+    if (access->has_passwords && access->users.count == 0)
+        append_trouble(text, capacity, "--users-file", " has no users, which prevents a restart");
 }
 
 /* Reading the files, unlike watching them, also sees a replaced symbolic link or mount. */
@@ -176,8 +236,12 @@ reload_main(void *arg)
 {
     struct kv_face *face = arg;
     while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0) {
-        if (face->access.tls)
-            reload_tls(&face->access);
+        struct kv_access *access = &face->access;
+        if (access->tls) {
+            if (tls_watch_turn(&access->tls_watch))
+                access->reload_failure_count++;
+            skein_tls_stats_read(access->tls, &access->tls_stats);
+        }
         if (face->options.access.password_file || face->options.access.users_file)
             reload_users(face);
     }
@@ -197,6 +261,8 @@ open_tls(struct kv_access *access, const struct kv_access_options *options, char
     int rc = skein_tls_open(&access->tls, &tls, &error);
     if (rc < 0)
         snprintf(out_why, 512, "TLS: %.500s", error.text);
+    else
+        tls_watch_init(&access->tls_watch, access->tls, "kv", "client");
     return rc;
 }
 
@@ -206,12 +272,13 @@ kv_access_open(struct kv_face *face, char out_why[512])
     const struct kv_access_options *options = &face->options.access;
     struct kv_access *access = &face->access;
     list_init(&access->guests);
+    access->has_passwords = options->password || options->password_file || options->users_file;
     int rc = read_users(options, &access->users, out_why);
     if (rc == 0 && options->tls_certificate_file)
         rc = open_tls(access, options, out_why);
     if (rc < 0)
         return rc;
-    add_metrics(access);
+    add_metrics(access, options);
     if (access->tls || options->password_file || options->users_file)
         rc = skein_spawn(&face->scope, "access-reload", reload_main, face, SKEIN_STACK_LARGE);
     if (rc < 0)

@@ -3,6 +3,7 @@
 #define KV_ACCESS_H
 
 #include "kv/server/users.h"
+#include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/tls.h"
 
@@ -16,7 +17,6 @@
  */
 
 #define KV_GUEST_COMMAND_BYTES_MAX 4095
-#define KV_GUEST_REFUSALS_MAX 32
 #define KV_GUEST_NS UINT64_C(60000000000)
 
 /* All texts are borrowed, and NULL if not given. */
@@ -32,14 +32,17 @@ struct kv_access_options {
 
 struct kv_access {
     struct skein_tls *tls;    /* NULL without a TLS port */
-    struct kv_users users;    /* if empty, everybody is an admin */
+    bool has_passwords;       /* by its flags; if not, everybody is an admin */
+    struct kv_users users;    /* that of --requirepass first; empty once the last is removed */
     struct skein_list guests; /* struct kv_conn, oldest first */
     uint32_t leaving_count;   /* guests that were dropped to make room and have not ended yet */
     uint64_t auth_failure_count, denied_count, guest_drop_count, reload_failure_count;
     struct skein_tls_stats tls_stats; /* a copy for the metrics */
 
     struct kv_users seen_users; /* the files as last read, if they were not applied */
-    bool tls_failing, users_failing;
+    bool has_seen_users;
+    char password_failure[512], users_failure[512]; /* why that file is not in use, or "" */
+    struct tls_watch tls_watch;
 };
 
 struct kv_conn;
@@ -50,6 +53,8 @@ struct kv_face;
 int kv_access_open(struct kv_face *face, char out_why[512]) SKEIN_MUST_CHECK;
 /* kv_access_close - after face->scope was joined. */
 void kv_access_close(struct kv_face *face);
+/* kv_access_describe_troubles - append what needs an operator to the string @text. */
+void kv_access_describe_troubles(const struct kv_access *access, char *text, size_t capacity);
 /* kv_access_drop_guest - close the oldest guest. False if there is none. */
 bool kv_access_drop_guest(struct kv_face *face);
 

@@ -81,7 +81,7 @@ kv_guard_permits(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_face *face = conn->face;
     uint64_t token_id = conn->user.token_id;
-    if (!face->options.guard || (!token_id && (face->access.users.count > 0 || !manages(command))))
+    if (!face->options.guard || (!token_id && (face->access.has_passwords || !manages(command))))
         return true;
     const struct rule *rule = rule_of(conn->parser.argv, conn->parser.argc);
     return (!token_id && rule->kind == TOKENS_ONLY) ||
@@ -97,7 +97,7 @@ actor_of(const struct kv_conn *conn, char out[KV_USER_NAME_BYTES_MAX + 32])
                  user->token_id);
     else
         snprintf(out, KV_USER_NAME_BYTES_MAX + 32, "user:%s", user->name);
-    return user->token_id || conn->face->access.users.count > 0 ? out : "anonymous";
+    return user->token_id || conn->face->access.has_passwords ? out : "anonymous";
 }
 
 void

@@ -14,6 +14,7 @@
  * server links without a replica.
  */
 
+struct kv_audit_record;
 struct kv_conn;
 struct kv_face;
 
@@ -25,6 +26,8 @@ struct kv_guard {
     enum skein_role (*role)(const struct kv_face *face, uint64_t token_id);
     void (*audit)(struct kv_guard *guard, const char *actor, const char *operation,
                   struct bytes arguments, bool done);
+    /* Replicates a data node's record. False if this node cannot. */
+    bool (*audit_for)(struct kv_guard *guard, const struct kv_audit_record *record);
 };
 
 /* kv_guard_is_token - whether @password has the form of a token, and the server accepts tokens. */

@@ -122,8 +122,8 @@ hash_password(struct kv_arg password, struct kv_user *user, char out_why[256])
     return check_password(password, out_why);
 }
 
-static int
-add(struct kv_users *users, const struct kv_user *user, char out_why[256])
+int
+kv_users_add(struct kv_users *users, const struct kv_user *user, char out_why[256])
 {
     for (size_t i = 0; i < users->count; i++) {
         if (strcmp(users->list[i].name, user->name) == 0 && users->list[i].rights != user->rights) {
@@ -146,7 +146,7 @@ kv_users_add_default(struct kv_users *users, struct kv_arg password, char out_wh
 {
     struct kv_user user = {.name = KV_USER_DEFAULT, .rights = KV_RIGHTS_ADMIN};
     int rc = hash_password(password, &user, out_why);
-    return rc < 0 ? rc : add(users, &user, out_why);
+    return rc < 0 ? rc : kv_users_add(users, &user, out_why);
 }
 
 static int
@@ -183,13 +183,12 @@ parse_line(struct kv_users *users, struct kv_arg line, char out_why[256])
         return refuse(out_why, "a name has at most 64 bytes and no control characters");
     memcpy(user.name, name.data, name.count);
     int rc = parse_password(line, &user, out_why);
-    return rc < 0 ? rc : add(users, &user, out_why);
+    return rc < 0 ? rc : kv_users_add(users, &user, out_why);
 }
 
 int
 kv_users_parse(struct kv_users *users, struct kv_arg text, char out_why[256])
 {
-    size_t count_before = users->count;
     int rc = open_text(&text, out_why);
     for (size_t number = 1; rc == 0 && text.count > 0; number++) {
         char why[256];
@@ -198,9 +197,6 @@ kv_users_parse(struct kv_users *users, struct kv_arg text, char out_why[256])
         if (line.count > 0 && line.data[0] != '#' && (rc = parse_line(users, line, why)) < 0)
             snprintf(out_why, 256, "line %zu: %.200s", number, why);
     }
-    if (rc == 0 && users->count == count_before)
-        return refuse(out_why,
-                      "it has no users; a line is NAME read-only|read-write|admin PASSWORD");
     return rc;
 }
 

@@ -39,10 +39,12 @@ struct kv_users {
 /* The functions that take @out_why return 0, or -SKEIN_EINVALID with a reason that never quotes a
  * password. */
 
+int kv_users_add(struct kv_users *users, const struct kv_user *user,
+                 char out_why[256]) SKEIN_MUST_CHECK;
 /* kv_users_add_default - add the user of --requirepass, an admin. */
 int kv_users_add_default(struct kv_users *users, struct kv_arg password,
                          char out_why[256]) SKEIN_MUST_CHECK;
-/* kv_users_parse - add the users of a file, of which there must be at least one. */
+/* kv_users_parse - add the users of a file, which may have none. */
 int kv_users_parse(struct kv_users *users, struct kv_arg text, char out_why[256]) SKEIN_MUST_CHECK;
 /* kv_password_parse - the password in a file of one line, as a view into @text. */
 int kv_password_parse(struct kv_arg text, struct kv_arg *out_password,

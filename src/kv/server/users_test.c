@@ -21,8 +21,6 @@ static void
 bad_files(void **state)
 {
     static const char *const rows[][2] = {
-        {"", "no users"},
-        {"# only a comment\n", "no users"},
         {"a admin hunter2\r\n\r\nb hunter2\r\n", "line 3: expected NAME"},
         {"a admin", "line 1: expected NAME"},
         {"user a on >hunter2 +@all", "line 1: expected NAME"},
@@ -52,6 +50,8 @@ good_files(void **state)
     char why[256];
     struct kv_users users = {0};
     const char *text = "\xef\xbb\xbf  zoë\tread-only\t#1 pass word \rb admin x\r\nb admin y";
+    assert_int_equal(kv_users_parse(&users, arg("# only a comment\n"), why), 0);
+    assert_null(kv_users_find(&users, arg(""), arg("")));
     assert_int_equal(kv_users_parse(&users, arg(text), why), 0);
     assert_int_equal(kv_users_find(&users, arg("zoë"), arg("#1 pass word"))->rights,
                      KV_RIGHTS_READ);

@@ -196,7 +196,7 @@ skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error)
     if (!fresh)
         return rc;
     replace_credentials(tls, fresh);
-    return 1;
+    return rc < 0 ? rc : 1;
 }
 
 int

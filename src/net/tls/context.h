@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 
 #include "net/identity/digest.h"
+#include "net/tls/expiry.h"
 #include "net/tls/session.h"
 #include "skein/list.h"
 
@@ -22,6 +23,13 @@ struct tls_chain {
     unsigned count;
     gnutls_x509_crt_t leaf;
     gnutls_privkey_t key;
+    struct tls_period leaf_period, issuer_period; /* the latter of the first issuer to expire */
+};
+
+/* The contents of a source. */
+struct tls_input {
+    const char *name; /* for messages; NULL if the source was not given */
+    gnutls_datum_t data;
 };
 
 /* A session ticket that a client has received. */
@@ -38,7 +46,10 @@ struct tls_credentials {
     size_t chain_count;
     gnutls_x509_trust_list_t authorities; /* NULL if none were given */
     gnutls_datum_t ticket_key;
-    uint8_t files_digest[DIGEST_BYTES];
+    struct tls_input *inputs; /* a copy for each source, so that a reload can keep some of them */
+    size_t input_count;
+    struct tls_period *authority_periods, crl_period;
+    size_t authority_count;
     uint64_t expiry_wall_ns;
     struct tls_ticket tickets[TLS_TICKET_COUNT]; /* guarded by the context's lock */
     unsigned ticket_next;
@@ -88,13 +99,26 @@ int tls_session_fail(struct tls_session *session, enum skein_tls_failure failure
                      const char *format, ...) __attribute__((format(printf, 3, 4)));
 
 /* tls_credentials_load - read and parse the context's sources. *@out is NULL if the files are the
- * same as those of @current, which may be NULL. Suspends. */
+ * same as those of @current, which may be NULL. After an error it may still be set, to credentials
+ * with the usable half of the changes. Suspends. */
 int tls_credentials_load(const struct skein_tls *tls, const struct tls_credentials *current,
                          struct tls_credentials **out, struct skein_tls_error *error);
 /* tls_credentials_from_key - NULL if memory ran out. */
 struct tls_credentials *tls_credentials_from_key(const struct skein_key *key);
 struct tls_credentials *tls_credentials_acquire(struct skein_tls *tls);
 void tls_credentials_release(struct tls_credentials *credentials);
+
+/* ---- expiry.c ---- */
+struct tls_period tls_period_of(gnutls_x509_crt_t certificate);
+/* tls_period_keep_first - replace *@first if @other ends earlier. */
+void tls_period_keep_first(struct tls_period *first, struct tls_period other);
+/* tls_note_trust_periods - after the authorities were loaded. @crl may be NULL. */
+void tls_note_trust_periods(struct tls_credentials *c, const gnutls_datum_t *crl,
+                            gnutls_x509_crt_fmt_t crl_format);
+/* tls_check_successor - refuse @fresh if a part of it is out of date and that of @current is not.
+ */
+int tls_check_successor(const struct tls_credentials *fresh, const struct tls_credentials *current,
+                        uint64_t now_s, struct skein_tls_error *error);
 
 /* tls_self_sign - make a certificate and its key as PEM. **Returns** a GnuTLS code. */
 int tls_self_sign(const char *name, gnutls_datum_t *out_certificate, gnutls_datum_t *out_key);

@@ -7,31 +7,25 @@
 #include "net/tls/context.h"
 #include "skein/file.h"
 #include "skein/memory.h"
+#include "skein/shard.h"
 
 #define FILE_BYTES_MAX ((size_t)16 << 20)
 #define NS_PER_S UINT64_C(1000000000)
 
-/* The contents of a source. */
-struct input {
-    const char *name; /* for messages */
-    gnutls_datum_t data;
-    bool from_file;
-};
-
 static bool
-contains(const struct input *input, const char *text)
+contains(const struct tls_input *input, const char *text)
 {
     return memmem(input->data.data, input->data.size, text, strlen(text)) != NULL;
 }
 
 static gnutls_x509_crt_fmt_t
-format_of(const struct input *input)
+format_of(const struct tls_input *input)
 {
     return contains(input, "-----BEGIN ") ? GNUTLS_X509_FMT_PEM : GNUTLS_X509_FMT_DER;
 }
 
 static int
-unusable(const struct input *input, const char *wanted, int gnutls_code,
+unusable(const struct tls_input *input, const char *wanted, int gnutls_code,
          struct skein_tls_error *error)
 {
     const char *cause = gnutls_code < 0 ? gnutls_strerror(gnutls_code) : "it contains none";
@@ -67,8 +61,8 @@ key_matches(const struct tls_chain *chain)
 }
 
 static int
-parse_chain(struct tls_chain *chain, const struct input *certificates, const struct input *key,
-            struct skein_tls_error *error)
+parse_chain(struct tls_chain *chain, const struct tls_input *certificates,
+            const struct tls_input *key, struct skein_tls_error *error)
 {
     gnutls_x509_crt_t *list;
     unsigned count;
@@ -81,6 +75,8 @@ parse_chain(struct tls_chain *chain, const struct input *certificates, const str
         if (rc == 0)
             rc = gnutls_pcert_import_x509(&chain->certificates[i], list[i], 0);
         chain->count += rc == 0;
+        tls_period_keep_first(i ? &chain->issuer_period : &chain->leaf_period,
+                              tls_period_of(list[i]));
         if (i == 0)
             chain->leaf = list[0];
         else
@@ -106,8 +102,8 @@ parse_chain(struct tls_chain *chain, const struct input *certificates, const str
 }
 
 static int
-add_chain(struct tls_credentials *c, const struct input *certificates, const struct input *key,
-          struct skein_tls_error *error)
+add_chain(struct tls_credentials *c, const struct tls_input *certificates,
+          const struct tls_input *key, struct skein_tls_error *error)
 {
     struct tls_chain *chain = &c->chains[c->chain_count++];
     int rc = parse_chain(chain, certificates, key, error);
@@ -123,7 +119,7 @@ add_chain(struct tls_credentials *c, const struct input *certificates, const str
 static int
 add_self_signed(struct tls_credentials *c, const char *name, struct skein_tls_error *error)
 {
-    struct input certificate = {.name = "the self-signed certificate"}, key = certificate;
+    struct tls_input certificate = {.name = "the self-signed certificate"}, key = certificate;
     int rc = tls_self_sign(name, &certificate.data, &key.data);
     rc = rc < 0 ? TLS_CONFIG_ERROR(error, "cannot make a certificate for \"%s\": %s", name,
                                    gnutls_strerror(rc))
@@ -136,8 +132,8 @@ add_self_signed(struct tls_credentials *c, const char *name, struct skein_tls_er
 }
 
 static int
-add_authorities(struct tls_credentials *c, const struct input *ca, const struct input *crl,
-                struct skein_tls_error *error)
+add_authorities(struct tls_credentials *c, const struct tls_input *ca, const struct tls_input *crl,
+                bool checked_before, struct skein_tls_error *error)
 {
     int rc = gnutls_x509_trust_list_init(&c->authorities, 0);
     if (rc == 0)
@@ -145,11 +141,14 @@ add_authorities(struct tls_credentials *c, const struct input *ca, const struct 
                                                   0);
     if (rc <= 0)
         return unusable(ca, "an authority's certificate", rc, error);
+    tls_note_trust_periods(c, crl->name ? &crl->data : NULL,
+                           crl->name ? format_of(crl) : GNUTLS_X509_FMT_PEM);
     if (!crl->name)
         return 0;
+    /* A list that has become overdue while in use must not hold up a new certificate. */
+    unsigned flags = checked_before ? 0 : GNUTLS_TL_VERIFY_CRL | GNUTLS_TL_FAIL_ON_INVALID_CRL;
     rc = gnutls_x509_trust_list_add_trust_mem(c->authorities, NULL, &crl->data, format_of(crl),
-                                              GNUTLS_TL_VERIFY_CRL | GNUTLS_TL_FAIL_ON_INVALID_CRL,
-                                              0);
+                                              flags, 0);
     if (rc == GNUTLS_E_CRL_VERIFICATION_ERROR)
         return TLS_CONFIG_ERROR(error,
                                 "a revocation list in %s is out of date or not signed by "
@@ -170,22 +169,25 @@ credentials_open(void)
 }
 
 static int
-parse_inputs(struct tls_credentials *c, const struct skein_tls *tls, const struct input *inputs,
+parse_inputs(struct tls_credentials *c, const struct skein_tls *tls, bool trust_is_old,
              struct skein_tls_error *error)
 {
+    const struct tls_input *inputs = c->inputs;
     c->chains = mem_zalloc((tls->source_count / 2) * sizeof(*c->chains));
     int rc = tls->self_signed_name ? add_self_signed(c, tls->self_signed_name, error) : 0;
     for (size_t i = TLS_SOURCE_CHAINS; i < tls->source_count && rc == 0; i += 2)
         rc = add_chain(c, &inputs[i], &inputs[i + 1], error);
     if (rc == 0 && inputs[TLS_SOURCE_CA].name)
-        rc = add_authorities(c, &inputs[TLS_SOURCE_CA], &inputs[TLS_SOURCE_CRL], error);
+        rc = add_authorities(c, &inputs[TLS_SOURCE_CA], &inputs[TLS_SOURCE_CRL], trust_is_old,
+                             error);
     if (c->chain_count > 0)
         gnutls_certificate_set_retrieve_function2(c->gnutls, tls_select_chain);
     return rc;
 }
 
 static int
-read_source(const struct tls_source *source, struct input *out_input, struct skein_tls_error *error)
+read_source(const struct tls_source *source, struct tls_input *out_input,
+            struct skein_tls_error *error)
 {
     void *data = source->text;
     size_t count = source->text ? strlen(source->text) : 0;
@@ -194,9 +196,71 @@ read_source(const struct tls_source *source, struct input *out_input, struct ske
         tls_error_set(error, SKEIN_TLS_CONFIG, "cannot read %s: %s", source->path,
                       skein_error_text(rc));
     else if (data)
-        *out_input = (struct input){.name = source->path ? source->path : "the PEM text",
-                                    .data = {data, (unsigned)count},
-                                    .from_file = source->path != NULL};
+        *out_input = (struct tls_input){.name = source->path ? source->path : "the PEM text",
+                                        .data = {data, (unsigned)count}};
+    return rc;
+}
+
+static bool
+inputs_differ(const struct tls_input *a, const struct tls_input *b, size_t begin, size_t end)
+{
+    for (size_t i = begin; i < end; i++)
+        if (a[i].data.size != b[i].data.size ||
+            (a[i].data.size && memcmp(a[i].data.data, b[i].data.data, a[i].data.size) != 0))
+            return true;
+    return false;
+}
+
+/* A generation from the authorities and revocation list in @trust and the certificates in @own. */
+static int
+build(const struct skein_tls *tls, const struct tls_credentials *current,
+      const struct tls_input *trust, const struct tls_input *own, struct tls_credentials **out,
+      struct skein_tls_error *error)
+{
+    struct tls_credentials *c = credentials_open();
+    c->inputs = mem_zalloc(tls->source_count * sizeof(*c->inputs));
+    for (; c->input_count < tls->source_count; c->input_count++) {
+        struct tls_input input = (c->input_count < TLS_SOURCE_CHAINS ? trust : own)[c->input_count];
+        unsigned char *copy = mem_zalloc((size_t)input.data.size + 1);
+        if (input.data.size)
+            memcpy(copy, input.data.data, input.data.size);
+        c->inputs[c->input_count] = (struct tls_input){input.name, {copy, input.data.size}};
+    }
+    int rc = parse_inputs(c, tls, current && trust == current->inputs, error);
+    if (rc == 0 && current)
+        rc = tls_check_successor(c, current, skein_wall_ns() / NS_PER_S, error);
+    if (rc < 0)
+        tls_credentials_release(c);
+    else
+        *out = c;
+    return rc;
+}
+
+/* The two halves are independent: a bad certificate must not delay a revocation, nor a bad list a
+ * renewal. @trust and @own are NULL if they could not be read. */
+static int
+rebuild(const struct skein_tls *tls, const struct tls_credentials *current,
+        const struct tls_input *trust, const struct tls_input *own, struct tls_credentials **out,
+        struct skein_tls_error *error)
+{
+    const struct tls_input *old = current->inputs;
+    if (!trust || !inputs_differ(trust, old, 0, TLS_SOURCE_CHAINS))
+        trust = old;
+    if (!own || !inputs_differ(own, old, TLS_SOURCE_CHAINS, tls->source_count))
+        own = old;
+    int rc = trust == old && own == old ? 0 : build(tls, current, trust, own, out, error);
+    if (rc < 0 && trust != old && own != old && build(tls, current, trust, old, out, NULL) < 0)
+        (void)build(tls, current, old, own, out, NULL);
+    return rc;
+}
+
+static int
+read_sources(const struct skein_tls *tls, struct tls_input *inputs, size_t begin, size_t end,
+             struct skein_tls_error *error)
+{
+    int rc = 0;
+    for (size_t i = begin; i < end && rc == 0; i++)
+        rc = read_source(&tls->sources[i], &inputs[i], error);
     return rc;
 }
 
@@ -205,27 +269,21 @@ tls_credentials_load(const struct skein_tls *tls, const struct tls_credentials *
                      struct tls_credentials **out, struct skein_tls_error *error)
 {
     /* Read everything first: no GnuTLS object is then held across a suspension. */
-    struct input *inputs = mem_zalloc(tls->source_count * sizeof(*inputs));
-    uint8_t digest[DIGEST_BYTES] = {0}, before[DIGEST_BYTES];
-    int rc = 0;
-    for (size_t i = 0; i < tls->source_count && rc == 0; i++) {
-        rc = read_source(&tls->sources[i], &inputs[i], error);
-        memcpy(before, digest, sizeof(before));
-        digest_hmac_sha256(before, sizeof(before), inputs[i].data.data, inputs[i].data.size,
-                           digest);
-    }
+    struct tls_input *inputs = mem_zalloc(tls->source_count * sizeof(*inputs));
+    int trust_rc = read_sources(tls, inputs, 0, TLS_SOURCE_CHAINS, error);
+    int own_rc = read_sources(tls, inputs, TLS_SOURCE_CHAINS, tls->source_count,
+                              trust_rc < 0 ? NULL : error);
+    int rc = trust_rc < 0 ? trust_rc : own_rc;
     *out = NULL;
-    if (rc == 0 && (!current || memcmp(current->files_digest, digest, sizeof(digest)) != 0)) {
-        struct tls_credentials *c = credentials_open();
-        memcpy(c->files_digest, digest, sizeof(digest));
-        rc = parse_inputs(c, tls, inputs, error);
-        if (rc < 0)
-            tls_credentials_release(c);
-        else
-            *out = c;
+    if (current) {
+        int rebuilt = rebuild(tls, current, trust_rc < 0 ? NULL : inputs,
+                              own_rc < 0 ? NULL : inputs, out, rc < 0 ? NULL : error);
+        rc = rc < 0 ? rc : rebuilt;
+    } else if (rc == 0) {
+        rc = build(tls, NULL, inputs, inputs, out, error);
     }
     for (size_t i = 0; i < tls->source_count; i++) {
-        if (inputs[i].from_file) {
+        if (tls->sources[i].path && inputs[i].data.data) {
             explicit_bzero(inputs[i].data.data, inputs[i].data.size);
             skein_free(inputs[i].data.data);
         }
@@ -276,6 +334,12 @@ tls_credentials_release(struct tls_credentials *c)
     if (c->authorities)
         gnutls_x509_trust_list_deinit(c->authorities, 1);
     gnutls_certificate_free_credentials(c->gnutls);
+    for (size_t i = 0; i < c->input_count; i++) {
+        explicit_bzero(c->inputs[i].data.data, c->inputs[i].data.size);
+        mem_free(c->inputs[i].data.data);
+    }
+    mem_free(c->inputs);
+    mem_free(c->authority_periods);
     mem_free(c->chains);
     mem_free(c);
 }

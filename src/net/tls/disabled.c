@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "net/identity/digest.h"
+#include "net/tls/expiry.h"
 #include "net/tls/transport.h"
 #include "skein/tls.h"
 
@@ -126,6 +127,12 @@ void
 skein_tls_stats_read(struct skein_tls *tls, struct skein_tls_stats *out_stats)
 {
     *out_stats = (struct skein_tls_stats){0};
+}
+
+void
+tls_periods_read(struct skein_tls *tls, uint64_t now_s, struct tls_period out[TLS_PART_COUNT])
+{
+    skein_unreachable();
 }
 
 struct skein_stream *

@@ -2,9 +2,9 @@
 # Keys and TLS. Without the feature the functions still link, and fail with -EOPNOTSUPP.
 gnutls = dependency('gnutls', version: '>=3.7.3', required: get_option('tls'))
 have_tls = gnutls.found()
-tls_sources = files('../identity/public_key.c', 'failure.c')
+tls_sources = files('../identity/public_key.c', 'failure.c', 'watch.c')
 if have_tls
-  tls_sources += files('../identity/key.c', 'context.c', 'credentials.c', 'explain.c',
+  tls_sources += files('../identity/key.c', 'context.c', 'credentials.c', 'expiry.c', 'explain.c',
     'handshake.c', 'self_signed.c', 'session.c', 'stream.c', 'ticket.c', 'verify.c')
   libskein_deps += gnutls
 else

@@ -2,6 +2,7 @@
 /* A connection's TLS handshake, its user, and the limits of a guest (kv/server/access.h). */
 #include <string.h>
 
+#include "cluster/admin/access.h"
 #include "kv/server/conn.h"
 #include "kv/server/guard.h"
 #include "net/addr.h"
@@ -61,7 +62,7 @@ kv_access_drop_guest(struct kv_face *face)
 void
 kv_conn_log_out(struct kv_conn *conn)
 {
-    bool open = conn->face->access.users.count == 0;
+    bool open = !conn->face->access.has_passwords;
     conn->user = (struct kv_user){.name = KV_USER_DEFAULT,
                                   .rights = open ? KV_RIGHTS_ADMIN : KV_RIGHTS_NONE};
     if (!open)
@@ -71,7 +72,7 @@ kv_conn_log_out(struct kv_conn *conn)
 static void
 count_refusal(struct kv_conn *conn)
 {
-    if (++conn->refusal_count < KV_GUEST_REFUSALS_MAX)
+    if (++conn->refusal_count < ACCESS_FAILED_LOGINS_MAX)
         return;
     conn->closing = true;
     conn->face->access.guest_drop_count++;
@@ -87,7 +88,7 @@ kv_conn_log_in(struct kv_conn *conn, struct kv_arg name, struct kv_arg password)
     bool is_token = kv_guard_is_token(conn->face, password);
     if (is_token && guard->log_in(guard, conn->face, password, &holder))
         user = &holder;
-    else if (access->users.count > 0)
+    else if (access->has_passwords)
         user = kv_users_find(&access->users, name, password);
     /* As in Redis, a default user without a password accepts any. */
     else if (!is_token && name.count == strlen(KV_USER_DEFAULT) &&
@@ -98,15 +99,11 @@ kv_conn_log_in(struct kv_conn *conn, struct kv_arg name, struct kv_arg password)
         kv_conn_leave_guests(conn);
         return true;
     }
-    /* The name is not logged: people type passwords in its place. */
-    char addr[NET_ADDR_TEXT_BYTES];
-    obs_log(OBS_WARN, "kv", "authentication failed", "client=%s",
-            net_addr_format(&conn->peer, addr));
+    access_log_failed_login("resp", &conn->peer);
     access->auth_failure_count++;
     kv_reply_error(conn_buffer_out(conn),
                    "WRONGPASS invalid username-password pair or user is disabled.");
-    if (access->users.count > 0)
-        count_refusal(conn);
+    count_refusal(conn);
     return false;
 }
 
@@ -168,7 +165,7 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
     }
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);
-    if (conn->user.token_id || conn->face->access.users.count == 0) {
+    if (conn->user.token_id || !conn->face->access.has_passwords) {
         kv_guard_deny(conn, command);
         return;
     }

@@ -29,9 +29,9 @@ static const struct kv_user *
 user_at(const struct kv_access *access, size_t index)
 {
     static const struct kv_user anybody = {.name = KV_USER_DEFAULT, .rights = KV_RIGHTS_ADMIN};
-    if (access->users.count == 0)
+    if (!access->has_passwords)
         return index == 0 ? &anybody : NULL;
-    return index < access->users.count ? &access->users.list[index] : NULL;
+    return index < access->has_passwords ? &access->users.list[index] : NULL;
 }
 
 /* A user with several passwords has several rows, of which this is the first. */
@@ -76,7 +76,7 @@ acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
             kv_local_printf(&line, "%s", user->name);
         else
             kv_local_printf(&line, "user %s on %s~* &* %s", user->name,
-                            access->users.count ? "" : "nopass ", rules[user->rights]);
+                            access->has_passwords ? "" : "nopass ", rules[user->rights]);
         kv_reply_bulk(local->out, line.data, line.count);
     }
     wire_writer_deinit(&line);
@@ -86,7 +86,7 @@ static void
 acl_getuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_user *user = find_user(&local->face->access, argv[2]);
-    bool open = local->face->access.users.count == 0;
+    bool open = !local->face->access.has_passwords;
     if (!user) {
         kv_reply_null(local->out);
         return;

@@ -56,7 +56,7 @@ NUMBER_GETTER(keepalive, face->options.keepalive_ns / 1000000000)
 static void
 get_password(const struct kv_face *face, char out[VALUE_BYTES])
 {
-    snprintf(out, VALUE_BYTES, "%s", face->access.users.count > 0 ? SKEIN_CONFIG_MASK : "");
+    snprintf(out, VALUE_BYTES, "%s", face->access.has_passwords ? SKEIN_CONFIG_MASK : "");
 }
 
 static void

@@ -180,7 +180,7 @@ kv_local_auth(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                            sizeof(KV_USER_DEFAULT) - 1};
     if (argc > 3)
         kv_reply_error(local->out, "ERR syntax error");
-    else if (argc == 2 && local->face->access.users.count == 0 &&
+    else if (argc == 2 && !local->face->access.has_passwords &&
              !kv_guard_is_token(local->face, argv[1]))
         kv_reply_error(local->out,
                        "ERR AUTH <password> called without any password configured for the "

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Failed logins, and credentials that are about to run out: tokens and the HTTP certificate. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/admin/internal.h"
+#include "obs/log.h"
+#include "skein/http.h"
+
+#define DAY_S UINT64_C(86400)
+#define NOTICE_S (7 * DAY_S)
+
+void
+admin_on_failure(struct skein_admin *admin, admin_failure_fn *count)
+{
+    admin->credentials.on_failure = count;
+}
+
+void
+admin_count_failed_login(struct admin_call *call)
+{
+    struct admin_credentials *credentials = &call->admin->credentials;
+    call->login_failed = true;
+    access_log_failed_login(call->caller.path, &call->client);
+    credentials->login_failure_count++;
+    if (credentials->on_failure)
+        credentials->on_failure(call->admin->options.arg, ADMIN_LOGIN_FAILED);
+}
+
+void
+admin_reload_main(void *arg)
+{
+    struct skein_admin *admin = arg;
+    struct admin_credentials *credentials = &admin->credentials;
+    while (skein_sleep(skein_deadline_in(ADMIN_SECOND_NS)) == 0) {
+        if (!tls_watch_turn(&credentials->tls))
+            continue;
+        credentials->reload_failure_count++;
+        if (credentials->on_failure)
+            credentials->on_failure(admin->options.arg, ADMIN_RELOAD_FAILED);
+    }
+}
+
+struct survey {
+    struct admin_credentials *credentials;
+    uint64_t now_s, before_s;
+    bool has_admin, has_lasting_admin;
+};
+
+/* A short-lived token is meant to expire, so the notice is at most a quarter of its life. */
+static void
+look_at_token(void *arg, struct bytes value)
+{
+    struct survey *survey = arg;
+    struct access_record token;
+    char name[4 * ACCESS_NAME_BYTES];
+    if (!access_record_decode(value, &token) || token.expiry_s <= survey->now_s)
+        return;
+    uint64_t quarter_s = (token.expiry_s - token.created_s) / 4;
+    uint64_t notice_from_s = token.expiry_s - (quarter_s < NOTICE_S ? quarter_s : NOTICE_S);
+    uint64_t *first_s = &survey->credentials->token_expiry_s;
+    if (!*first_s || token.expiry_s < *first_s)
+        *first_s = token.expiry_s;
+    survey->has_admin |= token.role == SKEIN_ROLE_ADMIN;
+    survey->has_lasting_admin |= token.role == SKEIN_ROLE_ADMIN && survey->now_s < notice_from_s;
+    /* When the notice begins or the node starts, and then each day. */
+    if (survey->now_s < notice_from_s ||
+        (survey->before_s >= notice_from_s && survey->before_s / DAY_S == survey->now_s / DAY_S))
+        return;
+    obs_log(OBS_WARN, "admin", "token expires soon", "id=%016" PRIx64 " name=%s seconds=%" PRIu64,
+            token.id, obs_quote(name, sizeof(name), token.name, strlen(token.name)),
+            token.expiry_s - survey->now_s);
+}
+
+void
+admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
+{
+    struct admin_credentials *credentials = &admin->credentials;
+    struct store_table *registry = control_registry(admin->replica);
+    struct survey survey = {credentials, skein_wall_ns() / ADMIN_SECOND_NS, credentials->looked_s};
+    if (credentials->tls.failure[0])
+        json_array_append_new(troubles, admin_json_format("%s", credentials->tls.failure));
+    if (credentials->tls.warning[0])
+        json_array_append_new(troubles, admin_json_format("%s", credentials->tls.warning));
+    if (!registry)
+        return;
+    credentials->token_expiry_s = 0;
+    registry_each(registry, ACCESS_TOKENS, look_at_token, &survey);
+    if (credentials->token_expiry_s)
+        credentials->looked_s = survey.now_s;
+    /* Every member has the same tokens, so only the leader speaks for them. */
+    if (survey.has_admin && !survey.has_lasting_admin && replica_leads(admin->replica) &&
+        admin_anonymous_role(admin) < SKEIN_ROLE_ADMIN)
+        json_array_append_new(troubles,
+                              json_string("the last admin token expires soon; create another"));
+}

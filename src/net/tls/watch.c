@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "net/tls/watch.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+
+#include "obs/log.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define HOUR_S UINT64_C(3600)
+#define DAY_S (24 * HOUR_S)
+#define NOTICE_S (14 * DAY_S)
+
+static const struct {
+    const char *name, *soon, *over;
+} parts[TLS_PART_COUNT] = {
+    [TLS_PART_CERTIFICATE] = {"certificate", "expires", "expired"},
+    [TLS_PART_INTERMEDIATE] = {"intermediate certificate", "expires", "expired"},
+    [TLS_PART_AUTHORITY] = {"client authority", "expires", "expired"},
+    [TLS_PART_CRL] = {"revocation list", "is overdue and prevents a restart",
+                      "became overdue, which prevents a restart,"},
+};
+
+static const char *
+format_time(uint64_t seconds, char out[32])
+{
+    time_t at = (time_t)seconds;
+    struct tm fields = {0};
+    gmtime_r(&at, &fields);
+    if (strftime(out, 32, "%Y-%m-%dT%H:%M:%SZ", &fields) == 0)
+        out[0] = '\0';
+    return out;
+}
+
+/* Short-lived certificates are always within the notice. They are logged like others, but need
+ * attention only in the last quarter of their life, by when automatic renewal is late. */
+static void
+judge(struct tls_watch *watch, enum tls_part part, struct tls_period period, uint64_t now_s)
+{
+    bool is_over = now_s > period.end_s, is_early = now_s < period.begin_s;
+    char when[32];
+    if (!period.end_s || (!is_over && !is_early && period.end_s - now_s > NOTICE_S))
+        return;
+    format_time(is_early ? period.begin_s : period.end_s, when);
+    bool is_urgent =
+        is_over || is_early || period.end_s - now_s <= (period.end_s - period.begin_s) / 4;
+    if (is_urgent && !watch->warning[0])
+        snprintf(watch->warning, sizeof(watch->warning), "the %s of the %s port %s at %s",
+                 parts[part].name, watch->port,
+                 is_early  ? "only becomes valid"
+                 : is_over ? parts[part].over
+                           : parts[part].soon,
+                 when);
+    if (watch->logged[part].end_s == period.end_s && now_s < watch->logged[part].next_s)
+        return;
+    uint64_t next_s = now_s + (is_urgent ? HOUR_S : DAY_S);
+    watch->logged[part].end_s = period.end_s;
+    watch->logged[part].next_s = is_over || next_s <= period.end_s ? next_s : period.end_s + 1;
+    if (is_early)
+        obs_log(OBS_ERROR, watch->module, "credentials are not valid yet",
+                "port=%s what=\"%s\" from=%s", watch->port, parts[part].name, when);
+    else if (is_over)
+        obs_log(OBS_ERROR, watch->module, "credentials have expired", "port=%s what=\"%s\" at=%s",
+                watch->port, parts[part].name, when);
+    else
+        obs_log(OBS_WARN, watch->module, "credentials expire soon", "port=%s what=\"%s\" at=%s",
+                watch->port, parts[part].name, when);
+}
+
+static void
+look(struct tls_watch *watch)
+{
+    struct tls_period periods[TLS_PART_COUNT];
+    uint64_t now_s = skein_wall_ns() / 1000000000;
+    tls_periods_read(watch->tls, now_s, periods);
+    uint64_t leaf_s = periods[TLS_PART_CERTIFICATE].end_s;
+    uint64_t issuer_s = periods[TLS_PART_INTERMEDIATE].end_s;
+    watch->certificate_expiry_s = issuer_s && issuer_s < leaf_s ? issuer_s : leaf_s;
+    watch->authority_expiry_s = periods[TLS_PART_AUTHORITY].end_s;
+    watch->crl_expiry_s = periods[TLS_PART_CRL].end_s;
+    watch->warning[0] = '\0';
+    for (enum tls_part part = 0; part < TLS_PART_COUNT; part++)
+        judge(watch, part, periods[part], now_s);
+}
+
+void
+tls_watch_init(struct tls_watch *watch, struct skein_tls *tls, const char *module, const char *port)
+{
+    *watch = (struct tls_watch){.tls = tls, .module = module, .port = port};
+    look(watch);
+}
+
+bool
+tls_watch_turn(struct tls_watch *watch)
+{
+    struct skein_tls_error error;
+    char failure[TLS_WATCH_TEXT_BYTES] = "", quoted[600];
+    int rc = skein_tls_reload(watch->tls, &error);
+    if (rc == -SKEIN_ECANCELED)
+        return false;
+    if (rc < 0)
+        snprintf(failure, sizeof(failure), "the %.32s port keeps its old TLS files: %.320s",
+                 watch->port, error.text);
+    bool is_new = rc < 0 && strcmp(failure, watch->failure) != 0;
+    memcpy(watch->failure, failure, sizeof(failure));
+    if (is_new)
+        obs_log(OBS_WARN, watch->module, "cannot reload; keeping the old contents",
+                "port=%s why=%s", watch->port,
+                obs_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
+    else if (rc > 0)
+        obs_log(OBS_INFO, watch->module, "certificates reloaded", "port=%s", watch->port);
+    look(watch);
+    return is_new;
+}
