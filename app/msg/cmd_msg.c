@@ -25,6 +25,12 @@ static const struct tool_mode modes[] = {
     {"router", SKEIN_MSG_ROUTER, tool_run_reply},
 };
 
+static const struct tool_mode proxies[] = {
+    {"router-dealer", SKEIN_MSG_ROUTER, tool_run_proxy, .back_pattern = SKEIN_MSG_DEALER},
+    {"xsub-xpub", SKEIN_MSG_XSUB, tool_run_proxy, .back_pattern = SKEIN_MSG_XPUB},
+    {"pull-push", SKEIN_MSG_PULL, tool_run_proxy, .back_pattern = SKEIN_MSG_PUSH},
+};
+
 struct session {
     struct tool tool;
     struct skein_signals *signals;
@@ -44,8 +50,24 @@ keygen(void)
 }
 
 static int
+select_proxy(struct tool *tool, const char *name)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(proxies); i++) {
+        if (strcmp(name, proxies[i].name) == 0) {
+            tool->mode = &proxies[i];
+            return 0;
+        }
+    }
+    fputs("skein msg: give the proxy's sockets: proxy router-dealer, xsub-xpub or pull-push\n",
+          stderr);
+    return FLAGS_EXIT_USAGE;
+}
+
+static int
 select_mode(struct tool *tool, char **words, int count)
 {
+    if (count > 0 && strcmp(words[0], "proxy") == 0)
+        return select_proxy(tool, count == 2 ? words[1] : "");
     tool->bench = count > 0 && strcmp(words[0], "bench") == 0;
     for (size_t i = 0; count == 1 + tool->bench && i < BASE_COUNT_OF(modes); i++) {
         if (strcmp(words[count - 1], modes[i].name) == 0 && (!tool->bench || modes[i].bench)) {
@@ -56,7 +78,7 @@ select_mode(struct tool *tool, char **words, int count)
     fprintf(stderr, "skein msg: give one mode: %s\n",
             tool->bench ? "bench req, rep, pub, sub, push or pull"
                         : "req, rep, pub, sub, push, pull, survey, respond, pair, bus, dealer, "
-                          "router, bench or keygen; see skein msg --help");
+                          "router, proxy, bench or keygen; see skein msg --help");
     return FLAGS_EXIT_USAGE;
 }
 

@@ -45,7 +45,7 @@ on_event(void *arg, const struct skein_msg_event *event)
         tool->quiet_until_ns = skein_deadline_in(TOOL_TIMEOUT_NS);
     }
     /* The same credentials would be refused again. */
-    if ((event->error == -EACCES || event->error == -SKEIN_EIDENTITY) &&
+    if ((event->error == -EACCES || event->error == -SKEIN_EIDENTITY) && !tool->back &&
         tool->options.listen.count == 0 && tool->options.connect.count == 1) {
         tool->refused = true;
         skein_task_cancel(&tool->task);
@@ -102,24 +102,51 @@ subscribe(struct tool *tool, char out_why[SKEIN_MSG_WHY_BYTES])
     return 0;
 }
 
+static int
+open_endpoints(struct tool *tool, struct skein_msg_socket *socket, const struct tool_list *listen,
+               const struct tool_list *connect, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_msg_endpoint_options endpoint = endpoint_options(tool);
+    int rc = 0;
+    for (size_t i = 0; rc >= 0 && i < listen->count; i++) {
+        endpoint.transport_options = tool_transport_options(tool, listen->items[i]);
+        rc = skein_msg_listen(socket, listen->items[i], &endpoint, out_why);
+        if (rc >= 0)
+            fprintf(stderr, "skein msg: listening on %s\n", skein_msg_endpoint_url(socket, rc));
+    }
+    for (size_t i = 0; rc >= 0 && i < connect->count; i++) {
+        endpoint.transport_options = tool_transport_options(tool, connect->items[i]);
+        rc = skein_msg_connect(socket, connect->items[i], &endpoint, out_why);
+    }
+    return rc;
+}
+
 int
 tool_open(struct tool *tool)
 {
     const struct tool_options *o = &tool->options;
+    bool proxy = tool->mode->run == tool_run_proxy;
+    /* These serve many peers, so none of them may hold up the others. */
+    bool serves = proxy || tool->mode->pattern == SKEIN_MSG_ROUTER;
+    /* Jobs are waited for as long as their worker is there, on closing as on sending. */
+    bool patient = tool->mode->pattern == SKEIN_MSG_PUSH && o->timeout_ns == 0;
     struct skein_msg_options options = {
         .profile = o->profile ? o->profile - 1 : SKEIN_MSG_BALANCED,
-        .overflow = o->overflow ? o->overflow - 1 : SKEIN_MSG_OVERFLOW_BLOCK,
+        .overflow = o->overflow ? o->overflow - 1
+                    : serves    ? SKEIN_MSG_OVERFLOW_DROP_OLDEST
+                                : SKEIN_MSG_OVERFLOW_BLOCK,
         .message_bytes_max = o->message_bytes_max,
-        .request_count_max = (uint32_t)o->outstanding,
+        .request_count_max = proxy ? 0 : (uint32_t)o->outstanding,
         .timeout_ns = o->timeout_ns,
-        .linger_ns = tool_timeout_ns(tool),
+        .linger_ns = patient ? SKEIN_NEVER : tool_timeout_ns(tool),
         .compression = o->compress ? o->compress - 1 : SKEIN_MSG_COMPRESS_NONE,
         .compress_bytes_min = o->compress_above,
         .prefix_topics = o->prefix,
         .on_event = on_event,
         .arg = tool,
+        .routing_id = o->routing_id,
+        .routing_id_bytes = o->routing_id ? strlen(o->routing_id) : 0,
     };
-    struct skein_msg_endpoint_options endpoint = endpoint_options(tool);
     char why[SKEIN_MSG_WHY_BYTES] = "";
     int status = tool_secure(tool);
     if (status != 0)
@@ -127,17 +154,12 @@ tool_open(struct tool *tool)
     int rc = skein_msg_open(&tool->socket, tool->mode->pattern, &options, why);
     if (rc >= 0 && tool->mode->pattern == SKEIN_MSG_SUB)
         rc = subscribe(tool, why);
-    for (size_t i = 0; rc >= 0 && i < o->listen.count; i++) {
-        endpoint.transport_options = tool_transport_options(tool, o->listen.items[i]);
-        rc = skein_msg_listen(tool->socket, o->listen.items[i], &endpoint, why);
-        if (rc >= 0)
-            fprintf(stderr, "skein msg: listening on %s\n",
-                    skein_msg_endpoint_url(tool->socket, rc));
-    }
-    for (size_t i = 0; rc >= 0 && i < o->connect.count; i++) {
-        endpoint.transport_options = tool_transport_options(tool, o->connect.items[i]);
-        rc = skein_msg_connect(tool->socket, o->connect.items[i], &endpoint, why);
-    }
+    if (rc >= 0 && proxy)
+        rc = skein_msg_open(&tool->back, tool->mode->back_pattern, &options, why);
+    if (rc >= 0)
+        rc = open_endpoints(tool, tool->socket, &o->listen, &o->connect, why);
+    if (rc >= 0 && proxy)
+        rc = open_endpoints(tool, tool->back, &o->back_listen, &o->back_connect, why);
     if (rc >= 0 || rc == -SKEIN_ECANCELED)
         return 0;
     fprintf(stderr, "skein msg: %s\n", why[0] ? why : skein_error_text(rc));
@@ -263,14 +285,17 @@ report_count(uint64_t count, const char *what, const char *reason)
         fprintf(stderr, "skein msg: %s%s: %" PRIu64 "\n", what, reason, count);
 }
 
-int
-tool_close(struct tool *tool, int status)
+static int
+close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
 {
-    if (!tool->socket)
+    if (!socket)
         return status;
     bool hurried = status != 0 || tool->interrupted || tool->refused;
+    /* Subscribers and clients come and go, but a job that is not confirmed may be lost. */
+    bool pushes = socket == tool->back ? tool->mode->back_pattern == SKEIN_MSG_PUSH
+                                       : tool->mode->pattern == SKEIN_MSG_PUSH;
     struct skein_msg_close_report report;
-    skein_msg_close(tool->socket, hurried ? skein_deadline_in(INTERRUPTED_LINGER_NS) : SKEIN_NEVER,
+    skein_msg_close(socket, hurried ? skein_deadline_in(INTERRUPTED_LINGER_NS) : SKEIN_NEVER,
                     &report);
     const struct skein_msg_stats *stats = &report.stats;
     for (int reason = 0; reason < SKEIN_MSG_DROP_COUNT; reason++) {
@@ -281,7 +306,14 @@ tool_close(struct tool *tool, int status)
     report_count(stats->traffic.gap_count, "messages that the publisher dropped", "");
     report_count(stats->unmatched_count, "messages that had no receiver", "");
     report_count(report.unsent_count, "messages left unsent", "");
+    report_count(pushes ? stats->unconfirmed_count : 0, "messages that may not have arrived", "");
     if (status == 0 && (tool->refused || (report.unsent_count > 0 && !tool->interrupted)))
         return 1;
     return status;
+}
+
+int
+tool_close(struct tool *tool, int status)
+{
+    return close_socket(tool, tool->back, close_socket(tool, tool->socket, status));
 }

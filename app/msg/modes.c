@@ -207,3 +207,10 @@ tool_run_both(struct tool *tool)
     skein_scope_join(&scope);
     return status ? status : sender.result;
 }
+
+int
+tool_run_proxy(struct tool *tool)
+{
+    int rc = skein_msg_proxy(tool->socket, tool->back, NULL, SKEIN_NEVER);
+    return tool_fail(tool, "forwarding", rc);
+}

@@ -46,6 +46,14 @@ static const struct flags_row rows[] = {
     ROW("listen", "URL", NULL,
         "Accept peers at this URL. Port 0 picks a free port. May be repeated.", parse_list, listen,
         .repeats = true),
+    ROW("back-connect", "URL", NULL,
+        "proxy: connect the second socket to this URL. May be repeated.", parse_list, back_connect,
+        .repeats = true),
+    ROW("back-listen", "URL", NULL,
+        "proxy: accept the second socket's peers at this URL. May be repeated.", parse_list,
+        back_listen, .repeats = true),
+    ROW("routing-id", "TEXT", NULL, "The name by which a router knows this socket.",
+        flags_parse_text, routing_id, .min = 1, .max = SKEIN_MSG_ROUTING_ID_BYTES_MAX),
     ROW("dialect", "msg|sp|zmtp", NULL,
         "The protocol of msg-rs, nng or ZeroMQ. Without it, --connect speaks msg and --listen "
         "serves all three.",
@@ -142,6 +150,9 @@ const struct flags_command tool_command = {
         "  survey, respond   a question to all peers, and their responses\n"
         "  pair, bus         both ways, with one peer or with all\n"
         "  dealer, router    like pair and rep, for the ZeroMQ sockets of these names\n"
+        "  proxy router-dealer|xsub-xpub|pull-push   forward between two sockets; the first\n"
+        "                    takes --listen or --connect, the second --back-listen or "
+        "--back-connect\n"
         "  bench req|rep|pub|sub|push|pull   measure rate and latency\n"
         "  keygen            print a new CURVE key pair\n"
         "\n"
@@ -165,6 +176,12 @@ conflict(const struct tool *tool)
     bool curve = o->curve_secret_key || o->curve_server_key;
     if (o->connect.count + o->listen.count == 0)
         return "give --connect URL or --listen URL, such as tcp://127.0.0.1:7000";
+    bool proxy = tool->mode->run == tool_run_proxy;
+    if (proxy != (o->back_connect.count + o->back_listen.count > 0))
+        return proxy ? "give --back-listen URL or --back-connect URL for the second socket"
+                     : "--back-listen and --back-connect are only for proxy";
+    if (proxy && o->data)
+        return "a proxy sends only what it receives; remove --data";
     if (o->topics.count > 0 && pattern != SKEIN_MSG_PUB && pattern != SKEIN_MSG_SUB)
         return "--topic is only for pub and sub";
     if (o->topics.count > 1 && pattern == SKEIN_MSG_PUB)

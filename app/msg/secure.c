@@ -29,10 +29,10 @@ any_is_secure(const struct tool *tool, const struct tool_list *urls)
 
 /* A QUIC listener without credentials makes a throwaway certificate, as msg-rs does. */
 static bool
-needs_credentials(const struct tool *tool, bool has_tls_flags)
+needs_credentials(const struct tool *tool, const struct tool_list *listen, bool has_tls_flags)
 {
-    for (size_t i = 0; i < tool->options.listen.count; i++) {
-        const void *options = tool_transport_options(tool, tool->options.listen.items[i]);
+    for (size_t i = 0; i < listen->count; i++) {
+        const void *options = tool_transport_options(tool, listen->items[i]);
         if (options == &tool->secure || (options && has_tls_flags))
             return true;
     }
@@ -83,11 +83,14 @@ tool_secure(struct tool *tool)
     };
     bool wanted = o->certificate_file || o->key_file || o->raw_key_file || o->ca_file || o->name ||
                   o->pins.count > 0 || o->insecure || o->allow_tls12;
-    bool listens = any_is_secure(tool, &tool->options.listen);
-    if (wanted && !listens && !any_is_secure(tool, &tool->options.connect))
+    const struct tool_options *urls = &tool->options;
+    if (wanted && !any_is_secure(tool, &urls->listen) && !any_is_secure(tool, &urls->connect) &&
+        !any_is_secure(tool, &urls->back_listen) && !any_is_secure(tool, &urls->back_connect))
         return refuse(FLAGS_EXIT_USAGE, "the TLS flags need a URL that encrypts, such as tls://",
                       "");
-    if (needs_credentials(tool, wanted) && !o->certificate_file && !o->raw_key_file)
+    if ((needs_credentials(tool, &urls->listen, wanted) ||
+         needs_credentials(tool, &urls->back_listen, wanted)) &&
+        !o->certificate_file && !o->raw_key_file)
         return refuse(FLAGS_EXIT_USAGE,
                       "listening with TLS needs --tls-cert and --tls-key, or --key", "");
     tool->secure.server.name = o->name;

@@ -31,8 +31,8 @@ struct tool_tls_options {
 struct tool_options {
     struct tool_tls_options tls;
     uint32_t quic_packet_bytes;
-    struct tool_list connect, listen, topics;
-    const char *data, *token, *secret;
+    struct tool_list connect, listen, back_connect, back_listen, topics;
+    const char *data, *token, *secret, *routing_id;
     const char *plain, *curve_secret_key, *curve_server_key;
     /* An enum's value plus 1; 0 means that the flag was not given. */
     unsigned dialect, compress, overflow, profile;
@@ -48,7 +48,8 @@ struct tool_mode {
     enum skein_msg_pattern pattern;
     /* Each returns the exit status. */
     int (*run)(struct tool *tool);
-    int (*bench)(struct tool *tool); /* may be NULL */
+    int (*bench)(struct tool *tool);     /* may be NULL */
+    enum skein_msg_pattern back_pattern; /* of a proxy */
 };
 
 struct tool {
@@ -57,6 +58,7 @@ struct tool {
     bool bench;
 
     struct skein_msg_socket *socket;
+    struct skein_msg_socket *back; /* the second socket of a proxy */
     struct skein_msg_token token;
     struct skein_msg_challenge challenge;
     struct skein_msg_tls_options secure;
@@ -136,6 +138,7 @@ int tool_run_send(struct tool *tool);
 int tool_run_receive(struct tool *tool);
 int tool_run_survey(struct tool *tool);
 int tool_run_both(struct tool *tool);
+int tool_run_proxy(struct tool *tool);
 
 /* ---- bench.c ---- */
 

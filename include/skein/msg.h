@@ -52,6 +52,7 @@ struct skein_msg_transport;
 #define SKEIN_MSG_URL_BYTES 256
 #define SKEIN_MSG_TOPIC_BYTES_MAX 65000
 #define SKEIN_MSG_PART_COUNT_MAX 1024
+#define SKEIN_MSG_ROUTING_ID_BYTES_MAX 255
 /* A counted body (skein_bytes_alloc, skein_bytes_wrap, or a received one) of at least this size is
  * queued by reference, and must not be modified afterwards. Messages with parts are copied. */
 #define SKEIN_MSG_NO_COPY_BYTES 2048
@@ -69,6 +70,16 @@ enum skein_msg_pattern {
     SKEIN_MSG_BUS,        /* sends to all directly connected peers and receives from all */
     SKEIN_MSG_DEALER,     /* sends in turn and receives from all; talks to ROUTER, REP, DEALER */
     SKEIN_MSG_ROUTER,     /* receives from all and sends to the peer that a message names */
+    /*
+     * A PUB that also receives its subscriptions, as ZeroMQ's XPUB does. The body of such a message
+     * is the byte 1 (subscribe) or 0 (cancel) and then a prefix. It arrives when the first peer
+     * wants that prefix, and when the last one cancels it or leaves. A dotted filter is reported as
+     * its text up to the first wildcard.
+     */
+    SKEIN_MSG_XPUB,
+    /* A SUB with prefix_topics that also takes subscriptions as messages to send, in the form that
+     * XPUB receives. Any other message goes to its ZMTP peers as it is. */
+    SKEIN_MSG_XSUB,
     SKEIN_MSG_PATTERN_COUNT
 };
 
@@ -83,8 +94,11 @@ enum skein_msg_dialect {
 
 /* In skein_msg.flags: the first publication after a reconnect. Any number may have been missed. */
 #define SKEIN_MSG_RECONNECTED 1u
-/* In skein_msg.flags: the body starts with the topic, so SP and ZMTP do not send it again. */
+/* In skein_msg.flags: the body starts with the topic, so SP and ZMTP do not send it again, and
+ * prefix filters are compared with the body. A publication without a topic is treated alike. */
 #define SKEIN_MSG_TOPIC_IN_BODY 2u
+/* In skein_msg.flags: the topic is empty, and yet a part of its own in ZMTP. */
+#define SKEIN_MSG_TOPIC_EMPTY 4u
 
 /*
  * A message to send starts zeroed, and the socket copies or references what it needs. A received
@@ -94,9 +108,13 @@ enum skein_msg_dialect {
  */
 struct skein_msg {
     struct skein_bytes body;
-    /* PUB and SUB. ZMTP carries the topic as the first part, and SP puts it before the body. A
+    /*
+     * PUB and SUB: ZMTP carries the topic as the first part, and SP puts it before the body. A
      * message that arrives in one piece in those dialects stays whole in `body`, and `topic` is its
-     * longest subscribed prefix. */
+     * longest subscribed prefix.
+     * ROUTER: the routing id of the sender, or empty if it has none. When sending, it names the
+     * addressee if `peer` is 0. The peer chooses its routing id, so it proves nothing.
+     */
     struct skein_bytes topic;
     /* The parts that follow `body`. They are appended to it for SP and msg-rs peers. */
     const struct skein_bytes *parts;
@@ -149,7 +167,11 @@ void skein_msg_release(struct skein_msg *messages, size_t count);
 
 /* ---- options of a socket ---- */
 
-/* What PUB, BUS and SURVEYOR do when the queue of one peer is full. Other patterns wait. */
+/*
+ * What PUB, BUS and SURVEYOR do when the queue of one peer is full. skein_msg_send_batch says what
+ * a ROUTER does, and other patterns wait. A SUB with CONFLATE keeps only the latest unread message
+ * of each topic, and counts the others as SKEIN_MSG_DROP_REPLACED.
+ */
 enum skein_msg_overflow {
     SKEIN_MSG_OVERFLOW_DROP_OLDEST,
     SKEIN_MSG_OVERFLOW_DROP_NEWEST,
@@ -194,6 +216,7 @@ struct skein_msg_event {
     const struct skein_identity *identity; /* NULL for FAILED */
     int error;                             /* 0 for CONNECTED; -SKEIN_EEOF for an orderly end */
     const char *text;                      /* the address and the cause, for a person */
+    struct skein_bytes routing_id;         /* the peer's, if it is known by now */
 };
 
 /* Zero selects the default of every field. */
@@ -206,7 +229,9 @@ struct skein_msg_options {
      * Budgets. A larger incoming message ends its connection. A full receive queue stops reading,
      * which slows the sender down. An empty queue always takes one message, so a budget can be
      * exceeded by one message for each peer. Replies are limited by the socket's budgets only, and
-     * a peer whose replies exceed its own send budget is not read from.
+     * a peer whose replies exceed its own send budget is not read from. A message above 64 KiB
+     * counts against recv_bytes_max from its first byte. A peer that stops in the middle of one for
+     * heartbeat_timeout_ns is disconnected if others are waiting for that memory.
      */
     size_t message_bytes_max;   /* also after decompression; 16 MiB; at most 1 GiB */
     size_t peer_send_bytes_max; /* 4 MiB */
@@ -250,6 +275,25 @@ struct skein_msg_options {
                       enum skein_msg_access access, const char *topic, size_t topic_bytes);
     void (*on_event)(void *arg, const struct skein_msg_event *event);
     void *arg;
+
+    /* The name by which a ROUTER knows this socket across reconnects, in the msg and ZMTP dialects:
+     * any 1 to 255 bytes that do not start with a zero byte; copied. A later connection takes the
+     * name over from an earlier one, unless their authenticated identities differ. */
+    const void *routing_id;
+    size_t routing_id_bytes;
+    /*
+     * ROUTER and DEALER: messages have the parts that they have in ZeroMQ, envelope included, with
+     * the first part in `body`. At a ROUTER the first part is the routing id, which is generated
+     * for a peer that has none, and the second part of a message from or to a REQ starts its
+     * envelope, which ends with an empty part. Skein's and SP's REQ put a request id there, as
+     * ZMQ_REQ_CORRELATE does. Such a ROUTER answers with a send function, not skein_msg_reply.
+     */
+    bool raw;
+    /* XPUB: receive every peer's subscriptions and cancellations, as with ZMQ_XPUB_VERBOSER. */
+    bool verbose_subscriptions;
+    /* SUB, PULL and DEALER: keep only the latest unread message, whatever its topic, as with
+     * ZMQ_CONFLATE. The others count as SKEIN_MSG_DROP_REPLACED. */
+    bool latest_only;
 };
 
 #define SKEIN_MSG_OPTIONS_INIT \
@@ -293,7 +337,7 @@ struct skein_msg_zmtp_options {
      * name or the key becomes the peer's identity. May suspend. Without it CURVE admits any key. */
     bool (*admit)(void *arg, const char *name, const char *password);
     void *arg;
-    const char *routing_id; /* the name by which a ZeroMQ ROUTER knows this socket */
+    const char *routing_id; /* overrides the socket's routing_id on this endpoint */
 };
 
 /* Zero selects the default of every field. */
@@ -308,6 +352,8 @@ struct skein_msg_endpoint_options {
     /* Borrowed until the endpoint is closed; the transport names the type. For tcp:// and ipc:// it
      * is a struct skein_net_options, or NULL. */
     const void *transport_options;
+    /* connect, at a ROUTER: the routing id of the peer, whatever that calls itself; copied. */
+    const char *peer_routing_id;
 };
 
 #define SKEIN_MSG_ENDPOINT_OPTIONS_INIT \
@@ -326,10 +372,11 @@ int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern 
                    char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
- * skein_msg_listen - accept peers at @url: tcp://HOST:PORT (port 0 picks a free one, and host *
- * means every IPv4 address), ipc://PATH, ipc://@ABSTRACT, or inproc://NAME for sockets on any shard
- * of this runtime. Each peer's dialect is recognized by its first byte. @options and @out_why may
- * be NULL. Runs in a fiber and suspends.
+ * skein_msg_listen - accept peers at @url: tcp://HOST:PORT, ipc://PATH, ipc://@NAME or
+ * abstract://NAME for an abstract socket, or inproc://NAME for sockets on any shard of this
+ * runtime. Port 0 or * picks a free one. HOST may be the name of an interface, or * for every IPv4
+ * address. tcp4:// and tcp6:// use one address family. Each peer's dialect is recognized by its
+ * first byte. @options and @out_why may be NULL. Runs in a fiber and suspends.
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option; -EADDRINUSE or
  * another error of the transport. @out_why explains every error.
  */
@@ -363,6 +410,15 @@ int skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer_id);
 int skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count,
                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/*
+ * skein_msg_wait_routing_id - wait until a ROUTER has a peer with this routing id, and store its
+ * number in @out_peer, which may be NULL. With SKEIN_MSG_NOW it only looks the peer up.
+ * **Returns** 0; -SKEIN_EAGAIN for SKEIN_MSG_NOW if there is no such peer.
+ */
+int skein_msg_wait_routing_id(struct skein_msg_socket *socket, const void *routing_id,
+                              size_t routing_id_bytes, uint64_t *out_peer,
+                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* skein_msg_last_error - why a connection last failed or ended, with its address; empty if none
  * has. It explains a timeout. Valid until the caller suspends. Does not suspend. */
 const char *skein_msg_last_error(struct skein_msg_socket *socket);
@@ -374,7 +430,8 @@ int skein_msg_flush(struct skein_msg_socket *socket, uint64_t deadline_ns) SKEIN
 struct skein_msg_close_report;
 
 /*
- * skein_msg_close - send what is queued, wait for Skein peers to confirm it, and free the socket.
+ * skein_msg_close - send what is queued, wait for the peers to confirm it, and free the socket.
+ * ZeroMQ and nng confirm by closing their side once they have read everything.
  * It gives up at @deadline_ns, after linger_ns or on cancellation, and frees the socket in every
  * case. @socket and @out_report may be NULL. Runs in a fiber, also with SKEIN_MSG_NOW.
  * **Returns** 0; -SKEIN_ETIMEDOUT if closing left messages unsent or unconfirmed.
@@ -392,9 +449,16 @@ int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
  * requests even without a peer, and each has exactly one outcome that skein_msg_recv delivers with
  * its tag. A survey's responses and its end arrive in the same way.
  *
+ * A ROUTER does not let one slow peer hold up its sends to the others. Instead of waiting at
+ * peer_send_bytes_max, it lets the queue grow into the shared half of send_bytes_max. Once that is
+ * full, it waits only while the peer keeps reading, and refuses messages for a peer that has been
+ * stuck for a second. SKEIN_MSG_NOW stays within peer_send_bytes_max, and so do three overflow
+ * policies: BLOCK waits, DROP_NEWEST drops and counts the message, and DISCONNECT ends the peer.
+ *
  * **Returns** how many were queued, which is less than @count only if the next one failed. If the
  * first one fails: -SKEIN_ETOOBIG if it exceeds message_bytes_max or a limit above;
- * -SKEIN_ENOTFOUND if a ROUTER's peer is gone; -SKEIN_ENOMEM.
+ * -SKEIN_ENOTFOUND if a ROUTER's peer is gone; -ENOBUFS if that peer is stuck; -SKEIN_EINVALID if
+ * it is a REQ and the message lacks its envelope; -SKEIN_ENOMEM.
  */
 int skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *messages,
                          size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -421,8 +485,9 @@ int skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *r
  * To echo, pass it as @reply too. A ROUTER must answer REQ peers this way, because the socket keeps
  * their envelope. A negative reply->status makes it an error reply with the body as its text; peers
  * other than Skein have no error replies and get "ERROR: " and the text as an ordinary reply.
- * **Returns** 0, also if the peer is gone, which is counted as a drop; -SKEIN_EINVALID if @request
- * was not received on this socket; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
+ * A ROUTER's reply follows a DEALER that has reconnected with the same routing id.
+ * **Returns** 0, also if the peer is gone or stuck, which is counted as a drop; -SKEIN_EINVALID if
+ * @request was not received on this socket; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
  */
 int skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *request,
                     const struct skein_msg *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -430,7 +495,8 @@ int skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *req
 /* ---- receiving ---- */
 
 /* skein_msg_recv_batch - wait for a message, and take up to @count (at least 1) that are there.
- * Release them afterwards. **Returns** how many were stored. */
+ * Peers take turns, one message each. Release the messages afterwards. **Returns** how many were
+ * stored. */
 int skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_messages,
                          size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
@@ -470,13 +536,30 @@ int skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topi
                                size_t topic_bytes, size_t count,
                                uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* ---- forwarding ---- */
+
+/*
+ * skein_msg_proxy - forward messages between @front and @back in both directions, as zmq_proxy
+ * does. The usual pairs are ROUTER and DEALER (requests), XSUB and XPUB (publications), and PULL
+ * and PUSH (jobs). Peers of all dialects can be mixed. A ROUTER and its partner are treated as
+ * `raw`. @capture, which may be NULL, gets a copy of each message. Nothing else may receive from
+ * the two sockets meanwhile. A message that cannot be forwarded is counted as a drop by the socket
+ * that should have sent it. Runs in a fiber, until @deadline_ns, cancellation, or the closing of
+ * one of the sockets.
+ * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EINVALID if
+ * a socket is a REQ, REP, SURVEYOR or RESPONDENT, if nothing could flow, or if @capture cannot send
+ * or is a ROUTER; an error of skein_spawn.
+ */
+int skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
+                    struct skein_msg_socket *capture, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* ---- statistics ---- */
 
 enum skein_msg_drop {
     /* Counted by the sender. */
     SKEIN_MSG_DROP_OLDEST,
     SKEIN_MSG_DROP_NEWEST,
-    SKEIN_MSG_DROP_REPLACED,     /* by a later message of the same topic */
+    SKEIN_MSG_DROP_REPLACED,     /* by a later message; also by a receiver that conflates */
     SKEIN_MSG_DROP_DISCONNECTED, /* still queued when the connection ended */
     SKEIN_MSG_DROP_LOST,         /* written, but the peer reported later that it never arrived */
     SKEIN_MSG_DROP_CLOSED,       /* still queued when skein_msg_close gave up */
@@ -540,6 +623,7 @@ struct skein_msg_peer_info {
     struct skein_msg_traffic traffic;
     struct skein_msg_latency latency;
     uint64_t tcp_rtt_ns, tcp_retransmit_count; /* sampled once a second while there is traffic */
+    struct skein_bytes routing_id;             /* empty if the peer has none */
 };
 
 struct skein_msg_close_report {

@@ -76,14 +76,16 @@ const struct skein_msg_transport *skein_msg_transport_find(const char *scheme);
 
 /*
  * skein_msg_address_split - split "HOST:PORT" or "[IPV6]:PORT". The host is stored without
- * brackets. Does not suspend. **Returns** 0; -SKEIN_EINVALID, which @out_why explains.
+ * brackets, and the port * as 0. Does not suspend.
+ * **Returns** 0; -SKEIN_EINVALID, which @out_why explains.
  */
 int skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYTES],
                             uint16_t *out_port, char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_address_resolve - resolve place->address, a HOST:PORT, to its first IP address with the
- * socket's resolver. The host * means every local address. Runs in a fiber and may suspend.
+ * socket's resolver. The host * means every local address, and a listener may name an interface.
+ * Runs in a fiber and may suspend.
  * **Returns** 0; an error of skein_msg_address_split or skein_dns_lookup, which @out_why explains.
  */
 int skein_msg_address_resolve(const struct skein_msg_place *place, struct skein_addr *out_addr,

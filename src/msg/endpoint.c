@@ -106,13 +106,27 @@ choose_dialects(struct msg_endpoint *endpoint, char *out_why)
     return 0;
 }
 
-#define TEXT_COUNT 5
+static int
+check_peer_routing_id(const struct msg_endpoint *endpoint, char *out_why)
+{
+    const char *id = endpoint->options.peer_routing_id;
+    if (id && (endpoint->place.listens || endpoint->socket->pattern != SKEIN_MSG_ROUTER))
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "peer_routing_id is only for a router socket that connects");
+    if (id && (!id[0] || strlen(id) > SKEIN_MSG_ROUTING_ID_BYTES_MAX))
+        return msg_explain(-SKEIN_EINVALID, out_why, "peer_routing_id must have 1 to 255 bytes");
+    return 0;
+}
+
+#define TEXT_COUNT 6
 
 static void
-list_texts(struct skein_msg_zmtp_options *zmtp, const char **out_texts[TEXT_COUNT])
+list_texts(struct skein_msg_endpoint_options *options, const char **out_texts[TEXT_COUNT])
 {
-    const char **texts[TEXT_COUNT] = {&zmtp->username, &zmtp->password, &zmtp->secret_key,
-                                      &zmtp->server_key, &zmtp->routing_id};
+    struct skein_msg_zmtp_options *zmtp = &options->zmtp;
+    const char **texts[TEXT_COUNT] = {&zmtp->username,   &zmtp->password,
+                                      &zmtp->secret_key, &zmtp->server_key,
+                                      &zmtp->routing_id, &options->peer_routing_id};
     memcpy((void *)out_texts, (const void *)texts, sizeof(texts));
 }
 
@@ -120,7 +134,7 @@ static void
 endpoint_free(struct msg_endpoint *endpoint)
 {
     const char **texts[TEXT_COUNT];
-    list_texts(&endpoint->options.zmtp, texts);
+    list_texts(&endpoint->options, texts);
     for (size_t i = 0; i < TEXT_COUNT; i++) {
         char *text = (char *)(uintptr_t)*texts[i];
         if (text)
@@ -139,7 +153,7 @@ endpoint_new(struct skein_msg_socket *socket, const struct skein_msg_endpoint_op
     endpoint->socket = socket;
     if (options)
         endpoint->options = *options;
-    list_texts(&endpoint->options.zmtp, texts);
+    list_texts(&endpoint->options, texts);
     for (size_t i = 0; i < TEXT_COUNT; i++)
         *texts[i] = *texts[i] ? mem_strdup(*texts[i]) : NULL;
     endpoint->place =
@@ -192,6 +206,8 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
     int rc = socket->closing ? -SKEIN_ECLOSED : choose_transport(endpoint, url, why);
     if (rc == 0)
         rc = msg_zmtp_check(&endpoint->options.zmtp, listens, why);
+    if (rc == 0)
+        rc = check_peer_routing_id(endpoint, why);
     if (rc == 0)
         rc = choose_dialects(endpoint, why);
     if (rc == 0 && endpoint->options.transport->check)

@@ -5,29 +5,40 @@
 #include "msg/peer/peer.h"
 
 /*
- * A dialect builds each message directly in the inbox's next slot. The pattern then commits the
- * slot or releases its contents, without suspending in between.
+ * Each sender has a lane in the inbox, and the lanes take turns. A dialect builds each message
+ * directly in the lane's next slot. The pattern then commits the slot or releases its contents,
+ * without suspending in between.
  */
 
-void msg_inbox_grow(struct msg_inbox *inbox);
+void msg_inbox_init(struct skein_msg_socket *socket);
+/* msg_inbox_deinit - for an empty inbox whose peers have ended. */
+void msg_inbox_deinit(struct skein_msg_socket *socket);
 
 /* msg_inbox_discard - release every message, and count it as unread. */
 void msg_inbox_discard(struct skein_msg_socket *socket);
 
-/* msg_inbox_slot - the next slot, uninitialized. */
+/* msg_lane_join - give a peer that has become ready its lane. */
+void msg_lane_join(struct msg_peer *peer);
+/* msg_lane_leave - the peer adds no more messages. */
+void msg_lane_leave(struct msg_peer *peer);
+/* msg_lane_shrink - free the slots, now or when they are empty. */
+void msg_lane_shrink(struct msg_lane *lane);
+void msg_lane_grow(struct msg_lane *lane);
+
+/* msg_lane_at - the slot that is @index places after the oldest message. */
 static inline struct skein_msg *
-msg_inbox_slot(struct msg_inbox *inbox)
+msg_lane_at(const struct msg_lane *lane, size_t index)
 {
-    if (MSG_UNLIKELY(inbox->count == inbox->capacity))
-        msg_inbox_grow(inbox);
-    return &inbox->slots[(inbox->first + inbox->count) & (inbox->capacity - 1)];
+    return &lane->slots[(lane->first + index) & (lane->capacity - 1)];
 }
 
 /* msg_inbox_begin - the next slot, as a message with @body, whose reference it takes over. */
 static inline struct skein_msg *
-msg_inbox_begin(struct skein_msg_socket *socket, struct skein_bytes body)
+msg_inbox_begin(struct msg_lane *lane, struct skein_bytes body)
 {
-    struct skein_msg *message = msg_inbox_slot(&socket->inbox);
+    if (MSG_UNLIKELY(lane->count == lane->capacity))
+        msg_lane_grow(lane);
+    struct skein_msg *message = msg_lane_at(lane, lane->count);
     /* Field by field, because compilers clear a struct of this size with a slow `rep stos`. */
     message->body = body;
     message->topic = (struct skein_bytes){0};
@@ -45,10 +56,13 @@ msg_inbox_begin(struct skein_msg_socket *socket, struct skein_bytes body)
 
 /* msg_inbox_commit - make the slot available to the application. */
 static inline void
-msg_inbox_commit(struct skein_msg_socket *socket, const struct skein_msg *message)
+msg_inbox_commit(struct skein_msg_socket *socket, struct msg_lane *lane,
+                 const struct skein_msg *message)
 {
     socket->stats.traffic.recv_queue_bytes += message->internal.queued_bytes;
     socket->inbox.count++;
+    if (lane->count++ == 0)
+        list_push_back(&socket->inbox.turns, &lane->link);
     if (!list_is_empty(&socket->inbox.readable.waiters))
         skein_wake_one(&socket->inbox.readable);
 }
@@ -64,13 +78,19 @@ msg_peer_sign(struct msg_peer *peer, struct skein_msg *message)
     peer->socket->stats.traffic.received_count++;
 }
 
+/* msg_conflate - let the slot replace the unread message of its topic, or else note its topic.
+ * **Returns** whether the slot is used up. */
+bool msg_conflate(struct msg_peer *peer, struct skein_msg *message);
+
 /* msg_peer_commit - sign and commit the slot. */
 static inline void
 msg_peer_commit(struct msg_peer *peer, struct skein_msg *message)
 {
+    if (MSG_UNLIKELY(peer->lane->conflates) && msg_conflate(peer, message))
+        return;
     msg_peer_sign(peer, message);
     peer->traffic.recv_queue_bytes += message->internal.queued_bytes;
-    msg_inbox_commit(peer->socket, message);
+    msg_inbox_commit(peer->socket, peer->lane, message);
 }
 
 /* msg_peer_refuse - release the slot instead of committing it. */

@@ -17,9 +17,13 @@ msg_libraries += sodium
 msg_sources = files(
   'endpoint.c',
   'pattern/backlog.c',
+  'pattern/conflate.c',
   'pattern/publish.c',
+  'pattern/raw.c',
+  'pattern/relay.c',
   'pattern/reply.c',
   'pattern/request.c',
+  'pattern/router.c',
   'pattern/subscribe.c',
   'pattern/topic.c',
   'peer/control.c',
@@ -27,6 +31,7 @@ msg_sources = files(
   'peer/peer.c',
   'peer/reader.c',
   'peer/writer.c',
+  'proxy.c',
   'queue/buffer.c',
   'queue/send_queue.c',
   'queue/store.c',
@@ -79,7 +84,11 @@ if build_tests
     dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
-  foreach t : ['pattern/pattern', 'socket', 'wire/native']
+  foreach t : ['pattern/router', 'proxy', 'transport/address']
+    test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
+      dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+  endforeach
+  foreach t : ['pattern/pattern', 'peer/loss', 'socket', 'wire/native']
     msg_test = executable('msg_' + fs.name(t) + '_test', t + '_test.c', dependencies: [msg, cmocka])
     foreach backend : ['io_uring', 'epoll']
       test('msg/' + fs.name(t) + '_' + backend, msg_test, env: {'SKEIN_TEST_BACKEND': backend},

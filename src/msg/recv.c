@@ -3,22 +3,109 @@
 #include <errno.h>
 
 #include "base/mem.h"
-#include "msg/inbox.h"
+#include "msg/pattern/pattern.h"
 
-#define CAPACITY_MIN 16
+#define CAPACITY_MIN 4
+
+/* ---- lanes ---- */
 
 void
-msg_inbox_grow(struct msg_inbox *inbox)
+msg_inbox_init(struct skein_msg_socket *socket)
 {
-    size_t capacity = inbox->capacity ? 2 * inbox->capacity : CAPACITY_MIN;
-    struct skein_msg *slots = mem_alloc(capacity * sizeof(slots[0]));
-    for (size_t i = 0; i < inbox->count; i++)
-        slots[i] = inbox->slots[(inbox->first + i) & (inbox->capacity - 1)];
-    mem_free(inbox->slots);
-    inbox->slots = slots;
-    inbox->capacity = capacity;
-    inbox->first = 0;
+    const struct skein_msg_options *options = &socket->options;
+    struct msg_inbox *inbox = &socket->inbox;
+    list_init(&inbox->turns);
+    inbox->common.refs = 1;
+    inbox->common.conflates =
+        options->latest_only ||
+        (socket->pattern == SKEIN_MSG_SUB && options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE);
+    msg_store_init(&inbox->latest, true, socket->seed);
+    skein_waitq_init(&inbox->readable);
+    skein_waitq_init(&inbox->drained);
+    socket->partials.inbox_bytes_max = options->recv_bytes_max;
+    skein_waitq_init(&socket->partials.released);
 }
+
+void
+msg_inbox_deinit(struct skein_msg_socket *socket)
+{
+    skein_assert(list_is_empty(&socket->inbox.turns) && socket->partials.bytes == 0);
+    msg_store_clear(&socket->inbox.latest);
+    mem_free(socket->inbox.common.slots);
+}
+
+void
+msg_lane_grow(struct msg_lane *lane)
+{
+    size_t capacity = lane->capacity ? 2 * lane->capacity : CAPACITY_MIN;
+    struct skein_msg *slots = mem_alloc(capacity * sizeof(slots[0]));
+    for (size_t i = 0; i < lane->count; i++)
+        slots[i] = *msg_lane_at(lane, i);
+    mem_free(lane->slots);
+    lane->slots = slots;
+    lane->capacity = capacity;
+    lane->first = 0;
+}
+
+void
+msg_lane_shrink(struct msg_lane *lane)
+{
+    lane->shrinks = lane->count > 0;
+    if (lane->count > 0)
+        return;
+    mem_free(lane->slots);
+    lane->slots = NULL;
+    lane->capacity = 0;
+    if (lane->refs == 0)
+        mem_free(lane);
+}
+
+/* The end of a survey must follow its responses, and a cancellation at an XPUB its subscription. */
+static bool
+needs_one_order(const struct skein_msg_socket *socket)
+{
+    enum skein_msg_pattern pattern = socket->pattern;
+    return pattern == SKEIN_MSG_REQ || pattern == SKEIN_MSG_SURVEYOR || pattern == SKEIN_MSG_PAIR ||
+           pattern == SKEIN_MSG_PUB || pattern == SKEIN_MSG_PUSH || socket->inbox.common.conflates;
+}
+
+static uint64_t
+origin_of(const struct msg_peer *peer)
+{
+    if (!peer->endpoint->place.listens)
+        return (uint64_t)peer->endpoint->number + 1;
+    if (peer->routing_id.count > 0)
+        return msg_store_hash(&peer->socket->cache, peer->routing_id);
+    return peer->control.remote_id;
+}
+
+void
+msg_lane_join(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    if (needs_one_order(socket))
+        return;
+    /* A sender that has reconnected must not overtake what it sent before. */
+    uint64_t origin = origin_of(peer);
+    struct msg_lane *lane = NULL;
+    list_for_each (link, &socket->inbox.turns)
+        if (origin != 0 && LIST_ENTRY(link, struct msg_lane, link)->origin == origin)
+            lane = LIST_ENTRY(link, struct msg_lane, link);
+    peer->lane = lane ? lane : mem_zalloc(sizeof(*lane));
+    peer->lane->origin = origin;
+    peer->lane->refs++;
+}
+
+void
+msg_lane_leave(struct msg_peer *peer)
+{
+    struct msg_lane *lane = peer->lane;
+    peer->lane = NULL;
+    if (lane != &peer->socket->inbox.common && --lane->refs == 0)
+        msg_lane_shrink(lane);
+}
+
+/* ---- messages ---- */
 
 bool
 msg_parts_open(struct skein_msg *message, size_t count)
@@ -63,15 +150,16 @@ skein_msg_release(struct skein_msg *messages, size_t count)
     }
 }
 
-/* Readers resume when half of a budget is free, so that they have a batch to work on. */
-static inline size_t
-take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count)
+/* ---- taking ---- */
+
+/* Readers resume when half of a budget is free, so that they have a batch to work on.
+ * **Returns** the bytes that were freed. */
+static inline uint64_t
+take_from(struct msg_lane *lane, struct skein_msg *out_messages, size_t count)
 {
-    struct msg_inbox *inbox = &socket->inbox;
     uint64_t bytes = 0;
-    count = msg_min(count, inbox->count);
     for (size_t i = 0; i < count; i++) {
-        const struct skein_msg *message = &inbox->slots[(inbox->first + i) & (inbox->capacity - 1)];
+        const struct skein_msg *message = msg_lane_at(lane, i);
         out_messages[i] = *message;
         bytes += message->internal.queued_bytes;
         if (!message->identity)
@@ -81,9 +169,35 @@ take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t cou
         if (peer->paused && peer->traffic.recv_queue_bytes <= peer->recv_bytes_max / 2)
             msg_wake_all(&peer->resumed);
     }
-    inbox->count -= count;
+    lane->count -= count;
     /* Starting over keeps the slots that are in use in the processor's cache. */
-    inbox->first = inbox->count == 0 ? 0 : inbox->first + count;
+    lane->first = lane->count == 0 ? 0 : lane->first + count;
+    return bytes;
+}
+
+static inline size_t
+take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count)
+{
+    struct msg_inbox *inbox = &socket->inbox;
+    uint64_t bytes = 0;
+    count = msg_min(count, inbox->count);
+    for (size_t taken = 0; taken < count;) {
+        struct msg_lane *lane = LIST_ENTRY(inbox->turns.next, struct msg_lane, link);
+        bool alone = lane->link.next == &inbox->turns;
+        size_t share = alone ? count - taken : 1;
+        bytes += take_from(lane, out_messages + taken, share);
+        taken += share;
+        if (lane->count > 0 && alone)
+            break;
+        list_remove(&lane->link);
+        if (lane->count > 0)
+            list_push_back(&inbox->turns, &lane->link);
+        else if (MSG_UNLIKELY(lane->shrinks))
+            msg_lane_shrink(lane);
+    }
+    inbox->count -= count;
+    while (MSG_UNLIKELY(inbox->latest.count > inbox->count))
+        msg_store_delete(&inbox->latest, msg_store_oldest(&inbox->latest));
     socket->stats.traffic.recv_queue_bytes -= bytes;
     if (socket->stats.traffic.recv_queue_bytes <= socket->options.recv_bytes_max / 2)
         msg_wake_all(&inbox->drained);
@@ -105,7 +219,7 @@ msg_inbox_discard(struct skein_msg_socket *socket)
 static int
 wait_for_message(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {
-    if (socket->pattern == SKEIN_MSG_PUB || socket->pattern == SKEIN_MSG_PUSH)
+    if (!msg_socket_receives(socket))
         return -EOPNOTSUPP;
     int rc = 0;
     while (rc == 0 && socket->inbox.count == 0)
@@ -120,7 +234,12 @@ skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_mess
     OWNER_CHECK(socket->shard);
     skein_assert(count > 0);
     int rc = socket->inbox.count > 0 ? 0 : wait_for_message(socket, deadline_ns);
-    return rc < 0 ? rc : (int)take(socket, out_messages, msg_min(count, INT32_MAX));
+    if (rc < 0)
+        return rc;
+    count = take(socket, out_messages, msg_min(count, INT32_MAX));
+    if (socket->pattern == SKEIN_MSG_ROUTER)
+        msg_router_label(socket, out_messages, count);
+    return (int)count;
 }
 
 int
@@ -128,7 +247,10 @@ skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message, u
 {
     OWNER_CHECK(socket->shard);
     int rc = socket->inbox.count > 0 ? 0 : wait_for_message(socket, deadline_ns);
-    if (rc == 0)
-        take(socket, out_message, 1);
-    return rc;
+    if (rc < 0)
+        return rc;
+    take(socket, out_message, 1);
+    if (socket->pattern == SKEIN_MSG_ROUTER)
+        msg_router_label(socket, out_message, 1);
+    return 0;
 }

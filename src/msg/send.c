@@ -20,27 +20,6 @@ send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
     return msg_peer_send(peer, out);
 }
 
-static int
-send_routed(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
-{
-    const struct skein_msg *message = out->message;
-    for (;;) {
-        struct msg_peer *peer = msg_peer_find(socket, message->peer);
-        if (!peer)
-            return -SKEIN_ENOTFOUND;
-        if (peer->role == ROLE_ANSWER) /* only a received message has the envelope */
-            return message->internal.queued_bytes > 0 &&
-                           (!message->identity || message->identity == &peer->identity)
-                       ? msg_replies_send(socket, message, out, deadline_ns)
-                       : -SKEIN_EINVALID;
-        if (msg_peer_has_room(peer, out->queued_bytes))
-            return msg_peer_send(peer, out);
-        int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
-        if (rc < 0)
-            return rc;
-    }
-}
-
 static inline int
 dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
@@ -48,6 +27,8 @@ dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t dea
     case SKEIN_MSG_PUSH:
     case SKEIN_MSG_PAIR:
     case SKEIN_MSG_DEALER:
+        if (MSG_UNLIKELY(socket->options.raw))
+            return msg_raw_deal(socket, out, deadline_ns);
         return send_in_turn(socket, out, deadline_ns);
     case SKEIN_MSG_PUB:
         return msg_publish(socket, out, deadline_ns);
@@ -55,7 +36,10 @@ dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t dea
     case SKEIN_MSG_SURVEYOR:
         return msg_requests_submit(socket, out, deadline_ns);
     case SKEIN_MSG_ROUTER:
-        return send_routed(socket, out, deadline_ns);
+        return socket->options.raw ? msg_raw_route(socket, out->message, deadline_ns)
+                                   : msg_router_send(socket, out, deadline_ns);
+    case SKEIN_MSG_SUB:
+        return socket->relays_filters ? msg_xsub_send(socket, out) : -EOPNOTSUPP;
     case SKEIN_MSG_BUS: {
         int rc = msg_broadcast_wait(socket, out, deadline_ns);
         if (rc == 0)

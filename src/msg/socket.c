@@ -43,6 +43,8 @@ static const struct {
     [SKEIN_MSG_BUS] = {"bus", BIT(BUS)},
     [SKEIN_MSG_DEALER] = {"dealer", BIT(REP) | BIT(ROUTER) | BIT(DEALER)},
     [SKEIN_MSG_ROUTER] = {"router", BIT(REQ) | BIT(ROUTER) | BIT(DEALER)},
+    [SKEIN_MSG_XPUB] = {"xpub", BIT(SUB)},
+    [SKEIN_MSG_XSUB] = {"xsub", BIT(PUB)},
 };
 
 const char *
@@ -161,6 +163,19 @@ fault_of(const struct skein_msg_options *options, enum skein_msg_pattern pattern
         return "heartbeat_timeout_ns must exceed heartbeat_ns";
     if (options->name && strlen(options->name) >= sizeof(((struct skein_msg_socket *)0)->name))
         return "the name is limited to 63 bytes";
+    if (options->routing_id_bytes > SKEIN_MSG_ROUTING_ID_BYTES_MAX)
+        return "routing_id is limited to 255 bytes";
+    if (!options->routing_id != (options->routing_id_bytes == 0))
+        return "set routing_id and routing_id_bytes together";
+    if (options->routing_id && *(const uint8_t *)options->routing_id == 0)
+        return "routing_id must not start with a zero byte, which marks generated ids";
+    if (options->raw && pattern != SKEIN_MSG_ROUTER && pattern != SKEIN_MSG_DEALER)
+        return "raw is only for router and dealer sockets";
+    if (options->verbose_subscriptions && pattern != SKEIN_MSG_XPUB)
+        return "verbose_subscriptions is only for xpub sockets";
+    if (options->latest_only && pattern != SKEIN_MSG_SUB && pattern != SKEIN_MSG_XSUB &&
+        pattern != SKEIN_MSG_PULL && pattern != SKEIN_MSG_DEALER)
+        return "latest_only is only for sub, xsub, pull and dealer sockets";
     return NULL;
 }
 
@@ -179,6 +194,20 @@ choose_sizes(struct skein_msg_socket *socket)
         socket->committed_bytes_max = 2 * socket->batch_bytes + 1;
 }
 
+static void
+adopt_options(struct skein_msg_socket *socket, enum skein_msg_pattern pattern,
+              const struct skein_msg_options *filled)
+{
+    socket->options = *filled;
+    socket->relays_filters = pattern == SKEIN_MSG_XPUB || pattern == SKEIN_MSG_XSUB;
+    socket->pattern = pattern == SKEIN_MSG_XPUB   ? SKEIN_MSG_PUB
+                      : pattern == SKEIN_MSG_XSUB ? SKEIN_MSG_SUB
+                                                  : pattern;
+    socket->options.prefix_topics |= pattern == SKEIN_MSG_XSUB;
+    frame_copy(socket->routing_id, filled->routing_id, filled->routing_id_bytes);
+    socket->options.routing_id = socket->routing_id;
+}
+
 int
 skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
                const struct skein_msg_options *options, char out_why[SKEIN_MSG_WHY_BYTES])
@@ -195,8 +224,8 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
         return msg_explain(-SKEIN_EINVALID, out_why, "%s", fault);
     struct skein_msg_socket *socket = mem_zalloc(sizeof(*socket));
     socket->shard = shard;
-    socket->pattern = pattern;
-    socket->options = filled;
+    adopt_options(socket, pattern, &filled);
+    socket->heartbeat_chosen = options && (options->heartbeat_ns || options->heartbeat_timeout_ns);
     socket->shared = shared_acquire(shard);
     socket->id = skein_random();
     socket->seed = skein_random();
@@ -208,14 +237,14 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
                  socket->shared->opened_count);
     socket->options.name = socket->name;
     choose_sizes(socket);
-    socket->topics.bytes_max = pattern == SKEIN_MSG_PUB ? filled.recv_bytes_max : 0;
+    socket->topics.bytes_max = socket->pattern == SKEIN_MSG_PUB ? filled.recv_bytes_max : 0;
     socket->stamp_at_ns = SKEIN_NEVER;
     msg_store_init(&socket->cache, true, socket->seed);
+    msg_store_init(&socket->prefixes, true, socket->seed);
     list_init(&socket->filters);
     list_init(&socket->endpoints);
     list_init(&socket->peers.handshaking);
-    skein_waitq_init(&socket->inbox.readable);
-    skein_waitq_init(&socket->inbox.drained);
+    msg_inbox_init(socket);
     skein_waitq_init(&socket->room);
     skein_waitq_init(&socket->changed);
     msg_requests_init(socket);
@@ -347,7 +376,9 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     topic_index_deinit(&socket->topics);
     msg_store_clear(&socket->cache);
     skein_dns_close(socket->own_dns);
-    mem_free(socket->inbox.slots);
+    msg_store_clear(&socket->prefixes);
+    msg_inbox_deinit(socket);
+    mem_free(socket->routes.buckets);
     mem_free(socket->peers.ready);
     mem_free(socket->peers.slots);
     mem_free(socket->ledgers);

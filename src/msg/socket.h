@@ -35,12 +35,39 @@ struct msg_shard {
     struct skein_list inproc_listeners;
 };
 
-/* Received messages that the application has not taken, as a ring. */
-struct msg_inbox {
+/* The unread messages of one sender, as a ring. */
+struct msg_lane {
     struct skein_msg *slots;
     size_t first, count, capacity;
+    struct skein_list link; /* in the inbox's turns while it has messages */
+    size_t refs;            /* connections that add to it; it also lives until it is empty */
+    uint64_t origin;        /* the same for a sender's next connection; 0 if that is unknown */
+    bool conflates;
+    bool shrinks; /* its sender is idle, so the slots are freed once they are empty */
+};
+
+/* Received messages that the application has not taken. */
+struct msg_inbox {
+    size_t count;
+    struct skein_list turns;
+    struct msg_lane common;  /* for all peers, in the patterns that need one order */
+    struct msg_store latest; /* conflation: an entry for each message of `common`, by topic */
     struct skein_waitq readable;
     struct skein_waitq drained; /* readers that wait for the socket's budget */
+};
+
+/* The part of the receive budget that large, half-received messages hold (peer/reader.c). */
+struct msg_partials {
+    size_t bytes;
+    size_t inbox_bytes_max;     /* what that leaves to the inbox */
+    struct msg_peer *overdrawn; /* the one peer that may exceed the limit */
+    struct skein_waitq released;
+};
+
+/* A ROUTER's ready peers that have a routing id, as a hash table. */
+struct msg_routes {
+    struct msg_peer **buckets;
+    size_t bucket_count, count;
 };
 
 /* The peers that can be sent to. */
@@ -80,7 +107,9 @@ struct msg_ledger {
 
 struct skein_msg_socket {
     struct skein_shard *shard;
-    enum skein_msg_pattern pattern;
+    enum skein_msg_pattern pattern; /* PUB and SUB also stand for XPUB and XSUB */
+    bool relays_filters;            /* it is an XPUB or an XSUB */
+    bool heartbeat_chosen;          /* by the application, not by default */
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
@@ -89,13 +118,19 @@ struct skein_msg_socket {
     struct skein_msg_options options; /* with the defaults filled in */
     struct skein_msg_stats stats;
     struct msg_inbox inbox;
+    struct msg_partials partials;
     struct msg_peers peers;
+    struct msg_routes routes;
     struct msg_requests requests;
 
     struct topic_index topics; /* PUB: its peers' subscriptions. SUB: its own filters. */
     struct skein_list filters; /* SUB */
     bool filter_refused;       /* SUB: since the last skein_msg_wait_subscribed */
-    struct msg_store cache;    /* PUB: the last values. REP and ROUTER: recent replies. */
+    /* PUB: the last values. REP and ROUTER: recent replies. DEALER: the envelopes of raw requests.
+     */
+    struct msg_store cache;
+    struct msg_store prefixes; /* XPUB: `id` is the number of subscriptions to each */
+    uint64_t answered_ns;      /* raw DEALER: when a REP peer last answered */
     uint64_t stamp_us, stamp_at_ns;
 
     struct skein_waitq room;    /* a send queue has shrunk, or a peer has come or gone */
@@ -117,6 +152,7 @@ struct skein_msg_socket {
     struct skein_histogram *latency;
     uint64_t retransmit_count;
     char name[64];
+    uint8_t routing_id[SKEIN_MSG_ROUTING_ID_BYTES_MAX];
     char last_error[2 * SKEIN_MSG_WHY_BYTES];
 };
 
@@ -165,6 +201,14 @@ void msg_endpoints_close(struct skein_msg_socket *socket);
 
 /* msg_patterns_match - whether a socket of @pattern can talk to one of @remote. */
 bool msg_patterns_match(enum skein_msg_pattern pattern, enum skein_msg_pattern remote);
+
+/* msg_socket_receives - whether the pattern has messages for the application. */
+static inline bool
+msg_socket_receives(const struct skein_msg_socket *socket)
+{
+    return socket->pattern != SKEIN_MSG_PUSH &&
+           (socket->pattern != SKEIN_MSG_PUB || socket->relays_filters);
+}
 
 /* msg_stamp_us - the wall clock, read once in each turn of the shard. */
 static inline uint64_t

@@ -94,7 +94,8 @@ skein_msg_peers_visit(struct skein_msg_socket *socket,
                                            .traffic = peer->traffic,
                                            .latency = latency_of(peer->latency.histogram),
                                            .tcp_rtt_ns = peer->tcp_rtt_ns,
-                                           .tcp_retransmit_count = peer->tcp_retransmit_count};
+                                           .tcp_retransmit_count = peer->tcp_retransmit_count,
+                                           .routing_id = peer->routing_id};
         visit(arg, &info);
     }
 }

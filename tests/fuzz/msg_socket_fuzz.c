@@ -135,6 +135,9 @@ main_fiber(void *arg)
     struct skein_msg_options options = {.message_bytes_max = 1 << 16,
                                         .last_value_bytes_max = pattern == SKEIN_MSG_PUB ? 4096 : 0,
                                         .resend = pattern == SKEIN_MSG_REQ && choices[0] >= 128};
+    options.raw = (pattern == SKEIN_MSG_ROUTER || pattern == SKEIN_MSG_DEALER) && choices[0] >= 128;
+    if (pattern == SKEIN_MSG_SUB && choices[0] >= 128)
+        options.overflow = SKEIN_MSG_OVERFLOW_CONFLATE;
     struct skein_msg_socket *socket;
     int rc = skein_msg_open(&socket, pattern, &options, NULL);
     skein_assert(rc == 0 && (pattern != SKEIN_MSG_SUB || skein_msg_subscribe(socket, "", 0) == 0));

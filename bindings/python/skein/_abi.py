@@ -68,7 +68,9 @@ class skein_msg_options(Structure):
         ("prefix_topics", c_bool),
         ("last_value_bytes_max", c_size_t),
         ("peer_metrics_count_max", c_uint32),
-        ("dns authorize on_event arg", c_void_p),
+        ("dns authorize on_event arg routing_id", c_void_p),
+        ("routing_id_bytes", c_size_t),
+        ("raw verbose_subscriptions latest_only", c_bool),
     )
 
 
@@ -107,6 +109,7 @@ class skein_msg_endpoint_options(Structure):
         ("hook", skein_msg_hook),
         ("zmtp", skein_msg_zmtp_options),
         ("transport transport_options", c_void_p),
+        ("peer_routing_id", c_char_p),
     )
 
 

@@ -31,10 +31,53 @@ void msg_requests_on_bad_reply(struct msg_peer *peer, uint32_t id, int error);
 /* msg_replies_send - answer @request, which this socket has received. */
 int msg_replies_send(struct skein_msg_socket *socket, const struct skein_msg *request,
                      struct msg_outgoing *out, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_replies_wait_for_room - wait while @peer reads, until it has room or is no longer ready. The
+ * caller holds a reference. A peer that has stopped is disconnected, except by a ROUTER.
+ * **Returns** 0; -ENOBUFS at a ROUTER; an error of msg_socket_wait. */
+int msg_replies_wait_for_room(struct msg_peer *peer, size_t bytes,
+                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_replies_on_resendable - deliver a request from a peer that resends, unless it is a repeat. */
 void msg_replies_on_resendable(struct msg_peer *peer, struct skein_msg *message);
 /* msg_replies_on_bad_request - tell a Skein peer that its request could not be decoded. */
 void msg_replies_on_bad_request(struct msg_peer *peer, uint32_t id, int error);
+
+/* ---- router.c: routing ids, and sending to the peer that a message names ---- */
+
+/* msg_router_name - note the routing id that @peer has announced. Other patterns ignore it. */
+void msg_router_name(struct msg_peer *peer, struct skein_bytes routing_id);
+/* msg_router_add, msg_router_remove - @peer has become ready, or has ceased to be. */
+void msg_router_add(struct msg_peer *peer);
+void msg_router_remove(struct msg_peer *peer);
+/* msg_router_find - the latest ready peer with this routing id, or NULL. */
+struct msg_peer *msg_router_find(const struct skein_msg_socket *socket,
+                                 struct skein_bytes routing_id);
+/* msg_router_successor - the DEALER or ROUTER that sent @request and has reconnected, or NULL. */
+struct msg_peer *msg_router_successor(const struct skein_msg_socket *socket,
+                                      const struct skein_msg *request);
+/* msg_router_label - add the routing ids to messages that the application is taking. */
+void msg_router_label(struct skein_msg_socket *socket, struct skein_msg *messages, size_t count);
+int msg_router_send(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- raw.c: ROUTER and DEALER with ZeroMQ's envelopes as parts ---- */
+
+/* msg_raw_wrap - put the routing id and the envelope before a message that a ROUTER received. */
+void msg_raw_wrap(struct skein_msg *message);
+int msg_raw_route(struct skein_msg_socket *socket, const struct skein_msg *message,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_raw_on_reply - deliver a reply with the envelope of its request. */
+void msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id);
+void msg_raw_on_peer_end(struct msg_peer *peer);
+
+/* ---- relay.c: subscriptions as messages, at XPUB and XSUB ---- */
+
+/* msg_xpub_on_filter - report a subscription that has begun or ended. A PUB ignores it. */
+void msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
+                        size_t count);
+void msg_xpub_on_peer_end(struct msg_peer *peer);
+int msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out) SKEIN_MUST_CHECK;
 
 /* ---- publish.c: PUB, and the fan-out of BUS and SURVEYOR ---- */
 

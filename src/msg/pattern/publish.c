@@ -152,7 +152,11 @@ msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t 
     const struct skein_msg *message = out->message;
     size_t count;
     for (;;) {
-        count = topic_match(&socket->topics, message->topic.data, message->topic.count);
+        const struct skein_bytes *topic = &message->topic, *body = &message->body;
+        count = msg_topic_is_separate(message)
+                    ? topic_match(&socket->topics, topic->data, topic->count)
+                    : topic_match_body(&socket->topics, topic->data, topic->count, body->data,
+                                       body->count);
         if (socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK ||
             all_have_room(socket, count, out->queued_bytes))
             break;
@@ -199,7 +203,8 @@ send_last_values(struct msg_peer *peer, enum topic_kind kind, const void *filter
     }
     list_for_each (link, &cache->entries) {
         const struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
-        const struct skein_bytes *topic = &entry->message.topic;
+        bool by_body = kind == TOPIC_PREFIX && !msg_topic_is_separate(&entry->message);
+        const struct skein_bytes *topic = by_body ? &entry->message.body : &entry->message.topic;
         if (topic_pattern_matches(kind, filter, count, topic->data, topic->count))
             send_cached(peer, entry);
     }
@@ -220,8 +225,10 @@ msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, c
         peer->control.denied_count++;
     } else if (rc == 0) {
         /* A cancellation, or a repeat: msg-rs and ZeroMQ cancel once however often they asked. */
-        topic_unsubscribe(&socket->topics, &peer->subscriber, kind, filter, count);
+        if (topic_unsubscribe(&socket->topics, &peer->subscriber, kind, filter, count) == 1)
+            msg_xpub_on_filter(peer, false, kind, filter, count);
     } else {
+        msg_xpub_on_filter(peer, true, kind, filter, count);
         msg_wake_all(&socket->changed);
         if (!socket->closing)
             send_last_values(peer, kind, filter, count);

@@ -9,6 +9,8 @@
 /* The status of a cache entry whose request the application still has. Its `peer` is the connection
  * that asked last. */
 #define STATUS_PENDING 1
+/* A ROUTER has other peers to serve, and waits only this long for one that takes nothing. */
+#define ROUTER_PATIENCE_NS MSG_SECOND
 
 /* ---- repeated requests ---- */
 
@@ -108,15 +110,19 @@ has_room(const struct msg_peer *peer, size_t bytes)
            msg_peer_has_room(peer, bytes);
 }
 
-/* Waits while the peer reads, and disconnects one that has stopped for good. */
-static int
-wait_for_room(struct msg_peer *peer, size_t bytes, uint64_t deadline_ns)
+int
+msg_replies_wait_for_room(struct msg_peer *peer, size_t bytes, uint64_t deadline_ns)
 {
     struct skein_msg_socket *socket = peer->socket;
+    bool hurried =
+        socket->pattern == SKEIN_MSG_ROUTER && socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK;
     int rc = 0;
     while (rc == 0 && peer->state == PEER_READY && !has_room(peer, bytes)) {
-        uint64_t stalled_ns = msg_after(peer->wrote_ns, socket->options.heartbeat_timeout_ns);
+        uint64_t stalled_ns = msg_after(
+            peer->wrote_ns, hurried ? ROUTER_PATIENCE_NS : socket->options.heartbeat_timeout_ns);
         if (stalled_ns <= skein_now_ns()) {
+            if (hurried)
+                return -ENOBUFS;
             msg_peer_fail(peer, -ENOBUFS, "the peer has stopped reading its replies");
             break;
         }
@@ -151,16 +157,16 @@ static __attribute__((noinline)) int
 send_slowly(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_ns)
 {
     struct skein_msg_socket *socket = peer->socket;
-    int rc = wait_for_room(peer, out->queued_bytes, deadline_ns);
-    if (rc < 0)
+    int rc = msg_replies_wait_for_room(peer, out->queued_bytes, deadline_ns);
+    if (rc < 0 && rc != -ENOBUFS)
         return rc;
     if (peer->control.resends) {
         struct msg_peer *latest = remember_reply(socket, peer->control.remote_id, peer->id, out);
         peer = latest ? latest : peer;
     }
-    if (peer->state != PEER_READY) {
+    if (peer->state != PEER_READY || rc < 0) {
         msg_peer_count_sent(peer);
-        msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
+        msg_peer_count_drop(peer, rc < 0 ? SKEIN_MSG_DROP_NEWEST : SKEIN_MSG_DROP_DISCONNECTED, 1);
         return 0;
     }
     return out->is_error && !peer->extended ? send_error_as_text(peer, out)
@@ -187,6 +193,10 @@ msg_replies_send(struct skein_msg_socket *socket, const struct skein_msg *reques
     struct msg_peer *peer =
         request->identity ? msg_peer_of(request) : msg_peer_find(socket, request->peer);
     out->is_error = out->message->status < 0;
+    if (MSG_UNLIKELY(!peer || peer->state != PEER_READY)) {
+        struct msg_peer *successor = msg_router_successor(socket, request);
+        peer = successor ? successor : peer;
+    }
     if (!peer || peer->role == ROLE_ANSWER) {
         out->id = request->internal.route_bytes_or_id;
         out->route = request->internal.route;
@@ -208,7 +218,7 @@ skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *request
 {
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_REP && socket->pattern != SKEIN_MSG_RESPONDENT &&
-        socket->pattern != SKEIN_MSG_ROUTER)
+        (socket->pattern != SKEIN_MSG_ROUTER || socket->options.raw))
         return -EOPNOTSUPP;
     /* The API for threads replies to copies, which have no identity. */
     if (request->identity ? msg_peer_of(request)->socket_id != socket->id

@@ -111,13 +111,13 @@ wake_waiter(struct waiter *waiter, const struct skein_msg *outcome)
 static void
 end_without_reply(struct skein_msg_socket *socket, struct msg_request *request, int status)
 {
-    struct skein_msg *outcome = msg_inbox_begin(socket, (struct skein_bytes){0});
+    struct skein_msg *outcome = msg_inbox_begin(&socket->inbox.common, (struct skein_bytes){0});
     outcome->status = status;
     outcome->tag = request->tag;
     if (request->waiter)
         wake_waiter(request->waiter, outcome);
     else
-        msg_inbox_commit(socket, outcome);
+        msg_inbox_commit(socket, &socket->inbox.common, outcome);
     close_request(socket, request);
 }
 
@@ -339,7 +339,10 @@ msg_requests_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t
 {
     struct skein_msg_socket *socket = peer->socket;
     if (MSG_UNLIKELY(socket->pattern == SKEIN_MSG_DEALER)) {
-        msg_peer_commit(peer, message);
+        if (peer->keeps_envelopes)
+            msg_raw_on_reply(peer, message, id);
+        else
+            msg_peer_commit(peer, message);
         return;
     }
     bool survey = socket->pattern == SKEIN_MSG_SURVEYOR;

@@ -330,12 +330,21 @@ match_prefix(struct topic_index *index, const char *topic, size_t count)
 }
 
 size_t
-topic_match_uncached(struct topic_index *index, const void *topic, size_t count)
+topic_match_body(struct topic_index *index, const void *topic, size_t topic_bytes, const void *body,
+                 size_t body_bytes)
 {
+    index->cached = false;
     index->match_count = 0;
     index->match_id++;
-    match_prefix(index, topic, count);
-    match_dotted(index, (struct place){index->roots[TOPIC_DOTTED], 0}, topic, count);
+    match_prefix(index, body, body_bytes);
+    match_dotted(index, (struct place){index->roots[TOPIC_DOTTED], 0}, topic, topic_bytes);
+    return index->match_count;
+}
+
+size_t
+topic_match_uncached(struct topic_index *index, const void *topic, size_t count)
+{
+    topic_match_body(index, topic, count, topic, count);
     index->cached = count <= TOPIC_CACHED_BYTES_MAX;
     index->cached_bytes = count;
     if (index->cached && count > 0)

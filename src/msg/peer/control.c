@@ -11,6 +11,7 @@ enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE };
 #define HELLO_RESENDS 1u
 #define HELLO_PREFIXES 2u
 #define HELLO_TRACES 4u
+#define HELLO_SHAPES 8u
 #define STATUS_BYTES 20
 #define STATUS_ANSWER 1u
 #define SETTLE_BYTES 16
@@ -19,8 +20,10 @@ enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE };
 /* A peer cannot ask for more heartbeats than this. */
 #define HEARTBEAT_NS_MIN (10 * MSG_MS)
 /* Closing a socket with unread input resets the connection and destroys what the kernel has not
- * sent. A peer that cannot confirm gets this long to close its side first. */
+ * sent. A peer that need not confirm anything gets this long to close its side first. */
 #define FAREWELL_NS (250 * MSG_MS)
+/* A shorter round trip is a local one, where a reset comes back before the write returns. */
+#define REMOTE_RTT_NS (2 * MSG_MS)
 
 static uint8_t *
 put_control(struct msg_peer *peer, enum control_type type, uint32_t flags, size_t body_bytes)
@@ -44,14 +47,47 @@ find_ledger(struct skein_msg_socket *socket, uint64_t connection_id)
     return NULL;
 }
 
+/* A request or a survey has an outcome of its own, which says whether it arrived. */
+static bool
+has_outcomes(const struct msg_peer *peer)
+{
+    return peer->socket->pattern == SKEIN_MSG_REQ || peer->socket->pattern == SKEIN_MSG_SURVEYOR;
+}
+
+/*
+ * Other libraries send no counts. But a socket that is closed with unread input, or gets more
+ * afterwards, resets the connection, so an orderly end means that the peer has read everything.
+ */
+void
+msg_control_on_eof(struct msg_peer *peer)
+{
+    struct msg_control *control = &peer->control;
+    if (peer->extended || control->written_count == control->confirmed_count)
+        return;
+    int handle = skein_stream_socket(peer->stream);
+    int64_t error = 0;
+    if (handle >= 0 && skein_net_get(handle, SKEIN_SOCKET_ERROR, &error) == 0 && error != 0)
+        return;
+    if (peer->state != PEER_READY)
+        return;
+    /* The last write may have crossed the peer's close, and its reset may still be on the way. */
+    bool crossed = !peer->shut_down && peer->tcp_rtt_ns >= REMOTE_RTT_NS &&
+                   skein_now_ns() - peer->wrote_ns < peer->tcp_rtt_ns / 2;
+    uint64_t count =
+        control->written_count - peer->in_flight_count - (crossed ? control->last_write_count : 0);
+    if (count > control->confirmed_count)
+        control->confirmed_count = count;
+}
+
 void
 msg_control_on_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     const struct msg_control *control = &peer->control;
     bool confirms = peer->extended && !peer->shut_down;
-    uint64_t open_count =
-        confirms ? control->written_count - control->confirmed_count : peer->in_flight_count;
+    uint64_t open_count = !peer->extended && has_outcomes(peer)
+                              ? peer->in_flight_count
+                              : control->written_count - control->confirmed_count;
     socket->stats.unconfirmed_count += open_count;
     if (socket->closing)
         socket->report.unconfirmed_count += open_count;
@@ -150,24 +186,27 @@ msg_control_put_hello(struct msg_peer *peer)
         peer->control.connection_id = skein_random() | 1;
         previous = find_ledger(socket, peer->endpoint->previous_connection_id);
     }
-    uint8_t *at = put_control(peer, CONTROL_HELLO, 0, HELLO_BYTES);
+    struct skein_bytes name = msg_peer_own_routing_id(peer);
+    uint8_t *at = put_control(peer, CONTROL_HELLO, 0, HELLO_BYTES + (name.count > 0) + name.count);
     if (!at)
         return;
     *at++ = VERSION;
     *at++ = (uint8_t)socket->pattern;
     at = frame_store(at,
-                     HELLO_TRACES | (options->resend ? HELLO_RESENDS : 0) |
+                     HELLO_TRACES | HELLO_SHAPES | (options->resend ? HELLO_RESENDS : 0) |
                          (options->prefix_topics ? HELLO_PREFIXES : 0),
                      2);
     at = frame_store(at, msg_min(options->heartbeat_ns / MSG_MS, UINT32_MAX), 4);
     at = frame_store(at, socket->id, 8);
     at = frame_store(at, peer->control.connection_id, 8);
     at = frame_store(at, previous ? previous->connection_id : 0, 8);
-    frame_store(at, previous ? previous->read_count : 0, 8);
+    at = frame_store(at, previous ? previous->read_count : 0, 8);
+    if (name.count > 0)
+        frame_copy(frame_store(at, name.count, 1), name.data, name.count);
 }
 
 static void
-on_hello(struct msg_peer *peer, const uint8_t *body)
+on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
 {
     struct msg_control *control = &peer->control;
     if (control->hello_received || body[0] < VERSION || body[1] >= SKEIN_MSG_PATTERN_COUNT) {
@@ -186,6 +225,9 @@ on_hello(struct msg_peer *peer, const uint8_t *body)
     control->resends = body[1] == SKEIN_MSG_REQ && (flags & HELLO_RESENDS);
     control->prefixes = flags & HELLO_PREFIXES;
     control->takes_traces = flags & HELLO_TRACES;
+    control->takes_shapes = flags & HELLO_SHAPES;
+    if (body_bytes > HELLO_BYTES && body[HELLO_BYTES] < body_bytes - HELLO_BYTES)
+        msg_router_name(peer, skein_bytes_static(body + HELLO_BYTES + 1, body[HELLO_BYTES]));
     /* Mixed with the identity, so that nobody gets another client's replies by naming its id. */
     struct skein_bytes name = skein_bytes_static(peer->identity.name, strlen(peer->identity.name));
     control->remote_id = frame_load(body + 8, 8) ^ msg_store_hash(&peer->socket->cache, name);
@@ -277,7 +319,7 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
     if (peer->endpoint->options.no_extensions) {
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer uses extensions, which are switched off here");
     } else if (frame->flags == CONTROL_HELLO && frame->body_bytes >= HELLO_BYTES) {
-        on_hello(peer, body);
+        on_hello(peer, body, frame->body_bytes);
     } else if (!peer->extended) {
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a control frame before its HELLO");
     } else if (frame->flags == CONTROL_STATUS && frame->body_bytes >= STATUS_BYTES) {
@@ -294,17 +336,25 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
 void
 msg_control_on_drained(struct msg_peer *peer)
 {
-    const struct msg_control *control = &peer->control;
+    struct msg_control *control = &peer->control;
     if (!control->farewell_sent || peer->shut_down || peer->state != PEER_READY)
         return;
     if (peer->extended && control->confirmed_count < control->written_count)
         return;
-    bool confirmed = peer->extended || control->written_count == 0;
+    /* A peer that has sent messages may have more on the way, which are counted as unread. */
+    bool done = peer->extended || control->written_count + peer->traffic.received_count == 0;
+    /* ZeroMQ and nng close their side when they have read everything. Closing ours before that
+     * loses messages: a heartbeat of theirs causes a reset, and on ipc:// libzmq stops reading.
+     * msg-rs does not notice the end of a connection, and nng does not answer that of a WebSocket,
+     * so they cannot be waited for. */
+    bool awaited = peer->dialect != SKEIN_MSG_DIALECT_MSG && !peer->sp_websocket &&
+                   !has_outcomes(peer) && control->confirmed_count < control->written_count;
     uint64_t deadline_ns = skein_deadline_in(FAREWELL_NS);
     peer->shut_down = true;
-    if (skein_stream_shutdown(peer->stream, deadline_ns) < 0 || confirmed)
+    skein_timer_cancel(&peer->timer);
+    if (skein_stream_shutdown(peer->stream, awaited ? SKEIN_NEVER : deadline_ns) < 0 || done)
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
-    else if (peer->state == PEER_READY)
+    else if (peer->state == PEER_READY && !awaited)
         skein_timer_arm(&peer->timer, deadline_ns);
 }
 
@@ -316,6 +366,7 @@ msg_control_start_heartbeats(struct msg_peer *peer)
     uint64_t period_ns = peer->control.heartbeat_ns;
     if (peer->state != PEER_READY || peer->shut_down)
         return;
+    peer->control.ticked_ns = skein_now_ns();
     if (period_ns == SKEIN_NEVER)
         skein_timer_cancel(&peer->timer);
     else
@@ -325,8 +376,33 @@ msg_control_start_heartbeats(struct msg_peer *peer)
 void
 msg_control_on_pong(struct msg_peer *peer)
 {
-    peer->control.probing = false;
-    peer->control.caught_up_count = peer->control.probe_at_count;
+    struct msg_control *control = &peer->control;
+    if (control->probing && !peer->extended)
+        control->confirmed_count = control->probe_written_count;
+    control->probing = false;
+    control->caught_up_count = control->probe_at_count;
+    control->heard_bytes = peer->traffic.received_bytes;
+}
+
+/*
+ * A peer may have closed its socket while its kernel still holds messages for us. Any byte from us
+ * then makes that kernel reset the connection and discard them. So a probe is sent only after a
+ * whole period in which we were ready to read and nothing came. A PULL or a SUB does not even run
+ * that small risk unless heartbeats were asked for; TCP keepalive watches its peers.
+ */
+static bool
+is_safe_to_probe(struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    struct msg_control *control = &peer->control;
+    uint64_t now_ns = skein_now_ns();
+    bool was_listening =
+        !peer->paused && now_ns - control->ticked_ns < control->heartbeat_ns / 4 * 5;
+    bool quiet = peer->traffic.received_bytes == control->heard_bytes;
+    control->heard_bytes = peer->traffic.received_bytes;
+    control->ticked_ns = now_ns;
+    bool only_receives = socket->pattern == SKEIN_MSG_PULL || socket->pattern == SKEIN_MSG_SUB;
+    return was_listening && quiet && (socket->heartbeat_chosen || !only_receives);
 }
 
 /*
@@ -339,7 +415,7 @@ probe(struct msg_peer *peer)
 {
     struct msg_control *control = &peer->control;
     uint64_t sent_count = peer->traffic.sent_count;
-    bool idle = sent_count == control->idle_at_count && !peer->writing;
+    bool idle = is_safe_to_probe(peer) && sent_count == control->idle_at_count && !peer->writing;
     bool zmtp = peer->dialect == SKEIN_MSG_DIALECT_ZMTP && peer->zmtp->has_commands;
     bool native = peer->dialect == SKEIN_MSG_DIALECT_MSG && peer->role == ROLE_ASK &&
                   !peer->endpoint->options.no_extensions;
@@ -349,6 +425,7 @@ probe(struct msg_peer *peer)
     if (idle && (zmtp || native)) {
         control->probing = true;
         control->probe_at_count = sent_count;
+        control->probe_written_count = control->written_count;
         control->silent_ns = 0;
         (zmtp ? msg_zmtp_put_ping : msg_native_put_ping)(peer);
         msg_peer_wake_writer(peer);
@@ -367,6 +444,7 @@ msg_control_on_timer(void *arg)
         return;
     }
     if (peer->shut_down) {
+        control->confirmed_count = control->written_count; /* nothing more will be known */
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
         return;
     }

@@ -56,6 +56,7 @@ table_remove(struct msg_peer *peer)
     peers->ready[peer->ready_index] = last;
     last->ready_index = peer->ready_index;
     peers->slots[(uint32_t)peer->id] = NULL;
+    msg_router_remove(peer);
     update_share(peer->socket);
 }
 
@@ -86,7 +87,8 @@ report(struct msg_peer *peer, enum skein_msg_event_kind kind)
                                     .peer = peer->id,
                                     .identity = peer->id ? &peer->identity : NULL,
                                     .error = peer->error,
-                                    .text = text};
+                                    .text = text,
+                                    .routing_id = peer->routing_id};
     if (socket->options.on_event)
         socket->options.on_event(socket->options.arg, &event);
 }
@@ -152,6 +154,8 @@ msg_peer_ready(struct msg_peer *peer)
     peer->state = PEER_READY;
     peer->ready_ns = peer->wrote_ns = skein_coarse_now_ns();
     table_add(peer);
+    msg_router_add(peer);
+    msg_lane_join(peer);
     socket->stats.connect_count++;
     if (endpoint->was_connected) {
         socket->stats.reconnect_count++;
@@ -240,9 +244,20 @@ msg_peer_too_big(struct msg_peer *peer, uint64_t bytes)
                          bytes, peer->socket->options.message_bytes_max);
 }
 
+struct skein_bytes
+msg_peer_own_routing_id(const struct msg_peer *peer)
+{
+    const struct skein_msg_options *options = &peer->socket->options;
+    const char *text = peer->endpoint->options.zmtp.routing_id;
+    return text ? skein_bytes_static(text, strlen(text))
+                : skein_bytes_static(options->routing_id, options->routing_id_bytes);
+}
+
 void
 msg_peer_free(struct msg_peer *peer)
 {
+    mem_free(msg_writable(peer->routing_id));
+    mem_free(peer->zmtp); /* the envelopes of unread messages are parsed with it */
     mem_free(peer);
 }
 
@@ -255,7 +270,10 @@ finish(struct msg_peer *peer)
     struct msg_endpoint *endpoint = peer->endpoint;
     skein_assert(peer->state == PEER_FAILED);
     peer->reader = NULL;
+    msg_xpub_on_peer_end(peer);
     topic_remove_subscriber(&socket->topics, &peer->subscriber);
+    msg_raw_on_peer_end(peer);
+    msg_lane_leave(peer);
     if (peer->id != 0)
         msg_requests_on_peer_end(peer);
     if (peer->id != 0 || peer->error != -SKEIN_ECLOSED)
@@ -268,7 +286,6 @@ finish(struct msg_peer *peer)
     msg_unref(&peer->input.buffer);
     if (peer->zmtp)
         curve_session_deinit(&peer->zmtp->curve);
-    mem_free(peer->zmtp);
     mem_free(peer->why);
     endpoint->was_useful = peer->id != 0 && (peer->traffic.received_count > 0 ||
                                              skein_now_ns() - peer->ready_ns >= USEFUL_NS);
@@ -304,9 +321,12 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     peer->endpoint = endpoint;
     peer->stream = stream;
     peer->refs = 1;
-    /* Replies were asked for. Pausing them early could deadlock a caller that is still sending. */
-    peer->recv_bytes_max =
-        socket->pattern == SKEIN_MSG_REQ ? options->recv_bytes_max : options->peer_recv_bytes_max;
+    /* Replies were asked for. Pausing them early could deadlock a caller that is still sending. And
+     * a paused peer's latest values would not replace the stale ones. */
+    peer->recv_bytes_max = socket->pattern == SKEIN_MSG_REQ || socket->inbox.common.conflates
+                               ? options->recv_bytes_max
+                               : options->peer_recv_bytes_max;
+    peer->lane = &socket->inbox.common;
     peer->subscriber.bytes_max = options->peer_recv_bytes_max;
     peer->queue.buffers = socket->shared->buffers;
     peer->control.heartbeat_ns = options->heartbeat_ns;

@@ -33,10 +33,11 @@ enum msg_role {
 struct msg_input {
     struct skein_bytes buffer;
     uint8_t *at, *end, *limit;
-    size_t need_bytes;    /* from `at`, before parsing can go on */
-    size_t message_bytes; /* of the last message, with its framing */
-    size_t buffer_bytes;  /* of the next buffer */
-    uint64_t read_ns;     /* when the messages that are being parsed arrived */
+    size_t need_bytes;     /* from `at`, before parsing can go on */
+    size_t message_bytes;  /* of the last message, with its framing */
+    size_t buffer_bytes;   /* of the next buffer */
+    size_t reserved_bytes; /* of the socket's budget, for the large message at `at` */
+    uint64_t read_ns;      /* when the messages that are being parsed arrived */
 };
 
 /* Equal latencies in a row are recorded together, because a turn of the shard has one time. */
@@ -53,6 +54,7 @@ struct msg_control {
     bool resends;       /* the peer repeats requests after a reconnect */
     bool prefixes;      /* the peer's filters are prefixes */
     bool takes_traces;  /* the peer reads FRAME_FLAG_TRACE */
+    bool takes_shapes;  /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
     bool status_due;    /* the writer sends a status frame first */
     bool farewell_sent; /* the socket is closing and nothing more will be queued */
     uint64_t remote_id, connection_id;
@@ -65,6 +67,9 @@ struct msg_control {
     bool probing;            /* a probe is unanswered */
     /* traffic.sent_count at the last heartbeat, probe, and answered probe. */
     uint64_t idle_at_count, probe_at_count, caught_up_count;
+    uint64_t probe_written_count;    /* what an answer to the probe confirms */
+    uint64_t heard_bytes, ticked_ns; /* traffic.received_bytes at the last heartbeat, and when */
+    uint64_t last_write_count;       /* messages in the last write */
 };
 
 struct msg_zmtp {
@@ -89,20 +94,24 @@ struct msg_peer {
     bool throttled; /* it is not read from while its send queue is full */
     bool sp_ipc, sp_hops, sp_websocket;
     bool has_metrics;
-    bool gap_unreported; /* a status frame has to tell the subscriber of the last drops */
-    uint32_t sequence;   /* of the next publication in either direction, or a DEALER's last id */
-    uint32_t gap_count;  /* to report with the next message */
-    uint32_t next_flags; /* likewise */
+    bool keeps_envelopes; /* a raw DEALER has sent requests to it */
+    bool gap_unreported;  /* a status frame has to tell the subscriber of the last drops */
+    uint32_t sequence;    /* of the next publication in either direction, or a DEALER's last id */
+    uint32_t gap_count;   /* to report with the next message */
+    uint32_t next_flags;  /* likewise */
     size_t burst_bytes;
     size_t recv_bytes_max;
     struct skein_msg_traffic traffic;
     struct msg_send_queue queue;
     struct msg_input input;
+    struct msg_lane *lane;
     struct msg_store backlog; /* messages that can still be dropped; they follow the queue */
     struct topic_subscriber subscriber;
     struct msg_latency_run latency;
     struct msg_control control;
     struct msg_zmtp *zmtp;
+    struct skein_bytes routing_id; /* at a ROUTER; owned */
+    struct msg_peer *next_route;   /* in its bucket */
 
     struct msg_endpoint *endpoint;
     struct skein_stream *stream;
@@ -147,6 +156,9 @@ void msg_peer_stop_sending(struct msg_peer *peer);
 
 /* msg_peer_find - the ready peer with this id, or NULL. */
 struct msg_peer *msg_peer_find(const struct skein_msg_socket *socket, uint64_t id);
+
+/* msg_peer_own_routing_id - what this side calls itself on the connection; it may be empty. */
+struct skein_bytes msg_peer_own_routing_id(const struct msg_peer *peer);
 
 void msg_peer_free(struct msg_peer *peer);
 
@@ -198,7 +210,7 @@ msg_peer_may_read(const struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
     return peer->traffic.recv_queue_bytes < peer->recv_bytes_max &&
-           socket->stats.traffic.recv_queue_bytes < socket->options.recv_bytes_max &&
+           socket->stats.traffic.recv_queue_bytes < socket->partials.inbox_bytes_max &&
            !(peer->throttled &&
              peer->traffic.send_queue_bytes >= socket->options.peer_send_bytes_max);
 }

@@ -3,7 +3,10 @@
  * Fills a peer's receive buffer. Messages are parsed in place and keep the buffer alive. The buffer
  * grows with the traffic and shrinks when the peer goes idle.
  */
+#include <errno.h>
+
 #include "msg/inbox.h"
+#include "msg/peer/control.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"
 #include "msg/wire/dialect.h"
@@ -13,6 +16,9 @@
 /* From this size, reads end where a message is expected to, so no part of one has to be moved. */
 #define LARGE_BYTES ((size_t)8 << 10)
 #define LARGE_BUFFER_BYTES ((size_t)256 << 10)
+/* A message above this size needs a reservation in the socket's budget before it is read. */
+#define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
+#define RESERVE_RETRY_NS (250 * MSG_MS)
 
 static size_t
 unread_bytes(const struct msg_input *input)
@@ -68,6 +74,9 @@ make_room(struct msg_peer *peer)
         input->at = input->end = msg_writable(input->buffer);
     bool fits = input->buffer.buf && (size_t)(input->limit - input->at) >= expected &&
                 (large || (size_t)(input->limit - input->end) >= wanted / 4);
+    /* The buffer of a huge message is not kept for smaller ones, which have not reserved it. */
+    if (input->buffer.count > LARGE_BUFFER_BYTES && input->buffer.count / 4 > input->need_bytes)
+        fits = false;
     if (!fits && replace_buffer(peer, wanted > expected ? wanted : expected) < 0)
         return 0;
     size_t span = (size_t)(input->limit - input->at);
@@ -77,6 +86,12 @@ make_room(struct msg_peer *peer)
 static void
 on_end(struct msg_peer *peer, ssize_t result)
 {
+    if (result == 0)
+        msg_control_on_eof(peer);
+    /* A Skein sender counts the loss itself. */
+    if (peer->state != PEER_FAILED && peer->id != 0 && !peer->extended && !peer->shut_down &&
+        peer->role != ROLE_PUBLISH && result != -SKEIN_ECANCELED && unread_bytes(&peer->input) > 0)
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
     if (result < 0)
         msg_peer_fail(peer, (int)result, NULL);
     else if (peer->shut_down)
@@ -98,24 +113,111 @@ on_idle(struct msg_peer *peer)
     struct msg_input *input = &peer->input;
     input->buffer_bytes = BUFFER_BYTES_MIN;
     input->message_bytes = 0;
+    msg_lane_shrink(peer->lane);
     if (input->need_bytes <= BUFFER_BYTES_MIN)
         (void)replace_buffer(peer, BUFFER_BYTES_MIN);
 }
+
+/* ---- the budget of half-received messages ---- */
+
+/* The inbox always keeps a little room, so that small messages pass peers that are slow to finish
+ * large ones. */
+static void
+set_reservation(struct msg_peer *peer, size_t bytes)
+{
+    struct msg_partials *partials = &peer->socket->partials;
+    size_t bytes_max = peer->socket->options.recv_bytes_max;
+    partials->bytes += bytes - peer->input.reserved_bytes;
+    partials->inbox_bytes_max = bytes_max - msg_min(partials->bytes, bytes_max / 16 * 15);
+    peer->input.reserved_bytes = bytes;
+}
+
+static void
+release_reservation(struct msg_peer *peer)
+{
+    struct msg_partials *partials = &peer->socket->partials;
+    set_reservation(peer, 0);
+    if (partials->overdrawn == peer)
+        partials->overdrawn = NULL;
+    if (peer->state == PEER_FAILED)
+        msg_wake_all(&peer->socket->inbox.drained);
+    if (list_is_empty(&partials->released.waiters))
+        return;
+    skein_wake_all(&partials->released);
+    skein_yield(); /* or this peer's next message would always come first */
+}
+
+static void
+pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    peer->paused = true;
+    int rc = skein_wait(queue, deadline_ns);
+    peer->paused = false;
+    peer->control.silent_ns = 0;
+    peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
+    if (rc < 0 && rc != -SKEIN_ETIMEDOUT)
+        msg_peer_fail(peer, rc, NULL);
+}
+
+/*
+ * Reservations may fill three quarters of the budget. One peer at a time may go beyond, because a
+ * ZMTP message announces its parts one by one, and peers that all wait for more would deadlock.
+ * **Returns** whether the message has its reservation; false after waiting.
+ */
+static bool
+reserve(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    struct msg_partials *partials = &socket->partials;
+    size_t bytes = peer->input.need_bytes, bytes_max = socket->options.recv_bytes_max;
+    if (bytes <= UNRESERVED_BYTES_MAX || bytes <= peer->input.reserved_bytes)
+        return true;
+    uint64_t queued_bytes = socket->stats.traffic.recv_queue_bytes;
+    uint64_t after = queued_bytes + partials->bytes + bytes - peer->input.reserved_bytes;
+    if (after > bytes_max / 4 * 3 && partials->overdrawn != peer) {
+        if (partials->overdrawn || queued_bytes >= bytes_max) {
+            pause_on(peer, &partials->released, skein_deadline_in(RESERVE_RETRY_NS));
+            return false;
+        }
+        partials->overdrawn = peer;
+    }
+    set_reservation(peer, bytes);
+    return true;
+}
+
+static void
+on_stalled(struct msg_peer *peer)
+{
+    if (list_is_empty(&peer->socket->partials.released.waiters))
+        return;
+    if (!peer->extended)
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
+    msg_peer_fail(peer, -ENOBUFS,
+                  "the peer stopped in the middle of a message, and others need the memory");
+}
+
+/* ---- reading ---- */
 
 /* **Returns** how many bytes were added. */
 static size_t
 read_stream(struct msg_peer *peer)
 {
     struct msg_input *input = &peer->input;
-    size_t room = make_room(peer);
+    size_t room = reserve(peer) ? make_room(peer) : 0;
     if (room == 0)
         return 0;
     bool may_shrink = input->buffer.count > BUFFER_BYTES_MIN &&
                       (input->need_bytes <= BUFFER_BYTES_MIN || input->message_bytes > 0);
-    ssize_t n = skein_stream_read(peer->stream, input->end, room,
-                                  may_shrink ? skein_coarse_now_ns() + IDLE_NS : SKEIN_NEVER);
+    uint64_t deadline_ns = SKEIN_NEVER;
+    if (may_shrink)
+        deadline_ns = skein_coarse_now_ns() + IDLE_NS;
+    else if (input->reserved_bytes > 0)
+        deadline_ns = skein_deadline_in(peer->socket->options.heartbeat_timeout_ns);
+    ssize_t n = skein_stream_read(peer->stream, input->end, room, deadline_ns);
     if (n == -SKEIN_ETIMEDOUT && may_shrink)
         on_idle(peer);
+    else if (n == -SKEIN_ETIMEDOUT && deadline_ns <= skein_now_ns())
+        on_stalled(peer);
     else if (n <= 0)
         on_end(peer, n);
     if (n <= 0)
@@ -157,18 +259,14 @@ static void
 wait_for_budget(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
-    bool shared = socket->stats.traffic.recv_queue_bytes >= socket->options.recv_bytes_max;
-    peer->paused = true;
-    int rc = skein_wait(shared ? &socket->inbox.drained : &peer->resumed, SKEIN_NEVER);
-    peer->paused = false;
-    peer->control.silent_ns = 0;
-    if (rc < 0)
-        msg_peer_fail(peer, rc, NULL);
+    bool shared = socket->stats.traffic.recv_queue_bytes >= socket->partials.inbox_bytes_max;
+    pause_on(peer, shared ? &socket->inbox.drained : &peer->resumed, SKEIN_NEVER);
 }
 
 static void
 consume(struct msg_peer *peer)
 {
+    const uint8_t *at = peer->input.at;
     peer->input.read_ns = skein_coarse_now_ns();
     if (peer->dialect == SKEIN_MSG_DIALECT_MSG)
         msg_native_consume(peer);
@@ -179,6 +277,8 @@ consume(struct msg_peer *peer)
     msg_stats_flush_latency(peer);
     if (MSG_UNLIKELY(peer->socket->closing))
         msg_inbox_discard(peer->socket);
+    if (MSG_UNLIKELY(peer->input.reserved_bytes > 0) && peer->input.at != at)
+        release_reservation(peer);
 }
 
 void
@@ -211,4 +311,6 @@ msg_reader_run(struct msg_peer *peer)
         socket->stats.traffic.received_bytes += n;
         msg_stats_sample(peer);
     }
+    if (peer->input.reserved_bytes > 0)
+        release_reservation(peer);
 }

@@ -64,6 +64,7 @@ write_batch(struct msg_peer *peer)
             msg_peer_fail(peer, rc, NULL);
         return;
     }
+    peer->control.last_write_count = peer->in_flight_count;
     peer->in_flight_count = 0;
     peer->wrote_ns = skein_coarse_now_ns();
     peer->traffic.sent_bytes += bytes;

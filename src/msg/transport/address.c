@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* HOST:PORT, for the transports that run over IP. */
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,6 +11,8 @@
 #include "msg/transport/builtin.h"
 #include "net/addr.h"
 #include "skein/dns.h"
+
+static const uint8_t ipv4_prefix[12] = {[10] = 0xff, 0xff};
 
 int
 skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYTES], uint16_t *out_port,
@@ -18,9 +23,10 @@ skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYTES],
         return msg_explain(-SKEIN_EINVALID, out_why, "the port is missing; write HOST:PORT");
     size_t digit_count = strspn(colon + 1, "0123456789");
     unsigned long port = strtoul(colon + 1, NULL, 10);
-    if (digit_count == 0 || digit_count > 5 || colon[1 + digit_count] || port > UINT16_MAX)
+    if (strcmp(colon + 1, "*") != 0 &&
+        (digit_count == 0 || digit_count > 5 || colon[1 + digit_count] || port > UINT16_MAX))
         return msg_explain(-SKEIN_EINVALID, out_why,
-                           "the port must be a number up to 65535, with nothing after it");
+                           "the port must be a number up to 65535 or *, with nothing after it");
     size_t count = (size_t)(colon - address);
     bool bracketed = count >= 2 && address[0] == '[' && colon[-1] == ']';
     if (bracketed) {
@@ -68,24 +74,84 @@ msg_address_resolver(struct skein_msg_socket *socket, struct skein_dns **out_dns
     return 0;
 }
 
+bool
+msg_address_has_family(const struct skein_addr *addr, enum skein_dns_family family)
+{
+    return family == SKEIN_DNS_ANY ||
+           (memcmp(addr->ip, ipv4_prefix, sizeof(ipv4_prefix)) == 0) == (family == SKEIN_DNS_V4);
+}
+
+bool
+msg_address_literal_in(const char *host, uint16_t port, enum skein_dns_family family,
+                       struct skein_addr *out_addr)
+{
+    if (family == SKEIN_DNS_V6 && (!host[0] || strcmp(host, "*") == 0))
+        host = "::";
+    else if (family == SKEIN_DNS_V6 && strcmp(host, "localhost") == 0)
+        host = "::1";
+    return msg_address_is_literal(host, port, out_addr);
+}
+
+/* The backend has no call for this, so the name of an interface means the same in the simulator. */
+static bool
+find_interface(const char *name, int family, struct skein_addr *out_addr)
+{
+    struct ifaddrs *list, *at;
+    if (strlen(name) >= IF_NAMESIZE || getifaddrs(&list) < 0)
+        return false;
+    for (at = list; at; at = at->ifa_next)
+        if (at->ifa_addr && at->ifa_addr->sa_family == family && strcmp(at->ifa_name, name) == 0)
+            break;
+    *out_addr = (struct skein_addr){0};
+    if (at && family == AF_INET) {
+        struct sockaddr_in ipv4;
+        memcpy(&ipv4, at->ifa_addr, sizeof(ipv4));
+        memcpy(out_addr->ip, ipv4_prefix, sizeof(ipv4_prefix));
+        memcpy(out_addr->ip + sizeof(ipv4_prefix), &ipv4.sin_addr, sizeof(ipv4.sin_addr));
+    } else if (at) {
+        struct sockaddr_in6 ipv6;
+        memcpy(&ipv6, at->ifa_addr, sizeof(ipv6));
+        memcpy(out_addr->ip, &ipv6.sin6_addr, sizeof(out_addr->ip));
+        out_addr->scope = ipv6.sin6_scope_id;
+    }
+    bool found = at != NULL;
+    freeifaddrs(list);
+    return found;
+}
+
+int
+msg_address_resolve_in(const struct skein_msg_place *place, enum skein_dns_family family,
+                       struct skein_dns_addresses *out_found, char *out_why, uint64_t deadline_ns)
+{
+    char host[SKEIN_MSG_URL_BYTES] = "";
+    uint16_t port = 0;
+    struct skein_addr *first = &out_found->list[0];
+    int rc = skein_msg_address_split(place->address, host, &port, out_why);
+    if (rc < 0)
+        return rc;
+    out_found->count = 1;
+    bool known =
+        msg_address_literal_in(host, port, family, first) ||
+        (place->listens && family != SKEIN_DNS_V6 && find_interface(host, AF_INET, first)) ||
+        (place->listens && family != SKEIN_DNS_V4 && find_interface(host, AF_INET6, first));
+    struct skein_dns *dns;
+    if (!known && (rc = msg_address_resolver(place->socket, &dns)) == 0)
+        rc = skein_dns_lookup(dns, host, family, out_found, deadline_ns);
+    if (rc < 0)
+        return msg_explain(rc, out_why, "cannot resolve the host name: %s",
+                           skein_dns_error_text(rc));
+    for (uint32_t i = 0; i < out_found->count; i++)
+        out_found->list[i].port = port;
+    return 0;
+}
+
 int
 skein_msg_address_resolve(const struct skein_msg_place *place, struct skein_addr *out_addr,
                           char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
 {
-    char host[SKEIN_MSG_URL_BYTES] = "";
-    uint16_t port = 0;
-    int rc = skein_msg_address_split(place->address, host, &port, out_why);
-    if (rc < 0 || msg_address_is_literal(host, port, out_addr))
-        return rc;
-    struct skein_dns *dns;
-    struct skein_dns_addresses found;
-    rc = msg_address_resolver(place->socket, &dns);
+    struct skein_dns_addresses found = {0};
+    int rc = msg_address_resolve_in(place, SKEIN_DNS_ANY, &found, out_why, deadline_ns);
     if (rc == 0)
-        rc = skein_dns_lookup(dns, host, SKEIN_DNS_ANY, &found, deadline_ns);
-    if (rc < 0)
-        return msg_explain(rc, out_why, "cannot resolve the host name: %s",
-                           skein_dns_error_text(rc));
-    *out_addr = found.list[0];
-    out_addr->port = port;
-    return 0;
+        *out_addr = found.list[0];
+    return rc;
 }

@@ -6,8 +6,9 @@
 #include "base/assert.h"
 
 static const struct skein_msg_transport *const transports[] = {
-    &msg_transport_ws,  &msg_transport_wss, &msg_transport_inproc,  &msg_transport_ipc,
-    &msg_transport_tcp, &msg_transport_tls, &msg_transport_tls_tcp, &msg_transport_quic,
+    &msg_transport_ws,   &msg_transport_wss,  &msg_transport_inproc,   &msg_transport_ipc,
+    &msg_transport_tcp,  &msg_transport_tls,  &msg_transport_tls_tcp,  &msg_transport_quic,
+    &msg_transport_tcp4, &msg_transport_tcp6, &msg_transport_abstract,
 };
 
 const struct skein_msg_transport *

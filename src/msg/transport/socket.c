@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* tcp:// and ipc://, over the kernel's stream sockets. */
+/* tcp://, ipc:// and their variants, over the kernel's stream sockets. */
+#include <ctype.h>
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -134,6 +137,20 @@ is_connected_to_itself(int handle)
 }
 
 static int
+adopt(const struct skein_msg_place *place, int handle, struct skein_stream **out_stream)
+{
+    if (handle < 0)
+        return handle;
+    if (is_connected_to_itself(handle)) {
+        skein_close(handle);
+        return -ECONNREFUSED;
+    }
+    keep_alive(place->socket, handle);
+    *out_stream = skein_stream_from_socket(handle);
+    return 0;
+}
+
+static int
 tcp_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
 {
@@ -147,29 +164,28 @@ tcp_connect(const struct skein_msg_place *place, struct skein_stream **out_strea
     int handle = msg_address_is_literal(host, port, &remote.addr)
                      ? skein_net_connect(&remote, &options, deadline_ns)
                      : dial_name(place, host, port, out_why, deadline_ns);
-    if (handle < 0)
-        return handle;
-    if (is_connected_to_itself(handle)) {
-        skein_close(handle);
-        return -ECONNREFUSED;
-    }
-    keep_alive(place->socket, handle);
-    *out_stream = skein_stream_from_socket(handle);
-    return 0;
+    return adopt(place, handle, out_stream);
+}
+
+static int
+listen_in(enum skein_dns_family family, const struct skein_msg_place *place, void **out_listener,
+          char *out_address, char *out_why)
+{
+    struct skein_dns_addresses found = {0};
+    int rc = msg_address_resolve_in(place, family, &found, out_why,
+                                    skein_deadline_in(place->socket->options.handshake_ns));
+    if (rc == 0)
+        rc = open_listener(place, (struct skein_endpoint){.addr = found.list[0]}, out_listener);
+    if (rc == 0)
+        net_addr_format(&((struct listener *)*out_listener)->local.addr, out_address);
+    return rc;
 }
 
 static int
 tcp_listen(const struct skein_msg_place *place, void **out_listener,
            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
 {
-    struct skein_endpoint local = {0};
-    int rc = skein_msg_address_resolve(place, &local.addr, out_why,
-                                       skein_deadline_in(place->socket->options.handshake_ns));
-    if (rc == 0)
-        rc = open_listener(place, local, out_listener);
-    if (rc == 0)
-        net_addr_format(&((struct listener *)*out_listener)->local.addr, out_address);
-    return rc;
+    return listen_in(SKEIN_DNS_ANY, place, out_listener, out_address, out_why);
 }
 
 const struct skein_msg_transport msg_transport_tcp = {.scheme = "tcp",
@@ -178,6 +194,68 @@ const struct skein_msg_transport msg_transport_tcp = {.scheme = "tcp",
                                                       .listen = tcp_listen,
                                                       .accept = socket_accept,
                                                       .close = socket_close};
+
+/* ---- tcp4 and tcp6 ---- */
+
+static int
+check_in(enum skein_dns_family family, const struct skein_msg_place *place, char *out_why)
+{
+    char host[SKEIN_MSG_URL_BYTES] = "";
+    uint16_t port = 0;
+    struct skein_addr addr;
+    int rc = tcp_check(place, out_why);
+    if (rc == 0)
+        rc = skein_msg_address_split(place->address, host, &port, out_why);
+    if (rc == 0 && msg_address_literal_in(host, port, family, &addr) &&
+        !msg_address_has_family(&addr, family))
+        return msg_explain(-SKEIN_EINVALID, out_why, "this is no IPv%d address; tcp:// takes both",
+                           family == SKEIN_DNS_V4 ? 4 : 6);
+    return rc;
+}
+
+static int
+connect_in(enum skein_dns_family family, const struct skein_msg_place *place,
+           struct skein_stream **out_stream, char *out_why, uint64_t deadline_ns)
+{
+    struct skein_net_options options = net_options_of(place);
+    struct skein_dns_addresses found = {0};
+    int rc = msg_address_resolve_in(place, family, &found, out_why, deadline_ns);
+    if (rc < 0)
+        return rc;
+    int handle = -ECONNREFUSED;
+    for (uint32_t i = 0; handle < 0 && i < found.count; i++) {
+        /* An address that does not answer must leave time for the next ones. */
+        uint64_t left_ns = deadline_ns - msg_min(skein_now_ns(), deadline_ns);
+        handle = skein_net_connect(&(struct skein_endpoint){.addr = found.list[i]}, &options,
+                                   skein_deadline_in(left_ns / (found.count - i)));
+    }
+    return adopt(place, handle, out_stream);
+}
+
+#define TCP_IN_FAMILY(name, family)                                                             \
+    static int name##_check(const struct skein_msg_place *place, char why[SKEIN_MSG_WHY_BYTES]) \
+    {                                                                                           \
+        return check_in(family, place, why);                                                    \
+    }                                                                                           \
+    static int name##_connect(const struct skein_msg_place *place, struct skein_stream **out,   \
+                              char why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)              \
+    {                                                                                           \
+        return connect_in(family, place, out, why, deadline_ns);                                \
+    }                                                                                           \
+    static int name##_listen(const struct skein_msg_place *place, void **out,                   \
+                             char address[SKEIN_MSG_URL_BYTES], char why[SKEIN_MSG_WHY_BYTES])  \
+    {                                                                                           \
+        return listen_in(family, place, out, address, why);                                     \
+    }                                                                                           \
+    const struct skein_msg_transport msg_transport_##name = {.scheme = #name,                   \
+                                                             .check = name##_check,             \
+                                                             .connect = name##_connect,         \
+                                                             .listen = name##_listen,           \
+                                                             .accept = socket_accept,           \
+                                                             .close = socket_close}
+
+TCP_IN_FAMILY(tcp4, SKEIN_DNS_V4);
+TCP_IN_FAMILY(tcp6, SKEIN_DNS_V6);
 
 /* ---- ipc ---- */
 
@@ -192,10 +270,10 @@ ipc_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES]
 }
 
 static struct skein_endpoint
-ipc_endpoint(const struct skein_msg_place *place)
+ipc_endpoint(const char *path)
 {
     struct skein_endpoint endpoint = {.is_unix = true};
-    snprintf(endpoint.unix_addr.path, sizeof(endpoint.unix_addr.path), "%s", place->address);
+    snprintf(endpoint.unix_addr.path, sizeof(endpoint.unix_addr.path), "%.107s", path);
     return endpoint;
 }
 
@@ -203,7 +281,7 @@ static int
 ipc_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
 {
-    struct skein_endpoint remote = ipc_endpoint(place);
+    struct skein_endpoint remote = ipc_endpoint(place->address);
     struct skein_net_options options = net_options_of(place);
     return skein_stream_connect(out_stream, &remote, &options, deadline_ns);
 }
@@ -212,7 +290,11 @@ static int
 ipc_listen(const struct skein_msg_place *place, void **out_listener,
            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
 {
-    return open_listener(place, ipc_endpoint(place), out_listener);
+    if (strcmp(place->address, "*") != 0)
+        return open_listener(place, ipc_endpoint(place->address), out_listener);
+    /* As in ZeroMQ, this picks a name. An abstract one leaves no file behind. */
+    snprintf(out_address, SKEIN_MSG_URL_BYTES, "@skein-%016" PRIx64, skein_random());
+    return open_listener(place, ipc_endpoint(out_address), out_listener);
 }
 
 const struct skein_msg_transport msg_transport_ipc = {.scheme = "ipc",
@@ -222,3 +304,59 @@ const struct skein_msg_transport msg_transport_ipc = {.scheme = "ipc",
                                                       .listen = ipc_listen,
                                                       .accept = socket_accept,
                                                       .close = socket_close};
+
+/* ---- abstract: nng's spelling of ipc://@NAME, with percent-encoding ---- */
+
+static int
+abstract_endpoint(const char *name, struct skein_endpoint *out_endpoint, char *out_why)
+{
+    *out_endpoint = ipc_endpoint("@");
+    size_t count = 1;
+    for (; *name && count < SKEIN_UNIX_PATH_BYTES - 1; count++) {
+        char byte = *name++;
+        if (byte == '%' && isxdigit((uint8_t)name[0]) && isxdigit((uint8_t)name[1])) {
+            byte = (char)strtoul((const char[]){name[0], name[1], 0}, NULL, 16);
+            name += 2;
+        }
+        out_endpoint->unix_addr.path[count] = byte;
+    }
+    if (*name || count == 1 || strlen(out_endpoint->unix_addr.path) != count)
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "the name must have 1 to %d bytes, none of them zero",
+                           SKEIN_UNIX_PATH_BYTES - 2);
+    return 0;
+}
+
+static int
+abstract_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_endpoint endpoint;
+    return abstract_endpoint(place->address, &endpoint, out_why);
+}
+
+static int
+abstract_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
+                 char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+{
+    struct skein_endpoint remote;
+    struct skein_net_options options = net_options_of(place);
+    int rc = abstract_endpoint(place->address, &remote, out_why);
+    return rc < 0 ? rc : skein_stream_connect(out_stream, &remote, &options, deadline_ns);
+}
+
+static int
+abstract_listen(const struct skein_msg_place *place, void **out_listener,
+                char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    struct skein_endpoint local;
+    int rc = abstract_endpoint(place->address, &local, out_why);
+    return rc < 0 ? rc : open_listener(place, local, out_listener);
+}
+
+const struct skein_msg_transport msg_transport_abstract = {.scheme = "abstract",
+                                                           .sp_ipc_framing = true,
+                                                           .check = abstract_check,
+                                                           .connect = abstract_connect,
+                                                           .listen = abstract_listen,
+                                                           .accept = socket_accept,
+                                                           .close = socket_close};

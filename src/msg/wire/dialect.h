@@ -22,6 +22,9 @@ struct msg_outgoing {
 /* Enough for the frames around one part, also with CURVE and a request's envelope. */
 #define MSG_FRAMING_BYTES 128
 
+#define MSG_ENVELOPE_PART_COUNT_MAX 32
+#define MSG_SP_ROUTE_BYTES_MAX 64
+
 /* msg_outgoing_init - measure @message. Afterwards call msg_outgoing_deinit, unless this fails.
  * **Returns** 0; -SKEIN_ETOOBIG. */
 static inline int
@@ -57,7 +60,8 @@ msg_outgoing_deinit(struct msg_outgoing *out)
 static inline bool
 msg_topic_is_separate(const struct skein_msg *message)
 {
-    return message->topic.count > 0 && !(message->flags & SKEIN_MSG_TOPIC_IN_BODY);
+    return message->topic.count > 0 ? !(message->flags & SKEIN_MSG_TOPIC_IN_BODY)
+                                    : (message->flags & SKEIN_MSG_TOPIC_EMPTY) != 0;
 }
 
 /* msg_payload_bytes - the size of the body and the parts. */
@@ -120,6 +124,13 @@ void msg_zmtp_put_filter(struct msg_peer *peer, bool add, const void *prefix, si
 /* Probes that a peer without Skein's extensions answers. */
 void msg_native_put_ping(struct msg_peer *peer);
 void msg_zmtp_put_ping(struct msg_peer *peer);
+
+/* msg_zmtp_route_split - list the parts of a request's envelope. **Returns** their number. */
+size_t msg_zmtp_route_split(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes,
+                            struct skein_bytes out_parts[MSG_ENVELOPE_PART_COUNT_MAX]);
+/* msg_zmtp_route_join - the reverse, in a new buffer whose `buf` is NULL without memory. */
+struct skein_bytes msg_zmtp_route_join(const struct msg_peer *peer, const struct skein_bytes *parts,
+                                       size_t count);
 
 /* msg_sp_protocol - the WebSocket subprotocol of the side that listens. */
 const char *msg_sp_protocol(enum skein_msg_pattern pattern, bool listens);

@@ -60,6 +60,8 @@ enum frame_type { FRAME_TOKEN = 1, FRAME_DATA = 2, FRAME_TOPIC = 3, FRAME_CONTRO
 #define FRAME_FLAG_PARTS 0x80u       /* extension: the body is a list of parts */
 #define FRAME_FLAG_TRACE 0x20u       /* extension: the last part is a trace context */
 #define FRAME_FLAG_ERROR 0x40u       /* extension: an error reply */
+#define FRAME_FLAG_IN_BODY 0x10u     /* extension: SKEIN_MSG_TOPIC_IN_BODY */
+#define FRAME_FLAG_EMPTY 0x08u       /* extension: SKEIN_MSG_TOPIC_EMPTY */
 
 static inline enum frame_result
 frame_parse_msg(const uint8_t *data, size_t count, struct frame *out)

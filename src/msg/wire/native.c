@@ -15,12 +15,16 @@
 #define OFFER_ID UINT32_C(0x534b4e31) /* "SKN1" */
 #define OFFER_FILTER "MSG.SKEIN.1"
 #define OFFER_PREFIX_FILTER "MSG.SKEIN.1.prefix"
+/* In the offer's sequence number, because a subscriber's HELLO comes only after its filters. */
+#define OFFER_TAKES_SHAPES 1u
 #define SUBSCRIBE "MSG.SUB."
 #define UNSUBSCRIBE "MSG.UNSUB."
 
 #define CONTROL_BYTES_MAX 4096
 #define PART_HEADER_BYTES ((size_t)4)
-#define EXTENSION_FLAGS (FRAME_FLAG_PARTS | FRAME_FLAG_ERROR | FRAME_FLAG_TRACE)
+#define EXTENSION_FLAGS \
+    (FRAME_FLAG_PARTS | FRAME_FLAG_ERROR | FRAME_FLAG_TRACE | FRAME_FLAG_IN_BODY | FRAME_FLAG_EMPTY)
+#define SHAPE_FLAGS (SKEIN_MSG_TOPIC_IN_BODY | SKEIN_MSG_TOPIC_EMPTY)
 
 static bool
 equals(const uint8_t *data, size_t count, const char *text)
@@ -83,6 +87,10 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     unsigned flags = out->is_error && peer->extended ? FRAME_FLAG_ERROR : 0;
     struct skein_bytes body = message->body, joined = {0};
     struct skein_msg traced;
+    /* So that the next forwarder gives ZeroMQ peers the parts that were published. */
+    if (peer->role == ROLE_PUBLISH && peer->control.takes_shapes)
+        flags |= (message->flags & SKEIN_MSG_TOPIC_IN_BODY ? FRAME_FLAG_IN_BODY : 0) |
+                 (message->flags & SKEIN_MSG_TOPIC_EMPTY ? FRAME_FLAG_EMPTY : 0);
     if ((message->flags & MSG_TRACE_TO_SEND) && peer->control.takes_traces) {
         traced = *message;
         traced.part_count++;
@@ -125,7 +133,8 @@ msg_native_put(struct msg_peer *peer, struct msg_outgoing *out)
 {
     const struct skein_msg *message = out->message;
     if (MSG_UNLIKELY(message->part_count > 0 || out->is_error ||
-                     (message->flags & MSG_TRACE_TO_SEND) || peer->socket->options.compression ||
+                     (message->flags & (MSG_TRACE_TO_SEND | SHAPE_FLAGS)) ||
+                     peer->socket->options.compression ||
                      (message->body.count == 4 && !peer->extended)))
         return put_unusual(peer, out);
     return put_frame(peer, out, 0, &message->body);
@@ -147,16 +156,23 @@ msg_native_put_ping(struct msg_peer *peer)
     put_health_check(peer, 0, "PING");
 }
 
-void
-msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count)
+static void
+put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count, uint32_t sequence)
 {
     const char *verb = add ? SUBSCRIBE : UNSUBSCRIBE;
     size_t topic_bytes = strlen(verb) + count;
     uint8_t *frame = msg_peer_reserve(peer, FRAME_TOPIC_HEADER_BYTES + topic_bytes);
     if (!frame)
         return;
-    uint8_t *topic = frame_put_topic(frame, 0, topic_bytes, msg_stamp_us(peer->socket), 0, 0);
+    uint8_t *topic =
+        frame_put_topic(frame, 0, topic_bytes, msg_stamp_us(peer->socket), sequence, 0);
     frame_copy(frame_copy(topic, verb, strlen(verb)), filter, count);
+}
+
+void
+msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count)
+{
+    put_filter(peer, add, filter, count, 0);
 }
 
 int
@@ -178,10 +194,12 @@ msg_native_greet(struct msg_peer *peer)
     if (asks)
         put_health_check(peer, OFFER_ID, "PING");
     else
-        msg_native_put_filter(peer, false, filter, strlen(filter));
+        put_filter(peer, false, filter, strlen(filter), OFFER_TAKES_SHAPES);
     msg_peer_wake_writer(peer);
-    /* A server recognizes a repeated request by the HELLO before it, so wait for its answer. */
-    return asks && socket->options.resend ? peer->error : msg_peer_ready(peer);
+    /* A server needs the HELLO before the first request, to recognize a repeated request or to know
+     * the routing id, so wait for its answer. */
+    bool needs_hello = socket->options.resend || msg_peer_own_routing_id(peer).count > 0;
+    return asks && needs_hello ? peer->error : msg_peer_ready(peer);
 }
 
 /* ---- receiving ---- */
@@ -201,6 +219,7 @@ on_first_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *
     if (offer && !peer->endpoint->options.no_extensions) {
         peer->extended = true;
         peer->control.prefixes = prefixes;
+        peer->control.takes_shapes = !asks && (frame->id & OFFER_TAKES_SHAPES);
         msg_control_put_hello(peer);
         msg_peer_wake_writer(peer);
     }
@@ -323,6 +342,9 @@ decode(struct msg_peer *peer, unsigned flags, struct skein_msg *message)
     }
     if ((flags & FRAME_FLAG_ERROR) && (peer->role == ROLE_ASK || peer->role == ROLE_PLAIN))
         message->status = -EREMOTEIO;
+    if (peer->role == ROLE_SUBSCRIBE)
+        message->flags |= (flags & FRAME_FLAG_IN_BODY ? SKEIN_MSG_TOPIC_IN_BODY : 0) |
+                          (flags & FRAME_FLAG_EMPTY ? SKEIN_MSG_TOPIC_EMPTY : 0);
     size_t trace_bytes = flags & FRAME_FLAG_TRACE ? TRACE_CONTEXT_BYTES : 0;
     int rc = flags & FRAME_FLAG_PARTS ? split_parts(peer->socket, message, trace_bytes) : 0;
     return rc == 0 && trace_bytes ? msg_trace_detach(message) : rc;
@@ -355,7 +377,7 @@ on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes 
             msg_subscriber_on_sequence(peer, frame->id);
         peer->sequence++;
     }
-    struct skein_msg *message = msg_inbox_begin(peer->socket, body);
+    struct skein_msg *message = msg_inbox_begin(peer->lane, body);
     if (MSG_UNLIKELY(frame->flags != 0)) {
         struct frame copy = *frame; /* keeps the caller's in registers */
         if (!decode_or_drop(peer, &copy, message))

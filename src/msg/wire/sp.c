@@ -9,7 +9,6 @@
 #define PAIR1 0x11
 /* The top bit marks the request id, which ends the backtrace that forwarding devices build. */
 #define ID_BIT UINT32_C(0x80000000)
-#define ROUTE_BYTES_MAX 64
 
 static const struct {
     uint16_t number;
@@ -137,7 +136,7 @@ header_bytes_of(const struct msg_peer *peer, const uint8_t *data, size_t count)
         return count >= 4 ? 4 : -1;
     if (peer->role != ROLE_ANSWER)
         return 0;
-    for (size_t at = 0; at + 4 <= msg_min(count, ROUTE_BYTES_MAX); at += 4)
+    for (size_t at = 0; at + 4 <= msg_min(count, MSG_SP_ROUTE_BYTES_MAX); at += 4)
         if (frame_load(data + at, 4) & ID_BIT)
             return (ssize_t)at + 4;
     return -1;
@@ -162,7 +161,7 @@ on_message(struct msg_peer *peer, const uint8_t *data, size_t count)
         return;
     }
     struct skein_msg *message =
-        msg_inbox_begin(socket, msg_view(peer->input.buffer.buf, data + skip, count));
+        msg_inbox_begin(peer->lane, msg_view(peer->input.buffer.buf, data + skip, count));
     if (peer->role == ROLE_ASK) {
         msg_requests_on_reply(peer, message, (uint32_t)frame_load(data, 4) & ~ID_BIT);
     } else if (peer->role == ROLE_SUBSCRIBE) {
@@ -187,7 +186,7 @@ msg_sp_consume(struct msg_peer *peer)
             msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent an unknown type of SP message");
             return;
         }
-        if (frame.body_bytes > peer->socket->options.message_bytes_max + ROUTE_BYTES_MAX) {
+        if (frame.body_bytes > peer->socket->options.message_bytes_max + MSG_SP_ROUTE_BYTES_MAX) {
             msg_peer_too_big(peer, frame.body_bytes);
             return;
         }

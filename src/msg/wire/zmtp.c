@@ -5,7 +5,6 @@
 
 /* Beyond message_bytes_max and the parts: an envelope or a topic. */
 #define ENVELOPE_BYTES_MAX ((size_t)66 << 10)
-#define ENVELOPE_PART_COUNT_MAX 32
 #define PING_CONTEXT_BYTES_MAX 16
 
 /* ---- sending ---- */
@@ -64,6 +63,33 @@ next_part(const struct msg_peer *peer, const uint8_t **at)
     return part;
 }
 
+size_t
+msg_zmtp_route_split(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes,
+                     struct skein_bytes out_parts[MSG_ENVELOPE_PART_COUNT_MAX])
+{
+    size_t count = 0;
+    for (const uint8_t *at = route; (uintptr_t)at - (uintptr_t)route < route_bytes;)
+        out_parts[count++] = next_part(peer, &at).bytes;
+    return count;
+}
+
+/* A route has the layout of received frames, which keep the room that encryption needed. */
+struct skein_bytes
+msg_zmtp_route_join(const struct msg_peer *peer, const struct skein_bytes *parts, size_t count)
+{
+    size_t overhead = peer->zmtp->encrypted ? CURVE_OVERHEAD_BYTES : 0, bytes = 0;
+    for (size_t i = 0; i < count; i++)
+        bytes += frame_bytes(peer, parts[i].count);
+    struct skein_bytes route = msg_buffer_alloc(peer->queue.buffers, bytes);
+    uint8_t *at = msg_writable(route);
+    for (size_t i = 0; route.buf && i < count; i++) {
+        at = frame_put_zmtp(at, ZMTP_FLAG_MORE, overhead + parts[i].count);
+        at = frame_copy(at + overhead, parts[i].data, parts[i].count);
+    }
+    route.count = bytes;
+    return route;
+}
+
 /* **Returns** the number of frames that precede the body. */
 static size_t
 list_envelope(const struct msg_peer *peer, const struct msg_outgoing *out, uint8_t id[4],
@@ -76,10 +102,8 @@ list_envelope(const struct msg_peer *peer, const struct msg_outgoing *out, uint8
         out_frames[count++] = skein_bytes_static(id, 4);
         out_frames[count++] = (struct skein_bytes){0};
     } else if (peer->role == ROLE_ANSWER) {
-        for (const uint8_t *at = out->route; at < out->route + out->id;)
-            out_frames[count++] = next_part(peer, &at).bytes;
-    } else if (peer->role == ROLE_PUBLISH &&
-               (msg_topic_is_separate(message) || message->part_count > 0)) {
+        count = msg_zmtp_route_split(peer, out->route, out->id, out_frames);
+    } else if (peer->role == ROLE_PUBLISH && msg_topic_is_separate(message)) {
         out_frames[count++] = message->topic;
     }
     return count;
@@ -91,7 +115,7 @@ msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out)
     static const struct skein_bytes nothing;
     const struct skein_msg *message = out->message;
     uint8_t id[4];
-    struct skein_bytes envelope[ENVELOPE_PART_COUNT_MAX];
+    struct skein_bytes envelope[MSG_ENVELOPE_PART_COUNT_MAX];
     size_t count = list_envelope(peer, out, id, envelope);
     bool simple = message->part_count == 0 && !peer->zmtp->encrypted;
     size_t bytes = frame_bytes(peer, message->body.count) - (simple ? message->body.count : 0);
@@ -181,7 +205,7 @@ on_command(struct msg_peer *peer, struct skein_bytes command)
 static size_t
 skip_envelope(const struct msg_peer *peer, const uint8_t **at, size_t part_count)
 {
-    for (size_t count = 1; count < part_count && count <= ENVELOPE_PART_COUNT_MAX; count++)
+    for (size_t count = 1; count < part_count && count <= MSG_ENVELOPE_PART_COUNT_MAX; count++)
         if (next_part(peer, at).bytes.count == 0)
             return count;
     return 0;
@@ -193,7 +217,7 @@ begin_message(struct msg_peer *peer, const uint8_t *at, size_t part_count)
 {
     struct skein_bytes body = next_part(peer, &at).bytes;
     struct skein_msg *message =
-        msg_inbox_begin(peer->socket, msg_view(peer->input.buffer.buf, body.data, body.count));
+        msg_inbox_begin(peer->lane, msg_view(peer->input.buffer.buf, body.data, body.count));
     if (part_count > 1 && !msg_parts_open(message, part_count - 1)) {
         skein_msg_release(message, 1);
         msg_peer_fail(peer, -SKEIN_ENOMEM, NULL);
@@ -217,10 +241,12 @@ on_message(struct msg_peer *peer, const uint8_t *begin, size_t part_count)
     const uint8_t *at = begin, *second = begin;
     struct skein_bytes first = next_part(peer, &second).bytes;
     size_t skipped = 0;
-    if (peer->role == ROLE_PUBLISH) { /* a subscription of ZMTP 3.0 */
-        if (first.count > 0 && first.data[0] <= 1)
-            msg_publisher_on_filter(peer, first.data[0], TOPIC_PREFIX, first.data + 1,
-                                    first.count - 1);
+    if (peer->role == ROLE_PUBLISH && first.count > 0 && first.data[0] <= 1) { /* as in ZMTP 3.0 */
+        msg_publisher_on_filter(peer, first.data[0], TOPIC_PREFIX, first.data + 1, first.count - 1);
+        return;
+    }
+    if (peer->role == ROLE_PUBLISH && !peer->socket->relays_filters) {
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_FILTERED, 1);
         return;
     }
     if (peer->socket->pattern == SKEIN_MSG_PUSH) {
@@ -245,6 +271,8 @@ on_message(struct msg_peer *peer, const uint8_t *begin, size_t part_count)
     } else if (peer->role == ROLE_SUBSCRIBE) {
         if (skipped > 0)
             message->topic = msg_view(message->body.buf, first.data, first.count);
+        if (skipped > 0 && first.count == 0)
+            message->flags = SKEIN_MSG_TOPIC_EMPTY;
         msg_subscriber_on_unfiltered(peer, message, skipped > 0);
     } else {
         message->internal.route = begin;
@@ -302,7 +330,7 @@ scan_frame(struct msg_peer *peer)
         on_command(peer, skein_bytes_static(at + skip, bytes - skip));
         if (zmtp->part_count > 0)
             return true;
-    } else if (++zmtp->part_count > SKEIN_MSG_PART_COUNT_MAX + ENVELOPE_PART_COUNT_MAX) {
+    } else if (++zmtp->part_count > SKEIN_MSG_PART_COUNT_MAX + MSG_ENVELOPE_PART_COUNT_MAX) {
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_TOO_BIG, 1);
         msg_peer_fail(peer, -SKEIN_ETOOBIG, "the peer sent a message of more than %d parts",
                       SKEIN_MSG_PART_COUNT_MAX);

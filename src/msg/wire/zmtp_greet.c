@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "msg/wire/dialect.h"
+#include "msg/pattern/pattern.h"
 #include "msg/wire/zmtp_handshake.h"
 
 static const struct {
@@ -109,14 +109,14 @@ run(struct msg_peer *peer, const uint8_t *first, struct greeting *greeting, uint
     static const enum zmtp_mechanism mechanisms[] = {ZMTP_NULL, ZMTP_PLAIN, ZMTP_CURVE};
     struct skein_msg_zmtp_options *options = &peer->endpoint->options.zmtp;
     const char *type = type_of(peer->socket->pattern);
-    const char *id = options->routing_id;
+    struct skein_bytes id = msg_peer_own_routing_id(peer);
     const struct zmtp_property properties[] = {{"Socket-Type", type, strlen(type)},
-                                               {"Identity", id, id ? strlen(id) : 0}};
+                                               {"Identity", id.data, id.count}};
     struct zmtp_config config = {.mechanism = mechanisms[options->mechanism],
                                  .as_server =
                                      peer->endpoint->place.listens != options->reverse_roles,
                                  .properties = properties,
-                                 .property_count = id ? 2 : 1,
+                                 .property_count = id.count > 0 ? 2 : 1,
                                  .username = options->username,
                                  .password = options->password,
                                  .admit = admit,
@@ -150,6 +150,9 @@ static int
 meet(struct msg_peer *peer, const struct zmtp_peer *remote)
 {
     size_t count = 0;
+    const uint8_t *id = zmtp_peer_property(remote, "Identity", &count);
+    if (id)
+        msg_router_name(peer, skein_bytes_static(id, count));
     const uint8_t *type = zmtp_peer_property(remote, "Socket-Type", &count);
     for (size_t i = 0; type && i < BASE_COUNT_OF(socket_types); i++)
         if (count == strlen(socket_types[i].name) && memcmp(type, socket_types[i].name, count) == 0)

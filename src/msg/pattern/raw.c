@@ -1,0 +1,275 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * ROUTER and DEALER with ZeroMQ's envelopes as parts of the message, in every dialect. A ROUTER
+ * turns what the dialect keeps of a request into parts, and back. A DEALER cannot pass parts
+ * through a REP of the other dialects, so it keeps each envelope until the reply arrives.
+ */
+#include "base/mem.h"
+#include "msg/pattern/pattern.h"
+#include "msg/trace.h"
+
+/* A zero byte and the peer's number. */
+#define GENERATED_ID_BYTES 9
+#define ID_BYTES 4
+#define KEY_BYTES 12
+
+/* The body counts as part 0 in this file. */
+static struct skein_bytes
+part_of(const struct skein_msg *message, size_t index)
+{
+    return index == 0 ? message->body : message->parts[index - 1];
+}
+
+/* @message without its first @count parts, borrowed. */
+static struct skein_msg
+rest_of(const struct skein_msg *message, uint32_t count)
+{
+    skein_assert(count <= message->part_count);
+    return (struct skein_msg){.body = part_of(message, count),
+                              .parts = count > 0 ? message->parts + count : message->parts,
+                              .part_count = message->part_count - count,
+                              .status = message->status,
+                              .flags = message->flags & MSG_TRACE_TO_SEND};
+}
+
+/* **Returns** the index after the first empty part from @first on; 0 if no body follows one. */
+static uint32_t
+envelope_end(const struct skein_msg *message, uint32_t first)
+{
+    for (uint32_t i = first; i < message->part_count && i - first < MSG_ENVELOPE_PART_COUNT_MAX;
+         i++)
+        if (part_of(message, i).count == 0)
+            return i + 1;
+    return 0;
+}
+
+/* Puts copies of @count parts, at least one, before those of a received message. */
+static void
+prepend(struct msg_peer *peer, struct skein_msg *message, const struct skein_bytes *heads,
+        size_t count)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < count; i++)
+        bytes += heads[i].count;
+    struct skein_bytes buffer = msg_buffer_alloc(peer->queue.buffers, bytes);
+    if (!buffer.buf)
+        mem_exhausted("the envelope of a received message cannot be copied");
+    size_t old_count = message->part_count + ((message->flags & MSG_TRACE_RECEIVED) != 0);
+    struct skein_bytes *parts = mem_alloc((count + old_count) * sizeof(parts[0]));
+    parts[count - 1] = message->body;
+    for (size_t i = 0; i < old_count; i++)
+        parts[count + i] = message->parts[i];
+    uint8_t *at = msg_writable(buffer);
+    for (size_t i = 0; i < count; i++) {
+        *(i == 0 ? &message->body : &parts[i - 1]) = msg_view(buffer.buf, at, heads[i].count);
+        at = frame_copy(at, heads[i].data, heads[i].count);
+    }
+    msg_unref(&buffer);
+    mem_free((void *)(uintptr_t)message->parts);
+    message->parts = parts;
+    message->part_count += (uint32_t)count;
+    message->internal.queued_bytes += (uint32_t)(bytes + count * sizeof(parts[0]));
+}
+
+/* ---- ROUTER ---- */
+
+void
+msg_raw_wrap(struct skein_msg *message)
+{
+    struct msg_peer *peer = msg_peer_of(message);
+    struct skein_bytes heads[1 + MSG_ENVELOPE_PART_COUNT_MAX] = {peer->routing_id};
+    uint8_t generated[GENERATED_ID_BYTES] = {0}, id[ID_BYTES];
+    uint32_t route_bytes = message->internal.route_bytes_or_id;
+    size_t count = 1;
+    if (peer->routing_id.count == 0) {
+        frame_store(generated + 1, peer->id, 8);
+        heads[0] = skein_bytes_static(generated, sizeof(generated));
+    }
+    if (peer->role == ROLE_ANSWER && peer->dialect == SKEIN_MSG_DIALECT_ZMTP) {
+        count += msg_zmtp_route_split(peer, message->internal.route, route_bytes, heads + 1);
+    } else if (peer->role == ROLE_ANSWER) {
+        frame_store(id, message->internal.route_bytes_or_id, ID_BYTES);
+        heads[1] = peer->dialect == SKEIN_MSG_DIALECT_SP
+                       ? skein_bytes_static(message->internal.route, route_bytes)
+                       : skein_bytes_static(id, ID_BYTES);
+        count = 3;
+    }
+    prepend(peer, message, heads, count);
+    message->topic = (struct skein_bytes){0};
+    message->internal.route = NULL;
+    message->internal.route_bytes_or_id = 0;
+}
+
+/* Turns the @count parts of an envelope back into what the dialect keeps of a request. */
+static int
+restore_request(const struct msg_peer *peer, const struct skein_bytes *envelope, size_t count,
+                struct skein_msg *request, struct skein_bytes *out_buffer)
+{
+    struct skein_bytes route = envelope[0];
+    if (peer->dialect == SKEIN_MSG_DIALECT_MSG) {
+        if (count != 2 || route.count != ID_BYTES)
+            return -SKEIN_EINVALID;
+        request->internal.route_bytes_or_id = (uint32_t)frame_load(route.data, ID_BYTES);
+        return 0;
+    }
+    if (peer->dialect == SKEIN_MSG_DIALECT_ZMTP) {
+        route = *out_buffer = msg_zmtp_route_join(peer, envelope, count);
+        if (!route.buf)
+            return -SKEIN_ENOMEM;
+    } else if (count != 2 || route.count % ID_BYTES != 0 || route.count > MSG_SP_ROUTE_BYTES_MAX) {
+        return -SKEIN_EINVALID;
+    }
+    request->internal.route = route.data;
+    request->internal.route_bytes_or_id = (uint32_t)route.count;
+    return 0;
+}
+
+int
+msg_raw_route(struct skein_msg_socket *socket, const struct skein_msg *message,
+              uint64_t deadline_ns)
+{
+    struct skein_bytes name = message->body, buffer = {0};
+    if (message->part_count == 0)
+        return -SKEIN_EINVALID;
+    struct msg_peer *peer = name.count == GENERATED_ID_BYTES && name.data[0] == 0
+                                ? msg_peer_find(socket, frame_load(name.data + 1, 8))
+                                : msg_router_find(socket, name);
+    if (!peer)
+        return -SKEIN_ENOTFOUND;
+    bool answers = peer->role == ROLE_ANSWER;
+    uint32_t skipped = answers ? envelope_end(message, 1) : 1;
+    if (skipped == 0)
+        return -SKEIN_EINVALID;
+    struct skein_msg rest = rest_of(message, skipped), request = {.peer = peer->id};
+    struct msg_outgoing out;
+    rest.peer = peer->id;
+    int rc = msg_outgoing_init(&out, socket, &rest);
+    if (rc < 0)
+        return rc;
+    if (!answers)
+        rc = msg_router_send(socket, &out, deadline_ns);
+    else if ((rc = restore_request(peer, message->parts, skipped - 1, &request, &buffer)) == 0)
+        rc = msg_replies_send(socket, &request, &out, deadline_ns);
+    msg_outgoing_deinit(&out);
+    msg_unref(&buffer);
+    return rc;
+}
+
+/* ---- DEALER ---- */
+
+static struct skein_bytes
+key_of(const struct msg_peer *peer, uint32_t id, uint8_t key[KEY_BYTES])
+{
+    frame_store(frame_store(key, peer->id, 8), id, ID_BYTES);
+    return skein_bytes_static(key, KEY_BYTES);
+}
+
+/* A REP need not answer. When too many envelopes are kept and no reply has come for timeout_ns, the
+ * oldest is given up. **Returns** 0 if there is room, or else when to look again. */
+static uint64_t
+make_room_for_envelope(struct skein_msg_socket *socket)
+{
+    const struct skein_msg_options *options = &socket->options;
+    struct msg_store *kept = &socket->cache;
+    if (kept->count == 0)
+        socket->answered_ns = skein_coarse_now_ns();
+    if (kept->count < options->request_count_max && kept->bytes <= options->send_bytes_max / 2)
+        return 0;
+    uint64_t until_ns = msg_after(socket->answered_ns, options->timeout_ns);
+    if (until_ns > skein_now_ns())
+        return until_ns;
+    msg_store_delete(kept, msg_store_oldest(kept));
+    msg_store_trim(kept, options->send_bytes_max / 2);
+    return 0;
+}
+
+static int
+ask(struct msg_peer *peer, const struct skein_msg *message)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    /* Skein's own DEALER sends no empty part, so a ROUTER's routing id may be all there is. */
+    uint32_t count = envelope_end(message, 0);
+    if (count == 0 && message->part_count > 0)
+        count = 1;
+    struct skein_msg rest = rest_of(message, count);
+    struct msg_outgoing out;
+    int rc = msg_outgoing_init(&out, socket, &rest);
+    if (rc < 0)
+        return rc;
+    out.id = peer->sequence = peer->sequence % INT32_MAX + 1;
+    uint8_t key[KEY_BYTES];
+    struct skein_msg envelope = {.topic = key_of(peer, out.id, key)};
+    if (count > 0) {
+        envelope.body = message->body;
+        envelope.parts = message->parts;
+        envelope.part_count = count - 1;
+    }
+    struct msg_entry *entry = msg_entry_open(&envelope);
+    rc = entry ? msg_peer_send(peer, &out) : -SKEIN_ENOMEM;
+    msg_outgoing_deinit(&out);
+    if (rc < 0) {
+        msg_entry_close(entry);
+        return rc;
+    }
+    struct msg_entry *stale = msg_store_find(&socket->cache, envelope.topic); /* ids wrap around */
+    if (stale)
+        msg_store_delete(&socket->cache, stale);
+    entry->id = count;
+    entry->message.peer = peer->id;
+    msg_store_push(&socket->cache, entry);
+    peer->keeps_envelopes = true;
+    return 0;
+}
+
+int
+msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    for (;;) {
+        struct msg_peer *peer = msg_next_peer(socket, out->queued_bytes);
+        if (peer && peer->role != ROLE_ASK)
+            return msg_peer_send(peer, out);
+        uint64_t until_ns = peer ? make_room_for_envelope(socket) : SKEIN_NEVER;
+        if (peer && until_ns == 0)
+            return ask(peer, out->message);
+        int rc = msg_socket_wait(socket, &socket->room, msg_min(until_ns, deadline_ns));
+        if (rc < 0 && (rc != -SKEIN_ETIMEDOUT || until_ns >= skein_deadline_nearest(deadline_ns)))
+            return rc;
+    }
+}
+
+void
+msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    uint8_t key[KEY_BYTES];
+    struct msg_entry *entry = msg_store_find(&socket->cache, key_of(peer, id, key));
+    if (!entry && socket->options.raw) {
+        msg_peer_refuse(peer, message, SKEIN_MSG_DROP_LATE);
+        return;
+    }
+    if (entry) {
+        struct skein_bytes heads[MSG_ENVELOPE_PART_COUNT_MAX];
+        for (uint32_t i = 0; i < entry->id; i++)
+            heads[i] = part_of(&entry->message, i);
+        if (entry->id > 0)
+            prepend(peer, message, heads, entry->id);
+        msg_store_delete(&socket->cache, entry);
+        socket->answered_ns = skein_coarse_now_ns();
+        msg_wake_all(&socket->room);
+    }
+    msg_peer_commit(peer, message);
+}
+
+void
+msg_raw_on_peer_end(struct msg_peer *peer)
+{
+    struct msg_store *kept = &peer->socket->cache;
+    if (!peer->keeps_envelopes)
+        return;
+    list_for_each_safe (link, &kept->entries) {
+        struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+        if (entry->message.peer == peer->id)
+            msg_store_delete(kept, entry);
+    }
+    msg_wake_all(&peer->socket->room);
+}

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Subscriptions as messages: an XPUB receives them, and an XSUB sends them on. */
+#include "base/mem.h"
+#include "msg/pattern/pattern.h"
+
+/* **Returns** whether this was the first subscription to @prefix, or the end of the last. */
+static bool
+count_prefix(struct skein_msg_socket *socket, bool add, struct skein_bytes prefix)
+{
+    struct msg_entry *entry = msg_store_find(&socket->prefixes, prefix);
+    if (!entry) {
+        skein_assert(add);
+        if (!(entry = msg_entry_open(&(struct skein_msg){.topic = prefix})))
+            mem_exhausted("a subscription cannot be recorded");
+        msg_store_push(&socket->prefixes, entry);
+    }
+    if (add)
+        return entry->id++ == 0;
+    if (--entry->id > 0)
+        return false;
+    msg_store_delete(&socket->prefixes, entry);
+    return true;
+}
+
+void
+msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
+                   size_t count)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    if (!socket->relays_filters || socket->closing)
+        return;
+    if (kind == TOPIC_DOTTED)
+        count = topic_pattern_prefix(filter, count);
+    if (!count_prefix(socket, add, skein_bytes_static(filter, count)) &&
+        !socket->options.verbose_subscriptions)
+        return;
+    struct skein_bytes body = msg_buffer_alloc(socket->shared->buffers, 1 + count);
+    if (!body.buf)
+        mem_exhausted("a subscription cannot be reported");
+    frame_copy(frame_store(msg_writable(body), add, 1), filter, count);
+    body.count = 1 + count;
+    /* No peer has counted this as sent, so it does not count as received. */
+    struct skein_msg *message = msg_inbox_begin(peer->lane, body);
+    message->peer = peer->id;
+    message->identity = &peer->identity;
+    peer->refs++;
+    peer->traffic.recv_queue_bytes += message->internal.queued_bytes;
+    msg_inbox_commit(socket, peer->lane, message);
+}
+
+void
+msg_xpub_on_peer_end(struct msg_peer *peer)
+{
+    const struct topic_list *list = &peer->subscriber.subscriptions;
+    for (uint32_t i = 0; i < list->count; i++)
+        msg_xpub_on_filter(peer, false, list->items[i]->kind, list->items[i]->pattern,
+                           list->items[i]->pattern_bytes);
+}
+
+/* Only ZMTP can carry a message from a subscriber to its publisher. */
+static void
+send_upstream(struct skein_msg_socket *socket, struct msg_outgoing *out)
+{
+    bool matched = false;
+    for (size_t i = socket->peers.count; i-- > 0;) {
+        struct msg_peer *peer = socket->peers.ready[i];
+        if (peer->dialect != SKEIN_MSG_DIALECT_ZMTP)
+            continue;
+        matched = true;
+        if (!msg_peer_has_room(peer, out->queued_bytes) || msg_peer_send(peer, out) < 0) {
+            msg_peer_count_sent(peer);
+            msg_peer_count_drop(peer, SKEIN_MSG_DROP_NEWEST, 1);
+        }
+    }
+    socket->stats.unmatched_count += !matched;
+}
+
+int
+msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out)
+{
+    struct skein_bytes body = out->message->body;
+    if (body.count == 0 || body.data[0] > 1) {
+        send_upstream(socket, out);
+        return 0;
+    }
+    if (body.count - 1 > SKEIN_MSG_TOPIC_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    if (body.data[0] == 1)
+        return skein_msg_subscribe(socket, body.data + 1, body.count - 1);
+    (void)skein_msg_unsubscribe(socket, body.data + 1, body.count - 1); /* ZeroMQ ignores strays */
+    return 0;
+}

@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: no end of a connection loses a message without a count, also with peers that confirm
+ * nothing, and half-received messages stay within the budget. */
+#include "tests/support/net_fixture.h"
+
+#include <errno.h>
+
+#include "msg/socket.h"
+#include "tests/support/msg_fixture.h"
+
+#define TCP "tcp://127.0.0.1:0"
+#define SP_PUSH 0x50
+#define SP_PULL 0x51
+#define SP_GREETING_BYTES 8
+#define ZMTP_GREETING_BYTES 64
+
+static struct skein_stream *
+connect_raw(const char *url)
+{
+    struct skein_endpoint endpoint;
+    struct skein_stream *stream = NULL;
+    char why[128];
+    MUST_BE(skein_net_parse(url + strlen("tcp://"), &endpoint, why), 0);
+    MUST_BE(skein_stream_connect(&stream, &endpoint, NULL, msg_test_soon()), 0);
+    return stream;
+}
+
+static void
+put(struct skein_stream *stream, const void *data, size_t count)
+{
+    MUST_BE(skein_stream_write(stream, data, count, msg_test_soon()), 0);
+}
+
+static void
+skip_bytes(struct skein_stream *stream, size_t count)
+{
+    uint8_t data[128];
+    MUST_BE(skein_stream_read_all(stream, data, count, msg_test_soon()), 0);
+}
+
+static struct skein_stream *
+connect_sp(const char *url, uint8_t protocol)
+{
+    struct skein_stream *stream = connect_raw(url);
+    put(stream, (const uint8_t[]){0, 'S', 'P', 0, 0, protocol, 0, 0}, SP_GREETING_BYTES);
+    skip_bytes(stream, SP_GREETING_BYTES);
+    return stream;
+}
+
+static struct skein_stream *
+connect_zmtp_push(const char *url)
+{
+    static const uint8_t greeting[ZMTP_GREETING_BYTES] = {0xff, [9] = 0x7f, 3,   1,
+                                                          'N',  'U',        'L', 'L'};
+    static const char ready[] = "\4\x1a\5READY\x0bSocket-Type\0\0\0\4PUSH";
+    struct skein_stream *stream = connect_raw(url);
+    put(stream, greeting, sizeof(greeting));
+    put(stream, ready, sizeof(ready) - 1);
+    skip_bytes(stream, sizeof(greeting) + sizeof(ready) - 1);
+    return stream;
+}
+
+/* Any byte for a producer that has closed would make its kernel discard what it still holds. */
+static void
+a_backlog_is_not_probed(void)
+{
+    enum { COUNT = 50 };
+    struct skein_msg_options options = {.heartbeat_ns = 50 * MSG_TEST_MS,
+                                        .heartbeat_timeout_ns = 60000 * MSG_TEST_MS,
+                                        .peer_recv_bytes_max = 1};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
+    struct skein_stream *push = connect_zmtp_push(msg_test_listen(pull, TCP, NULL));
+    char jobs[COUNT][5], byte;
+    for (size_t i = 0; i < COUNT; i++)
+        memcpy(jobs[i], "\0\3job", sizeof(jobs[i]));
+    put(push, jobs, sizeof(jobs));
+    MUST_BE(skein_stream_read(push, &byte, 1, skein_deadline_in(300 * MSG_TEST_MS)),
+            -SKEIN_ETIMEDOUT);
+    for (size_t i = 0; i < COUNT; i++)
+        msg_test_expect_text(pull, "job");
+    skip_bytes(push, 9); /* now that it is quiet, a PING comes */
+    put(push, "\0\3jo", 4);
+    skein_stream_close(push);
+    EVENTUALLY(msg_test_drops(pull, SKEIN_MSG_DROP_DISCONNECTED) == 1);
+    msg_test_close(pull);
+}
+
+enum ending { READS_ALL, RESETS, NEVER_READS, IS_DISCONNECTED, ENDING_COUNT };
+
+static void
+note_peer(void *arg, const struct skein_msg_peer_info *info)
+{
+    *(uint64_t *)arg = info->peer;
+}
+
+static void
+every_ending_is_counted(enum ending ending)
+{
+    struct skein_msg_socket *push = msg_test_open(SKEIN_MSG_PUSH, NULL);
+    struct skein_stream *pull = connect_sp(msg_test_listen(push, TCP, NULL), SP_PULL);
+    msg_test_send(push, "1");
+    msg_test_send(push, "2");
+    MUST_BE(skein_msg_flush(push, msg_test_soon()), 0);
+    skip_bytes(pull, ending == READS_ALL ? 18 : 9);
+    uint64_t peer = 0;
+    skein_msg_peers_visit(push, note_peer, &peer);
+    if (ending == IS_DISCONNECTED)
+        MUST_BE(skein_msg_disconnect(push, peer), 0);
+    if (ending == RESETS)
+        MUST_BE(skein_net_set(skein_stream_socket(pull), SKEIN_SOCKET_LINGER_S, 0), 0);
+    if (ending == READS_ALL || ending == RESETS) {
+        skein_stream_close(pull);
+        pull = NULL;
+        EVENTUALLY(msg_test_stats(push).peer_count == 0);
+    }
+    struct skein_msg_close_report report;
+    MUST_BE(skein_msg_close(push, skein_deadline_in(400 * MSG_TEST_MS), &report),
+            ending == NEVER_READS ? -SKEIN_ETIMEDOUT : 0);
+    MUST_BE(report.stats.unconfirmed_count, ending == READS_ALL ? 0 : 2);
+    skein_stream_close(pull);
+}
+
+#define LARGE_BYTES ((size_t)1 << 17)
+
+static void
+start_large(struct skein_stream *stream)
+{
+    put(stream, (const uint8_t[]){0, 0, 0, 0, 0, LARGE_BYTES >> 16, 0, 0, 'x'}, 9);
+}
+
+static void
+send_large(void *socket)
+{
+    static const char large[LARGE_BYTES];
+    MUST_BE(skein_msg_send(socket, large, sizeof(large), msg_test_soon()), 0);
+}
+
+static void
+half_messages_stay_within_the_budget(void)
+{
+    enum { PEER_COUNT = 10 };
+    struct skein_msg_options options = {.recv_bytes_max = 4 * LARGE_BYTES,
+                                        .heartbeat_timeout_ns = 300 * MSG_TEST_MS};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
+    const char *url = msg_test_listen(pull, TCP, NULL);
+    struct skein_stream *stalled[PEER_COUNT];
+    for (size_t i = 0; i < PEER_COUNT; i++)
+        start_large(stalled[i] = connect_sp(url, SP_PUSH));
+    struct skein_msg_socket *push = msg_test_dial(SKEIN_MSG_PUSH, NULL, url, SKEIN_MSG_DIALECT_SP);
+    msg_test_send(push, "small");
+    msg_test_expect_text(pull, "small");
+    send_large(push);
+    struct skein_msg message;
+    for (uint64_t until_ns = msg_test_soon();
+         skein_msg_recv(pull, &message, skein_deadline_in(MSG_TEST_MS)) < 0;)
+        MUST(pull->partials.bytes <= options.recv_bytes_max && skein_now_ns() < until_ns);
+    MUST_BE(message.body.count, LARGE_BYTES);
+    skein_msg_release(&message, 1);
+    MUST(msg_test_drops(pull, SKEIN_MSG_DROP_DISCONNECTED) > 0);
+    for (size_t i = 0; i < PEER_COUNT; i++)
+        skein_stream_close(stalled[i]);
+    EVENTUALLY(msg_test_drops(pull, SKEIN_MSG_DROP_DISCONNECTED) == PEER_COUNT);
+    EVENTUALLY(pull->partials.bytes == 0);
+    msg_test_close(push);
+    msg_test_close(pull);
+}
+
+/* Each sender holds a reservation and needs a larger one for its next part. */
+static void
+growing_messages_do_not_deadlock(void)
+{
+    enum { PEER_COUNT = 6, PART_COUNT = 8 };
+    static const char large[LARGE_BYTES];
+    struct skein_msg_options options = {.recv_bytes_max = 4 * LARGE_BYTES};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options), *pushes[PEER_COUNT];
+    const char *url = msg_test_listen(pull, TCP, NULL);
+    struct skein_bytes parts[PART_COUNT];
+    for (size_t i = 0; i < PART_COUNT; i++)
+        parts[i] = skein_bytes_static(large, sizeof(large));
+    for (size_t i = 0; i < PEER_COUNT; i++) {
+        pushes[i] = msg_test_dial(SKEIN_MSG_PUSH, NULL, url, SKEIN_MSG_DIALECT_ZMTP);
+        MUST_BE(skein_msg_wait_peers(pushes[i], 1, msg_test_soon()), 0);
+    }
+    struct skein_msg message = {.parts = parts, .part_count = PART_COUNT};
+    for (size_t i = 0; i < PEER_COUNT; i++)
+        MUST_BE(skein_msg_send_batch(pushes[i], &message, 1, SKEIN_MSG_NOW), 1);
+    for (size_t i = 0; i < PEER_COUNT; i++) {
+        message = msg_test_recv(pull);
+        MUST_BE(message.part_count, PART_COUNT);
+        skein_msg_release(&message, 1);
+    }
+    for (size_t i = 0; i < PEER_COUNT; i++)
+        msg_test_close(pushes[i]);
+    msg_test_close(pull);
+}
+
+static int
+all_cases(void *arg)
+{
+    a_backlog_is_not_probed();
+    for (enum ending ending = 0; ending < ENDING_COUNT; ending++)
+        every_ending_is_counted(ending);
+    half_messages_stay_within_the_budget();
+    growing_messages_do_not_deadlock();
+    return 0;
+}
+
+static void
+run_cases(void **state)
+{
+    net_test_run(all_cases);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(run_cases)};
+    return cmocka_run_group_tests_name("msg loss", tests, NULL, NULL);
+}
