@@ -17,6 +17,7 @@
 #include "disk/explain.h"
 #include "kv/backup/format.h"
 #include "net/addr.h"
+#include "replica/membership/witness.h"
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -83,9 +84,9 @@ static const struct flags_command snapshot_command = {
     .details = "save writes the cluster's state to FILE atomically. verify reads and checks all\n"
                "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
                "that node with skein serve, then start the other nodes on empty directories;\n"
-               "they join by themselves. load writes the keys in the backup of a partitioned\n"
-               "cluster to a running cluster, for data that does not fit on one node. verify,\n"
-               "restore and load also take an RDB file of Redis or Valkey.\n"
+               "they join by themselves. load writes a backup's keys and functions to a running\n"
+               "cluster of any kind. verify, restore and load also take an RDB file of Redis or\n"
+               "Valkey.\n"
                "\n"
                "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
     .rows = rows,
@@ -135,45 +136,66 @@ progress_end(const struct progress *progress)
 
 /* ---- save ---- */
 
-/* One round: 0, -SKEIN_ENOLEADER when one answers and none leads, else why none answers. */
-static int
-ask_who_leads(const struct nodes *nodes, struct skein_addr *out_addr)
+/* Any node with data can send a backup, because it catches up first. The leader has to wait for
+ * nobody, so it is preferred, and a witness can only name it. */
+enum source_rank { SOURCE_NONE, SOURCE_NAMED, SOURCE_FOLLOWER, SOURCE_BEST };
+
+static enum source_rank
+rank_source(struct bytes info, struct skein_addr *addr)
 {
+    char text[NET_ADDR_TEXT_BYTES], why[128];
+    /* In a partitioned cluster any node collects the partitions. */
+    if (strcmp(nodes_text(info, "role", text, sizeof text), "leader") == 0 ||
+        nodes_number(info, "partition_epoch") > 0)
+        return SOURCE_BEST;
+    if (nodes_number(info, "leader") == 0)
+        return SOURCE_NONE;
+    if (!witness_is(strtoull(nodes_text(info, "raft_id", text, sizeof text), NULL, 16)))
+        return SOURCE_FOLLOWER;
+    return net_addr_parse(nodes_text(info, "leader_addr", text, sizeof text), addr, why) == 0
+               ? SOURCE_NAMED
+               : SOURCE_NONE;
+}
+
+/* One round: 0, -SKEIN_ENOLEADER when one answers and none has a leader, else why none answers. */
+static int
+choose_source(const struct nodes *nodes, struct skein_addr *out_addr)
+{
+    enum source_rank best = SOURCE_NONE;
     int rc = 0;
     bool reached = false;
-    for (uint32_t i = 0; i < nodes->count; i++) {
+    for (uint32_t i = 0; i < nodes->count && best != SOURCE_BEST; i++) {
         struct bytes text = {0};
-        char role[32];
-        int asked = nodes_info(&nodes->list[i], &text, skein_deadline_in(2 * SECOND_NS));
+        struct skein_addr addr = nodes->list[i];
+        int asked = nodes_info(&addr, &text, skein_deadline_in(2 * SECOND_NS));
         if (asked < 0) {
             rc = asked;
             continue;
         }
         reached = true;
-        /* In a partitioned cluster any node collects the partitions. */
-        bool serves = strcmp(nodes_text(text, "role", role, sizeof role), "leader") == 0 ||
-                      nodes_number(text, "partition_epoch") > 0;
+        enum source_rank rank = rank_source(text, &addr);
         bytes_unref(&text);
-        if (serves) {
-            *out_addr = nodes->list[i];
-            return 0;
+        if (rank > best) {
+            best = rank;
+            *out_addr = addr;
         }
     }
-    return reached ? -SKEIN_ENOLEADER : rc;
+    return best != SOURCE_NONE ? 0 : reached ? -SKEIN_ENOLEADER : rc;
 }
 
 static int
-find_leader(const struct snapshot_options *options, struct skein_addr *out_addr, char why[512])
+find_source(const struct snapshot_options *options, struct skein_addr *out_addr, char why[512])
 {
     bool brief = options->timeout_ns < ELECTION_NS;
     uint64_t until_ns = skein_deadline_in(brief ? options->timeout_ns : ELECTION_NS);
     int rc;
     do
-        rc = ask_who_leads(&options->nodes, out_addr);
+        rc = choose_source(&options->nodes, out_addr);
     while (rc == -SKEIN_ENOLEADER && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(SECOND_NS / 10)) == 0);
     if (rc == -SKEIN_ENOLEADER)
-        snprintf(why, 512, "no node that was asked leads; name others with --connect");
+        snprintf(why, 512,
+                 "no node that was asked leads or knows a leader; name others with --connect");
     else if (rc < 0)
         snprintf(why, 512, "no node answers at --connect (%s); start one, or name others",
                  skein_error_text(rc));
@@ -345,7 +367,7 @@ save_whole(const struct snapshot_options *options)
     if (!output_may_replace("snapshot", options->path))
         return 1;
     bool by_api = options->nodes.path != NODES_RESP;
-    int rc = by_api ? 0 : find_leader(options, &addr, why);
+    int rc = by_api ? 0 : find_source(options, &addr, why);
     if (rc < 0)
         return failed(rc, why, "");
     rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
@@ -489,7 +511,7 @@ restore(const struct snapshot_options *options)
     else
         printf("restored index %" PRIu64
                " to %s; start it with: skein serve --node %u --cluster %s "
-               "--data %s%s --peers ...\n",
+               "--data %s%s --peers ...\n" SNAPSHOT_DISCOVER_HINT,
                info.snapshot.index, options->data_dir, options->node, options->cluster_name,
                options->data_dir, groups);
     return 0;
@@ -504,8 +526,6 @@ load(const struct snapshot_options *options)
     const struct snapshot_load job = {options->path, &options->nodes, options->timeout_ns,
                                       options->replace, &report};
     char why[512] = "";
-    if (!snapshot_is_rdb(options->path))
-        return refuse_checkpoint(options, "load");
     int rc = snapshot_load(&job, &import, why);
     progress_end(&progress);
     if (rc == 0)

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein snapshot load: the content of an RDB file as pipelined commands, for any node of a running
- * cluster. Neither this program nor that node holds more than one key or one batch of it. */
+/* skein snapshot load: the content of a backup as pipelined commands, for any node of a running
+ * cluster. Of an RDB file, this program holds no more than one key or one batch at a time. */
 #include <stdio.h>
 #include <string.h>
 
 #include "app/snapshot_rdb.h"
 #include "base/mem.h"
+#include "kv/backup/checkpoint_scan.h"
 #include "kv/backup/commands.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -246,13 +247,27 @@ check_empty(struct loader *loader, char out_why[512])
 static int
 send_file(struct loader *loader, struct kv_import *import, char out_why[512])
 {
+    const char *path = loader->load->path;
     kv_import_close(import);
-    int rc = snapshot_read_rdb(loader->load->path, 1, &loader->visitor, import, out_why);
+    int rc = snapshot_is_rdb(path) ? snapshot_read_rdb(path, 1, &loader->visitor, import, out_why)
+                                   : kv_checkpoint_scan(import, path, skein_wall_ns() / 1000000,
+                                                        &loader->visitor, out_why);
     flush(loader);
     if (loader->failure)
         snprintf(out_why, 512, "%s; a part of the file may be loaded, so repeat with --replace",
                  loader->why);
     return loader->failure ? loader->failure : rc;
+}
+
+static int
+check_file(const struct snapshot_load *load, struct kv_import *import, char out_why[512])
+{
+    struct checkpoint_info info;
+    uint32_t group_count;
+    if (snapshot_is_rdb(load->path))
+        return snapshot_check_rdb(load->path, 1, load->progress, import, out_why);
+    int rc = backup_verify(load->path, load->progress, &info, &group_count, out_why);
+    return rc < 0 ? rc : backup_check_unpartitioned(load->path, out_why);
 }
 
 int
@@ -265,7 +280,7 @@ snapshot_load(const struct snapshot_load *load, struct kv_import *import, char o
                             .load = load,
                             .file_bytes = stat.size_bytes,
                             .repeatable = true};
-    int rc = snapshot_check_rdb(load->path, 1, load->progress, import, out_why);
+    int rc = check_file(load, import, out_why);
     if (rc == 0 && !load->replace)
         rc = check_empty(&loader, out_why);
     if (rc == 0)

@@ -106,6 +106,8 @@ snapshot_print_rdb(const struct kv_import *import, bool json)
         printf(json ? "{\"format\":\"partitions\",\"partitions\":%" PRIu32 ","
                     : "backup of a partitioned cluster: partitions %" PRIu32 ", ",
                import->partition_count);
+    else if (import->is_checkpoint)
+        fputs(json ? "{\"format\":\"checkpoint\"," : "backup: ", stdout);
     else
         fputs(json ? "{\"format\":\"rdb\"," : "RDB file: ", stdout);
     printf(json ? "\"keys\":%" PRIu64 ",\"expired\":%" PRIu64 ",\"libraries\":%" PRIu64 "}\n"
@@ -122,7 +124,7 @@ print_next_step(const struct backup_restore *target, const struct kv_import *imp
     if (import->group_count > 1)
         snprintf(groups, sizeof groups, " --groups %" PRIu32, import->group_count);
     printf("restored to %s%s; start it with: skein serve --node %u --cluster %s --data %s%s "
-           "--peers ...\n",
+           "--peers ...\n" SNAPSHOT_DISCOVER_HINT,
            target->data_dir, without_keys ? " without the keys" : "", target->node,
            target->cluster_name, target->data_dir, groups);
     if (import->partition_count)

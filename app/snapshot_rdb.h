@@ -8,6 +8,8 @@
 
 /* skein snapshot for RDB files: those of Redis and Valkey, and backups of partitioned clusters. */
 
+#define SNAPSHOT_DISCOVER_HINT "or with --discover in place of --node and --peers\n"
+
 bool snapshot_is_rdb(const char *path);
 
 /* snapshot_read_rdb - read @path as kv_import_scan does, or with a NULL @visitor as kv_import_open.
@@ -33,7 +35,7 @@ struct snapshot_load {
     bool replace; /* otherwise the cluster must have no keys */
     const struct backup_progress *progress;
 };
-/* snapshot_load - check an RDB file, then write its content to a running cluster (snapshot_load.c).
+/* snapshot_load - check any backup, then write its content to a running cluster (snapshot_load.c).
  * Runs under nodes_run. Close @import in either case. */
 int snapshot_load(const struct snapshot_load *load, struct kv_import *import,
                   char out_why[512]) SKEIN_MUST_CHECK;

@@ -38,7 +38,7 @@ kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_funct
   'rdb/stream_write.c', 'rdb/write.c')
 kv_face_sources += files('command/docs.c', 'server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
   'server/local/local_dispatch.c', 'server/local/local_docs.c', 'server/local/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
-kv_face_sources += files('backup/commands.c', 'backup/export.c', 'backup/source.c')
+kv_face_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
 
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')

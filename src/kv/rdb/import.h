@@ -12,6 +12,7 @@ struct kv_import {
     void *machines[KV_GROUPS_MAX]; /* of kv_machine_ops */
     uint32_t group_count;
     uint64_t key_count, expired_count, library_count;
+    bool is_checkpoint; /* the counts are those of kv/backup/checkpoint_scan.h */
     /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
     struct store_table *registry; /* replica/control/registry.h */

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/backup/checkpoint_scan.h"
+
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "kv/machine/keyspace.h"
+#include "kv/machine/libraries.h"
+#include "kv/machine/machine.h"
+#include "replica/session/sessions.h"
+#include "skein/error.h"
+
+struct scan {
+    struct replica_source source;
+    struct checkpoint_reader *reader;
+    struct kv_import *import;
+    struct kv_import_visitor *visitor;
+    uint64_t time_ms;
+    uint64_t offset; /* how much has been read */
+    bool stopped;
+};
+
+static int
+read_content(struct replica_source *source, void *data, size_t count)
+{
+    struct scan *scan = BASE_CONTAINER_OF(source, struct scan, source);
+    scan->offset += count;
+    return checkpoint_read(scan->reader, data, count);
+}
+
+static int
+load_part(struct scan *scan, const char *path, struct checkpoint_part part, void *machine,
+          char out_why[512])
+{
+    struct checkpoint_info info;
+    struct sessions *sessions = NULL;
+    int rc = checkpoint_open_part(&scan->reader, path, part, NULL, &info, out_why);
+    if (rc < 0)
+        return rc;
+    rc = sessions_open(&sessions);
+    if (rc == 0)
+        rc = sessions_load(sessions, &kv_machine_ops, machine, &scan->source);
+    if (rc == 0)
+        rc = checkpoint_finish(scan->reader);
+    if (rc < 0)
+        snprintf(out_why, 512, "%.300s: its content is not a store that this version reads (%s)",
+                 path, skein_error_text(rc));
+    sessions_close(sessions);
+    checkpoint_close(scan->reader);
+    return rc;
+}
+
+static void
+visit_library(void *arg, struct kv_arg name, struct kv_arg code)
+{
+    struct scan *scan = arg;
+    scan->import->library_count++;
+    if (!scan->stopped && scan->visitor->library)
+        scan->stopped = !scan->visitor->library(scan->visitor, code);
+}
+
+static void
+visit_database(struct scan *scan, struct keyspace *keys)
+{
+    struct keyspace_cursor cursor;
+    struct keyspace_item item;
+    kv_keyspace_cursor_open(keys, &cursor, 0);
+    while (!scan->stopped && kv_keyspace_cursor_next(&cursor, &item)) {
+        if (item.expiry_ms && item.expiry_ms <= scan->time_ms) {
+            scan->import->expired_count++;
+            continue;
+        }
+        scan->import->key_count++;
+        if (scan->visitor->key)
+            scan->stopped = !scan->visitor->key(scan->visitor, keys, item.key, scan->offset);
+    }
+    kv_keyspace_cursor_close(&cursor);
+}
+
+static int
+visit_group(struct scan *scan, struct keyspace *keys, bool is_first)
+{
+    if (is_first) /* every Raft group has the same functions */
+        kv_keyspace_meta_each(keys, KV_ROWS_OF(KV_ROW_LIBRARY), visit_library, scan);
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++)
+        visit_database(scan, keys);
+    keys->db = 0;
+    return scan->stopped ? -SKEIN_ECANCELED : keys->failure;
+}
+
+int
+kv_checkpoint_scan(struct kv_import *import, const char *path, uint64_t time_ms,
+                   struct kv_import_visitor *visitor, char out_why[512])
+{
+    struct scan scan = {
+        .source = {read_content}, .import = import, .visitor = visitor, .time_ms = time_ms};
+    struct checkpoint_set *set = mem_alloc(sizeof *set);
+    *import = (struct kv_import){.is_checkpoint = true};
+    int rc = checkpoint_set_open(path, set, out_why);
+    for (uint32_t i = 0; rc == 0 && i < set->count; i++) {
+        void *machine;
+        if ((rc = kv_machine_ops.open(&machine, "", NULL)) < 0)
+            break;
+        rc = load_part(&scan, path, set->parts[i], machine, out_why);
+        if (rc == 0)
+            rc = visit_group(&scan, kv_machine_keys(machine), i == 0);
+        kv_machine_ops.close(machine);
+    }
+    mem_free(set);
+    return rc;
+}
