@@ -22,7 +22,9 @@ struct cluster_options {
     struct nodes nodes;
     uint64_t timeout_ns;
     bool wait, force, json;
-    const char *data_dir; /* recover */
+    const char *data_dir;     /* recover, init */
+    const char *cluster_name; /* init, as the next two */
+    uint32_t node, group_count;
     bool accept_loss;
     uint64_t valid_s; /* invite */
     bool learner;
@@ -56,6 +58,8 @@ int cluster_members(struct cluster *cluster, uint32_t at, struct bytes *out_text
 /* cluster_show - the members, from the leader if it answers, else from anybody. Returns the exit
  * status. */
 int cluster_show(struct cluster *cluster);
+/* cluster_init - make the directory of a new cluster's first node. Returns the exit status. */
+int cluster_init(const struct cluster *cluster);
 /* cluster_refused - print why the cluster does not do it. Returns the exit status. */
 int cluster_refused(struct cluster *cluster, const struct kv_reply *reply);
 /* cluster_text_begins - whether @text begins with @word. */

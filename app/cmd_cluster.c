@@ -8,6 +8,7 @@
 #include "app/cluster.h"
 #include "app/commands.h"
 #include "cluster/partition/operator.h"
+#include "kv/route.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
 #include "replica/keys/admission.h"
@@ -50,8 +51,14 @@ static const struct flags_row rows[] = {
     {"connect", "LIST", NODES_DEFAULT,
      "Client addresses of the nodes to ask for the leader, separated by commas.", nodes_parse,
      FLAGS_FIELD(struct cluster_options, nodes)},
-    {"data", "DIR", NULL, "recover: the data directory of a stopped node.", flags_parse_text,
-     FLAGS_FIELD(struct cluster_options, data_dir)},
+    {"data", "DIR", NULL, "recover and init: the data directory of a stopped node.",
+     flags_parse_text, FLAGS_FIELD(struct cluster_options, data_dir)},
+    {"node", "N", "1", "init: the first node's number.", flags_parse_number,
+     FLAGS_FIELD(struct cluster_options, node), 1, 65535},
+    {"cluster", "NAME", "skein", "init: the cluster's name, as in skein serve --cluster.",
+     flags_parse_text, FLAGS_FIELD(struct cluster_options, cluster_name), 1, 64},
+    {"groups", "N", "1", "init: the number of Raft groups, as in skein serve --groups.",
+     flags_parse_number, FLAGS_FIELD(struct cluster_options, group_count), 1, KV_GROUPS_MAX},
     {"accept-loss", NULL, NULL,
      "recover and recover-partition: proceed although acknowledged writes may be lost. Without "
      "this flag, nothing is "
@@ -86,6 +93,7 @@ static const struct flags_command cluster_command = {
     .usage = "ACTION [NODE...] [OPTION...]",
     .summary = "list or change the members, the leader and the partitions",
     .details =
+        "init --data DIR              create the first node of a new cluster, once\n"
         "members                      list the members and their state\n"
         "add NODE=ADDR:PORT...        add voters (learners until they have caught up)\n"
         "learner NODE=ADDR:PORT...    add learners, which do not vote\n"
@@ -348,6 +356,8 @@ cluster_main(void *arg)
     cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
     if (strcmp(cluster->action, "recover") == 0)
         return cluster_recover(cluster);
+    if (strcmp(cluster->action, "init") == 0)
+        return cluster_init(cluster);
     if (strcmp(cluster->action, "invite") == 0)
         return cluster_invite(cluster);
     if (strcmp(cluster->action, "partitions") == 0)
@@ -431,6 +441,7 @@ translate(struct cluster *cluster, char **arguments, int count)
                    {"invite", "INVITE", 0, 1},
                    {"transfer", "TRANSFER", 1, 1},
                    {"stepdown", "TRANSFER", 0, 1},
+                   {"init", NULL, 0, 0},
                    {"recover", NULL, 0, 0}};
     for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
         if (strcmp(arguments[0], actions[i].action) != 0)
@@ -475,7 +486,8 @@ cmd_cluster(int argc, char **argv)
         return FLAGS_EXIT_USAGE;
     bool recovers = strcmp(cluster.action, "recover") == 0;
     /* The environment may name a directory for skein serve, which is no mistake. */
-    bool has_data = cluster.options.data_dir && (recovers || !getenv("SKEIN_DATA"));
+    bool needs_data = recovers || strcmp(cluster.action, "init") == 0;
+    bool has_data = cluster.options.data_dir && (needs_data || !getenv("SKEIN_DATA"));
     bool recovers_partition = strcmp(cluster.action, "recover-partition") == 0;
     if (recovers_partition && !cluster.options.accept_loss) {
         fprintf(stderr,
@@ -483,8 +495,10 @@ cmd_cluster(int argc, char **argv)
                 "if the other replicas cannot return, confirm with --accept-loss\n");
         return FLAGS_EXIT_USAGE;
     }
-    if (recovers != has_data || (cluster.options.accept_loss && !recovers && !recovers_partition)) {
-        fprintf(stderr, "skein cluster: recover needs --data DIR, and nothing else has it\n");
+    if (needs_data != has_data ||
+        (cluster.options.accept_loss && !recovers && !recovers_partition)) {
+        fprintf(stderr,
+                "skein cluster: recover needs --data DIR, as init does, and nothing else has it\n");
         return FLAGS_EXIT_USAGE;
     }
     for (size_t i = 0; i < CLUSTER_POLICY_COUNT; i++) {

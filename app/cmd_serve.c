@@ -252,6 +252,7 @@ open_node(struct serve *serve)
                                     .peer_count = options->replica.peer_count,
                                     .queue_bytes_max = options->replica.pending_bytes_max};
     link.listen = serve->config->peer_listen.port ? &serve->config->peer_listen : NULL;
+    link.awaits_members = !serve->config->cluster.discover; /* gossip has looked already */
     link.loopback_only = !serve->config->allow_plaintext;
     serve_keys_apply(serve->config, &link);
     serve_cluster_apply(&serve->config->cluster, &link);

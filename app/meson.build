@@ -4,6 +4,7 @@ app_flag_sources = files('flags.c', 'serve_access.c', 'serve_admin.c', 'serve_co
 app_flag_sources += files('serve_cluster_check.c')
 app_sources = app_flag_sources + files(
   'cmd_check_history.c',
+  'cluster_init.c',
   'cluster_invite.c',
   'cluster_recover.c', 'cluster_show.c', 'cluster_transfer.c', 'cmd_client.c', 'cmd_cluster.c', 'cmd_dev.c', 'cmd_iotune.c', 'cmd_log.c', 'cmd_metrics.c', 'cmd_serve.c', 'cmd_sim.c', 'cmd_snapshot.c', 'snapshot_load.c', 'snapshot_rdb.c', 'cmd_status.c', 'cmd_version.c', 'dev_log.c', 'json.c',
   'dev_node.c', 'dev_screen.c', 'dev_status.c', 'main.c', 'notify.c', 'nodes.c', 'output.c', 'tell.c', 'world.c')

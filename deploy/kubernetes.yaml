@@ -70,7 +70,8 @@ spec:
           image: skein:0.3.0
           args:
             - serve
-            - --discover=dns:skein-peers
+            # Only the first three pods can found a cluster, however many are added later.
+            - --discover=seeds:skein-0.skein-peers,skein-1.skein-peers,skein-2.skein-peers
             - --expect=3
             - --secret-file=/run/secrets/skein/cluster
             - --spare-learner

@@ -84,6 +84,12 @@ share_of(uint64_t bytes, uint32_t group_count)
     return share > least ? share : least;
 }
 
+static bool
+is_leaderless(void *owner)
+{
+    return members_lonely(((struct host *)owner)->groups[0], skein_now_ns());
+}
+
 struct host *
 host_create(const struct replica_options *options)
 {
@@ -100,6 +106,10 @@ host_create(const struct replica_options *options)
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
                                                   .on_refused = members_on_refused,
+                                                  .claim = rival_claim,
+                                                  .on_claim = rival_on_unknown_peer,
+                                                  .on_other_cluster = rival_on_refusal,
+                                                  .is_leaderless = is_leaderless,
                                                   .credential = admission_credential,
                                                   .admit = admission_judge,
                                                   .on_ticket_refused = admission_on_ticket_refused};
@@ -297,6 +307,8 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
         rc = rescue_check(host->data_dir, out_why);
     if (rc == 0)
         rc = load_identity(host, name, host->options.node, out_why);
+    if (rc == 0)
+        rc = rival_open(host, out_why);
     if (rc == 0)
         rc = recover_make_directories(host, out_why);
     /* A machine may have its state in the directory: not before that is this process' own. */

@@ -75,6 +75,17 @@ struct replica_link_handler {
     /* @node was reached and answers that it does not know this node. NULL: nobody asks. */
     void (*on_refused)(void *owner, uint32_t node);
 
+    /* A link may call these four unless they are NULL. None may suspend. */
+    /* What this node says about its cluster in a hello. */
+    void (*claim)(void *owner, struct link_claim *out_claim);
+    /* An unknown peer dials as @node. Returns whether it is of another cluster than this node. */
+    bool (*on_claim)(void *owner, uint32_t node, const struct link_claim *claim,
+                     struct bytes credential);
+    /* The node at the address of @node answers that it is of another cluster. */
+    void (*on_other_cluster)(void *owner, uint32_t node);
+    /* Whether this node has been without a leader for long, so the peers may have moved. */
+    bool (*is_leaderless)(void *owner);
+
     /* Only a link with keys calls the rest (replica/keys/admission.h). None may suspend. */
     /* Append what this node shows to a peer that does not know its key. */
     void (*credential)(void *owner, struct wire_writer *out);
@@ -128,6 +139,9 @@ struct replica_link {
     const struct replica_link_ops *ops;
     const struct replica_keys *keys; /* NULL: the link is plaintext only */
     uint16_t listen_port;            /* for messages */
+    /* A node that lists only itself listens this long for members of an earlier cluster before it
+     * serves a new one (replica/peer/rival.h). */
+    uint64_t await_members_ns;
 };
 
 #endif

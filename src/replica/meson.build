@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 replica_lib = static_library('skein_replica',
   'api/api.c', 'api/api_members.c', 'api/api_remote.c', 'recovery/machine_name.c', 'apply.c', 'recovery/aside.c', 'backlog.c', 'snapshot/backup.c', 'snapshot/backup_save.c', 'snapshot/backup_partition.c', 'peer/balance.c', 'peer/beat.c', 'peer/busy.c', 'peer/card.c', 'snapshot/checkpoint.c', 'snapshot/checkpoint_policy.c', 'driver.c', 'edition.c', 'wire/entry.c', 'wire/envelope.c', 'peer/former.c', 'request/forward.c', 'request/forward_serve.c',
-  'request/gather.c', 'membership/genesis.c', 'membership/genesis_codec.c', 'peer/hint.c', 'peer/rival.c', 'peer/trusted_time.c', 'host.c', 'membership/identity.c', 'peer/inbox.c', 'link/link_frame.c', 'link/link_tcp.c',
+  'request/gather.c', 'membership/cluster_id.c', 'membership/genesis.c', 'membership/genesis_codec.c', 'peer/hint.c', 'peer/rival.c', 'peer/trusted_time.c', 'host.c', 'membership/identity.c', 'peer/inbox.c', 'link/link_frame.c', 'link/link_tcp.c',
   'link/link_tcp_conn.c', 'link/link_tcp_in.c', 'link/link_tcp_out.c', 'link/link_tcp_write.c', 'snapshot/load.c', 'log_clock.c', 'recovery/lost_quorum.c', 'membership/member_change.c',
   'membership/member_change_begin.c', 'membership/member_change_groups.c', 'membership/member_change_peers.c', 'membership/genesis_driver.c', 'metrics.c', 'membership/peers.c', 'snapshot/persist.c', 'request/propose.c', 'request/read_round.c',
   'request/reads.c', 'request/resolve.c',

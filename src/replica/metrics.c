@@ -87,6 +87,12 @@ read_members(const void *object)
     return ((const struct host *)object)->groups[0]->config.count;
 }
 
+static int64_t
+read_other_cluster(const void *object)
+{
+    return replica_rival_node(((const struct host *)object)->groups[0]) != 0;
+}
+
 static struct replica_link_stats
 link_of(const void *object)
 {
@@ -121,6 +127,8 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct host, balance.leaders_moved)},
     {"skein_replica_failed", "1: the disk failed, nothing is served.", SKEIN_GAUGE,
      .read = read_phase_failed},
+    {"skein_replica_other_cluster", "1: a node of another cluster of this name was heard lately.",
+     SKEIN_GAUGE, .read = read_other_cluster, .merge = SKEIN_MERGE_MAX},
     {"skein_replica_term", "Raft's term.", SKEIN_GAUGE, .read = read_term,
      .merge = SKEIN_MERGE_MAX},
     {"skein_replica_members", "Members of the group, as this node knows them.", SKEIN_GAUGE,
@@ -225,6 +233,7 @@ VERDICT_READER(ticket_invalid, LINK_TICKET_INVALID)
 VERDICT_READER(ticket_expired, LINK_TICKET_EXPIRED)
 VERDICT_READER(ticket_used, LINK_TICKET_USED)
 VERDICT_READER(ticket_conflict, LINK_TICKET_CONFLICT)
+VERDICT_READER(foreign, LINK_OTHER_CLUSTER)
 
 static const struct {
     const char *reason;
@@ -239,7 +248,7 @@ static const struct {
         }                                                                                         \
     }
     DENIAL(unknown_node),   DENIAL(wrong_key),   DENIAL(plaintext),       DENIAL(ticket_invalid),
-    DENIAL(ticket_expired), DENIAL(ticket_used), DENIAL(ticket_conflict),
+    DENIAL(ticket_expired), DENIAL(ticket_used), DENIAL(ticket_conflict), DENIAL(foreign),
 #undef DENIAL
 };
 

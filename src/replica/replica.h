@@ -107,7 +107,8 @@ struct replica_options {
     /* The ticket that this node joins with (replica/keys/ticket.h), decoded from its text; copied.
      * Empty: none. */
     struct bytes ticket;
-    bool no_metrics; /* the process has several hosts, and their metrics would collide */
+    bool no_metrics;   /* the process has several hosts, and their metrics would collide */
+    bool is_partition; /* its owner decides which incarnation counts (replica/peer/rival.h) */
 };
 
 /*

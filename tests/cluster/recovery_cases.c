@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: automatic recovery picks the right change, and never one that weakens the cluster. */
+#include "cluster/formation/formation.h"
 #include "cluster/recovery/pilot.h"
 #include "cluster/recovery/plan.h"
+#include "replica/membership/cluster_id.h"
 #include "tests/cluster/cases.h"
 
 /* A node is a letter and its zone. Members: V voter, W witness, L learner, in lower case if dead.
@@ -67,11 +69,40 @@ test_the_stored_seat_keeps_its_format(void **state)
     assert_false(seat_decode(bytes_borrow(sample, sizeof sample), &seat));
 }
 
+static void
+test_a_grown_list_founds_nothing_by_itself(void **state)
+{
+    assert_false(formation_may_miss_cluster(3, 0, 0));
+    assert_false(formation_may_miss_cluster(3, 5, 3));
+    assert_true(formation_may_miss_cluster(3, 6, 4));
+    assert_true(formation_may_miss_cluster(3, 7, 5)); /* two old voters are a majority */
+    assert_false(formation_may_miss_cluster(3, 7, 6));
+    assert_true(formation_may_miss_cluster(1, 3, 2));
+}
+
+/* The ids are samples of the stored format. */
+static void
+test_the_age_of_a_cluster(void **state)
+{
+    const uint8_t *early = (const uint8_t *)"zzzzzzzzSk\xff\x10\xa5\xd4\xe8\0";
+    const uint8_t *late = (const uint8_t *)"aaaaaaaaSk\x00\x11\xa5\xd4\xe8\0";
+    const uint8_t *twin = (const uint8_t *)"bbbbbbbbSk\x00\x11\xa5\xd4\xe8\0";
+    const uint8_t *released = (const uint8_t *)"zzzzzzzzzzzzzzzz";
+    const uint8_t *marked_by_chance = (const uint8_t *)"yyyyyyyySkyyyyyy";
+    assert_true(cluster_id_is_older(early, late) && !cluster_id_is_older(late, early));
+    assert_true(cluster_id_is_older(late, twin) && !cluster_id_is_older(twin, late));
+    assert_true(cluster_id_is_older(released, early) && !cluster_id_is_older(early, released));
+    assert_false(cluster_id_is_older(released, marked_by_chance));
+    assert_false(cluster_id_is_older(marked_by_chance, released));
+}
+
 int
 recovery_cases(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_plans),
+        cmocka_unit_test(test_a_grown_list_founds_nothing_by_itself),
+        cmocka_unit_test(test_the_age_of_a_cluster),
         cmocka_unit_test(test_the_stored_seat_keeps_its_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

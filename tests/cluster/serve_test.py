@@ -392,7 +392,7 @@ def test_compose():
 
 
 def test_kubernetes():
-    name_server(*(f"--host-record=skein-peers.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
+    name_server(*(f"--host-record=skein-{i}.skein-peers.test,10.9.0.{11 + i}" for i in range(4)))
     pod = read_deployment("kubernetes.yaml")["spec"]["template"]["spec"]
     nodes = deployed(4, pod["containers"][0]["args"])
     for node in nodes:

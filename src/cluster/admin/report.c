@@ -7,6 +7,7 @@
 
 #include "cluster/admin/internal.h"
 #include "replica/membership/member_change.h"
+#include "replica/peer/rival.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/metrics.h"
@@ -173,6 +174,10 @@ troubles(struct skein_admin *admin)
             json_array_append(texts, json_object_get(check, "detail"));
     }
     json_decref(checks);
+    uint32_t rival = replica_rival_node(admin->replica);
+    if (rival)
+        json_array_append_new(
+            texts, admin_json_format("it hears a node %u of another cluster of this name", rival));
     for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
         int rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
         if (rc < 0) {

@@ -40,6 +40,7 @@ struct discovery {
 
     struct contacts contacts, next;
     bool is_complete; /* every source answered in the last round */
+    bool has_looked;
     int failure;
     struct skein_addr hints[HINTS_MAX];
     uint32_t hint_count;
@@ -140,6 +141,12 @@ discovery_listed_count(const struct discovery *discovery, uint32_t *out_count)
 {
     *out_count = discovery->contacts.listed_count;
     return discovery->is_complete;
+}
+
+bool
+discovery_has_looked(const struct discovery *discovery)
+{
+    return discovery->has_looked;
 }
 
 uint32_t
@@ -269,6 +276,7 @@ run_round(struct discovery *discovery)
             break; /* until the next round */
     }
     skein_scope_join(&scope);
+    discovery->has_looked |= discovery->is_complete;
     if (discovery->cluster->data_dir)
         store_peers(discovery);
 }

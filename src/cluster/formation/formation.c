@@ -131,6 +131,14 @@ formation_obstacle(const struct formation *formation, const struct formation_vie
     return obstacle;
 }
 
+/* A majority of the list proves nothing once the list has grown: the new nodes alone may be one. In
+ * a list below twice the expected number, they are too few to found a cluster by themselves. */
+bool
+formation_may_miss_cluster(uint32_t expect_count, uint32_t listed_count, uint32_t answered_count)
+{
+    return listed_count >= 2 * expect_count && answered_count + expect_count / 2 < listed_count;
+}
+
 static void
 decide(struct formation *formation, const struct skein_cluster_founders *founders,
        struct formation_output *out)

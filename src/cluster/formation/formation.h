@@ -87,6 +87,10 @@ formation_is_decided(const struct formation *formation)
 /* formation_obstacle - why @view allows no attempt, for a person; NULL if it does. */
 const char *formation_obstacle(const struct formation *formation,
                                const struct formation_view *view);
+/* formation_may_miss_cluster - whether founding must wait, because only @answered_count of a list
+ * of @listed_count addresses lead to live nodes, and the others may be a cluster that serves. */
+bool formation_may_miss_cluster(uint32_t expect_count, uint32_t listed_count,
+                                uint32_t answered_count);
 /* formation_tick - call it about ten times a second while nothing else forbids an attempt. */
 void formation_tick(struct formation *formation, const struct formation_view *view, uint64_t now_ns,
                     struct formation_output *out);

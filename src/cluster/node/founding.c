@@ -80,6 +80,18 @@ founding_on_message(struct skein_cluster *cluster, const struct skein_public_key
     skein_wake_one(&founding->wake);
 }
 
+void
+founding_assume(struct skein_cluster *cluster)
+{
+    struct formation_message decision = {
+        FORMATION_DECIDED,
+        .founders = {.id = skein_random(), .count = 1, .keys = {cluster->key.public_key}}};
+    struct wire_writer out = {0};
+    formation_encode(&out, &decision);
+    founding_on_message(cluster, &cluster->key.public_key, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+}
+
 static void
 send_message(struct skein_cluster *cluster, const struct skein_public_key *to,
              const struct formation_message *message)
@@ -98,6 +110,7 @@ refresh_view(struct skein_cluster *cluster)
     struct formation_view *view = &founding->view;
     const struct gossip_member *formed = NULL;
     uint64_t digest = 0, formed_count = 0;
+    uint32_t answered_count = 0;
     founding->obstacle = discovery_listed_count(cluster->discovery, &view->listed_count)
                              ? NULL
                              : "discovery has not answered yet";
@@ -113,6 +126,8 @@ refresh_view(struct skein_cluster *cluster)
             founding->obstacle = "a cluster exists already, but none of its members answers";
         if (meta.formed && gossip_is_live(member) && skein_random() % ++formed_count == 0)
             formed = member;
+        if (gossip_is_live(member))
+            answered_count += discovery_count_for(cluster->discovery, &member->id);
         if (!gossip_is_live(member) || !meta.expect_count)
             continue;
         if (meta.expect_count != cluster->self.expect_count && !founding->obstacle)
@@ -124,6 +139,9 @@ refresh_view(struct skein_cluster *cluster)
             discovery_count_for(cluster->discovery, &member->id), meta.member.witness};
         digest ^= wire_load(member->id.bytes, 8);
     }
+    if (!founding->obstacle &&
+        formation_may_miss_cluster(cluster->self.expect_count, view->listed_count, answered_count))
+        founding->obstacle = "so many listed addresses are silent that they may have a cluster";
     view->candidates = founding->candidates;
     if (digest != founding->view_digest)
         view->changed_ns = skein_now_ns();

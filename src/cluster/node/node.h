@@ -22,7 +22,7 @@
 #define CLUSTER_ALPN_MESSAGE "skein-message/1"
 
 /* The first byte of a direct gossip packet. */
-enum cluster_topic { CLUSTER_TOPIC_FORMATION = 1, CLUSTER_TOPIC_SEAT };
+enum cluster_topic { CLUSTER_TOPIC_FORMATION = 1, CLUSTER_TOPIC_SEAT, CLUSTER_TOPIC_CLAIM };
 
 /* What a node says about itself, besides the public fields. */
 struct cluster_meta {
@@ -63,8 +63,9 @@ struct skein_cluster {
     uint32_t outgoing_count;
     bool pump_is_due;
     struct skein_waitq pump_wake;
-    void (*on_seat)(void *arg, struct bytes data); /* must not suspend */
-    void *seat_arg;
+    /* Takes the topics of the layer above, and must not suspend. */
+    void (*on_topic)(void *arg, enum cluster_topic topic, struct bytes data);
+    void *topic_arg;
 
     /* connection.c, ticket.c */
     struct skein_tls *tls;         /* for accepting */
@@ -151,6 +152,8 @@ int founding_open(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_
 void founding_run(void *arg);
 void founding_on_message(struct skein_cluster *cluster, const struct skein_public_key *from,
                          struct bytes data);
+/* founding_assume - this node has a cluster that no vote has founded, so no vote may found one. */
+void founding_assume(struct skein_cluster *cluster);
 void founding_close(struct founding *founding);
 
 #endif

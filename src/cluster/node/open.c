@@ -250,8 +250,8 @@ on_direct(void *owner, const struct skein_public_key *from, struct bytes data)
     struct bytes body = bytes_borrow(data.data + 1, data.count - 1);
     if (data.data[0] == CLUSTER_TOPIC_FORMATION)
         founding_on_message(cluster, from, body);
-    else if (data.data[0] == CLUSTER_TOPIC_SEAT && cluster->on_seat)
-        cluster->on_seat(cluster->seat_arg, body);
+    else if (cluster->on_topic)
+        cluster->on_topic(cluster->topic_arg, (enum cluster_topic)data.data[0], body);
 }
 
 static void

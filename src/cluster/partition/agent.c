@@ -292,7 +292,7 @@ is_taken(struct fence_guard *guard, uint32_t number)
     const struct partition_map *map =
         BASE_CONTAINER_OF(guard, struct partition_host, guard)->shards[0]->map;
     const struct partition_node *node = map ? partition_map_node(map, number) : NULL;
-    return node && !(node->flags & PARTITION_NODE_ROOT);
+    return node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE));
 }
 
 int

@@ -110,6 +110,7 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     options.data_dir = cell->dir;
     options.join = !(is_founder && partition->recovering);
     options.no_metrics = true;
+    options.is_partition = true;
     options.group_count = 1;
     options.election_rank = 0;
     options.balance_load = 0;

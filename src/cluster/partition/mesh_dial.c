@@ -78,14 +78,28 @@ say_hello(struct mesh_queue *queue, bool keyed, uint64_t deadline_ns)
     return rc;
 }
 
+/* After all members have moved, a data node learns their addresses only from one of them. */
+static struct replica_peer
+place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
+{
+    const struct replica_peers *seeds = &shard->host->options.seeds;
+    for (uint32_t i = 0; !shard->host->options.root && i < seeds->count; i++) {
+        if (seeds->list[i].node != peer.node)
+            continue;
+        peer.addr = seeds->list[i].addr;
+        memcpy(peer.host, seeds->list[i].host, sizeof peer.host);
+    }
+    return peer;
+}
+
 static int
-open_stream(struct mesh_queue *queue)
+open_stream(struct mesh_queue *queue, bool as_seed)
 {
     struct partition_shard *shard = queue->shard;
     const struct replica_peer *listed = mesh_listed(shard, queue->target);
     if (!listed)
         return -SKEIN_ENOTFOUND;
-    const struct replica_peer peer = *listed;
+    const struct replica_peer peer = as_seed ? place_of_seed(shard, *listed) : *listed;
     bool keyed = mesh_is_keyed(shard, &peer);
     uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
     struct skein_dns_addresses addresses;
@@ -165,8 +179,10 @@ mesh_dial(void *arg)
     struct mesh_queue *queue = arg;
     uint64_t backoff_ns = BACKOFF_NS_MIN;
     int last_rc = 0;
+    bool as_seed = false;
     do {
-        int rc = open_stream(queue);
+        int rc = open_stream(queue, as_seed);
+        as_seed = rc < 0 && !as_seed;
         if (rc == 0)
             use_stream(queue);
         else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)

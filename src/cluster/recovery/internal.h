@@ -4,8 +4,9 @@
 
 #include "cluster/node/node.h"
 #include "cluster/recovery/pilot.h"
+#include "replica/membership/cluster_id.h"
 
-/* What a node's tags say: "raft=STAGE,port=P,node=N[,learner]" */
+/* What a node's tags say: "raft=STAGE,port=P,node=N[,learner][,cluster=ID]" */
 enum stage {
     STAGE_OTHER,   /* not a node of the store */
     STAGE_STANDBY, /* it has no seat */
@@ -20,6 +21,14 @@ struct profile {
     uint32_t node;
     struct skein_addr peer_addr;
     bool wants_data;
+    uint8_t cluster_id[CLUSTER_ID_BYTES]; /* all zero: it has none, or does not say */
+};
+
+/* A directory that skein snapshot restore or skein cluster init has made, before its first start.
+ */
+struct first_node {
+    uint32_t node; /* 0: the directory is none */
+    uint64_t opened_ns, logged_ns;
 };
 
 struct pilot {
@@ -28,6 +37,10 @@ struct pilot {
     struct seat seat;  /* kind 0: it never had one */
     struct seat offer; /* the leader's latest */
     bool said_standby;
+    uint8_t cluster_id[CLUSTER_ID_BYTES];
+    struct first_node first;
+    struct replica *replica; /* during pilot_run */
+    uint64_t next_claim_ns;
 
     /* on the leader */
     struct {
@@ -44,6 +57,13 @@ struct pilot {
 void profile_read(const struct gossip_member *member, struct profile *out_profile);
 bool profile_find(const struct pilot *pilot, const struct skein_public_key *key,
                   struct profile *out_profile);
+
+/* ---- meeting.c: nodes of other clusters ---- */
+/* meeting_first_seat - the seat of pilot->first, once gossip shows no cluster to give way to. */
+bool meeting_first_seat(struct pilot *pilot, struct seat *out_seat);
+/* meeting_turn - send this node's claim to the nodes of other clusters, when that is due. */
+void meeting_turn(struct pilot *pilot);
+void meeting_on_claim(struct pilot *pilot, struct bytes data);
 
 /* lead_turn - one look at the members by the leader. */
 void lead_turn(struct pilot *pilot, struct replica *replica);

@@ -13,6 +13,8 @@
 
 #define SPARES_MAX 48u
 #define STUCK_NS (120 * CLUSTER_SECOND_NS)
+/* A member whose address a spare has taken gets this long to appear at another one. */
+#define SUPERSEDED_NS (3 * CLUSTER_SECOND_NS)
 
 /* The members come first. */
 struct survey {
@@ -93,6 +95,34 @@ survey_spares(const struct pilot *pilot, struct survey *survey)
     }
 }
 
+/* Whether @other may be member @i after its directory was emptied, which gave it another key. Once
+ * it is a learner, the member list has the same address for both. */
+static bool
+has_taken_place(const struct pilot *pilot, const struct survey *survey, uint32_t i, uint32_t other)
+{
+    const struct replica_member *member = &survey->members[i];
+    const struct skein_addr *addr = &survey->peers[other].addr;
+    struct profile last;
+    if (!survey->nodes[other].placement.eligible || survey->nodes[other].placement.votes)
+        return false;
+    if (other < survey->member_count)
+        return cluster_same_addr(&survey->members[other].addr, &member->addr);
+    return cluster_same_addr(addr, &member->addr) ||
+           (profile_find(pilot, &member->key, &last) && cluster_same_addr(addr, &last.peer_addr));
+}
+
+/* Such a member will not return, so it is replaced whatever replace_after_ns says. */
+static void
+mark_superseded(const struct pilot *pilot, struct survey *survey)
+{
+    for (uint32_t i = 0; i < survey->member_count; i++) {
+        if (!pilot->silent[i].node || skein_now_ns() - pilot->silent[i].since_ns < SUPERSEDED_NS)
+            continue;
+        for (uint32_t other = 0; other < survey->count; other++)
+            survey->nodes[i].is_dead |= has_taken_place(pilot, survey, i, other);
+    }
+}
+
 /* A spare that gossips but never joins must not block the others. Its seat may be too old to list
  * this leader, so its next attempt is with a new one. */
 static void
@@ -151,7 +181,8 @@ begin(struct pilot *pilot, struct replica *replica, const char *what,
     int rc = replica_change_begin(replica, change, &pilot->change_id, why);
     if (rc == 0) {
         pilot->subject = *last;
-        obs_log(OBS_INFO, "cluster", what, change->peer_count == 2 ? "node=%u by=%u" : "node=%u",
+        obs_log(OBS_INFO, "cluster", what,
+                change->kind == REPLICA_REPLACE ? "node=%u by=%u" : "node=%u",
                 change->peers[0].node, last->node);
     } else if (rc != -SKEIN_EBUSY && strcmp(why, pilot->refusal) != 0) {
         memcpy(pilot->refusal, why, sizeof why);
@@ -195,20 +226,29 @@ follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *s
     return begin(pilot, replica, actions[plan.action].what, &change);
 }
 
-/* Nodes dial the address that gossip has, but tickets and operators see the member list. */
+/* A learner that is recorded at a silent member's address would look like its replacement. */
+static bool
+would_supersede(const struct survey *survey, uint32_t i)
+{
+    for (uint32_t m = 0; m < survey->member_count && !survey->nodes[i].placement.votes; m++)
+        if (!survey->members[m].answers &&
+            cluster_same_addr(&survey->members[m].addr, &survey->peers[i].addr))
+            return true;
+    return false;
+}
+
+/* Raft dials the address that gossip has, but partitions, tickets and operators use the member
+ * list. One change has all who moved, because they may have taken each other's addresses. */
 static void
 record_addresses(struct pilot *pilot, struct replica *replica, const struct survey *survey)
 {
-    for (uint32_t i = 0; i < survey->member_count; i++) {
-        struct replica_change change = {
-            .kind = survey->nodes[i].placement.votes ? REPLICA_ADD : REPLICA_ADD_LEARNER,
-            .peers = {survey->peers[i]},
-            .peer_count = 1};
-        if (survey->members[i].answers &&
-            !cluster_same_addr(&survey->peers[i].addr, &survey->members[i].addr) &&
-            begin(pilot, replica, "recording a new address", &change))
-            return;
-    }
+    struct replica_change change = {.kind = REPLICA_MOVE};
+    for (uint32_t i = 0; i < survey->member_count; i++)
+        if (survey->members[i].answers && !would_supersede(survey, i) &&
+            !cluster_same_addr(&survey->peers[i].addr, &survey->members[i].addr))
+            change.peers[change.peer_count++] = survey->peers[i];
+    if (change.peer_count)
+        (void)begin(pilot, replica, "recording new addresses", &change);
 }
 
 void
@@ -219,6 +259,7 @@ lead_turn(struct pilot *pilot, struct replica *replica)
     struct profile subject;
     survey_members(pilot, replica, &survey);
     survey_spares(pilot, &survey);
+    mark_superseded(pilot, &survey);
     /* A member that kept its key and lost its directory gets its old number again. */
     for (uint32_t i = 0; i < survey.member_count; i++)
         offer_seat(pilot, &survey, &survey.peers[i]);

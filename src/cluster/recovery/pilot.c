@@ -7,10 +7,13 @@
 #include "cluster/recovery/internal.h"
 #include "net/addr.h"
 #include "obs/log.h"
+#include "replica/membership/identity.h"
+#include "replica/peer/rival.h"
 #include "replica/recovery/aside.h"
 #include "skein/file.h"
 
 #define SEAT_FILE "seat"
+#define CLUSTER_TAG ",cluster="
 #define TURN_NS (CLUSTER_SECOND_NS / 4)
 
 static const char *const stage_tags[] = {[STAGE_STANDBY] = "raft=standby",
@@ -44,6 +47,16 @@ number_after(const char *tags, const char *prefix)
     return at ? (uint16_t)strtoul(at + strlen(prefix), NULL, 10) : 0;
 }
 
+static void
+read_cluster_id(const char *tags, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    const char *at = strstr(tags, CLUSTER_TAG);
+    if (!at || strspn(at += strlen(CLUSTER_TAG), "0123456789abcdef") != CLUSTER_ID_TEXT_BYTES - 1)
+        return;
+    for (size_t i = 0; i < CLUSTER_ID_BYTES; i++)
+        out_id[i] = (uint8_t)strtoul((char[]){at[2 * i], at[2 * i + 1], '\0'}, NULL, 16);
+}
+
 void
 profile_read(const struct gossip_member *member, struct profile *out_profile)
 {
@@ -54,6 +67,7 @@ profile_read(const struct gossip_member *member, struct profile *out_profile)
                                     .peer_addr = member->addr,
                                     .wants_data = skein_cluster_has_tag(&meta.member, "learner")};
     out_profile->peer_addr.port = number_after(meta.member.tags, ",port=");
+    read_cluster_id(meta.member.tags, out_profile->cluster_id);
     for (size_t stage = STAGE_STANDBY; stage < BASE_COUNT_OF(stage_tags); stage++)
         if (skein_cluster_has_tag(&meta.member, stage_tags[stage]))
             out_profile->stage = (enum stage)stage;
@@ -78,9 +92,12 @@ is_seated(const struct pilot *pilot)
 static void
 publish(struct pilot *pilot, enum stage stage)
 {
-    char tags[SKEIN_CLUSTER_TAGS_BYTES];
-    snprintf(tags, sizeof tags, "%s,port=%u,node=%u%s", stage_tags[stage], pilot->options.peer_port,
-             is_seated(pilot) ? pilot->seat.node : 0, pilot->options.wants_data ? ",learner" : "");
+    char tags[SKEIN_CLUSTER_TAGS_BYTES], id[CLUSTER_ID_TEXT_BYTES] = "";
+    if (cluster_id_is_set(pilot->cluster_id))
+        cluster_id_format(pilot->cluster_id, id);
+    snprintf(tags, sizeof tags, "%s,port=%u,node=%u%s%s%s", stage_tags[stage],
+             pilot->options.peer_port, is_seated(pilot) ? pilot->seat.node : 0,
+             pilot->options.wants_data ? ",learner" : "", id[0] ? CLUSTER_TAG : "", id);
     int rc = skein_cluster_set_tags(pilot->cluster, tags);
     skein_assert(rc == 0);
 }
@@ -181,11 +198,13 @@ load_seat(struct pilot *pilot, char out_why[SKEIN_CLUSTER_WHY_BYTES])
 }
 
 static void
-on_seat(void *arg, struct bytes data)
+on_topic(void *arg, enum cluster_topic topic, struct bytes data)
 {
     struct pilot *pilot = arg;
     struct seat seat;
-    if (seat_decode(data, &seat) && seat.kind == SEAT_INVITED &&
+    if (topic == CLUSTER_TOPIC_CLAIM)
+        meeting_on_claim(pilot, data);
+    if (topic == CLUSTER_TOPIC_SEAT && seat_decode(data, &seat) && seat.kind == SEAT_INVITED &&
         skein_public_key_equal(&roster_find(&seat.roster, seat.node)->key,
                                &pilot->cluster->key.public_key))
         pilot->offer = seat;
@@ -200,14 +219,35 @@ exists(const char *dir, const char *name)
     return skein_file_stat(path, &stat) == 0;
 }
 
+/* A restore or an init leaves the only member of a cluster that has never run. */
+static bool
+is_first_node(const char *data_dir, struct identity *out_identity)
+{
+    char why[512];
+    return identity_read(data_dir, out_identity, why) == 0 &&
+           out_identity->state == GENESIS_MEMBER && out_identity->map.count == 1 &&
+           !out_identity->log_begun && !out_identity->recovered;
+}
+
+/* A seat that is still in the directory is that of an earlier cluster. */
+static void
+begin_as_first(struct pilot *pilot, const struct identity *identity)
+{
+    pilot->first = (struct first_node){.node = identity->node, .opened_ns = skein_now_ns()};
+    memcpy(pilot->cluster_id, identity->map.cluster, CLUSTER_ID_BYTES);
+    founding_assume(pilot->cluster);
+}
+
 int
 pilot_open(struct pilot **out_pilot, const struct pilot_options *options,
            char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
     char dir[CLUSTER_PATH_BYTES];
     struct skein_cluster_options cluster = options->cluster;
+    struct identity identity;
+    bool is_first = is_first_node(options->data_dir, &identity);
     snprintf(dir, sizeof dir, "%s/cluster", options->data_dir);
-    if (exists(options->data_dir, "identity") && !exists(dir, SEAT_FILE))
+    if (!is_first && exists(options->data_dir, "identity") && !exists(dir, SEAT_FILE))
         return cluster_explain(
             out_why, -SKEIN_EIDENTITY,
             "%.300s belongs to a node that was started with --peers or a ticket; "
@@ -217,16 +257,18 @@ pilot_open(struct pilot **out_pilot, const struct pilot_options *options,
     pilot->options = *options;
     cluster.data_dir = dir;
     int rc = skein_cluster_open(&pilot->cluster, &cluster, out_why);
-    if (rc == 0)
+    if (rc == 0 && is_first)
+        begin_as_first(pilot, &identity);
+    else if (rc == 0)
         rc = load_seat(pilot, out_why);
     if (rc < 0) {
         pilot_close(pilot);
         return rc;
     }
-    pilot->cluster->on_seat = on_seat;
-    pilot->cluster->seat_arg = pilot;
+    pilot->cluster->on_topic = on_topic;
+    pilot->cluster->topic_arg = pilot;
     /* Until the replica is open, a node with a seat may be anything but a spare. */
-    publish(pilot, is_seated(pilot) ? STAGE_SEATED : STAGE_STANDBY);
+    publish(pilot, is_seated(pilot) || is_first ? STAGE_SEATED : STAGE_STANDBY);
     *out_pilot = pilot;
     return 0;
 }
@@ -260,7 +302,7 @@ is_raft_running(const struct pilot *pilot)
     struct profile profile = {0};
     for (uint32_t i = 0; i < gossip_count(pilot->cluster->gossip); i++) {
         profile_read(gossip_at(pilot->cluster->gossip, i), &profile);
-        if (profile.stage == STAGE_MEMBER)
+        if (profile.stage == STAGE_MEMBER || cluster_id_is_set(profile.cluster_id))
             return true;
     }
     return false;
@@ -298,9 +340,9 @@ pilot_take_seat(struct pilot *pilot, struct seat *out_seat, char out_why[SKEIN_C
 {
     log_events(pilot);
     if (!is_seated(pilot)) {
-        if (pilot->offer.kind)
+        if (pilot->offer.kind && !pilot->first.node)
             *out_seat = pilot->offer;
-        else if (!derive_seat(pilot, out_seat))
+        else if (!(pilot->first.node ? meeting_first_seat : derive_seat)(pilot, out_seat))
             return -SKEIN_EAGAIN;
         int rc = store_seat(pilot, out_seat);
         if (rc < 0)
@@ -312,8 +354,8 @@ pilot_take_seat(struct pilot *pilot, struct seat *out_seat, char out_why[SKEIN_C
     return 0;
 }
 
-int
-pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port)
+static int
+run_turns(struct pilot *pilot, struct replica *replica, uint16_t client_port)
 {
     struct skein_addr advertised = {0};
     do {
@@ -326,11 +368,13 @@ pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port)
             replica_advertise(replica, &own);
         }
         replica_status(replica, &status);
+        memcpy(pilot->cluster_id, status.cluster_id, CLUSTER_ID_BYTES);
         bool is_blank = status.phase != REPLICA_RUNNING && status.raft.last_index == 0;
         publish(pilot, !is_blank                          ? STAGE_MEMBER
                        : pilot->seat.kind == SEAT_INVITED ? STAGE_JOINING
                                                           : STAGE_SEATED);
         log_events(pilot);
+        meeting_turn(pilot);
         /* Two leaders in a row can offer one number to two nodes. */
         if (is_blank && pilot->offer.kind && pilot->offer.node != pilot->seat.node)
             return -SKEIN_EREMOVED;
@@ -340,4 +384,13 @@ pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port)
             memset(pilot->silent, 0, sizeof pilot->silent);
     } while (skein_sleep(skein_deadline_in(TURN_NS)) == 0);
     return 0;
+}
+
+int
+pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port)
+{
+    pilot->replica = replica;
+    int rc = run_turns(pilot, replica, client_port);
+    pilot->replica = NULL;
+    return rc;
 }

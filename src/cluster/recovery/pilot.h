@@ -12,7 +12,8 @@
  *
  * A node needs a seat before it can open its replica: a number, and the members to contact.
  * Founders derive theirs from the agreed list. Every other node is a standby until the Raft leader
- * sends it one. A seat is stored before it is used, so a restart needs no other node.
+ * sends it one, except that a restored node seats itself. A seat is stored before it is used, so a
+ * restart needs no other node.
  */
 
 struct seat {

@@ -12,6 +12,7 @@
 
 #define CREDENTIAL_ENDORSEMENT 1
 #define CREDENTIAL_TICKET 2
+#define CREDENTIAL_USED_TICKET 3
 #define SECOND_NS UINT64_C(1000000000)
 
 _Static_assert(2 + LINK_HELLO_BYTES_MAX + 2 + REPLICA_PLACE_BYTES + TICKET_BYTES_MAX <=
@@ -49,7 +50,23 @@ admission_credential(void *owner, struct wire_writer *out)
         wire_put_u8(out, CREDENTIAL_ENDORSEMENT);
         own->sign(own, true, body.data, body.count, wire_put_space(out, SKEIN_SIGNATURE_BYTES));
         wire_writer_deinit(&body);
+    } else if (host->keys.ticket.count) {
+        wire_put_u8(out, CREDENTIAL_USED_TICKET);
+        wire_put_raw(out, host->keys.ticket.data, host->keys.ticket.count);
     }
+}
+
+bool
+admission_vouches(const struct host *host, const uint8_t cluster[16], struct bytes credential)
+{
+    const struct replica_keys *own = host->keys.own;
+    struct ticket ticket;
+    if (!own || credential.count == 0 || credential.data[0] != CREDENTIAL_USED_TICKET)
+        return false;
+    struct bytes data = bytes_borrow(credential.data + 1, credential.count - 1);
+    return ticket_decode(data, &ticket) == 0 &&
+           memcmp(ticket.cluster, cluster, sizeof ticket.cluster) == 0 &&
+           ticket_is_signed_by(data, &own->key, own->verify);
 }
 
 static bool

@@ -10,8 +10,12 @@
  *
  *   u8 1 | 64 bytes      an endorsement: the member's listed key has signed its successor
  *   u8 2 | u8 bytes | the node's address as text | a ticket
+ *
+ * A member that has joined with a ticket goes on showing it, which admits nobody (u8 3 | a ticket).
+ * If the issuer has lost its directory, that proves to it that its cluster exists.
  */
 
+struct host;
 struct replica;
 
 struct replica_invitation {
@@ -31,6 +35,9 @@ int replica_invite(struct replica *replica, const struct replica_invitation *inv
 
 /* replica_has_key - whether this node authenticates its peers. */
 bool replica_has_key(const struct replica *replica);
+
+/* admission_vouches - @credential is a used ticket for @cluster that this node's key has signed. */
+bool admission_vouches(const struct host *host, const uint8_t cluster[16], struct bytes credential);
 
 /* The entries of struct replica_link_handler; @owner is the host. */
 void admission_credential(void *owner, struct wire_writer *out);

@@ -105,6 +105,23 @@ link_versions_choose(struct link_versions ours, struct link_versions theirs)
 }
 
 void
+link_claim_encode(struct wire_writer *out, const struct link_claim *claim)
+{
+    wire_put_raw(out, claim->cluster, sizeof claim->cluster);
+    wire_put_u8(out, (uint8_t)(claim->serves | claim->yields << 1));
+}
+
+void
+link_claim_decode(struct wire_reader *in, struct link_claim *out_claim)
+{
+    const uint8_t *cluster = wire_get_raw(in, sizeof out_claim->cluster);
+    uint8_t flags = wire_get_u8(in);
+    *out_claim = (struct link_claim){.serves = flags & 1, .yields = flags & 2};
+    if (cluster)
+        memcpy(out_claim->cluster, cluster, sizeof out_claim->cluster);
+}
+
+void
 link_hello_encode(struct wire_writer *out, const struct link_hello *hello)
 {
     size_t name_bytes = strlen(hello->name);
@@ -118,6 +135,8 @@ link_hello_encode(struct wire_writer *out, const struct link_hello *hello)
     wire_put_raw(out, hello->name, name_bytes);
     if (hello->versions.max >= LINK_VERSION_RANGES)
         wire_put_u16(out, hello->versions.min);
+    if (hello->versions.max >= LINK_VERSION_CLAIMS)
+        link_claim_encode(out, &hello->claim);
 }
 
 int
@@ -137,6 +156,8 @@ link_hello_decode(struct bytes payload, struct link_hello *out_hello)
     const uint8_t *name = wire_get_raw(&in, name_bytes);
     if (hello.versions.max >= LINK_VERSION_RANGES)
         hello.versions.min = wire_get_u16(&in);
+    if (hello.versions.max >= LINK_VERSION_CLAIMS)
+        link_claim_decode(&in, &hello.claim);
     bool whole = hello.versions.max > LINK_VERSION_MAX ? !in.failed : wire_done(&in);
     if (!whole || name_bytes == 0 || name_bytes >= sizeof hello.name || hello.versions.min == 0 ||
         hello.versions.min > hello.versions.max)
@@ -230,6 +251,8 @@ link_verdict_text(enum link_verdict verdict)
         return "the ticket has been used, or is older than that of a removed member";
     case LINK_TICKET_CONFLICT:
         return "the ticket's node number or the node's address is taken, or the cluster is full";
+    case LINK_OTHER_CLUSTER:
+        return "the two nodes belong to different clusters of the same name";
     case LINK_VERDICT_END:
         break;
     }

@@ -53,11 +53,12 @@ void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *
  *
  * 3: what there was before there were ranges: a hello of exactly this version, an answer of one
  *    byte. 4: the hello says what the oldest is, the answer which version it is. Every later hello
- *    begins like that of version 4.
+ *    begins like that of version 4. 5: the hello ends with a claim.
  */
 #define LINK_VERSION_MIN 3u /* 1: nothing came back on a connection; 2: no groups */
-#define LINK_VERSION_MAX 4u
+#define LINK_VERSION_MAX 5u
 #define LINK_VERSION_RANGES 4u
+#define LINK_VERSION_CLAIMS 5u
 
 struct link_versions {
     uint16_t min, max; /* from 1; both 0: not said */
@@ -65,16 +66,29 @@ struct link_versions {
 /* link_versions_choose - the highest that is in both; 0: none. */
 uint16_t link_versions_choose(struct link_versions ours, struct link_versions theirs);
 
+/* What a node says about its cluster (replica/peer/rival.h). 16 bytes id | u8 flags (1, 2) */
+struct link_claim {
+    uint8_t cluster[16]; /* all zero: it has none yet, or does not say */
+    bool serves;         /* the cluster has a leader */
+    bool yields;         /* the cluster has met an older one, and all its nodes are to stop */
+};
+struct wire_reader;
+struct wire_writer;
+void link_claim_encode(struct wire_writer *out, const struct link_claim *claim);
+/* link_claim_decode - a claim that is cut short fails @in. */
+void link_claim_decode(struct wire_reader *in, struct link_claim *out_claim);
+
 /* The first frame of a dialler. u64 magic | u16 highest version | u32 from | u32 to |
- * u8 name bytes | name | from version 4 on: u16 lowest version, and what later ones add */
+ * u8 name bytes | name | from version 4 on: u16 lowest version | from version 5 on: a claim,
+ * and what later ones add */
 #define LINK_HELLO_BYTES_MAX 128u
 struct link_hello {
     uint32_t from;
     uint32_t to;
     char name[65];
     struct link_versions versions;
+    struct link_claim claim;
 };
-struct wire_writer;
 void link_hello_encode(struct wire_writer *out, const struct link_hello *hello);
 /* link_hello_decode - -SKEIN_EPROTO: not a hello; -SKEIN_EFORMAT: of a version below
  * LINK_VERSION_MIN. */
@@ -120,6 +134,7 @@ enum link_verdict {
     LINK_TICKET_EXPIRED,
     LINK_TICKET_USED,
     LINK_TICKET_CONFLICT,
+    LINK_OTHER_CLUSTER, /* with or without keys, but only to a hello that has a claim */
     LINK_VERDICT_END
 };
 const char *link_verdict_text(enum link_verdict verdict);

@@ -172,7 +172,9 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
         rc = skein_quic_listen(secure->quic, LINK_PROTOCOL);
     if (rc < 0)
         return rc;
-    secure->pool = skein_quic_pool_open(secure->quic, NULL);
+    /* A ping draws a stateless reset from a peer that has restarted, which is then dialled anew. */
+    const struct skein_quic_pool_options pool = {.health_interval_ns = IDLE_NS / 3};
+    secure->pool = skein_quic_pool_open(secure->quic, &pool);
     return skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &secure->scope, "link-accept-quic",
                           accept_connections, secure, SKEIN_STACK_SMALL);
 }

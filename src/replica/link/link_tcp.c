@@ -388,11 +388,14 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);
     }
+    if (options->awaits_members && tcp->self.addr.port)
+        tcp->base.await_members_ns = options->key ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS;
     skein_scope_init(&tcp->scope);
     list_init(&tcp->inbounds);
     list_init(&tcp->outbounds);
     for (uint32_t i = 0; i < options->peer_count; i++) {
         struct replica_peer peer = options->peers[i];
+        (void)roster_put(&tcp->given, &peer);
         peer.key_unrecorded = true;
         (void)tcp_set_peer(&tcp->base, &peer); /* reported when the replica sets it again */
     }

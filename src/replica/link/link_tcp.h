@@ -48,6 +48,7 @@ struct link_tcp_options {
     /* Called before each connection attempt; it may replace *@addr with where @key is now. */
     void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
     void *locate_arg;
+    bool awaits_members;      /* see replica_link.await_members_ns */
     bool migrating, over_tcp; /* as in struct replica_keys */
 };
 

@@ -52,6 +52,18 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
     return handler->admit(handler->owner, node, &conn->key, credential);
 }
 
+/* A peer that is welcome makes its claims in status messages instead. */
+static bool
+is_of_other_cluster(const struct link_tcp *tcp, enum link_verdict verdict,
+                    const struct link_hello *hello, struct bytes credential)
+{
+    const struct replica_link_handler *handler = tcp->handler;
+    bool is_unknown =
+        verdict == LINK_WRONG_NODE || verdict == LINK_WRONG_KEY || verdict == LINK_NEEDS_KEY;
+    return is_unknown && handler->on_claim &&
+           handler->on_claim(handler->owner, hello->from, &hello->claim, credential);
+}
+
 /* @out_answer: versions as the sender of the hello can read them. */
 static void
 judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_answer,
@@ -80,6 +92,8 @@ judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_
         out_answer->verdict = LINK_WRONG_NODE;
     else
         out_answer->verdict = authorize(conn, hello.from, credential);
+    if (is_of_other_cluster(tcp, out_answer->verdict, &hello, credential))
+        out_answer->verdict = LINK_OTHER_CLUSTER;
     if (out_answer->verdict == LINK_WELCOME && out_answer->versions.max)
         out_answer->versions = (struct link_versions){*out_version, *out_version};
 }

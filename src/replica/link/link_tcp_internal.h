@@ -9,6 +9,7 @@
 #include "replica/link/link_frame.h"
 #include "replica/link/link_secure.h"
 #include "replica/link/link_tcp.h"
+#include "replica/membership/roster.h"
 
 #define LINK_TCP_INBOUND_MAX 64u
 /* In addition, on a link with keys. */
@@ -21,6 +22,10 @@
 #define LINK_TCP_UNSENT_BYTES (128u << 10)
 #define LINK_TCP_BACKOFF_MIN_NS (50 * UINT64_C(1000000))
 #define LINK_TCP_BACKOFF_MAX_NS (1000 * UINT64_C(1000000))
+/* The longest pause between two packets of a peer that dials a node which is down. A QUIC handshake
+ * is repeated after 1 s and 3 s, and begins anew after 5 s and a backoff. */
+#define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * UINT64_C(1000000))
+#define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * UINT64_C(1000000))
 
 struct link_tcp_message {
     uint8_t header[LINK_FRAME_HEADER_BYTES];
@@ -69,6 +74,7 @@ struct link_tcp_outbound {
     struct skein_waitq idle;                  /* a writer has stopped writing on a connection */
     int last_error;                           /* logged when it changes */
     int lookup_error;                         /* of its name; logged when it changes */
+    bool dials_given;     /* the last attempt went to the address in the options */
     bool knows_no_ranges; /* it refused our hello: the next one is of the oldest version */
 };
 
@@ -89,6 +95,7 @@ struct link_tcp {
     uint64_t queue_bytes_max;
     struct link_versions versions;
     struct replica_peer self;   /* where to listen */
+    struct roster given;        /* the peers in the options */
     struct link_secure *secure; /* NULL: plaintext only */
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;

@@ -94,6 +94,8 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
         handler->on_ticket_refused(handler->owner, out->peer.node, answer.verdict);
     if (answer.verdict == LINK_WRONG_NODE && handler->on_refused)
         handler->on_refused(handler->owner, out->peer.node);
+    if (answer.verdict == LINK_OTHER_CLUSTER && handler->on_other_cluster)
+        handler->on_other_cluster(handler->owner, out->peer.node);
     return -SKEIN_EIDENTITY;
 }
 
@@ -105,6 +107,8 @@ say_hello(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t d
     if (out->knows_no_ranges)
         hello.versions.max = LINK_VERSION_RANGES - 1;
     snprintf(hello.name, sizeof hello.name, "%s", out->tcp->cluster_name);
+    if (out->tcp->handler->claim)
+        out->tcp->handler->claim(out->tcp->handler->owner, &hello.claim);
     struct wire_writer frame = {0};
     wire_put_space(&frame, LINK_FRAME_HEADER_BYTES);
     if (out->channel == LINK_PLAIN) {
@@ -280,16 +284,41 @@ wait_for_control(struct link_tcp_outbound *out)
     return rc;
 }
 
+/*
+ * The member list overrides the options, but only a leader can change it. So that a cluster can
+ * come back with all addresses changed, a node without a leader tries both places in turn. The
+ * other channels follow the control channel.
+ */
+static struct replica_peer
+choose_place(struct link_tcp_outbound *out)
+{
+    struct link_tcp *tcp = out->tcp;
+    struct replica_peer peer = out->peer;
+    const struct replica_peer *given = roster_find(&tcp->given, peer.node);
+    if (out->channel > LINK_CONTROL)
+        out->dials_given = link_tcp_find(tcp, peer.node, LINK_CONTROL)->dials_given;
+    else
+        out->dials_given = !out->dials_given && given && !roster_same_place(given, &peer) &&
+                           tcp->handler->is_leaderless &&
+                           tcp->handler->is_leaderless(tcp->handler->owner);
+    if (out->dials_given && given) {
+        peer.addr = given->addr;
+        memcpy(peer.host, given->host, sizeof peer.host);
+    }
+    return peer;
+}
+
 static void
 dial_again_and_again(struct link_tcp_outbound *out)
 {
     uint64_t backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
     uint32_t attempt = 0;
     while (!skein_cancelled() && wait_for_control(out) == 0) {
-        const struct replica_peer peer = out->peer; /* set_peer may change it meanwhile */
+        const struct replica_peer peer = choose_place(out); /* set_peer may change it meanwhile */
         uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
         struct skein_stream *stream;
-        int rc = open_stream(out, &peer, attempt++, &stream, deadline_ns);
+        int rc = open_stream(out, &peer, attempt, &stream, deadline_ns);
+        attempt += !out->dials_given;
         if (rc == 0) {
             rc = say_hello(out, stream, deadline_ns);
             if (rc == 0 && out->channel != LINK_PLAIN &&

@@ -483,10 +483,10 @@ versions_of_a_connection(struct fixture *f)
     skein_assert(start(f, 1) == 0);
     skein_assert(ask(f, 3, 3, 1, &v) == LINK_WELCOME && v.max == 0);
     skein_assert(ask(f, 3, 4, 5, &v) == LINK_WELCOME && v.min == 4 && v.max == 4);
-    skein_assert(ask(f, 4, 9, 5, &v) == LINK_WELCOME && v.min == 4 && v.max == 4);
-    skein_assert(ask(f, 5, 9, 5, &v) == LINK_WRONG_VERSION && v.min == 3 && v.max == 4);
+    skein_assert(ask(f, 4, 9, 5, &v) == LINK_WELCOME && v.min == 5 && v.max == 5);
+    skein_assert(ask(f, 6, 9, 5, &v) == LINK_WRONG_VERSION && v.min == 3 && v.max == 5);
     skein_assert(ask(f, 2, 2, 1, &v) == LINK_WRONG_VERSION && v.max == 0);
-    skein_assert(stats(f, 1).welcomed_older == 1 && stats(f, 1).refused == 2);
+    skein_assert(stats(f, 1).welcomed_older == 2 && stats(f, 1).refused == 2);
     stop(f, 1);
     f->versions[0] = (struct link_versions){4, 4};
     skein_assert(start(f, 1) == 0);

@@ -5,6 +5,7 @@
 #include "raft/confchange.h"
 #include "replica/peer/hint.h"
 #include "replica/recovery/lost_quorum.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/membership/member_change_groups.h"
 #include "replica/state.h"
 #include "skein/error.h"
@@ -113,10 +114,12 @@ void
 membership_turn(struct host *host, uint64_t now_ns)
 {
     struct replica *replica = host->groups[0];
-    if (genesis_may_decide(&host->genesis)) {
+    rival_turn(host, now_ns);
+    if (genesis_may_decide(&host->genesis) && !rival_awaits_members(host, now_ns) &&
+        host->failure == 0) {
         uint8_t cluster[16];
         struct genesis_map map;
-        skein_entropy(cluster, sizeof cluster);
+        cluster_id_draw(cluster);
         genesis_draw_map(&host->genesis, cluster, &map);
         be_born(host, GENESIS_MEMBER, &map);
         if (host->failure == 0)

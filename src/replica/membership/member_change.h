@@ -27,7 +27,8 @@ enum replica_change_kind {
     REPLICA_PROMOTE, /* learners become voters, when they have caught up */
     REPLICA_DEMOTE,  /* voters become learners */
     REPLICA_REPLACE, /* the second node takes the place of the first one */
-    REPLICA_SET      /* these are the voters and there is nobody else */
+    REPLICA_SET,     /* these are the voters and there is nobody else */
+    REPLICA_MOVE     /* members are at these addresses now, which others may have had */
 };
 
 struct replica_change {

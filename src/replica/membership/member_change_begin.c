@@ -79,9 +79,6 @@ want_added(struct wanted *wanted, const struct replica_peer *given, uint8_t role
                         peer->node);
     for (uint32_t i = 0; i < wanted->roster.count; i++) {
         const struct replica_peer *other = &wanted->roster.peers[i];
-        if (other->node != peer->node && roster_same_place(other, peer))
-            return complain(wanted, -SKEIN_EINVALID, "node %u has that address already",
-                            other->node);
         if (other->node != peer->node && replica_key_is_set(&peer->key) &&
             skein_public_key_equal(&other->key, &peer->key))
             return complain(wanted, -SKEIN_EINVALID, "node %u has that key already", other->node);
@@ -105,6 +102,18 @@ want_role(struct wanted *wanted, uint32_t node, uint8_t role)
     struct replica_peer peer = *known;
     peer.to_promote = false;
     want(wanted, &peer, role);
+    return 0;
+}
+
+static int
+want_moved(struct wanted *wanted, const struct replica_peer *peer)
+{
+    const struct replica_peer *known = roster_find(&wanted->roster, peer->node);
+    if (!known)
+        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is no member", peer->node);
+    struct replica_peer *moved = &wanted->roster.peers[known - wanted->roster.peers];
+    moved->addr = peer->addr;
+    memcpy(moved->host, peer->host, sizeof moved->host);
     return 0;
 }
 
@@ -185,6 +194,8 @@ want_one(struct wanted *wanted, enum replica_change_kind kind, const struct repl
         return want_role(wanted, peer->node, RAFT_VOTER);
     case REPLICA_DEMOTE:
         return want_role(wanted, peer->node, RAFT_LEARNER);
+    case REPLICA_MOVE:
+        return want_moved(wanted, peer);
     case REPLICA_REPLACE:
     case REPLICA_SET:
         break;
@@ -222,6 +233,21 @@ want_change(struct wanted *wanted, const struct replica_change *change)
     for (uint32_t i = 0; i < change->peer_count && rc == 0; i++)
         rc = want_one(wanted, change->kind, &change->peers[i]);
     return rc;
+}
+
+/* After the whole change, so that members can exchange their addresses in one. */
+static int
+check_places(struct wanted *wanted, const struct replica_change *change)
+{
+    const struct roster *roster = &wanted->roster;
+    for (uint32_t i = change->peer_count; change->kind != REPLICA_MOVE && i-- > 0;) {
+        const struct replica_peer *peer = roster_find(roster, change->peers[i].node);
+        for (uint32_t o = 0; peer && change->peers[i].addr.port && o < roster->count; o++)
+            if (&roster->peers[o] != peer && roster_same_place(&roster->peers[o], peer))
+                return complain(wanted, -SKEIN_EINVALID, "node %u has that address already",
+                                roster->peers[o].node);
+    }
+    return 0;
 }
 
 /* Would the voters that are wanted answer? Those still to be taken in have to, or it never ends. */
@@ -289,6 +315,8 @@ replica_change_begin(struct replica *replica, const struct replica_change *chang
         return rc;
     members_present(replica, &wanted.roster, wanted.roles);
     rc = want_change(&wanted, change);
+    if (rc == 0)
+        rc = check_places(&wanted, change);
     if (rc == 0)
         rc = check_wanted(&wanted, change->force);
     struct fence_guard *guard = change->force ? NULL : replica->fence.guard;

@@ -33,6 +33,7 @@ tell(struct host *host, const struct peer *peer)
     card.shortage = host->card.shortage;
     memcpy(card.client_host, host->card.client_host, sizeof card.client_host);
     twin_tell(host, peer, &card);
+    rival_claim(host, &card.claim);
     envelope_put_card(&out, &card);
     (void)!inbox_send_writer(host, peer->node, &out);
     wire_writer_deinit(&out);
@@ -66,6 +67,7 @@ card_on_message(struct host *host, uint32_t from, struct bytes message)
     }
     if (!peer)
         return;
+    rival_on_claim(host, from, &card.claim);
     /* It may be new here, and not know ours. */
     bool is_asked = twin_heard(host, peer, &card) || !peer->has_card;
     if (is_asked && host->genesis.state != GENESIS_UNBORN)

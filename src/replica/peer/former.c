@@ -59,8 +59,12 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
     if (host->identity.state == GENESIS_UNBORN)
         return;
     if (host->identity.recovered && memcmp(former, host->identity.former, sizeof former) == 0 &&
-        memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0)
+        memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0) {
+        struct link_claim claim = {.serves = !host->options.is_partition};
+        memcpy(claim.cluster, cluster, sizeof cluster);
         say_two(host, from, "one cluster was recovered on two nodes, as two clusters");
+        rival_on_claim(host, from, &claim);
+    }
     if (memcmp(former, host->identity.map.cluster, sizeof former) != 0)
         return;
     if (!host->former.had_leader) {

@@ -16,7 +16,8 @@
  *   recovered ----- "your cluster goes on as this one", every 200 ms ----> left behind: ends
  * itself, unless it has had a leader
  *
- * Two that were both recovered out of one cluster hear it of each other, and log an error.
+ * Two that were both recovered out of one cluster hear it of each other, and the younger yields
+ * (rival.h).
  *
  * Their messages carry another cluster's id and are dropped as any stranger's; this is so that they
  * do not find each other and serve beside us.

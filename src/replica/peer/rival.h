@@ -5,28 +5,66 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
+#include "replica/link/link_frame.h"
+
 /*
- * A restored backup is a cluster of one, which needs nobody's vote. If the backup was restored on
- * several nodes, or the old cluster still runs, clients would be served by clusters that look like
- * one. So a node that is its cluster's only member, but was given peers, asks them before it serves
- * and stops if one belongs to another cluster. It waits only briefly for peers that are down, and
- * keeps asking. Of two that are already serving, the one with the higher number stops.
+ * Two clusters of one name must not both serve (docs/design/0047-one-cluster.md).
+ *
+ * A cluster of one needs nobody's vote, so it looks for a rival before it serves. If it was given
+ * peers, as after a restore, it asks them. If it lists only itself, it listens at its first start
+ * for members that still count on an earlier directory of this node. Either wait is brief.
+ *
+ * Afterwards nodes make claims: in status messages, in the hello of a connection, and by gossip.
+ * Both sides report a claim of another cluster, and the younger cluster yields if the older serves:
+ *
+ *   serving --claim--> yielding: holds requests, tells its peers, writes the file "yielded"
+ *           --1.5 s--> failed, and refuses to start while that file is there
  */
 
 struct genesis_message;
 struct host;
+struct replica;
 
 struct rival_watch {
     uint32_t harmless_mask;  /* by place in host->peers: it is new, or in our cluster */
     uint64_t heard_since_ns; /* when a rival was first heard without interruption */
     uint64_t heard_ns;
+    bool is_first_start; /* the directory had no log */
+
+    uint32_t met_node;          /* of another cluster */
+    uint64_t met_ns, logged_ns; /* when that was last heard and logged; 0: never */
+    uint64_t yield_ns;          /* when this node fails; 0: it does not yield */
+    bool yield_is_stored;
 };
 
-/* rival_is_possible - whether this node is such a cluster of one, and must ask its peers. */
+/* rival_open - once the identity is read, and before the log is. Suspends.
+ * **Returns** 0; -SKEIN_EIDENTITY if this directory's cluster has yielded; an error of the file. */
+int rival_open(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
+/* rival_turn - carry a yield on. It runs on the driver, and may suspend and fail the host. */
+void rival_turn(struct host *host, uint64_t now_ns);
+
+/* rival_is_possible - whether this node is a cluster of one, and must ask its peers. */
 bool rival_is_possible(const struct host *host);
-/* rival_holds_requests - whether it is still waiting for their answers. */
+/* rival_awaits_members - whether it lists only itself and is still listening. */
+bool rival_awaits_members(const struct host *host, uint64_t now_ns);
+/* rival_holds_requests - whether it is still looking for a rival, or yields to one. */
 bool rival_holds_requests(const struct host *host, uint64_t now_ns);
 /* rival_on_message - judge a peer's bootstrap message. It may fail the host. */
 void rival_on_message(struct host *host, uint32_t from, const struct genesis_message *message);
+/* rival_on_claim - judge the claim of an authenticated node, of this cluster or of another. */
+void rival_on_claim(struct host *host, uint32_t from, const struct link_claim *claim);
+
+/* The entries of struct replica_link_handler; @owner is the host. */
+void rival_claim(void *owner, struct link_claim *out_claim);
+bool rival_on_unknown_peer(void *owner, uint32_t node, const struct link_claim *claim,
+                           struct bytes credential);
+void rival_on_refusal(void *owner, uint32_t node);
+
+/* For the layers above, which may meet nodes that the link does not. */
+void replica_claim(struct replica *replica, struct link_claim *out_claim);
+void replica_on_claim(struct replica *replica, uint32_t from, const struct link_claim *claim);
+/* replica_rival_node - a node of another cluster of this name that was heard lately, or 0. */
+uint32_t replica_rival_node(const struct replica *replica);
 
 #endif

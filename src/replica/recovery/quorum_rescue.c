@@ -12,6 +12,7 @@
 #include "disk/wal/wal_inspect.h"
 #include "replica/recovery/log_repair.h"
 #include "replica/recovery/quorum_rescue_internal.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/state.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -201,7 +202,7 @@ stage(struct rescue *rescue)
     next.group_count = host->group_count;
     next.recovered = true;
     memcpy(next.former, left_behind(host), sizeof next.former);
-    skein_entropy(next.map.cluster, sizeof next.map.cluster);
+    cluster_id_draw(next.map.cluster);
     next.map.ids[0] = genesis_raft_id(next.node, next.incarnation);
     next.map.count = 1;
     snprintf(groups, sizeof groups, "%s/groups", rescue->dir);

@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "disk/explain.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state.h"
 #include "skein/error.h"
@@ -298,7 +299,7 @@ draw_identity(const struct backup_restore *restore, uint32_t group_count,
     identity_draw(out_identity, restore->cluster_name, restore->node);
     out_identity->state = GENESIS_MEMBER;
     out_identity->group_count = group_count;
-    skein_entropy(out_identity->map.cluster, sizeof out_identity->map.cluster);
+    cluster_id_draw(out_identity->map.cluster);
     out_identity->map.ids[0] = genesis_raft_id(out_identity->node, out_identity->incarnation);
     out_identity->map.count = 1;
 }
@@ -323,6 +324,19 @@ backup_restore(const struct backup_restore *restore, struct checkpoint_info *out
     if (rc < 0)
         return rc;
     /* The identity last: without it the directory is nobody's. */
+    rc = identity_write(restore->data_dir, &identity);
+    return rc < 0 ? disk_explain(rc, "cannot write the identity in", restore->data_dir, out_why)
+                  : 0;
+}
+
+int
+backup_found_empty(const struct backup_restore *restore, uint32_t group_count, char out_why[512])
+{
+    struct identity identity;
+    int rc = target_make(restore->data_dir, out_why);
+    if (rc < 0)
+        return rc;
+    draw_identity(restore, group_count, &identity);
     rc = identity_write(restore->data_dir, &identity);
     return rc < 0 ? disk_explain(rc, "cannot write the identity in", restore->data_dir, out_why)
                   : 0;

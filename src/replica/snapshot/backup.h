@@ -93,6 +93,10 @@ struct backup_restore {
 int backup_restore(const struct backup_restore *restore, struct checkpoint_info *out_info,
                    uint32_t *out_group_count, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* backup_found_empty - as backup_restore, for a cluster that begins without any state. */
+int backup_found_empty(const struct backup_restore *restore, uint32_t group_count,
+                       char out_why[512]) SKEIN_MUST_CHECK;
+
 /* A state that no cluster has had yet, such as imported data. */
 struct backup_state {
     const struct replica_machine_ops *ops;

@@ -12,7 +12,8 @@
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
-#define CARD_VERSION 5
+#define CARD_VERSION 6
+#define CARD_VERSION_HOST 5
 #define CARD_VERSION_TIMING 5
 #define CARD_VERSION_PROCESS 4
 #define CARD_VERSION_EDITION 3
@@ -340,6 +341,7 @@ envelope_put_card(struct wire_writer *out, const struct envelope_card *card)
     wire_put_u8(out, card->shortage);
     wire_put_u8(out, (uint8_t)strlen(card->client_host));
     wire_put_raw(out, card->client_host, strlen(card->client_host));
+    link_claim_encode(out, &card->claim);
 }
 
 int
@@ -365,7 +367,7 @@ envelope_get_card(struct bytes frame, struct envelope_card *out_card)
         card.addressee = wire_get_u64(&in);
         card.first = wire_get_u64(&in);
     }
-    if (version >= CARD_VERSION) {
+    if (version >= CARD_VERSION_HOST) {
         card.wall_ms = wire_get_u64(&in);
         card.shortage = wire_get_u8(&in);
         uint8_t host_bytes = wire_get_u8(&in);
@@ -374,6 +376,8 @@ envelope_get_card(struct bytes frame, struct envelope_card *out_card)
             return -SKEIN_EPROTO;
         memcpy(card.client_host, host, host_bytes);
     }
+    if (version >= CARD_VERSION)
+        link_claim_decode(&in, &card.claim);
     bool whole = version > CARD_VERSION ? !in.failed : wire_done(&in);
     if (!whole || version == 0 || card.rank > RAFT_RANK_MAX || card.edition.log == 0 ||
         card.edition.machine == 0)

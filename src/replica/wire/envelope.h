@@ -193,6 +193,7 @@ struct envelope_card {
     uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */
     uint8_t shortage;   /* the resources that the sender is short of, one bit each */
     char client_host[REPLICA_HOST_BYTES]; /* replaces the address of client; or empty */
+    struct link_claim claim;              /* from version 6 on */
 };
 void envelope_put_card(struct wire_writer *out, const struct envelope_card *card);
 int envelope_get_card(struct bytes frame, struct envelope_card *out_card) SKEIN_MUST_CHECK;

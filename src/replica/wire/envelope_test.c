@@ -185,11 +185,11 @@ test_card(void **state)
     assert_int_equal(back.first, 78);
     assert_memory_equal(back.client.ip, card.client.ip, sizeof card.client.ip);
     check_whole(&out);
-    out.data[1] = 6; /* a later one has something behind it, which is skipped */
+    out.data[1] = 7; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.data[1] = 1; /* the first one ends with the port */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 43; /* the third one with the edition */
+    out.count -= 60; /* the third one with the edition */
     out.data[1] = 3;
     assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);
@@ -225,6 +225,12 @@ test_card_sample(void **state)
     assert_string_equal(card.client_host, "db-1");
     out.data[out.count - 1] = '\n'; /* the name goes into replies */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
+    out.data[out.count - 1] = '1';
+    out.data[1] = 6; /* version 6 adds the claim */
+    wire_put_raw(&out, "0123456789abcdef\x01", 17);
+    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &card), 0);
+    assert_memory_equal(card.claim.cluster, "0123456789abcdef", 16);
+    assert_true(card.claim.serves && !card.claim.yields);
     wire_writer_deinit(&out);
 }
 
