@@ -55,6 +55,24 @@ if jansson.found() and have_quic
     test('partition/directory_' + kind, find_program('directory_test.py'),
       args: [skein_exe, kind], suite: ['program', 'long'], timeout: 600)
   endforeach
+  foreach kind : ['peers', 'tickets', 'discovery']
+    foreach layout : ['whole', 'partitioned']
+      test('cluster/routine_@0@_@1@'.format(kind, layout), find_program('routine_test.py'),
+        args: [skein_exe, kind, layout], suite: ['program', 'soak'], timeout: 900)
+    endforeach
+  endforeach
+  foreach kind, run : {'tickets': ['whole', 'replace', 'move'],
+      'discovery': ['partitioned', 'backup', 'replace', 'move', 'restore']}
+    test('cluster/routine_short_' + kind, find_program('routine_test.py'),
+      args: [skein_exe, kind, run], suite: ['program', 'long'], timeout: 600)
+  endforeach
+  foreach case, tiers : {'backup_through_witness': [], 'emptied_founder': ['long'],
+      'restored_beside': ['long'], 'scale_up': ['long'], 'gossip_meeting': ['long'],
+      'emptied_plaintext_founder': ['soak'], 'unproven_claim': ['soak'],
+      'discovery_restored_twice': ['soak'], 'discovery_recovered': ['soak']}
+    test('cluster/' + case, find_program('one_cluster_test.py'), args: [skein_exe, case],
+      suite: ['program'] + tiers, timeout: 600)
+  endforeach
   test('partition/store_clients', find_program('clients_test.py'), args: skein_exe, suite: 'soak',
     timeout: 1200)
 endif
