@@ -158,6 +158,21 @@ int skein_msgt_wait_subscribers(struct skein_msgt *socket, const void *topic, si
 /* skein_msgt_wait_peers - wait until at least @count peers are connected. **Returns** 0. */
 int skein_msgt_wait_peers(struct skein_msgt *socket, size_t count, int timeout_ms) SKEIN_MUST_CHECK;
 
+/* skein_msgt_wait_routing_id - wait until a ROUTER has a peer with this routing id, and store its
+ * number in @out_peer, which may be NULL. **Returns** 0. */
+int skein_msgt_wait_routing_id(struct skein_msgt *socket, const void *routing_id,
+                               size_t routing_id_bytes, uint64_t *out_peer,
+                               int timeout_ms) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msgt_proxy - run skein_msg_proxy on the background thread, without copying messages, and
+ * wait for its end. Meanwhile skein_msgt_recv gets nothing from @front and @back.
+ * **Returns** -SKEIN_ECLOSED when a socket is shut down; -SKEIN_EBUSY if a socket is in another
+ * proxy, or still has messages that skein_msgt_recv has read ahead; as skein_msg_proxy.
+ */
+int skein_msgt_proxy(struct skein_msgt *front, struct skein_msgt *back, struct skein_msgt *capture,
+                     int timeout_ms) SKEIN_MUST_CHECK;
+
 /* skein_msgt_flush - wait until everything queued was written or dropped. **Returns** 0. */
 int skein_msgt_flush(struct skein_msgt *socket, int timeout_ms) SKEIN_MUST_CHECK;
 

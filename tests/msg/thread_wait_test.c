@@ -82,8 +82,11 @@ stats_of(struct skein_msgt *socket)
 static void
 await_received(struct skein_msgt *socket, uint64_t count)
 {
-    while (stats_of(socket).traffic.received_count < count)
-        usleep(1000);
+    for (;; usleep(1000)) {
+        struct skein_msg_traffic traffic = stats_of(socket).traffic;
+        if (traffic.received_count + traffic.drop_counts[SKEIN_MSG_DROP_REPLACED] >= count)
+            return;
+    }
 }
 
 static bool
@@ -311,6 +314,94 @@ reading_without_waiting_finds_all_that_arrived(void **state)
     discard(pull);
 }
 
+static void
+a_quiet_client_overtakes_a_backlog(void **state)
+{
+    struct skein_msgt *pull = open_socket(SKEIN_MSG_PULL), *busy = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msgt *quiet = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg *message;
+    link_sockets(pull, busy);
+    for (unsigned i = 0; i < 3000; i++)
+        send_text(busy, "bulk");
+    await_received(pull, 3000);
+    expect_text(pull, "bulk", WAIT_MS);
+    link_sockets(pull, quiet);
+    send_text(quiet, "quiet");
+    await_received(pull, 3001);
+    for (unsigned before = 0, bytes = 0; bytes != 5; before++) {
+        assert_in_range(before, 0, 50);
+        assert_int_equal(skein_msgt_recv(pull, &message, WAIT_MS), 0);
+        bytes = (unsigned)message->body.count;
+        skein_msgt_free(message);
+    }
+    discard(busy);
+    discard(quiet);
+    discard(pull);
+}
+
+static void
+conflation_gives_the_latest_at_every_read(void **state)
+{
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msgt *pull =
+        open_with(SKEIN_MSG_PULL, (struct skein_msg_options){.latest_only = true});
+    link_sockets(pull, push);
+    for (uint64_t round = 1; round <= 3; round++) {
+        for (unsigned i = 1; i < 100; i++)
+            send_text(push, "stale");
+        send_text(push, "latest");
+        await_received(pull, 100 * round);
+        assert_true(readable(skein_msgt_fd(pull, POLLIN), WAIT_MS));
+        expect_text(pull, "latest", 0);
+        assert_false(readable(skein_msgt_fd(pull, POLLIN), 0));
+    }
+    discard(push);
+    discard(pull);
+}
+
+static void *
+forward_until_closed(void *arg)
+{
+    struct skein_msgt **sockets = arg;
+    return skein_msgt_proxy(sockets[0], sockets[1], NULL, -1) == -SKEIN_ECLOSED ? arg : NULL;
+}
+
+static void
+a_proxy_takes_over_and_hands_back(void **state)
+{
+    struct skein_msgt *ends[] = {open_socket(SKEIN_MSG_ROUTER), open_socket(SKEIN_MSG_DEALER)};
+    struct skein_msgt *rep = open_socket(SKEIN_MSG_REP);
+    struct skein_msgt *client = open_with(
+        SKEIN_MSG_DEALER, (struct skein_msg_options){.routing_id = "ada", .routing_id_bytes = 3});
+    struct skein_msg *request;
+    uint64_t peer;
+    assert_int_equal(skein_msgt_proxy(ends[0], rep, NULL, -1), -SKEIN_EINVALID);
+    assert_int_equal(skein_msgt_proxy(ends[0], ends[1], NULL, 1), -SKEIN_ETIMEDOUT);
+    assert_int_equal(skein_msgt_wait_routing_id(ends[0], "ada", 3, &peer, 0), -SKEIN_ETIMEDOUT);
+    link_sockets(ends[0], client);
+    link_sockets(ends[1], rep);
+    assert_int_equal(skein_msgt_wait_routing_id(ends[0], "ada", 3, &peer, WAIT_MS), 0);
+    send_text(client, "before the proxy");
+    await_received(ends[0], 1);
+    pthread_t thread;
+    assert_int_equal(pthread_create(&thread, NULL, forward_until_closed, ends), 0);
+    assert_int_equal(skein_msgt_recv(rep, &request, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_reply(rep, request, request, WAIT_MS), 0);
+    skein_msgt_free(request);
+    expect_text(client, "before the proxy", WAIT_MS);
+    assert_int_equal(skein_msgt_proxy(ends[0], ends[1], NULL, -1), -SKEIN_EBUSY);
+    skein_msgt_shutdown(ends[1], 0, NULL);
+    void *result;
+    pthread_join(thread, &result);
+    assert_non_null(result);
+    send_text(client, "after the proxy");
+    assert_int_equal(expect_text(ends[0], "after the proxy", WAIT_MS), peer);
+    discard(client);
+    discard(rep);
+    discard(ends[0]);
+    discard(ends[1]);
+}
+
 int
 main(void)
 {
@@ -321,6 +412,9 @@ main(void)
         cmocka_unit_test(an_interrupted_shutdown_goes_on_sending),
         cmocka_unit_test(a_request_outlasts_its_waits),
         cmocka_unit_test(a_stuck_client_delays_no_other),
+        cmocka_unit_test(a_quiet_client_overtakes_a_backlog),
+        cmocka_unit_test(conflation_gives_the_latest_at_every_read),
+        cmocka_unit_test(a_proxy_takes_over_and_hands_back),
         cmocka_unit_test(reading_without_waiting_finds_all_that_arrived)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

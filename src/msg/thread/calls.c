@@ -211,6 +211,24 @@ skein_msgt_wait_peers(struct skein_msgt *socket, size_t count, int timeout_ms)
 }
 
 static int
+do_wait_routing_id(struct skein_msg_socket *core, void *arg)
+{
+    struct arguments *a = arg;
+    return skein_msg_wait_routing_id(core, a->data, a->bytes, a->out, a->deadline_ns);
+}
+
+int
+skein_msgt_wait_routing_id(struct skein_msgt *socket, const void *routing_id,
+                           size_t routing_id_bytes, uint64_t *out_peer, int timeout_ms)
+{
+    struct arguments a = {.data = routing_id,
+                          .bytes = routing_id_bytes,
+                          .deadline_ns = condition_deadline(timeout_ms),
+                          .out = out_peer};
+    return skein_msgt_call(socket, do_wait_routing_id, &a);
+}
+
+static int
 do_flush(struct skein_msgt *socket, void *arg)
 {
     int rc = msgt_drain(socket, *(uint64_t *)arg);

@@ -1,45 +1,64 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sending: the threads' and the shard's ends of the outbox, and the lanes of slow addressees. */
+/* Sending: the threads' and the shard's ends of the outbox, and the spills of slow addressees. */
 #include <errno.h>
 #include <string.h>
 
 #include "base/mem.h"
-#include "msg/peer/peer.h"
+#include "msg/pattern/pattern.h"
 #include "msg/thread/socket.h"
 
 #define RETRY_NS 10000000
-/* All lanes together hold at most this fraction of send_bytes_max. Beyond it the pump waits. */
-#define LANES_BUDGET_DIVISOR 4
+/* All spills together hold at most this fraction of send_bytes_max. Beyond it the pump waits. */
+#define SPILLS_BUDGET_DIVISOR 4
 
 #define ANSWERING (MSGT_PATTERN(REP) | MSGT_PATTERN(RESPONDENT))
 #define ADDRESSING (ANSWERING | MSGT_PATTERN(ROUTER))
 
 /* What was in the outbox for one addressee when its queue filled up. A fiber sends it, and threads
- * with more for the same addressee wait until the lane is gone. */
-struct lane {
+ * with more for the same addressee wait until the spill is gone. */
+struct spill {
     struct skein_list link;
     struct skein_msgt *socket;
     uint64_t peer;
+    uint8_t name[SKEIN_MSG_ROUTING_ID_BYTES_MAX];
+    size_t name_bytes;
     struct handoff queue;
 };
 
-static struct lane *
-lane_find(struct skein_msgt *socket, const struct skein_msg *message)
+static struct spill *
+spill_find(struct skein_msgt *socket, const struct skein_msg *message)
 {
-    list_for_each (link, &socket->lanes.list) {
-        struct lane *lane = LIST_ENTRY(link, struct lane, link);
-        if (lane->peer == message->peer)
-            return lane;
+    list_for_each (link, &socket->spills.list) {
+        struct spill *spill = LIST_ENTRY(link, struct spill, link);
+        struct skein_bytes name = skein_bytes_static(spill->name, spill->name_bytes);
+        if (socket->raw          ? skein_bytes_equal(name, message->body)
+            : message->peer != 0 ? spill->peer == message->peer
+                                 : name.count > 0 && skein_bytes_equal(name, message->topic))
+            return spill;
     }
     return NULL;
 }
 
 /* ---- on the shard ---- */
 
+/* A reply follows its routing id to a new connection, but not to another user's. The socket cannot
+ * check that, because it takes an identity for a reference to its own peer. */
+static void
+forget_identity(struct skein_msgt *socket, struct skein_msg *reply)
+{
+    const struct msg_peer *holder = msg_router_find(socket->core, reply->topic);
+    if (holder && (holder->identity.kind != reply->identity->kind ||
+                   strcmp(holder->identity.name, reply->identity->name) != 0))
+        reply->topic = (struct skein_bytes){0};
+    reply->identity = NULL;
+}
+
 static int
 forward_once(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadline_ns)
 {
     struct skein_msg message = record->message;
+    if (message.identity)
+        forget_identity(socket, &message);
     if (message.body.count >= SKEIN_MSG_NO_COPY_BYTES &&
         skein_bytes_wrap(message.body.data, message.body.count, handoff_release, record,
                          &message.body) == 0)
@@ -86,59 +105,68 @@ forward(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadl
 
 /* **Returns** how many messages it still had. */
 static size_t
-lane_close(struct lane *lane)
+spill_close(struct spill *spill)
 {
-    list_remove(&lane->link);
-    size_t count = handoff_deinit(&lane->queue);
-    mem_free(lane);
+    list_remove(&spill->link);
+    size_t count = handoff_deinit(&spill->queue);
+    mem_free(spill);
     return count;
 }
 
 static void
-lane_main(void *arg)
+spill_main(void *arg)
 {
-    struct lane *lane = arg;
-    struct skein_msgt *socket = lane->socket;
-    while (lane->queue.first) {
-        if (forward(socket, lane->queue.first, SKEIN_NEVER) < 0)
+    struct spill *spill = arg;
+    struct skein_msgt *socket = spill->socket;
+    while (spill->queue.first) {
+        if (forward(socket, spill->queue.first, SKEIN_NEVER) < 0)
             return;
-        socket->lanes.bytes -= lane->queue.first->bytes;
-        handoff_release(handoff_pop(&lane->queue));
+        socket->spills.bytes -= spill->queue.first->bytes;
+        handoff_release(handoff_pop(&spill->queue));
     }
     pthread_mutex_lock(&socket->lock);
-    lane_close(lane);
+    spill_close(spill);
     pthread_mutex_unlock(&socket->lock);
     condition_broadcast(&socket->out.changed);
     skein_wake_all(&socket->drained);
 }
 
-static struct lane *
-lane_open(struct skein_msgt *socket, const struct skein_msg *message)
+static struct spill *
+spill_open(struct skein_msgt *socket, const struct skein_msg *message)
 {
-    struct lane *lane = mem_zalloc(sizeof(*lane));
-    lane->socket = socket;
-    lane->peer = message->peer;
-    if (skein_spawn(&socket->pumps, "msg lane", lane_main, lane, SKEIN_STACK_LARGE) < 0) {
-        mem_free(lane);
+    struct spill *spill = mem_zalloc(sizeof(*spill));
+    spill->socket = socket;
+    /* Messages stay in order even if some name the peer and others its routing id. */
+    const struct msg_peer *peer = message->peer != 0
+                                      ? msg_peer_find(socket->core, message->peer)
+                                      : msg_router_find(socket->core, message->topic);
+    struct skein_bytes name = socket->raw ? message->body
+                              : peer      ? peer->routing_id
+                                          : message->topic;
+    spill->peer = message->peer == 0 && peer ? peer->id : message->peer;
+    spill->name_bytes = msg_min(name.count, sizeof(spill->name));
+    frame_copy(spill->name, name.data, spill->name_bytes);
+    if (skein_spawn(&socket->pumps, "msg spill", spill_main, spill, SKEIN_STACK_LARGE) < 0) {
+        mem_free(spill);
         return NULL;
     }
     pthread_mutex_lock(&socket->lock);
-    list_push_back(&socket->lanes.list, &lane->link);
+    list_push_back(&socket->spills.list, &spill->link);
     pthread_mutex_unlock(&socket->lock);
-    return lane;
+    return spill;
 }
 
-/* A lane takes a copy, because the record would keep the messages beside it in memory. */
+/* A spill takes a copy, because the record would keep the messages beside it in memory. */
 static bool
-lane_push(struct lane *lane, const struct handoff_record *record)
+spill_push(struct spill *spill, const struct handoff_record *record)
 {
-    struct msgt_lanes *lanes = &lane->socket->lanes;
-    if (lanes->bytes > lane->socket->core->options.send_bytes_max / LANES_BUDGET_DIVISOR)
+    struct msgt_spills *spills = &spill->socket->spills;
+    if (spills->bytes > spill->socket->core->options.send_bytes_max / SPILLS_BUDGET_DIVISOR)
         return false;
-    struct handoff_record *copy = handoff_push(&lane->queue, &record->message);
+    struct handoff_record *copy = handoff_push(&spill->queue, &record->message);
     if (copy) {
         copy->is_reply = record->is_reply;
-        lanes->bytes += copy->bytes;
+        spills->bytes += copy->bytes;
     }
     return copy != NULL;
 }
@@ -148,11 +176,11 @@ static int
 forward_addressed(struct skein_msgt *socket, struct handoff_record *record)
 {
     for (;;) {
-        struct lane *lane = lane_find(socket, &record->message);
-        int rc = lane ? -SKEIN_EAGAIN : forward(socket, record, SKEIN_MSG_NOW);
+        struct spill *spill = spill_find(socket, &record->message);
+        int rc = spill ? -SKEIN_EAGAIN : forward(socket, record, SKEIN_MSG_NOW);
         if (rc != -SKEIN_EAGAIN)
             return rc;
-        if ((lane || (lane = lane_open(socket, &record->message))) && lane_push(lane, record))
+        if ((spill || (spill = spill_open(socket, &record->message))) && spill_push(spill, record))
             return 0;
         if (skein_sleep(skein_deadline_in(RETRY_NS)) < 0)
             return -SKEIN_ECANCELED;
@@ -194,7 +222,7 @@ msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns)
     for (;;) {
         pthread_mutex_lock(&socket->lock);
         bool empty = !socket->out.queue.first && !socket->out.in_hand.first &&
-                     list_is_empty(&socket->lanes.list);
+                     list_is_empty(&socket->spills.list);
         pthread_mutex_unlock(&socket->lock);
         if (!socket->core)
             return -SKEIN_ECLOSED;
@@ -208,8 +236,8 @@ size_t
 msgt_outbox_discard(struct skein_msgt *socket)
 {
     size_t count = handoff_deinit(&socket->out.queue) + handoff_deinit(&socket->out.in_hand);
-    list_for_each_safe (link, &socket->lanes.list)
-        count += lane_close(LIST_ENTRY(link, struct lane, link));
+    list_for_each_safe (link, &socket->spills.list)
+        count += spill_close(LIST_ENTRY(link, struct spill, link));
     return count;
 }
 
@@ -230,7 +258,7 @@ too_big(const struct skein_msgt *socket, const struct skein_msg *message)
 static inline bool
 has_room(struct skein_msgt *socket, const struct skein_msg *message)
 {
-    return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !lane_find(socket, message);
+    return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !spill_find(socket, message);
 }
 
 static int
@@ -275,7 +303,7 @@ int
 skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void *data, size_t count,
                    int timeout_ms)
 {
-    if (socket->pattern != SKEIN_MSG_PUB)
+    if (!msgt_is_one_of(socket, MSGT_PATTERN(PUB) | MSGT_PATTERN(XPUB)))
         return -EOPNOTSUPP;
     struct skein_msg message = skein_msg_of(data, count);
     message.topic = skein_bytes_static(topic, strlen(topic));
@@ -286,7 +314,7 @@ int
 skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
                  const struct skein_msg *reply, int timeout_ms)
 {
-    if (!msgt_is_one_of(socket, ADDRESSING))
+    if (!msgt_is_one_of(socket, ADDRESSING) || socket->raw)
         return -EOPNOTSUPP;
     if (BASE_CONTAINER_OF(request, struct handoff_record, message)->receiver != socket)
         return -SKEIN_EINVALID;
@@ -296,6 +324,7 @@ skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
     both.parts = reply->parts;
     both.part_count = reply->part_count;
     both.status = reply->status;
-    both.identity = NULL;
+    if (both.topic.count == 0)
+        both.identity = NULL;
     return enqueue(socket, &both, true, timeout_ms);
 }

@@ -98,8 +98,8 @@ open_on_shard(void *arg)
         return rc;
     socket->message_bytes_max = socket->core->options.message_bytes_max;
     socket->linger_ns = socket->core->options.linger_ns;
-    socket->window.conflates = socket->pattern == SKEIN_MSG_SUB &&
-                               socket->core->options.overflow == SKEIN_MSG_OVERFLOW_CONFLATE;
+    socket->raw = socket->core->options.raw;
+    socket->window.conflates = socket->core->inbox.common.conflates;
     if ((rc = pumps_start(socket)) < 0) {
         pumps_stop(socket);
         skein_msg_close(socket->core, SKEIN_MSG_NOW, NULL);
@@ -114,7 +114,7 @@ socket_new(enum skein_msg_pattern pattern)
     socket->pattern = pattern;
     socket->out.asleep = true;
     socket->window.caught_up = true;
-    list_init(&socket->lanes.list);
+    list_init(&socket->spills.list);
     condition_init(&socket->out.changed);
     condition_init(&socket->in.changed);
     condition_init(&socket->calls_ended);

@@ -42,7 +42,7 @@ struct msgt_pump {
 };
 
 /* The messages for addressees that have no room, so that those for the others can pass. */
-struct msgt_lanes {
+struct msgt_spills {
     struct skein_list list; /* only the shard changes it, with the socket's lock */
     size_t bytes;           /* belongs to the shard */
 };
@@ -74,10 +74,11 @@ struct skein_msgt {
     enum skein_msg_pattern pattern;
     size_t message_bytes_max;
     uint64_t linger_ns;
+    bool raw;
 
     pthread_mutex_t lock; /* of the fields down to `close` */
     struct msgt_pump out, in;
-    struct msgt_lanes lanes;
+    struct msgt_spills spills;
     struct msgt_window window;
     unsigned call_count; /* jobs, and threads that are inside a function */
     struct condition calls_ended;
@@ -87,7 +88,7 @@ struct skein_msgt {
     /* These belong to the shard. */
     struct skein_msg_socket *core; /* NULL once it is being closed */
     struct skein_scope pumps;
-    struct skein_waitq drained; /* the outbox or a lane has shrunk */
+    struct skein_waitq drained; /* the outbox or a spill has shrunk */
 };
 
 /* ---- socket.c ---- */
