@@ -1,40 +1,68 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Python module over the shared library that SKEIN_LIBRARY names."""
 
+import asyncio
+import contextlib
 import ctypes
+import io
+import math
 import os
+import queue
+import signal
 import subprocess
+import sys
+import tempfile
 import threading
+import time
 import unittest
+import warnings
 from pathlib import Path
 
 import skein
+import skein.asyncio
 from skein import Socket, _abi
 
 WAIT = 60
+ANY = "tcp://127.0.0.1:0"
+HERE = Path(__file__).resolve().parent
 
 
-class SkeinTest(unittest.TestCase):
+class Fixture(unittest.TestCase):
+    def open(self, pattern, **options):
+        socket = Socket(pattern, **options)
+        self.addCleanup(socket.close, timeout=0, warn=False)
+        return socket
+
     def linked(self, server, client, **credentials):
-        a, b = Socket(server), Socket(client, timeout=WAIT)
-        self.addCleanup(a.close)
-        self.addCleanup(b.close)
-        b.connect(a.listen("tcp://127.0.0.1:0", **credentials), **credentials)
+        a, b = self.open(server), self.open(client, timeout=WAIT)
+        b.connect(a.listen(ANY, **credentials), **credentials)
         return a, b
 
+    def background(self, function, *arguments):
+        thread = threading.Thread(target=function, args=arguments, daemon=True)
+        thread.start()
+        return thread
+
+
+class SkeinTest(Fixture):
     def test_the_structs_match_the_headers(self):
-        lines = ["#include <skein/msg_auth.h>"]
+        lines = [f"#include <skein/msg_{name}.h>" for name in ("auth", "quic", "thread", "tls")]
         facts = [
-            f"SKEIN_{name} == {getattr(_abi, name)}" for name in ("ETIMEDOUT", "ECLOSED", "EEOF")
+            f"SKEIN_{name} == {value}u"
+            for name, value in vars(_abi).items()
+            if name.startswith(("E", "MSG_", "NEVER"))
         ]
         facts.append(f"SKEIN_MSG_DROP_COUNT == {_abi.DROP_COUNT}")
         for name, kind in vars(_abi).items():
             if name.startswith("skein_"):
-                facts.append(f"sizeof(struct {name}) == {ctypes.sizeof(kind)}")
-                for field, _ in kind._fields_:
-                    facts.append(
-                        f"offsetof(struct {name}, {field}) == {getattr(kind, field).offset}"
-                    )
+                fields = [field for field, _ in kind._fields_]
+                relation = "<=" if "_rest" in fields else "=="
+                facts.append(f"sizeof(struct {name}) {relation} {ctypes.sizeof(kind)}")
+                facts += [
+                    f"offsetof(struct {name}, {field}) == {getattr(kind, field).offset}"
+                    for field in fields
+                    if field != "_rest"
+                ]
         lines += [f'_Static_assert({fact}, "{fact}");' for fact in facts]
         include = Path(__file__).resolve().parents[2] / "include"
         words = ["cc", "-fsyntax-only", f"-I{include}", "-xc", "-"]
@@ -92,7 +120,10 @@ class SkeinTest(unittest.TestCase):
     def test_close_reports_what_is_unsent(self):
         socket = Socket("push")
         socket.send("nobody is there")
-        self.assertEqual(socket.close(timeout=0).unsent, 1)
+        with self.assertWarnsRegex(skein.UnsentWarning, "1 messages unsent") as caught:
+            report = socket.close(timeout=0)
+        self.assertEqual((report.unsent, report.stats.drops), (1, {"closed": 1}))
+        self.assertEqual(caught.filename, __file__)
 
     def test_a_fork_opens_its_own_sockets(self):
         with Socket("pull") as inherited:
@@ -107,6 +138,283 @@ class SkeinTest(unittest.TestCase):
                     os._exit(0)
             self.assertEqual(inherited.recv(timeout=WAIT).body, b"from the child")
             os.waitpid(pid, 0)
+
+    def test_bad_options(self):
+        for options in [{"linger": -1}, {"heartbeat": math.nan}, {"peer_count_max": 2**32}]:
+            self.assertRaisesRegex(ValueError, next(iter(options)), Socket, "pull", **options)
+        with self.assertRaisesRegex(skein.Error, "must exceed"):
+            Socket("pull", heartbeat=2, heartbeat_timeout=1)
+        with self.assertRaisesRegex(ValueError, "raw=True"):
+            self.open("router").send_multipart([b"id", b"body"])
+        with self.assertRaisesRegex(ValueError, "list"):
+            self.open("push").send_multipart(b"body")
+        with self.assertRaisesRegex(ValueError, "not be encrypted"):
+            self.open("pull").listen(ANY, tls=skein.Tls(self_signed_name="x"))
+
+    def test_a_limit_reaches_the_library(self):
+        with self.assertRaisesRegex(skein.Error, "limit"):
+            self.open("push", message_bytes_max=3).send("four")
+
+    def test_every_way_of_ending_warns(self):
+        start = "s = skein.Socket('push', linger=skein.NO_WAIT); s.send('x')"
+        child = (
+            f"def f():\n global s; {start}\n"
+            "p = multiprocessing.get_context('fork').Process(target=f); p.start(); p.join()"
+        )
+        for script in [start, start + "; del s; os._exit(0)", start + "; sys.exit()", child]:
+            words = [sys.executable, "-Bc", f"import multiprocessing, os, sys, skein\n{script}"]
+            ended = subprocess.run(words, cwd=HERE, capture_output=True, text=True, check=True)
+            self.assertEqual(ended.stderr.count("1 messages unsent"), 1, script)
+
+    def test_a_complete_close_is_silent(self):
+        pull, push = self.linked("pull", "push")
+        push.send_json({"a": [1, "é"]})
+        with warnings.catch_warnings():
+            warnings.simplefilter("error")
+            push.close()
+        self.assertEqual(pull.recv_json(timeout=WAIT), {"a": [1, "é"]})
+
+    def test_a_rep_answers_with_send(self):
+        server, client = self.linked("rep", "req")
+        self.assertRaisesRegex(skein.Error, "no request", server.send, "too early")
+        client.send_multipart([b"a", b"", b"c"])
+        server.send_json(len(server.recv_multipart(timeout=WAIT)))
+        self.assertEqual(client.recv_json(timeout=WAIT), 3)
+        self.assertRaisesRegex(skein.Error, "no request", server.send, "twice")
+        lonely = self.open("req", timeout=0.001)
+        lonely.send("anybody?")
+        self.assertRaises(skein.Timeout, lonely.recv_multipart)
+
+    def test_frames_survive_a_proxy_in_each_dialect(self):
+        for dialect in ["msg", "zmtp"]:
+            xsub, publisher = self.linked("xsub", "pub", dialect=dialect)
+            xpub, subscriber = self.linked("xpub", "sub", dialect=dialect)
+            proxy = self.background(skein.proxy, xsub, xpub)
+            subscriber.subscribe()
+            publisher.wait_subscribers("", timeout=WAIT)
+            for frames in [[b"one part"], [b"a", b""], [b"\xff", b"b", b"c"], [b"", b"b"]]:
+                publisher.send_multipart(frames)
+                self.assertEqual(subscriber.recv_multipart(timeout=WAIT), frames, dialect)
+            xsub.close()
+            proxy.join()
+
+    def test_a_routing_id_outlasts_its_connection(self):
+        router = self.open("router")
+        url = router.listen(ANY)
+        for _ in range(2):
+            with Socket("dealer", routing_id=b"w\0\xff") as dealer:
+                dealer.connect(url)
+                dealer.send("ready")
+                message = router.recv(timeout=WAIT)
+                self.assertEqual((message.routing_id, message.frames), (b"w\0\xff", [b"ready"]))
+                self.assertEqual(
+                    router.wait_routing_id(message.routing_id, timeout=0), message.peer
+                )
+                router.send("job", routing_id=message.routing_id)
+                self.assertEqual(dealer.recv(timeout=WAIT).body, b"job")
+        router.send("lost", routing_id="nobody")
+        router.flush(timeout=WAIT)
+        self.assertEqual(router.stats().drops, {"disconnected": 1})
+
+    def test_the_poller(self):
+        a, b = self.linked("pair", "pair")
+        reader, writer = os.pipe()
+        poller = skein.Poller()
+        with open(reader, "rb") as file, open(writer, "wb", buffering=0) as other_end:
+            for source in (a, b, file):
+                poller.register(source)
+            self.assertEqual(poller.poll(0.001), [])
+            b.send("x")
+            self.assertEqual(poller.poll(WAIT), [(a, skein.POLLIN)])
+            other_end.write(b"x")
+            poller.unregister(a)
+            poller.register(b, skein.POLLOUT)
+            self.assertEqual(poller.poll(), [(b, skein.POLLOUT), (file, skein.POLLIN)])
+
+
+class SignalTest(Fixture):
+    def alarm(self, handler):
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, handler))
+        self.addCleanup(signal.setitimer, signal.ITIMER_REAL, 0)
+
+    def test_a_handler_that_raises_ends_each_wait(self):
+        self.alarm(signal.default_int_handler)
+        req, push = self.open("req", timeout=math.inf), self.open("push", linger=math.inf)
+        push.send("x")
+        calls = [req.recv, lambda: req.request("?"), push.flush, skein.Poller().poll, push.close]
+        with self.assertWarns(skein.UnsentWarning):
+            for call in calls:
+                with self.assertRaises(KeyboardInterrupt):
+                    signal.setitimer(signal.ITIMER_REAL, 0.2 if call == push.close else 0.02)
+                    call()
+
+    def test_another_handler_repeats_no_request(self):
+        server, client = self.linked("rep", "req")
+        signals = queue.SimpleQueue()
+
+        def answer_late():
+            request = server.recv()
+            for _ in range(5):
+                signal.setitimer(signal.ITIMER_REAL, 0.001)
+                signals.get()
+            server.reply(request, "once")
+
+        self.alarm(lambda *_: signals.put(None))
+        self.background(answer_late)
+        self.assertEqual((client.request("?").body, client.stats().sent), (b"once", 1))
+
+
+class SecurityTest(Fixture):
+    def identity(self, server, client, url=ANY):
+        """The name under which the client is admitted, or None."""
+        events = queue.SimpleQueue()
+        pull, push = self.open("pull", on_event=events.put), self.open("push")
+        push.connect(pull.listen(url, **server), **client)
+        push.send("x")
+        event = events.get(timeout=WAIT)
+        name = pull.recv(timeout=WAIT).identity if event.kind == "connected" else None
+        self.assertEqual((event.identity or None, event.error is None), (name, name is not None))
+        push.close(timeout=0, warn=False)
+        return name
+
+    def test_each_mechanism_admits_and_refuses(self):
+        (server_key, server_secret), (key, secret) = skein.curve_keypair(), skein.curve_keypair()
+        for server, good, bad, name in [
+            (skein.Token(admit={b"t": "ada"}.get), skein.Token("t"), skein.Token("u"), "ada"),
+            (
+                skein.Challenge(lookup={"ada": "s"}.get),
+                skein.Challenge("s", "ada"),
+                skein.Challenge("s", "bob"),
+                "ada",
+            ),
+            (
+                skein.Plain(admit=lambda *pair: pair == ("ada", "p")),
+                skein.Plain("ada", "p"),
+                skein.Plain("ada", "q"),
+                "ada",
+            ),
+            (
+                skein.Curve(server_secret, admit=key.__eq__),
+                skein.Curve(secret, server_key),
+                skein.Curve(server_key=server_key),
+                key,
+            ),
+        ]:
+            self.assertEqual(self.identity({"security": server}, {"security": good}), name)
+            self.assertIsNone(self.identity({"security": server}, {"security": bad}))
+
+    def test_a_failing_callback_refuses(self):
+        other = self.open("pull")
+        with contextlib.redirect_stderr(io.StringIO()) as printed:
+            server = {"security": skein.Plain(admit=lambda *_: other.recv())}
+            self.assertIsNone(self.identity(server, {"security": skein.Plain("a", "b")}))
+        self.assertIn("a callback must not wait", printed.getvalue())
+
+    def test_a_socket_may_be_collected_within_a_callback(self):
+        doomed = [Socket("pull")]
+        server = {"security": skein.Token(admit=lambda _: doomed.clear() or "ada")}
+        self.assertEqual(self.identity(server, {"token": "t"}), "ada")
+
+    def test_tls(self):
+        with tempfile.TemporaryDirectory() as folder:
+            pem = Path(folder) / "both.pem"
+            subprocess.run(
+                ["openssl", "req", "-x509", "-nodes", "-newkey", "ed25519", "-subj", "/CN=ada"]
+                + ["-addext", "subjectAltName=DNS:ada,IP:127.0.0.1", "-keyout", pem, "-out", pem],
+                check=True,
+                capture_output=True,
+            )
+            mutual, anonymous = {"tls": skein.Tls(pem, ca=pem)}, {"tls": skein.Tls(ca=pem)}
+            for scheme in ["tls", "quic"]:
+                self.assertIn("ada", self.identity(mutual, mutual, f"{scheme}://127.0.0.1:0"))
+            self.assertIsNone(self.identity(mutual, anonymous, "tls://127.0.0.1:0"))
+            refusing = {"tls": skein.Tls(pem, ca=pem, admit=lambda name: False)}
+            self.assertIsNone(self.identity(refusing, mutual, "tls://127.0.0.1:0"))
+        with self.assertRaisesRegex(skein.Error, "both.pem"):
+            self.open("pull").listen("tls://127.0.0.1:0", **mutual)
+
+    def test_authorize(self):
+        publisher = self.open("pub", authorize=lambda who, access, topic: topic != "secret")
+        subscriber = self.open("sub")
+        subscriber.connect(publisher.listen(ANY))
+        subscriber.subscribe("secret")
+        self.assertRaisesRegex(skein.Error, "denied", subscriber.wait_subscribed, timeout=WAIT)
+
+
+class AsyncioTest(unittest.IsolatedAsyncioTestCase):
+    def linked(self, server, client):
+        a, b = skein.asyncio.Socket(server), skein.asyncio.Socket(client, timeout=WAIT)
+        self.addAsyncCleanup(a.close, timeout=0, warn=False)
+        self.addAsyncCleanup(b.close, timeout=0, warn=False)
+        b.connect(a.listen(ANY))
+        return a, b
+
+    async def test_cancelled_calls_lose_and_repeat_nothing(self):
+        pull, push = self.linked("pull", "push")
+
+        def produce():
+            with Socket("push", linger=WAIT) as socket:
+                socket.connect(url)
+                for number in range(300):
+                    socket.send_json(number)
+                    time.sleep(0.0005)
+
+        with self.assertRaises(skein.Timeout):
+            await pull.recv(timeout=0.001)
+        url, numbers, end = pull.listen(ANY), [], time.monotonic() + WAIT
+        producer = asyncio.create_task(asyncio.to_thread(produce))
+        while len(numbers) < 300 and time.monotonic() < end:
+            with contextlib.suppress(asyncio.TimeoutError):
+                numbers.append(await asyncio.wait_for(pull.recv_json(), 0.0003))
+        await producer
+        self.assertEqual(numbers, list(range(300)))
+
+        count = 0
+        with contextlib.suppress(asyncio.TimeoutError):
+            while True:
+                await asyncio.wait_for(push.send(bytes(1 << 18), tag=count), 0.2)
+                count += 1
+        last = asyncio.create_task(push.send_multipart(["last", "one"]))
+        for _ in range(count):
+            self.assertEqual(len((await pull.recv()).body), 1 << 18)
+        self.assertEqual(await pull.recv_multipart(), [b"last", b"one"])
+        await last
+        await push.flush()
+
+    async def test_concurrent_requests_get_their_own_replies(self):
+        server, client = self.linked("rep", "req")
+        await client.wait_peers()
+        await client.send("by send", tag=7)
+        tasks = [asyncio.create_task(client.request(str(number))) for number in range(50)]
+        requests = [await server.recv() for _ in range(51)]
+        tasks.pop().cancel()
+        for request in reversed(requests):
+            await server.reply(request, request.body, error=request.body == b"0")
+        with self.assertRaises(skein.RemoteError):
+            await tasks.pop(0)
+        self.assertEqual([int((await task).body) for task in tasks], list(range(1, 49)))
+        self.assertEqual((await client.recv()).tag, 7)
+        with self.assertRaises(skein.Timeout):
+            await client.request("unanswered", timeout=0.01)
+
+    async def test_closing_ends_every_waiting_task(self):
+        publisher, subscriber = self.linked("pub", "sub")
+        subscriber.subscribe("a")
+        await subscriber.wait_subscribed()
+        await publisher.wait_subscribers("a")
+        await publisher.publish("a", "b", parts=["c"])
+        self.assertEqual(await subscriber.recv_multipart(), [b"a", b"b", b"c"])
+
+        async def drain():
+            return [message async for message in subscriber]
+
+        async with skein.asyncio.Socket("req", linger=skein.NO_WAIT, timeout=WAIT) as client:
+            tasks = asyncio.gather(drain(), drain(), client.request("?"), return_exceptions=True)
+            await asyncio.sleep(0)
+            await subscriber.close()
+            await client.close(warn=False)
+        first, second, third = await tasks
+        self.assertEqual((first, second, type(third)), ([], [], skein.Closed))
 
 
 if __name__ == "__main__":

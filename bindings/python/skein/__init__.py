@@ -7,9 +7,21 @@
         client.connect("tcp://127.0.0.1:7000")
         print(client.request(b"hello").body)
 
-The module loads libskein.so.1, or the file that the variable SKEIN_LIBRARY names.
+skein.asyncio has the same socket for coroutines. The module loads the file that the variable
+SKEIN_LIBRARY names, or else the library that pip built with it, or else libskein.so.1.
 """
 
-from ._socket import Closed, CloseReport, Error, Message, RemoteError, Socket, Stats, Timeout
+from select import POLLHUP, POLLIN, POLLOUT
 
-__all__ = ["CloseReport", "Closed", "Error", "Message", "RemoteError", "Socket", "Stats", "Timeout"]
+from ._base import NO_WAIT, CloseReport, Event, Stats
+from ._errors import Closed, Error, RemoteError, Timeout, UnsentWarning
+from ._message import Message
+from ._poller import Poller
+from ._security import Challenge, Curve, Plain, Tls, Token, curve_keypair
+from ._socket import Socket, proxy
+
+__all__ = [
+    "NO_WAIT", "POLLHUP", "POLLIN", "POLLOUT", "Challenge", "CloseReport", "Closed", "Curve",
+    "Error", "Event", "Message", "Plain", "Poller", "RemoteError", "Socket", "Stats", "Timeout",
+    "Tls", "Token", "UnsentWarning", "curve_keypair", "proxy",
+]  # fmt: skip

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The declarations of skein/msg.h, skein/msg_auth.h and skein/msg_thread.h, for ctypes."""
+"""The declarations of skein/msg_thread.h and the headers that go with it, for ctypes."""
 
 import ctypes
 import os
 from ctypes import (
+    CFUNCTYPE,
     POINTER,
     Structure,
     c_bool,
@@ -11,20 +12,33 @@ from ctypes import (
     c_char_p,
     c_int,
     c_int32,
+    c_short,
     c_size_t,
+    c_ssize_t,
     c_uint,
     c_uint8,
     c_uint32,
     c_uint64,
     c_void_p,
 )
+from pathlib import Path
 from typing import Any
 
 TEXT_BYTES = 256
 ETIMEDOUT = 4098
+EAGAIN = 4099
 ECLOSED = 4101
 EEOF = 4102
+EINVALID = 4107
+NEVER = 2**64 - 1
 DROP_COUNT = 12
+MSG_RECONNECTED = 1
+MSG_TOPIC_IN_BODY = 2
+MSG_TOPIC_EMPTY = 4
+MSG_SECRET_BYTES_MAX = 256
+
+# Ends a struct of which only the start is declared here. Zeros select the defaults of the rest.
+_REST = ("_rest", c_uint64 * 64)
 
 
 def _fields(*groups: tuple[str, Any]) -> list[tuple[str, Any]]:
@@ -68,9 +82,21 @@ class skein_msg_options(Structure):
         ("prefix_topics", c_bool),
         ("last_value_bytes_max", c_size_t),
         ("peer_metrics_count_max", c_uint32),
-        ("dns authorize on_event arg routing_id", c_void_p),
+        ("dns authorize on_event arg", c_void_p),
+        ("routing_id", c_char_p),
         ("routing_id_bytes", c_size_t),
         ("raw verbose_subscriptions latest_only", c_bool),
+    )
+
+
+class skein_msg_event(Structure):
+    _fields_ = _fields(
+        ("kind endpoint", c_int),
+        ("peer", c_uint64),
+        ("identity", POINTER(skein_identity)),
+        ("error", c_int),
+        ("text", c_char_p),
+        ("routing_id", skein_bytes),
     )
 
 
@@ -113,6 +139,42 @@ class skein_msg_endpoint_options(Structure):
     )
 
 
+class skein_tls_certificate(Structure):
+    _fields_ = _fields(("chain_file key_file chain_pem key_pem", c_char_p))
+
+
+class skein_tls_options(Structure):
+    _fields_ = _fields(
+        ("certificate", skein_tls_certificate),
+        ("self_signed_name", c_char_p),
+        ("key sni_certificates", c_void_p),
+        ("sni_certificate_count", c_size_t),
+        ("ca_file ca_pem crl_file pins", c_char_p),
+        ("pin_count", c_size_t),
+        ("client_certificate_optional insecure_skip_verify", c_bool),
+        ("admit admit_arg protocols", c_void_p),
+        ("protocol_count", c_size_t),
+        ("allow_tls12", c_bool),
+        _REST,
+    )
+
+
+class skein_tls_error(Structure):
+    _fields_ = _fields(("failure", c_int), ("text", c_char * 512))
+
+
+class skein_msg_tls_options(Structure):
+    _fields_ = _fields(("tls", c_void_p), ("server", c_char_p), _REST)
+
+
+class skein_msg_quic_options(Structure):
+    _fields_ = _fields(("quic", c_void_p), _REST)  # `quic` starts with the TLS context
+
+
+class skein_msgt_poll_item(Structure):
+    _fields_ = _fields(("socket", c_void_p), ("fd", c_int), ("events revents", c_short))
+
+
 class skein_msg_traffic(Structure):
     _fields_ = _fields(
         ("sent_count sent_bytes received_count received_bytes", c_uint64),
@@ -143,25 +205,43 @@ class skein_msg_close_report(Structure):
     )
 
 
+on_event_fn = CFUNCTYPE(None, c_void_p, POINTER(skein_msg_event))
+authorize_fn = CFUNCTYPE(c_bool, c_void_p, POINTER(skein_identity), c_int, c_void_p, c_size_t)
+token_admit_fn = CFUNCTYPE(c_bool, c_void_p, c_void_p, c_size_t, c_void_p)
+lookup_fn = CFUNCTYPE(c_ssize_t, c_void_p, c_char_p, c_void_p)
+zmtp_admit_fn = CFUNCTYPE(c_bool, c_void_p, c_char_p, c_char_p)
+tls_admit_fn = CFUNCTYPE(c_bool, c_void_p, POINTER(skein_identity))
+
 _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_error_text": [c_char_p, c_int],
     "skein_msg_drop_name": [c_char_p, c_int],
     "skein_msg_token_hook": [skein_msg_hook, c_void_p],
     "skein_msg_challenge_hook": [skein_msg_hook, c_void_p],
+    "skein_msg_curve_generate": [c_int, c_char_p, c_char_p],
+    "skein_tls_close": [None, c_void_p],
     "skein_msgt_open": [c_int, c_void_p, c_int, c_void_p, c_char_p],
     "skein_msgt_listen": [c_int, c_void_p, c_char_p, c_void_p, c_char_p],
     "skein_msgt_connect": [c_int, c_void_p, c_char_p, c_void_p, c_char_p],
     "skein_msgt_endpoint_url": [c_int, c_void_p, c_int, c_char_p],
+    "skein_msgt_endpoint_close": [c_int, c_void_p, c_int],
+    "skein_msgt_disconnect": [c_int, c_void_p, c_uint64],
+    "skein_msgt_tls_open": [c_int, c_void_p, c_void_p, c_void_p, c_void_p],
     "skein_msgt_send": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_reply": [c_int, c_void_p, c_void_p, c_void_p, c_int],
     "skein_msgt_recv": [c_int, c_void_p, c_void_p, c_int],
-    "skein_msgt_request": [c_int, c_void_p, c_void_p, c_void_p, c_int],
+    "skein_msgt_request_start": [c_int, c_void_p, c_void_p, c_void_p, c_int],
+    "skein_msgt_request_wait": [c_int, c_void_p, c_void_p, c_int],
+    "skein_msgt_request_end": [None, c_void_p],
     "skein_msgt_free": [None, c_void_p],
     "skein_msgt_subscribe": [c_int, c_void_p, c_char_p, c_size_t],
     "skein_msgt_unsubscribe": [c_int, c_void_p, c_char_p, c_size_t],
     "skein_msgt_wait_subscribed": [c_int, c_void_p, c_int],
     "skein_msgt_wait_subscribers": [c_int, c_void_p, c_char_p, c_size_t, c_size_t, c_int],
     "skein_msgt_wait_peers": [c_int, c_void_p, c_size_t, c_int],
+    "skein_msgt_wait_routing_id": [c_int, c_void_p, c_char_p, c_size_t, c_void_p, c_int],
+    "skein_msgt_fd": [c_int, c_void_p, c_short],
+    "skein_msgt_poll": [c_int, c_void_p, c_size_t, c_int],
+    "skein_msgt_proxy": [c_int, c_void_p, c_void_p, c_void_p, c_int],
     "skein_msgt_flush": [c_int, c_void_p, c_int],
     "skein_msgt_stats_read": [c_int, c_void_p, c_void_p],
     "skein_msgt_last_error": [c_char_p, c_void_p, c_char_p],
@@ -171,15 +251,17 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
 
 
 def _load() -> ctypes.CDLL:
+    bundled = Path(__file__).with_name("libskein-msg.so")
+    default = str(bundled) if bundled.exists() else "libskein.so.1"
     try:
-        library = ctypes.CDLL(os.environ.get("SKEIN_LIBRARY") or "libskein.so.1")
+        library = ctypes.CDLL(os.environ.get("SKEIN_LIBRARY") or default)
         for name, (result, *arguments) in _PROTOTYPES.items():
             function = getattr(library, name)
             function.restype = result
             function.argtypes = arguments
     except (OSError, AttributeError) as error:
         raise ImportError(
-            f"{error}; install Skein with its msg feature, or set SKEIN_LIBRARY to libskein.so"
+            f"{error}; install the package with pip, or set SKEIN_LIBRARY to its libskein.so"
         ) from error
     return library
 

@@ -1,0 +1,493 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the blocking and the asyncio socket share: options, endpoints, counters and closing."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import ctypes
+import errno
+import os
+import sys
+import threading
+import time
+import warnings
+import weakref
+from collections.abc import Callable, Sequence
+from ctypes import byref
+from dataclasses import dataclass, field
+from select import POLLIN
+from typing import Any, Literal, get_args
+
+from . import _abi
+from ._abi import lib
+from ._convert import (
+    Data,
+    as_bytes,
+    as_text,
+    c_string,
+    callback,
+    choice,
+    end_of,
+    milliseconds,
+    name_of,
+    nanoseconds,
+    read,
+    retried,
+    unsigned,
+    verdict,
+)
+from ._errors import Error, UnsentWarning, error_of
+from ._message import ANSWERING, Message, Outgoing
+from ._security import Challenge, Curve, Plain, Security, Tls, Token
+
+# In the order of the C enums.
+Pattern = Literal[
+    "req", "rep", "pub", "sub", "push", "pull",
+    "surveyor", "respondent", "pair", "bus", "dealer", "router", "xpub", "xsub",
+]  # fmt: skip
+Dialect = Literal["msg", "sp", "zmtp"]
+Overflow = Literal["drop-oldest", "drop-newest", "block", "conflate", "disconnect"]
+Compression = Literal["none", "gzip", "zstd", "snappy", "lz4"]
+Profile = Literal["balanced", "latency", "throughput"]
+Access = Literal["subscribe", "receive", "publish"]
+EventKind = Literal["connected", "disconnected", "failed"]
+
+NO_WAIT = 1e-9
+"""As `linger`: closing does not wait for unsent messages. (0 selects the default.)"""
+
+
+@dataclass(frozen=True)
+class Event:
+    """A connection has come, gone or failed. `text` has its address and the cause."""
+
+    kind: EventKind
+    peer: int
+    identity: str
+    routing_id: bytes
+    error: Error | None  # None for "connected", and after an orderly end
+    text: str
+
+
+@dataclass(frozen=True)
+class Stats:
+    """A socket's counters. `drops` maps each reason that occurred to its count."""
+
+    sent: int
+    received: int
+    drops: dict[str, int]
+    peers: int
+    reconnects: int
+    send_queue_bytes: int
+    recv_queue_bytes: int
+    unconfirmed: int = 0  # written to a connection that then broke
+    unmatched: int = 0  # had no subscriber
+    timeouts: int = 0
+    handshake_failures: int = 0
+    heartbeat_failures: int = 0
+
+
+@dataclass(frozen=True)
+class CloseReport:
+    """The messages that closing left behind, and the final counters."""
+
+    unsent: int
+    unconfirmed: int
+    unread: int
+    stats: Stats | None = field(default=None, compare=False, repr=False)
+
+
+def _stats(c: _abi.skein_msg_stats) -> Stats:
+    drops = enumerate(c.traffic.drop_counts)
+    return Stats(
+        sent=c.traffic.sent_count,
+        received=c.traffic.received_count,
+        drops={lib.skein_msg_drop_name(i).decode(): count for i, count in drops if count},
+        peers=c.peer_count,
+        reconnects=c.reconnect_count,
+        send_queue_bytes=c.traffic.send_queue_bytes,
+        recv_queue_bytes=c.traffic.recv_queue_bytes,
+        unconfirmed=c.unconfirmed_count,
+        unmatched=c.unmatched_count,
+        timeouts=c.timeout_count,
+        handshake_failures=c.handshake_failure_count,
+        heartbeat_failures=c.heartbeat_failure_count,
+    )
+
+
+def _event(pointer: Any) -> Event:
+    c = pointer[0]
+    error = error_of(c.error, c.text) if c.error not in (0, -_abi.EEOF) else None
+    text = c.text.decode(errors="replace")
+    kind = get_args(EventKind)[c.kind]
+    return Event(kind, c.peer, name_of(c.identity), read(c.routing_id), error, text)
+
+
+class _Resources:
+    """The C socket and what it points to. They outlive the Python socket until it is freed."""
+
+    def __init__(self, label: str) -> None:
+        self.handle = ctypes.c_void_p()
+        self.borrowed: list[Any] = []
+        self.label = label
+        self.urls: list[str] = []
+
+    def shut_down(self, timeout: float | None, warn: bool) -> CloseReport:
+        c = _abi.skein_msg_close_report()
+        end, rc = end_of(timeout), -errno.EINTR
+        try:
+            while rc == -errno.EINTR:
+                left_ms = milliseconds(end - time.monotonic())
+                rc = lib.skein_msgt_shutdown(self.handle, left_ms, byref(c))
+        finally:
+            if rc == -errno.EINTR:  # a signal handler has raised an exception: stop waiting
+                retried(lib.skein_msgt_shutdown, self.handle, 0, byref(c))
+            if warn and c.unsent_count + c.unconfirmed_count:
+                self._warn(c.unsent_count, c.unconfirmed_count)
+        if rc == -errno.EDEADLK:
+            raise error_of(rc)
+        stats = None if rc == -_abi.ECLOSED else _stats(c.stats)
+        return CloseReport(c.unsent_count, c.unconfirmed_count, c.unread_count, stats)
+
+    def _warn(self, unsent: int, unconfirmed: int) -> None:
+        level, frame = 1, sys._getframe()
+        while frame.f_back and frame.f_globals.get("__package__") == __package__:
+            level, frame = level + 1, frame.f_back
+        warnings.warn(
+            f"the {self.label} socket ({', '.join(self.urls) or 'no endpoint'}) was closed with "
+            f"{unsent} messages unsent and {unconfirmed} unconfirmed; give it a longer linger, "
+            "or discard them with close(warn=False)",
+            UnsentWarning,
+            stacklevel=level,
+        )
+
+    def free(self) -> None:
+        if lib.skein_msgt_flush(self.handle, 0) == -errno.EDEADLK:
+            # The garbage collector runs within a callback, on the thread that closing needs.
+            threading.Thread(target=self.free).start()
+            return
+        try:
+            self.shut_down(None, True)
+        finally:
+            lib.skein_msgt_close(self.handle)
+
+
+_open_sockets: weakref.WeakSet[BaseSocket] = weakref.WeakSet()
+_watched_pid = 0
+
+
+@atexit.register
+def _close_all() -> None:
+    # Daemon threads may still use these sockets, so they are shut down but not freed. Receivers go
+    # last, because a sender in this process may still have messages for them.
+    sockets = sorted(_open_sockets, key=lambda s: s.pattern in ("pull", "sub", "xsub"))
+    with contextlib.ExitStack() as stack:  # each is closed even if a warning is an error
+        for socket in reversed(sockets):
+            stack.callback(socket._resources.shut_down, None, True)
+
+
+def _watch_exit() -> None:
+    """A child of multiprocessing ends without running the functions of atexit."""
+    global _watched_pid
+    util = sys.modules.get("multiprocessing.util")
+    if util and _watched_pid != os.getpid() and sys.modules["multiprocessing"].parent_process():
+        _watched_pid = os.getpid()
+        util.Finalize(None, _close_all, exitpriority=0)
+
+
+class BaseSocket:
+    """The part of a socket that does not wait for peers."""
+
+    def __init__(
+        self,
+        pattern: Pattern,
+        *,
+        name: str | None = None,
+        profile: Profile = "balanced",
+        overflow: Overflow = "drop-oldest",
+        compression: Compression = "none",
+        compression_level: int = 0,
+        compress_bytes_min: int = 0,
+        timeout: float = 0,
+        linger: float = 0,
+        handshake_timeout: float = 0,
+        reconnect_min: float = 0,
+        reconnect_max: float = 0,
+        heartbeat: float = 0,
+        heartbeat_timeout: float = 0,
+        message_bytes_max: int = 0,
+        peer_send_bytes_max: int = 0,
+        peer_recv_bytes_max: int = 0,
+        send_bytes_max: int = 0,
+        recv_bytes_max: int = 0,
+        peer_count_max: int = 0,
+        request_count_max: int = 0,
+        dedup_bytes_max: int = 0,
+        last_value_bytes_max: int = 0,
+        prefix_topics: bool = False,
+        resend: bool = False,
+        routing_id: Data | None = None,
+        raw: bool = False,
+        verbose_subscriptions: bool = False,
+        latest_only: bool = False,
+        authorize: Callable[[str, Access, str], bool] | None = None,
+        on_event: Callable[[Event], object] | None = None,
+    ) -> None:
+        """The options are those of struct skein_msg_options, and 0 selects a default. Times are in
+        seconds, and math.inf means never. `linger=NO_WAIT` closes without waiting.
+
+        `authorize(identity, access, topic)` and `on_event(event)` run on the thread that serves all
+        sockets, so they must be quick and must not wait for a socket.
+        """
+        own_id = b"" if routing_id is None else as_bytes(routing_id)
+        options = _abi.skein_msg_options(
+            name=c_string("name", name),
+            profile=choice("profile", profile, Profile),
+            overflow=choice("overflow", overflow, Overflow),
+            compression=choice("compression", compression, Compression),
+            compression_level=compression_level,
+            compress_bytes_min=unsigned("compress_bytes_min", compress_bytes_min),
+            timeout_ns=nanoseconds("timeout", timeout),
+            linger_ns=nanoseconds("linger", linger),
+            handshake_ns=nanoseconds("handshake_timeout", handshake_timeout),
+            reconnect_ns_min=nanoseconds("reconnect_min", reconnect_min),
+            reconnect_ns_max=nanoseconds("reconnect_max", reconnect_max),
+            heartbeat_ns=nanoseconds("heartbeat", heartbeat),
+            heartbeat_timeout_ns=nanoseconds("heartbeat_timeout", heartbeat_timeout),
+            message_bytes_max=unsigned("message_bytes_max", message_bytes_max),
+            peer_send_bytes_max=unsigned("peer_send_bytes_max", peer_send_bytes_max),
+            peer_recv_bytes_max=unsigned("peer_recv_bytes_max", peer_recv_bytes_max),
+            send_bytes_max=unsigned("send_bytes_max", send_bytes_max),
+            recv_bytes_max=unsigned("recv_bytes_max", recv_bytes_max),
+            peer_count_max=unsigned("peer_count_max", peer_count_max, 32),
+            request_count_max=unsigned("request_count_max", request_count_max, 32),
+            dedup_bytes_max=unsigned("dedup_bytes_max", dedup_bytes_max),
+            last_value_bytes_max=unsigned("last_value_bytes_max", last_value_bytes_max),
+            prefix_topics=prefix_topics,
+            resend=resend,
+            routing_id=own_id or None,
+            routing_id_bytes=len(own_id),
+            raw=raw,
+            verbose_subscriptions=verbose_subscriptions,
+            latest_only=latest_only,
+        )
+        resources = _Resources(name or pattern)
+        if authorize is not None:
+            allows = authorize
+
+            def on_access(identity: Any, access: int, topic: int, count: int) -> bool:
+                text = as_text(ctypes.string_at(topic, count))
+                return verdict(allows(name_of(identity), get_args(Access)[access], text))
+
+            options.authorize = callback(_abi.authorize_fn, on_access, False, resources.borrowed)
+        if on_event is not None:
+            notify = on_event
+
+            def on_report(event: Any) -> None:
+                verdict(notify(_event(event)))
+
+            options.on_event = callback(_abi.on_event_fn, on_report, None, resources.borrowed)
+        why = ctypes.create_string_buffer(_abi.TEXT_BYTES)
+        number = choice("pattern", pattern, Pattern)
+        if (rc := lib.skein_msgt_open(byref(resources.handle), number, byref(options), why)) < 0:
+            raise error_of(rc, why.value)
+        weakref.finalize(self, resources.free).atexit = False
+        self.pattern: Pattern = pattern
+        self._resources, self._handle, self._raw = resources, resources.handle, raw
+        self._endpoints: list[tuple[int, str, str]] = []  # the number, the URL as given and in use
+        self._asked = threading.local()  # .request is the one that send() answers
+        self._prepare()
+        _open_sockets.add(self)
+        _watch_exit()
+
+    def _prepare(self) -> None:
+        """Set up the state of a subclass, which keeps the signature of __init__ this way."""
+
+    def _check(self, rc: int) -> int:
+        if rc == -_abi.ETIMEDOUT:
+            cause = self.last_error().encode()
+            raise error_of(rc, b"timed out; " + cause if cause else b"timed out")
+        if rc < 0:
+            raise error_of(rc)
+        return rc
+
+    # ---- endpoints ----
+
+    def _add_endpoint(
+        self,
+        function: Callable[..., int],
+        url: str,
+        options: _abi.skein_msg_endpoint_options,
+        dialect: Dialect | None,
+        token: Data | None,
+        secret: Data | None,
+        security: Security | None,
+        tls: Tls | None,
+    ) -> str:
+        c_url, borrowed = c_string("URL", url), self._resources.borrowed
+        if [token, secret, security].count(None) < 2:
+            raise ValueError("give a token or a secret or security, not both")
+        if token is not None:
+            security = Token(token)
+        if secret is not None:
+            security = Challenge(secret)
+        if dialect is None and isinstance(security, (Plain, Curve)):
+            dialect = "zmtp"
+        if dialect is not None:
+            options.dialect = choice("dialect", dialect, Dialect)
+            options.dialect_mask = 1 << options.dialect
+        if security is not None:
+            security._apply(options, borrowed)
+        if tls is not None:
+            options.transport_options = tls._transport_options(self._handle, url, borrowed)
+        text = ctypes.create_string_buffer(_abi.TEXT_BYTES)
+        if (endpoint := retried(function, self._handle, c_url, byref(options), text)) < 0:
+            raise error_of(endpoint, text.value)
+        self._check(lib.skein_msgt_endpoint_url(self._handle, endpoint, text))
+        in_use = as_text(text.value)
+        self._endpoints.append((endpoint, url, in_use))
+        self._resources.urls = [entry[2] for entry in self._endpoints[:3]]
+        return in_use
+
+    def listen(
+        self,
+        url: str,
+        *,
+        dialect: Dialect | None = None,
+        token: Data | None = None,
+        secret: Data | None = None,
+        security: Security | None = None,
+        tls: Tls | None = None,
+        extensions: bool = True,
+    ) -> str:
+        """Accept peers, of any dialect by default. Returns the URL with the port that was picked.
+        `token` and `secret` are short for the security Token and Challenge."""
+        options = _abi.skein_msg_endpoint_options(no_extensions=not extensions)
+        return self._add_endpoint(
+            lib.skein_msgt_listen, url, options, dialect, token, secret, security, tls
+        )
+
+    def connect(
+        self,
+        url: str,
+        *,
+        dialect: Dialect | None = None,
+        token: Data | None = None,
+        secret: Data | None = None,
+        security: Security | None = None,
+        tls: Tls | None = None,
+        extensions: bool = True,
+        peer_routing_id: Data | None = None,
+    ) -> None:
+        """Connect in the background, and reconnect whenever the connection ends. The dialect is
+        "msg" by default, and "zmtp" with Plain or Curve."""
+        options = _abi.skein_msg_endpoint_options(
+            no_extensions=not extensions, peer_routing_id=c_string("routing id", peer_routing_id)
+        )
+        self._add_endpoint(
+            lib.skein_msgt_connect, url, options, dialect, token, secret, security, tls
+        )
+
+    def close_endpoint(self, url: str) -> None:
+        """Stop listening at `url` or connecting to it, and disconnect its peers."""
+        entry = next((entry for entry in self._endpoints if url in entry[1:]), None)
+        if entry is None:
+            raise ValueError(f"the socket has no endpoint {url}")
+        self._endpoints.remove(entry)
+        self._check(retried(lib.skein_msgt_endpoint_close, self._handle, entry[0]))
+
+    def disconnect(self, peer: int) -> None:
+        """End one connection, and count its queue as dropped."""
+        self._check(lib.skein_msgt_disconnect(self._handle, peer))
+
+    def subscribe(self, topic_filter: Data = "") -> None:
+        """Receive the topics that match, such as "prices.*"; by default, all of them."""
+        data = as_bytes(topic_filter)
+        self._check(lib.skein_msgt_subscribe(self._handle, data, len(data)))
+
+    def unsubscribe(self, topic_filter: Data = "") -> None:
+        """Undo one call of subscribe."""
+        data = as_bytes(topic_filter)
+        self._check(lib.skein_msgt_unsubscribe(self._handle, data, len(data)))
+
+    def fileno(self) -> int:
+        """A descriptor that is readable for as long as recv would not wait. Only poll it."""
+        return self._check(lib.skein_msgt_fd(self._handle, POLLIN))
+
+    def stats(self) -> Stats:
+        """Read the counters."""
+        c = _abi.skein_msg_stats()
+        self._check(lib.skein_msgt_stats_read(self._handle, byref(c)))
+        return _stats(c)
+
+    def last_error(self) -> str:
+        """Why a connection last failed or ended; empty if none has."""
+        buffer = ctypes.create_string_buffer(_abi.TEXT_BYTES)
+        return str(lib.skein_msgt_last_error(self._handle, buffer).decode(errors="replace"))
+
+    # ---- building messages ----
+
+    def _received(self, pointer: ctypes.c_void_p) -> Message:
+        message = Message(pointer, self.pattern)
+        if self.pattern in ANSWERING:
+            self._asked.request = message
+        return message
+
+    def _plain(
+        self, body: Data, parts: Sequence[Data], peer: int, routing_id: Data, tag: int = 0
+    ) -> Outgoing:
+        if self.pattern in ANSWERING:
+            if (request := getattr(self._asked, "request", None)) is None:
+                raise Error(errno.EOPNOTSUPP, "there is no request to answer; receive one first")
+            return self._answer(request, body, parts, False)
+        if routing_id and (self.pattern != "router" or self._raw):
+            raise ValueError("routing_id is for a router; a raw one takes it as the first frame")
+        message = Outgoing(body, routing_id, parts)
+        message.c.peer, message.c.tag = peer, tag
+        return message
+
+    def _publication(self, topic: Data, body: Data, parts: Sequence[Data]) -> Outgoing:
+        if self.pattern == "router":  # which would take the topic for a routing id
+            raise error_of(-errno.EOPNOTSUPP)
+        return Outgoing(body, topic, parts)
+
+    def _framed(self, frames: Sequence[Data], peer: int, routing_id: Data) -> Outgoing:
+        if isinstance(frames, (str, bytes, bytearray, memoryview)) or not frames:
+            raise ValueError("give a list of one or more frames")
+        if self.pattern == "router" and not (self._raw or peer or routing_id):
+            raise ValueError(
+                "name a peer or a routing_id, or open the router with raw=True "
+                "to have the routing id in the first frame"
+            )
+        if self.pattern not in ("pub", "xpub") or len(frames) == 1:
+            return self._plain(frames[0], frames[1:], peer, routing_id)
+        message = Outgoing(frames[1], frames[0], frames[2:])
+        message.c.flags = 0 if frames[0] else _abi.MSG_TOPIC_EMPTY
+        return message
+
+    def _answer(self, request: Message, body: Data, parts: Sequence[Data], error: bool) -> Outgoing:
+        if request._pointer is None:
+            raise Error(_abi.EINVALID, "only a rep, a respondent or a router receives requests")
+        message = Outgoing(body, parts=parts)
+        message.c.status = -errno.EREMOTEIO if error else 0
+        message.request = request
+        return message
+
+    def _offer(self, message: Outgoing, timeout_ms: int) -> int:
+        if message.request is None:
+            return int(lib.skein_msgt_send(self._handle, byref(message.c), timeout_ms))
+        rc = lib.skein_msgt_reply(
+            self._handle, message.request._pointer, byref(message.c), timeout_ms
+        )
+        if rc == 0 and getattr(self._asked, "request", None) is message.request:
+            self._asked.request = None
+        return int(rc)
+
+
+def checked(message: Message) -> Message:
+    """For the helpers that return only the contents, in which a failure would go unnoticed."""
+    if message.error:
+        raise message.error
+    if message.last:
+        raise error_of(-_abi.ETIMEDOUT, b"the survey is over")
+    return message

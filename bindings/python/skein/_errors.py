@@ -1,0 +1,46 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Exceptions and warnings."""
+
+import errno
+
+from . import _abi
+
+
+class Error(Exception):
+    """A failed call. `code` is an errno, or a code of skein/error.h."""
+
+    def __init__(self, code: int, text: str) -> None:
+        super().__init__(code, text)
+        self.code = code
+
+    def __str__(self) -> str:
+        return str(self.args[1])
+
+
+class Timeout(Error, TimeoutError):
+    """The time ran out."""
+
+
+class Closed(Error):
+    """The socket was closed, perhaps by another thread."""
+
+
+class RemoteError(Error):
+    """The peer answered a request with an error reply."""
+
+
+class UnsentWarning(RuntimeWarning):
+    """A socket was closed with messages that had not reached a peer."""
+
+
+_KINDS = {_abi.ETIMEDOUT: Timeout, _abi.ECLOSED: Closed, errno.EREMOTEIO: RemoteError}
+_TEXTS = {
+    errno.EDEADLK: b"a callback must not wait for a socket; hand the work to another thread",
+    errno.EOPNOTSUPP: b"this pattern of socket does not have the operation",
+}
+
+
+def error_of(rc: int, text: bytes = b"") -> Error:
+    """The exception for a negative result of the C library."""
+    text = text or _TEXTS.get(-rc) or _abi.lib.skein_error_text(rc)
+    return _KINDS.get(-rc, Error)(-rc, text.decode(errors="replace"))

@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Messages, received and to be sent."""
+
+from __future__ import annotations
+
+import ctypes
+import json
+import weakref
+from collections.abc import Sequence
+from typing import Any
+
+from . import _abi
+from ._abi import lib
+from ._convert import Data, as_bytes, as_text, name_of, read
+from ._errors import Error, error_of
+
+ANSWERING = ("rep", "respondent")
+
+
+class Outgoing:
+    """A C message, and the objects that it points into."""
+
+    def __init__(self, body: Data, topic: Data = b"", parts: Sequence[Data] = ()) -> None:
+        self._data = [as_bytes(data) for data in (body, topic, *parts)]
+        views = [
+            _abi.skein_bytes(None, ctypes.cast(ctypes.c_char_p(data), ctypes.c_void_p), len(data))
+            for data in self._data
+        ]
+        self.c = _abi.skein_msg(views[0], views[1], part_count=len(parts))
+        if parts:
+            self.c.parts = (_abi.skein_bytes * len(parts))(*views[2:])
+        self.request: Message | None = None  # what this answers
+
+
+def to_json(value: Any) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+class Message:
+    """A received message.
+
+    `error` is set if this is the outcome of a request that failed. `last` marks the empty message
+    that ends a survey. `gap` counts the publications that were dropped just before this one, and
+    `reconnected` says that any number may have been. `routing_id` is the name that the sender gave
+    itself at a router, or empty; unlike `identity`, it proves nothing.
+    """
+
+    def __init__(self, pointer: ctypes.c_void_p, pattern: str = "rep") -> None:
+        c = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents
+        topic = read(c.topic)
+        routed = pattern == "router"
+        self.body: bytes = read(c.body)
+        self.topic: str = "" if routed else as_text(topic)
+        self.routing_id: bytes = topic if routed else b""
+        self.parts: list[bytes] = [read(c.parts[i]) for i in range(c.part_count)]
+        self.peer: int = c.peer
+        self.identity: str = name_of(c.identity)
+        self.tag: int = c.tag
+        self.gap: int = c.gap_count
+        self.reconnected: bool = bool(c.flags & _abi.MSG_RECONNECTED)
+        self.last: bool = c.status == -_abi.EEOF
+        self.error: Error | None = None
+        if c.status < 0 and not self.last:
+            self.error = error_of(c.status, self.body)
+        self._topic_is_frame = bool(
+            c.flags & _abi.MSG_TOPIC_EMPTY or (self.topic and not c.flags & _abi.MSG_TOPIC_IN_BODY)
+        )
+        # Only a reply needs the C message, which keeps its neighbors in memory too.
+        self._pointer = pointer if routed or pattern in ANSWERING else None
+        if self._pointer:
+            weakref.finalize(self, lib.skein_msgt_free, pointer).atexit = False
+        else:
+            lib.skein_msgt_free(pointer)
+
+    @property
+    def frames(self) -> list[bytes]:
+        """The parts as ZeroMQ has them: the topic if it is a part, the body, and the rest."""
+        topic = [as_bytes(self.topic)] if self._topic_is_frame else []
+        return [*topic, self.body, *self.parts]
+
+    def json(self) -> Any:
+        """Decode the body as JSON."""
+        return json.loads(self.body)
+
+    def __repr__(self) -> str:
+        return f"Message(body={self.body!r}, topic={self.topic!r}, peer={self.peer})"
