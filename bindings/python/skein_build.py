@@ -1,0 +1,142 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The build backend (PEP 517) of the Python package.
+
+It compiles the messaging layers of this tree into one shared library and puts that in the wheel.
+With SKEIN_PYTHON_BUNDLE=no it compiles nothing, and the package uses an installed libskein.
+"""
+
+import base64
+import hashlib
+import io
+import os
+import re
+import shutil
+import subprocess
+import sysconfig
+import tarfile
+import tempfile
+import zipfile
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+LIBRARY = "libskein-msg.so"
+USED_IF_FOUND = ["io_uring", "compression", "tls", "quic"]
+UNUSED = ["http2", "json", "gzip", "yaml", "postgres", "mysql", "sqlite", "redis"]
+SOURCES = [
+    "LICENSE", "bindings/python", "examples", "include", "meson.build", "meson_options.txt",
+    "packaging", "pyproject.toml", "src", "tests/support", "tools",
+]  # fmt: skip
+
+
+def _bundles() -> bool:
+    return os.environ.get("SKEIN_PYTHON_BUNDLE") != "no"
+
+
+def _version() -> str:
+    if not (ROOT / "meson.build").exists():
+        raise SystemExit(f"{HERE} must be part of Skein's source tree, whose library it builds")
+    match = re.search(r"^\s*version: '([^']+)'", (ROOT / "meson.build").read_text(), re.MULTILINE)
+    assert match
+    return match[1]
+
+
+def _metadata() -> bytes:
+    return (
+        f"Metadata-Version: 2.1\nName: skein-msg\nVersion: {_version()}\n"
+        "Summary: Skein's messaging sockets, which also talk to ZeroMQ, nng and msg-rs\n"
+        "License: Apache-2.0\nRequires-Python: >=3.10\n"
+    ).encode()
+
+
+def _compile() -> bytes:
+    options = ["-Dlibraries_only=true", "-Ddebug=false", "-Doptimization=2"]
+    options += [f"-D{name}=auto" for name in USED_IF_FOUND]
+    options += [f"-D{name}=disabled" for name in UNUSED]
+    with tempfile.TemporaryDirectory() as build:
+        target = f"packaging/portable/{LIBRARY}"
+        if subprocess.call(["meson", "setup", build, str(ROOT), *options]):
+            raise SystemExit(
+                "Skein's library cannot be built here. On Debian, `tools/install-deps build` "
+                "installs what it needs. SKEIN_PYTHON_BUNDLE=no uses an installed libskein instead."
+            )
+        subprocess.run(["ninja", "-C", build, target], check=True)
+        return (Path(build) / target).read_bytes()
+
+
+def _write_wheel(folder: str, files: dict[str, bytes]) -> str:
+    platform = re.sub(r"[-.]", "_", sysconfig.get_platform()) if _bundles() else "any"
+    stem, tag = f"skein_msg-{_version()}", f"py3-none-{platform}"
+    info = f"{stem}.dist-info"
+    files[f"{info}/METADATA"] = _metadata()
+    files[f"{info}/LICENSE"] = (ROOT / "LICENSE").read_bytes()
+    files[f"{info}/WHEEL"] = (
+        f"Wheel-Version: 1.0\nGenerator: skein_build\n"
+        f"Root-Is-Purelib: {str(not _bundles()).lower()}\nTag: {tag}\n"
+    ).encode()
+    record = ""
+    for name, data in files.items():
+        digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).rstrip(b"=").decode()
+        record += f"{name},sha256={digest},{len(data)}\n"
+    files[f"{info}/RECORD"] = f"{record}{info}/RECORD,,\n".encode()
+    with zipfile.ZipFile(Path(folder) / f"{stem}-{tag}.whl", "w") as wheel:
+        for name, data in files.items():
+            entry = zipfile.ZipInfo(name)
+            entry.external_attr = 0o100644 << 16
+            wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
+    return f"{stem}-{tag}.whl"
+
+
+def _runs(tool: str) -> bool:
+    # A meson that pip has installed elsewhere cannot import itself in an isolated build.
+    path = shutil.which(tool)
+    return bool(path) and subprocess.run([tool, "--version"], capture_output=True).returncode == 0
+
+
+def get_requires_for_build_wheel(config_settings: Any = None) -> list[str]:
+    return [tool for tool in ("meson", "ninja") if _bundles() and not _runs(tool)]
+
+
+get_requires_for_build_editable = get_requires_for_build_wheel
+
+
+def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: Any = None) -> str:
+    info = Path(metadata_directory) / f"skein_msg-{_version()}.dist-info"
+    info.mkdir(parents=True, exist_ok=True)
+    (info / "METADATA").write_bytes(_metadata())
+    return info.name
+
+
+def build_wheel(
+    wheel_directory: str, config_settings: Any = None, metadata_directory: str | None = None
+) -> str:
+    sources = [*sorted(HERE.glob("skein/*.py")), HERE / "skein/py.typed"]
+    files = {f"skein/{path.name}": path.read_bytes() for path in sources}
+    if _bundles():
+        files[f"skein/{LIBRARY}"] = _compile()
+    return _write_wheel(wheel_directory, files)
+
+
+def build_editable(
+    wheel_directory: str, config_settings: Any = None, metadata_directory: str | None = None
+) -> str:
+    if _bundles():
+        data = _compile()
+        (HERE / "skein" / LIBRARY).unlink(missing_ok=True)  # a running program keeps the old one
+        (HERE / "skein" / LIBRARY).write_bytes(data)
+    return _write_wheel(wheel_directory, {"skein_msg.pth": f"{HERE}\n".encode()})
+
+
+def build_sdist(sdist_directory: str, config_settings: Any = None) -> str:
+    def unless_built(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        return None if Path(entry.name).name in ("__pycache__", "dist", LIBRARY) else entry
+
+    stem = f"skein_msg-{_version()}"
+    with tarfile.open(Path(sdist_directory) / f"{stem}.tar.gz", "w:gz") as archive:
+        for name in SOURCES:
+            archive.add(ROOT / name, f"{stem}/{name}", filter=unless_built)
+        info = tarfile.TarInfo(f"{stem}/PKG-INFO")
+        info.size = len(_metadata())
+        archive.addfile(info, io.BytesIO(_metadata()))
+    return f"{stem}.tar.gz"
