@@ -2,9 +2,11 @@
 /* skein cluster recover: on the directory of a node that is stopped, without any other node. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "app/cluster.h"
+#include "app/log_check.h"
 #include "cluster/partition/owner.h"
 #include "kv/machine/machine.h"
 #include "replica/replica.h"
@@ -99,7 +101,41 @@ print_partitions(const struct rescue_report *report)
 }
 
 static void
-print_json(const struct rescue_report *report, bool recovered)
+print_replica(const char *name, const struct wal_inspect *log, bool is_intact, bool json)
+{
+    const struct wal_group_recovery *group = log->log.group_count ? log->log.groups : NULL;
+    uint64_t index = group ? group->start_index : 0, term = group ? group->start_term : 0;
+    if (group && group->entry_count > 0) {
+        index = group->entries[group->entry_count - 1].index;
+        term = group->entries[group->entry_count - 1].term;
+    }
+    printf(json ? "{\"partition\": %lu, \"last_index\": %" PRIu64 ", \"last_term\": %" PRIu64
+                  ", \"state\": \"%s\"}"
+                : "%-9lu %12" PRIu64 " %10" PRIu64 "  %s\n",
+           strtoul(name, NULL, 10), index, term, is_intact ? "intact" : "damaged");
+}
+
+/* A recovery leaves these alone, but they tell what else this disk is needed for. */
+static void
+print_replicas(const char *data_dir, bool json)
+{
+    struct skein_names names;
+    if (partition_list_replicas(data_dir, &names) == 0 && names.count > 0 && !json)
+        printf("\n%-9s %12s %10s  %s\n", "PARTITION", "LAST INDEX", "LAST TERM", "REPLICA HERE");
+    for (size_t i = 0; i < names.count; i++) {
+        struct wal_inspect log;
+        char dir[4200], why[512];
+        snprintf(dir, sizeof dir, "%.4000s/" PARTITION_FOLDER "/%.64s", data_dir, names.names[i]);
+        bool is_intact = log_check_replica(dir, &log, why) == 0 && log.verdict <= WAL_INSPECT_TORN;
+        printf("%s", json && i > 0 ? ", " : "");
+        print_replica(names.names[i], &log, is_intact, json);
+        wal_inspect_deinit(&log);
+    }
+    skein_names_deinit(&names);
+}
+
+static void
+print_json(const char *data_dir, const struct rescue_report *report, bool recovered)
 {
     char id[33];
     printf("{\"recovered\": %s, \"finished_earlier\": %s, \"node\": %u, \"cluster_name\": ",
@@ -129,7 +165,9 @@ print_json(const struct rescue_report *report, bool recovered)
         }
         printf("\n]");
     }
-    printf("}\n");
+    printf(", \"replicas\": [");
+    print_replicas(data_dir, true);
+    printf("]}\n");
 }
 
 static bool
@@ -171,8 +209,11 @@ cluster_recover(const struct cluster *cluster)
 {
     char why[512] = "";
     const char *data_dir = cluster->options.data_dir;
-    if (refuses_directory(data_dir))
+    if (refuses_directory(data_dir)) {
+        if (!cluster->options.json)
+            print_replicas(data_dir, false);
         return 1;
+    }
     bool on_disk = has_table(data_dir);
     struct kv_machine_config machine = {
         .store = on_disk ? KV_STORE_LMDB : KV_STORE_MEMORY, .data_dir = data_dir, .out_why = why};
@@ -186,10 +227,11 @@ cluster_recover(const struct cluster *cluster)
     if (rc < 0)
         fprintf(stderr, "skein cluster: %s\n", why);
     else if (cluster->options.json)
-        print_json(&report, options.confirmed);
+        print_json(data_dir, &report, options.confirmed);
     if (rc == 0 && !cluster->options.json) {
         if (!report.finished)
             print_holding(&report);
+        print_replicas(data_dir, false);
         if (options.confirmed)
             print_done(cluster, &report);
         else

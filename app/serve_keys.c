@@ -185,13 +185,31 @@ follow_ticket(struct serve_config *config, char out_why[512])
     return rc < 0 ? rc : check_cluster(replica->data_dir, &ticket, out_why);
 }
 
+/* Such a node has a key that no flag names. Without it, it would talk plaintext to no avail. */
+static int
+check_not_discovered(const char *dir, char out_why[512])
+{
+    char path[4200];
+    struct skein_stat stat;
+    snprintf(path, sizeof path, "%.4000s/cluster/seat", dir);
+    if (skein_file_stat(path, &stat) < 0)
+        return 0;
+    snprintf(out_why, 512,
+             "%.300s belongs to a node that was started with --discover; start it that way, or "
+             "give an empty directory",
+             dir);
+    return -SKEIN_EIDENTITY;
+}
+
 int
 serve_keys_load(struct serve_config *config, char out_why[512])
 {
     struct serve_keys *keys = &config->keys;
     char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     if (!keys->key_path && !serve_keys_has_ticket(keys))
-        return 0;
+        return config->cluster.discover
+                   ? 0
+                   : check_not_discovered(config->node.replica.data_dir, out_why);
     int rc = serve_keys_has_ticket(keys) ? follow_ticket(config, out_why) : 0;
     if (rc == 0)
         rc = keys->key_path ? load_key("--key", keys->key_path, &keys->key, out_why)

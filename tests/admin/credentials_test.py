@@ -177,6 +177,12 @@ def certificates():
         write("trusted.pem", old_authority)
         node.await_log("cannot reload.*every authority")
         assert node.client_is_admitted()
+        if shutil.which("curl"):  # HTTP/2 has no Connection header with which to end the guessing
+            url = f"https://127.0.0.1:{node.http_port}/api/v1/cluster"
+            done = subprocess.run(["curl", "-s", "--noproxy", "*", "--cacert", "ca.pem", "-u", "default:wrong",
+                                   "-w", "%{num_connects}", *["-o", os.devnull, url] * 50],
+                                  capture_output=True, text=True, check=False, timeout=PATIENCE)
+            assert done.stdout.count("1") == 2, done
 
 
 def log_in(cluster, *words):

@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 import sys
 
 from store import Store, until
@@ -70,6 +71,19 @@ def a_kept_folder_has_an_owner(store):
     refused(store, kept, "99-1: belongs to node 2", "serve", *serve_flags(store, kept, 1))
 
 
+def a_discovered_node_needs_its_flags(store):
+    folder = store.dir / "discovered"
+    gossip, client = (f"127.0.0.1:{store.base + offset}" for offset in (240, 9))
+    flags = ["serve", "--data", folder, "--listen", client, "--shards", "1", "--segment-bytes", "1M",
+             "--discover", f"seeds:{gossip}", "--gossip", gossip, "--expect", "1",
+             "--secret-file", store.dir / "secret"]
+    store.processes[9] = subprocess.Popen([store.skein, *flags], stderr=subprocess.DEVNULL)
+    until(lambda: store.run("set", "k", "v", "--connect", client, check=False).returncode == 0, "it serves")
+    assert store.stop(9, signal.SIGTERM) == 0
+    refused(store, folder, "started with --discover", "serve", *serve_flags(store, folder, 1))
+    refused(store, folder, 'of cluster "skein"', *flags, "--cluster", "other")
+
+
 def flip(path, marker):
     data = path.read_bytes()
     assert marker in data, path
@@ -85,6 +99,9 @@ def verify_covers_partitions(store):
         assert {one["directory"] for one in report["partitions"]} == {
             f"partitions/{path.name}" for path in replicas(folder)}
         assert contents(folder) == before
+    listed = json.loads(store.run("cluster", "recover", "--data", store.dir / "1", "--json").stdout)["replicas"]
+    assert sorted((one["partition"], one["state"], one["last_index"] > 0) for one in listed) == sorted(
+        (int(path.name.split("-")[0]), "intact", True) for path in replicas(store.dir / "1"))
     state = "table/data.mdb" if KIND == "lmdb" else "checkpoint-*.skc"
     damages = [(3, state, lambda path: flip(path, b"filler-")), (3, "**/*.[sm][kd][cb]", os.unlink),
                (3, "identity", os.unlink), (3, "wal", shutil.rmtree),
@@ -120,6 +137,8 @@ def main():
         wrong_starts(store, knows_name=True)
         a_kept_folder_has_an_owner(store)
         verify_covers_partitions(store)
+        if KIND == "memory":
+            a_discovered_node_needs_its_flags(store)
 
         owner.unlink()  # as version 0.2.0 left it
         wrong_starts(store, knows_name=False)

@@ -134,7 +134,7 @@ partition_owner_read(const char *dir, struct partition_owner *out_owner, char ou
     if (rc == 0 && (rc = decode(stored, out_owner)) < 0)
         snprintf(why, sizeof why, "the file %.300s/" FILE_NAME " is malformed", folder);
     bytes_unref(&stored);
-    if (rc < 0)
+    if (rc != 0)
         infer(dir, out_owner);
     if (rc == 0 || rc == -ENOENT || rc == -ENOTDIR || rc == -ENAMETOOLONG)
         return 0;
