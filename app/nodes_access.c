@@ -199,6 +199,7 @@ open_tls(const struct nodes_access *access)
         .certificate = {.chain_file = access->tls_certificate_file,
                         .key_file = access->tls_key_file},
         .ca_file = access->tls_ca_file,
+        .allow_tls12 = true, /* a proxy in front of the nodes may have nothing newer */
     };
     return skein_tls_open(&run.tls, &options, &error) < 0 ? fail("TLS", error.text) : 0;
 }

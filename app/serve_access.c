@@ -22,8 +22,9 @@ contradiction(const struct serve_config *config)
         return "give only one of --requirepass and --requirepass-file";
     if (config->has_tls_port && (!a->tls_certificate_file || !a->tls_key_file))
         return "--tls-listen needs --tls-cert and --tls-key";
-    if (!config->has_tls_port && (a->tls_certificate_file || a->tls_key_file || a->tls_only ||
-                                  a->tls_client_ca_file || a->allow_tls12))
+    if (!config->has_tls_port &&
+        (a->tls_certificate_file || a->tls_key_file || a->tls_only || a->tls_client_ca_file ||
+         (a->allow_tls12 && !config->admin.tls_certificate_file)))
         return "the TLS flags need --tls-listen ADDR:PORT";
     if (a->tls_crl_file && !a->tls_client_ca_file)
         return "--tls-crl needs --tls-client-ca";

@@ -49,7 +49,8 @@ serve_admin_open(struct kv_admin *admin, struct kv_node *node, const struct serv
     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     const struct skein_tls_options tls = {
         .certificate = {.chain_file = config->admin.tls_certificate_file,
-                        .key_file = config->admin.tls_key_file}};
+                        .key_file = config->admin.tls_key_file},
+        .allow_tls12 = config->node.access.allow_tls12};
     char listen[NET_ADDR_TEXT_BYTES];
     if (config->admin.has_http)
         options.http_listen = net_addr_format(&config->admin.http, listen);

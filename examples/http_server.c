@@ -84,6 +84,7 @@ main(int argc, char **argv)
     if (argc == 4) {
         tls.certificate.chain_file = argv[2];
         tls.certificate.key_file = argv[3];
+        tls.allow_tls12 = true; /* nginx before 1.23.4 has nothing newer by default */
         options.tls = &tls;
     }
     struct skein_http_router *router = skein_http_router_open();

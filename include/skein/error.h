@@ -36,7 +36,7 @@ enum skein_error {
     SKEIN_EINVALID,         /* an argument is malformed or out of range */
     SKEIN_ENOTFOUND,        /* no such key, peer, file or option */
     SKEIN_EEXIST,           /* the item already exists */
-    SKEIN_EIDENTITY,        /* belongs to another cluster or node */
+    SKEIN_EIDENTITY,        /* an untrusted certificate or key, or another cluster or node */
     SKEIN_ENOLEADER,        /* no leader within the deadline; nothing was applied */
     SKEIN_ENOTLEADER,       /* this node does not lead; nothing was applied */
     SKEIN_EUNKNOWN,         /* the outcome of a write is unknown: it may or may not be applied */

@@ -45,8 +45,8 @@ extern "C" {
  *     -SKEIN_EEOF        the connection ended in the middle of a message
  *     -SKEIN_EAGAIN      the server did not process the request, so it is safe to send it again
  *     -SKEIN_ENOMEM      the memory budget is used up
- *     -ECONNRESET        the stream was reset (see skein_http_reset_code) or the connection was
- * lost -ECONNABORTED      skein_http_abort was called
+ *     -ECONNRESET        the stream was reset (see skein_http_reset_code), or the connection lost
+ *     -ECONNABORTED      skein_http_abort was called
  */
 
 struct json_t;
@@ -149,7 +149,7 @@ int skein_http_add_trailer(struct skein_http_exchange *x, const char *name, cons
  * may be 0. It waits while the peer is slow, and needs no flush. On HTTP/2, what all fibers write
  * before they suspend leaves in one system call. After an error the exchange can only be ended.
  * **Returns** 0; -SKEIN_ECLOSED after skein_http_end; -SKEIN_EINVALID if the body would exceed its
- * Content-Length; -EPIPE if the peer has answered in full and wants no more.
+ * Content-Length; -EPIPE if the peer has answered and wants no more; the answer can be read.
  */
 int skein_http_write(struct skein_http_exchange *x, const void *data, size_t count,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -220,7 +220,8 @@ int skein_http_reply(struct skein_http_exchange *x, int status, const char *cont
 /* skein_http_reply_text - the same with plain text in UTF-8. */
 int skein_http_reply_text(struct skein_http_exchange *x, int status, const char *text);
 /* skein_http_reply_json - the same with JSON. **Ownership**: takes the reference to @value; NULL,
- * the result of a failed json_pack, gives -SKEIN_ENOMEM. */
+ * the result of a failed json_pack, gives -SKEIN_EINVALID if the request has text that is not
+ * UTF-8, and else -SKEIN_ENOMEM. */
 int skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *value);
 /* skein_http_reply_error - answer through the server's `on_error`, or else with the reason phrase.
  */
@@ -247,10 +248,14 @@ bool skein_http_draining(const struct skein_http_exchange *x);
  * After a result of 0 or more the response is ended, unless the handler did that. An error aborts a
  * response that has begun, and otherwise becomes a status:
  *
- *     400  -SKEIN_EINVALID, -SKEIN_EPROTO, -SKEIN_EEOF    413  -SKEIN_ETOOBIG
- *     404  -SKEIN_ENOTFOUND                               415  -SKEIN_EFORMAT
- *     408  -SKEIN_ETIMEDOUT while reading the request     503  -SKEIN_EBUSY, _EAGAIN, _ENOMEM
- *     504  any other -SKEIN_ETIMEDOUT                     500  all others, and a refused header
+ *     400  -SKEIN_EINVALID, _EPROTO, _EEOF               410  -SKEIN_ESESSION
+ *     404  -SKEIN_ENOTFOUND                              413  -SKEIN_ETOOBIG
+ *     408  -SKEIN_ETIMEDOUT while reading the request    415  -SKEIN_EFORMAT
+ *     409  -SKEIN_EEXIST, _EREFUSED, _EREPEATED          504  any other -SKEIN_ETIMEDOUT
+ *     502  -ECONNREFUSED, -EHOSTUNREACH, -ENETUNREACH
+ *     503  -SKEIN_EBUSY, _EAGAIN, _ENOMEM, _ENOLEADER, _ENOTLEADER, _ESTALE, _EMOVED, _ECLOSED,
+ *          _ELATCHED, _EREMOVED: the call had no effect, and may succeed later or on another node
+ *     500  -SKEIN_EUNKNOWN, all others, and a refused header
  */
 typedef int skein_http_handler(struct skein_http_exchange *x, void *arg);
 
@@ -268,7 +273,8 @@ void skein_http_router_close(struct skein_http_router *router);
 /*
  * skein_http_route - add a route. @method NULL matches all methods, and "GET" matches HEAD too. In
  * @pattern, a segment ":name" matches any one segment, and a last segment "*" or "*name" matches
- * the rest of the path. From left to right, a literal beats ":name", which beats "*".
+ * the rest of the path. From left to right, a literal beats ":name", which beats "*". An encoded
+ * slash (%2F) does not end a segment, so a parameter may contain slashes.
  * **Returns** 0; -SKEIN_EINVALID for a malformed pattern or method; -SKEIN_EEXIST for a duplicate.
  */
 int skein_http_route(struct skein_http_router *router, const char *method, const char *pattern,
@@ -301,10 +307,10 @@ struct skein_http_server_options {
     /* Sends the response for an error status that Skein decides on. It gets `arg`. For a request
      * that could not be parsed, the method and the path are empty. May be NULL. */
     int (*on_error)(struct skein_http_exchange *x, int status, void *arg);
-    bool all_shards; /* false: only the shard that starts the server */
-    bool http2;      /* by ALPN, and by prior knowledge without it */
-    bool lenient;    /* accept a head with bare line feeds, or without Host */
-    enum skein_stack_class stack;
+    bool all_shards;              /* false: only the shard that starts the server */
+    bool http2;                   /* by ALPN, and by prior knowledge without it */
+    bool lenient;                 /* accept a head with bare line feeds, or without Host */
+    enum skein_stack_class stack; /* of a handler; the default has 64 KiB */
 
     uint32_t connection_count_max; /* per shard; further connections wait in the kernel */
     uint32_t stream_count_max;     /* concurrent HTTP/2 requests per connection */
@@ -315,13 +321,25 @@ struct skein_http_server_options {
     uint64_t head_ns;              /* for the TLS handshake, and for each head; then 408 */
     uint64_t body_ns;  /* how far a request body may fall behind 1,000 bytes a second; then 408 */
     uint64_t write_ns; /* for the client to take each 64 KiB of a response */
+
+    /* An HTTP/2 client that has requests open and is silent for this long gets a ping. 0: as long
+     * as `idle_ns`; SKEIN_NEVER: no pings. */
+    uint64_t ping_ns;
+    uint64_t ping_timeout_ns; /* for the answer; then the connection is closed. 0: 20 s */
+    /* A connection of this age, give or take a tenth, ends after its requests in flight, so that
+     * its client finds servers that were added meanwhile. 0: no limit. */
+    uint64_t age_ns_max;
+    uint64_t age_grace_ns; /* HTTP/2: then those requests are cancelled after this long. 0: never */
+    /* How often the files of `tls` are read again, as by skein_tls_reload. 0: never, except under
+     * skein_http_main, which takes 1 s; SKEIN_NEVER: never. */
+    uint64_t tls_reload_ns;
 };
 
 #define SKEIN_HTTP_SERVER_OPTIONS_INIT                                                          \
     {                                                                                           \
         NULL, NULL, NULL, NULL, "http", NULL, true, true, false, SKEIN_STACK_SMALL, 10000, 128, \
             32768, 16777216, 268435456, 75000000000ull, 10000000000ull, 30000000000ull,         \
-            60000000000ull,                                                                     \
+            60000000000ull, 0, 0, 0, 0, 0,                                                      \
     }
 
 /*
@@ -348,16 +366,17 @@ struct skein_tls *skein_http_server_tls(const struct skein_http_server *server);
 void skein_http_server_serve(struct skein_http_server *server, struct skein_stream *stream);
 
 /*
- * skein_http_server_stop - stop accepting, close idle connections, and let the requests in flight
- * finish until @deadline_ns (0: do not wait). Then cancel the remaining handlers, wait for them and
- * free the server, which may be NULL. **Runs on** the shard that started it, suspends.
+ * skein_http_server_stop - stop accepting, close idle connections, tell WebSockets to go away, and
+ * let the requests in flight finish until @deadline_ns (0: do not wait). Then cancel the remaining
+ * handlers, wait for them and free the server, which may be NULL. **Runs on** the shard that
+ * started it, suspends.
  */
 void skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns);
 
 /*
  * skein_http_main - a complete server program: start a runtime on all processors, print "listening
- * on ADDRESS", serve until SIGTERM or SIGINT, and drain for up to 10 s. Errors go to standard
- * error.
+ * on ADDRESS", serve until SIGTERM or SIGINT, and drain for up to 10 s. A certificate whose files
+ * change is reloaded within `tls_reload_ns`, and at SIGHUP. Errors go to standard error.
  * **Runs on** the main thread, outside any runtime. **Returns** the exit status, 0 or 1.
  */
 int skein_http_main(const struct skein_http_server_options *options);

@@ -36,7 +36,7 @@ enum skein_http_protocol {
 
 struct skein_http_client_options {
     enum skein_http_protocol protocol;
-    /* For https; Skein sets `protocols`. NULL: trust the system's authorities. */
+    /* For https; Skein sets `protocols` and `allow_tls12`. NULL: trust the system's authorities. */
     const struct skein_tls_options *tls;
     struct skein_dns *dns; /* borrowed; NULL: the client opens a resolver when it needs one */
     /* If set, all requests are balanced over these instead of going to the URL's host. Each is
@@ -54,17 +54,29 @@ struct skein_http_client_options {
     uint64_t body_bytes_max;     /* of a response body, after decompression */
     /* Of each origin. `retry` also governs repeated requests; `prepare` and `arg` are not used. */
     struct skein_pool_options pool;
+
+    bool require_tls13;     /* refuse servers that have only TLS 1.2 */
+    const char *user_agent; /* unless a request has its own. NULL: "skein/VERSION"; "": none */
+    /* An HTTP/2 server that has requests open and is silent for this long is probed. 0: 60 s;
+     * SKEIN_NEVER: no probes. Any value is within the ping policy of gRPC servers. */
+    uint64_t ping_ns;
+    uint64_t ping_timeout_ns; /* for the answer; then the connection is closed. 0: 20 s */
+    /* Proxies, which `backends` and `connect` bypass. The strings are copied. */
+    const char *proxy;    /* "http://[USER:PASSWORD@]HOST[:PORT]", for http and https; or NULL */
+    const char *no_proxy; /* hosts to reach directly: "example.org,10.0.0.0/8,db:81", or "*" */
+    /* Where those two are NULL, read HTTP_PROXY, HTTPS_PROXY and NO_PROXY, in either case. */
+    bool proxy_from_environment;
 };
 
 #define SKEIN_HTTP_CLIENT_OPTIONS_INIT                                                    \
     {                                                                                     \
         SKEIN_HTTP_AUTO, NULL, NULL, NULL, 0, NULL, NULL, 10, false, 64, 65536, 67108864, \
-            SKEIN_POOL_OPTIONS_INIT,                                                      \
+            SKEIN_POOL_OPTIONS_INIT, false, NULL, 0, 0, NULL, NULL, false,                \
     }
 
 /*
  * skein_http_client_open - @options may be NULL. No connection is made yet. **Runs on** a fiber.
- * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend is malformed;
+ * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend or proxy is malformed;
  * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it; an error of skein_tls_open, which is logged.
  */
 int skein_http_client_open(struct skein_http_client **out_client,
@@ -83,17 +95,22 @@ struct skein_http_request {
     const void *body; /* only for skein_http_fetch */
     size_t body_bytes;
     bool idempotent; /* may be repeated although its method is POST or PATCH */
+    /* NULL, or SKEIN_WHY_BYTES that receive the reason for a failure, such as what is wrong with
+     * the server's certificate. */
+    char *out_why;
 };
 
 /*
- * skein_http_fetch - send a request and wait for the head of the response, following redirects. If
- * the connection fails first, an idempotent or unprocessed request is repeated within the retry
- * budget. Any status counts as success.
+ * skein_http_fetch - send a request and wait for the head of the response, following redirects. A
+ * request that the server has not processed is sent again. If the connection fails before the
+ * response, an idempotent request is repeated within the retry budget. Any status counts as
+ * success, also one that arrives before the whole body was sent.
  * **Ownership**: close *@out_exchange with skein_http_close.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL, method or header; -SKEIN_ENOTFOUND if the
  * host does not exist; -ELOOP after too many redirects; -SKEIN_EREFUSED for a redirect from https
- * to http; -SKEIN_ETOOBIG for an oversized head; an error of skein_pool_acquire (-ECONNREFUSED, or
- * -SKEIN_EBUSY if all circuit breakers are open) or of the TLS handshake.
+ * to http, or if a proxy refuses the tunnel; -SKEIN_ETOOBIG for an oversized head; an error of
+ * skein_pool_acquire (-ECONNREFUSED, or -SKEIN_EBUSY if all circuit breakers are open) or of the
+ * TLS handshake.
  */
 int skein_http_fetch(struct skein_http_client *client, const struct skein_http_request *request,
                      struct skein_http_exchange **out_exchange,

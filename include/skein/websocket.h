@@ -36,7 +36,8 @@ extern "C" {
  *     -SKEIN_ETOOBIG   the peer sent a message above `message_bytes_max`
  *     -SKEIN_EEOF      the connection ended without a close frame
  *     -SKEIN_ENOMEM    memory ran out
- *     -ETIMEDOUT       the peer did not answer a ping, or read nothing for `write_ns`
+ *     -ETIMEDOUT       the peer did not answer a ping or our going away, or read nothing
+ *                      for `write_ns`
  *     -ENOBUFS         the peer was too slow for a broadcast
  *     -ECONNRESET ...  an error of the transport
  */
@@ -69,11 +70,15 @@ struct skein_ws_options {
     size_t queue_bytes_max;   /* waiting to be sent; an empty queue takes a message of any size */
     uint64_t ping_ns;  /* silence until a ping is sent, and again until giving up; 0: no pings */
     uint64_t write_ns; /* for the peer to take each 256 KiB */
+    /* At this age, give or take a tenth, the connection is closed with SKEIN_WS_GOING_AWAY, as it
+     * is when its server stops. 0: no limit. */
+    uint64_t age_ns_max;
+    bool ignore_server_stop; /* leave the connection open when its server stops */
 };
 
-#define SKEIN_WS_OPTIONS_INIT                                               \
-    {                                                                       \
-        NULL, NULL, true, 1048576, 1048576, 30000000000ull, 30000000000ull, \
+#define SKEIN_WS_OPTIONS_INIT                                                         \
+    {                                                                                 \
+        NULL, NULL, true, 1048576, 1048576, 30000000000ull, 30000000000ull, 0, false, \
     }
 
 /*
@@ -89,8 +94,8 @@ int skein_ws_accept(struct skein_http_exchange *x, const struct skein_ws_options
 
 /*
  * skein_ws_connect - open a connection to @request->url, "ws://..." or "wss://...", with the TLS
- * settings and resolver of @client. Only the URL and the headers of @request are used. @options and
- * @out_status, the HTTP status of the answer or 0, may be NULL.
+ * settings and resolver of @client. Only `url`, `headers` and `out_why` of @request are used.
+ * @options and @out_status, the HTTP status of the answer or 0, may be NULL.
  * **Ownership**: close *@out_ws with skein_ws_close; it may outlive the client.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL, header or subprotocol; -SKEIN_EREFUSED if the
  * status is not 101; -SKEIN_EPROTO for a wrong handshake; an error of skein_http_fetch.

@@ -178,6 +178,8 @@ send_part(struct skein_http_exchange *x, const void *data, size_t count, bool la
         return x->out.failure;
     if (x->out.ended)
         return -SKEIN_ECLOSED;
+    if (x->out.user_agent)
+        (void)skein_http_add_header(x, "User-Agent", x->out.user_agent);
     if (x->out.refused)
         return -SKEIN_EINVALID;
     return x->out.coding ? x->out.coding->send(x, data, count, last, deadline_ns)

@@ -24,6 +24,7 @@ http_exchange_init(struct skein_http_exchange *x, const struct http_exchange_ops
         .target = "",
         .authority = "",
         .path = "",
+        .route_path = "",
         .version = 11,
         .in = {.length = HTTP_LENGTH_UNKNOWN,
                .bytes_max = UINT64_MAX,

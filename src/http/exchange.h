@@ -62,10 +62,20 @@ struct http_outgoing {
     uint64_t length;    /* or HTTP_LENGTH_UNKNOWN */
     uint64_t bytes;
     uint64_t piece_ns;
+    const char *user_agent; /* added to a request's head, unless the caller sets that header */
     struct http_coding *coding;
     int failure;
     bool head_sent, ended, close, has_date;
     bool refused; /* a field was invalid, so the message must not go out without it */
+};
+
+/* What a client knows about a request that has failed without a response. */
+enum http_loss {
+    HTTP_LOSS_OTHER,
+    /* With -SKEIN_EAGAIN: the connection has served other requests, and ended before this one. */
+    HTTP_LOSS_DISPLACED,
+    /* With a lost connection: it was reused, so the server may have closed it while it was idle. */
+    HTTP_LOSS_STALE,
 };
 
 /* Where a request stands in a router. */
@@ -84,7 +94,9 @@ struct skein_http_exchange {
     struct http_call *call;   /* on a client */
     struct skein_span *span;  /* NULL unless it is traced (http/trace.h) */
     const char *method, *target, *authority, *path;
+    const char *route_path; /* `path`, with HTTP_ENCODED_SLASH for each %2F */
     int version, status;
+    enum http_loss loss;
     uint32_t reset_code;
     bool secure;     /* a client's scheme */
     bool decompress; /* a client decodes gzip */

@@ -100,6 +100,8 @@ interpret(struct skein_http_exchange *x, const char *name, size_t name_bytes, co
         x->authority = value;
         return http_is_authority(value) ? 1 : -SKEIN_EINVALID;
     }
+    if (IS(name, name_bytes, "user-agent"))
+        x->out.user_agent = NULL;
     x->out.has_date |= IS(name, name_bytes, "date");
     return 0;
 }
@@ -148,6 +150,8 @@ skein_http_set_header(struct skein_http_exchange *x, const char *name, const cha
         return add(x, &x->out.headers, name, value);
     if (http_same(name, "content-length"))
         x->out.length = HTTP_LENGTH_UNKNOWN;
+    if (http_same(name, "user-agent"))
+        x->out.user_agent = NULL;
     x->out.has_date &= !http_same(name, "date");
     return 0;
 }

@@ -56,6 +56,14 @@ http_linger(struct skein_stream *stream, bool wait)
     mem_free(waste);
 }
 
+uint64_t
+http_age_deadline(uint64_t age_ns)
+{
+    if (age_ns == 0 || age_ns > SKEIN_NEVER / 2)
+        return SKEIN_NEVER;
+    return skein_deadline_in(age_ns - age_ns / 10 + skein_random() % (age_ns / 5 + 1));
+}
+
 struct prefixed {
     struct skein_stream base;
     struct skein_stream *inner;

@@ -4,7 +4,9 @@
 
 #include <errno.h>
 
+#include "base/utf8.h"
 #include "http/exchange.h"
+#include "http/url.h"
 
 #ifdef HAVE_JANSSON
 #include <jansson.h>
@@ -80,9 +82,33 @@ put(const char *data, size_t count, void *arg)
     return http_buffer_append(&dump->text, dump->budget, data, count) < 0 ? -1 : 0;
 }
 
+static bool
+is_utf8_when_decoded(struct skein_http_exchange *x, const char *text, size_t bytes)
+{
+    char *decoded = skein_http_alloc(x, bytes + 1);
+    if (decoded)
+        http_form_decode(text, bytes, decoded);
+    return !decoded || utf8_valid(decoded, strlen(decoded));
+}
+
+/* json_pack fails on a string that is not UTF-8. If the request has one, the client is at fault. */
+static bool
+request_is_utf8(struct skein_http_exchange *x)
+{
+    const struct http_fields *headers = &x->in.headers;
+    const struct http_buffer *body = &x->in.body;
+    for (uint32_t i = 0; i < headers->count; i++)
+        if (!utf8_valid(headers->at[i].value, strlen(headers->at[i].value)))
+            return false;
+    return is_utf8_when_decoded(x, x->target, strlen(x->target)) &&
+           (!x->in.body_complete || is_utf8_when_decoded(x, body->data, body->end));
+}
+
 int
 skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *value)
 {
+    if (!value && !request_is_utf8(x))
+        return -SKEIN_EINVALID;
     struct dump dump = {x->budget};
     int rc = value ? json_dump_callback(value, put, &dump, JSON_COMPACT | JSON_ENCODE_ANY) : -1;
     json_decref(value);

@@ -10,12 +10,13 @@ http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', '
   'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/serve.c',
   'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
   'server/server.c', 'server/auth.c', 'server/files.c', 'server/limiter.c', 'server/negotiate.c',
-  'client/client.c', 'client/fetch.c', 'client/origin.c', 'client/resolve.c')
+  'server/reload.c', 'h1/repair.c', 'client/client.c', 'client/fetch.c', 'client/origin.c',
+  'client/proxy.c', 'client/resend.c', 'client/resolve.c', 'client/sessions.c')
 http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension.c', 'ws/frame.c',
-  'ws/group.c', 'ws/handshake.c', 'ws/send.c', 'ws/stream.c')
+  'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/send.c', 'ws/stream.c')
 http_args = []
 if have_http2
-  http_sources += files('h2/events.c', 'h2/session.c', 'h2/stream.c')
+  http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/session.c', 'h2/stream.c')
   if cc.has_function('nghttp2_option_set_stream_reset_rate_limit', dependencies: nghttp2)
     http_args += '-DHAVE_NGHTTP2_RESET_RATE_LIMIT'
   endif

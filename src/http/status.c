@@ -1,4 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "http/status.h"
+
+#include <errno.h>
+
 #include "base/assert.h"
 #include "skein/http.h"
 
@@ -65,4 +69,46 @@ skein_http_reason(int status)
         if (reasons[i].status == status)
             return reasons[i].reason;
     return "";
+}
+
+int
+http_status_of_error(int rc)
+{
+    switch (-rc) {
+    case SKEIN_EINVALID:
+    case SKEIN_EPROTO:
+    case SKEIN_EEOF:
+        return 400;
+    case SKEIN_ENOTFOUND:
+        return 404;
+    case SKEIN_EEXIST:
+    case SKEIN_EREFUSED:
+    case SKEIN_EREPEATED:
+        return 409;
+    case SKEIN_ESESSION:
+        return 410;
+    case SKEIN_ETOOBIG:
+        return 413;
+    case SKEIN_EFORMAT:
+        return 415;
+    case ECONNREFUSED:
+    case EHOSTUNREACH:
+    case ENETUNREACH:
+        return 502;
+    case SKEIN_EBUSY:
+    case SKEIN_EAGAIN:
+    case SKEIN_ENOMEM:
+    case SKEIN_ENOLEADER:
+    case SKEIN_ENOTLEADER:
+    case SKEIN_ESTALE:
+    case SKEIN_EMOVED:
+    case SKEIN_ECLOSED:
+    case SKEIN_ELATCHED:
+    case SKEIN_EREMOVED:
+        return 503;
+    case SKEIN_ETIMEDOUT:
+        return 504;
+    default:
+        return 500;
+    }
 }

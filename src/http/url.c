@@ -16,19 +16,22 @@ unescape(const char *at)
     return low < 0 ? -1 : high * 16 + low;
 }
 
-bool
-http_path_decode(const char *target, char *out)
+static bool
+decode_path(const char *target, char encoded_slash, char *out)
 {
     size_t count = 0, segment = 0;
     for (const char *at = target;; at++) {
         int c = (uint8_t)*at;
         bool end = c == '\0' || c == '?';
-        if (c == '%') {
+        bool encoded = c == '%';
+        if (encoded) {
             c = unescape(at);
             at += c < 0 ? 0 : 2;
         }
         if (!end && (c < 0x20 || c == 0x7f))
             return false;
+        if (encoded && c == '/')
+            c = (uint8_t)encoded_slash;
         if (!end && c != '/') {
             out[count++] = (char)c;
             continue;
@@ -45,6 +48,18 @@ http_path_decode(const char *target, char *out)
     }
     out[count] = '\0';
     return true;
+}
+
+bool
+http_path_decode(const char *target, char *out)
+{
+    return decode_path(target, '/', out);
+}
+
+bool
+http_path_decode_for_routing(const char *target, char *out)
+{
+    return decode_path(target, HTTP_ENCODED_SLASH, out);
 }
 
 /* Decodes one character of a form and advances *@at. */
@@ -150,8 +165,8 @@ remove_dot_segments(char *path)
     memmove(out, at, strlen(at) + 1);
 }
 
-char *
-http_url_resolve(const struct http_url *base, const char *reference)
+static char *
+resolve(const struct http_url *base, const char *reference)
 {
     if (reference[strcspn(reference, ":/?#")] == ':')
         return mem_strdup(reference);
@@ -176,5 +191,22 @@ http_url_resolve(const struct http_url *base, const char *reference)
     snprintf(url + root, bytes - root, "%s%.*s%s", slash ? "/" : "", (int)kept, base->target,
              reference);
     remove_dot_segments(url + root);
+    return url;
+}
+
+char *
+http_url_resolve(const struct http_url *base, const char *reference)
+{
+    /* Servers put file names into Location as they are, and browsers encode them. */
+    char *encoded = mem_alloc(3 * strlen(reference) + 1), *out = encoded;
+    for (const uint8_t *at = (const uint8_t *)reference; *at; at++) {
+        if (*at > ' ' && *at < 0x7f)
+            *out++ = (char)*at;
+        else
+            out += snprintf(out, 4, "%%%02X", *at);
+    }
+    *out = '\0';
+    char *url = resolve(base, encoded);
+    mem_free(encoded);
     return url;
 }

@@ -15,6 +15,11 @@
  * room for @target. Returns false for a bad escape, a control character or a ".." segment. */
 bool http_path_decode(const char *target, char *out);
 
+/* Stands for %2F in a path for routing. No decoded path contains a control character. */
+#define HTTP_ENCODED_SLASH '\1'
+/* http_path_decode_for_routing - the same, but an encoded slash does not end its segment. */
+bool http_path_decode_for_routing(const char *target, char *out);
+
 /* http_form_find - find the parameter @name in "a=b&c=d". Returns its encoded value, or NULL. */
 const char *http_form_find(const char *form, const char *name, size_t *out_bytes);
 /* http_form_decode - decode a value into @out, which has room for @bytes and a NUL. Bad escapes and
@@ -32,8 +37,8 @@ struct http_url {
 
 /* http_url_parse - accepts only http and https, and no user name. */
 bool http_url_parse(const char *text, struct http_url *out_url);
-/* http_url_resolve - the URL that @reference means in a response from @base. Free it with mem_free.
- */
+/* http_url_resolve - the URL that @reference means in a response from @base, with spaces and
+ * non-ASCII bytes percent-encoded. Free it with mem_free. */
 char *http_url_resolve(const struct http_url *base, const char *reference);
 
 #endif

@@ -16,8 +16,8 @@ run_head(const char *text, size_t bytes, int kind)
     struct http_fields fields = {room, 0, 8};
     struct h1_head head = {.length = HTTP_LENGTH_UNKNOWN};
     char *copy = memcpy(mem_alloc(bytes), text, bytes);
-    int status = kind == 0   ? h1_parse_trailers(copy, bytes, &fields)
-                 : kind == 1 ? h1_parse_response(copy, bytes, &fields, &head)
+    int status = kind == 0   ? h1_parse_trailers(copy, bytes, bytes % 2, &fields)
+                 : kind == 1 ? h1_parse_response(copy, bytes, false, &fields, &head)
                              : h1_parse_request(copy, bytes, kind == 2, &fields, &head);
     for (uint32_t i = 0; status == 0 && i < fields.count; i++)
         skein_assert(http_token_bytes(room[i].name) > 0 && !strpbrk(room[i].value, "\r\n"));
@@ -30,7 +30,7 @@ run_head(const char *text, size_t bytes, int kind)
 static ssize_t
 run_chunks(const char *text, size_t count, size_t step)
 {
-    struct h1_chunks chunks = {0};
+    struct h1_chunks chunks = {.sloppy = count % 2};
     size_t total = 0;
     for (size_t at = 0; at < count && chunks.state != H1_CHUNK_TRAILERS;) {
         ssize_t n = h1_chunks_step(&chunks, text + at, http_min(step, count - at));

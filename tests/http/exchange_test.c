@@ -31,6 +31,7 @@ simple(void)
     const struct skein_http_field *fields;
     unsigned cookie_count = 0;
     rig_route(NULL, "/a b/*", describe);
+    rig.client_options.user_agent = "";
     rig_start();
     struct skein_http_exchange *x =
         rig_fetch("PUT", "/a%20b//./c?q=1+%26#x", HEADERS("Host", "h:1", "X-Name", " v "), NULL);

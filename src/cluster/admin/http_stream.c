@@ -70,6 +70,7 @@ follow_websocket(struct stream *stream)
     struct skein_scope scope;
     options.origins = origins;
     options.compress = false;
+    options.ignore_server_stop = true; /* the last events are sent first */
     options.message_bytes_max = 1024;
     options.queue_bytes_max = 64 << 10;
     int rc = skein_ws_accept(stream->x, &options, &stream->ws);

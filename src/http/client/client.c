@@ -12,6 +12,7 @@
 #include "skein/dns.h"
 #include "skein/log.h"
 #include "skein/tls.h"
+#include "skein/version.h"
 
 static int
 open_context(struct skein_tls **out_tls, struct skein_tls_options options,
@@ -34,9 +35,10 @@ open_tls(void *arg)
 {
     struct skein_http_client *client = arg;
     struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
-    options.allow_tls12 = true; /* much of the public web has nothing newer */
     if (client->options.tls)
         options = *client->options.tls;
+    /* Much of the public web has nothing newer than TLS 1.2. Raw keys exist only in TLS 1.3. */
+    options.allow_tls12 = !client->options.require_tls13 && !options.key;
     int rc = open_context(&client->tls_h1, options, SKEIN_HTTP_1);
     if (rc == 0 && client->options.protocol != SKEIN_HTTP_1)
         rc = open_context(&client->tls, options, client->options.protocol);
@@ -57,10 +59,12 @@ options_hold(const struct skein_http_client_options *options)
 {
     struct skein_retry_budget retry;
     const struct skein_pool_options *pool = &options->pool;
+    const char *agent = options->user_agent;
     return options->protocol <= SKEIN_HTTP_2 && options->origin_count_max > 0 &&
            options->head_bytes_max >= 256 && options->head_bytes_max <= 1 << 20 &&
            options->backend_count <= pool->target_count_max && pool->name &&
            pool->conn_count_max > 0 && pool->idle_ns_max > 0 && pool->connect_ns_max > 0 &&
+           (!agent || http_value_span(agent, strlen(agent)) == strlen(agent)) &&
            skein_retry_init(&retry, &pool->retry) == 0;
 }
 
@@ -86,7 +90,10 @@ skein_http_client_open(struct skein_http_client **out_client,
     skein_once_init(&client->dns_opened);
     list_init(&client->origins);
     client->backends = mem_alloc(options->backend_count * sizeof(client->backends[0]));
-    int rc = 0;
+    const char *agent = options->user_agent ? options->user_agent : "skein/" SKEIN_VERSION_STRING;
+    client->user_agent = agent[0] ? mem_strdup(agent) : NULL;
+    bool direct = options->backend_count > 0 || options->connect;
+    int rc = direct ? 0 : http_proxies_init(&client->proxies, options);
     for (uint32_t i = 0; i < options->backend_count; i++)
         if (!http_backend_parse(options->backends[i], &client->backends[i]))
             rc = -SKEIN_EINVALID;
@@ -108,8 +115,7 @@ origin_close(struct http_origin *origin)
     list_remove(&origin->link);
     origin->client->origin_count--;
     skein_shield(true);
-    skein_scope_cancel(&origin->fibers);
-    skein_scope_join(&origin->fibers);
+    http_sessions_close(&origin->sessions);
     skein_pool_close(origin->pool);
     skein_stream_close(origin->spare);
     skein_shield(false);
@@ -131,27 +137,29 @@ skein_http_client_close(struct skein_http_client *client)
     skein_tls_close(client->tls);
     skein_tls_close(client->tls_h1);
     skein_budget_deinit(&client->budget);
+    http_proxies_deinit(&client->proxies);
+    mem_free(client->user_agent);
     mem_free(client->backends);
     mem_free(client);
 }
 
 static int
 origin_open(struct skein_http_client *client, const struct http_url *url, bool h1_only,
-            struct http_origin **out_origin)
+            bool upgrade, struct http_origin **out_origin)
 {
     struct http_origin *origin = mem_zalloc(sizeof(*origin));
     origin->client = client;
     origin->secure = url->secure;
     origin->h1_only = h1_only;
     origin->speaks_h1 = h1_only;
+    origin->upgrades = upgrade;
+    origin->proxy = http_proxies_choose(&client->proxies, url);
     origin->port = url->port;
     memcpy(origin->host, url->host, strlen(url->host) + 1);
     snprintf(origin->name, sizeof(origin->name), "%.40s/%s", client->options.pool.name,
              url->authority);
     skein_mutex_init(&origin->resolving);
-    skein_mutex_init(&origin->connecting);
-    list_init(&origin->sessions);
-    skein_scope_init(&origin->fibers);
+    http_sessions_init(&origin->sessions);
     int rc = skein_retry_init(&origin->retry, &client->options.pool.retry);
     if (rc == 0 && !client->options.connect)
         rc = http_origin_open_pool(origin);
@@ -178,23 +186,23 @@ close_unused_origin(struct skein_http_client *client)
 }
 
 int
-http_origin_acquire(struct skein_http_client *client, const struct http_url *url, bool h1_only,
+http_origin_acquire(struct skein_http_client *client, const struct http_url *url, bool upgrade,
                     struct http_origin **out_origin)
 {
     const struct skein_http_client_options *options = &client->options;
     /* Without TLS there is nothing to negotiate with, except on a stream of the caller's. */
-    h1_only |= options->protocol == SKEIN_HTTP_1 ||
-               (options->protocol == SKEIN_HTTP_AUTO && !url->secure && !options->connect);
+    bool h1_only = upgrade || options->protocol == SKEIN_HTTP_1 ||
+                   (options->protocol == SKEIN_HTTP_AUTO && !url->secure && !options->connect);
     struct http_origin *origin = NULL;
     list_for_each (link, &client->origins) {
         struct http_origin *known = LIST_ENTRY(link, struct http_origin, link);
         if (known->port == url->port && known->secure == url->secure && known->h1_only == h1_only &&
-            http_same(known->host, url->host)) {
+            (!known->proxy || known->upgrades == upgrade) && http_same(known->host, url->host)) {
             origin = known;
             break;
         }
     }
-    int rc = origin ? 0 : origin_open(client, url, h1_only, &origin);
+    int rc = origin ? 0 : origin_open(client, url, h1_only, upgrade, &origin);
     if (rc < 0)
         return rc;
     list_remove(&origin->link);

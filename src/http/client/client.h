@@ -3,6 +3,7 @@
 #define HTTP_CLIENT_CLIENT_H
 
 #include "core/owner.h"
+#include "http/client/proxy.h"
 #include "http/exchange.h"
 #include "http/url.h"
 #include "skein/http_client.h"
@@ -20,6 +21,8 @@ struct skein_http_client {
     struct owner_hold hold;
     struct skein_budget budget;
     struct http_backend *backends;
+    struct http_proxies proxies;
+    char *user_agent;               /* NULL: none */
     struct skein_tls *tls, *tls_h1; /* the second offers only HTTP/1.1, for upgrades */
     struct skein_dns *dns;
     struct skein_once tls_opened, dns_opened;
@@ -30,6 +33,26 @@ struct skein_http_client {
 struct http_target {
     struct skein_target_id id;
     struct skein_endpoint endpoint;
+    uint64_t ungreeted_at; /* the origin's `ungreeted_count` after this target last added to it */
+};
+
+/* The HTTP/2 connections of an origin. They have left its pool, and all its requests share them. */
+struct http_sessions {
+    struct skein_list list;
+    struct skein_scope fibers;
+    struct skein_waitq changed;
+    uint32_t waiting_count;
+    bool dialing; /* while HTTP/2 may come of it, one request at a time opens a connection */
+    bool spreading;
+    uint64_t spread_after_ns;
+    uint64_t ungreeted_count; /* connections that ended before the server's SETTINGS */
+    int ungreeted_rc;         /* of the last one */
+};
+
+/* Why the last attempt to connect has failed. */
+struct http_failure {
+    int rc; /* 0 after a success */
+    char text[SKEIN_WHY_BYTES];
 };
 
 /* The connections to one scheme, host and port. */
@@ -37,9 +60,11 @@ struct http_origin {
     struct skein_list link;
     struct skein_http_client *client;
     bool secure, h1_only;
+    bool upgrades; /* its requests take their connections over */
     uint16_t port;
     char host[HTTP_HOST_BYTES];
     char name[HTTP_AUTHORITY_BYTES + 64];
+    const struct http_proxy *proxy; /* the pool's targets are its addresses; or NULL */
     uint32_t use_count;
     struct skein_retry_budget retry;
     struct skein_pool *pool;    /* NULL with the option `connect` */
@@ -48,13 +73,16 @@ struct http_origin {
     uint32_t target_count, last_id;
     uint64_t resolved_until_ns;
     struct skein_mutex resolving;
-    /* HTTP/2 connections leave the pool. While one may come of it, one fiber at a time connects. */
-    struct skein_mutex connecting;
-    bool speaks_h1, spreading;
-    uint64_t spread_after_ns;
-    struct skein_list sessions;
-    uint32_t session_count;
-    struct skein_scope fibers;
+    bool speaks_h1;
+    struct http_sessions sessions;
+    struct http_failure failure;
+};
+
+/* A connection for one request: a session, or else an HTTP/1.1 connection of its own. */
+struct http_lease {
+    struct h2_session *session;
+    struct skein_pool_conn conn;
+    bool reused; /* `conn` has been idle */
 };
 
 /* What an exchange has of its origin. */
@@ -68,7 +96,7 @@ struct http_call {
 /* http_client_tls - the context for @origin's connections. */
 int http_client_tls(struct http_origin *origin, struct skein_tls **out_tls) SKEIN_MUST_CHECK;
 /* http_origin_acquire - find or make the origin of @url, and count one use of it. */
-int http_origin_acquire(struct skein_http_client *client, const struct http_url *url, bool h1_only,
+int http_origin_acquire(struct skein_http_client *client, const struct http_url *url, bool upgrade,
                         struct http_origin **out_origin) SKEIN_MUST_CHECK;
 
 /* ---- resolve.c ---- */
@@ -81,8 +109,37 @@ int http_origin_resolve(struct http_origin *origin, uint64_t deadline_ns) SKEIN_
 
 /* http_origin_open_pool - the pool, with TLS where the origin needs it. */
 int http_origin_open_pool(struct http_origin *origin) SKEIN_MUST_CHECK;
+/* http_origin_tunnels - whether connections pass the proxy by CONNECT. Only plain HTTP/1.1 requests
+ * can be handed to the proxy itself. */
+bool http_origin_tunnels(const struct http_origin *origin);
+/* http_origin_dial - take a connection from the pool or from the option `connect`. With @verify, an
+ * idle connection is checked even within the pool's `trust_ns`. */
+int http_origin_dial(struct http_origin *origin, const struct skein_ask *ask, bool verify,
+                     struct http_lease *out_lease, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+void http_origin_release(struct http_origin *origin, struct skein_pool_conn *conn,
+                         enum skein_outcome outcome);
 /* http_origin_begin - a new exchange on a connection of @origin, which it counts as a use. */
-int http_origin_begin(struct http_origin *origin, struct skein_http_exchange **out_exchange,
+int http_origin_begin(struct http_origin *origin, bool verify,
+                      struct skein_http_exchange **out_exchange,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* http_origin_fail - note the cause of a failure to connect. Returns @rc. */
+int http_origin_fail(struct http_origin *origin, int rc, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* http_origin_explain - put an error of http_origin_begin into words. */
+void http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN_WHY_BYTES]);
+/* http_stream_error_text - what TLS says of a failure on @stream, which may be NULL, or else the
+ * text of @rc. */
+const char *http_stream_error_text(struct skein_stream *stream, int rc);
+
+/* ---- sessions.c ---- */
+
+void http_sessions_init(struct http_sessions *sessions);
+/* http_sessions_close - close all connections. Suspends. */
+void http_sessions_close(struct http_sessions *sessions);
+/* http_sessions_lease - find or open a connection of an origin that may speak HTTP/2. */
+int http_sessions_lease(struct http_origin *origin, bool verify, struct http_lease *out_lease,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* http_sessions_retire - send no more requests to @target. */
+void http_sessions_retire(struct http_sessions *sessions, struct skein_target_id target);
 
 #endif

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests: their heads, retries and redirects. */
 #include <errno.h>
+#include <stdio.h>
 
 #include "base/mem.h"
 #include "core/owner.h"
 #include "http/client/client.h"
+#include "http/client/resend.h"
 #include "http/trace.h"
 
 /* One request of a chain of redirects. */
@@ -19,6 +21,15 @@ static bool
 is_any(const char *name, const char *list)
 {
     return http_list_find(list, name) != NULL;
+}
+
+/* Returns @rc. */
+static int
+explain(const struct hop *hop, int rc, const char *text)
+{
+    if (hop->request.out_why)
+        snprintf(hop->request.out_why, SKEIN_WHY_BYTES, "%.255s", text);
+    return rc;
 }
 
 static const char *
@@ -37,25 +48,42 @@ hop_init(struct hop *hop, const struct skein_http_request *request)
     hop->foreign = hop->bodiless = false;
     if (!request->method)
         hop->request.method = "GET";
-    bool valid = request->url && http_url_parse(request->url, &hop->url) &&
-                 http_token_bytes(hop->request.method) > 0 &&
-                 strcmp(hop->request.method, "CONNECT") != 0;
-    return valid ? 0 : -SKEIN_EINVALID;
+    if (!request->url || !http_url_parse(request->url, &hop->url))
+        return explain(hop, -SKEIN_EINVALID,
+                       "the URL must be http[s]://HOST[:PORT][/PATH], without a user or spaces");
+    if (http_token_bytes(hop->request.method) == 0 || strcmp(hop->request.method, "CONNECT") == 0)
+        return explain(hop, -SKEIN_EINVALID, "the method is malformed or is CONNECT");
+    return 0;
+}
+
+/* A proxy gets the whole URL (RFC 9112, section 3.2.2). */
+static const char *
+copy_target(struct skein_http_exchange *x, const struct http_url *url, bool for_proxy)
+{
+    size_t root_bytes = for_proxy ? strlen("http://") + strlen(url->authority) : 0;
+    char *target = skein_http_alloc(x, root_bytes + url->target_bytes + 2), *at = target;
+    if (!target)
+        return NULL;
+    if (for_proxy)
+        at = stpcpy(stpcpy(at, "http://"), url->authority);
+    at[0] = '/';
+    *(char *)mempcpy(at + (url->target[0] != '/'), url->target, url->target_bytes) = '\0';
+    return target;
 }
 
 static int
-describe(struct skein_http_client *client, struct skein_http_exchange *x, const struct hop *hop)
+describe(struct http_origin *origin, struct skein_http_exchange *x, const struct hop *hop)
 {
+    struct skein_http_client *client = origin->client;
     const struct skein_http_request *request = &hop->request;
     const struct http_url *url = &hop->url;
-    char *target = skein_http_alloc(x, url->target_bytes + 2);
+    bool for_proxy = origin->proxy && !http_origin_tunnels(origin);
+    x->target = copy_target(x, url, for_proxy);
     x->method = http_copy(x, request->method, strlen(request->method));
     x->authority = http_copy(x, url->authority, strlen(url->authority));
-    if (!target || !x->method || !x->authority)
+    if (!x->target || !x->method || !x->authority)
         return -SKEIN_ENOMEM;
-    target[0] = '/';
-    *(char *)mempcpy(target + (url->target[0] != '/'), url->target, url->target_bytes) = '\0';
-    x->target = target;
+    x->out.user_agent = client->user_agent;
     x->secure = url->secure;
     x->is_head = strcmp(x->method, "HEAD") == 0;
     x->in.bytes_max = client->options.body_bytes_max;
@@ -67,6 +95,8 @@ describe(struct skein_http_client *client, struct skein_http_exchange *x, const 
             !(hop->bodiless && http_skip_prefix(field->name, "content-")))
             rc = skein_http_add_header(x, field->name, field->value);
     }
+    if (rc == 0 && for_proxy && origin->proxy->authorization)
+        rc = skein_http_set_header(x, "Proxy-Authorization", origin->proxy->authorization);
     if (rc == 0 && trace_may_be_on())
         rc = http_trace_request(x);
     x->decompress = client->options.decompress && http_has_gzip &&
@@ -75,25 +105,29 @@ describe(struct skein_http_client *client, struct skein_http_exchange *x, const 
 }
 
 static int
-begin_at(struct http_origin *origin, const struct hop *hop, struct skein_http_exchange **out_x,
-         uint64_t deadline_ns)
+begin_at(struct http_origin *origin, const struct hop *hop, bool verify,
+         struct skein_http_exchange **out_x, uint64_t deadline_ns)
 {
     struct skein_http_exchange *x;
-    int rc = http_origin_begin(origin, &x, deadline_ns);
-    if (rc < 0)
+    int rc = http_origin_begin(origin, verify, &x, deadline_ns);
+    if (rc != 0 && hop->request.out_why)
+        http_origin_explain(origin, rc, hop->request.out_why);
+    if (rc != 0)
         return rc;
-    if ((rc = describe(origin->client, x, hop)) < 0)
-        skein_http_close(x);
-    else
+    if ((rc = describe(origin, x, hop)) == 0) {
         *out_x = x;
-    return rc;
+        return 0;
+    }
+    skein_http_close(x);
+    return explain(hop, rc, rc == -SKEIN_EINVALID ? "a header is malformed" : skein_error_text(rc));
 }
 
 static int
 origin_of(struct skein_http_client *client, const struct hop *hop, struct http_origin **out_origin)
 {
     bool upgrade = find_header(&hop->request, "upgrade") != NULL;
-    return http_origin_acquire(client, &hop->url, upgrade, out_origin);
+    int rc = http_origin_acquire(client, &hop->url, upgrade, out_origin);
+    return rc < 0 ? explain(hop, rc, "the client's pool cannot be opened; check its options") : 0;
 }
 
 int
@@ -106,7 +140,7 @@ skein_http_begin(struct skein_http_client *client, const struct skein_http_reque
     int rc = hop_init(&hop, request);
     if (rc < 0 || (rc = origin_of(client, &hop, &origin)) < 0)
         return rc;
-    rc = begin_at(origin, &hop, out_exchange, deadline_ns);
+    rc = begin_at(origin, &hop, true, out_exchange, deadline_ns);
     origin->use_count--;
     return rc;
 }
@@ -124,36 +158,59 @@ send_and_await(struct skein_http_exchange *x, const struct hop *hop, uint64_t de
     /* A server may answer, with 413 for example, and close before it has read the whole body. */
     if (rc == 0 || is_lost_connection(rc))
         rc = skein_http_await(x, deadline_ns);
-    return rc < 0 ? rc : 0;
+    if (rc >= 0)
+        return 0;
+    return explain(hop, rc,
+                   rc == -SKEIN_EAGAIN ? "the server has refused the request without processing it"
+                                       : http_stream_error_text(x->ops->transport(x), rc));
 }
 
+/* The attempts at one request. */
+struct attempts {
+    bool idempotent;
+    bool verify; /* check an idle connection first, because a failure could not be undone */
+    uint32_t retry_count;
+    struct http_resend resend;
+};
+
 static bool
-may_repeat(const struct skein_http_request *request, int rc)
+may_repeat(struct http_origin *origin, struct attempts *attempts,
+           const struct skein_http_exchange *x, int rc, uint64_t *out_delay_ns)
 {
-    return rc == -SKEIN_EAGAIN ||
-           (is_lost_connection(rc) &&
-            (request->idempotent || is_any(request->method, "GET,HEAD,PUT,DELETE,OPTIONS,TRACE")));
+    if (rc == -SKEIN_EAGAIN)
+        return http_resend_take(&attempts->resend, x, out_delay_ns);
+    if (!is_lost_connection(rc) || !attempts->idempotent)
+        return false;
+    /* We took the risk of an unchecked connection, so this failure says nothing of the server. */
+    bool stale = x->loss == HTTP_LOSS_STALE && !attempts->verify;
+    attempts->verify = true;
+    *out_delay_ns = 0;
+    return stale || skein_retry_take(&origin->retry, attempts->retry_count++, skein_random(),
+                                     out_delay_ns) == 0;
 }
 
 static int
 fetch_with_retries(struct http_origin *origin, const struct hop *hop,
                    struct skein_http_exchange **out_x, uint64_t deadline_ns)
 {
+    struct attempts attempts = {
+        .idempotent = hop->request.idempotent ||
+                      is_any(hop->request.method, "GET,HEAD,PUT,DELETE,OPTIONS,TRACE")};
+    attempts.verify = !attempts.idempotent;
     skein_retry_call(&origin->retry);
-    for (uint32_t attempt = 0;; attempt++) {
+    for (;;) {
         uint64_t delay_ns;
         /* The pool has its own retries for connecting. */
-        int rc = begin_at(origin, hop, out_x, deadline_ns);
-        if (rc < 0 || (rc = send_and_await(*out_x, hop, deadline_ns)) == 0)
+        int rc = begin_at(origin, hop, attempts.verify, out_x, deadline_ns);
+        if (rc != 0 || (rc = send_and_await(*out_x, hop, deadline_ns)) == 0)
             return rc;
+        bool again = may_repeat(origin, &attempts, *out_x, rc, &delay_ns);
         skein_http_close(*out_x);
         *out_x = NULL;
-        if (!may_repeat(&hop->request, rc) ||
-            skein_retry_take(&origin->retry, attempt, skein_random(), &delay_ns) < 0 ||
-            skein_deadline_in(delay_ns) >= deadline_ns)
+        if (!again || skein_deadline_in(delay_ns) >= deadline_ns)
             return rc;
-        if ((rc = skein_sleep(skein_deadline_in(delay_ns))) < 0)
-            return rc;
+        if (delay_ns > 0 && (rc = skein_sleep(skein_deadline_in(delay_ns))) < 0)
+            return explain(hop, rc, skein_error_text(rc));
     }
 }
 
@@ -170,9 +227,9 @@ follow(struct hop *hop, int status, const char *url_text)
 {
     struct http_url url;
     if (!http_url_parse(url_text, &url))
-        return -SKEIN_EPROTO;
+        return explain(hop, -SKEIN_EPROTO, "a redirect leads to no valid http or https URL");
     if (hop->url.secure && !url.secure)
-        return -SKEIN_EREFUSED;
+        return explain(hop, -SKEIN_EREFUSED, "a redirect leads from https to http");
     hop->foreign |= url.secure != hop->url.secure || url.port != hop->url.port ||
                     !http_same(url.host, hop->url.host);
     hop->url = url;
@@ -209,7 +266,8 @@ skein_http_fetch(struct skein_http_client *client, const struct skein_http_reque
             break;
         }
         char *next = http_url_resolve(&hop.url, location);
-        rc = count == count_max ? -ELOOP : follow(&hop, x->status, next);
+        rc = count == count_max ? explain(&hop, -ELOOP, "too many redirects (redirect_count_max)")
+                                : follow(&hop, x->status, next);
         mem_free(url_text);
         url_text = next;
         skein_http_close(x);

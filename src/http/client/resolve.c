@@ -97,13 +97,17 @@ look_up(struct skein_http_client *client, const struct http_backend *backend, st
 static void
 replace_targets(struct http_origin *origin, struct found *found)
 {
-    for (uint32_t i = 0; i < origin->target_count; i++)
-        if (!find(found->targets, found->count, &origin->targets[i].endpoint))
-            (void)!skein_pool_remove(origin->pool, origin->targets[i].id);
+    for (uint32_t i = 0; i < origin->target_count; i++) {
+        if (find(found->targets, found->count, &origin->targets[i].endpoint))
+            continue;
+        http_sessions_retire(&origin->sessions, origin->targets[i].id);
+        (void)!skein_pool_remove(origin->pool, origin->targets[i].id);
+    }
     for (uint32_t i = 0; i < found->count; i++) {
         struct http_target *target = &found->targets[i];
         struct http_target *known = find(origin->targets, origin->target_count, &target->endpoint);
         target->id.value = known ? known->id.value : ++origin->last_id;
+        target->ungreeted_at = known ? known->ungreeted_at : 0;
         int rc = known ? 0 : skein_pool_add(origin->pool, target->id, &target->endpoint, 1);
         skein_assert(rc == 0);
     }
@@ -123,7 +127,10 @@ resolve(struct http_origin *origin, uint64_t deadline_ns)
     int failure = 0;
     if (client->options.backend_count == 0) {
         struct http_backend own;
-        set_host(&own, origin->host, origin->port);
+        if (origin->proxy)
+            set_host(&own, origin->proxy->url.host, origin->proxy->url.port);
+        else
+            set_host(&own, origin->host, origin->port);
         failure = look_up(client, &own, &found, deadline_ns);
     }
     for (uint32_t i = 0; i < client->options.backend_count; i++) {
@@ -134,8 +141,12 @@ resolve(struct http_origin *origin, uint64_t deadline_ns)
     if (found.count > 0 && (failure == 0 || failure == -SKEIN_ENOTFOUND || !origin->target_count))
         replace_targets(origin, &found);
     mem_free(found.targets);
-    if (origin->target_count == 0)
-        return failure < 0 ? failure : -SKEIN_ENOTFOUND;
+    if (origin->target_count == 0) {
+        failure = failure < 0 ? failure : -SKEIN_ENOTFOUND;
+        return http_origin_fail(origin, failure, "the name cannot be resolved: %s",
+                                failure == -SKEIN_ENOTFOUND ? "there is no such host"
+                                                            : skein_error_text(failure));
+    }
     origin->resolved_until_ns =
         skein_deadline_in(found.ttl_ns > REFRESH_NS_MIN ? found.ttl_ns : REFRESH_NS_MIN);
     return 0;

@@ -1,13 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The client's side of an HTTP/1.1 exchange. */
+#include <errno.h>
+
 #include "base/mem.h"
 #include "http/h1/h1.h"
 
 #define INTERIM_COUNT_MAX 16
 
+/*
+ * A server may refuse a request after its head and stop reading. So while a large body is sent and
+ * the caller does not wait for the response, a fiber does (RFC 9112, section 9.5).
+ */
+struct lookout {
+    struct skein_scope fiber;
+    bool caller_awaits;
+    bool body_refused;
+};
+
 struct call {
     struct h1_exchange h1;
     struct h1_conn conn;
+    struct lookout lookout;
+    bool reused, heard;
     uint32_t interim_count;
     char small[8192];
 };
@@ -28,16 +42,30 @@ put_head(struct h1_exchange *h1)
     HTTP_PUT_LITERAL(output, " HTTP/1.1\r\nHost: ");
     http_buffer_put(output, x->authority, host);
     HTTP_PUT_LITERAL(output, "\r\n");
-    h1_put_headers(h1, x->out.length != 0 || (!x->is_head && strcmp(x->method, "GET") != 0));
+    h1_put_headers(h1, x->out.length != 0 || !http_list_find("GET,HEAD,CONNECT", x->method));
     return 0;
 }
 
+/* A response may have more fields than a request; `head_bytes_max` bounds them. */
 static int
-call_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
-          uint64_t deadline_ns)
+make_room_for_fields(struct skein_http_exchange *x, const char *text, size_t bytes)
 {
-    int rc = x->out.head_sent ? 0 : put_head(h1_of(x));
-    return rc < 0 ? rc : h1_put_body(h1_of(x), data, count, last, false, deadline_ns);
+    uint32_t count = 0;
+    for (const char *at = text; (at = memchr(at, '\n', (size_t)(text + bytes - at))); at++)
+        count++;
+    if (count <= x->in.headers.capacity)
+        return 0;
+    struct skein_http_field *fields = skein_http_alloc(x, count * sizeof(*fields));
+    if (!fields)
+        return -SKEIN_ENOMEM;
+    x->in.headers = (struct http_fields){fields, 0, count};
+    return 0;
+}
+
+static bool
+is_tunnel(const struct skein_http_exchange *x)
+{
+    return strcmp(x->method, "CONNECT") == 0;
 }
 
 static int
@@ -46,44 +74,118 @@ take_head(struct call *call, size_t bytes)
     struct h1_exchange *h1 = &call->h1;
     struct skein_http_exchange *x = &h1->x;
     struct h1_head head;
-    int refusal = h1_parse_response(h1_take_head(&call->conn, bytes), bytes, &x->in.headers, &head);
-    if (refusal != 0 || (head.status < 200 && head.status != 101)) {
+    char *text = h1_take_head(&call->conn, bytes);
+    bool bodiless = x->is_head || is_tunnel(x);
+    int rc = make_room_for_fields(x, text, bytes);
+    if (rc == 0 && h1_parse_response(text, bytes, bodiless, &x->in.headers, &head) != 0)
+        rc = -SKEIN_EPROTO;
+    if (rc < 0 || (head.status < 200 && head.status != 101)) {
         x->in.headers.count = 0;
         h1_conn_unpin(&call->conn);
-        if (refusal == 431)
-            return -SKEIN_ETOOBIG;
-        return refusal != 0 || ++call->interim_count > INTERIM_COUNT_MAX ? -SKEIN_EPROTO : 0;
+        return rc == 0 && ++call->interim_count > INTERIM_COUNT_MAX ? -SKEIN_EPROTO : rc;
     }
     x->status = head.status;
-    x->version = head.version;
-    if (!x->is_head && http_status_has_body(head.status))
+    x->version = is_tunnel(x) ? 11 : head.version; /* proxies answer as HTTP/1.0 */
+    h1->chunks.sloppy = true;
+    if (!bodiless && http_status_has_body(head.status))
         h1_expect_body(h1, &head, H1_BODY_UNTIL_CLOSE);
     h1->peer_closes = head.close || head.status == 101 || h1->body == H1_BODY_UNTIL_CLOSE;
+    bool complete =
+        h1->body == H1_BODY_DONE ||
+        (h1->body == H1_BODY_LENGTH && h1->chunks.left <= call->conn.end - call->conn.begin);
+    call->lookout.body_refused = head.status >= 300 || (head.close && complete);
+    if (call->lookout.body_refused)
+        http_io_interrupt(&call->conn.writing);
+    return 0;
+}
+
+/* Some servers end a body with a line break that its length does not count. */
+static int
+skip_empty_lines(struct call *call)
+{
+    struct h1_conn *conn = &call->conn;
+    for (; conn->begin < conn->end; conn->begin++) {
+        char c = conn->data[conn->begin];
+        if (c != '\r' && c != '\n') {
+            call->heard = true;
+            break;
+        }
+        if (++call->interim_count > INTERIM_COUNT_MAX)
+            return -SKEIN_EPROTO;
+    }
     return 0;
 }
 
 static int
-call_await(struct skein_http_exchange *x, uint64_t deadline_ns)
+read_head(struct call *call, uint64_t deadline_ns)
 {
-    struct call *call = (struct call *)x;
     int rc = call->h1.read_failure;
-    while (rc == 0 && x->status == 0) {
+    while (rc == 0 && call->h1.x.status == 0 && (rc = skip_empty_lines(call)) == 0) {
         ssize_t bytes = h1_find_head(&call->conn);
         if (bytes > 0)
             rc = take_head(call, (size_t)bytes);
         else
             rc = bytes < 0 ? (int)bytes : h1_fill(&call->conn, deadline_ns);
     }
+    if (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED)
+        return rc;
+    if (rc < 0 && call->reused && !call->heard)
+        call->h1.x.loss = HTTP_LOSS_STALE;
+    return call->h1.read_failure = rc;
+}
+
+static void
+lookout_main(void *call)
+{
+    (void)read_head(call, SKEIN_NEVER);
+}
+
+static void
+stop_lookout(struct lookout *lookout)
+{
+    if (lookout->fiber.live_count == 0)
+        return;
+    skein_scope_cancel(&lookout->fiber);
+    skein_scope_join(&lookout->fiber);
+}
+
+static int
+call_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
+          uint64_t deadline_ns)
+{
+    struct call *call = (struct call *)x;
+    struct lookout *lookout = &call->lookout;
+    if (lookout->body_refused)
+        return -EPIPE;
+    int rc = x->out.head_sent ? 0 : put_head(h1_of(x));
+    /* The buffers of a connection take a small body whether or not the server reads it. */
+    if (rc == 0 && x->out.bytes + count >= HTTP_PIECE_BYTES && x->status == 0 &&
+        call->h1.read_failure == 0 && !lookout->caller_awaits && lookout->fiber.live_count == 0) {
+        skein_scope_init(&lookout->fiber);
+        rc = skein_spawn(&lookout->fiber, "http-lookout", lookout_main, call, SKEIN_STACK_SMALL);
+        rc = rc < 0 ? -SKEIN_ENOMEM : 0;
+    }
+    if (rc == 0)
+        rc = h1_put_body(h1_of(x), data, count, last, false, deadline_ns);
+    return rc == -SKEIN_ETIMEDOUT && lookout->body_refused ? -EPIPE : rc;
+}
+
+static int
+call_await(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
+    struct call *call = (struct call *)x;
+    call->lookout.caller_awaits = true;
+    stop_lookout(&call->lookout);
+    int rc = x->aborted ? -ECONNABORTED : read_head(call, deadline_ns);
+    call->lookout.caller_awaits = false;
     x->in.timed_out = rc == -SKEIN_ETIMEDOUT;
-    if (rc != -SKEIN_ETIMEDOUT && rc != -SKEIN_ECANCELED)
-        call->h1.read_failure = rc;
     return rc;
 }
 
 static int
 call_upgrade(struct skein_http_exchange *x, struct skein_stream **out_stream, uint64_t deadline_ns)
 {
-    if (x->status != 101)
+    if (is_tunnel(x) ? x->status / 100 != 2 : x->status != 101)
         return -SKEIN_EINVALID;
     *out_stream = h1_take_stream(h1_of(x)->conn);
     return 0;
@@ -105,7 +207,7 @@ outcome_of(const struct call *call)
 {
     const struct h1_exchange *h1 = &call->h1;
     const struct skein_http_exchange *x = &h1->x;
-    if (x->aborted || x->upgraded)
+    if (x->aborted || x->upgraded || x->loss == HTTP_LOSS_STALE)
         return SKEIN_OUTCOME_NONE;
     if (!x->out.head_sent)
         return SKEIN_OUTCOME_OK;
@@ -120,6 +222,7 @@ static enum skein_outcome
 call_close(struct skein_http_exchange *x)
 {
     struct call *call = (struct call *)x;
+    stop_lookout(&call->lookout);
     skip_buffered_body(call);
     enum skein_outcome outcome = outcome_of(call);
     http_buffer_deinit(&call->h1.output, x->budget);
@@ -138,12 +241,16 @@ static const struct http_exchange_ops call_ops = {.read = h1_read,
                                                   .close = call_close};
 
 struct skein_http_exchange *
-h1_call_open(struct skein_stream *stream, struct skein_budget *budget, size_t head_bytes_max)
+h1_call_open(struct skein_stream *stream, bool reused, struct skein_budget *budget,
+             size_t head_bytes_max)
 {
     struct call *call = mem_alloc(sizeof(*call));
     h1_conn_init(&call->conn, stream, budget, call->small, sizeof(call->small), head_bytes_max);
     h1_exchange_init(&call->h1, &call_ops, &call->conn);
     call->h1.output = (struct http_buffer){0};
+    call->lookout = (struct lookout){0};
+    call->reused = reused;
+    call->heard = false;
     call->interim_count = 0;
     return &call->h1.x;
 }

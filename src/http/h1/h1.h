@@ -91,8 +91,8 @@ void h1_drop_spares(struct http_front *front);
 
 /* ---- call.c ---- */
 
-/* h1_call_open - a client's exchange on @stream, which is borrowed. */
-struct skein_http_exchange *h1_call_open(struct skein_stream *stream, struct skein_budget *budget,
-                                         size_t head_bytes_max);
+/* h1_call_open - a client's exchange on @stream, which is borrowed and has been idle if @reused. */
+struct skein_http_exchange *h1_call_open(struct skein_stream *stream, bool reused,
+                                         struct skein_budget *budget, size_t head_bytes_max);
 
 #endif

@@ -182,6 +182,10 @@ take_trailers(struct h1_exchange *h1)
 {
     struct h1_conn *conn = h1->conn;
     const char *at = conn->data + conn->begin;
+    if (h1->chunks.sloppy && conn->begin < conn->end && at[0] == '\n') {
+        conn->begin++;
+        return 1;
+    }
     if (conn->end - conn->begin < 2)
         return 0;
     if (at[0] == '\r' && at[1] == '\n') {
@@ -199,7 +203,7 @@ take_trailers(struct h1_exchange *h1)
     if (!text || !fields.at)
         return -SKEIN_ENOMEM;
     conn->begin += (size_t)bytes;
-    if (h1_parse_trailers(text, (size_t)bytes, &fields) != 0)
+    if (h1_parse_trailers(text, (size_t)bytes, h1->chunks.sloppy, &fields) != 0)
         return -SKEIN_EPROTO;
     h1->x.in.trailers = fields;
     return 1;

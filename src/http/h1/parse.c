@@ -33,12 +33,15 @@ next_line(char *at, bool lenient)
 struct framing {
     struct h1_head *head;
     bool coded, other_coding, bad_expectation, two_hosts;
+    bool response, bodiless;
 };
 
 static bool
 note_codings(struct framing *framing, const char *value)
 {
     const char *rest = http_list_find(value, "chunked");
+    if (framing->response && (!value[0] || http_same(value, "identity")))
+        return true;
     /* Chunked comes once, and last. */
     if (framing->head->chunked || (rest && *rest))
         return false;
@@ -46,6 +49,21 @@ note_codings(struct framing *framing, const char *value)
     framing->head->chunked = rest != NULL;
     framing->other_coding |= !http_same(value, "chunked");
     return true;
+}
+
+/* A response may repeat its length, in several fields or as a list (RFC 9110, section 8.6). */
+static bool
+note_lengths(struct h1_head *head, const char *value)
+{
+    do {
+        uint64_t length;
+        value = http_parse_digits(value + strspn(value, " \t"), &length);
+        if (!value || (head->length != HTTP_LENGTH_UNKNOWN && head->length != length))
+            return false;
+        head->length = length;
+        value += strspn(value, " \t");
+    } while (*value++ == ',');
+    return value[-1] == '\0';
 }
 
 #define IS(literal) (bytes == sizeof(literal) - 1 && memcmp(name, literal, bytes) == 0)
@@ -58,7 +76,11 @@ note(struct framing *framing, const char *name, size_t bytes, const char *value)
     if (IS("host")) {
         framing->two_hosts |= head->host != NULL;
         head->host = value;
+    } else if (framing->bodiless && (IS("content-length") || IS("transfer-encoding"))) {
+        return true; /* they describe a body that does not follow */
     } else if (IS("content-length")) {
+        if (framing->response)
+            return note_lengths(head, value);
         return head->length == HTTP_LENGTH_UNKNOWN && http_parse_length(value, &head->length);
     } else if (IS("transfer-encoding")) {
         return note_codings(framing, value);
@@ -204,31 +226,37 @@ h1_parse_request(char *data, size_t bytes, bool lenient, struct http_fields *fie
 }
 
 int
-h1_parse_response(char *data, size_t bytes, struct http_fields *fields, struct h1_head *out_head)
+h1_parse_response(char *data, size_t bytes, bool bodiless, struct http_fields *fields,
+                  struct h1_head *out_head)
 {
-    const char *end = data + bytes;
-    struct framing framing = {.head = out_head};
+    const char *end = data + bytes, *version = http_skip_prefix(data, "HTTP/1.");
     *out_head = (struct h1_head){.length = HTTP_LENGTH_UNKNOWN};
-    char *at = data;
+    if (!version || version[0] < '0' || version[0] > '9' || version[1] != ' ')
+        return 400;
+    out_head->version = version[0] == '0' ? 10 : 11;
+    char *at = data + (version + 1 - data);
+    while (*at == ' ')
+        at++;
     uint64_t code;
-    if (parse_version(&at, end, &out_head->version) != 0 || *at++ != ' ' ||
-        http_parse_digits(at, &code) != at + 3 || code < 100)
+    if (http_parse_digits(at, &code) != at + 3 || code < 100 || (uint8_t)at[3] > ' ')
         return 400;
     out_head->status = (int)code;
-    at += 3;
-    if (*at == ' ')
-        at += http_value_span(at, (size_t)(end - at));
-    at = next_line(at, true);
-    if (!at || at == end)
+    while (*at != '\r' && *at != '\n')
+        at++;
+    if (!(at = next_line(at, true)) || !(end = h1_repair_fields(at, end)))
         return 400;
+    struct framing framing = {.head = out_head,
+                              .response = true,
+                              .bodiless = bodiless || !http_status_has_body(out_head->status)};
     int status = parse_fields(at, end, true, fields, &framing);
     return status != 0 ? status : check_framing(&framing);
 }
 
 int
-h1_parse_trailers(char *data, size_t bytes, struct http_fields *fields)
+h1_parse_trailers(char *data, size_t bytes, bool sloppy, struct http_fields *fields)
 {
-    return parse_fields(data, data + bytes, false, fields, NULL);
+    const char *end = sloppy ? h1_repair_fields(data, data + bytes) : data + bytes;
+    return end ? parse_fields(data, end, sloppy, fields, NULL) : 400;
 }
 
 static bool
@@ -247,10 +275,29 @@ enter(struct h1_chunks *chunks, enum h1_chunk_state state)
     return true;
 }
 
+/* What a response may do besides. Returns false if @c is not such a case. */
+static bool
+chunks_take_sloppy(struct h1_chunks *chunks, char c)
+{
+    enum h1_chunk_state state = chunks->state;
+    if (state == H1_CHUNK_START)
+        return c == ' ' || c == '\t';
+    if (state == H1_CHUNK_SPACE && c == '\r')
+        return enter(chunks, H1_CHUNK_SIZE_LF);
+    if (c != '\n')
+        return false;
+    if (state == H1_CHUNK_DATA)
+        return enter(chunks, H1_CHUNK_START);
+    return (state == H1_CHUNK_SIZE || state == H1_CHUNK_SPACE || state == H1_CHUNK_EXTENSION) &&
+           size_line_ends(chunks);
+}
+
 static bool
 chunks_take(struct h1_chunks *chunks, char c)
 {
     int digit = http_hex(c);
+    if (chunks->sloppy && chunks_take_sloppy(chunks, c))
+        return true;
     switch (chunks->state) {
     case H1_CHUNK_START:
     case H1_CHUNK_SIZE:

@@ -21,13 +21,21 @@ struct h1_head {
  * and saves a repeated call from starting over. */
 size_t h1_head_bytes(const char *data, size_t count, size_t *scanned);
 
-/* Each takes a complete head and fills @fields up to its capacity.
+/* Each takes a complete head and fills @fields up to its capacity. A response is @bodiless if
+ * its request rules a body out, as HEAD does.
  * **Returns** 0, or the status with which a server refuses the message. */
 int h1_parse_request(char *data, size_t bytes, bool lenient, struct http_fields *fields,
                      struct h1_head *out_head);
-int h1_parse_response(char *data, size_t bytes, struct http_fields *fields,
+int h1_parse_response(char *data, size_t bytes, bool bodiless, struct http_fields *fields,
                       struct h1_head *out_head);
-int h1_parse_trailers(char *data, size_t bytes, struct http_fields *fields);
+int h1_parse_trailers(char *data, size_t bytes, bool sloppy, struct http_fields *fields);
+
+/*
+ * h1_repair_fields - rewrite a response's sloppy field lines, from @at to the @end of its head, so
+ * that they parse: unfold lines, drop those that are no field, and blank control characters.
+ * **Returns** the new end; NULL if a damaged line may have been meant to frame the body.
+ */
+char *h1_repair_fields(char *at, const char *end);
 
 enum h1_chunk_state {
     H1_CHUNK_START,
@@ -45,6 +53,7 @@ struct h1_chunks {
     enum h1_chunk_state state;
     uint64_t left;
     uint32_t overhead_bytes;
+    bool sloppy; /* of a response: allow bare line feeds, and blanks around a size */
 };
 
 /* h1_chunks_step - consume framing until data or the trailers come next.

@@ -276,7 +276,7 @@ serve_request(struct serving *serving, size_t bytes, int refusal)
     http_front_adopt(serving->conn->front, x);
     if (refusal == 0)
         refusal = parse(serving, bytes);
-    x->out.close = refusal != 0;
+    x->out.close = refusal != 0 || skein_coarse_now_ns() >= serving->conn->aged_ns;
     http_handle(x, refusal);
     enum next next = NEXT_REQUEST;
     if (x->upgraded || x->aborted || serving->wire.broken || skein_cancelled())

@@ -153,8 +153,28 @@ on_headers_end(struct h2_stream *stream)
     } else if (!stream->head_received) {
         stream->head_received = true;
         x->status = stream->status;
+        skein_wake_all(&stream->writable); /* the server may have refused the body */
         if (x->is_head || !http_status_has_body(x->status))
             x->in.length = HTTP_LENGTH_UNKNOWN;
+    }
+}
+
+static void
+on_frame_of_server(struct h2_session *session, const nghttp2_frame *frame)
+{
+    struct h2_client *client = &session->client;
+    uint8_t type = frame->hd.type;
+    if (type == NGHTTP2_HEADERS || type == NGHTTP2_DATA) {
+        session->keepalive.pinged = false;
+        client->served_some = true;
+    } else if (type == NGHTTP2_GOAWAY) {
+        /* The largest number only announces a later GOAWAY. */
+        int32_t last_id = frame->goaway.last_stream_id;
+        client->served_some |= last_id > 0 && last_id < INT32_MAX;
+        skein_wake_all(client->changed);
+    } else if (type == NGHTTP2_SETTINGS && !(frame->hd.flags & NGHTTP2_FLAG_ACK)) {
+        client->greeted = true;
+        skein_wake_all(client->changed);
     }
 }
 
@@ -162,6 +182,8 @@ static int
 on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
     struct h2_session *session = arg;
+    if (!session->front)
+        on_frame_of_server(session, frame);
     if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) &&
         session->drain == H2_DRAIN_PINGED)
         h2_go_away(session);
@@ -266,13 +288,22 @@ on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, siz
 }
 
 static int
+before_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
+{
+    struct h2_stream *stream =
+        frame->hd.type == NGHTTP2_HEADERS ? stream_of(ng, frame->hd.stream_id) : NULL;
+    if (stream)
+        stream->head_left = true;
+    return 0;
+}
+
+static int
 on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
-    if ((frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) ||
-        !(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
+    if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
     struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
-    if (stream)
+    if (stream && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         stream->out_sent = true;
     return 0;
 }
@@ -281,10 +312,13 @@ on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 static int
 on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, void *arg)
 {
-    if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat == NGHTTP2_HCAT_REQUEST)
+    if (frame->hd.type != NGHTTP2_HEADERS || error != NGHTTP2_ERR_FRAME_SIZE_ERROR)
         return 0;
     struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
-    if (stream && error == NGHTTP2_ERR_FRAME_SIZE_ERROR)
+    /* nghttp2 reports such a request as refused, and sending it again would not help. */
+    if (stream && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
+        stream->failure = -SKEIN_ETOOBIG;
+    else if (stream)
         h2_stream_reset(stream, NGHTTP2_INTERNAL_ERROR, -SKEIN_ETOOBIG);
     return 0;
 }
@@ -298,6 +332,7 @@ h2_set_callbacks(nghttp2_session_callbacks *callbacks)
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
     nghttp2_session_callbacks_set_send_data_callback(callbacks, on_send_data);
+    nghttp2_session_callbacks_set_before_frame_send_callback(callbacks, before_frame_sent);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
     nghttp2_session_callbacks_set_on_frame_not_send_callback(callbacks, on_frame_not_sent);
 }

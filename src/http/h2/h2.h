@@ -14,18 +14,36 @@ extern const bool h2_available;
 struct h2_limits {
     uint32_t head_bytes_max, stream_count_max;
     uint64_t idle_ns;   /* without any stream */
-    uint64_t answer_ns; /* for the rest of a header block, and for the answer to a ping */
+    uint64_t answer_ns; /* for the rest of a header block, a server's preface, or an early probe */
     uint64_t write_ns;
+    uint64_t ping_ns, ping_timeout_ns; /* of silence until a probe, and for its answer */
+    uint64_t aged_ns;                  /* the time from which no new streams are taken */
+    uint64_t age_grace_ns;             /* from then until the connection is cut; 0: no limit */
+};
+
+#define H2_PING_TIMEOUT_NS (20 * HTTP_SECOND_NS)
+
+enum h2_client_state {
+    H2_CLIENT_GREETING, /* the server's SETTINGS have not come */
+    H2_CLIENT_OPEN,
+    H2_CLIENT_ENDING, /* it takes no more streams */
 };
 
 /* h2_serve - serve @conn until it ends. @data is input that was read from it already. */
 void h2_serve(struct http_conn *conn, const char *data, size_t count);
 
-/* h2_client_open - a client's session on @stream, which it owns. It has one reference. */
+/* h2_client_open - a client's session on @stream, which it owns. It has one reference. Fibers
+ * in @changed are woken when its state changes or it has room for another stream. */
 struct h2_session *h2_client_open(struct skein_stream *stream, struct skein_budget *budget,
-                                  const struct h2_limits *limits);
-/* h2_client_run - work the connection until it ends or the fiber is cancelled. */
-void h2_client_run(struct h2_session *session);
+                                  const struct h2_limits *limits, struct skein_waitq *changed);
+/* h2_client_run - work the connection until it ends or the fiber is cancelled.
+ * **Returns** 0 if the server had greeted us; else the reason for the end. */
+int h2_client_run(struct h2_session *session);
+enum h2_client_state h2_client_state(const struct h2_session *session);
+/* h2_client_heard_ns - when the server last sent anything. */
+uint64_t h2_client_heard_ns(const struct h2_session *session);
+/* h2_client_retire - take no more streams, and end when the current ones have. */
+void h2_client_retire(struct h2_session *session);
 /* h2_client_load - the number of exchanges; UINT32_MAX if the session takes no more. */
 uint32_t h2_client_load(const struct h2_session *session);
 /* h2_call_open - a new exchange, which holds a reference. NULL if there is no memory. */

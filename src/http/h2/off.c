@@ -13,12 +13,30 @@ h2_serve(struct http_conn *conn, const char *data, size_t count)
 
 struct h2_session *
 h2_client_open(struct skein_stream *stream, struct skein_budget *budget,
-               const struct h2_limits *limits)
+               const struct h2_limits *limits, struct skein_waitq *changed)
+{
+    skein_unreachable();
+}
+
+enum h2_client_state
+h2_client_state(const struct h2_session *session)
+{
+    skein_unreachable();
+}
+
+uint64_t
+h2_client_heard_ns(const struct h2_session *session)
 {
     skein_unreachable();
 }
 
 void
+h2_client_retire(struct h2_session *session)
+{
+    skein_unreachable();
+}
+
+int
 h2_client_run(struct h2_session *session)
 {
     skein_unreachable();

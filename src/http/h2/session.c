@@ -11,6 +11,7 @@
 
 #define INPUT_BYTES 32768
 #define BATCH_BYTES 65536
+#define BULK_BYTES_MIN 16384
 #define OUTPUT_KEPT_BYTES_MAX 16384
 /* A peer that causes this many frames without reading any is flooding us. */
 #define QUEUED_FRAME_COUNT_MAX 10000
@@ -55,6 +56,8 @@ open_nghttp2(struct h2_session *session)
     h2_set_callbacks(callbacks);
     nghttp2_option_set_no_auto_window_update(option, 1);
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
+    if (!session->front)
+        nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
 #ifdef HAVE_NGHTTP2_RESET_RATE_LIMIT
     /* That limit reads the real clock and punishes busy clients; events.c has its own. */
     nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
@@ -90,6 +93,7 @@ session_open(struct skein_stream *stream, struct http_front *front, struct skein
     list_init(&session->streams);
     skein_scope_init(&session->fibers);
     skein_waitq_init(&session->work);
+    h2_note_alive(session);
     open_nghttp2(session);
     return session;
 }
@@ -108,6 +112,10 @@ h2_let_go(struct h2_session *session)
 {
     session->held_count--;
     session->active_ns = skein_coarse_now_ns();
+    if (session->client.changed)
+        skein_wake_one(session->client.changed);
+    if (session->client.retired)
+        h2_client_retire(session);
     free_if_unused(session);
 }
 
@@ -136,8 +144,13 @@ write_batch(struct h2_session *session)
     size_t count = output->end;
     if (count == 0)
         return 0;
+    session->keepalive.writing = true;
     int rc = skein_stream_write(session->stream, output->data, count,
                                 http_after(skein_coarse_now_ns(), session->limits.write_ns));
+    session->keepalive.writing = false;
+    /* Bulk data would soon fill the buffers of a dead peer, so its progress is a sign of life. */
+    if (rc == 0 && count >= BULK_BYTES_MIN && session->front)
+        h2_note_alive(session);
     output->end = 0;
     return rc < 0 ? rc : (ssize_t)count;
 }
@@ -166,6 +179,13 @@ writer_main(void *arg)
         session->dirty |= rc > 0 && wants_write;
         if (rc >= 0 && !wants_write && !nghttp2_session_want_read(session->ng))
             fail(session, -SKEIN_ECLOSED);
+    }
+    /* A server's last frames may still be unread, and its GOAWAY says which requests are safe to
+     * send again. The reader finds the end of the connection right after them. */
+    if (!session->front && (rc == -EPIPE || rc == -ECONNRESET)) {
+        session->client.retired = true;
+        session->keepalive.answer_due_ns = skein_deadline_in(session->limits.answer_ns);
+        return;
     }
     fail(session, (int)rc);
     http_io_interrupt(&session->reading);
@@ -198,14 +218,20 @@ drain(void *arg)
     http_io_interrupt(&session->reading);
 }
 
-void
-h2_probe(struct h2_session *session)
+static void
+check_age(struct h2_session *session, uint64_t now_ns)
 {
-    if (session->pinged_ns != 0 || session->failure != 0)
-        return;
-    session->pinged_ns = skein_coarse_now_ns();
-    nghttp2_submit_ping(session->ng, NGHTTP2_FLAG_NONE, NULL);
-    h2_wake(session);
+    const struct h2_limits *limits = &session->limits;
+    uint64_t cut_ns =
+        limits->age_grace_ns ? http_after(limits->aged_ns, limits->age_grace_ns) : SKEIN_NEVER;
+    session->check_ns =
+        http_min(session->check_ns, now_ns < limits->aged_ns ? limits->aged_ns : cut_ns);
+    if (now_ns >= cut_ns)
+        fail(session, -ECONNRESET);
+    else if (now_ns >= limits->aged_ns && session->front)
+        drain(session);
+    else if (now_ns >= limits->aged_ns)
+        h2_client_retire(session);
 }
 
 static void
@@ -213,9 +239,11 @@ check_timeouts(struct h2_session *session, uint64_t now_ns)
 {
     const struct h2_limits *limits = &session->limits;
     uint64_t shortest_ns = http_min(limits->idle_ns, http_min(limits->answer_ns, limits->write_ns));
+    shortest_ns = http_min(shortest_ns, http_min(limits->ping_ns, limits->ping_timeout_ns));
     session->check_ns = http_after(now_ns, shortest_ns / 4 + 1);
-    if (session->pinged_ns != 0 && now_ns >= http_after(session->pinged_ns, limits->answer_ns))
-        fail(session, -ECONNRESET);
+    if (!h2_check_alive(session, now_ns))
+        fail(session, -ETIMEDOUT);
+    check_age(session, now_ns);
     bool idle = list_is_empty(&session->streams) &&
                 now_ns >= http_after(session->active_ns, limits->idle_ns);
     if (idle || session->drain == H2_DRAIN_PINGED)
@@ -240,13 +268,14 @@ check_timeouts(struct h2_session *session, uint64_t now_ns)
 static void
 receive(struct h2_session *session, const char *data, size_t count)
 {
-    session->pinged_ns = 0;
     session->read_count++;
     if (nghttp2_session_mem_recv(session->ng, (const uint8_t *)data, count) < 0 ||
         nghttp2_session_get_outbound_queue_size(session->ng) > QUEUED_FRAME_COUNT_MAX)
         fail(session, -SKEIN_EPROTO);
     else if (nghttp2_session_want_write(session->ng) || !nghttp2_session_want_read(session->ng))
         h2_wake(session);
+    if (session->front || session->client.greeted)
+        h2_note_alive(session);
 }
 
 static void
@@ -316,8 +345,16 @@ void
 h2_serve(struct http_conn *conn, const char *data, size_t count)
 {
     const struct skein_http_server_options *options = conn->front->options;
-    struct h2_limits limits = {options->head_bytes_max, options->stream_count_max, options->idle_ns,
-                               options->head_ns, options->write_ns};
+    struct h2_limits limits = {
+        .head_bytes_max = options->head_bytes_max,
+        .stream_count_max = options->stream_count_max,
+        .idle_ns = options->idle_ns,
+        .answer_ns = options->head_ns,
+        .write_ns = options->write_ns,
+        .ping_ns = options->ping_ns ? options->ping_ns : options->idle_ns,
+        .ping_timeout_ns = options->ping_timeout_ns ? options->ping_timeout_ns : H2_PING_TIMEOUT_NS,
+        .aged_ns = conn->aged_ns,
+        .age_grace_ns = options->age_grace_ns};
     struct h2_session *session =
         session_open(conn->stream, conn->front, &conn->front->budget, &limits);
     conn->drain = drain;
@@ -331,22 +368,52 @@ h2_serve(struct http_conn *conn, const char *data, size_t count)
 
 struct h2_session *
 h2_client_open(struct skein_stream *stream, struct skein_budget *budget,
-               const struct h2_limits *limits)
+               const struct h2_limits *limits, struct skein_waitq *changed)
 {
-    return session_open(stream, NULL, budget, limits);
+    struct h2_session *session = session_open(stream, NULL, budget, limits);
+    session->client.changed = changed;
+    session->keepalive.answer_due_ns = skein_deadline_in(limits->answer_ns);
+    return session;
 }
 
-void
+int
 h2_client_run(struct h2_session *session)
 {
     run(session, NULL, 0);
+    return session->client.greeted ? 0 : session->failure;
+}
+
+enum h2_client_state
+h2_client_state(const struct h2_session *session)
+{
+    if (!session->client.greeted)
+        return H2_CLIENT_GREETING;
+    bool open = session->failure == 0 && session->drain == H2_DRAIN_NONE &&
+                !session->client.retired && nghttp2_session_check_request_allowed(session->ng);
+    return open ? H2_CLIENT_OPEN : H2_CLIENT_ENDING;
+}
+
+uint64_t
+h2_client_heard_ns(const struct h2_session *session)
+{
+    return session->keepalive.heard_ns;
+}
+
+/* The GOAWAY waits for the last stream, because some servers take it for the end of all streams. */
+void
+h2_client_retire(struct h2_session *session)
+{
+    if (!session->client.retired)
+        skein_wake_all(session->client.changed);
+    session->client.retired = true;
+    if (session->held_count == 0 && session->failure == 0)
+        h2_go_away(session);
 }
 
 uint32_t
 h2_client_load(const struct h2_session *session)
 {
-    if (session->failure != 0 || session->drain != H2_DRAIN_NONE ||
-        !nghttp2_session_check_request_allowed(session->ng))
+    if (h2_client_state(session) != H2_CLIENT_OPEN)
         return UINT32_MAX;
     uint32_t allowed =
         nghttp2_session_get_remote_settings(session->ng, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);

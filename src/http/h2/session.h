@@ -28,6 +28,22 @@ enum h2_drain {
     H2_DRAIN_FINAL
 };
 
+/* Whether the peer is still there (keepalive.c). */
+struct h2_keepalive {
+    uint64_t heard_ns;      /* the last sign of life */
+    uint64_t answer_due_ns; /* of an unanswered probe; else SKEIN_NEVER */
+    bool writing;           /* the writer waits for the peer, within `write_ns` */
+    bool pinged;            /* a client has sent a PING since the server's last HEADERS or DATA */
+};
+
+/* What only a client's session has. */
+struct h2_client {
+    struct skein_waitq *changed;
+    bool greeted; /* the server's SETTINGS have come */
+    bool retired;
+    bool served_some; /* the server has answered a stream, or its GOAWAY has accepted one */
+};
+
 struct h2_session {
     nghttp2_session *ng;
     struct skein_stream *stream; /* NULL once a client's connection is closed */
@@ -46,7 +62,8 @@ struct h2_session {
     enum h2_drain drain;
     uint64_t check_ns;  /* when the timeouts are looked at next */
     uint64_t active_ns; /* when a stream last began or ended */
-    uint64_t pinged_ns; /* of an unanswered ping; else 0 */
+    struct h2_keepalive keepalive;
+    struct h2_client client;
     uint64_t read_count;
     uint32_t reset_credit;
     uint64_t credited_ns;
@@ -59,7 +76,8 @@ struct h2_stream {
     int32_t id; /* 0 until a client sends the head */
     bool open;  /* nghttp2 knows the stream */
     bool held, head_received, in_ended, out_ended, out_sent, deferred;
-    int refusal; /* why a header block was not stored */
+    bool head_left; /* a client's head has gone into a write, so the server may have it */
+    int refusal;    /* why a header block was not stored */
     int failure;
     int status; /* of the header block that a client is receiving */
     size_t head_bytes, discarded_bytes;
@@ -83,10 +101,17 @@ h2_wake(struct h2_session *session)
 
 /* h2_go_away - accept no further streams, and end when the current ones have. */
 void h2_go_away(struct h2_session *session);
-/* h2_probe - end the connection unless the peer shows in time that it is alive. */
-void h2_probe(struct h2_session *session);
 /* h2_let_go - a held stream was released; this may free the session. */
 void h2_let_go(struct h2_session *session);
+
+/* ---- keepalive.c ---- */
+
+/* h2_note_alive - the peer has shown that it is there. */
+void h2_note_alive(struct h2_session *session);
+/* h2_probe - ask the peer for a sign of life within @timeout_ns. */
+void h2_probe(struct h2_session *session, uint64_t timeout_ns);
+/* h2_check_alive - probe a silent peer. Returns false if a probe has gone unanswered. */
+bool h2_check_alive(struct h2_session *session, uint64_t now_ns);
 
 /* ---- events.c ---- */
 

@@ -53,12 +53,24 @@ h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure)
     fail(stream, failure);
 }
 
+static void
+note_unprocessed(struct h2_stream *stream)
+{
+    const struct h2_session *session = stream->session;
+    if (session->client.served_some && h2_client_state(session) == H2_CLIENT_ENDING)
+        stream->x.loss = HTTP_LOSS_DISPLACED;
+}
+
 void
 h2_stream_closed(struct h2_stream *stream, int failure)
 {
     stream->open = false;
     if (stream->held) {
-        fail(stream, stream->id == 0 ? -SKEIN_EAGAIN : failure);
+        if (!stream->x.front && (!stream->head_left || failure == -SKEIN_EAGAIN)) {
+            failure = -SKEIN_EAGAIN;
+            note_unprocessed(stream);
+        }
+        fail(stream, failure);
         if (!stream->out_sent || !stream->in_ended)
             skein_abort_request(&stream->reset);
     }
@@ -239,8 +251,10 @@ submit_head(struct h2_stream *stream)
         return rc == 0 ? 0 : -ECONNRESET;
     }
     int32_t id = nghttp2_submit_request(ng, NULL, nvs, count, empty ? NULL : &provider, stream);
-    if (id < 0)
+    if (id < 0) {
+        note_unprocessed(stream);
         return -SKEIN_EAGAIN;
+    }
     stream->id = id;
     stream->open = true;
     stream->read_count = stream->session->read_count;
@@ -254,7 +268,8 @@ stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool 
     struct h2_stream *stream = stream_of(x);
     int rc = stream->failure;
     while (rc == 0 && count > 0 && http_buffer_count(&stream->out) >= HTTP_PIECE_BYTES) {
-        rc = skein_wait(&stream->writable, deadline_ns);
+        /* A server that has refused the request need not open its window again. */
+        rc = !x->front && x->status >= 300 ? -EPIPE : skein_wait(&stream->writable, deadline_ns);
         if (stream->failure != 0 && rc != -SKEIN_ECANCELED)
             rc = stream->failure;
     }
@@ -295,7 +310,7 @@ stream_close(struct skein_http_exchange *x)
     struct h2_stream *stream = stream_of(x);
     /* Nothing at all has come since the request, so the connection may be dead. */
     if (stream->open && stream->read_count == stream->session->read_count)
-        h2_probe(stream->session);
+        h2_probe(stream->session, stream->session->limits.answer_ns);
     h2_stream_reset(stream, NGHTTP2_CANCEL, -ECONNABORTED);
     release(stream);
     return SKEIN_OUTCOME_NONE;

@@ -8,6 +8,7 @@
 #include "skein/process.h"
 
 #define DRAIN_NS (10 * HTTP_SECOND_NS)
+#define RELOAD_NS HTTP_SECOND_NS
 
 struct program {
     const struct skein_http_server_options *options;
@@ -22,12 +23,17 @@ serve_until_signal(void *arg)
     struct skein_http_server *server;
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    int rc = skein_http_server_start(&server, program->options, program->why);
+    struct skein_http_server_options options = *program->options;
+    if (options.tls_reload_ns == 0)
+        options.tls_reload_ns = RELOAD_NS;
+    int rc = skein_http_server_start(&server, &options, program->why);
     if (rc < 0)
         return rc;
     printf("listening on %s\n", skein_net_format(&server->endpoint, text));
     fflush(stdout);
-    (void)!skein_signals_next(program->signals, &signal, SKEIN_NEVER);
+    while (skein_signals_next(program->signals, &signal, SKEIN_NEVER) == 0 &&
+           signal.number == SIGHUP)
+        http_reload_tls(server);
     skein_http_server_stop(server, skein_deadline_in(DRAIN_NS));
     return 0;
 }
@@ -44,7 +50,9 @@ skein_http_main(const struct skein_http_server_options *options)
         skein_log_set_sink(before);
     int result = 0;
     int rc = options->listen ? 0 : -SKEIN_EINVALID;
-    if (rc == 0 && (rc = skein_signals_open(&program.signals, (int[]){SIGTERM, SIGINT}, 2)) < 0)
+    /* Without TLS there is nothing to reload, and SIGHUP keeps its usual effect. */
+    const int signals[] = {SIGTERM, SIGINT, SIGHUP};
+    if (rc == 0 && (rc = skein_signals_open(&program.signals, signals, options->tls ? 3 : 2)) < 0)
         snprintf(program.why, sizeof(program.why), "cannot catch signals: %s",
                  skein_error_text(rc));
     if (rc == 0)

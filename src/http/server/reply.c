@@ -5,6 +5,7 @@
 
 #include "core/owner.h"
 #include "http/server/server.h"
+#include "http/status.h"
 #include "http/trace.h"
 #include "http/url.h"
 #include "skein/log.h"
@@ -50,26 +51,9 @@ skein_http_reply_error(struct skein_http_exchange *x, int status)
 static int
 status_of(const struct skein_http_exchange *x, int result)
 {
-    switch (x->out.refused ? 0 : -result) {
-    case SKEIN_EINVALID:
-    case SKEIN_EPROTO:
-    case SKEIN_EEOF:
-        return 400;
-    case SKEIN_ENOTFOUND:
-        return 404;
-    case SKEIN_ETIMEDOUT:
-        return x->in.timed_out ? 408 : 504;
-    case SKEIN_ETOOBIG:
-        return 413;
-    case SKEIN_EFORMAT:
-        return 415;
-    case SKEIN_EBUSY:
-    case SKEIN_EAGAIN:
-    case SKEIN_ENOMEM:
-        return 503;
-    default:
+    if (x->out.refused)
         return 500;
-    }
+    return result == -SKEIN_ETIMEDOUT && x->in.timed_out ? 408 : http_status_of_error(result);
 }
 
 /* Drops what described the intended body, and keeps what middleware added, such as CORS. */
@@ -118,7 +102,7 @@ set_path(struct skein_http_exchange *x)
     while (*at && *at != '?' && *at != '%' && (*at != '/' || (at[1] != '/' && at[1] != '.')))
         at++;
     if (!*at) {
-        x->path = target;
+        x->path = x->route_path = target;
         return 0;
     }
     char *path = skein_http_alloc(x, strcspn(target, "?") + 1);
@@ -126,8 +110,13 @@ set_path(struct skein_http_exchange *x)
         return 503;
     if (!http_path_decode(target, path))
         return 400;
-    x->path = path;
-    return 0;
+    x->path = x->route_path = path;
+    if (!strcasestr(target, "%2f"))
+        return 0;
+    if (!(path = skein_http_alloc(x, strcspn(target, "?") + 1)))
+        return 503;
+    x->route_path = path;
+    return http_path_decode_for_routing(target, path) ? 0 : 400;
 }
 
 static void

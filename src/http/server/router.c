@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "http/server/server.h"
+#include "http/url.h"
 
 struct http_route {
     struct http_route *next; /* with the same pattern */
@@ -214,6 +215,7 @@ skein_http_next(struct skein_http_exchange *x)
     while (routing->router && routing->next < routing->router->chain_count) {
         const struct middleware *step = &routing->router->chain[routing->next++];
         size_t bytes = step->prefix_bytes;
+        /* Here %2F counts as a slash, because a handler may use its parameter as a path. */
         if (bytes == 0 || (strncmp(x->path, step->prefix, bytes) == 0 &&
                            (x->path[bytes] == '/' || x->path[bytes] == '\0')))
             return step->handler(x, step->arg);
@@ -228,7 +230,7 @@ skein_http_dispatch(struct skein_http_exchange *x, void *router)
 {
     x->routing = (struct http_routing){.router = router};
     if (x->path[0] == '/')
-        x->routing.route = match(x, x->routing.router->root, x->path);
+        x->routing.route = match(x, x->routing.router->root, x->route_path);
     return skein_http_next(x);
 }
 
@@ -238,18 +240,27 @@ http_route_pattern(const struct skein_http_exchange *x)
     return x->routing.route ? x->routing.route->pattern : NULL;
 }
 
+static const char *
+copy_param(struct skein_http_exchange *x, const char *text, size_t bytes)
+{
+    char *copy = http_copy(x, text, bytes);
+    for (char *at = copy; at && (at = strchr(at, HTTP_ENCODED_SLASH));)
+        *at = '/';
+    return copy;
+}
+
 const char *
 skein_http_param(struct skein_http_exchange *x, const char *name)
 {
-    const char *path = x->path;
+    const char *path = x->route_path;
     size_t name_bytes = strlen(name);
     for (const char *at = http_route_pattern(x); at && *at; at += 1 + segment_bytes(at)) {
         size_t bytes = segment_bytes(at);
         bool named = bytes == 1 + name_bytes && memcmp(at + 2, name, name_bytes) == 0;
         if (at[1] == '*' && (named || strcmp(name, "*") == 0))
-            return path + 1;
+            return x->route_path == x->path ? path + 1 : copy_param(x, path + 1, strlen(path + 1));
         if (at[1] == ':' && named)
-            return http_copy(x, path + 1, segment_bytes(path));
+            return copy_param(x, path + 1, segment_bytes(path));
         path += 1 + segment_bytes(path);
     }
     return NULL;

@@ -62,7 +62,8 @@ shake_hands(struct http_conn *conn)
 void
 http_front_serve(struct http_front *front, struct skein_stream *stream, bool secure)
 {
-    struct http_conn conn = {.front = front, .stream = stream};
+    struct http_conn conn = {
+        .front = front, .stream = stream, .aged_ns = http_age_deadline(front->options->age_ns_max)};
     struct skein_abort_subscription stop = {0};
     list_push_back(&front->conns, &conn.link);
     front->stats.connection_count++;
@@ -104,6 +105,7 @@ front_open(void *arg)
     skein_budget_init(&front->budget, NULL, server->options.memory_bytes_max);
     list_init(&front->conns);
     skein_waitq_init(&front->conn_ended);
+    skein_abort_init(&front->leave);
     skein_abort_init(&front->stop);
     skein_scope_init(&front->accepted);
     http_metrics_open(front);
@@ -119,6 +121,7 @@ front_drain(void *arg)
     if (!front)
         return 0;
     front->draining = true;
+    skein_abort_request(&front->leave);
     list_for_each (link, &front->conns) {
         struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
         if (conn->drain)
@@ -220,9 +223,12 @@ skein_http_server_start(struct skein_http_server **out_server,
     server->fronts = mem_zalloc(skein_shard_count() * sizeof(struct http_front *));
     server->acceptor.listener = -1;
     skein_scope_init(&server->accepting);
+    skein_scope_init(&server->reloading);
     int rc = options->tls ? open_tls(server, why) : 0;
     if (rc == 0 && (rc = on_shards(server, front_open, 0)) < 0)
         snprintf(why, SKEIN_WHY_BYTES, "cannot start on all shards: %s", skein_error_text(rc));
+    if (rc == 0 && (rc = http_start_reloading(server)) < 0)
+        snprintf(why, SKEIN_WHY_BYTES, "cannot start a fiber: %s", skein_error_text(rc));
     if (rc == 0 && options->listen)
         rc = http_listen(server, why);
     if (rc < 0) {
@@ -258,6 +264,8 @@ skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
         on_every_shard(server, front_drain);
     skein_listener_stop(server->listener);
     on_every_shard(server, front_close);
+    skein_scope_cancel(&server->reloading);
+    skein_scope_join(&server->reloading);
     skein_shield(false);
     owner_hold_release(&server->hold);
     skein_tls_close(server->tls);

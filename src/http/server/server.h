@@ -22,6 +22,7 @@ struct http_front {
     struct skein_budget budget;
     struct skein_list conns;
     struct skein_waitq conn_ended;
+    struct skein_abort leave;    /* tells WebSockets that the server is stopping */
     struct skein_abort stop;     /* cancels the fibers of all connections */
     struct skein_scope accepted; /* the fibers of connections that no skein_listener serves */
     uint32_t accepted_count;
@@ -38,6 +39,7 @@ struct http_conn {
     struct skein_list link;
     struct http_front *front;
     struct skein_stream *stream; /* NULL after an upgrade */
+    uint64_t aged_ns;            /* when it reaches `age_ns_max` */
     /* Makes the connection end once its requests are answered. Does not suspend; may be NULL. */
     void (*drain)(void *arg);
     void *drain_arg;
@@ -56,6 +58,8 @@ struct skein_http_server {
     struct skein_listener *listener;
     struct skein_acceptor acceptor;
     struct skein_scope accepting;
+    struct skein_scope reloading;
+    bool reload_failing;
 };
 
 /* ---- server.c ---- */
@@ -77,6 +81,13 @@ void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);
 
 int http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 void http_stop_accepting(struct skein_http_server *server);
+
+/* ---- reload.c ---- */
+
+/* http_reload_tls - read the server's certificates again, and log what has changed. Suspends. */
+void http_reload_tls(struct skein_http_server *server);
+/* http_start_reloading - do that every `tls_reload_ns` in the scope `reloading`, if it is set. */
+int http_start_reloading(struct skein_http_server *server) SKEIN_MUST_CHECK;
 
 /* ---- reply.c ---- */
 

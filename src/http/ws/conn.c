@@ -36,6 +36,7 @@ ws_open(struct skein_stream *stream, const struct skein_ws_options *options,
     list_init(&ws->held.frames);
     skein_scope_init(&ws->writer);
     skein_waitq_init(&ws->drained);
+    ws_leaving_init(ws);
     return ws;
 }
 
@@ -136,11 +137,13 @@ skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_
             ws_queue_close(ws, ws->decoder.close_code, NULL);
             ws_fail(ws, rc);
         } else if (rc == 0) {
-            if ((rc = receive(ws, deadline_ns)) < 0)
+            ws_leave_if_due(ws);
+            if (ws->failure == 0 && (rc = receive(ws, deadline_ns)) < 0)
                 return rc;
         } else if (event.opcode >= WS_CLOSE) {
             on_control(ws, &event);
         } else {
+            ws->leaving.has_received = true;
             *out_message = (struct skein_ws_message){(enum skein_ws_type)event.opcode,
                                                      (const char *)event.data, event.count};
             return 0;
@@ -168,7 +171,9 @@ skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
     OWNER_CHECK(ws->shard);
     struct skein_ws_message ignored;
     ws_leave_groups(ws);
-    ws_queue_close(ws, skein_cancelled() ? SKEIN_WS_GOING_AWAY : SKEIN_WS_NORMAL, NULL);
+    ws_queue_close(ws, skein_cancelled() || ws->leaving.due ? SKEIN_WS_GOING_AWAY : SKEIN_WS_NORMAL,
+                   NULL);
+    ws_leaving_deinit(ws);
     skein_yield(); /* the writer gets one turn, also if the deadline has passed */
     while (skein_now_ns() < deadline_ns && skein_ws_recv(ws, &ignored, deadline_ns) == 0)
         continue;

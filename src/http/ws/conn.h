@@ -6,6 +6,8 @@
 #include "core/owner.h"
 #include "http/ws/decoder.h"
 #include "skein/fiber.h"
+#include "skein/sync.h"
+#include "skein/timer.h"
 #include "skein/websocket.h"
 
 /*
@@ -29,6 +31,14 @@ struct ws_agreement {
     int window_bits; /* that the peer can decompress; 0 means 15 */
 };
 
+/* Closing a connection that is too old, or whose server stops (leave.c). */
+struct ws_leaving {
+    struct skein_timer timer;
+    struct skein_abort_subscription server_stop;
+    bool due;          /* the close frame is sent as soon as the user is idle */
+    bool has_received; /* so the user may be busy with a message */
+};
+
 struct skein_ws {
     struct skein_shard *shard;
     struct skein_stream *stream;
@@ -38,6 +48,7 @@ struct skein_ws {
     char *protocol;
     int failure;
     struct skein_list memberships;
+    struct ws_leaving leaving;
 
     struct ws_decoder decoder;
     struct skein_fiber *reader; /* while it waits for the stream */
@@ -83,6 +94,14 @@ void ws_queue_close(struct skein_ws *ws, int code, const char *reason);
 /* ws_queue_drain - wait until the writer has ended. Returns 0 or an error of skein_wait. */
 int ws_queue_drain(struct skein_ws *ws, uint64_t deadline_ns);
 void ws_queue_clear(struct ws_queue *queue);
+
+/* ws_leaving_init - begin to count the connection's age. */
+void ws_leaving_init(struct skein_ws *ws);
+/* ws_leaving_subscribe - also go away once @server_stop is requested. */
+void ws_leaving_subscribe(struct skein_ws *ws, struct skein_abort *server_stop);
+/* ws_leave_if_due - the user is idle, so send the close frame if it is due. */
+void ws_leave_if_due(struct skein_ws *ws);
+void ws_leaving_deinit(struct skein_ws *ws);
 
 /* ws_leave_groups - remove the connection from all its groups. */
 void ws_leave_groups(struct skein_ws *ws);

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/sha1.h"
 #include "base/wire.h"
+#include "http/server/server.h"
 #include "http/ws/conn.h"
 #include "http/ws/deflate.h"
 #include "http/ws/extension.h"
@@ -131,6 +132,8 @@ skein_ws_accept(struct skein_http_exchange *x, const struct skein_ws_options *op
         (rc = skein_http_upgrade(x, &stream, skein_deadline_in(options->write_ns))) < 0)
         return rc;
     *out_ws = ws_open(stream, options, &agreement);
+    if (!options->ignore_server_stop)
+        ws_leaving_subscribe(*out_ws, &x->front->leave);
     return 0;
 }
 
@@ -164,8 +167,10 @@ send_request(struct skein_http_client *client, const struct skein_http_request *
         fields[count++] = (struct skein_http_field){
             "Sec-WebSocket-Extensions",
             "permessage-deflate; client_no_context_takeover; client_max_window_bits"};
-    const struct skein_http_request upgrade = {
-        .url = (char *)url.data, .headers = fields, .header_count = count};
+    const struct skein_http_request upgrade = {.url = (char *)url.data,
+                                               .headers = fields,
+                                               .header_count = count,
+                                               .out_why = request->out_why};
     int rc = skein_http_fetch(client, &upgrade, out_exchange, deadline_ns);
     mem_free(fields);
     wire_writer_deinit(&protocols);
@@ -214,8 +219,11 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
     options = options ? options : &defaults;
     if (out_status)
         *out_status = 0;
-    if (strncasecmp(request->url, "ws://", 5) != 0 && strncasecmp(request->url, "wss://", 6) != 0)
+    if (strncasecmp(request->url, "ws://", 5) != 0 && strncasecmp(request->url, "wss://", 6) != 0) {
+        if (request->out_why)
+            snprintf(request->out_why, SKEIN_WHY_BYTES, "the URL must begin with ws:// or wss://");
         return -SKEIN_EINVALID;
+    }
     skein_entropy(nonce, sizeof(nonce));
     base64_encode(nonce, sizeof(nonce), key);
     int rc = send_request(client, request, options, key, &x, deadline_ns);
@@ -229,6 +237,10 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
         rc = -SKEIN_EPROTO;
     else if ((rc = skein_http_upgrade(x, &stream, deadline_ns)) == 0)
         *out_ws = ws_open(stream, options, &agreement);
+    if (rc < 0 && request->out_why)
+        snprintf(request->out_why, SKEIN_WHY_BYTES,
+                 "the answer, with status %d, is not the WebSocket handshake that was asked for",
+                 skein_http_status(x));
     skein_http_close(x);
     return rc;
 }

@@ -67,6 +67,7 @@ options_with(const char *const *protocols)
     options.message_bytes_max = MESSAGE_BYTES_MAX;
     options.ping_ns = 0;
     options.write_ns = SKEIN_NEVER;
+    options.ignore_server_stop = true; /* connections outlive their listener */
     return options;
 }
 

@@ -86,6 +86,14 @@ void pool_make_room(struct skein_pool *pool);
 /* pool_keeper - the keeper's fiber. @arg: the pool. */
 void pool_keeper(void *arg);
 
+/* pool_was_idle - whether an acquired connection was reused, so that its peer may have closed it.
+ */
+static inline bool
+pool_was_idle(const struct skein_pool_conn *handed)
+{
+    return ((const struct pool_conn *)handed->owned)->idle_since_ns != 0;
+}
+
 /* pool_take - release a connection as a success, but keep its stream, which the caller now owns. */
 struct skein_stream *pool_take(struct skein_pool *pool, struct skein_pool_conn *handed);
 

@@ -1,0 +1,206 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/client/proxy.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/base64.h"
+#include "base/mem.h"
+#include "http/client/client.h"
+#include "http/h1/h1.h"
+#include "skein/log.h"
+
+/* ---- configuration ---- */
+
+static const char *
+variable(const char *lower_name, const char *upper_name)
+{
+    const char *value = secure_getenv(lower_name);
+    if ((!value || !value[0]) && upper_name)
+        value = secure_getenv(upper_name);
+    return value;
+}
+
+/* @text is "USER:PASSWORD" or "USER", percent-encoded. */
+static char *
+basic_credentials(const char *text, size_t bytes)
+{
+    char *plain = mem_alloc(bytes + 1);
+    size_t count = 0;
+    for (size_t i = 0; i < bytes; i++) {
+        bool escape = text[i] == '%' && i + 2 < bytes && http_hex(text[i + 1]) >= 0 &&
+                      http_hex(text[i + 2]) >= 0;
+        plain[count++] =
+            (char)(escape ? http_hex(text[i + 1]) * 16 + http_hex(text[i + 2]) : text[i]);
+        i += escape ? 2 : 0;
+    }
+    if (!memchr(text, ':', bytes))
+        plain[count++] = ':';
+    char *value = mem_alloc(sizeof("Basic ") + BASE64_TEXT_BYTES(count));
+    base64_encode(plain, count, stpcpy(value, "Basic "));
+    explicit_bzero(plain, count);
+    mem_free(plain);
+    return value;
+}
+
+static int
+proxy_init(struct http_proxy *proxy, const char *text, const char *source)
+{
+    char url[HTTP_AUTHORITY_BYTES + 16];
+    if (!text || !text[0])
+        return 0;
+    const char *rest = http_skip_prefix(text, "http://");
+    rest = rest ? rest : text;
+    const char *at = strrchr(rest, '@');
+    int length = snprintf(url, sizeof(url), "http://%s", at ? at + 1 : rest);
+    if (strstr(rest, "://") || length >= (int)sizeof(url) || !http_url_parse(url, &proxy->url) ||
+        proxy->url.target_bytes > 1) {
+        /* The text is not logged, because it may hold a password. */
+        skein_log(SKEIN_LOG_ERROR, "http", "the proxy is malformed",
+                  "source=%s fix=\"write it as http://[USER:PASSWORD@]HOST[:PORT]\"", source);
+        return -SKEIN_EINVALID;
+    }
+    proxy->url.target = "";
+    proxy->url.target_bytes = 0;
+    if (at)
+        proxy->authorization = basic_credentials(rest, (size_t)(at - rest));
+    return 0;
+}
+
+int
+http_proxies_init(struct http_proxies *proxies, const struct skein_http_client_options *options)
+{
+    const char *plain = options->proxy, *secure = options->proxy, *exceptions = options->no_proxy;
+    if (options->proxy_from_environment && !options->proxy) {
+        /* Under CGI, a request's Proxy header arrives as HTTP_PROXY (CVE-2016-5385). */
+        plain = variable("http_proxy", secure_getenv("REQUEST_METHOD") ? NULL : "HTTP_PROXY");
+        secure = variable("https_proxy", "HTTPS_PROXY");
+    }
+    if (options->proxy_from_environment && !exceptions)
+        exceptions = variable("no_proxy", "NO_PROXY");
+    *proxies = (struct http_proxies){.exceptions = exceptions ? mem_strdup(exceptions) : NULL};
+    int rc = proxy_init(&proxies->plain, plain, options->proxy ? "options" : "HTTP_PROXY");
+    return rc < 0 ? rc : proxy_init(&proxies->secure, secure, "HTTPS_PROXY");
+}
+
+void
+http_proxies_deinit(struct http_proxies *proxies)
+{
+    mem_free(proxies->plain.authorization);
+    mem_free(proxies->secure.authorization);
+    mem_free(proxies->exceptions);
+}
+
+/* ---- exceptions ---- */
+
+/* Returns the number of bits; 0 if @text is no IP address. */
+static unsigned
+parse_ip(const char *text, uint8_t out_ip[16])
+{
+    return inet_pton(AF_INET, text, out_ip) == 1    ? 32
+           : inet_pton(AF_INET6, text, out_ip) == 1 ? 128
+                                                    : 0;
+}
+
+/* @network is "ADDRESS" or "ADDRESS/BITS". */
+static bool
+network_covers(char *network, const uint8_t ip[16], unsigned ip_bits)
+{
+    uint8_t base[16];
+    uint64_t bits = ip_bits;
+    char *slash = strchr(network, '/');
+    if (slash)
+        *slash = '\0';
+    if ((slash && !http_parse_length(slash + 1, &bits)) || bits > ip_bits ||
+        parse_ip(network, base) != ip_bits)
+        return false;
+    size_t bytes = bits / 8;
+    return memcmp(base, ip, bytes) == 0 &&
+           (bits % 8 == 0 || (base[bytes] ^ ip[bytes]) >> (8 - bits % 8) == 0);
+}
+
+/* "example.org", ".example.org" and "*.example.org" all cover that name and those below it. */
+static bool
+domain_covers(const char *domain, const char *host)
+{
+    domain += strspn(domain, "*.");
+    size_t bytes = strlen(domain), host_bytes = strlen(host);
+    bytes -= bytes > 0 && domain[bytes - 1] == '.';
+    host_bytes -= host[host_bytes - 1] == '.';
+    if (bytes == 0 || bytes > host_bytes)
+        return false;
+    const char *tail = host + host_bytes - bytes;
+    return (tail == host || tail[-1] == '.') && strncasecmp(tail, domain, bytes) == 0;
+}
+
+static bool
+entry_covers(char *entry, const struct http_url *url)
+{
+    uint8_t ip[16];
+    uint64_t port;
+    if (strcmp(entry, "*") == 0)
+        return true;
+    /* An IPv6 address has a port only if it has brackets. */
+    char *colon = strrchr(entry, ':');
+    if (colon && (colon == strchr(entry, ':') || colon[-1] == ']')) {
+        if (!http_parse_length(colon + 1, &port) || port != url->port)
+            return false;
+        *colon = '\0';
+    }
+    entry += entry[0] == '[';
+    entry[strcspn(entry, "]")] = '\0';
+    unsigned ip_bits = parse_ip(url->host, ip);
+    return ip_bits > 0 ? network_covers(entry, ip, ip_bits) : domain_covers(entry, url->host);
+}
+
+const struct http_proxy *
+http_proxies_choose(const struct http_proxies *proxies, const struct http_url *url)
+{
+    const struct http_proxy *proxy = url->secure ? &proxies->secure : &proxies->plain;
+    for (const char *at = proxies->exceptions; at && *(at += strspn(at, ", \t"));) {
+        char entry[HTTP_AUTHORITY_BYTES];
+        size_t bytes = strcspn(at, ", \t");
+        if (bytes < sizeof(entry)) {
+            *(char *)mempcpy(entry, at, bytes) = '\0';
+            if (entry_covers(entry, url))
+                return NULL;
+        }
+        at += bytes;
+    }
+    return proxy->url.port != 0 ? proxy : NULL;
+}
+
+/* ---- tunnels (RFC 9110, section 9.3.6) ---- */
+
+static int
+refusal_of(struct http_origin *origin, int status)
+{
+    const char *hint = status == 407 ? "; give the user and password in the proxy's URL" : "";
+    return http_origin_fail(origin, status >= 500 ? -ECONNREFUSED : -SKEIN_EREFUSED,
+                            "the proxy answers CONNECT with %d %s%s", status,
+                            skein_http_reason(status), hint);
+}
+
+int
+http_proxy_tunnel(struct http_origin *origin, struct skein_stream **stream, uint64_t deadline_ns)
+{
+    struct skein_http_client *client = origin->client;
+    const char *authorization = origin->proxy->authorization;
+    char target[HTTP_AUTHORITY_BYTES + 2];
+    snprintf(target, sizeof(target), strchr(origin->host, ':') ? "[%s]:%u" : "%s:%u", origin->host,
+             (unsigned)origin->port);
+    struct skein_http_exchange *x =
+        h1_call_open(*stream, false, &client->budget, client->options.head_bytes_max);
+    x->method = "CONNECT";
+    x->target = x->authority = target;
+    x->out.user_agent = client->user_agent;
+    int rc = authorization ? skein_http_add_header(x, "Proxy-Authorization", authorization) : 0;
+    if (rc == 0)
+        rc = skein_http_end(x, NULL, 0, deadline_ns);
+    if (rc == 0 && (rc = skein_http_await(x, deadline_ns)) > 0)
+        rc = rc / 100 == 2 ? skein_http_upgrade(x, stream, deadline_ns) : refusal_of(origin, rc);
+    (void)x->ops->close(x);
+    return rc;
+}

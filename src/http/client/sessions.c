@@ -1,0 +1,359 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The HTTP/2 connections of an origin. A connection gets requests only once the server has greeted
+ * us with its SETTINGS. So no request is lost to an address that accepts connections without
+ * serving them, such as a frozen process or a TCP proxy without a back end.
+ */
+#include <errno.h>
+
+#include "base/list.h"
+#include "base/mem.h"
+#include "http/client/client.h"
+#include "http/h2/h2.h"
+#include "net/pool/pool_internal.h"
+#include "skein/timer.h"
+
+/* The limit of skein_pool_acquire. */
+#define AVOID_COUNT_MAX 32
+/* The wait for one address's greeting until the next address is tried too (RFC 8305, section 5). */
+#define STAGGER_NS (HTTP_SECOND_NS / 4)
+#define PING_NS (60 * HTTP_SECOND_NS)
+/* After this much silence, the end of a connection may be waiting to be read. */
+#define FRESH_NS (HTTP_SECOND_NS / 1000)
+
+struct shared {
+    struct skein_list link;
+    struct http_origin *origin;
+    struct h2_session *session;
+    struct skein_stream *stream;
+    struct skein_target_id target;
+};
+
+void
+http_sessions_init(struct http_sessions *sessions)
+{
+    *sessions = (struct http_sessions){0};
+    list_init(&sessions->list);
+    skein_scope_init(&sessions->fibers);
+    skein_waitq_init(&sessions->changed);
+}
+
+void
+http_sessions_close(struct http_sessions *sessions)
+{
+    skein_scope_cancel(&sessions->fibers);
+    skein_scope_join(&sessions->fibers);
+}
+
+void
+http_sessions_retire(struct http_sessions *sessions, struct skein_target_id target)
+{
+    list_for_each (link, &sessions->list) {
+        struct shared *shared = LIST_ENTRY(link, struct shared, link);
+        if (shared->target.value == target.value)
+            h2_client_retire(shared->session);
+    }
+}
+
+/* ---- one connection ---- */
+
+static void
+note_ungreeted(struct shared *shared, int rc)
+{
+    struct http_origin *origin = shared->origin;
+    origin->sessions.ungreeted_count++;
+    for (uint32_t i = 0; i < origin->target_count; i++)
+        if (origin->targets[i].id.value == shared->target.value)
+            origin->targets[i].ungreeted_at = origin->sessions.ungreeted_count;
+    if (rc == -SKEIN_EIDENTITY)
+        http_origin_fail(origin, rc, "TLS: %s", http_stream_error_text(shared->stream, rc));
+    else if (rc == -ETIMEDOUT)
+        http_origin_fail(origin, -SKEIN_ETIMEDOUT, "the server accepts but does not answer");
+    else
+        http_origin_fail(origin, rc == -SKEIN_EPROTO ? rc : -ECONNRESET,
+                         "the connection ended without an HTTP/2 greeting; check that the server "
+                         "speaks HTTP/2, and whether it needs TLS");
+    origin->sessions.ungreeted_rc = origin->failure.rc;
+}
+
+static void
+shared_main(void *arg)
+{
+    struct shared *shared = arg;
+    int rc = h2_client_run(shared->session);
+    if (rc < 0)
+        note_ungreeted(shared, rc);
+    list_remove(&shared->link);
+    skein_wake_all(&shared->origin->sessions.changed);
+    h2_client_release(shared->session);
+    mem_free(shared);
+}
+
+static bool
+speaks_h2(const struct http_origin *origin, struct skein_stream *stream)
+{
+    const char *protocol = skein_stream_protocol(stream);
+    return origin->client->options.protocol == SKEIN_HTTP_2 ||
+           (protocol && strcmp(protocol, "h2") == 0);
+}
+
+/* Takes the connection out of the pool and starts a session on it. */
+static int
+share(struct http_origin *origin, struct skein_pool_conn *conn)
+{
+    const struct skein_http_client_options *options = &origin->client->options;
+    struct http_sessions *sessions = &origin->sessions;
+    struct h2_limits limits = {
+        .head_bytes_max = options->head_bytes_max,
+        .idle_ns = options->pool.idle_ns_max,
+        .answer_ns = options->pool.connect_ns_max,
+        .write_ns = options->pool.idle_ns_max,
+        .ping_ns = options->ping_ns ? options->ping_ns : PING_NS,
+        .ping_timeout_ns = options->ping_timeout_ns ? options->ping_timeout_ns : H2_PING_TIMEOUT_NS,
+        .aged_ns = http_age_deadline(options->pool.lifetime_ns_max)};
+    struct shared *shared = mem_zalloc(sizeof(*shared));
+    shared->origin = origin;
+    shared->target = conn->target;
+    shared->stream = origin->pool ? pool_take(origin->pool, conn) : conn->stream;
+    shared->session =
+        h2_client_open(shared->stream, &origin->client->budget, &limits, &sessions->changed);
+    int rc = skein_spawn(&sessions->fibers, "http2-reader", shared_main, shared, SKEIN_STACK_SMALL);
+    if (rc < 0) {
+        h2_client_release(shared->session);
+        mem_free(shared);
+        return rc;
+    }
+    list_push_front(&sessions->list, &shared->link);
+    return 0;
+}
+
+/* ---- choosing ---- */
+
+/* The session with the fewest streams; equals take turns. */
+static struct shared *
+pick(struct http_sessions *sessions)
+{
+    struct shared *best = NULL;
+    uint32_t best_load = UINT32_MAX;
+    list_for_each (link, &sessions->list) {
+        struct shared *shared = LIST_ENTRY(link, struct shared, link);
+        uint32_t load = h2_client_load(shared->session);
+        if (load < best_load) {
+            best = shared;
+            best_load = load;
+        }
+    }
+    return best;
+}
+
+/* The sessions that take requests or are about to, and the targets that are not worth dialing. */
+struct census {
+    uint32_t live_count, greeting_count;
+    struct skein_ask ask;
+    struct skein_target_id avoid[AVOID_COUNT_MAX];
+};
+
+static void
+avoid(struct census *census, struct skein_target_id target)
+{
+    for (uint32_t i = 0; i < census->ask.avoid_count; i++)
+        if (census->avoid[i].value == target.value)
+            return;
+    if (census->ask.avoid_count < AVOID_COUNT_MAX)
+        census->avoid[census->ask.avoid_count++] = target;
+}
+
+/* Avoids the targets that have yet to greet us or have failed to since @ungreeted_count, and with
+ * @new_targets also those that have a session. */
+static void
+take_census(struct http_origin *origin, uint64_t ungreeted_count, bool new_targets,
+            struct census *census)
+{
+    census->live_count = census->greeting_count = 0;
+    census->ask = (struct skein_ask){.avoid = census->avoid};
+    list_for_each (link, &origin->sessions.list) {
+        struct shared *shared = LIST_ENTRY(link, struct shared, link);
+        enum h2_client_state state = h2_client_state(shared->session);
+        census->live_count += state != H2_CLIENT_ENDING;
+        census->greeting_count += state == H2_CLIENT_GREETING;
+        if (state == H2_CLIENT_GREETING || (state == H2_CLIENT_OPEN && new_targets))
+            avoid(census, shared->target);
+    }
+    for (uint32_t i = 0; i < origin->target_count; i++)
+        if (origin->targets[i].ungreeted_at > ungreeted_count)
+            avoid(census, origin->targets[i].id);
+}
+
+static bool
+may_spread(const struct http_origin *origin, const struct census *census)
+{
+    return census->ask.avoid_count < http_min(origin->target_count, AVOID_COUNT_MAX) &&
+           census->live_count < origin->client->options.pool.conn_count_max;
+}
+
+/* Connects to the targets that have no session, without delaying any request. */
+static void
+spread_main(void *arg)
+{
+    struct http_origin *origin = arg;
+    uint64_t ungreeted_count = origin->sessions.ungreeted_count;
+    for (uint32_t i = 0; i < origin->target_count; i++) {
+        struct census census;
+        struct http_lease lease;
+        take_census(origin, ungreeted_count, true, &census);
+        if (!may_spread(origin, &census) ||
+            http_origin_dial(origin, &census.ask, true, &lease, SKEIN_NEVER) < 0)
+            break;
+        if (!speaks_h2(origin, lease.conn.stream))
+            http_origin_release(origin, &lease.conn, SKEIN_OUTCOME_NONE);
+        else if (share(origin, &lease.conn) < 0)
+            break;
+    }
+    origin->sessions.spreading = false;
+    origin->sessions.spread_after_ns = skein_deadline_in(HTTP_SECOND_NS);
+}
+
+static void
+spread(struct http_origin *origin)
+{
+    struct http_sessions *sessions = &origin->sessions;
+    struct census census;
+    if (origin->target_count < 2 || sessions->spreading ||
+        skein_coarse_now_ns() < sessions->spread_after_ns)
+        return;
+    take_census(origin, sessions->ungreeted_count, true, &census);
+    sessions->spreading =
+        may_spread(origin, &census) && skein_spawn(&sessions->fibers, "http2-connect", spread_main,
+                                                   origin, SKEIN_STACK_SMALL) == 0;
+}
+
+/* ---- leasing ---- */
+
+/* One request's search for a connection. */
+struct search {
+    struct http_origin *origin;
+    uint64_t ungreeted_count; /* when it began */
+    uint64_t deadline_ns;
+    uint64_t stagger_until_ns;
+    uint32_t dial_count, round_count;
+    int failure; /* there is nothing left to dial */
+    bool verify, polled;
+};
+
+/* Returns 1 with an HTTP/1.1 connection in @lease, and else 0. */
+static int
+dial(struct search *search, const struct skein_ask *ask, struct http_lease *lease)
+{
+    struct http_origin *origin = search->origin;
+    struct http_sessions *sessions = &origin->sessions;
+    bool alone = !origin->speaks_h1,
+         ungreeted = sessions->ungreeted_count > search->ungreeted_count;
+    int rc = -SKEIN_EBUSY;
+    if (search->dial_count++ == AVOID_COUNT_MAX) {
+        rc = http_origin_fail(origin, -ECONNRESET, "the server ends every connection at once");
+    } else if (origin->pool || !ungreeted) {
+        sessions->dialing |= alone;
+        rc = http_origin_dial(origin, ask, search->verify, lease, search->deadline_ns);
+        sessions->dialing &= !alone;
+        skein_wake_all(&sessions->changed);
+    }
+    if (rc == 0) {
+        origin->speaks_h1 = !speaks_h2(origin, lease->conn.stream);
+        if (origin->speaks_h1)
+            return 1;
+        rc = share(origin, &lease->conn);
+    }
+    search->failure = rc;
+    search->stagger_until_ns = skein_deadline_in(STAGGER_NS);
+    return 0;
+}
+
+static int
+wait_for_change(struct search *search, uint64_t until_ns)
+{
+    struct http_sessions *sessions = &search->origin->sessions;
+    sessions->waiting_count++;
+    int rc = skein_wait(&sessions->changed, http_min(until_ns, search->deadline_ns));
+    sessions->waiting_count--;
+    bool expired = skein_now_ns() >= skein_deadline_nearest(search->deadline_ns);
+    return rc == -SKEIN_ETIMEDOUT && !expired ? 0 : rc;
+}
+
+/* Every target has failed. The pool has repeated what it saw fail, but not a missing greeting. */
+static int
+begin_round(struct search *search)
+{
+    struct http_origin *origin = search->origin;
+    struct http_sessions *sessions = &origin->sessions;
+    uint64_t delay_ns;
+    if (search->failure != -SKEIN_EBUSY || sessions->ungreeted_count == search->ungreeted_count)
+        return search->failure;
+    int rc = sessions->ungreeted_rc;
+    if (rc == -SKEIN_EIDENTITY || rc == -SKEIN_EPROTO ||
+        skein_retry_take(&origin->retry, search->round_count++, skein_random(), &delay_ns) < 0 ||
+        skein_deadline_in(delay_ns) >= search->deadline_ns)
+        return rc;
+    search->ungreeted_count = sessions->ungreeted_count;
+    search->failure = 0;
+    return skein_sleep(skein_deadline_in(delay_ns));
+}
+
+/* Dials or waits once. Returns as dial, or an error. */
+static int
+step(struct search *search, struct http_lease *lease)
+{
+    struct http_origin *origin = search->origin;
+    struct http_sessions *sessions = &origin->sessions;
+    const struct skein_pool_options *pool = &origin->client->options.pool;
+    struct census census;
+    take_census(origin, search->ungreeted_count, false, &census);
+    if (search->failure < 0 && census.greeting_count == 0)
+        return begin_round(search);
+    bool full = census.live_count >= pool->conn_count_max;
+    if (full && census.greeting_count == 0 && sessions->waiting_count >= pool->waiter_count_max)
+        return -SKEIN_EAGAIN;
+    if (search->failure < 0 || sessions->dialing || full)
+        return wait_for_change(search, SKEIN_NEVER);
+    if (census.greeting_count == 0)
+        return dial(search, &census.ask, lease);
+    if (census.ask.avoid_count >= origin->target_count)
+        return wait_for_change(search, SKEIN_NEVER);
+    if (search->stagger_until_ns == 0)
+        search->stagger_until_ns = skein_deadline_in(STAGGER_NS);
+    if (skein_now_ns() < search->stagger_until_ns)
+        return wait_for_change(search, search->stagger_until_ns);
+    return dial(search, &census.ask, lease);
+}
+
+int
+http_sessions_lease(struct http_origin *origin, bool verify, struct http_lease *out_lease,
+                    uint64_t deadline_ns)
+{
+    struct http_sessions *sessions = &origin->sessions;
+    struct search search = {.origin = origin,
+                            .ungreeted_count = sessions->ungreeted_count,
+                            .deadline_ns = deadline_ns,
+                            .verify = verify};
+    for (;;) {
+        struct shared *shared = pick(sessions);
+        int rc = 0;
+        if (!shared) {
+            rc = step(&search, out_lease);
+        } else if (!search.polled &&
+                   skein_now_ns() >= h2_client_heard_ns(shared->session) + FRESH_NS) {
+            /* The shard may have been busy. One turn lets the session read what has come. */
+            search.polled = true;
+            rc = skein_sleep(0);
+        } else {
+            list_remove(&shared->link);
+            list_push_back(&sessions->list, &shared->link);
+            *out_lease = (struct http_lease){.session = shared->session};
+            spread(origin);
+            return 0;
+        }
+        if (rc < 0)
+            skein_wake_one(&sessions->changed); /* in case this fiber was woken for a free stream */
+        if (rc != 0)
+            return rc < 0 ? rc : 0;
+    }
+}
