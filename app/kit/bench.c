@@ -91,7 +91,7 @@ static const struct flags_row rows[] = {
         "HTTP and gRPC: send \"name: value\". May be repeated.", .repeats = true),
     ROW("http2", NULL, flags_parse_switch, request.http2, "HTTP: speak HTTP/2.", .min = 0),
     ROW("tls-ca", "FILE", flags_parse_text, request.ca_file,
-        "HTTPS: trust these authorities instead of the system's.", .min = 0),
+        "https:// and grpcs://: trust these authorities instead of the system's.", .min = 0),
     ROW("dialect", "NAME", flags_parse_text, request.dialect,
         "Messaging: msg (the default), sp for nng, or zmtp for ZeroMQ.", .min = 0),
     ROW("json", NULL, flags_parse_switch, json, "Print the result and its intervals as JSON.",

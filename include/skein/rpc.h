@@ -139,12 +139,28 @@ int skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const vo
  */
 const char *skein_rpc_metadata(struct skein_rpc_call *call, const char *key, size_t *out_count);
 
+/*
+ * skein_rpc_send_head - send the head of a handler's response now, with the metadata added so far,
+ * instead of with the first message. A second call does nothing.
+ * **Returns** 0; -SKEIN_EINVALID on a client; else the call has ended, as for skein_rpc_send.
+ */
+int skein_rpc_send_head(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_await_head - wait for the head of the response, so that skein_rpc_metadata has its
+ * entries before any message has come. This counts as receiving.
+ * **Returns** 0; -SKEIN_EINVALID on a server; else the call has failed, and skein_rpc_finish has
+ * the status.
+ */
+int skein_rpc_await_head(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
+
 /* skein_rpc_call_method - the method that is being called. */
 const struct skein_rpc_method *skein_rpc_call_method(const struct skein_rpc_call *call);
 /* skein_rpc_deadline_ns - the deadline of the call, or SKEIN_NEVER. */
 uint64_t skein_rpc_deadline_ns(const struct skein_rpc_call *call);
 /* skein_rpc_exchange - the HTTP exchange underneath, for skein_http_identity, skein_http_peer and
- * skein_http_headers. On a client it is NULL until the call has a connection. */
+ * skein_http_headers. On a client it is NULL until the call has a connection, and may be replaced
+ * until the head of the response has come. */
 struct skein_http_exchange *skein_rpc_exchange(const struct skein_rpc_call *call);
 
 /* ---- the server ---- */
@@ -154,10 +170,12 @@ struct skein_http_exchange *skein_rpc_exchange(const struct skein_rpc_call *call
  * that it makes, end at the client's deadline, and it is cancelled if the client cancels. @request
  * is NULL if the client streams. It returns a status code, or a negative error that becomes one:
  *
- *     -SKEIN_EINVALID    INVALID_ARGUMENT     -SKEIN_ETOOBIG, _ENOMEM RESOURCE_EXHAUSTED
- *     -SKEIN_ENOTFOUND   NOT_FOUND            -SKEIN_EBUSY, _EAGAIN, _ENOLEADER   UNAVAILABLE
- *     -SKEIN_EEXIST      ALREADY_EXISTS       -SKEIN_ETIMEDOUT                    DEADLINE_EXCEEDED
- *     -SKEIN_ECANCELED   CANCELLED            any other                           UNKNOWN
+ *     INVALID_ARGUMENT     -SKEIN_EINVALID, _EFORMAT     NOT_FOUND          -SKEIN_ENOTFOUND
+ *     ALREADY_EXISTS       -SKEIN_EEXIST, _EREPEATED     CANCELLED          -SKEIN_ECANCELED
+ *     FAILED_PRECONDITION  -SKEIN_EREFUSED, _ESESSION    DEADLINE_EXCEEDED  -SKEIN_ETIMEDOUT
+ *     RESOURCE_EXHAUSTED   -SKEIN_ETOOBIG, _ENOMEM       DATA_LOSS          -SKEIN_ECORRUPT
+ *     UNAVAILABLE          -SKEIN_ENOLEADER and the other errors that are 502 or 503 in HTTP
+ *     UNKNOWN              -SKEIN_EUNKNOWN and all others
  */
 typedef int skein_rpc_handler(struct skein_rpc_call *call, void *request, void *arg);
 
@@ -231,15 +249,17 @@ struct skein_rpc_channel_options {
     bool compress;            /* requests, with gzip */
     const struct skein_rpc_interceptor *interceptors; /* borrowed */
     size_t interceptor_count;
+    bool wait_for_ready; /* the default of skein_rpc_wait_for_ready */
 };
 
-#define SKEIN_RPC_CHANNEL_OPTIONS_INIT                           \
-    {                                                            \
-        SKEIN_HTTP_CLIENT_OPTIONS_INIT, 4194304, false, NULL, 0, \
+#define SKEIN_RPC_CHANNEL_OPTIONS_INIT                                  \
+    {                                                                   \
+        SKEIN_HTTP_CLIENT_OPTIONS_INIT, 4194304, false, NULL, 0, false, \
     }
 
 /*
- * skein_rpc_channel_open - a channel to @target, "HOST:PORT", for all fibers of this shard. No
+ * skein_rpc_channel_open - a channel to @target for all fibers of this shard. @target is
+ * "HOST:PORT", "dns:///HOST:PORT", "unix:PATH", "unix:///PATH" or "unix-abstract:NAME". No
  * connection is made yet. @options may be NULL. **Runs on** a fiber.
  * **Returns** 0; -SKEIN_EINVALID for a malformed target; an error of skein_http_client_open.
  */
@@ -254,10 +274,15 @@ void skein_rpc_channel_close(struct skein_rpc_channel *channel);
 struct skein_rpc_call *skein_rpc_open(struct skein_rpc_channel *channel,
                                       const struct skein_rpc_method *method, uint64_t deadline_ns);
 
+/* skein_rpc_wait_for_ready - with @wait, a client's call that cannot connect keeps trying until its
+ * deadline, instead of ending as UNAVAILABLE. Call it before the first send or receive. */
+void skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait);
+
 /*
- * skein_rpc_unary - send @request and wait for the response, which belongs to the call. A call that
- * ends as UNAVAILABLE is repeated with backoff, within the retry budget, if it is certain that no
- * server executed it or if the method is idempotent.
+ * skein_rpc_unary - send @request and wait for the response, which belongs to the call. Like any
+ * call, it moves to another connection if the server refuses it unprocessed. If it ends as
+ * UNAVAILABLE it is repeated with backoff, within the retry budget, if it is certain that no server
+ * executed it or if the method is idempotent.
  * **Returns** the status code. *@out_response is NULL unless that is SKEIN_RPC_OK.
  */
 int skein_rpc_unary(struct skein_rpc_call *call, const void *request,

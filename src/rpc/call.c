@@ -7,6 +7,7 @@
 
 #include "base/base64.h"
 #include "base/mem.h"
+#include "core/fiber/expire.h"
 #include "http/trace.h"
 #include "rpc/gzip.h"
 
@@ -43,6 +44,8 @@ rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
     /* This wakes a client's other fiber. A server sends the status when its handler returns. */
     if (call->channel && call->x && !call->receiving_ended)
         skein_http_abort(call->x, SKEIN_HTTP_RESET_CANCEL);
+    if (call->connector)
+        fiber_expire(call->connector);
     return -SKEIN_ECLOSED;
 }
 
@@ -67,7 +70,7 @@ code_of_reset(uint32_t reset_code)
 }
 
 int
-rpc_end_on(struct skein_rpc_call *call, int rc)
+rpc_end_with(struct skein_rpc_call *call, int rc, const char *text)
 {
     int code = SKEIN_RPC_UNAVAILABLE;
     if (skein_now_ns() >= skein_deadline_nearest(call->deadline_ns))
@@ -81,8 +84,17 @@ rpc_end_on(struct skein_rpc_call *call, int rc)
         code = SKEIN_RPC_INTERNAL;
     else if (rc == -ECONNRESET && call->x)
         code = code_of_reset(skein_http_reset_code(call->x));
-    rpc_end(call, code, "%s", skein_error_text(rc));
+    rpc_end(call, code, "%s", text);
     return rc;
+}
+
+int
+rpc_end_on(struct skein_rpc_call *call, int rc)
+{
+    return rpc_end_with(call, rc,
+                        rc == -SKEIN_EAGAIN
+                            ? "the server has refused the call without processing it"
+                            : skein_error_text(rc));
 }
 
 const char *
@@ -352,16 +364,32 @@ skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void 
                        size_t count)
 {
     OWNER_CHECK(call->shard);
-    if (!call->channel)
-        return add_field(call, skein_http_add_header, key, value, count);
-    return call->x ? -SKEIN_ECLOSED : put_entry(&call->metadata, key, value, count);
+    if (call->channel)
+        return call->x ? -SKEIN_ECLOSED : put_entry(&call->metadata, key, value, count);
+    call->has_metadata = true;
+    return add_field(call, skein_http_add_header, key, value, count);
+}
+
+int
+skein_rpc_send_head(struct skein_rpc_call *call)
+{
+    OWNER_CHECK(call->shard);
+    if (call->channel)
+        return -SKEIN_EINVALID;
+    if (call->code != RPC_UNDECIDED)
+        return -SKEIN_ECLOSED;
+    if (call->head_sent)
+        return 0;
+    call->head_sent = true;
+    int rc = skein_http_write(call->x, NULL, 0, call->deadline_ns);
+    return rc < 0 ? rpc_end_on(call, rc) : 0;
 }
 
 int
 skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const void *value, size_t count)
 {
     OWNER_CHECK(call->shard);
-    call->has_trailers = true;
+    call->has_metadata = true;
     return call->channel ? -SKEIN_EINVALID
                          : add_field(call, skein_http_add_trailer, key, value, count);
 }
@@ -414,6 +442,7 @@ rpc_call_deinit(struct skein_rpc_call *call)
     rpc_release_message(call);
     http_buffer_deinit(&call->in, call->out.budget);
     http_buffer_deinit(&call->out.bytes, call->out.budget);
+    http_buffer_deinit(&call->replay.sent, call->out.budget);
     wire_writer_deinit(&call->metadata);
     mem_free(call->text);
 }

@@ -5,13 +5,14 @@
 #include "base/wire.h"
 #include "core/owner.h"
 #include "http/buffer.h"
+#include "http/client/resend.h"
 #include "skein/rpc.h"
 #include "skein/sync.h"
 
 /*
  * A call on either side. call.c has the framing and the metadata, serve.c the server's side and
- * client.c the client's. On the wire a message follows one byte that says whether it is compressed
- * and its length as a big-endian u32.
+ * client.c and request.c the client's. On the wire a message follows one byte that says whether it
+ * is compressed and its length as a big-endian u32.
  */
 
 #define RPC_PREFIX_BYTES 5
@@ -20,6 +21,17 @@
 struct skein_rpc_buffer {
     struct http_buffer bytes;
     struct skein_budget *budget;
+};
+
+/* What a client's call needs to move to another connection, until the response begins. */
+struct rpc_replay {
+    struct http_resend resend;
+    struct http_buffer sent; /* the messages of a stream so far; a single one stays in `out` */
+    bool overflowed;         /* they were too many to keep */
+    bool last;               /* the request is complete */
+    /* The exchange on which a fiber waits for the head. If the call has moved on meanwhile, that
+     * fiber closes it. */
+    struct skein_http_exchange *awaited;
 };
 
 struct skein_rpc_call {
@@ -43,12 +55,15 @@ struct skein_rpc_call {
     const struct skein_rpc_server *server;
     const struct rpc_route *route;
     size_t next_interceptor;
-    bool has_trailers;
+    bool has_metadata; /* of the handler's own, in the head or the trailers */
 
     /* On a client. */
     struct skein_rpc_channel *channel;
-    struct wire_writer metadata; /* key, NUL, value, NUL ... until the request begins */
-    struct skein_mutex beginning;
+    struct wire_writer metadata;   /* key, NUL, value, NUL ... until the request begins */
+    struct skein_mutex sending;    /* held to connect, to write and to replay */
+    struct skein_fiber *connector; /* while it waits for a connection */
+    struct rpc_replay replay;
+    bool wait_for_ready;
     size_t intercepted_count;
     bool head_received;
     bool maybe_executed; /* a server may have seen the request */
@@ -59,6 +74,9 @@ int rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* rpc_end_on - the same for @rc, an error of the HTTP layer. Returns @rc. */
 int rpc_end_on(struct skein_rpc_call *call, int rc);
+
+/* rpc_end_with - like rpc_end_on, with @text as the message. */
+int rpc_end_with(struct skein_rpc_call *call, int rc, const char *text);
 
 /* rpc_encode - put @message into call->out. Returns 0 or an error, which leaves it empty. */
 int rpc_encode(struct skein_rpc_call *call, const void *message);

@@ -3,41 +3,56 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "rpc/call.h"
+#include "rpc/client.h"
 #include "rpc/gzip.h"
 #include "rpc/text.h"
+#include "skein/version.h"
 
-#define URL_BYTES 1024
-#define TARGET_BYTES_MAX 300
-
-struct skein_rpc_channel {
-    struct skein_shard *shard;
-    struct skein_rpc_channel_options options;
-    struct skein_http_client *http;
-    struct skein_retry_budget retry;
-    struct skein_budget memory; /* only counts; the caller decides how many calls there are */
-    char origin[TARGET_BYTES_MAX + sizeof("https://")];
-};
+/* Recognizes the gRPC names of Unix sockets, and writes them as skein_net_parse reads them. */
+static bool
+unix_address_of(const char *target, char *out, size_t out_bytes)
+{
+    const char *name = http_skip_prefix(target, "unix-abstract:");
+    const char *path = http_skip_prefix(target, "unix:");
+    uint64_t port;
+    if (!name && (!path || http_parse_length(path, &port)))
+        return false; /* "unix:80" is a host */
+    if (path && strncmp(path, "///", 3) == 0)
+        path += 2;
+    snprintf(out, out_bytes, "unix:%s%s", name ? "@" : "", name ? name : path);
+    return true;
+}
 
 int
 skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
                        const struct skein_rpc_channel_options *options)
 {
-    if (!target[0] || strlen(target) > TARGET_BYTES_MAX || strpbrk(target, "/?#@ \t\r\n"))
+    char address[RPC_TARGET_BYTES_MAX + sizeof("unix:@")];
+    const char *backend = address, *host = http_skip_prefix(target, "dns:///");
+    bool is_unix = unix_address_of(target, address, sizeof(address));
+    host = is_unix ? "localhost" : host ? host : target;
+    if (!host[0] || strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n") ||
+        (is_unix && options && (options->http.backend_count > 0 || options->http.connect)))
         return -SKEIN_EINVALID;
     struct skein_rpc_channel *channel = mem_zalloc(sizeof(*channel));
     channel->shard = skein_shard_current();
     channel->options =
         options ? *options : (struct skein_rpc_channel_options)SKEIN_RPC_CHANNEL_OPTIONS_INIT;
-    struct skein_http_client_options *http = &channel->options.http;
-    http->protocol = SKEIN_HTTP_2;
-    http->decompress = false;
-    http->body_bytes_max = UINT64_MAX;
-    snprintf(channel->origin, sizeof(channel->origin), "http%s://%s", http->tls ? "s" : "", target);
+    struct skein_http_client_options http = channel->options.http;
+    http.protocol = SKEIN_HTTP_2;
+    http.decompress = false;
+    http.body_bytes_max = UINT64_MAX;
+    if (!http.user_agent)
+        http.user_agent = "grpc-skein/" SKEIN_VERSION_STRING;
+    if (is_unix) {
+        http.backends = &backend;
+        http.backend_count = 1;
+    }
+    snprintf(channel->origin, sizeof(channel->origin), "http%s://%s", http.tls ? "s" : "", host);
     skein_budget_init(&channel->memory, NULL, UINT64_MAX);
-    int rc = skein_retry_init(&channel->retry, &http->pool.retry);
+    int rc = skein_retry_init(&channel->retry, &http.pool.retry);
     if (rc == 0)
-        rc = skein_http_client_open(&channel->http, http);
+        rc = skein_http_client_open(&channel->http, &http);
     if (rc < 0)
         mem_free(channel);
     else
@@ -69,8 +84,9 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
                                     .code = RPC_UNDECIDED,
                                     .out.budget = &channel->memory,
                                     .compresses = options->compress && rpc_has_gzip,
-                                    .channel = channel};
-    skein_mutex_init(&call->beginning);
+                                    .channel = channel,
+                                    .wait_for_ready = options->wait_for_ready};
+    skein_mutex_init(&call->sending);
     while (call->intercepted_count < options->interceptor_count && call->code == RPC_UNDECIDED) {
         const struct skein_rpc_interceptor *next =
             &options->interceptors[call->intercepted_count++];
@@ -81,84 +97,15 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
     return call;
 }
 
+void
+skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait)
+{
+    OWNER_CHECK(call->shard);
+    skein_assert(call->channel != NULL);
+    call->wait_for_ready = wait;
+}
+
 /* ---- the request ---- */
-
-static int
-add_headers(struct skein_rpc_call *call)
-{
-    char timeout[RPC_TIMEOUT_TEXT_BYTES];
-    uint64_t now_ns = skein_now_ns();
-    int rc = now_ns < call->deadline_ns ? rpc_add_head(call) : -SKEIN_ETIMEDOUT;
-    if (rc == 0)
-        rc = skein_http_add_header(call->x, "te", "trailers");
-    if (rc == 0 && rpc_has_gzip)
-        rc = skein_http_add_header(call->x, "grpc-accept-encoding", "gzip");
-    if (rc == 0 && call->deadline_ns != SKEIN_NEVER) {
-        rpc_timeout_format(call->deadline_ns - now_ns, timeout);
-        rc = skein_http_add_header(call->x, "grpc-timeout", timeout);
-    }
-    for (size_t at = 0; at < call->metadata.count && rc == 0;) {
-        const char *key = (const char *)call->metadata.data + at, *value = key + strlen(key) + 1;
-        /* The caller's own trace context replaces the fiber's. */
-        rc = strcmp(key, "traceparent") == 0 ? skein_http_set_header(call->x, key, value)
-                                             : skein_http_add_header(call->x, key, value);
-        at += strlen(key) + strlen(value) + 2;
-    }
-    return rc;
-}
-
-static void
-connect_call(struct skein_rpc_call *call)
-{
-    char url[URL_BYTES];
-    struct skein_http_exchange *x;
-    const struct skein_http_request request = {.method = "POST", .url = url};
-    int rc =
-        snprintf(url, sizeof(url), "%s%s", call->channel->origin, call->method->path) < URL_BYTES
-            ? skein_http_begin(call->channel->http, &request, &x, call->deadline_ns)
-            : -SKEIN_EINVALID;
-    if (rc == 0) {
-        call->x = x;
-        rc = add_headers(call);
-    }
-    /* A server may speak first on a stream, so it must learn of the call before any message. */
-    if (rc == 0 && call->method->client_streams && call->code == RPC_UNDECIDED) {
-        call->maybe_executed = true;
-        rc = skein_http_write(x, NULL, 0, call->deadline_ns);
-    }
-    if (rc < 0)
-        rpc_end_on(call, rc);
-}
-
-/* The sending and the receiving fiber may both be the first to need the exchange. */
-static int
-begin(struct skein_rpc_call *call)
-{
-    int rc = skein_mutex_lock(&call->beginning, call->deadline_ns);
-    if (rc < 0)
-        return rpc_end_on(call, rc);
-    if (!call->x && call->code == RPC_UNDECIDED)
-        connect_call(call);
-    skein_mutex_unlock(&call->beginning);
-    return call->code == RPC_UNDECIDED ? 0 : -SKEIN_ECLOSED;
-}
-
-/* If the server has ended the call, its status is still to be read, so the call stays undecided. */
-static int
-transmit(struct skein_rpc_call *call, bool last)
-{
-    int rc = begin(call);
-    if (rc < 0)
-        return rc;
-    call->maybe_executed = true;
-    rc = rpc_write(call, last);
-    call->sending_ended = last || rc < 0;
-    if (rc == -SKEIN_EAGAIN)
-        call->maybe_executed = false;
-    bool gave_up = rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED || rc == -SKEIN_EAGAIN ||
-                   rc == -SKEIN_ENOMEM;
-    return gave_up ? rpc_end_on(call, rc) : rc;
-}
 
 int
 rpc_client_send(struct skein_rpc_call *call, const void *message)
@@ -167,7 +114,7 @@ rpc_client_send(struct skein_rpc_call *call, const void *message)
     if (rc < 0)
         return rc;
     call->sent_count++;
-    return transmit(call, !call->method->client_streams);
+    return rpc_transmit(call, !call->method->client_streams);
 }
 
 int
@@ -178,7 +125,7 @@ skein_rpc_end_sending(struct skein_rpc_call *call)
     if (call->sending_ended)
         return 0;
     call->out.bytes.end = 0;
-    return transmit(call, true);
+    return rpc_transmit(call, true);
 }
 
 /* ---- the response ---- */
@@ -209,18 +156,23 @@ code_of_status(int status)
 static int
 await_head(struct skein_rpc_call *call)
 {
-    int status = begin(call);
-    if (status < 0 || call->head_received)
+    if (call->head_received)
+        return 0;
+    int status = rpc_await_status(call);
+    if (status < 0)
         return status;
-    if ((status = skein_http_await(call->x, call->deadline_ns)) < 0) {
-        call->maybe_executed &= status != -SKEIN_EAGAIN;
-        return rpc_end_on(call, status);
-    }
     call->head_received = true;
     if (skein_http_header(call->x, "grpc-status") ||
         (status == 200 && rpc_content_type_valid(skein_http_header(call->x, "content-type"))))
         return 0;
     return rpc_end(call, code_of_status(status), "the answer is not gRPC: HTTP status %d", status);
+}
+
+int
+skein_rpc_await_head(struct skein_rpc_call *call)
+{
+    OWNER_CHECK(call->shard);
+    return call->channel ? await_head(call) : -SKEIN_EINVALID;
 }
 
 static void
@@ -265,7 +217,7 @@ skein_rpc_finish(struct skein_rpc_call *call)
 static void
 attempt(struct skein_rpc_call *call)
 {
-    (void)transmit(call, true);
+    (void)rpc_transmit(call, true);
     bool answered = call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read(call) == 1;
     call->sending_ended = true;
     if (skein_rpc_finish(call) == SKEIN_RPC_OK && !answered) {
@@ -289,6 +241,7 @@ back_off(struct skein_rpc_call *call, uint32_t attempt_index)
     rpc_release_message(call);
     call->x = NULL;
     call->code = RPC_UNDECIDED;
+    call->replay.last = false;
     call->sending_ended = call->receiving_ended = call->head_received = call->maybe_executed =
         false;
     skein_http_close(x);

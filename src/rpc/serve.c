@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "http/exchange.h"
+#include "http/status.h"
 #include "rpc/call.h"
 #include "rpc/gzip.h"
 #include "rpc/server.h"
@@ -13,25 +14,31 @@ code_of_error(int rc)
 {
     switch (-rc) {
     case SKEIN_EINVALID:
+    case SKEIN_EFORMAT:
         return SKEIN_RPC_INVALID_ARGUMENT;
     case SKEIN_ENOTFOUND:
         return SKEIN_RPC_NOT_FOUND;
     case SKEIN_EEXIST:
+    case SKEIN_EREPEATED:
         return SKEIN_RPC_ALREADY_EXISTS;
+    case SKEIN_EREFUSED:
+    case SKEIN_ESESSION:
+        return SKEIN_RPC_FAILED_PRECONDITION;
+    case SKEIN_ECORRUPT:
+        return SKEIN_RPC_DATA_LOSS;
     case SKEIN_ECANCELED:
         return SKEIN_RPC_CANCELLED;
     case SKEIN_ETOOBIG:
     case SKEIN_ENOMEM:
         return SKEIN_RPC_RESOURCE_EXHAUSTED;
-    case SKEIN_EBUSY:
-    case SKEIN_EAGAIN:
-    case SKEIN_ENOLEADER:
-        return SKEIN_RPC_UNAVAILABLE;
     case SKEIN_ETIMEDOUT:
         return SKEIN_RPC_DEADLINE_EXCEEDED;
     default:
-        return SKEIN_RPC_UNKNOWN;
+        break;
     }
+    /* Both protocols invite a retry for the same errors. */
+    int status = http_status_of_error(rc);
+    return status == 502 || status == 503 ? SKEIN_RPC_UNAVAILABLE : SKEIN_RPC_UNKNOWN;
 }
 
 static int
@@ -97,8 +104,9 @@ send_status(struct skein_rpc_call *call, int code)
                       (char)(code < 10 ? 0 : '0' + code - 10)};
     if (code != SKEIN_RPC_OK)
         call->out.bytes.end = 0;
-    /* Without a message everything goes into the head, which gRPC calls trailers-only. */
-    bool in_head = !call->head_sent && call->out.bytes.end == 0 && !call->has_trailers;
+    /* Without a message the status goes into the head, which gRPC calls trailers-only. Clients
+     * take all of such a head for trailers. */
+    bool in_head = !call->head_sent && call->out.bytes.end == 0 && !call->has_metadata;
     int (*add)(struct skein_http_exchange *, const char *, const char *) =
         in_head ? skein_http_add_header : skein_http_add_trailer;
     int rc = add(call->x, "grpc-status", number);

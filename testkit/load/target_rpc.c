@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "skein/rpc.h"
+#include "skein/tls.h"
 #include "testkit/load/load.h"
 
 struct rpc_target {
@@ -14,6 +15,8 @@ struct rpc_target {
     struct skein_http_field metadata[LOAD_HEADER_COUNT_MAX];
     size_t metadata_count;
     struct skein_dns *dns;
+    bool secure;
+    struct skein_tls_options tls;
 };
 
 struct connection {
@@ -71,7 +74,10 @@ rpc_connect(struct skein_load_target *base, void **out_connection, uint64_t dead
     struct skein_rpc_channel_options options = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
     c->target = (struct rpc_target *)base;
     options.http = load_http_options(c->target->dns);
+    options.http.tls = c->target->secure ? &c->target->tls : NULL;
     int rc = skein_rpc_channel_open(&c->channel, c->target->address, &options);
+    if (rc < 0 && c->target->tls.ca_file)
+        snprintf(out_why, WHY_BYTES, "%.100s: %s", c->target->tls.ca_file, skein_error_text(rc));
     rc = rc < 0 ? rc
                 : call_method(c, &check, &(struct skein_rpc_bytes){"", 0}, deadline_ns, out_why);
     if (rc < 0 || rc == SKEIN_RPC_UNAVAILABLE || rc == SKEIN_RPC_DEADLINE_EXCEEDED) {
@@ -97,16 +103,18 @@ int
 load_open_rpc(struct skein_load_target **out_target, const struct skein_load_request *request,
               char out_why[WHY_BYTES])
 {
-    const char *address = request->url + strlen("grpc://"), *path = strchr(address, '/');
+    const char *address = strstr(request->url, "://") + 3, *path = strchr(address, '/');
     if (!path || !strchr(path + 1, '/') || path - address >= WHY_BYTES)
         return FAIL_WITH(-SKEIN_EINVALID, out_why,
-                         "the URL must be grpc://HOST:PORT/package.Service/Method");
+                         "the URL must be grpc[s]://HOST:PORT/package.Service/Method");
     struct rpc_target *target = mem_zalloc(sizeof(*target));
     target->base =
         (struct skein_load_target){request->url, rpc_connect, rpc_call, rpc_disconnect, rpc_close};
     memcpy(target->address, address, (size_t)(path - address));
     target->method = (struct skein_rpc_method){path, &skein_rpc_bytes_codec};
     target->message = (struct skein_rpc_bytes){request->body, request->body_bytes};
+    target->secure = strncasecmp(request->url, "grpcs", 5) == 0;
+    target->tls.ca_file = request->ca_file;
     target->metadata_count = request->header_count;
     int rc = load_headers_split(request, target->metadata, out_why);
     rc = rc < 0 ? rc : load_open_dns(&target->dns, out_why);

@@ -58,6 +58,7 @@ struct skein_load_target {
  *     redis://[[USER]:PASSWORD@]HOST[:PORT]    a RESP command
  *     http://... and https://...               an HTTP request; a status from 400 is an error
  *     grpc://HOST:PORT/package.Service/Method  a unary call whose message is the body
+ *     grpcs://...                              the same over TLS
  *     tcp://HOST:PORT and ipc://PATH           a messaging request to a REP socket
  *
  * Everything is borrowed until the target is closed, and zero selects each default.
@@ -76,7 +77,7 @@ struct skein_load_request {
     const char *const *headers; /* HTTP headers or gRPC metadata, each as "name: value" */
     size_t header_count;
     bool http2;          /* HTTP: speak HTTP/2 */
-    const char *ca_file; /* https: trust these authorities instead of the system's */
+    const char *ca_file; /* https, grpcs: trust these authorities instead of the system's */
     const char *dialect; /* messaging: "msg", "sp" (nng) or "zmtp" (ZeroMQ) */
 };
 
