@@ -331,7 +331,7 @@ struct skein_http_server_options {
     uint64_t age_ns_max;
     uint64_t age_grace_ns; /* HTTP/2: then those requests are cancelled after this long. 0: never */
     /* How often the files of `tls` are read again, as by skein_tls_reload. 0: never, except under
-     * skein_http_main, which takes 1 s; SKEIN_NEVER: never. */
+     * skein_http_main, which takes 1 s. */
     uint64_t tls_reload_ns;
 };
 

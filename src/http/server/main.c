@@ -33,7 +33,7 @@ serve_until_signal(void *arg)
     fflush(stdout);
     while (skein_signals_next(program->signals, &signal, SKEIN_NEVER) == 0 &&
            signal.number == SIGHUP)
-        http_reload_tls(server);
+        http_reload_now(server);
     skein_http_server_stop(server, skein_deadline_in(DRAIN_NS));
     return 0;
 }

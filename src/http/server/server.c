@@ -223,7 +223,8 @@ skein_http_server_start(struct skein_http_server **out_server,
     server->fronts = mem_zalloc(skein_shard_count() * sizeof(struct http_front *));
     server->acceptor.listener = -1;
     skein_scope_init(&server->accepting);
-    skein_scope_init(&server->reloading);
+    skein_scope_init(&server->reloader.fiber);
+    skein_waitq_init(&server->reloader.wake);
     int rc = options->tls ? open_tls(server, why) : 0;
     if (rc == 0 && (rc = on_shards(server, front_open, 0)) < 0)
         snprintf(why, SKEIN_WHY_BYTES, "cannot start on all shards: %s", skein_error_text(rc));
@@ -264,8 +265,8 @@ skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
         on_every_shard(server, front_drain);
     skein_listener_stop(server->listener);
     on_every_shard(server, front_close);
-    skein_scope_cancel(&server->reloading);
-    skein_scope_join(&server->reloading);
+    skein_scope_cancel(&server->reloader.fiber);
+    skein_scope_join(&server->reloader.fiber);
     skein_shield(false);
     owner_hold_release(&server->hold);
     skein_tls_close(server->tls);

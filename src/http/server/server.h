@@ -46,6 +46,12 @@ struct http_conn {
     uint32_t failed_login_count;
 };
 
+struct http_reloader {
+    struct skein_scope fiber;
+    struct skein_waitq wake;
+    bool asked;
+};
+
 struct skein_http_server {
     struct skein_http_server_options options;
     struct skein_shard *shard;
@@ -58,8 +64,7 @@ struct skein_http_server {
     struct skein_listener *listener;
     struct skein_acceptor acceptor;
     struct skein_scope accepting;
-    struct skein_scope reloading;
-    bool reload_failing;
+    struct http_reloader reloader;
 };
 
 /* ---- server.c ---- */
@@ -84,10 +89,10 @@ void http_stop_accepting(struct skein_http_server *server);
 
 /* ---- reload.c ---- */
 
-/* http_reload_tls - read the server's certificates again, and log what has changed. Suspends. */
-void http_reload_tls(struct skein_http_server *server);
-/* http_start_reloading - do that every `tls_reload_ns` in the scope `reloading`, if it is set. */
+/* http_start_reloading - read the certificates again every `tls_reload_ns`, if that is set. */
 int http_start_reloading(struct skein_http_server *server) SKEIN_MUST_CHECK;
+/* http_reload_now - do not wait for that time. */
+void http_reload_now(struct skein_http_server *server);
 
 /* ---- reply.c ---- */
 
