@@ -31,7 +31,8 @@ static struct scene {
     struct skein_http_server *http;
     struct skein_rpc_channel *channel;
     struct skein_scope serving;
-    int refusal_count; /* connections still to be refused */
+    int refusal_count;        /* connections still to be refused */
+    int stream_refusal_count; /* calls still to be refused unprocessed */
     int run_count, wait_result, last_code;
 } s;
 
@@ -56,6 +57,16 @@ echo(struct skein_rpc_call *call, void *request, void *arg)
         return s.wait_result = skein_sleep(skein_deadline_in(1000 * SECOND_NS));
     if (is(request, "flaky") && s.run_count < 3)
         return -SKEIN_EBUSY;
+    if (is(request, "stale") || is(request, "unknown"))
+        return is(request, "stale") ? -SKEIN_ESTALE : -SKEIN_EUNKNOWN;
+    if (is(request, "head")) {
+        CHECK(&check, skein_rpc_add_metadata(call, "early", "1", 1) == 0);
+        CHECK(&check, skein_rpc_send_head(call) == 0 && skein_rpc_send_head(call) == 0);
+        CHECK(&check, skein_rpc_add_metadata(call, "late", "1", 1) == -SKEIN_ECLOSED);
+        skein_sleep(skein_deadline_in(10 * SECOND_NS));
+    }
+    if (is(request, "metadata only"))
+        return skein_rpc_add_metadata(call, "early", "1", 1) < 0 ? 0 : SKEIN_RPC_NOT_FOUND;
     if (is(request, "fail"))
         return skein_rpc_fail(call, SKEIN_RPC_ABORTED, " 100%%\r\nx: \xc3\xa9 ");
     return is(request, "mute") ? SKEIN_RPC_OK : skein_rpc_send(call, request);
@@ -93,6 +104,16 @@ static int
 refuse_secrets(struct skein_rpc_call *call, void *arg)
 {
     return strstr(skein_rpc_call_method(call)->path, "Secret") ? SKEIN_RPC_PERMISSION_DENIED : 0;
+}
+
+static int
+dispatch_or_refuse(struct skein_http_exchange *x, void *server)
+{
+    if (s.stream_refusal_count == 0)
+        return skein_rpc_dispatch(x, server);
+    s.stream_refusal_count--;
+    skein_http_abort(x, SKEIN_HTTP_RESET_REFUSED_STREAM);
+    return 0;
 }
 
 static void
@@ -145,6 +166,8 @@ statuses(void)
     CHECK(&check, code_of(&absent, BYTES("x"), SECOND_NS) == SKEIN_RPC_UNIMPLEMENTED);
     CHECK(&check, code_of(&secret, BYTES("x"), SECOND_NS) == SKEIN_RPC_PERMISSION_DENIED);
     CHECK(&check, code_of(&echo_method, BYTES("mute"), SECOND_NS) == SKEIN_RPC_INTERNAL);
+    CHECK(&check, code_of(&echo_method, BYTES("stale"), SECOND_NS) == SKEIN_RPC_UNAVAILABLE);
+    CHECK(&check, code_of(&echo_method, BYTES("unknown"), SECOND_NS) == SKEIN_RPC_UNKNOWN);
     CHECK(&check, code_of(&echo_method, BYTES("flaky"), SECOND_NS) == SKEIN_RPC_UNAVAILABLE &&
                       s.run_count == 1);
     CHECK(&check,
@@ -216,6 +239,103 @@ streams(void)
     skein_rpc_close(call);
     skein_sleep(skein_deadline_in(SECOND_NS));
     CHECK(&check, s.wait_result < 0);
+}
+
+static void
+heads(void)
+{
+    void *message;
+    uint64_t begun_ns = skein_now_ns();
+    struct skein_rpc_call *call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_send_head(call) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_send(call, BYTES("head")) == 0 && skein_rpc_await_head(call) == 0);
+    CHECK(&check, skein_rpc_metadata(call, "early", NULL) && skein_now_ns() < begun_ns + SECOND_NS);
+    CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "head"));
+    CHECK(&check, skein_rpc_finish(call) == SKEIN_RPC_OK);
+    skein_rpc_close(call);
+    /* A head with metadata is not trailers-only. */
+    call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_unary(call, BYTES("metadata only"), &message) == SKEIN_RPC_NOT_FOUND);
+    struct skein_http_exchange *x = skein_rpc_exchange(call);
+    CHECK(&check, skein_http_header(x, "early") && skein_http_trailer(x, "grpc-status"));
+    skein_rpc_close(call);
+}
+
+static void
+send_two(void *call)
+{
+    CHECK(&check, skein_rpc_send(call, BYTES("a")) == 0);
+    skein_yield();
+    CHECK(&check, skein_rpc_send(call, BYTES("b")) == 0 && skein_rpc_end_sending(call) == 0);
+}
+
+static void
+refused_calls(void)
+{
+    struct skein_scope scope;
+    void *message;
+    skein_scope_init(&scope);
+    for (int i = 0; i < 30; i++) {
+        s.stream_refusal_count = 4;
+        CHECK(&check, code_of(&echo_method, BYTES("x"), SECOND_NS) == 0 && s.run_count == 1);
+        s.stream_refusal_count = i % 5;
+        struct skein_rpc_call *call = skein_rpc_open(s.channel, &chat_method, SKEIN_NEVER);
+        if (i % 2)
+            send_two(call);
+        else
+            CHECK(&check, skein_spawn(&scope, "sender", send_two, call, SKEIN_STACK_SMALL) == 0);
+        CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "hello"));
+        CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "a"));
+        CHECK(&check, skein_rpc_recv(call, &message) == 1 && is(message, "b"));
+        CHECK(&check, skein_rpc_recv(call, &message) == 0 && skein_rpc_finish(call) == 0);
+        skein_scope_join(&scope);
+        skein_rpc_close(call);
+    }
+    s.stream_refusal_count = 1000;
+    CHECK(&check, code_of(&echo_method, BYTES("x"), 100 * SECOND_NS) == SKEIN_RPC_UNAVAILABLE);
+    CHECK(&check, s.stream_refusal_count > 900);
+    s.stream_refusal_count = 0;
+}
+
+static void
+waiting_for_ready(void)
+{
+    static const struct {
+        bool wait, cancel;
+        int refusal_count;
+        uint64_t timeout_ns;
+        int code;
+    } rows[] = {{false, false, 20, 100 * SECOND_NS, SKEIN_RPC_UNAVAILABLE},
+                {true, false, 1000, 100 * SECOND_NS, SKEIN_RPC_DEADLINE_EXCEEDED},
+                {true, true, 100000, SKEIN_NEVER, SKEIN_RPC_CANCELLED},
+                {true, false, 20, 100 * SECOND_NS, SKEIN_RPC_OK}};
+    struct skein_rpc_channel_options options = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
+    struct skein_rpc_channel *channel;
+    struct skein_scope scope;
+    options.http.connect = connect_pipe;
+    options.wait_for_ready = true;
+    skein_scope_init(&scope);
+    CHECK(&check, skein_rpc_channel_open(&channel, "unix:/a", &options) == -SKEIN_EINVALID);
+    CHECK(&check, skein_rpc_channel_open(&channel, "unix:", NULL) == -SKEIN_EINVALID);
+    skein_assert(skein_rpc_channel_open(&channel, "unix:1", &options) == 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        void *response;
+        struct skein_rpc_call *call =
+            skein_rpc_open(channel, &echo_method, skein_deadline_in(rows[i].timeout_ns));
+        s.refusal_count = rows[i].refusal_count;
+        if (!rows[i].wait)
+            skein_rpc_wait_for_ready(call, false);
+        if (rows[i].cancel)
+            CHECK(&check,
+                  skein_spawn(&scope, "cancel", cancel_later, call, SKEIN_STACK_SMALL) == 0);
+        CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == rows[i].code);
+        CHECK(&check,
+              rows[i].code == SKEIN_RPC_OK || rows[i].cancel ||
+                  strstr(skein_rpc_status_message(call), "unix port 1: Connection refused"));
+        skein_scope_join(&scope);
+        skein_rpc_close(call);
+    }
+    skein_rpc_channel_close(channel);
 }
 
 static void
@@ -319,7 +439,7 @@ all_cases(void *compress)
     CHECK(&check, skein_rpc_server_add(s.server, &echo_method, echo, NULL) == -SKEIN_EEXIST);
     CHECK(&check, skein_rpc_server_add(s.server, &safe_method, echo, NULL) == 0);
     CHECK(&check, skein_rpc_server_add(s.server, &chat_method, chat, NULL) == 0);
-    http.handler = skein_rpc_dispatch;
+    http.handler = dispatch_or_refuse;
     http.arg = s.server;
     http.all_shards = false;
     channel.http.connect = connect_pipe;
@@ -331,6 +451,9 @@ all_cases(void *compress)
     statuses();
     metadata();
     streams();
+    heads();
+    refused_calls();
+    waiting_for_ready();
     malformed_requests();
     health();
     json_codec();

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the client pools, redirects, retries and balances, and survives servers that misbehave. */
+#include "http/client/proxy.h"
 #include "http/url.h"
 #include "skein/dns.h"
+#include "skein/version.h"
 #include "tests/http/fixture.h"
 
 static int
@@ -88,6 +90,7 @@ urls(void)
         {"../../../g", "http://a/g"},
         {"//h/i", "http://h/i"},
         {"https://h", "https://h"},
+        {"/a b/\xc3\xa9%20?c d", "http://a/a%20b/%C3%A9%20?c%20d"},
     };
     static const char *const bad[] = {"",
                                       "a/b",
@@ -183,6 +186,8 @@ connect_canned(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns
     return 0;
 }
 
+#define OK "HTTP/1.1 200 OK\r\n"
+
 static void
 responses(void)
 {
@@ -202,6 +207,20 @@ responses(void)
         {"HTTP/1.1 2000 OK\r\n\r\n", -SKEIN_EPROTO},
         {"-ERR unknown command\r\n\r\n", -SKEIN_EPROTO},
         {"HTTP/1.1 200 OK\r\n", -SKEIN_EEOF},
+        /* Sloppy, but with one meaning. */
+        {"\r\nhttp/1.1  200\tOK\r\nContent-Length: 1\r\ncontent-length: 1 ,1\r\n\r\nab", 0, "a"},
+        {OK " a\r\nno colon\r\nA B: c\r\nD : \1\r\n: e\r\nContent-Length:\r\n 1\r\n\r\nab", 0, "a"},
+        {OK "Transfer-Encoding: identity\r\nContent-Length: 1\r\n\r\nab", 0, "a"},
+        {OK "Transfer-Encoding: chunked\n\n1\na\n1 \r\nb\r\n0\nA : b\n\n", 0, "ab"},
+        {OK "Transfer-Encoding: chunked\n\n0\n\n", 0, ""},
+        {"HTTP/1.1 204 A\r\nTransfer-Encoding: chunked\r\nContent-Length: 0\r\n\r\n", 0, ""},
+        /* Ambiguous. */
+        {OK "Content-Length: 1\r\nContent-Length: 2\r\n\r\nab", -SKEIN_EPROTO},
+        {OK "Content-Length: 1, 2\r\n\r\nab", -SKEIN_EPROTO},
+        {OK "Content-Length: 1\r\n 2\r\n\r\nab", -SKEIN_EPROTO},
+        {OK "Content-Length : 1\r\n\r\nab", -SKEIN_EPROTO},
+        {OK "A: b\r\n Content-Length: 1\r\n\r\nab", -SKEIN_EPROTO},
+        {OK "A: b\rContent-Length: 1\r\n\r\nab", -SKEIN_EPROTO},
     };
     struct skein_stream *far;
     rig.client_options.connect = connect_canned;
@@ -223,6 +242,92 @@ responses(void)
 }
 
 static void
+long_and_folded_heads(void)
+{
+    const struct skein_http_field *fields;
+    struct skein_stream *far;
+    char head[2048], *at = stpcpy(head, OK "Folded: a,\r\n\t Content-Length\r\nSpaced : b\1c\r\n");
+    for (int i = 0; i < 200; i++)
+        at = stpcpy(at, "A: b\r\n");
+    at = stpcpy(at, "\r\n");
+    rig.client_options.connect = connect_canned;
+    rig.client_options.arg = (void *)&far;
+    rig_start();
+    struct skein_http_exchange *x = rig_begin("GET", "/");
+    EXPECT(skein_stream_write(far, head, (size_t)(at - head), soon()) == 0);
+    EXPECT(skein_http_await(x, soon()) == 200 && skein_http_headers(x, &fields) == 202);
+    EXPECT_TEXT(skein_http_header(x, "folded"), "a, Content-Length");
+    EXPECT_TEXT(skein_http_header(x, "spaced"), "b c");
+    skein_http_close(x);
+    skein_stream_close(far);
+}
+
+static int
+show_agents(struct skein_http_exchange *x, void *arg)
+{
+    const struct skein_http_field *fields;
+    int rc = 0;
+    for (size_t i = 0, count = skein_http_headers(x, &fields); i < count && rc == 0; i++)
+        if (strcmp(fields[i].name, "user-agent") == 0)
+            rc = skein_http_write(x, fields[i].value, strlen(fields[i].value), SKEIN_NEVER);
+    return rc;
+}
+
+static void
+user_agents(void)
+{
+    rig_route("GET", "/agent", show_agents);
+    rig_start();
+    FINISH(rig_fetch("GET", "/agent", NULL, NULL), 200, "skein/" SKEIN_VERSION_STRING);
+    FINISH(rig_fetch("GET", "/agent", HEADERS("user-agent", "mine"), NULL), 200, "mine");
+    struct skein_http_exchange *x = rig_begin("GET", "/agent");
+    EXPECT(skein_http_add_header(x, "User-Agent", "late") == 0);
+    EXPECT(skein_http_end(x, NULL, 0, soon()) == 0);
+    FINISH(x, 200, "late");
+    skein_http_client_close(rig.client);
+    rig.client_options.user_agent = "a\r\nb: c";
+    EXPECT(skein_http_client_open(&rig.client, &rig.client_options) == -SKEIN_EINVALID);
+    rig.client_options.user_agent = "app/1";
+    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    FINISH(rig_fetch("GET", "/agent", NULL, NULL), 200, "app/1");
+}
+
+static void
+proxy_exceptions(void)
+{
+    static const struct {
+        const char *no_proxy, *url;
+        bool direct;
+    } cases[] = {
+        {"", "http://a.test", false},
+        {"b.test,*", "http://a.test", true},
+        {"A.test", "https://x.a.TEST.", true},
+        {" b.test , .a.test", "http://a.test", true},
+        {"*.a.test", "http://x.a.test", true},
+        {"a.test", "http://ba.test", false},
+        {"a.test:81", "http://a.test:81", true},
+        {"a.test:81", "http://a.test", false},
+        {"0.1", "http://10.0.0.1", false},
+        {"10.0.0.0/9", "http://10.127.0.1", true},
+        {"10.0.0.0/9", "http://10.128.0.1", false},
+        {"10.0.0.1/33,::/0,.,:", "http://10.0.0.1", false},
+        {"::1", "http://[0::1]:81", true},
+        {"[::1]:82", "http://[::1]:81", false},
+        {"fd00::/8", "http://[fd12::1]", true},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct skein_http_client_options options = {.proxy = "p.test:3128",
+                                                    .no_proxy = cases[i].no_proxy};
+        struct http_proxies proxies;
+        struct http_url url;
+        REQUIRE(http_proxies_init(&proxies, &options) == 0 && http_url_parse(cases[i].url, &url));
+        if (!EXPECT(!http_proxies_choose(&proxies, &url) == cases[i].direct))
+            fprintf(stderr, "    for %s with %s\n", cases[i].url, cases[i].no_proxy);
+        http_proxies_deinit(&proxies);
+    }
+}
+
+static void
 silent_server(void)
 {
     struct skein_stream *far;
@@ -233,7 +338,7 @@ silent_server(void)
     struct skein_http_request request = {.url = rig_url("/")};
     uint64_t begun_ns = skein_now_ns();
     EXPECT(skein_http_fetch(rig.client, &request, &x, begun_ns + SECOND) == -SKEIN_ETIMEDOUT);
-    /* The client gives the connection up, on HTTP/2 after an unanswered ping. */
+    /* The client gives the connection up, on HTTP/2 because it was never greeted. */
     (void)rig_read_all(far);
     EXPECT(skein_now_ns() - begun_ns < 9 * SECOND);
 }
@@ -248,6 +353,9 @@ main(int argc, char **argv)
         {"retries", retries, 0},
         {"balancing", balancing, IN_SIMULATOR},
         {"responses", responses, ONLY_H1},
+        {"long_and_folded_heads", long_and_folded_heads, ONLY_H1},
+        {"user_agents", user_agents, 0},
+        {"proxy_exceptions", proxy_exceptions, ON_KERNEL | ONLY_H1},
         {"silent_server", silent_server, IN_SIMULATOR},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);

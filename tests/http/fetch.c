@@ -4,7 +4,7 @@
  * reused, and prints the version, the status and the body of the last response. PUT sends its
  * input.
  *
- *     http_fetch auto|1|2 METHOD URL [CA.pem]
+ *     http_fetch auto|1|2|tls13 METHOD URL [CA.pem]
  */
 #include <stdio.h>
 #include <string.h>
@@ -17,14 +17,17 @@ static int
 fetch_main(void *arg)
 {
     static char input[1 << 20];
-    char **argv = arg;
+    char **argv = arg, why[SKEIN_WHY_BYTES] = "";
     struct skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
-    struct skein_tls_options tls = {.ca_file = argv[4], .allow_tls12 = true};
+    struct skein_tls_options tls = {.ca_file = argv[4]};
     struct skein_http_request request = {.method = argv[2], .url = argv[3], .body = input};
     struct skein_http_client *client = NULL;
     if (strcmp(argv[2], "PUT") == 0)
         request.body_bytes = fread(input, 1, sizeof(input), stdin);
-    if (argv[1][0] != 'a')
+    options.require_tls13 = argv[1][0] == 't';
+    options.proxy_from_environment = true;
+    request.out_why = why;
+    if (argv[1][0] == '1' || argv[1][0] == '2')
         options.protocol = argv[1][0] == '1' ? SKEIN_HTTP_1 : SKEIN_HTTP_2;
     options.tls = argv[4] ? &tls : NULL;
     options.decompress = true;
@@ -42,7 +45,7 @@ fetch_main(void *arg)
     }
     skein_http_client_close(client);
     if (rc < 0)
-        printf("%s\n", skein_error_name(rc));
+        printf("%s %s\n", skein_error_name(rc), why);
     return 0;
 }
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 http_fixture = static_library('http_fixture', 'fixture.c', have_tls ? tls_fixture : [],
   c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [http, sim])
-foreach t : ['exchange', 'wire', 'middleware', 'client']
+foreach t : ['exchange', 'wire', 'middleware', 'client', 'failover', 'keepalive']
   test('http/' + t, executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
     link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)
 endforeach
@@ -13,10 +13,14 @@ endif
 
 if have_http2 and have_tls
   http_fetch = executable('http_fetch', 'fetch.c', dependencies: http)
-  foreach part, suites : {'curl': [], 'nginx': [], 'idle': ['unsanitized']}
+  foreach part, suites : {'curl': [], 'nginx': [], 'proxy': [], 'renewal': [],
+      'idle': ['unsanitized']}
     test('http/' + part, find_program('peers_test.py'),
       args: [part, meson.project_build_root() / 'examples', http_fetch, make_certificates],
       depends: [http_examples['http_hello'], http_examples['http_server'], http_examples['http_proxy']],
       suite: ['program'] + suites, timeout: 300)
   endforeach
+  test('http/nginx_reload', find_program('reload_test.py'),
+    args: [executable('http_traffic', 'traffic.c', dependencies: rpc), make_certificates],
+    suite: ['program', 'long', 'sanitized'], timeout: 900)
 endif

@@ -47,9 +47,36 @@ routes(void)
     FINISH(GET("/users/me/files/a/b.c", NULL), 200, "id=me rest=a/b.c");
     FINISH(GET("/users/7/files/", NULL), 200, "id=7 rest=");
     FINISH(GET("/users/", NULL), 404, NULL);
+    FINISH(GET("/users/a%2Ffiles%2fb", NULL), 200, "id=a/files/b rest=-");
+    FINISH(GET("/users/%2F/files/a%2Fb/c?%2F", NULL), 200, "id=/ rest=a/b/c");
+    FINISH(GET("/users%2F7", NULL), 404, NULL);
+    FINISH(GET("/users/a%2F..", NULL), 400, NULL);
     struct skein_http_exchange *x = rig_fetch("PUT", "/users/7", NULL, NULL);
     EXPECT_TEXT(skein_http_header(x, "allow"), "GET, DELETE, HEAD");
     FINISH(x, 405, NULL);
+}
+
+static int
+fail_as_told(struct skein_http_exchange *x, void *arg)
+{
+    return -(int)rig.count;
+}
+
+static void
+errors(void)
+{
+    static const int statuses[][2] = {
+        {SKEIN_ENOLEADER, 503}, {SKEIN_ENOTLEADER, 503}, {SKEIN_ESTALE, 503},
+        {SKEIN_EMOVED, 503},    {SKEIN_ECLOSED, 503},    {SKEIN_ELATCHED, 503},
+        {SKEIN_EREMOVED, 503},  {ECONNREFUSED, 502},     {SKEIN_EUNKNOWN, 500},
+        {SKEIN_ETIMEDOUT, 504}, {SKEIN_EEXIST, 409},     {SKEIN_EREFUSED, 409},
+        {SKEIN_EREPEATED, 409}, {SKEIN_ESESSION, 410}};
+    rig_route("GET", "/fail", fail_as_told);
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(statuses); i++) {
+        rig.count = (unsigned)statuses[i][0];
+        FINISH(GET("/fail", NULL), statuses[i][1], NULL);
+    }
 }
 
 static int
@@ -81,6 +108,12 @@ wrap_json(struct skein_http_exchange *x, void *arg)
     return rc < 0 ? rc : skein_http_reply_json(x, 200, json_pack("{s:o}", "got", value));
 }
 
+static int
+name_as_json(struct skein_http_exchange *x, void *arg)
+{
+    return skein_http_reply_json(x, 200, json_string(skein_http_query(x, "name")));
+}
+
 static void
 json(void)
 {
@@ -89,7 +122,10 @@ json(void)
     memset(deep, '[', 2000);
     memset(deep + 2000, ']', 2000);
     rig_route("POST", "/json", wrap_json);
+    rig_route("GET", "/name", name_as_json);
     rig_start();
+    FINISH(GET("/name?name=%C3%A9", NULL), 200, "\"\xc3\xa9\"");
+    FINISH(GET("/name?name=%E9", NULL), 400, NULL);
     FINISH(rig_fetch("POST", "/json", type, "\xef\xbb\xbf[1, \"[\\\"\"]\r\n"), 200,
            "{\"got\":[1,\"[\\\"\"]}");
     FINISH(rig_fetch("POST", "/json", HEADERS("Content-Type", "a/b+json"), "1"), 200, NULL);
@@ -327,6 +363,7 @@ main(int argc, char **argv)
 {
     static const struct rig_case cases[] = {
         {"routes", routes, 0},
+        {"errors", errors, 0},
         {"forms", forms, 0},
 #ifdef HAVE_JANSSON
         {"json", json, ON_KERNEL},

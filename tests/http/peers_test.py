@@ -1,19 +1,25 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: curl works with our servers, our client works with nginx, and idle connections are cheap.
+"""Goal: curl works with our servers, our client works with nginx and through a proxy, a renewed
+certificate is picked up, and idle connections are cheap.
 
-peers_test.py curl|nginx|idle EXAMPLES HTTP_FETCH MAKE_CERTIFICATES
+peers_test.py curl|nginx|proxy|renewal|idle EXAMPLES HTTP_FETCH MAKE_CERTIFICATES
 """
 import contextlib
 import os
 import pathlib
 import re
 import resource
+import select
 import shutil
+import signal
 import socket
+import socketserver
+import ssl
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
 part, examples, http_fetch, make_certificates = sys.argv[1:]
@@ -27,7 +33,7 @@ http {{
   uwsgi_temp_path {0}; scgi_temp_path {0};
   server {{
     listen 127.0.0.1:{1}; listen 127.0.0.1:{2} http2; listen 127.0.0.1:{3} ssl http2;
-    ssl_certificate {0}/server.pem; ssl_certificate_key {0}/server.key;
+    ssl_certificate {0}/server.pem; ssl_certificate_key {0}/server.key; ssl_protocols TLSv1.2;
     root {0}; dav_methods PUT; keepalive_requests 2;
     location /moved {{ return 302 /file; }}
   }}
@@ -88,8 +94,15 @@ def test_curl(folder):
         expect(curl(f"http://{address}/any"), b"hello 1.1 200", "hello world")
 
 
-def fetch(*arguments, body=b""):
-    return subprocess.check_output([http_fetch, *arguments], input=body, timeout=60)
+def fetch(*arguments, body=b"", **variables):
+    own = {name: value for name, value in os.environ.items() if "_proxy" not in name.lower()}
+    return subprocess.check_output([http_fetch, *arguments], input=body, timeout=60,
+                                   env=own | variables)
+
+
+def expect_failure(got, error, words, what):
+    assert got.startswith(error + b" ") and words in got, f"{what}: got {got[:300]!r}"
+    print("ok:", what)
 
 
 def test_nginx(folder):
@@ -118,10 +131,101 @@ def test_nginx(folder):
                        b"%d 200\n" % version + BODY, f"{what}: redirect, gzip")
                 expect(fetch(protocol, "HEAD", url + "/file", *trust), b"%d 200\n" % version,
                        f"{what}: HEAD")
-            expect(fetch("auto", "GET", f"https://localhost:{secure}/", folder / "client.pem"),
-                   b"EIDENTITY\n", "an untrusted certificate")
+            url = f"https://localhost:{secure}/"
+            expect_failure(fetch("auto", "GET", url, folder / "client.pem"), b"EIDENTITY",
+                           b"certificate", "an untrusted certificate")
+            expect_failure(fetch("tls13", "GET", url, folder / "ca.pem"), b"EPROTO",
+                           b"TLS version", "require_tls13")
         finally:
             nginx.kill()
+
+
+class Proxy(socketserver.StreamRequestHandler):
+    """Sends everything to `backend`, whatever host is asked for, and notes the first line."""
+    rbufsize = 0
+    backend = None
+    lines = []
+
+    def handle(self):
+        head = b""
+        while not head.endswith(b"\r\n\r\n") and (line := self.rfile.readline()):
+            head += line
+        self.lines.append(head.split(b"\r\n")[0].decode())
+        if b"Proxy-Authorization: Basic YW5uOnBAcys=\r\n" not in head:  # ann:p@s+
+            self.wfile.write(b"HTTP/1.1 407 No\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+            return
+        with socket.create_connection(self.backend) as far, contextlib.suppress(ConnectionError):
+            if head.startswith(b"CONNECT "):
+                self.wfile.write(b"HTTP/1.0 200 Connection established\r\n\r\n")
+            else:
+                far.sendall(head)
+            other = {far: self.request, self.request: far}
+            while data := (ready := select.select(list(other), [], [])[0][0]).recv(65536):
+                other[ready].sendall(data)
+
+
+def through_proxy(address, line, *arguments, **variables):
+    """Returns what the client prints, after checking what the proxy was asked for."""
+    Proxy.backend = ("127.0.0.1", int(address.split(":")[1]))
+    Proxy.lines.clear()
+    got = fetch(*arguments, **variables)
+    expect(sorted(set(Proxy.lines)), [line] if line else [], f"the proxy got {line}")
+    return got
+
+
+def test_proxy(folder):
+    trust = folder / "ca.pem"
+    with (socketserver.ThreadingTCPServer(("127.0.0.1", 0), Proxy) as server,
+          example("http_server", "0") as (_, plain),
+          example("http_server", "0", folder / "server.pem", folder / "server.key") as (_, secure)):
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        anonymous = f"127.0.0.1:{server.server_address[1]}"
+        proxy = f"http://ann:p%40s+@{anonymous}/"
+        expect(through_proxy(plain, f"GET http://{plain}/?a HTTP/1.1", "auto", "GET",
+                             f"http://{plain}?a", HTTP_PROXY=proxy), b"11 200\nhello", "http")
+        tunnel = f"CONNECT {secure} HTTP/1.1"
+        for protocol, version in ("1", 11), ("auto", 20):
+            expect(through_proxy(secure, tunnel, protocol, "GET", f"https://{secure}", trust,
+                                 https_proxy=proxy), b"%d 200\nhello" % version, "https")
+        expect(through_proxy(plain, f"CONNECT {plain} HTTP/1.1", "2", "GET", f"http://{plain}",
+                             http_proxy=proxy), b"20 200\nhello", "HTTP/2 without TLS")
+        expect_failure(through_proxy(secure, tunnel, "auto", "GET", f"https://{secure}", trust,
+                                     HTTPS_PROXY=anonymous), b"EREFUSED", b"407", "no password")
+        for variables in [{"HTTPS_PROXY": proxy}, {"HTTP_PROXY": proxy, "REQUEST_METHOD": "GET"},
+                          {"HTTP_PROXY": proxy, "NO_PROXY": "a.test, 127.0.0.0/8"}]:
+            expect(through_proxy(plain, None, "auto", "GET", f"http://{plain}", **variables),
+                   b"11 200\nhello", f"direct with {list(variables)}")
+        expect(fetch("auto", "GET", f"http://{plain}", HTTP_PROXY=f"socks5://{anonymous}"),
+               b"EINVALID \n", "another kind of proxy")
+        server.shutdown()
+
+
+def test_renewal(folder):
+    chain, key = folder / "live.pem", folder / "live.key"
+
+    def install(name):
+        shutil.copy(folder / f"{name}.pem", chain)
+        shutil.copy(folder / f"{name}.key", key)
+
+    def serves(name):
+        served = ssl.get_server_certificate(("127.0.0.1", int(address.split(":")[1])))
+        wanted = (folder / f"{name}.pem").read_text()
+        return ssl.PEM_cert_to_DER_cert(served) == ssl.PEM_cert_to_DER_cert(wanted)
+
+    def await_served(name):
+        deadline = time.monotonic() + 60
+        while not serves(name):
+            assert time.monotonic() < deadline, f"{name}.pem is not served"
+            time.sleep(0.05)
+
+    install("server")
+    with example("http_server", "0", chain, key) as (server, address):
+        assert serves("server")
+        install("client")
+        await_served("client")
+        install("server")
+        server.send_signal(signal.SIGHUP)
+        await_served("server")
 
 
 def resident_bytes(pid):
@@ -151,7 +255,7 @@ def test_idle(_):
         assert each <= 16 or resource.getpagesize() > 4096
 
 
-if part != "idle" and not shutil.which(part):
+if part in ("curl", "nginx") and not shutil.which(part):
     print(f"SKIP: {part} is missing")
     sys.exit(77)
 with tempfile.TemporaryDirectory() as name:

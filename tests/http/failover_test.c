@@ -1,0 +1,244 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: no request is lost or executed twice while servers close connections, refuse streams,
+ * freeze or come and go, and a request that cannot be served says why. */
+#include "skein/dns.h"
+#include "skein/file.h"
+#include "tests/http/fixture.h"
+
+#define CALLER_COUNT 40
+#define ROUND_COUNT 10
+
+static int
+count_request(struct skein_http_exchange *x, void *counter)
+{
+    ++*(counter ? (unsigned *)counter : &rig.count);
+    return 0;
+}
+
+static int
+count_slowly(struct skein_http_exchange *x, void *arg)
+{
+    rig.count++;
+    return skein_sleep(skein_deadline_in(100 * MS));
+}
+
+static struct skein_http_server *
+start_counting(const char *address, unsigned *counter)
+{
+    struct skein_http_server *server;
+    struct skein_http_server_options options = rig.server_options;
+    options.listen = address;
+    options.handler = count_request;
+    options.arg = counter;
+    REQUIRE(skein_http_server_start(&server, &options, NULL) == 0);
+    return server;
+}
+
+/* Accepts connections in the kernel, as a stopped process does. */
+static int
+listen_only(const char *address)
+{
+    struct skein_endpoint endpoint;
+    char why[128];
+    REQUIRE(skein_net_parse(address, &endpoint, why) == 0);
+    int handle = skein_net_listen(&endpoint, NULL);
+    REQUIRE(handle >= 0);
+    return handle;
+}
+
+static void
+post_many(void *arg)
+{
+    for (int i = 0; i < ROUND_COUNT; i++)
+        FINISH(rig_fetch("POST", "/count", NULL, "body"), 200, "");
+}
+
+static void
+post_from_all_callers(void)
+{
+    for (int i = 0; i < CALLER_COUNT; i++)
+        rig_spawn(post_many, NULL);
+    skein_scope_join(&rig.fibers);
+    EXPECT(rig.count == CALLER_COUNT * ROUND_COUNT);
+}
+
+static void
+closed_connection_is_not_used(void)
+{
+    char address[SKEIN_ENDPOINT_TEXT_BYTES];
+    rig.client_options.pool.trust_ns = SKEIN_NEVER;
+    rig.client_options.pool.retry.attempt_count_max = 1;
+    rig_start();
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    for (unsigned i = 1; i <= 4; i++) {
+        skein_http_server_stop(rig.server, 0);
+        rig.server = start_counting(skein_net_format(&rig.endpoint, address), &rig.count);
+        if (rig.simulated)
+            (void)skein_sleep(skein_deadline_in(50 * MS)); /* the FIN crosses the network */
+        FINISH(rig_fetch(i % 2 ? "POST" : "GET", "/", NULL, NULL), 200, "");
+        EXPECT(rig.count == i);
+    }
+}
+
+static int
+refuse_thrice(struct skein_http_exchange *x, void *arg)
+{
+    if (++rig.done_count % 4 != 0 || skein_http_query(x, "always"))
+        skein_http_abort(x, SKEIN_HTTP_RESET_REFUSED_STREAM);
+    return 0;
+}
+
+static void
+refusals_cost_no_budget(void)
+{
+    rig_route("POST", "/refuse", refuse_thrice);
+    rig.client_options.pool.retry.attempt_count_max = 1;
+    rig_start();
+    for (int i = 0; i < 30; i++)
+        FINISH(rig_fetch("POST", "/refuse", NULL, "body"), 200, "");
+    rig.done_count = 0;
+    FINISH(rig_fetch("POST", "/refuse?always", NULL, "body"), -SKEIN_EAGAIN, NULL);
+    EXPECT(rig.done_count < 20);
+}
+
+static void
+server_replaces_connections(void)
+{
+    rig_route("POST", "/count", count_slowly);
+    rig.server_options.age_ns_max = 150 * MS;
+    rig.client_options.pool.retry.attempt_count_max = 1;
+    rig.client_options.pool.conn_count_max = 1;
+    rig_start();
+    post_from_all_callers();
+}
+
+static void
+callers_wait_for_a_stream(void)
+{
+    rig_route("POST", "/count", count_slowly);
+    rig.server_options.stream_count_max = 3;
+    rig.client_options.pool.retry.attempt_count_max = 1;
+    rig.client_options.pool.conn_count_max = 2;
+    rig_start();
+    post_from_all_callers();
+}
+
+static void
+frozen_address_is_passed_over(void)
+{
+    const char *backends[] = {"10.0.0.1:8001", "10.0.0.1:8002", "10.0.0.1:8003"};
+    int frozen[] = {listen_only(backends[0]), listen_only(backends[1])};
+    struct skein_http_server *server = start_counting(backends[2], &rig.count);
+    rig.client_options.backends = backends;
+    rig.client_options.backend_count = 3;
+    rig_start();
+    for (int i = 0; i < 100; i++) {
+        uint64_t begun_ns = skein_now_ns();
+        FINISH(rig_fetch("POST", "/", NULL, "body"), 200, "");
+        EXPECT(skein_now_ns() - begun_ns < SECOND);
+        (void)skein_sleep(skein_deadline_in(200 * MS));
+    }
+    EXPECT(rig.count == 100);
+    skein_http_server_stop(server, 0);
+    skein_close(frozen[0]);
+    skein_close(frozen[1]);
+}
+
+static void
+addresses_of_a_name_share_the_load(void)
+{
+    struct skein_dns_entry entries[] = {{"all.test", {.ip = {[10] = 255, 255, 127, 0, 0, 1}}},
+                                        {"all.test", {.ip = {[10] = 255, 255, 127, 0, 0, 2}}}};
+    struct skein_dns_options dns_options = SKEIN_DNS_OPTIONS_INIT;
+    char text[64];
+    dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
+    dns_options.entries = entries;
+    dns_options.entry_count = 2;
+    REQUIRE(skein_dns_open(&rig.client_options.dns, &dns_options) == 0);
+    rig_route("POST", "/count", count_request);
+    rig_start();
+    snprintf(text, sizeof(text), "127.0.0.2:%u", rig.endpoint.addr.port);
+    struct skein_http_server *second = start_counting(text, &rig.done_count);
+    snprintf(text, sizeof(text), "http://all.test:%u/count", rig.endpoint.addr.port);
+    for (uint64_t until_ns = soon(); rig.count < 20 || rig.done_count < 20;) {
+        struct skein_http_exchange *x = NULL;
+        rig.result =
+            skein_http_fetch(rig.client, &(struct skein_http_request){"POST", text}, &x, until_ns);
+        FINISH(x, 200, "");
+        if (!x)
+            break;
+    }
+    skein_http_client_close(rig.client);
+    rig.client = NULL;
+    skein_http_server_stop(second, 0);
+    skein_dns_close(rig.client_options.dns);
+}
+
+/* Answers without taking the body, and then neither reads nor ends the connection. */
+static int
+refuse_upload(struct skein_http_exchange *x, void *arg)
+{
+    int rc = skein_http_reply_text(x, 413, "too much");
+    while (rc == 0 && rig.done_count == 0)
+        rc = skein_sleep(skein_deadline_in(MS));
+    return rc;
+}
+
+static void
+early_answer(void)
+{
+    const size_t bytes = 15 << 20;
+    struct skein_http_exchange *x = NULL;
+    char *body = mem_zalloc(bytes);
+    rig_route("POST", "/upload", refuse_upload);
+    rig_start();
+    struct skein_http_request request = {"POST", rig_url("/upload"), NULL, 0, body, bytes};
+    rig.result = skein_http_fetch(rig.client, &request, &x, soon());
+    FINISH(x, 413, "too much");
+    x = rig_begin("POST", "/upload");
+    EXPECT(skein_http_write(x, body, bytes, soon()) == -EPIPE);
+    FINISH(x, 413, "too much");
+    rig.done_count = 1;
+    mem_free(body);
+}
+
+static void
+expect_failure(const char *url, int rc, const char *words)
+{
+    char why[SKEIN_WHY_BYTES] = "";
+    struct skein_http_exchange *x;
+    struct skein_http_request request = {.url = url, .out_why = why};
+    if (!EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == rc && strstr(why, words)))
+        fprintf(stderr, "    for %s: %s\n", url, why);
+}
+
+static void
+failures_are_explained(void)
+{
+    rig.server_options.http2 = false;
+    rig_start();
+    expect_failure("example.org/", -SKEIN_EINVALID, "the URL must be");
+    expect_failure("http://10.0.0.1:1/", -ECONNREFUSED, "10.0.0.1 port 1: Connection refused");
+    if (rig.version == 11)
+        return;
+    int frozen = listen_only("10.0.0.1:8001");
+    expect_failure("http://10.0.0.1:8001/", -SKEIN_ETIMEDOUT, "accepts but does not answer");
+    skein_close(frozen);
+    expect_failure(rig_url("/"), -ECONNRESET, "check that the server speaks HTTP/2");
+}
+
+int
+main(int argc, char **argv)
+{
+    static const struct rig_case cases[] = {
+        {"closed_connection_is_not_used", closed_connection_is_not_used, 0},
+        {"refusals_cost_no_budget", refusals_cost_no_budget, ONLY_H2 | IN_SIMULATOR},
+        {"server_replaces_connections", server_replaces_connections, IN_SIMULATOR},
+        {"callers_wait_for_a_stream", callers_wait_for_a_stream, IN_SIMULATOR},
+        {"frozen_address_is_passed_over", frozen_address_is_passed_over, ONLY_H2 | IN_SIMULATOR},
+        {"addresses_of_a_name_share_the_load", addresses_of_a_name_share_the_load, ON_KERNEL},
+        {"early_answer", early_answer, ALL_TRANSPORTS},
+        {"failures_are_explained", failures_are_explained, IN_SIMULATOR},
+    };
+    return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
+}

@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: both sides notice a vanished peer and keep a quiet one, within gRPC's ping policy; old
+ * connections are replaced; and WebSockets are told to go away. */
+#include "skein/websocket.h"
+#include "tests/http/fixture.h"
+
+enum { FRAME_SETTINGS = 4, FRAME_PING = 6, FLAG_ACK = 1 };
+
+/* A link between the client and the server that counts the client's probes, and can be cut. */
+static struct wire {
+    struct skein_stream *near, *far;
+    bool cut;
+    unsigned ping_count, settings_count;
+} wire;
+
+static void
+carry_frames(void *arg)
+{
+    static uint8_t frame[9 + 16384];
+    int rc = skein_stream_read_all(wire.near, frame, 24, SKEIN_NEVER);
+    for (size_t bytes = 24; rc == 0;) {
+        if (!wire.cut && skein_stream_write(wire.far, frame, bytes, SKEIN_NEVER) < 0)
+            break;
+        if (skein_stream_read_all(wire.near, frame, 9, SKEIN_NEVER) < 0)
+            break;
+        wire.ping_count += frame[3] == FRAME_PING && !(frame[4] & FLAG_ACK);
+        wire.settings_count += frame[3] == FRAME_SETTINGS && !(frame[4] & FLAG_ACK);
+        bytes = 9 + (size_t)(frame[1] << 8 | frame[2]);
+        rc = skein_stream_read_all(wire.near, frame + 9, bytes - 9, SKEIN_NEVER);
+    }
+    if (!wire.cut)
+        (void)!skein_stream_shutdown(wire.far, SKEIN_NEVER);
+}
+
+static void
+carry_both_ways(void *arg)
+{
+    struct skein_scope scope;
+    char data[4096];
+    skein_scope_init(&scope);
+    REQUIRE(skein_spawn(&scope, "frames", carry_frames, NULL, SKEIN_STACK_SMALL) == 0);
+    for (ssize_t n; (n = skein_stream_read(wire.far, data, sizeof(data), SKEIN_NEVER)) > 0;)
+        if (!wire.cut)
+            (void)!skein_stream_write(wire.near, data, (size_t)n, SKEIN_NEVER);
+    skein_scope_join(&scope);
+    skein_stream_close(wire.near);
+    skein_stream_close(wire.far);
+}
+
+static int
+connect_link(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_stream *ends[2];
+    REQUIRE(skein_stream_pipe(ends, 0) == 0);
+    wire = (struct wire){.near = ends[1], .far = rig_connect("")};
+    rig_spawn(carry_both_ways, NULL);
+    *out_stream = ends[0];
+    return 0;
+}
+
+static int
+hang(struct skein_http_exchange *x, void *arg)
+{
+    rig.count++;
+    int rc = skein_sleep(SKEIN_NEVER);
+    rig.done_count++;
+    return rc;
+}
+
+static struct skein_http_exchange *
+begin_hanging(void)
+{
+    struct skein_http_exchange *x = rig_begin("GET", "/hang");
+    EXPECT(skein_http_end(x, NULL, 0, soon()) == 0);
+    return x;
+}
+
+static void
+expect_elapsed(uint64_t begun_ns, uint64_t seconds_min, uint64_t seconds_max)
+{
+    uint64_t seconds = (skein_now_ns() - begun_ns) / SECOND;
+    if (!EXPECT(seconds >= seconds_min && seconds <= seconds_max))
+        fprintf(stderr, "    took %u s\n", (unsigned)seconds);
+}
+
+static void
+vanished_peers(void)
+{
+    rig_route("GET", "/hang", hang);
+    rig.client_options.connect = connect_link;
+    rig_start();
+    struct skein_http_exchange *x = begin_hanging();
+    WAIT_UNTIL(rig.count == 1);
+    uint64_t begun_ns = skein_now_ns();
+    wire.cut = true;
+    EXPECT(skein_http_await(x, soon()) == -ECONNRESET);
+    expect_elapsed(begun_ns, 79, 83);
+    skein_http_close(x);
+    WAIT_UNTIL(rig.done_count == 1);
+    expect_elapsed(begun_ns, 94, 100);
+}
+
+static void
+quiet_peers(void)
+{
+    rig_route("GET", "/hang", hang);
+    rig.client_options.connect = connect_link;
+    rig.client_options.ping_ns = 10 * SECOND;
+    rig.client_options.ping_timeout_ns = rig.server_options.ping_timeout_ns = SECOND;
+    rig.server_options.ping_ns = 25 * SECOND;
+    rig_start();
+    struct skein_http_exchange *quiet = begin_hanging();
+    for (int i = 0; i < 10; i++) {
+        struct skein_http_exchange *x = begin_hanging();
+        EXPECT(skein_http_await(x, skein_deadline_in(SECOND)) == -SKEIN_ETIMEDOUT);
+        skein_http_close(x);
+    }
+    EXPECT(skein_http_await(quiet, skein_deadline_in(600 * SECOND)) == -SKEIN_ETIMEDOUT);
+    EXPECT(rig.done_count == 10 && wire.ping_count == 1 && wire.settings_count > 50);
+    /* Data from the server allows another ping. */
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    WAIT_UNTIL(wire.ping_count == 2);
+    skein_http_close(quiet);
+}
+
+static int
+note_connection(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_endpoint peer;
+    EXPECT(skein_http_peer(x, &peer) == 0);
+    rig.count += peer.addr.port != rig.done_count;
+    rig.done_count = peer.addr.port;
+    return 0;
+}
+
+static void
+expect_replaced_every_ten_seconds(void)
+{
+    rig_route("POST", "/port", note_connection);
+    rig_start();
+    for (int i = 0; i < 200; i++) {
+        FINISH(rig_fetch("POST", "/port", NULL, NULL), 200, "");
+        (void)skein_sleep(skein_deadline_in(SECOND / 2));
+    }
+    EXPECT(rig.count >= 8 && rig.count <= 12);
+}
+
+static void
+age_on_the_server(void)
+{
+    rig.server_options.age_ns_max = 10 * SECOND;
+    expect_replaced_every_ten_seconds();
+}
+
+static void
+age_on_the_client(void)
+{
+    rig.client_options.pool.lifetime_ns_max = 10 * SECOND;
+    expect_replaced_every_ten_seconds();
+}
+
+static void
+grace_after_the_age(void)
+{
+    rig_route("GET", "/hang", hang);
+    rig.client_options.pool.lifetime_ns_max = 5 * SECOND; /* this never cuts a request */
+    rig.server_options.age_ns_max = 10 * SECOND;
+    rig.server_options.age_grace_ns = 30 * SECOND;
+    rig_start();
+    uint64_t begun_ns = skein_now_ns();
+    struct skein_http_exchange *x = begin_hanging();
+    EXPECT(skein_http_await(x, soon()) == -ECONNRESET);
+    expect_elapsed(begun_ns, 39, 41);
+    skein_http_close(x);
+    WAIT_UNTIL(rig.done_count == 1);
+}
+
+/* ---- WebSocket ---- */
+
+/* Takes a second to echo a message. After the message "push" it only sends. */
+static int
+slow_echo(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_ws_options options = SKEIN_WS_OPTIONS_INIT;
+    struct skein_ws_message m;
+    struct skein_ws *ws;
+    options.age_ns_max = skein_http_query(x, "age") ? 100 * SECOND : 0;
+    options.ignore_server_stop = skein_http_query(x, "stay") != NULL;
+    int rc = skein_ws_accept(x, &options, &ws);
+    if (rc < 0)
+        return rc;
+    while (rc == 0 && skein_ws_recv(ws, &m, SKEIN_NEVER) == 0) {
+        rig.count++;
+        do {
+            if ((rc = skein_sleep(skein_deadline_in(SECOND))) == 0)
+                rc = skein_ws_send(ws, m.type, m.data, m.count, SKEIN_NEVER);
+        } while (rc == 0 && strcmp(m.data, "push") == 0);
+    }
+    skein_ws_close(ws, skein_deadline_in(SECOND));
+    return 0;
+}
+
+static struct skein_ws *
+connect_ws(const char *target, const char *message)
+{
+    char url[sizeof(rig.url)];
+    struct skein_ws *ws;
+    snprintf(url, sizeof(url), "ws%s", rig_url(target) + strlen("http"));
+    REQUIRE(skein_ws_connect(rig.client, &(struct skein_http_request){.url = url}, NULL, &ws, NULL,
+                             soon()) == 0);
+    EXPECT(!message || skein_ws_send(ws, SKEIN_WS_TEXT, message, strlen(message), soon()) == 0);
+    return ws;
+}
+
+/* Returns the number of messages that came first. */
+static unsigned
+expect_going_away(struct skein_ws *ws)
+{
+    struct skein_ws_message m;
+    struct skein_ws_info info;
+    unsigned count = 0;
+    while (skein_ws_recv(ws, &m, soon()) == 0)
+        count++;
+    skein_ws_info(ws, &info);
+    EXPECT(info.close_code == SKEIN_WS_GOING_AWAY);
+    skein_ws_close(ws, soon());
+    return count;
+}
+
+static void
+stop_server(void *arg)
+{
+    skein_http_server_stop(rig.server, skein_deadline_in(60 * SECOND));
+    rig.server = NULL;
+}
+
+static void
+websockets_at_a_stop(void)
+{
+    rig_route("GET", "/ws", slow_echo);
+    rig_start();
+    struct skein_ws *idle = connect_ws("/ws", NULL), *deaf = connect_ws("/ws", NULL);
+    struct skein_ws *busy = connect_ws("/ws", "work"), *pushed = connect_ws("/ws", "push");
+    WAIT_UNTIL(rig.count == 2);
+    uint64_t begun_ns = skein_now_ns();
+    rig_spawn(stop_server, NULL);
+    EXPECT(expect_going_away(idle) == 0);
+    expect_elapsed(begun_ns, 0, 0);
+    EXPECT(expect_going_away(busy) == 1);
+    EXPECT(expect_going_away(pushed) >= 2);
+    skein_scope_join(&rig.fibers);
+    expect_elapsed(begun_ns, 3, 5);
+    skein_ws_close(deaf, 0);
+}
+
+static void
+websocket_that_stays(void)
+{
+    struct skein_ws_message m;
+    rig_route("GET", "/ws", slow_echo);
+    rig_start();
+    struct skein_ws *ws = connect_ws("/ws?stay", NULL);
+    rig_spawn(stop_server, NULL);
+    EXPECT(skein_ws_recv(ws, &m, skein_deadline_in(50 * SECOND)) == -SKEIN_ETIMEDOUT);
+    skein_ws_close(ws, soon());
+}
+
+static void
+websocket_age(void)
+{
+    rig_route("GET", "/ws", slow_echo);
+    rig_start();
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(expect_going_away(connect_ws("/ws?age", "work")) == 1);
+    expect_elapsed(begun_ns, 90, 110);
+}
+
+int
+main(int argc, char **argv)
+{
+    static const struct rig_case cases[] = {
+        {"vanished_peers", vanished_peers, ONLY_H2 | IN_SIMULATOR},
+        {"quiet_peers", quiet_peers, ONLY_H2 | IN_SIMULATOR},
+        {"age_on_the_server", age_on_the_server, IN_SIMULATOR},
+        {"age_on_the_client", age_on_the_client, IN_SIMULATOR},
+        {"grace_after_the_age", grace_after_the_age, ONLY_H2 | IN_SIMULATOR},
+        {"websockets_at_a_stop", websockets_at_a_stop, ONLY_H1 | IN_SIMULATOR},
+        {"websocket_that_stays", websocket_that_stays, ONLY_H1 | IN_SIMULATOR},
+        {"websocket_age", websocket_age, ONLY_H1 | IN_SIMULATOR},
+    };
+    return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
+}
