@@ -216,7 +216,11 @@ process_ended(struct sim_node *node, int code)
     }
     if (is_refusal(code)) {
         node->refusals++;
-        if (!node->damaged) {
+        /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum
+         * (docs/design/0005-membership-of-disks.md), which yields. */
+        bool has_yielded = cluster->fault_counts[SIM_FAULT_WIPE] > 0 &&
+                           strstr(node->why, "has met an older cluster") != NULL;
+        if (!node->damaged && !has_yielded) {
             sim_violation(cluster, SIM_SAFETY, "node %u refuses a directory nobody damaged: %s",
                           node->host->number, node->why);
             return;

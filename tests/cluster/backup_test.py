@@ -137,7 +137,10 @@ def sample():
         snapshot(store, "load", SAMPLE, "--replace", "--connect", store.connect())
         same(content(store, 1), wanted)
         assert "index" in snapshot(store, "save", store.dir / "plain", "--connect", store.connect())
-        refused(store, 1, "use a plain restore", "load", store.dir / "plain", "--connect", store.connect())
+        refused(store, 1, "give --replace", "load", store.dir / "plain", "--connect", store.connect())
+        store.pipeline(1, ["FLUSHALL", "FUNCTION FLUSH"])
+        snapshot(store, "load", store.dir / "plain", "--connect", store.connect())
+        same(content(store, 1), wanted)
     with restored(SAMPLE, 1, "--store", "lmdb", "--groups", "2", options=("--groups", 2)) as store:
         same(content(store, 1), wanted)
         assert token_names(store) == ["kept"] and not store.map()["partitioned"]

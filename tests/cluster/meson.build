@@ -15,7 +15,7 @@ endforeach
 
 foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
     'return': 'soak', 'witness': 'long', 'witness_by_hand': 'soak', 'example': 'soak',
-    'stuck': 'soak', 'compose': 'soak', 'kubernetes': 'soak'}
+    'founder': 'soak', 'stuck': 'soak', 'compose': 'soak', 'kubernetes': 'soak'}
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
     depends: example_cluster, suite: ['program', tier], timeout: 600)
 endforeach

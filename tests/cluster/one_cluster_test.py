@@ -36,23 +36,15 @@ def start_alone(site, *flags):
     site.serve(1, "--node", 1, "--peers", f"1={site.address(1)}", *flags)
 
 
-def lose_the_founder(site, start):
-    """Node 1 has founded the cluster by its first start, and gets the same flags again."""
-    site.write(1, "lock", "first")
+def meet_the_founder(site, start, start_others):
+    """While the others are down it cannot know. Once they are back it stops, permanently."""
+    site.kill_all()
     site.empty(1)
-    site.expect(2, "lock", "first")
-    start()
-    site.await_failure(1, EMPTIED)
-    await_report(site, [2, 3])
-
-    # While the others are out of reach it cannot know. Once they are back it stops, permanently.
-    site.signal([2, 3], signal.SIGTERM)
-    for node in (2, 3):
-        site.await_exit(node)
     start()
     site.write(1, "lock", "second")
-    site.resume()
+    start_others()
     site.await_failure(1, YIELDED)
+    await_report(site, [2, 3])
     site.expect(2, "lock", "first")
     os.remove(site.dir / "1.log")
     start()
@@ -61,10 +53,16 @@ def lose_the_founder(site, start):
 
 
 def emptied_founder():
+    """Node 1 has founded the cluster by its first start, and gets the same flags again."""
     with opened(Tickets) as site:
         site.found(join=False)
-        site.resume = lambda: [site.serve(n, "--ticket-file", site.dir / f"{n}.ticket") for n in (2, 3)]
-        lose_the_founder(site, lambda: site.start(1))
+        site.write(1, "lock", "first")
+        site.empty(1)
+        site.expect(2, "lock", "first")
+        site.start(1)
+        site.await_failure(1, EMPTIED)
+        meet_the_founder(site, lambda: site.start(1), lambda: [
+            site.serve(node, "--ticket-file", site.dir / f"{node}.ticket") for node in (2, 3)])
         site.replace(1)
         site.expect(1, "lock", "first")
 
@@ -75,8 +73,8 @@ def emptied_plaintext_founder():
         site.start(1)
         site.grow(2)
         site.grow(3)
-        site.resume = lambda: [site.start(node) for node in (2, 3)]
-        lose_the_founder(site, lambda: start_alone(site))
+        site.write(1, "lock", "first")
+        meet_the_founder(site, lambda: start_alone(site), lambda: [site.start(node) for node in (2, 3)])
         # The message's advice: without the file, and alone, the younger cluster has its data.
         site.kill_all()
         os.remove(site.data(1) / "yielded")

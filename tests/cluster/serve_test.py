@@ -350,6 +350,21 @@ def test_witness_by_hand():
     await_roles(nodes[0], {nodes[0].ip: "voter", nodes[1].ip: "voter", witness.ip: "witness"})
 
 
+def test_founder():
+    """On a network, an emptied founder without a key hears the members before it founds again."""
+    def arguments(number, *more):
+        return ["--node", str(number), "--data", "data", *more, "--peers",
+                ",".join(f"{i}=10.9.0.{10 + i}:7101" for i in range(1, number + 1))]
+    founder = Node(1, arguments(1))
+    for number in (2, 3):
+        Node(number, arguments(number, "--join"))
+        assert founder.cluster("add", f"{number}=10.9.0.{10 + number}:7101", "--wait").returncode == 0
+    founder.kill()
+    shutil.rmtree(founder.dir / "data")
+    founder.start()
+    assert founder.process.wait(timeout=120) == 1 and "no second cluster is founded" in founder.log()
+
+
 def test_example():
     os.environ["CLUSTER_SECRET"] = SECRET
     program = [os.path.join(os.path.dirname(skein), "examples/cluster_hello")]

@@ -388,7 +388,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);
     }
-    if (options->awaits_members && tcp->self.addr.port)
+    /* Plaintext on loopback is for development, where a quick first start is worth more. */
+    if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
         tcp->base.await_members_ns = options->key ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS;
     skein_scope_init(&tcp->scope);
     list_init(&tcp->inbounds);
