@@ -2,8 +2,10 @@
 """Every pattern that libzmq has, in both roles, with either side listening, over tcp and ipc; and
 PLAIN and CURVE. Usage: zmq_test.py SKEIN [FUNCTION...]"""
 
+import contextlib
 import itertools
 import json
+import subprocess
 import sys
 
 import harness
@@ -139,6 +141,66 @@ def secure_zmq_server(case, mechanism, admitted):
     assert skein.finish() == [LONG]
 
 
+def start_proxy(case, sockets):
+    proxy, front = case.listen("proxy", sockets, "--back-listen", "tcp://127.0.0.1:*")
+    return proxy, front, proxy.error_line().split()[-1]
+
+
+def proxies_requests(case):
+    proxy, front, back = start_proxy(case, "router-dealer")
+    client, worker = libzmq.Socket(case, "req"), libzmq.Socket(case, "rep")
+    client.connect(front)
+    worker.connect(back)
+    client.send(b"two", b"parts")
+    assert worker.recv() == [b"two", b"parts"]
+    worker.send(b"", b"answer")
+    assert client.recv() == [b"", b"answer"]
+    proxy.stop()
+
+
+def proxies_publications(case):
+    proxy, front, back = start_proxy(case, "xsub-xpub")
+    source, sink = libzmq.Socket(case, "xpub"), libzmq.Socket(case, "sub", subscribe="weather")
+    source.connect(front)
+    sink.connect(back)
+    assert source.recv() == [b"\1weather"]
+    for parts in [b"weather 21"], [b"weather", b"21"], [b"weather.rome", b"", b"7"]:
+        source.send(*parts)
+        assert sink.recv() == parts
+    proxy.stop()
+
+
+def proxies_jobs(case):
+    proxy, front, back = start_proxy(case, "pull-push")
+    sink = libzmq.Socket(case, "pull")
+    sink.connect(back)
+    case.skein("push", "--connect", front, "--data", "job").finish()
+    assert sink.recv() == [b"job"]
+    proxy.stop()
+
+
+def skein_names_itself(case):
+    router, url = libzmq.Socket(case, "router"), case.url("tcp")
+    router.bind(url)
+    words = ["--routing-id", "worker-7", "--data", "ready", "--dialect", "zmtp"]
+    skein = case.skein("dealer", "--connect", url, *words)
+    assert router.recv() == [b"worker-7", b"ready"]
+    router.send(b"worker-7", b"job")
+    assert skein.finish() == ["job"]
+
+
+def skein_waits_for_a_slow_worker(case):
+    """libzmq stops reading at 1,000 messages, and on ipc:// drops the rest if the sender closes."""
+    worker = libzmq.Socket(case, "pull")
+    skein = link(case, "ipc", False, worker, "push", "--data", "x" * 20, "--count", 3000)
+    worker.recv()
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        assert skein.child.wait(timeout=1) is None, "it closed too early"
+    for _ in range(2999):
+        worker.recv()
+    skein.finish()
+
+
 SHAPES = [
     (skein_requests, "rep"),
     (skein_requests, "router"),
@@ -158,6 +220,8 @@ harness.run(
         (shape[0], transport, listens, *shape[1:])
         for shape, transport, listens in itertools.product(SHAPES, ["tcp", "ipc"], [True, False])
     ]
+    + [(proxies_requests,), (proxies_publications,), (proxies_jobs,)]
+    + [(skein_names_itself,), (skein_waits_for_a_slow_worker,)]
     + [(secure_skein_server, mechanism) for mechanism in ["plain", "curve"]]
     + [(secure_zmq_server, *row) for row in itertools.product(["plain", "curve"], [True, False])]
 )

@@ -12,8 +12,10 @@ enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE };
 #define HELLO_PREFIXES 2u
 #define HELLO_TRACES 4u
 #define HELLO_SHAPES 8u
+#define HELLO_BUSY 16u
 #define STATUS_BYTES 20
 #define STATUS_ANSWER 1u
+#define STATUS_BUSY 2u
 #define SETTLE_BYTES 16
 
 #define LEDGER_COUNT 256
@@ -173,6 +175,14 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 
 /* ---- HELLO ---- */
 
+/* While a peer is busy, only TCP notices its death, which takes minutes. That is too long for
+ * requests, and for an application that has chosen a timeout. */
+static bool
+accepts_busy(const struct msg_peer *peer)
+{
+    return !peer->socket->heartbeat_chosen && !has_outcomes(peer);
+}
+
 void
 msg_control_put_hello(struct msg_peer *peer)
 {
@@ -193,7 +203,8 @@ msg_control_put_hello(struct msg_peer *peer)
     *at++ = VERSION;
     *at++ = (uint8_t)socket->pattern;
     at = frame_store(at,
-                     HELLO_TRACES | HELLO_SHAPES | (options->resend ? HELLO_RESENDS : 0) |
+                     HELLO_TRACES | HELLO_SHAPES | (accepts_busy(peer) ? HELLO_BUSY : 0) |
+                         (options->resend ? HELLO_RESENDS : 0) |
                          (options->prefix_topics ? HELLO_PREFIXES : 0),
                      2);
     at = frame_store(at, msg_min(options->heartbeat_ns / MSG_MS, UINT32_MAX), 4);
@@ -226,6 +237,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     control->prefixes = flags & HELLO_PREFIXES;
     control->takes_traces = flags & HELLO_TRACES;
     control->takes_shapes = flags & HELLO_SHAPES;
+    control->takes_busy = flags & HELLO_BUSY;
     if (body_bytes > HELLO_BYTES && body[HELLO_BYTES] < body_bytes - HELLO_BYTES)
         msg_router_name(peer, skein_bytes_static(body + HELLO_BYTES + 1, body[HELLO_BYTES]));
     /* Mixed with the identity, so that nobody gets another client's replies by naming its id. */
@@ -276,8 +288,9 @@ msg_control_before_write(struct msg_peer *peer)
     if (!peer->extended || !(farewell || control->status_due))
         return;
     control->status_due = false;
-    uint8_t *at =
-        put_control(peer, CONTROL_STATUS, control->farewell_sent ? STATUS_ANSWER : 0, STATUS_BYTES);
+    uint32_t flags =
+        (control->farewell_sent ? STATUS_ANSWER : 0) | (control->is_busy ? STATUS_BUSY : 0);
+    uint8_t *at = put_control(peer, CONTROL_STATUS, flags, STATUS_BYTES);
     if (!at)
         return;
     at = frame_store(at, control->read_count, 8);
@@ -296,6 +309,7 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
         return;
     }
     control->confirmed_count = read_count;
+    control->peer_is_busy = (flags & STATUS_BUSY) && accepts_busy(peer);
     if (peer->role == ROLE_SUBSCRIBE) {
         uint32_t denied_count = (uint32_t)frame_load(body + 16, 4);
         msg_subscriber_on_sequence(peer, (uint32_t)frame_load(body + 8, 4));
@@ -373,6 +387,19 @@ msg_control_start_heartbeats(struct msg_peer *peer)
         skein_timer_arm_periodic(&peer->timer, skein_deadline_in(period_ns), period_ns);
 }
 
+/* The sender may give up waiting for a slow receiver and close. Its kernel still delivers the rest,
+ * unless a heartbeat provokes a reset. So the receiver announces silence while it is behind. */
+void
+msg_control_on_behind(struct msg_peer *peer)
+{
+    struct msg_control *control = &peer->control;
+    control->fell_behind = true;
+    if (control->is_busy || !control->takes_busy || control->heartbeat_ns == SKEIN_NEVER)
+        return;
+    control->is_busy = true;
+    msg_control_send_status(peer);
+}
+
 void
 msg_control_on_pong(struct msg_peer *peer)
 {
@@ -448,8 +475,11 @@ msg_control_on_timer(void *arg)
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
         return;
     }
-    msg_control_send_status(peer);
-    bool expected = peer->extended || probe(peer);
+    control->is_busy &= peer->paused || control->fell_behind;
+    control->fell_behind = false;
+    if (!control->is_busy)
+        msg_control_send_status(peer);
+    bool expected = peer->extended ? !control->peer_is_busy : probe(peer);
     if (!expected || peer->paused || options->heartbeat_ns == SKEIN_NEVER)
         return;
     /* Silence is counted in heartbeats, so a pause of this process does not look like one. */

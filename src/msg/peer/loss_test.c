@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-#include "msg/socket.h"
+#include "msg/peer/peer.h"
 #include "tests/support/msg_fixture.h"
 
 #define TCP "tcp://127.0.0.1:0"
@@ -82,6 +82,36 @@ a_backlog_is_not_probed(void)
     put(push, "\0\3jo", 4);
     skein_stream_close(push);
     EVENTUALLY(msg_test_drops(pull, SKEIN_MSG_DROP_DISCONNECTED) == 1);
+    msg_test_close(pull);
+}
+
+/* The sender gives up and closes, and its kernel holds what the receiver has no room for. */
+static void
+a_slow_receiver_gets_the_rest(void)
+{
+    enum { COUNT = 1000 };
+    static const char job[1000];
+    static const struct skein_socket_option small = {SKEIN_SOCKET_RECV_BUFFER_BYTES, 16384};
+    struct skein_msg_options options = {.heartbeat_ns = 20 * MSG_TEST_MS,
+                                        .heartbeat_timeout_ns = 60000 * MSG_TEST_MS,
+                                        .peer_recv_bytes_max = 1};
+    struct skein_msg_endpoint_options endpoint = {
+        .transport_options = &(struct skein_net_options){.options = &small, .option_count = 1}};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
+    struct skein_msg_socket *push =
+        msg_test_dial(SKEIN_MSG_PUSH, NULL, msg_test_listen(pull, TCP, &endpoint), 0);
+    uint64_t written_count = 0;
+    for (size_t i = 0; i < COUNT && written_count == i; i++) {
+        MUST_BE(skein_msg_send(push, job, sizeof(job), msg_test_soon()), 0);
+        written_count += skein_msg_flush(push, skein_deadline_in(200 * MSG_TEST_MS)) == 0;
+    }
+    EVENTUALLY(push->peers.ready[0]->control.peer_is_busy);
+    MUST_BE(skein_msg_close(push, SKEIN_MSG_NOW, NULL), -SKEIN_ETIMEDOUT);
+    skein_sleep(skein_deadline_in(5 * options.heartbeat_ns));
+    while (written_count-- > 0) {
+        struct skein_msg message = msg_test_recv(pull);
+        skein_msg_release(&message, 1);
+    }
     msg_test_close(pull);
 }
 
@@ -198,6 +228,7 @@ static int
 all_cases(void *arg)
 {
     a_backlog_is_not_probed();
+    a_slow_receiver_gets_the_rest();
     for (enum ending ending = 0; ending < ENDING_COUNT; ending++)
         every_ending_is_counted(ending);
     half_messages_stay_within_the_budget();

@@ -18,6 +18,7 @@
 #define LARGE_BUFFER_BYTES ((size_t)256 << 10)
 /* A message above this size needs a reservation in the socket's budget before it is read. */
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
+#define BEHIND_NS (100 * MSG_MS)
 #define RESERVE_RETRY_NS (250 * MSG_MS)
 
 static size_t
@@ -75,7 +76,8 @@ make_room(struct msg_peer *peer)
     bool fits = input->buffer.buf && (size_t)(input->limit - input->at) >= expected &&
                 (large || (size_t)(input->limit - input->end) >= wanted / 4);
     /* The buffer of a huge message is not kept for smaller ones, which have not reserved it. */
-    if (input->buffer.count > LARGE_BUFFER_BYTES && input->buffer.count / 4 > input->need_bytes)
+    if (input->buffer.count > LARGE_BUFFER_BYTES && input->buffer.count / 4 > input->need_bytes &&
+        input->buffer.count / 4 > input->message_bytes)
         fits = false;
     if (!fits && replace_buffer(peer, wanted > expected ? wanted : expected) < 0)
         return 0;
@@ -150,8 +152,18 @@ release_reservation(struct msg_peer *peer)
 static void
 pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
 {
+    struct msg_input *input = &peer->input;
+    /* While the socket is short of memory, the buffer of the last message is not kept. */
+    if (queue != &peer->resumed && input->reserved_bytes == 0 &&
+        input->buffer.count > LARGE_BUFFER_BYTES && unread_bytes(input) < input->buffer.count / 2 &&
+        replace_buffer(peer, unread_bytes(input)) < 0)
+        return;
     peer->paused = true;
-    int rc = skein_wait(queue, deadline_ns);
+    bool watched = peer->control.takes_busy && !peer->control.fell_behind;
+    int rc = skein_wait(queue, watched ? msg_min(skein_coarse_now_ns() + BEHIND_NS, deadline_ns)
+                                       : deadline_ns);
+    if (rc == -SKEIN_ETIMEDOUT && watched)
+        msg_control_on_behind(peer);
     peer->paused = false;
     peer->control.silent_ns = 0;
     peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
