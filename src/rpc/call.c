@@ -63,6 +63,9 @@ skein_rpc_fail(struct skein_rpc_call *call, int code, const char *format, ...)
 static int
 code_of_reset(uint32_t reset_code)
 {
+    const uint32_t inadequate_security = 12;
+    if (reset_code == inadequate_security)
+        return SKEIN_RPC_PERMISSION_DENIED;
     return reset_code == 0 || reset_code == SKEIN_HTTP_RESET_REFUSED_STREAM ? SKEIN_RPC_UNAVAILABLE
            : reset_code == SKEIN_HTTP_RESET_CANCEL                          ? SKEIN_RPC_CANCELLED
            : reset_code == SKEIN_HTTP_RESET_ENHANCE_YOUR_CALM ? SKEIN_RPC_RESOURCE_EXHAUSTED

@@ -174,6 +174,98 @@ addresses_of_a_name_share_the_load(void)
     skein_dns_close(rig.client_options.dns);
 }
 
+/* A name server that gives every name the address 127.0.0.`last`, for a second. */
+static struct {
+    int handle;
+    uint8_t last; /* 0: it does not answer */
+    unsigned ignored_count;
+} names;
+
+static void
+serve_names(void *arg)
+{
+    uint8_t data[512];
+    for (;;) {
+        struct iovec iov = {data, sizeof(data) / 2};
+        struct skein_datagram message = {.iov = &iov, .iov_count = 1};
+        if (skein_datagram_recv(names.handle, &message, 1, SKEIN_NEVER) < 0)
+            return;
+        size_t end = 12 + strlen((const char *)data + 12) + 5;
+        const uint8_t record[] = {0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4, 127, 0, 0, names.last};
+        const uint8_t head[] = {0x81, 0x80, 0, 1, 0, data[end - 3] == 1, 0, 0, 0, 0};
+        names.ignored_count += names.last == 0;
+        memcpy(data + 2, head, sizeof(head));
+        memcpy(data + end, record, sizeof(record));
+        iov.iov_len = end + (data[7] ? sizeof(record) : 0);
+        EXPECT(names.last == 0 || skein_datagram_send(names.handle, &message, 1, SKEIN_NEVER) == 1);
+    }
+}
+
+static void
+post_until(const char *url, const unsigned *counter)
+{
+    for (uint64_t until_ns = soon(); *counter == 0 && rig.result == 0;) {
+        struct skein_http_exchange *x = NULL;
+        rig.result =
+            skein_http_fetch(rig.client, &(struct skein_http_request){"POST", url}, &x, until_ns);
+        FINISH(x, 200, "");
+        (void)skein_sleep(skein_deadline_in(10 * MS));
+    }
+}
+
+static void
+name_moves_and_its_server_fails(void)
+{
+    struct skein_endpoint at = {.addr = {.ip = {[10] = 255, 255, 127, 0, 0, 1}}};
+    struct skein_dns_options dns_options = SKEIN_DNS_OPTIONS_INIT;
+    char text[64];
+    REQUIRE((names.handle = skein_datagram_open(&at, NULL, NULL)) >= 0);
+    REQUIRE(skein_net_local(names.handle, &at) == 0);
+    rig_spawn(serve_names, NULL);
+    dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
+    dns_options.servers = &at.addr;
+    dns_options.server_count = 1;
+    dns_options.timeout_ns = 60 * SECOND;
+    REQUIRE(skein_dns_open(&rig.client_options.dns, &dns_options) == 0);
+    rig_route("POST", "/count", count_request);
+    rig_start();
+    snprintf(text, sizeof(text), "127.0.0.2:%u", rig.endpoint.addr.port);
+    struct skein_http_server *second = start_counting(text, &rig.done_count);
+    snprintf(text, sizeof(text), "http://db.test:%u/count", rig.endpoint.addr.port);
+    names.last = 1;
+    post_until(text, &rig.count);
+    names.last = 2;
+    post_until(text, &rig.done_count);
+    rig.count = names.last = 0;
+    post_until(text, &names.ignored_count);
+    EXPECT(rig.count == 0);
+    skein_http_client_close(rig.client);
+    rig.client = NULL;
+    skein_dns_close(rig.client_options.dns);
+    skein_scope_cancel(&rig.fibers);
+    skein_scope_join(&rig.fibers);
+    skein_close(names.handle);
+    skein_http_server_stop(second, 0);
+}
+
+static void
+recovery_after_a_long_outage(void)
+{
+    const char *backend = "10.0.0.1:8001";
+    rig.client_options.backends = &backend;
+    rig.client_options.backend_count = 1;
+    rig_start();
+    for (int i = 0; i < 1000; i++) {
+        EXPECT(!rig_fetch("GET", "/", NULL, NULL));
+        (void)skein_sleep(skein_deadline_in(100 * MS));
+    }
+    struct skein_http_server *server = start_counting(backend, &rig.count);
+    (void)skein_sleep(skein_deadline_in(SECOND));
+    for (int i = 0; i < 10; i++)
+        FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
+    skein_http_server_stop(server, 0);
+}
+
 /* Answers without taking the body, and then neither reads nor ends the connection. */
 static int
 refuse_upload(struct skein_http_exchange *x, void *arg)
@@ -237,6 +329,8 @@ main(int argc, char **argv)
         {"callers_wait_for_a_stream", callers_wait_for_a_stream, IN_SIMULATOR},
         {"frozen_address_is_passed_over", frozen_address_is_passed_over, ONLY_H2 | IN_SIMULATOR},
         {"addresses_of_a_name_share_the_load", addresses_of_a_name_share_the_load, ON_KERNEL},
+        {"recovery_after_a_long_outage", recovery_after_a_long_outage, IN_SIMULATOR},
+        {"name_moves_and_its_server_fails", name_moves_and_its_server_fails, ONLY_H2 | ON_KERNEL},
         {"early_answer", early_answer, ALL_TRANSPORTS},
         {"failures_are_explained", failures_are_explained, IN_SIMULATOR},
     };

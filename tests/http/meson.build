@@ -21,6 +21,6 @@ if have_http2 and have_tls
       suite: ['program'] + suites, timeout: 300)
   endforeach
   test('http/nginx_reload', find_program('reload_test.py'),
-    args: [executable('http_traffic', 'traffic.c', dependencies: rpc), make_certificates],
+    args: [executable('http_traffic', 'traffic.c', dependencies: rpc), make_certificates, skein_exe],
     suite: ['program', 'long', 'sanitized'], timeout: 900)
 endif

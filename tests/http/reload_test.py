@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the HTTP and gRPC clients lose no request and repeat none through an nginx that ends its
-connections every few requests and is reloaded again and again.
+connections every few requests and is reloaded again and again. `skein bench` speaks gRPC over TLS.
 
-reload_test.py HTTP_TRAFFIC MAKE_CERTIFICATES
+reload_test.py HTTP_TRAFFIC MAKE_CERTIFICATES SKEIN
 """
 import contextlib
 import os
@@ -17,7 +17,7 @@ import sys
 import tempfile
 import time
 
-traffic, make_certificates = sys.argv[1:]
+traffic, make_certificates, skein = sys.argv[1:]
 os.environ["PATH"] += ":/usr/sbin"
 RELOAD_COUNT = 6
 CALLER_COUNT = 30
@@ -97,6 +97,18 @@ def run(folder, ports, mode, where, *trust):
     assert server.returncode == 0
 
 
+def bench(folder):
+    (folder / "request").write_bytes(bytes(4))
+    with running(traffic, "serve", "127.0.0.1:0", folder / "server.pem", folder / "server.key",
+                 stdout=subprocess.PIPE, text=True) as server:
+        command = [skein, "bench", f"grpcs://{server.stdout.readline().split()[-1]}/t.T/Unary",
+                   "--data-file", folder / "request", "--connections", "1", "--rate", "10",
+                   "--duration-ms", "200"]
+        subprocess.run([*command, "--tls-ca", folder / "ca.pem"], check=True)
+        refused = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert refused.returncode == 1 and "certificate" in refused.stderr, refused
+
+
 def main(folder):
     subprocess.run([make_certificates, folder], check=True)
     # Bound sockets that do not listen keep other programs off the ports, but let nginx bind them.
@@ -106,6 +118,7 @@ def main(folder):
         holder.bind(("127.0.0.1", 0))
     h1, h2, secure = ports = [holder.getsockname()[1] for holder in holders]
     trust = folder / "ca.pem"
+    bench(folder)
     run(folder, ports, "get", f"http://127.0.0.1:{h1}/")
     run(folder, ports, "get", f"https://127.0.0.1:{secure}/", trust)
     run(folder, ports, "post", f"http://127.0.0.1:{h1}/")

@@ -110,6 +110,22 @@ silent_peer(void)
     close_pair(p);
 }
 
+/* The peer takes minutes for one message, and cannot see a ping behind it. */
+static void
+slow_reader_is_alive(void)
+{
+    static char large[200000];
+    struct pair p = open_pair();
+    struct skein_ws_message m;
+    p.server->window_bits = 0;
+    p.server->options.write_ns = 1000 * SECOND_NS;
+    CHECK(&check, skein_ws_send(p.server, SKEIN_WS_BINARY, large, sizeof(large), 0) == 0);
+    CHECK(&check,
+          skein_ws_recv(p.server, &m, skein_deadline_in(200 * SECOND_NS)) == -SKEIN_ETIMEDOUT);
+    CHECK(&check, skein_ws_recv(p.client, &m, SKEIN_NEVER) == 0 && m.count == sizeof(large));
+    close_pair(p);
+}
+
 static void
 ping_flood_stays_bounded(void)
 {
@@ -193,6 +209,7 @@ all_cases(void *arg)
     messages_wait_behind_fragments();
     closing_handshake();
     silent_peer();
+    slow_reader_is_alive();
     ping_flood_stays_bounded();
     broadcast_drops_the_slow_peer();
     records_keep_boundaries();

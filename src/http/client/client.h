@@ -72,10 +72,13 @@ struct http_origin {
     struct http_target *targets;
     uint32_t target_count, last_id;
     uint64_t resolved_until_ns;
-    struct skein_mutex resolving;
+    struct skein_mutex resolving; /* for the first addresses */
+    struct skein_scope refresher; /* for later ones */
+    struct skein_waitq refreshed;
     bool speaks_h1;
     struct http_sessions sessions;
     struct http_failure failure;
+    uint64_t shut_since_ns; /* since when, or since which probe, all breakers are open; else 0 */
 };
 
 /* A connection for one request: a session, or else an HTTP/1.1 connection of its own. */

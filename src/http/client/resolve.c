@@ -9,6 +9,8 @@
 
 /* The least time between two lookups, also after a failure. */
 #define REFRESH_NS_MIN HTTP_SECOND_NS
+/* The longest that a request waits for new addresses while there are old ones. */
+#define REFRESH_WAIT_NS (HTTP_SECOND_NS / 4)
 
 static void
 set_host(struct http_backend *backend, const char *host, uint16_t port)
@@ -152,16 +154,41 @@ resolve(struct http_origin *origin, uint64_t deadline_ns)
     return 0;
 }
 
+static void
+refresh_main(void *arg)
+{
+    struct http_origin *origin = arg;
+    (void)resolve(origin, SKEIN_NEVER);
+    skein_wake_all(&origin->refreshed);
+}
+
+/* A silent name server must not cost a request its deadline. */
+static void
+refresh(struct http_origin *origin, uint64_t deadline_ns)
+{
+    uint64_t now_ns = skein_now_ns();
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    if (origin->refresher.live_count > 0 || deadline_ns <= now_ns ||
+        skein_spawn(&origin->refresher, "http-resolve", refresh_main, origin, SKEIN_STACK_SMALL) <
+            0)
+        return;
+    (void)!skein_wait(&origin->refreshed,
+                      now_ns + http_min(REFRESH_WAIT_NS, (deadline_ns - now_ns) / 2));
+}
+
 int
 http_origin_resolve(struct http_origin *origin, uint64_t deadline_ns)
 {
-    if (!origin->pool || skein_coarse_now_ns() < origin->resolved_until_ns ||
-        (origin->resolving.owner && origin->target_count > 0))
+    if (!origin->pool || skein_coarse_now_ns() < origin->resolved_until_ns)
         return 0;
+    if (origin->target_count > 0) {
+        refresh(origin, deadline_ns);
+        return 0;
+    }
     int rc = skein_mutex_lock(&origin->resolving, deadline_ns);
     if (rc < 0)
         return rc;
-    if (skein_coarse_now_ns() >= origin->resolved_until_ns)
+    if (origin->target_count == 0)
         rc = resolve(origin, deadline_ns);
     skein_mutex_unlock(&origin->resolving);
     return rc;

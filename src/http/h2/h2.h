@@ -44,7 +44,8 @@ enum h2_client_state h2_client_state(const struct h2_session *session);
 uint64_t h2_client_heard_ns(const struct h2_session *session);
 /* h2_client_retire - take no more streams, and end when the current ones have. */
 void h2_client_retire(struct h2_session *session);
-/* h2_client_load - the number of exchanges; UINT32_MAX if the session takes no more. */
+/* h2_client_load - the number of exchanges, and more while the server is suspect; UINT32_MAX
+ * if the session takes no more. */
 uint32_t h2_client_load(const struct h2_session *session);
 /* h2_call_open - a new exchange, which holds a reference. NULL if there is no memory. */
 struct skein_http_exchange *h2_call_open(struct h2_session *session);

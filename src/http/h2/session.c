@@ -417,7 +417,10 @@ h2_client_load(const struct h2_session *session)
         return UINT32_MAX;
     uint32_t allowed =
         nghttp2_session_get_remote_settings(session->ng, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
-    return session->held_count < allowed ? session->held_count : UINT32_MAX;
+    if (session->held_count >= allowed)
+        return UINT32_MAX;
+    /* A frozen server soon has the fewest streams, so one that owes an answer comes last. */
+    return session->held_count + (session->keepalive.answer_due_ns != SKEIN_NEVER ? INT32_MAX : 0);
 }
 
 void

@@ -63,13 +63,22 @@ skein_ws_ping(struct skein_ws *ws)
 }
 
 static void
+probe(struct skein_ws *ws)
+{
+    ws->probed = true;
+    (void)!skein_ws_ping(ws);
+}
+
+static void
 on_silence(struct skein_ws *ws)
 {
-    if (ws->probed)
+    /* While the writer waits, `write_ns` judges the peer, and a ping would only queue up. */
+    if (ws->writing)
+        ws->probed = false;
+    else if (ws->probed)
         ws_fail(ws, -ETIMEDOUT);
     else
-        (void)!skein_ws_ping(ws);
-    ws->probed = true;
+        probe(ws);
     ws->silent_since_ns = skein_now_ns();
 }
 

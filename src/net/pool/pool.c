@@ -108,6 +108,16 @@ skein_pool_remove(struct skein_pool *pool, struct skein_target_id id)
     return 0;
 }
 
+void
+pool_probe_open_targets(struct skein_pool *pool)
+{
+    list_for_each (link, &pool->targets) {
+        struct skein_breaker *breaker = &LIST_ENTRY(link, struct pool_target, link)->breaker;
+        if (breaker->state == SKEIN_BREAKER_OPEN)
+            breaker->until_ns = 0;
+    }
+}
+
 /* ---- acquiring ---- */
 
 /* Targets that one round tries. */

@@ -94,6 +94,9 @@ pool_was_idle(const struct skein_pool_conn *handed)
     return ((const struct pool_conn *)handed->owned)->idle_since_ns != 0;
 }
 
+/* pool_probe_open_targets - make every open circuit breaker half open now. */
+void pool_probe_open_targets(struct skein_pool *pool);
+
 /* pool_take - release a connection as a success, but keep its stream, which the caller now owns. */
 struct skein_stream *pool_take(struct skein_pool *pool, struct skein_pool_conn *handed);
 
