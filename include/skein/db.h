@@ -41,7 +41,8 @@ extern "C" {
  * - -SKEIN_EREFUSED: any other error of the server, or the transaction has already failed.
  * - -SKEIN_EINVALID: the call is wrong, such as in the number of parameters.
  * - -SKEIN_ECLOSED: the connection is lost, and the statement or its transaction had no effect.
- * - -SKEIN_EUNKNOWN: the connection is lost, and the statement or commit may have taken effect.
+ * - -SKEIN_EUNKNOWN: the connection is lost, and the statement or commit may have taken effect; or
+ *   a commit was cancelled while it may have been waiting for a synchronous replica.
  * - -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED, -SKEIN_ENOMEM.
  */
 
@@ -336,10 +337,11 @@ void skein_db_pool_stats_read(const struct skein_db_pool *pool,
  * skein_db_migrate - apply the files NUMBER_name.sql of @directory that the database has not seen,
  * in numeric order. Each runs in a transaction, unless its first line is "-- no transaction", and
  * is recorded with its checksum in the table skein_migrations. A lock in the database lets several
- * processes call this at once.
+ * processes call this at once. The connection's settings are restored after each file.
  * **Returns** the number of files applied; -SKEIN_ECORRUPT if an applied file has changed or is
  * missing, or an earlier attempt was left half done; -SKEIN_EINVALID if a file is misnamed, is not
- * text or is numbered below an applied one; an error of reading the files or running them.
+ * text, has a ROLLBACK or is numbered below an applied one; -SKEIN_EREFUSED if it breaks SQLite's
+ * foreign keys; an error of reading the files or running them.
  */
 int skein_db_migrate(struct skein_db *db, const char *directory,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;

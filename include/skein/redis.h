@@ -26,7 +26,7 @@ extern "C" {
  *
  * Commands that fibers issue in the same turn leave in one write on one connection (automatic
  * pipelining). A blocking command such as BLPOP gets a connection of its own. The client
- * reconnects, moves on to the next host of the URL, and follows a cluster's redirects.
+ * reconnects, finds the primary among the hosts of the URL, and follows a cluster's redirects.
  *
  * It repeats a command only when that is safe: if the command was never sent, was refused with an
  * error such as LOADING, or only reads. Against Skein, single writes run in a session, so they are
@@ -102,8 +102,8 @@ struct skein_redis_options {
     }
 
 /*
- * skein_redis_open - connect to the first host of @url that answers. @options and @out_why may be
- * NULL.
+ * skein_redis_open - connect to the first primary of @url that answers, or else to a replica.
+ * @options and @out_why may be NULL.
  *
  *     redis://user:password@host:6379,host:6380/0
  *     rediss://host?cacert=ca.pem&cert=client.pem&key=client.key

@@ -5,13 +5,15 @@ redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
 
 # skein/db.h always links; a URL of a database that is switched off fails with -EOPNOTSUPP.
 db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
-  'sql/pool.c', 'sql/query.c', 'sql/transaction.c')
+  'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
+  'sql/transaction.c')
 db_args = []
 db_deps = []
 db_drivers = []
 foreach name, driver : {
-    'postgres': ['libpq', '>=14', ['connect.c', 'driver.c', 'values.c']],
-    'mysql': ['libmariadb', '>=3.1', ['connect.c', 'driver.c', 'placeholders.c', 'values.c']],
+    'postgres': ['libpq', '>=14', ['connect.c', 'driver.c', 'hosts.c', 'values.c']],
+    'mysql': ['libmariadb', '>=3.1',
+      ['connect.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3', '>=3.37', ['driver.c']],
   }
   client = dependency(driver[0], version: driver[1], required: get_option(name))
@@ -28,7 +30,7 @@ have_redis = get_option('redis').allowed()
 if have_redis
   db_sources += files('redis/call.c', 'redis/commands.c', 'redis/link.c', 'redis/multi.c',
     'redis/node.c', 'redis/open.c', 'redis/reply.c', 'redis/session.c', 'redis/subscriber.c',
-    'redis/wire.c')
+    'redis/wait.c', 'redis/wire.c')
 endif
 db_lib = static_library('skein_db', db_sources, c_args: db_args, include_directories: inc,
   dependencies: db_deps)

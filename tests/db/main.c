@@ -128,6 +128,7 @@ run(void *arg)
     static const struct test_case subjects[] = {
         {"sqlite", test_sql},
         {"postgres", test_sql},
+        {"pgbouncer", test_sql},
         {"mysql", test_sql},
         {"sqlite-crash", test_sqlite_crash},
 #ifdef HAVE_REDIS

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-db_test = executable('db_test', 'main.c', 'sql.c', 'sql_failures.c', 'sql_pools.c',
-  'sql_statements.c', have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c'] : [],
+db_test = executable('db_test', 'main.c', 'sql.c', 'sql_failovers.c', 'sql_failures.c',
+  'sql_migrations.c', 'sql_pools.c', 'sql_statements.c', 'sql_verdicts.c',
+  have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c'] : [],
   c_args: (have_redis ? ['-DHAVE_REDIS'] : []) +
     (get_option('b_sanitize') == 'none' ? [] : ['-DSANITIZED']),
   dependencies: db)
@@ -11,6 +12,9 @@ foreach name : db_drivers
   test('db/' + name + '_epoll', bash, args: db_run + [name], env: {'SKEIN_TEST_BACKEND': 'epoll'},
     suite: 'soak', timeout: 300)
 endforeach
+if 'postgres' in db_drivers
+  test('db/pgbouncer', bash, args: db_run + ['pgbouncer'], suite: 'long', timeout: 300)
+endif
 if have_redis
   test('db/redis', bash, args: db_run + ['redis'], suite: 'unit', timeout: 300)
   test('db/redis_cluster', bash, args: db_run + ['redis-cluster'], suite: 'long', timeout: 300)

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <sys/stat.h>
 
 struct skein_redis_reply last;
 static struct skein_child *server;
@@ -359,6 +360,148 @@ silent_host_is_left(void)
     stop_process(&spare, SIGKILL);
 }
 
+static void
+wait_for_link(struct skein_redis *replica)
+{
+    EVENTUALLY(DO(replica, "INFO", "replication") == 0 && strstr(last.data, "link_status:up"));
+}
+
+static struct skein_child *
+start_pair_member(unsigned offset, struct skein_redis **out_admin)
+{
+    struct skein_child *child = start_redis(
+        offset, (const char *[]){"--repl-diskless-sync-delay", "0", "--busy-reply-threshold", "10",
+                                 "--dbfilename", text("%u.rdb", offset), NULL});
+    /* An empty password is none. */
+    *out_admin = connect_redis(text("redis://:@127.0.0.1:%u", setting.port + offset), NULL);
+    return child;
+}
+
+static bool
+talks_to(struct skein_redis *redis, unsigned offset)
+{
+    OK(DO(redis, "INFO", "server"));
+    return strstr(last.data, text("tcp_port:%u", setting.port + offset)) != NULL;
+}
+
+static void
+stay_busy(void *redis)
+{
+    EQUAL(skein_redis_command(redis, NULL, patient(), "EVAL", "while true do end", "0", NULL),
+          -SKEIN_EREFUSED);
+}
+
+/* A read waits for a busy primary, and is not answered by its replica. */
+static void
+outlast_a_script(struct skein_redis *redis, struct skein_redis *admin, unsigned offset)
+{
+    struct skein_redis *looper =
+        connect_redis(text("redis://127.0.0.1:%u", setting.port + offset), NULL);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "busy", stay_busy, looper, SKEIN_STACK_SMALL));
+    EVENTUALLY(skein_redis_command(redis, fresh_reply(), skein_deadline_in(300 * MS), "GET", "k",
+                                   NULL) == -SKEIN_ETIMEDOUT);
+    /* A pipeline is not repeated, so it gets past the errors that other calls wait out. */
+    EVENTUALLY(skein_redis_pipeline(admin,
+                                    &(struct skein_redis_step)STEP(WORD("SCRIPT"), WORD("KILL")), 1,
+                                    NULL, patient()) == 0);
+    skein_scope_join(&scope);
+    skein_redis_close(looper);
+    EVENTUALLY(talks_to(redis, offset));
+}
+
+static void
+failover(void)
+{
+    struct skein_redis *admins[2];
+    struct skein_child *pair[] = {start_pair_member(4, &admins[0]),
+                                  start_pair_member(5, &admins[1])};
+    const struct skein_redis_step incr = STEP(WORD("INCR"), WORD("k"));
+    OK(DO(admins[0], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 5)));
+    wait_for_link(admins[0]);
+    MUST(DO(admins[0], "INCR", "k") == -SKEIN_EREFUSED && strstr(last.data, "READONLY"));
+    struct skein_redis *redis = connect_redis(
+        text("redis://127.0.0.1:%u,127.0.0.1:%u", setting.port + 4, setting.port + 5), NULL);
+    MUST(talks_to(redis, 5));
+    outlast_a_script(redis, admins[1], 5);
+    for (unsigned round = 0; round < 3; round++) {
+        unsigned next = round % 2;
+        EVENTUALLY(DO(redis, "WAIT", "1", "0") == 0 && last.integer == 1);
+        OK(DO(admins[next], "REPLICAOF", "NO", "ONE"));
+        OK(DO(admins[!next], "REPLICAOF", "127.0.0.1", text("%u", setting.port + 4 + next)));
+        if (round == 2)
+            EQUAL(skein_redis_pipeline(redis, &incr, 1, NULL, patient()), -SKEIN_EREFUSED);
+        OK(round == 0   ? DO(redis, "INCR", "k")
+           : round == 1 ? skein_redis_exec(redis, NULL, &incr, 1, NULL, patient())
+                        : skein_redis_pipeline(redis, &incr, 1, NULL, patient()));
+    }
+    MUST(DO(admins[0], "GET", "k") == 0 && strcmp(last.data, "3") == 0);
+
+    /* WAIT counts a replica only if it has the write, which went over another connection. */
+    const struct skein_redis_step steps[] = {incr, STEP(WORD("WAIT"), WORD("1"), WORD("50")), incr};
+    struct skein_redis_reply replies[3];
+    EVENTUALLY(DO(redis, "WAIT", "1", "0") == 0 && last.integer == 1);
+    OK(skein_child_kill(pair[1], SIGSTOP));
+    EVENTUALLY(is_stopped(skein_child_pid(pair[1])));
+    OK(skein_redis_pipeline(redis, steps, 3, replies, patient()));
+    MUST(replies[0].integer == 4 && replies[1].integer == 0 && replies[2].integer == 5);
+    for (size_t i = 0; i < 3; i++)
+        skein_redis_reply_deinit(&replies[i]);
+    MUST(DO(redis, "DBSIZE") == 0 && last.integer == 1);
+    OK(skein_child_kill(pair[1], SIGCONT));
+
+    /* Without any primary, reads go on. */
+    stop_process(&pair[0], SIGKILL);
+    MUST(talks_to(redis, 5));
+    skein_redis_close(redis);
+    skein_redis_close(admins[0]);
+    skein_redis_close(admins[1]);
+    stop_process(&pair[1], SIGKILL);
+}
+
+static void
+wait_forever(void *redis)
+{
+    EQUAL(skein_redis_command(redis, NULL, patient(), "WAIT", "1", "0", NULL), -SKEIN_ECANCELED);
+}
+
+static void
+wait_holds_up_nobody(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    OK(skein_spawn(&scope, "wait", wait_forever, redis, SKEIN_STACK_SMALL));
+    EVENTUALLY(DO(redis, "INFO", "clients") == 0 && strstr(last.data, "blocked_clients:1"));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    EQUAL(DO(redis, "WAIT"), -SKEIN_EREFUSED);
+    /* A user who may write only some keys can still wait. */
+    OK(DO(redis, "ACL", "SETUSER", "narrow", "on", ">word", "+@all", "~mine:*"));
+    skein_redis_close(redis);
+    redis = connect_redis(text("redis://narrow:word@127.0.0.1:%u", setting.port), NULL);
+    MUST(DO(redis, "WAIT", "0", "0") == 0 && last.type == SKEIN_REDIS_INTEGER);
+    skein_redis_close(redis);
+}
+
+static void
+server_cannot_save(void)
+{
+    struct skein_redis *admin;
+    struct skein_child *child = start_pair_member(6, &admin);
+    OK(mkdir(text("%s/6.rdb", setting.folder), 0700));
+    OK(DO(admin, "CONFIG", "SET", "save", "3600 1"));
+    OK(DO(admin, "BGSAVE"));
+    EVENTUALLY(DO(admin, "PING") == -SKEIN_EREFUSED);
+    struct skein_redis *redis = connect_redis(text("redis://127.0.0.1:%u", setting.port + 6), NULL);
+    OK(DO(redis, "GET", "k"));
+    MUST(DO(redis, "SET", "k", "v") == -SKEIN_EREFUSED && strstr(last.data, "MISCONF"));
+    skein_redis_close(redis);
+    skein_redis_close(admin);
+    stop_process(&child, SIGKILL);
+}
+
 void
 test_redis(void)
 {
@@ -372,6 +515,9 @@ test_redis(void)
         CASE(publish_and_subscribe),
         CASE(restart),
         CASE(silent_host_is_left),
+        CASE(failover),
+        CASE(wait_holds_up_nobody),
+        CASE(server_cannot_save),
     };
     snprintf(url, sizeof(url), "redis://:p%%40ss@127.0.0.1:%u", setting.port);
     start_server();

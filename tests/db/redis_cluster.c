@@ -75,6 +75,10 @@ test_redis_cluster(void)
     /* One redirect teaches the whole map. */
     EQUAL(redis_stats(redis).redirect_count, 1);
     MUST(DO(admins[1], "DBSIZE") == 0 && last.integer > 50 && last.integer < 150);
+    /* WAIT visits every primary that was written to. */
+    MUST(DO(redis, "WAIT", "1", "10") == 0 && last.type == SKEIN_REDIS_INTEGER && !last.integer);
+    for (size_t i = 0; i < 2; i++)
+        MUST(DO(admins[i], "INFO", "commandstats") == 0 && strstr(last.data, "_wait:calls=1,"));
     OK(DO(admins[0], "FLUSHALL"));
     move_a_slot(redis);
     skein_redis_close(redis);

@@ -10,6 +10,7 @@ program=$1 certify=$2 subject=$3
 shift 3
 case $subject in
 postgres | mysql) "$here/server" "$subject" >/dev/null || missing=$subject ;;
+pgbouncer) { "$here/server" postgres && "$here/server" pgbouncer; } >/dev/null || missing=$subject ;;
 redis*) REDIS_SERVER=$(command -v redis-server) || missing=redis-server ;;
 esac
 [ -z "${missing:-}" ] || { echo "SKIP: no server for $missing is installed"; exit 77; }

@@ -3,11 +3,15 @@
 #include "tests/db/sql.h"
 
 #include <signal.h>
+#include <sys/stat.h>
+
+#define POOLER_OFFSET 10
 
 enum skein_db_kind kind;
 char url[512];
 const char *endless_sql;
-static struct skein_child *server;
+bool pooled;
+static struct skein_child *server, *pooler;
 
 struct skein_db *
 connect_db(void)
@@ -64,22 +68,75 @@ endless_count(struct skein_db *db)
                             "'User sleep'");
 }
 
-static bool
-answers(void)
+void
+run_sql(struct skein_db *db, const char *sql)
 {
-    struct skein_db *db;
-    int rc = skein_db_open(&db, url, NULL, NULL, patient());
-    if (rc == 0)
-        skein_db_close(db);
-    return rc == 0;
+    failure_context = skein_db_last_error(db)->text;
+    OK(skein_db_script(db, sql, patient()));
 }
 
+static const char *
+scheme(void)
+{
+    return kind == SKEIN_DB_POSTGRES ? "postgres" : "mysql";
+}
+
+const char *
+url_at(const char *hosts)
+{
+    return text("%s://app:p%%40ss%%2Fword@%s/app?sslmode=disable", scheme(), hosts);
+}
+
+struct skein_db *
+connect_to(const char *address)
+{
+    static struct skein_db_error error;
+    struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
+    struct skein_db *db;
+    char copy[sizeof(url)];
+    snprintf(copy, sizeof(copy), "%s", address);
+    options.cleanup_ns = 60000 * MS;
+    failure_context = error.text;
+    EVENTUALLY(skein_db_open(&db, copy, &options, &error, patient()) == 0);
+    failure_context = skein_db_last_error(db)->text;
+    return db;
+}
+
+struct skein_db *
+connect_admin(unsigned port)
+{
+    return connect_to(text("%s://admin:word@127.0.0.1:%u/app?sslmode=disable", scheme(), port));
+}
+
+static struct skein_child *
+start_server_in(const char *folder, unsigned port)
+{
+    struct skein_child *child = start_process(
+        (const char *[]){getenv("DB_SERVER"), scheme(), folder, text("%u", port), NULL});
+    disconnect_db(connect_to(url_at(text("127.0.0.1:%u", port))));
+    return child;
+}
+
+struct skein_child *
+start_other_server(unsigned port)
+{
+    const char *folder = text("%s/other", setting.folder);
+    OK(mkdir(folder, 0700));
+    return start_server_in(folder, port);
+}
+
+/* PgBouncer pauses its logins after a failed one, so it starts after the server. */
 static void
 start_server(void)
 {
-    server = start_process((const char *[]){getenv("DB_SERVER"), setting.subject, setting.folder,
+    server = start_server_in(setting.folder, setting.port);
+    if (!pooled)
+        return;
+    stop_process(&pooler, SIGKILL);
+    pooler = start_process((const char *[]){getenv("DB_SERVER"), "pgbouncer", setting.folder,
+                                            text("%u", setting.port + POOLER_OFFSET),
                                             text("%u", setting.port), NULL});
-    EVENTUALLY(answers());
+    disconnect_db(connect_to(url));
 }
 
 /* SIGQUIT is PostgreSQL's immediate shutdown, which takes its other processes along. */
@@ -105,9 +162,10 @@ test_sql(void)
         endless_sql = "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r) "
                       "SELECT count(*) FROM r";
     } else {
-        kind = strcmp(setting.subject, "postgres") == 0 ? SKEIN_DB_POSTGRES : SKEIN_DB_MYSQL;
-        snprintf(url, sizeof(url), "%s://app:p%%40ss%%2Fword@127.0.0.1:%u/app?sslmode=disable",
-                 setting.subject, setting.port);
+        kind = strcmp(setting.subject, "mysql") == 0 ? SKEIN_DB_MYSQL : SKEIN_DB_POSTGRES;
+        pooled = strcmp(setting.subject, "pgbouncer") == 0;
+        snprintf(url, sizeof(url), "%s",
+                 url_at(text("127.0.0.1:%u", setting.port + (pooled ? POOLER_OFFSET : 0))));
         endless_sql = kind == SKEIN_DB_POSTGRES ? "SELECT pg_sleep(3600)" : "SELECT SLEEP(3600)";
         start_server();
     }
@@ -115,6 +173,9 @@ test_sql(void)
     test_failures();
     test_pools();
     test_migrations();
+    test_verdicts();
+    test_failovers();
+    stop_process(&pooler, SIGKILL);
     stop_server();
 }
 

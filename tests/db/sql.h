@@ -9,6 +9,8 @@
 
 extern enum skein_db_kind kind;
 extern char url[512];
+/* Whether `url` leads through PgBouncer in transaction mode, where no session state lasts. */
+extern bool pooled;
 /* A statement that runs until it is cancelled. */
 extern const char *endless_sql;
 
@@ -27,6 +29,15 @@ int64_t insert(struct skein_db *db, int64_t id);
 /* restart_server - crash the server, and wait until it is back. */
 void restart_server(void);
 pid_t server_pid(void);
+/* url_at - the URL of the server at @hosts, such as "127.0.0.1:5432". */
+const char *url_at(const char *hosts);
+/* connect_to - waits until the server is up. */
+struct skein_db *connect_to(const char *address);
+/* connect_admin - as a superuser, to the server on @port. */
+struct skein_db *connect_admin(unsigned port);
+/* start_other_server - a second one, on @port. */
+struct skein_child *start_other_server(unsigned port);
+void run_sql(struct skein_db *db, const char *sql);
 /* endless_count - how many endless statements the server is running. */
 int64_t endless_count(struct skein_db *db);
 
@@ -34,5 +45,7 @@ void test_statements(void);
 void test_failures(void);
 void test_pools(void);
 void test_migrations(void);
+void test_verdicts(void);
+void test_failovers(void);
 
 #endif

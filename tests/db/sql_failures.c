@@ -131,13 +131,13 @@ lose_running_statement(void *db)
 static void
 crash_server_under_clients(struct skein_db *db)
 {
-    struct skein_db *committer = connect_db(), *runner = connect_db();
+    struct skein_db *committer = connect_db(), *runner = connect_db(), *idle = connect_db();
     struct skein_db_pool *pool;
-    struct skein_db *pooled;
+    struct skein_db *lent;
     struct skein_scope scope;
     OK(skein_db_pool_open(&pool, url, NULL, NULL));
-    OK(skein_db_acquire(pool, &pooled, NULL, patient()));
-    skein_db_release(pooled);
+    OK(skein_db_acquire(pool, &lent, NULL, patient()));
+    skein_db_release(lent);
     skein_scope_init(&scope);
     OK(skein_spawn(&scope, "runner", lose_running_statement, runner, SKEIN_STACK_SMALL));
     EVENTUALLY(endless_count(db) == 1);
@@ -156,9 +156,13 @@ crash_server_under_clients(struct skein_db *db)
     MUST(!skein_db_last_error(committer)->retry_safe);
 
     /* The pool notices that its idle connection is dead before anybody uses it. */
-    OK(skein_db_acquire(pool, &pooled, NULL, patient()));
-    EQUAL(number(pooled, "SELECT 1"), 1);
-    skein_db_release(pooled);
+    OK(skein_db_acquire(pool, &lent, NULL, patient()));
+    EQUAL(number(lent, "SELECT 1"), 1);
+    skein_db_release(lent);
+    /* So does a plain connection, and nothing is sent on it. */
+    EQUAL(skein_db_script(idle, "DELETE FROM t", patient()), -SKEIN_ECLOSED);
+    MUST(skein_db_last_error(idle)->retry_safe);
+    disconnect_db(idle);
     skein_db_pool_close(pool);
     disconnect_db(committer);
     disconnect_db(runner);
@@ -184,7 +188,7 @@ restart_in_mid_transaction(void)
 static void
 silent_server(void)
 {
-    if (kind == SKEIN_DB_SQLITE)
+    if (kind == SKEIN_DB_SQLITE || pooled)
         return;
     struct skein_addr addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
     struct skein_db *db;
@@ -200,7 +204,7 @@ silent_server(void)
 static void
 frozen_server(void)
 {
-    if (kind == SKEIN_DB_SQLITE)
+    if (kind == SKEIN_DB_SQLITE || pooled)
         return;
     struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
     struct skein_db *db;

@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: pooled connections come back clean, transactions survive conflicts, and migrations are
- * applied once. */
+/* Goal: pooled connections come back clean, and transactions survive conflicts. */
 #include <errno.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "tests/db/sql.h"
 
@@ -14,7 +11,7 @@ open_pool(uint32_t conn_count_max)
     struct skein_db_pool *pool;
     options.conn_count_max = conn_count_max;
     options.connect_ns_max = options.db.cleanup_ns = 60000 * MS;
-    options.setup_sql = "CREATE TEMPORARY TABLE set_up (i INT)";
+    options.setup_sql = pooled ? NULL : "CREATE TEMPORARY TABLE set_up (i INT)";
     OK(skein_db_pool_open(&pool, url, &options, NULL));
     return pool;
 }
@@ -74,7 +71,7 @@ never_returned_in_a_transaction(void)
 
     db = acquire(pool);
     MUST(skein_db_depth(db) == 0 && number(db, "SELECT count(*) FROM t") == 0);
-    EQUAL(number(db, "SELECT count(*) FROM set_up"), 0);
+    MUST(pooled || number(db, "SELECT count(*) FROM set_up") == 0);
     MUST(stats_of(pool).abandoned_count == 3 && stats_of(pool).pool.connect_count == 1);
     if (kind == SKEIN_DB_MYSQL) {
         OK(skein_db_script(db, "SET autocommit = 0", patient()));
@@ -108,6 +105,8 @@ health_checks(void)
         EQUAL(skein_db_pool_open(&pool, "sqlite::memory:", NULL, &error), -SKEIN_EINVALID);
         return;
     }
+    if (pooled)
+        return;
     OK(skein_db_pool_open(&pool, url, &options, NULL));
     db = acquire(pool);
     bool postgres = kind == SKEIN_DB_POSTGRES;
@@ -174,96 +173,4 @@ test_pools(void)
     static const struct test_case cases[] = {CASE(never_returned_in_a_transaction),
                                              CASE(health_checks), CASE(conflicts_are_retried)};
     run_cases(cases, BASE_COUNT_OF(cases));
-}
-
-/* ---- migrations ---- */
-
-static char directory[300];
-
-/* NULL removes the file. */
-static void
-put_file(const char *name, const char *content)
-{
-    const char *path = text("%s/%s", directory, name);
-    if (!content) {
-        OK(unlink(path));
-        return;
-    }
-    FILE *file = fopen(path, "w");
-    MUST(file && fputs(content, file) >= 0 && fclose(file) == 0);
-}
-
-static int
-migrate_concurrently(void *total, size_t index)
-{
-    struct skein_db *db = connect_db();
-    int rc = skein_db_migrate(db, directory, patient());
-    MUST(rc >= 0);
-    *(int *)total += rc;
-    disconnect_db(db);
-    return 0;
-}
-
-static void
-refused(struct skein_db *db, const char *name, const char *content, int code, const char *why)
-{
-    put_file(name, content);
-    EQUAL(skein_db_migrate(db, directory, patient()), code);
-    MUST(strstr(skein_db_last_error(db)->text, name) && strstr(skein_db_last_error(db)->text, why));
-    if (content)
-        put_file(name, NULL);
-}
-
-static void
-migrations(void)
-{
-    snprintf(directory, sizeof(directory), "%s/migrations", setting.folder);
-    struct skein_db *db = connect_db();
-    EQUAL(skein_db_migrate(db, directory, patient()), -ENOENT);
-    OK(mkdir(directory, 0700));
-    put_file("README.md", "not SQL");
-    put_file("1_create.sql", "CREATE TABLE m (i INT);\nINSERT INTO m VALUES (1);\n");
-    put_file("9_double.sql", "UPDATE m SET i = i * 2; -- a comment at the end\n-- and another");
-    put_file("10_add.sql", "UPDATE m SET i = i + 1");
-    int total = 0;
-    run_fibers(4, migrate_concurrently, &total);
-    failure_context = skein_db_last_error(db)->text;
-    MUST(total == 3 && number(db, "SELECT i FROM m") == 3);
-
-    refused(db, "1_create.sql", "SELECT 1", -SKEIN_ECORRUPT, "has changed");
-    put_file("1_create.sql", "\xef\xbb\xbf"
-                             "CREATE TABLE m (i INT);\r\nINSERT INTO m VALUES (1);");
-    OK(skein_db_migrate(db, directory, patient()));
-    refused(db, "5_late.sql", "SELECT 1", -SKEIN_EINVALID, "renumber");
-    refused(db, "010_again.sql", "SELECT 1", -SKEIN_EINVALID, "same number");
-    refused(db, "users.sql", "SELECT 1", -SKEIN_EINVALID, "001_users.sql");
-    refused(db, "11_bad.sql", "UPDATE m SET i = 0; UPDATE nowhere SET i = 0", -SKEIN_EREFUSED,
-            "nowhere");
-    EQUAL(number(db, "SELECT i FROM m"), 3);
-
-    put_file("11_index.sql",
-             text("-- no transaction\n%s", kind == SKEIN_DB_POSTGRES
-                                               ? "CREATE INDEX CONCURRENTLY mi ON m (i)"
-                                           : kind == SKEIN_DB_SQLITE ? "VACUUM"
-                                                                     : "OPTIMIZE TABLE m"));
-    put_file("12_empty.sql", "-- nothing yet\n");
-    EQUAL(skein_db_migrate(db, directory, patient()), 2);
-    /* An older program still starts, but a hole in the history is an error. */
-    put_file("12_empty.sql", NULL);
-    OK(skein_db_migrate(db, directory, patient()));
-    put_file("12_empty.sql", "-- nothing yet\n");
-    refused(db, "10_add.sql", NULL, -SKEIN_ECORRUPT, "is not in");
-    put_file("10_add.sql", "UPDATE m SET i = i + 1");
-
-    const char *half = "CREATE TABLE half (i INT); UPDATE nowhere SET i = 0";
-    refused(db, "13_half.sql", half, -SKEIN_EREFUSED, "nowhere");
-    refused(db, "13_half.sql", half, kind == SKEIN_DB_MYSQL ? -SKEIN_ECORRUPT : -SKEIN_EREFUSED,
-            kind == SKEIN_DB_MYSQL ? "half done" : "nowhere");
-    disconnect_db(db);
-}
-
-void
-test_migrations(void)
-{
-    run_cases(&(struct test_case)CASE(migrations), 1);
 }

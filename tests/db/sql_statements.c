@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: values, rows, batches and transactions behave alike on every database. */
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "tests/db/sql.h"
 
@@ -36,8 +37,13 @@ urls(void)
         OK(try_url(text("sqlite://%s/app.db?mode=ro", setting.folder), ""));
         EQUAL(try_url("sqlite:", "sqlite:FILE"), -SKEIN_EINVALID);
         EQUAL(try_url(text("sqlite:%s/no/such.db", setting.folder), "such.db"), -SKEIN_EREFUSED);
+        OK(try_url(text("sqlite:%s/a#b.db?mode=rwc", setting.folder), ""));
+        OK(access(text("%s/a#b.db", setting.folder), F_OK));
+        EQUAL(try_url(text("%s#main", url), "app.db exists"), -SKEIN_EINVALID);
         return;
     }
+    if (pooled)
+        return;
     const char *scheme = setting.subject;
     char login[128];
     unsigned port = setting.port;
@@ -57,6 +63,14 @@ urls(void)
         text("%s:%u/app?sslmode=verify-full&sslrootcert=%s", login, port, setting.folder);
     OK(try_url(text("%s/ca.pem", secure), ""));
     EQUAL(try_url(text("%s/client.pem", secure), "certificate"), -SKEIN_EIDENTITY);
+    /* This is the same address, but no name of the certificate. */
+    EQUAL(try_url(text("%s://app:secret@127.1:%u/app?sslmode=verify-full&sslrootcert=%s/ca.pem",
+                       scheme, port, setting.folder),
+                  "certificate"),
+          -SKEIN_EIDENTITY);
+    EQUAL(try_url(text("%s://app:secret@127.0.0.1:%u/app?sslmode=verify-full", scheme, port),
+                  "certificate"),
+          -SKEIN_EIDENTITY);
 }
 
 static void
@@ -145,7 +159,7 @@ statement_cache(void)
     for (int i = 0; i < 60; i++)
         EQUAL(number(db, text("SELECT %d", i % 20)), i % 20);
     if (kind == SKEIN_DB_POSTGRES) {
-        EQUAL(number(db, "SELECT count(*) FROM pg_prepared_statements"), 8);
+        EQUAL(number(db, "SELECT count(*) FROM pg_prepared_statements"), pooled ? 0 : 8);
         OK(skein_db_script(db, "DISCARD ALL", patient()));
         EQUAL(number(db, "SELECT 19"), 19);
     }
@@ -153,6 +167,10 @@ statement_cache(void)
     OK(skein_db_script(other, "ALTER TABLE t ADD COLUMN extra INT DEFAULT 7", patient()));
     EQUAL(skein_db_get(db, "SELECT * FROM t", NULL, 0, &row, patient()), 1);
     MUST(row.count == 3 && row.values[2].integer == 7 && strcmp(row.names[2], "extra") == 0);
+    const char *tagged = "/* tag */ -- more\n SELECT * FROM t";
+    EQUAL(skein_db_get(db, tagged, NULL, 0, &row, patient()), 1);
+    OK(skein_db_script(other, "ALTER TABLE t ADD COLUMN more INT", patient()));
+    MUST(skein_db_get(db, tagged, NULL, 0, &row, patient()) == 1 && row.count == 4);
     disconnect_db(other);
     disconnect_db(db);
 }

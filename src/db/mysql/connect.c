@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connecting to MySQL or MariaDB, its errors, and cancelling a statement. */
+/* Connecting to MySQL or MariaDB, and its errors. */
 #include <errmsg.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <mysqld_error.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "core/io/work.h"
 #include "db/mysql/internal.h"
-#include "db/url.h"
+#include "db/number.h"
 
 /* The library runs its non-blocking calls on a stack of its own, including OpenSSL's handshake. */
 #define LIBRARY_STACK_BYTES ((size_t)256 << 10)
@@ -44,6 +43,7 @@ code_of(const struct skein_db *db, unsigned number)
     case ER_SERVER_SHUTDOWN:
     case ER_CONNECTION_KILLED:
     case ER_NET_PACKET_TOO_LARGE:
+    case ER_ERROR_DURING_COMMIT: /* an engine may have committed all the same */
         return -SKEIN_ECLOSED;
     default:
         /* After any other error of the library itself, the protocol's state is in doubt. */
@@ -66,7 +66,10 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
         db->exposed = false;
         code = -SKEIN_EREFUSED;
     }
-    db->stale = number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER;
+    /* Within a procedure, these errors may come after it has committed. */
+    db->stale = !db->partial && (number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER);
+    db->misplaced = number == ER_READ_ONLY_MODE ||
+                    (number == ER_OPTION_PREVENTS_STATEMENT && strstr(text, "read-only"));
     return db_fail_server(db, code, state, (int)number, text);
 }
 
@@ -74,7 +77,7 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
 
 struct attempt {
     struct mariadb *my;
-    struct db_url url;
+    const struct db_url *url;
     int events; /* what the library waits for; 0 before the first step */
     int socket; /* a duplicate of the library's, which it cannot close under us; -1: none */
     MYSQL *result;
@@ -87,43 +90,34 @@ init_library(void)
 }
 
 static int
-set_tls(struct mariadb *my, const struct db_url *url)
+read_url(struct skein_db *db, struct db_url *url, int64_t *out_timeout_s)
 {
-    const char *mode = db_url_param(url, "sslmode"), *ca = db_url_param(url, "sslrootcert");
-    const char *cert = db_url_param(url, "sslcert"), *key = db_url_param(url, "sslkey");
-    if (!mode)
-        mode = ca || cert || key ? "verify-full" : "disable";
-    const my_bool yes = 1, verify = strcmp(mode, "verify-full") == 0 ? 1 : 0;
-    my->tls = verify || strcmp(mode, "require") == 0;
-    if (!my->tls && strcmp(mode, "disable") != 0)
-        return db_fail(&my->base, -SKEIN_EINVALID, "sslmode is disable, require or verify-full");
-    if (ca && !verify)
-        return db_fail(&my->base, -SKEIN_EINVALID, "sslrootcert needs sslmode=verify-full");
-    mysql_options(my->conn, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
-    if (my->tls) {
-        mysql_ssl_set(my->conn, key, cert, ca, NULL, NULL);
-        mysql_options(my->conn, MYSQL_OPT_SSL_ENFORCE, &yes);
-    }
-    return 0;
-}
-
-static int
-configure(struct mariadb *my, struct db_url *url)
-{
-    static const char *const known[] = {"socket",  "sslmode", "sslrootcert",
-                                        "sslcert", "sslkey",  NULL};
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    struct skein_db *db = &my->base;
+    static const char *const known[] = {
+        "socket", "sslmode",         "sslrootcert",          "sslcert",
+        "sslkey", "connect_timeout", "target_session_attrs", NULL};
     const char *why = db_url_parse(url, db->url);
-    if (!why && url->host_count != (db_url_param(url, "socket") ? 0 : 1))
-        why = "it needs either one host or ?socket=PATH";
+    const char *timeout = db_url_param(url, "connect_timeout");
+    const char *target = db_url_param(url, "target_session_attrs");
+    if (!why && (url->host_count > 0) == (db_url_param(url, "socket") != NULL))
+        why = "it needs either hosts or ?socket=PATH";
+    if (!why && timeout && !db_parse_int(timeout, strlen(timeout), out_timeout_s))
+        why = "connect_timeout is a number of seconds";
+    if (!why && target && strcmp(target, "any") != 0 && strcmp(target, "read-write") != 0)
+        why = "target_session_attrs is any or read-write";
     if (why)
         return db_fail(db, -SKEIN_EINVALID, "malformed MySQL URL: %s", why);
     if (db_url_unknown_param(url, known))
         return db_fail(db, -SKEIN_EINVALID,
                        "unknown URL parameter \"%s\"; there are socket, sslmode, sslrootcert, "
-                       "sslcert and sslkey",
+                       "sslcert, sslkey, connect_timeout and target_session_attrs",
                        db_url_unknown_param(url, known));
+    return 0;
+}
+
+static int
+configure(struct mariadb *my, const struct db_url *url)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, init_library);
     const size_t stack_bytes = LIBRARY_STACK_BYTES;
     const unsigned no = 0, protocol = url->host_count ? MYSQL_PROTOCOL_TCP : MYSQL_PROTOCOL_SOCKET;
@@ -134,7 +128,7 @@ configure(struct mariadb *my, struct db_url *url)
     mysql_options(my->conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
     /* LOAD DATA LOCAL would let the server ask for any of our files. */
     mysql_options(my->conn, MYSQL_OPT_LOCAL_INFILE, &no);
-    return set_tls(my, url);
+    return db_mysql_set_tls(my, url, url->hosts[my->host_index].name);
 }
 
 /* The library blocks in name resolution and in the TLS handshake, so each step runs on a helper. */
@@ -142,13 +136,14 @@ static int64_t
 connect_step(void *arg)
 {
     struct attempt *attempt = arg;
-    const struct db_url *url = &attempt->url;
+    const struct db_url *url = attempt->url;
+    size_t index = attempt->my->host_index;
     MYSQL *conn = attempt->my->conn;
     if (attempt->events)
         return mysql_real_connect_cont(&attempt->result, conn, attempt->events);
     return mysql_real_connect_start(
-        &attempt->result, conn, url->host_count ? url->hosts[0].name : NULL, url->user,
-        url->password, *url->path ? url->path : NULL, url->hosts[0].port,
+        &attempt->result, conn, url->host_count ? url->hosts[index].name : NULL, url->user,
+        url->password, *url->path ? url->path : NULL, url->hosts[index].port,
         db_url_param(url, "socket"), CLIENT_FOUND_ROWS | CLIENT_MULTI_STATEMENTS);
 }
 
@@ -196,22 +191,23 @@ log_in(struct attempt *attempt)
                                 events & MYSQL_WAIT_WRITE ? SKEIN_WRITABLE : SKEIN_READABLE,
                                 my->base.deadline_ns);
     } while (rc == 0 && attempt->events);
+    if (rc == 0 && !attempt->result && my->refusal)
+        return db_fail(&my->base, -SKEIN_EIDENTITY, "%s", my->refusal);
     if (rc == 0 && !attempt->result)
         return db_mysql_fail(my, mysql_errno(my->conn), mysql_sqlstate(my->conn),
                              mysql_error(my->conn));
     return rc;
 }
 
-int
-db_mysql_connect(struct skein_db *db)
+static int
+connect_host(struct mariadb *my, const struct db_url *url)
 {
-    struct mariadb *my = mariadb_of(db);
-    struct attempt attempt = {.my = my, .socket = -1};
-    int rc = configure(my, &attempt.url);
+    struct skein_db *db = &my->base;
+    struct attempt attempt = {.my = my, .url = url, .socket = -1};
+    int rc = configure(my, url);
     if (rc == 0)
         rc = log_in(&attempt);
     abort_attempt(&attempt);
-    db_url_deinit(&attempt.url);
     if (rc < 0)
         return rc;
     /* A duplicate, because the library closes its descriptor after an error. */
@@ -221,24 +217,47 @@ db_mysql_connect(struct skein_db *db)
     /* Without verification, the library silently falls back to plain text. */
     if (my->tls && !mysql_get_ssl_cipher(my->conn))
         return db_fail(db, -SKEIN_EIDENTITY, "sslmode asks for TLS, but the server has none");
+    const char *target = db_url_param(url, "target_session_attrs");
+    bool read_only = false;
     rc = db->driver->in_transaction(db) ? db->driver->script(db, "SET autocommit = 1") : 0;
-    my->cancellable = true;
+    if (rc == 0)
+        rc = db_mysql_identify(my, &read_only);
+    if (rc == 0 && read_only && !my->kills && target && strcmp(target, "read-write") == 0)
+        return db_fail(db, -SKEIN_ECLOSED, "the server is read-only, and the URL wants read-write");
     return rc;
 }
 
-int
-db_mysql_cancel(struct skein_db *db)
+/* **Returns** like connect_host, or 1 if the next host is to be tried. */
+static int
+try_host(struct mariadb *my, const struct db_url *url, int64_t timeout_s)
 {
-    struct skein_db *killer;
-    char sql[48];
-    if (!mariadb_of(db)->cancellable)
-        return -SKEIN_ETIMEDOUT;
-    snprintf(sql, sizeof(sql), "KILL QUERY %lu", mysql_thread_id(mariadb_of(db)->conn));
-    int rc = skein_db_open(&killer, db->url, &db->options, NULL, db->deadline_ns);
-    if (rc < 0)
+    struct skein_db *db = &my->base;
+    uint64_t deadline_ns = db->deadline_ns;
+    size_t left_count = my->kills || !url->host_count ? 1 : url->host_count - my->host_index;
+    db->deadline_ns = db_host_deadline(db, timeout_s, left_count);
+    int rc = connect_host(my, url);
+    if (rc < 0 && db->interruption)
+        rc = db->interruption;
+    if (left_count == 1 || (rc != -SKEIN_ECLOSED && rc != -SKEIN_EBUSY && rc != -SKEIN_ETIMEDOUT))
         return rc;
-    mariadb_of(killer)->cancellable = false;
-    rc = skein_db_script(killer, sql, db->deadline_ns);
-    skein_db_close(killer);
+    db_break(db);
+    db_mysql_disconnect(my);
+    db_leave(db, 0);
+    db_resume(db, deadline_ns);
+    db->broken = false;
+    return 1;
+}
+
+int
+db_mysql_connect(struct skein_db *db)
+{
+    struct mariadb *my = mariadb_of(db);
+    struct db_url url;
+    int64_t timeout_s = 0;
+    int rc = read_url(db, &url, &timeout_s);
+    while (rc >= 0 && (rc = try_host(my, &url, timeout_s)) > 0)
+        my->host_index++;
+    db_url_deinit(&url);
+    my->cancellable = rc == 0 && !my->kills;
     return rc;
 }

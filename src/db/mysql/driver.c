@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Statements on MySQL and MariaDB, through libmariadb's non-blocking calls. */
 #include <errmsg.h>
-#include <strings.h>
 #include <unistd.h>
 
 #include "core/backend/quiet.h"
@@ -80,34 +79,87 @@ in_transaction(struct skein_db *db)
     return (status & SERVER_STATUS_IN_TRANS) || !(status & SERVER_STATUS_AUTOCOMMIT);
 }
 
+static bool
+escapes(struct skein_db *db)
+{
+    return !(server_status(mariadb_of(db)) & SERVER_STATUS_NO_BACKSLASH_ESCAPES);
+}
+
 static int
-discard_rows(struct mariadb *my)
+read_rows(struct mariadb *my, db_mysql_row_fn *on_row, void *arg)
 {
     MYSQL_RES *result = mysql_use_result(my->conn);
     MYSQL_ROW row = NULL;
     if (!result)
         return fail_connection(my);
-    do
+    do {
         CALL(my, mysql_fetch_row, &row, result);
-    while (row);
+        if (row && on_row)
+            on_row(arg, row, mysql_num_fields(result));
+    } while (row);
     int rc = mysql_errno(my->conn) ? fail_connection(my) : 0;
     mysql_free_result(result);
     return rc;
 }
 
-static int
-script(struct skein_db *db, const char *sql)
+int
+db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row, void *arg)
 {
-    struct mariadb *my = mariadb_of(db);
     int failed;
-    CALL(my, mysql_real_query, &failed, my->conn, sql, strlen(sql));
+    CALL(my, mysql_real_query, &failed, my->conn, sql, bytes);
     while (!failed) {
-        int rc = mysql_field_count(my->conn) ? discard_rows(my) : 0;
+        int rc = mysql_field_count(my->conn) ? read_rows(my, on_row, arg) : 0;
         if (rc < 0 || !mysql_more_results(my->conn))
             return rc;
         CALL(my, mysql_next_result, &failed, my->conn);
     }
     return fail_connection(my);
+}
+
+/* Only the server can tell where a compound statement ends, or what a versioned comment hides. */
+static bool
+ends_at_semicolon(struct skein_db *db, const char *sql, const char *end)
+{
+    size_t bytes = (size_t)(end - sql);
+    if (memmem(sql, bytes, "/*!", 3) || memmem(sql, bytes, "/*M!", 4) ||
+        db_text_has(db, sql, "BEGIN PROCEDURE FUNCTION TRIGGER EVENT PACKAGE"))
+        return db_text_begins(db, sql, "BEGIN") && *db_text_next(db, sql) == ';';
+    return db_text_begins(db, sql,
+                          "SELECT WITH INSERT UPDATE DELETE REPLACE DO CALL SET USE SHOW CREATE "
+                          "ALTER DROP RENAME TRUNCATE LOCK UNLOCK START COMMIT ROLLBACK SAVEPOINT "
+                          "RELEASE PREPARE EXECUTE DEALLOCATE GRANT REVOKE ANALYZE OPTIMIZE");
+}
+
+/* DO ignores the errors of its expressions, and so also that it was interrupted. */
+static bool
+hides_interruption(struct skein_db *db, const char *sql)
+{
+    return db->interruption && db_text_begins(db, sql, "DO");
+}
+
+/* After KILL QUERY the server may go on with the next statement of a text, so the statements are
+ * sent one by one where their ends are certain. */
+static int
+script(struct skein_db *db, const char *sql)
+{
+    struct mariadb *my = mariadb_of(db);
+    my->write = NULL;
+    for (;;) {
+        const char *end = db_text_end(db, sql), *rest = end;
+        while (*(rest = db_text_skip(db, rest)) == ';')
+            rest++;
+        my->in_script = *rest && !ends_at_semicolon(db, sql, end);
+        if (my->in_script)
+            rest = end = sql + strlen(sql);
+        int rc = db_mysql_run(my, sql, (size_t)(end - sql), NULL, NULL);
+        my->in_script = false;
+        if (rc < 0 || (!*rest && !hides_interruption(db, sql)))
+            return rc;
+        rc = db->interruption ? db->interruption : db_due(db);
+        if (rc < 0)
+            return rc;
+        sql = rest;
+    }
 }
 
 static int
@@ -118,8 +170,8 @@ prepare(struct skein_db *db, struct db_statement *base)
     statement->stmt = mysql_stmt_init(my->conn);
     if (!statement->stmt)
         return -SKEIN_ENOMEM;
-    char *sql =
-        db_mysql_rewrite(statement, !(server_status(my) & SERVER_STATUS_NO_BACKSLASH_ESCAPES));
+    my->write = NULL;
+    char *sql = db_mysql_rewrite(db, statement);
     if (!sql)
         return db_fail(db, -SKEIN_EINVALID, "the statement has both $N and ? as parameters");
     int failed;
@@ -138,18 +190,13 @@ unprepare(struct skein_db *db, struct db_statement *base)
 {
     struct mariadb_statement *statement = statement_of(base);
     my_bool failed;
+    if (mariadb_of(db)->write == base)
+        mariadb_of(db)->write = NULL;
     if (statement->stmt && mariadb_of(db)->conn)
         CALL(mariadb_of(db), mysql_stmt_close, &failed, statement->stmt);
     else if (statement->stmt)
         mysql_stmt_close(statement->stmt);
     mem_free(statement->numbers);
-}
-
-static bool
-is_select(const char *sql)
-{
-    sql += strspn(sql, " \t\r\n(");
-    return strncasecmp(sql, "SELECT", 6) == 0 || strncasecmp(sql, "WITH", 4) == 0;
 }
 
 static int
@@ -158,13 +205,15 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     struct mariadb *my = mariadb_of(db);
     MYSQL_STMT *stmt = statement_of(base)->stmt;
     MYSQL_BIND *binds = db_mysql_bind_params(statement_of(base), params);
+    bool is_select = db_text_begins(db, base->sql, "SELECT WITH");
+    my->write = is_select ? NULL : base;
     int failed = mysql_stmt_bind_param(stmt, binds) != 0;
     if (!failed)
         CALL(my, mysql_stmt_execute, &failed, stmt);
     mem_free(binds);
     /* The library cannot read a result whose columns have changed in number. The statement has run,
      * so only a SELECT may be prepared again and repeated. */
-    if (failed && mysql_stmt_errno(stmt) == CR_NEW_STMT_METADATA && is_select(base->sql)) {
+    if (failed && mysql_stmt_errno(stmt) == CR_NEW_STMT_METADATA && is_select) {
         db->stale = true;
         return db_fail_server(db, -SKEIN_EREFUSED, NULL, CR_NEW_STMT_METADATA,
                               "the columns of the result have changed");
@@ -190,17 +239,16 @@ fetch(struct skein_db *db)
         if (status != MYSQL_NO_DATA)
             return fail_statement(my, stmt);
         if (!mysql_stmt_more_results(stmt))
-            return 0;
+            return hides_interruption(db, db->running->sql) ? db->interruption : 0;
         CALL(my, mysql_stmt_next_result, &status, stmt);
         if (status != 0 || !db_mysql_bind_columns(my, stmt))
             return fail_statement(my, stmt);
     }
 }
 
-static void
-close_connection(struct skein_db *db)
+void
+db_mysql_disconnect(struct mariadb *my)
 {
-    struct mariadb *my = mariadb_of(db);
     my->cancellable = false;
     if (my->conn) {
         struct quiet quiet;
@@ -210,10 +258,17 @@ close_connection(struct skein_db *db)
             events = mysql_close_cont(my->conn, events);
     }
     my->conn = NULL;
+    if (my->base.socket >= 0)
+        close(my->base.socket);
+    my->base.socket = -1;
+}
+
+static void
+close_connection(struct skein_db *db)
+{
+    db_mysql_disconnect(mariadb_of(db));
     db_forget_statements(db);
-    db_mysql_free_columns(my);
-    if (db->socket >= 0)
-        close(db->socket);
+    db_mysql_free_columns(mariadb_of(db));
 }
 
 const struct db_driver db_mysql_driver = {
@@ -229,6 +284,9 @@ const struct db_driver db_mysql_driver = {
     .script = script,
     .in_transaction = in_transaction,
     .cancel = db_mysql_cancel,
+    .escapes = escapes,
+    .commits_wait = db_mysql_commits_wait,
+    .keeps_changes = db_mysql_keeps_changes,
     .begin_sql = {"START TRANSACTION", "START TRANSACTION READ ONLY",
                   "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION",
                   "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; START TRANSACTION READ ONLY"},

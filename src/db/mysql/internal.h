@@ -5,6 +5,7 @@
 #include <mysql.h>
 
 #include "db/sql/driver.h"
+#include "db/url.h"
 
 struct mariadb_column {
     enum skein_db_type type;
@@ -18,11 +19,20 @@ struct mariadb_column {
     bool is_unsigned;
 };
 
+#define MARIADB_IDENTITY_BYTES 400
+
 struct mariadb {
     struct skein_db base;
     MYSQL *conn;
     bool tls;
-    bool cancellable; /* false while connecting or closing, and for the sender of a KILL */
+    bool cancellable;  /* false while connecting or closing, and for the sender of a KILL */
+    size_t host_index; /* in the URL */
+    bool kills;        /* it is the sender of a KILL, and tries only host_index */
+    /* What tells this run of the server from all others; "": it would not say. */
+    char identity[MARIADB_IDENTITY_BYTES];
+    const char *refusal; /* why our own check refused the server's certificate; static */
+    bool in_script;      /* the server is running a text that may hold several statements */
+    const struct db_statement *write; /* the latest statement, unless it only reads; or NULL */
     /* The columns of the running statement. */
     MYSQL_BIND *binds;
     struct mariadb_column *columns;
@@ -44,17 +54,36 @@ mariadb_of(struct skein_db *db)
 
 /* connect.c */
 int db_mysql_connect(struct skein_db *db);
-int db_mysql_cancel(struct skein_db *db);
 /* db_mysql_fail - record an error of the library or the server. */
 int db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char *text);
+
+/* tls.c */
+/* db_mysql_set_tls - apply the URL's TLS parameters to a connection to @host, which may be NULL. */
+int db_mysql_set_tls(struct mariadb *my, const struct db_url *url,
+                     const char *host) SKEIN_MUST_CHECK;
+
+/* driver.c */
+typedef void db_mysql_row_fn(void *arg, MYSQL_ROW row, unsigned count);
+/* db_mysql_run - send @bytes of text, and pass the rows to @on_row, which may be NULL. */
+int db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row,
+                 void *arg) SKEIN_MUST_CHECK;
+/* db_mysql_disconnect - close the library's connection, if there is one. */
+void db_mysql_disconnect(struct mariadb *my);
+
+/* server.c */
+/* db_mysql_identify - set `identity`, and learn whether the server refuses writes. */
+int db_mysql_identify(struct mariadb *my, bool *out_read_only) SKEIN_MUST_CHECK;
+int db_mysql_cancel(struct skein_db *db);
+bool db_mysql_commits_wait(struct skein_db *db);
+bool db_mysql_keeps_changes(struct skein_db *db);
 
 /* placeholders.c */
 /*
  * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers, mark_count and
- * param_count. @escapes: whether a backslash escapes within strings.
+ * param_count.
  * **Returns** the new text, for mem_free; NULL if the text has both $N and ?.
  */
-char *db_mysql_rewrite(struct mariadb_statement *statement, bool escapes);
+char *db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement);
 
 /* values.c */
 /* db_mysql_bind_params - **Returns** an array for mem_free, which borrows from @params. */

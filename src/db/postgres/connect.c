@@ -3,6 +3,7 @@
 #include <dlfcn.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -13,26 +14,48 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
+/* The source function is the only part of this warning that is neither generic nor translated. */
 static void
-ignore_notice(void *arg, const PGresult *notice)
+on_notice(void *arg, const PGresult *notice)
 {
+    const char *source = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
+    const char *state = PQresultErrorField(notice, PG_DIAG_SQLSTATE);
+    if (source && state && strcmp(source, "SyncRepWaitForLSN") == 0 && strcmp(state, "00000") != 0)
+        ((struct skein_db *)arg)->unconfirmed = true;
 }
 
+struct attempt {
+    struct postgres *pg;
+    struct postgres_hosts hosts;
+    bool stalled;      /* the current host has used up its time */
+    char current[512]; /* its name, address and port */
+    uint64_t host_deadline_ns;
+};
+
 /* Even libpq's non-blocking calls resolve names, read files and derive keys while they connect, so
- * each step runs on a helper thread. */
+ * each step runs on a helper thread. libpq cannot be told to leave a host, so after a stall it
+ * starts over with the others. */
 static int64_t
 connect_step(void *arg)
 {
-    struct postgres *pg = arg;
-    if (pg->conn)
+    struct attempt *attempt = arg;
+    struct postgres *pg = attempt->pg;
+    const struct postgres_hosts *hosts = &attempt->hosts;
+    if (pg->conn && !attempt->stalled)
         return PQconnectPoll(pg->conn);
+    if (pg->conn && !postgres_hosts_skip(&attempt->hosts, pg->conn))
+        return -SKEIN_ETIMEDOUT;
+    PQfinish(pg->conn);
+    attempt->stalled = false;
     /* Later entries win, so the URL can override the encoding. */
-    const char *const keys[] = {"client_encoding", "fallback_application_name", "dbname", NULL};
-    const char *const values[] = {"UTF8", "skein", pg->base.url, NULL};
+    const char *const keys[] = {
+        "client_encoding", "fallback_application_name", "dbname", "host", "hostaddr", "port", NULL};
+    const char *const values[] = {"UTF8",           "skein",      pg->base.url, hosts->names,
+                                  hosts->addresses, hosts->ports, NULL};
     pg->conn = PQconnectStartParams(keys, values, 1);
     if (!pg->conn)
         return -SKEIN_ENOMEM;
-    PQsetNoticeReceiver(pg->conn, ignore_notice, NULL);
+    PQsetNoticeReceiver(pg->conn, on_notice, &pg->base);
     /* This is the only way to get the SQLSTATE of a failed login. */
     PQsetErrorVerbosity(pg->conn, PQERRORS_VERBOSE);
     return PQstatus(pg->conn) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
@@ -65,7 +88,8 @@ explain_failure(struct postgres *pg)
         memcpy(state, fatal + 8, 5);
     int code = -SKEIN_ECLOSED;
     if (strncmp(state, "28", 2) == 0 || PQconnectionNeedsPassword(pg->conn) ||
-        strstr(text, "certificate") || strstr(text, "SSL was required"))
+        strstr(text, "certificate") || strstr(text, "SSL was required") ||
+        strstr(text, "authentication failed"))
         code = -SKEIN_EIDENTITY;
     else if (strncmp(state, "53", 2) == 0 || strncmp(state, "57", 2) == 0)
         code = -SKEIN_EBUSY;
@@ -80,30 +104,66 @@ explain_failure(struct postgres *pg)
     return code;
 }
 
+/* In non-blocking mode libpq leaves connect_timeout to its caller. It counts for each address. */
+static int
+wait_for_host(struct attempt *attempt, uint32_t what)
+{
+    struct skein_db *db = &attempt->pg->base;
+    PGconn *conn = attempt->pg->conn;
+    char current[sizeof(attempt->current)];
+    snprintf(current, sizeof(current), "%.255s %.100s %.20s", PQhost(conn), PQhostaddr(conn),
+             PQport(conn));
+    if (strcmp(current, attempt->current) != 0) {
+        int64_t timeout_s;
+        size_t left_count = postgres_hosts_read(conn, &timeout_s);
+        memcpy(attempt->current, current, sizeof(current));
+        attempt->host_deadline_ns = db_host_deadline(db, timeout_s, left_count);
+    }
+    int rc = skein_net_wait(PQsocket(conn), what, attempt->host_deadline_ns);
+    attempt->stalled = rc == -SKEIN_ETIMEDOUT && attempt->host_deadline_ns < db->deadline_ns;
+    if (rc == -SKEIN_ETIMEDOUT)
+        db_fail(db, rc, "%s:%s did not answer in time", PQhost(conn), PQport(conn));
+    if (attempt->stalled)
+        attempt->current[0] = 0;
+    return attempt->stalled ? 0 : rc;
+}
+
+static int
+log_in(struct attempt *attempt)
+{
+    for (int rc = 0;;) {
+        int64_t status =
+            work_until(connect_step, NULL, attempt, &rc, attempt->pg->base.deadline_ns);
+        if (status < 0 || status == PGRES_POLLING_OK)
+            return status < 0 ? (int)status : 0;
+        if (status == PGRES_POLLING_FAILED)
+            return explain_failure(attempt->pg);
+        if (rc == 0)
+            rc = wait_for_host(attempt,
+                               status == PGRES_POLLING_READING ? SKEIN_READABLE : SKEIN_WRITABLE);
+        if (rc < 0)
+            return rc;
+    }
+}
+
 int
 postgres_connect(struct skein_db *db)
 {
     struct postgres *pg = postgres_of(db);
+    struct attempt attempt = {.pg = pg};
     int rc = check_url(db);
-    while (rc == 0) {
-        int64_t status = work_until(connect_step, NULL, pg, &rc, db->deadline_ns);
-        if (status < 0)
-            return (int)status;
-        if (status == PGRES_POLLING_FAILED)
-            return explain_failure(pg);
-        if (status == PGRES_POLLING_OK) {
-            db->socket = PQsocket(pg->conn);
-            if (PQsslInUse(pg->conn))
-                pg->ssl_pending = (int (*)(const void *))dlsym(RTLD_DEFAULT, "SSL_pending");
-            PQsetErrorVerbosity(pg->conn, PQERRORS_DEFAULT);
-            return PQsetnonblocking(pg->conn, 1) == 0 ? 0 : db_lose(db, PQerrorMessage(pg->conn));
-        }
-        if (rc == 0)
-            rc = skein_net_wait(PQsocket(pg->conn),
-                                status == PGRES_POLLING_READING ? SKEIN_READABLE : SKEIN_WRITABLE,
-                                db->deadline_ns);
-    }
-    return rc;
+    if (rc == 0)
+        rc = log_in(&attempt);
+    postgres_hosts_deinit(&attempt.hosts);
+    if (rc < 0)
+        return rc;
+    db->error.code = 0;
+    db->socket = PQsocket(pg->conn);
+    pg->name_prefix = skein_random();
+    if (PQsslInUse(pg->conn))
+        pg->ssl_pending = (int (*)(const void *))dlsym(RTLD_DEFAULT, "SSL_pending");
+    PQsetErrorVerbosity(pg->conn, PQERRORS_DEFAULT);
+    return PQsetnonblocking(pg->conn, 1) == 0 ? 0 : db_lose(db, PQerrorMessage(pg->conn));
 }
 
 /* ---- cancelling ---- */

@@ -41,6 +41,22 @@ field(const PGresult *result, int name)
     return text ? text : "";
 }
 
+/* The server fixes the types of a statement's parameters when it prepares it. After a column has
+ * changed its type, values are refused (class 22) or the statement no longer fits (class 42). An
+ * error with a context comes from within a function, when the statement has already begun. */
+static void
+note_outdated(struct skein_db *db, const PGresult *result, const char *state)
+{
+    bool reused = db->running && statement_of(db->running)->run_count > 1;
+    bool mistyped = strcmp(state, "42804") == 0 || strcmp(state, "42883") == 0;
+    bool replanned = strcmp(state, "0A000") == 0 &&
+                     strcmp(field(result, PG_DIAG_SOURCE_FUNCTION), "RevalidateCachedQuery") == 0;
+    db->stale = !field(result, PG_DIAG_CONTEXT)[0] &&
+                (strcmp(state, "26000") == 0 || replanned || (reused && mistyped));
+    if (reused && strncmp(state, "22", 2) == 0)
+        db->running->outdated = true;
+}
+
 /* **Returns** the error that @result stands for, or 0. */
 static int
 check_result(struct postgres *pg, const PGresult *result)
@@ -53,17 +69,22 @@ check_result(struct postgres *pg, const PGresult *result)
         return db_fail(db, -SKEIN_EINVALID,
                        "COPY with STDIN or STDOUT is not supported; the connection was closed");
     }
+    bool doomed_commit = pg->doomed_commit;
+    pg->doomed_commit = false;
     if (status != PGRES_FATAL_ERROR && status != PGRES_BAD_RESPONSE)
-        return 0;
+        return doomed_commit ? db_fail_server(db, -SKEIN_EREFUSED, "25P02", 0,
+                                              "the transaction had failed, so COMMIT undid it")
+                             : 0;
     const char *state = field(result, PG_DIAG_SQLSTATE);
     if (!state[0])
         return lose(pg);
     int code = code_of_state(db, state);
-    if (strcmp(field(result, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0)
+    /* With these two states, the server or a proxy says that it does not know the outcome. */
+    if (strcmp(field(result, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0 ||
+        strcmp(state, "08007") == 0 || strcmp(state, "40003") == 0)
         code = lose(pg);
-    db->stale = strcmp(state, "26000") == 0 ||
-                (strcmp(state, "0A000") == 0 &&
-                 strcmp(field(result, PG_DIAG_SOURCE_FUNCTION), "RevalidateCachedQuery") == 0);
+    db->misplaced = strcmp(state, "25006") == 0 && !db->read_only;
+    note_outdated(db, result, state);
     char text[sizeof(db->error.text)];
     const char *detail = field(result, PG_DIAG_MESSAGE_DETAIL);
     snprintf(text, sizeof(text), "%s%s%s", field(result, PG_DIAG_MESSAGE_PRIMARY),
@@ -195,26 +216,86 @@ in_transaction(struct skein_db *db)
     return status == PQTRANS_INTRANS || status == PQTRANS_INERROR;
 }
 
+static bool
+escapes(struct skein_db *db)
+{
+    const char *standard = PQparameterStatus(postgres_of(db)->conn, "standard_conforming_strings");
+    return standard && strcmp(standard, "off") == 0;
+}
+
+/* The server answers the COMMIT of a failed transaction with a successful rollback. */
+static void
+note_doomed_commit(struct postgres *pg, const char *sql)
+{
+    pg->doomed_commit = PQtransactionStatus(pg->conn) == PQTRANS_INERROR &&
+                        db_text_begins(&pg->base, sql, "COMMIT END");
+}
+
+/* Runs a query for one integer. *@out_number stays as it is unless there is one. */
+static int
+ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
+{
+    PGresult *result = NULL;
+    int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : lose(pg);
+    if (rc < 0 || !result)
+        return rc;
+    if (PQntuples(result) == 1 && PQnfields(result) == 1)
+        (void)db_parse_int(PQgetvalue(result, 0, 0), (size_t)PQgetlength(result, 0, 0), out_number);
+    rc = check_result(pg, result);
+    PQclear(result);
+    return drain(pg, rc);
+}
+
+static bool
+commits_wait(struct skein_db *db)
+{
+    int64_t bytes = 1;
+    (void)ask_number(postgres_of(db),
+                     "SELECT length(pg_catalog.current_setting('synchronous_standby_names'))",
+                     &bytes);
+    return bytes > 0;
+}
+
 static int
 run_script(struct postgres *pg, const char *sql)
 {
+    note_doomed_commit(pg, sql);
     if (!PQsendQuery(pg->conn, sql))
         return lose(pg);
     PQsetSingleRowMode(pg->conn);
     return drain(pg, 0);
 }
 
-/* Evicted statements are dropped between transactions, where it does no harm that DISCARD ALL may
- * have dropped them already. */
+/* A pooler makes up the process id that it reports at login, since it has to route cancellations.
+ * Behind one, a named statement may be missing from the session of the next transaction. */
+static int
+probe_for_pooler(struct postgres *pg)
+{
+    int64_t pid = -1;
+    int rc = ask_number(pg, "SELECT pg_catalog.pg_backend_pid()", &pid);
+    pg->base.shares_sessions = pid == -1 || pid != PQbackendPID(pg->conn);
+    pg->probed = !pg->base.interruption;
+    return rc;
+}
+
 static int
 deallocate_evicted(struct postgres *pg)
 {
-    struct skein_db *db = &pg->base;
-    if (pg->deallocates.count == 0 || in_transaction(db))
-        return 0;
     wire_put_u8(&pg->deallocates, 0);
     int rc = run_script(pg, (const char *)pg->deallocates.data);
     wire_writer_deinit(&pg->deallocates);
+    return rc;
+}
+
+/* The driver's own statements run between transactions, where their failure does no harm: DISCARD
+ * ALL may have dropped the evicted statements already. */
+static int
+keep_house(struct postgres *pg)
+{
+    struct skein_db *db = &pg->base;
+    if ((pg->probed && pg->deallocates.count == 0) || in_transaction(db))
+        return 0;
+    int rc = pg->probed ? deallocate_evicted(pg) : probe_for_pooler(pg);
     if (db->broken || db->interruption) {
         db->exposed = false;
         return db->broken ? rc : db->interruption;
@@ -227,7 +308,7 @@ deallocate_evicted(struct postgres *pg)
 static int
 script(struct skein_db *db, const char *sql)
 {
-    int rc = deallocate_evicted(postgres_of(db));
+    int rc = keep_house(postgres_of(db));
     return rc < 0 ? rc : run_script(postgres_of(db), sql);
 }
 
@@ -236,7 +317,7 @@ static int
 take_description(struct postgres *pg, PGresult *result, void *arg)
 {
     struct postgres_statement *statement = arg;
-    statement->exists = true;
+    statement->exists = statement->name[0] != 0;
     statement->base.param_count = (size_t)PQnparams(result);
     statement->param_types =
         mem_realloc(statement->param_types, statement->base.param_count * sizeof(Oid));
@@ -250,10 +331,13 @@ prepare(struct skein_db *db, struct db_statement *base)
 {
     struct postgres *pg = postgres_of(db);
     struct postgres_statement *statement = statement_of(base);
-    int rc = deallocate_evicted(pg);
+    int rc = keep_house(pg);
     if (rc < 0)
         return rc;
-    snprintf(statement->name, sizeof(statement->name), "skein_%" PRIu64, ++pg->prepared_count);
+    /* Should a pooler go unnoticed, the random prefix keeps other clients' statements apart. */
+    if (!db->shares_sessions)
+        snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
+                 pg->name_prefix, ++pg->prepared_count);
     if (!PQenterPipelineMode(pg->conn) ||
         !PQsendPrepare(pg->conn, statement->name, base->sql, 0, NULL) ||
         !PQsendDescribePrepared(pg->conn, statement->name))
@@ -265,7 +349,7 @@ static void
 unprepare(struct skein_db *db, struct db_statement *base)
 {
     struct postgres_statement *statement = statement_of(base);
-    char sql[64];
+    char sql[80];
     int bytes = snprintf(sql, sizeof(sql), "DEALLOCATE %s;", statement->name);
     if (statement->exists)
         wire_put_raw(&postgres_of(db)->deallocates, sql, (size_t)bytes);
@@ -277,11 +361,14 @@ start(struct skein_db *db, struct db_statement *statement, const struct skein_db
 {
     struct postgres *pg = postgres_of(db);
     int rc = postgres_check(pg, statement_of(statement), params);
-    if (rc == 0 && !postgres_send(pg, statement_of(statement), params))
-        rc = lose(pg);
-    if (rc == 0)
-        PQsetSingleRowMode(pg->conn);
-    return rc;
+    if (rc < 0)
+        return rc;
+    statement_of(statement)->run_count++;
+    note_doomed_commit(pg, statement->sql);
+    if (!postgres_send(pg, statement_of(statement), params))
+        return lose(pg);
+    PQsetSingleRowMode(pg->conn);
+    return 0;
 }
 
 struct progress {
@@ -324,7 +411,12 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
     for (size_t i = 0; i < count; i++)
         if (!postgres_send(pg, statement_of(statements[i]), steps[i].params))
             return lose(pg);
-    return read_pipeline(pg, take_step, &(struct progress){steps, 0, on_row, arg});
+    struct progress progress = {steps, 0, on_row, arg};
+    int rc = read_pipeline(pg, take_step, &progress);
+    /* The failure may come from the parameter types of an earlier schema. */
+    if (rc == -SKEIN_EREFUSED && progress.index < count)
+        statements[progress.index]->outdated = true;
+    return rc;
 }
 
 static void
@@ -352,6 +444,8 @@ const struct db_driver db_postgres_driver = {
     .pipeline = pipeline,
     .in_transaction = in_transaction,
     .cancel = postgres_cancel,
+    .escapes = escapes,
+    .commits_wait = commits_wait,
     .begin_sql = {"BEGIN", "BEGIN READ ONLY", "BEGIN ISOLATION LEVEL SERIALIZABLE",
                   "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY"},
 };

@@ -9,17 +9,20 @@
 struct postgres {
     struct skein_db base;
     PGconn *conn;
-    int (*ssl_pending)(const void *ssl); /* of the OpenSSL that libpq loaded; NULL: no TLS */
-    PGresult *row;                       /* holds the bytes of base.values */
-    uint64_t prepared_count;             /* names the statements */
-    struct wire_writer deallocates;      /* a script that drops evicted statements */
-    struct wire_writer scratch;          /* the parameters of one statement, as libpq wants them */
+    int (*ssl_pending)(const void *ssl);  /* of the OpenSSL that libpq loaded; NULL: no TLS */
+    PGresult *row;                        /* holds the bytes of base.values */
+    uint64_t name_prefix, prepared_count; /* name the statements; the prefix is random */
+    bool probed;                          /* base.shares_sessions is known */
+    bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
+    struct wire_writer deallocates; /* a script that drops evicted statements */
+    struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
 };
 
 struct postgres_statement {
     struct db_statement base;
-    char name[32];
-    bool exists; /* on the server */
+    char name[48];
+    bool exists; /* on the server, under that name */
+    uint64_t run_count;
     Oid *param_types;
 };
 
@@ -28,6 +31,19 @@ postgres_of(struct skein_db *db)
 {
     return BASE_CONTAINER_OF(db, struct postgres, base);
 }
+
+/* The hosts that are left to try, as libpq's lists with commas. Zeroed: those of the URL. */
+struct postgres_hosts {
+    char *names, *addresses, *ports;
+};
+
+/* hosts.c */
+/* postgres_hosts_read - the number of hosts that @conn was given, and its connect_timeout or 0. */
+size_t postgres_hosts_read(PGconn *conn, int64_t *out_timeout_s);
+/* postgres_hosts_skip - make @hosts those of @conn, without the address that it is trying. It
+ * blocks to resolve a name. **Returns** whether any are left. */
+bool postgres_hosts_skip(struct postgres_hosts *hosts, PGconn *conn);
+void postgres_hosts_deinit(struct postgres_hosts *hosts);
 
 /* connect.c */
 int postgres_connect(struct skein_db *db);

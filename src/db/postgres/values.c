@@ -13,6 +13,9 @@ enum {
     TYPE_OID = 26,
     TYPE_FLOAT4 = 700,
     TYPE_FLOAT8 = 701,
+    TYPE_DATE = 1082,
+    TYPE_TIME = 1083,
+    TYPE_TIMESTAMP = 1114,
 };
 
 #define SCRATCH_BYTES_KEPT ((size_t)64 << 10)
@@ -37,24 +40,48 @@ postgres_check(struct postgres *pg, const struct postgres_statement *statement,
     return 0;
 }
 
+/* A prepared statement keeps its parameter types when a column is widened. **Returns** whether
+ * @type takes @value as a wider type would. Some types silently drop digits, a time or a zone. */
+static bool
+is_exact(Oid type, const struct skein_db_value *value)
+{
+    int64_t integer = value->integer;
+    if (value->type == SKEIN_DB_NULL)
+        return true;
+    if (type != TYPE_INT2 && type != TYPE_INT4 && type != TYPE_INT8)
+        return type != TYPE_FLOAT4 && type != TYPE_DATE && type != TYPE_TIME &&
+               type != TYPE_TIMESTAMP;
+    if (value->type != SKEIN_DB_INT &&
+        !(has_bytes(value) && value->bytes && db_parse_int(value->data, value->bytes, &integer)))
+        return false;
+    return type == TYPE_INT8 ||
+           integer == (type == TYPE_INT4 ? (int32_t)integer : (int16_t)integer);
+}
+
+/* Without its name, the statement is parsed again in the same round trip, and the server infers the
+ * types that are 0 from today's schema. */
 bool
 postgres_send(struct postgres *pg, const struct postgres_statement *statement,
               const struct skein_db_value *params)
 {
     size_t count = statement->base.param_count;
-    size_t bytes = count * (sizeof(char *) + 2 * sizeof(int) + DB_NUMBER_BYTES) + 1;
+    size_t bytes = count * (sizeof(char *) + 2 * sizeof(int) + sizeof(Oid) + DB_NUMBER_BYTES) + 1;
     for (size_t i = 0; i < count; i++)
         if (has_bytes(&params[i]) && statement->param_types[i] != TYPE_BYTEA)
             bytes += params[i].bytes;
     pg->scratch.count = 0;
     const char **texts = (void *)wire_put_space(&pg->scratch, bytes);
     int *lengths = (void *)(texts + count), *binary = lengths + count;
-    char *at = (char *)(binary + count);
+    Oid *types = (Oid *)(binary + count);
+    char *at = (char *)(types + count);
+    bool by_name = statement->exists;
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[i];
         texts[i] = value->type == SKEIN_DB_NULL ? NULL : at;
         binary[i] = has_bytes(value) && statement->param_types[i] == TYPE_BYTEA;
         lengths[i] = binary[i] ? (int)value->bytes : 0;
+        types[i] = binary[i] ? TYPE_BYTEA : 0;
+        by_name = by_name && is_exact(statement->param_types[i], value);
         if (binary[i]) {
             texts[i] = value->bytes ? value->data : "";
         } else if (value->type == SKEIN_DB_INT) {
@@ -68,8 +95,10 @@ postgres_send(struct postgres *pg, const struct postgres_statement *statement,
             *at++ = 0;
         }
     }
-    int sent =
-        PQsendQueryPrepared(pg->conn, statement->name, (int)count, texts, lengths, binary, 0);
+    int sent = by_name ? PQsendQueryPrepared(pg->conn, statement->name, (int)count, texts, lengths,
+                                             binary, 0)
+                       : PQsendQueryParams(pg->conn, statement->base.sql, (int)count, types, texts,
+                                           lengths, binary, 0);
     if (pg->scratch.capacity > SCRATCH_BYTES_KEPT)
         wire_writer_deinit(&pg->scratch);
     return sent;

@@ -94,8 +94,14 @@ judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_nod
             uint64_t deadline_ns)
 {
     struct skein_redis_reply *reply = &call->request.reply;
+    bool demoted = redis_node_demoted(redis, node, reply);
     if (redis_may_come_from_script(call))
         return -SKEIN_EREFUSED;
+    /* The only host may be a replica on purpose, so it gets just one new connection. */
+    if (demoted && !call->doubtful && (redis->node_count > 1 || !call->met_replica)) {
+        call->met_replica = true;
+        return AGAIN_NOW;
+    }
     call->redirect = redis_node_redirect(redis, node, reply, deadline_ns);
     if (call->redirect) {
         call->request.asking = redis_is_error(reply, "ASK");
@@ -154,6 +160,7 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
         rc = redis_node_link(redis, node, private_link, &link, &request->reply, deadline_ns);
     if (rc < 0)
         return rc;
+    node->written |= !(call->traits & (REDIS_READS | REDIS_LOCAL));
     rc = call->in_session ? send_in_session(link, call, deadline_ns)
                           : redis_link_run(link, request, deadline_ns);
     if (call->keep_link && rc == 0 && request->reply.type != SKEIN_REDIS_ERROR)
@@ -233,7 +240,9 @@ skein_redis_call(struct skein_redis *redis, const struct skein_redis_arg *argv, 
     const struct skein_redis_step step = {argv, argc};
     struct redis_call call = {.request = {.steps = &step, .step_count = 1}};
     int rc = redis_check(&step, &call.request.reply);
-    if (rc >= 0) {
+    if (rc == REDIS_WAITS) {
+        rc = redis_wait(redis, &step, &call.request.reply, deadline_ns);
+    } else if (rc >= 0) {
         call.traits = (unsigned)rc;
         call.slot = redis->owners ? redis_slot(&step) : REDIS_NO_SLOT;
         call.in_session = !(call.traits & ~REDIS_SCRIPT) && !redis->session.absent;

@@ -14,7 +14,7 @@
  * The public client. open.c: its life. wire.c: one connection's handshake and replies. link.c: a
  * connection that fibers share. node.c: the servers and a cluster's slots. commands.c: what a
  * command needs. call.c: attempts and retries. session.c: Skein's sessions. multi.c: pipelines and
- * transactions. subscriber.c: publish and subscribe.
+ * transactions. subscriber.c: publish and subscribe. wait.c: WAIT and WAITAOF.
  *
  * Internal functions take a `reply` that is valid or zeroed, and put their failures into it.
  */
@@ -33,6 +33,9 @@ struct redis_node {
     struct redis_link *shared;
     struct skein_list idle; /* private links */
     uint32_t idle_count;
+    bool replica;            /* as of its latest handshake; asked only if the URL has other hosts */
+    uint64_t avoid_until_ns; /* it was unreachable or a replica, so no primary is sought there */
+    bool written;            /* the client has sent it a write */
 };
 
 /* The server remembers a session's newest 32 sequences, so no more may be unresolved. */
@@ -81,6 +84,7 @@ struct redis_wire {
     size_t begin, end, capacity, reply_bytes_max;
     uint64_t received_ns; /* when bytes last arrived */
     struct redis_scan scan;
+    bool replica; /* see redis_node */
 };
 
 /* redis_encode - append one command, which is @prefix followed by @step. */
@@ -126,6 +130,7 @@ struct redis_request {
 int redis_link_open(struct redis_link **out_link, struct skein_redis *redis,
                     struct redis_node *node, struct skein_redis_reply *reply,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+struct redis_node *redis_link_node(const struct redis_link *link);
 struct redis_link *redis_link_retain(struct redis_link *link);
 /* redis_link_release - drop a reference; the last one closes the connection and suspends. */
 void redis_link_release(struct redis_link *link);
@@ -142,7 +147,7 @@ int redis_link_wait(struct redis_link *link, struct redis_request *request,
 int redis_link_run(struct redis_link *link, struct redis_request *request,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* redis_link_take_idle, redis_link_put_idle - a node's private links between uses. Putting consumes
- * the reference, and closes a link that has failed or still owes a reply. */
+ * the reference, and keeps no link that is shared, has failed or still owes a reply. */
 struct redis_link *redis_link_take_idle(struct redis_node *node);
 void redis_link_put_idle(struct redis_link *link);
 
@@ -155,10 +160,22 @@ void redis_node_close(struct redis_node *node);
 struct redis_node *redis_node_for(struct skein_redis *redis, int slot);
 /* redis_node_failed - make the next attempt go elsewhere. */
 void redis_node_failed(struct skein_redis *redis, const struct redis_node *node);
-/* redis_node_link - a reference to the node's shared link, or to a private one. */
+/* redis_node_dialed - note the result of opening a connection to @node. */
+void redis_node_dialed(struct redis_node *node, int rc, bool replica);
+/* redis_node_link - a reference to the node's shared link, or to a private one.
+ * **Returns** 0; -SKEIN_EAGAIN for a replica, while another host may be the primary; an error of
+ * redis_wire_open. */
 int redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
                     struct redis_link **out_link, struct skein_redis_reply *reply,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_node_link_any - the shared link of the node for @slot, or else of the first that works. */
+int redis_node_link_any(struct skein_redis *redis, int slot, struct redis_node **out_node,
+                        struct redis_link **out_link, struct skein_redis_reply *reply,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_node_demoted - whether @reply says that @node is no primary. If so, the next attempt goes
+ * elsewhere, or over a new connection, since the name may lead to the new primary by now. */
+bool redis_node_demoted(struct skein_redis *redis, struct redis_node *node,
+                        const struct skein_redis_reply *reply);
 /* redis_node_redirect - the node that a MOVED or ASK from @from names; NULL for other replies. */
 struct redis_node *redis_node_redirect(struct skein_redis *redis, const struct redis_node *from,
                                        const struct skein_redis_reply *reply, uint64_t deadline_ns);
@@ -171,6 +188,7 @@ enum redis_trait {
     REDIS_BLOCKS = 4,   /* it needs a connection of its own */
     REDIS_STATEFUL = 8, /* it would change a connection that others use */
     REDIS_SCRIPT = 16,  /* a write that makes up its own errors */
+    REDIS_WAITS = 32,   /* it waits for the replication of earlier writes */
 };
 
 /* redis_slot - the slot of the command's first key, or REDIS_NO_SLOT. A wrong guess only costs a
@@ -193,6 +211,7 @@ struct redis_call {
     char session_id[17];         /* of the attempts so far */
     uint64_t sequence;           /* 0: none yet */
     bool doubtful;               /* an attempt may have been applied */
+    bool met_replica;            /* an attempt was refused as READONLY */
     struct redis_node *redirect; /* where the next attempt goes; NULL: by slot */
 };
 
@@ -207,6 +226,12 @@ bool redis_is_transient(const struct skein_redis_reply *reply);
 bool redis_may_come_from_script(const struct redis_call *call);
 /* redis_unknown - mark the failure in @reply as that of a write that was sent. */
 int redis_unknown(struct skein_redis_reply *reply);
+
+/* ---- wait.c ---- */
+
+/* redis_wait - run a WAIT or WAITAOF for all writes so far, without holding up other commands. */
+int redis_wait(struct skein_redis *redis, const struct skein_redis_step *step,
+               struct skein_redis_reply *reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- session.c ---- */
 

@@ -158,6 +158,7 @@ redis_link_open(struct redis_link **out_link, struct skein_redis *redis, struct 
     skein_waitq_init(&link->writer);
     skein_waitq_init(&link->room);
     int rc = redis_wire_open(&link->wire, redis, node, reply, deadline_ns);
+    redis_node_dialed(node, rc, link->wire.replica);
     if (rc == 0) {
         rc = skein_spawn(&link->fibers, "redis-read", read_replies, link, SKEIN_STACK_SMALL);
         if (rc == 0)
@@ -170,6 +171,12 @@ redis_link_open(struct redis_link **out_link, struct skein_redis *redis, struct 
     else
         *out_link = link;
     return rc;
+}
+
+struct redis_node *
+redis_link_node(const struct redis_link *link)
+{
+    return link->node;
 }
 
 struct redis_link *
@@ -328,7 +335,8 @@ redis_link_take_idle(struct redis_node *node)
 void
 redis_link_put_idle(struct redis_link *link)
 {
-    if (link->failure || !list_is_empty(&link->queue) || link->node->idle_count == IDLE_COUNT_MAX) {
+    if (link->failure || !list_is_empty(&link->queue) || link->reference_count > 1 ||
+        link->node->idle_count == IDLE_COUNT_MAX) {
         redis_link_release(link);
         return;
     }

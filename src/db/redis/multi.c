@@ -31,11 +31,10 @@ submit_item(struct skein_redis *redis, struct item *item, const struct item *pre
         item->node = previous->node;
         call->link = redis_link_retain(previous->call.link);
     } else {
-        item->rc = redis_node_link(redis, item->node, false, &call->link, &call->request.reply,
-                                   deadline_ns);
-        if (item->rc < 0)
-            redis_node_failed(redis, item->node);
+        item->rc = redis_node_link_any(redis, call->slot, &item->node, &call->link,
+                                       &call->request.reply, deadline_ns);
     }
+    item->node->written |= !(call->traits & (REDIS_READS | REDIS_LOCAL));
     if (item->rc == 0)
         item->rc = redis_link_submit(call->link, &call->request, deadline_ns);
 }
@@ -54,6 +53,8 @@ finish_item(struct skein_redis *redis, struct item *item, uint64_t deadline_ns)
         return rc;
     if (redis_is_error(reply, "UNKNOWN"))
         return redis_unknown(reply);
+    if (redis_node_demoted(redis, item->node, reply))
+        return -SKEIN_EREFUSED;
     if (!redis_may_come_from_script(call))
         call->redirect = redis_node_redirect(redis, item->node, reply, deadline_ns);
     call->request.asking = redis_is_error(reply, "ASK");
@@ -78,6 +79,33 @@ plan(struct skein_redis *redis, const struct skein_redis_step *steps, size_t cou
     return 0;
 }
 
+/* Runs the items up to the next WAIT, or that WAIT, which must hold back the later ones.
+ * **Returns** how many items have their result. */
+static size_t
+run_segment(struct skein_redis *redis, struct item *items, size_t count, const struct item **failed,
+            uint64_t deadline_ns)
+{
+    if (items->call.traits == REDIS_WAITS && !*failed) {
+        items->rc =
+            redis_wait(redis, items->call.request.steps, &items->call.request.reply, deadline_ns);
+        if (items->rc < 0 && items->rc != -SKEIN_EREFUSED)
+            *failed = items;
+        return 1;
+    }
+    size_t end = 0;
+    for (; end < count && (*failed || items[end].call.traits != REDIS_WAITS); end++) {
+        submit_item(redis, &items[end], end ? &items[end - 1] : NULL, *failed, deadline_ns);
+        if (!*failed && items[end].rc < 0)
+            *failed = &items[end];
+    }
+    for (size_t i = 0; i < end; i++) {
+        items[i].rc = finish_item(redis, &items[i], deadline_ns);
+        if (!*failed && items[i].rc < 0 && items[i].rc != -SKEIN_EREFUSED)
+            *failed = &items[i];
+    }
+    return end;
+}
+
 int
 skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *steps, size_t count,
                      struct skein_redis_reply *out_replies, uint64_t deadline_ns)
@@ -99,15 +127,11 @@ skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *s
     const struct item *failed = NULL;
     deadline_ns = skein_deadline_nearest(deadline_ns);
     redis->user_count++;
+    for (size_t i = 0; i < count;)
+        i += run_segment(redis, items + i, count - i, &failed, deadline_ns);
     for (size_t i = 0; i < count; i++) {
-        submit_item(redis, &items[i], i ? &items[i - 1] : NULL, failed, deadline_ns);
-        if (!failed && items[i].rc < 0)
-            failed = &items[i];
-    }
-    for (size_t i = 0; i < count; i++) {
-        int result =
-            redis_deliver(finish_item(redis, &items[i], deadline_ns), &items[i].call.request.reply,
-                          out_replies ? &out_replies[i] : NULL);
+        int result = redis_deliver(items[i].rc, &items[i].call.request.reply,
+                                   out_replies ? &out_replies[i] : NULL);
         rc = rc < 0 ? rc : result;
     }
     redis->user_count--;
@@ -168,14 +192,18 @@ static int
 exec_watched(struct skein_redis_watch *watch, struct redis_request *request, uint64_t deadline_ns)
 {
     struct skein_redis_reply *reply = &request->reply;
+    struct redis_node *node = redis_link_node(watch->link);
+    node->written = true;
     int rc = redis_link_run(watch->link, request, skein_deadline_nearest(deadline_ns));
+    /* With a single host, starting over might never end. */
+    bool moves = redis_node_demoted(watch->redis, node, reply) && watch->redis->node_count > 1;
     free_watch(watch, rc == 0 && reply->type != SKEIN_REDIS_ERROR);
     if (rc == -SKEIN_ECANCELED)
         return rc;
     if (rc < 0 ? request->sent : redis_is_error(reply, "UNKNOWN"))
         return redis_unknown(reply);
-    if (rc == -SKEIN_ECLOSED || redis_is_transient(reply) || redis_is_error(reply, "MOVED") ||
-        redis_is_error(reply, "ASK"))
+    if (rc == -SKEIN_ECLOSED || moves || redis_is_transient(reply) ||
+        redis_is_error(reply, "MOVED") || redis_is_error(reply, "ASK"))
         return redis_fail(reply, -SKEIN_EBUSY, "the watch was lost: %s", reply->data);
     if (rc == 0 && reply->type == SKEIN_REDIS_NULL)
         return redis_fail(reply, -SKEIN_EBUSY, "a watched key has changed");

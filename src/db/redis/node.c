@@ -5,6 +5,7 @@
 
 #define NODE_COUNT_MAX 1024
 #define MAP_INTERVAL_NS UINT64_C(500000000)
+#define AVOID_NS UINT64_C(5000000000)
 
 int
 redis_node_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint16_t port)
@@ -29,13 +30,21 @@ redis_node_add(struct skein_redis *redis, const char *host, size_t host_bytes, u
     return (int)redis->node_count++;
 }
 
+/* Commands in flight hold references of their own, and still get their replies. */
+static void
+drop_links(struct redis_node *node)
+{
+    struct redis_link *link = node->shared;
+    node->shared = NULL;
+    redis_link_release(link);
+    while ((link = redis_link_take_idle(node)))
+        redis_link_release(link);
+}
+
 void
 redis_node_close(struct redis_node *node)
 {
-    struct redis_link *link;
-    while ((link = redis_link_take_idle(node)))
-        redis_link_release(link);
-    redis_link_release(node->shared);
+    drop_links(node);
     skein_redis_reply_deinit(&node->dial_error);
     mem_free(node);
 }
@@ -56,6 +65,43 @@ redis_node_failed(struct skein_redis *redis, const struct redis_node *node)
     for (size_t slot = 0; redis->owners && slot < REDIS_SLOT_COUNT; slot++)
         if (redis->owners[slot] && redis->nodes[redis->owners[slot] - 1] == node)
             redis->owners[slot] = 0;
+}
+
+/* ---- primaries and replicas ---- */
+
+void
+redis_node_dialed(struct redis_node *node, int rc, bool replica)
+{
+    if (rc == 0)
+        node->replica = replica;
+    /* A busy primary is worth waiting for: its replicas lack what it is writing. */
+    if (rc != -SKEIN_ECANCELED)
+        node->avoid_until_ns =
+            (rc == 0 ? replica : rc != -SKEIN_EBUSY) ? skein_deadline_in(AVOID_NS) : 0;
+}
+
+/* A replica's data may be stale, so it serves only while no other host can be the primary. */
+static bool
+is_second_best(const struct skein_redis *redis, const struct redis_node *node)
+{
+    for (size_t i = 0; node->replica && !redis->owners && i < redis->node_count; i++)
+        if (redis->nodes[i] != node && redis->nodes[i]->avoid_until_ns <= skein_now_ns())
+            return true;
+    return false;
+}
+
+bool
+redis_node_demoted(struct skein_redis *redis, struct redis_node *node,
+                   const struct skein_redis_reply *reply)
+{
+    bool demoted = redis_is_error(reply, "READONLY") ||
+                   (redis_is_error(reply, "EXECABORT") && strstr(reply->data, ": READONLY ")) ||
+                   (redis_is_error(reply, "UNBLOCKED") && strstr(reply->data, "state changed"));
+    if (demoted) {
+        redis_node_failed(redis, node);
+        drop_links(node);
+    }
+    return demoted;
 }
 
 /* ---- links ---- */
@@ -81,9 +127,9 @@ reconnect(struct skein_redis *redis, struct redis_node *node, uint64_t dial_coun
     return rc;
 }
 
-int
-redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
-                struct redis_link **out_link, struct skein_redis_reply *reply, uint64_t deadline_ns)
+static int
+get_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
+         struct redis_link **out_link, struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
     if (private_link) {
         while ((*out_link = redis_link_take_idle(node))) {
@@ -105,6 +151,50 @@ redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private
     }
     *out_link = redis_link_retain(node->shared);
     return 0;
+}
+
+int
+redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private_link,
+                struct redis_link **out_link, struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    struct redis_link *link = NULL;
+    int rc = get_link(redis, node, private_link, &link, reply, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (!is_second_best(redis, node)) {
+        *out_link = link;
+        return 0;
+    }
+    /* The next visit then asks for the role again. */
+    drop_links(node);
+    redis_link_release(link);
+    return redis_fail(reply, -SKEIN_EAGAIN, "%s:%u is a replica, and no primary is ready",
+                      node->host, node->port);
+}
+
+/* The hosts share the time that is left. A replica that was passed over gets a second turn. */
+int
+redis_node_link_any(struct skein_redis *redis, int slot, struct redis_node **out_node,
+                    struct redis_link **out_link, struct skein_redis_reply *reply,
+                    uint64_t deadline_ns)
+{
+    bool second_round = false;
+    for (size_t left_count = redis->node_count;;) {
+        uint64_t until_ns = deadline_ns;
+        if (left_count > 1 && deadline_ns != SKEIN_NEVER && deadline_ns > skein_now_ns())
+            until_ns = redis_soon(deadline_ns, (deadline_ns - skein_now_ns()) / left_count);
+        *out_node = redis_node_for(redis, slot);
+        int rc = redis_node_link(redis, *out_node, false, out_link, reply, until_ns);
+        if (rc == 0 || rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY)
+            return rc;
+        redis_node_failed(redis, *out_node);
+        if (rc == -SKEIN_EAGAIN && !second_round) {
+            second_round = true;
+            left_count = redis->node_count + 1;
+        }
+        if (--left_count == 0)
+            return rc;
+    }
 }
 
 /* ---- Redis Cluster ---- */

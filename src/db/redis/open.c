@@ -90,16 +90,12 @@ configure(struct skein_redis *redis, const char *text, struct skein_redis_reply 
 static int
 connect_first(struct skein_redis *redis, struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
-    for (;; redis->current++) {
-        struct redis_link *link;
-        int rc =
-            redis_node_link(redis, redis->nodes[redis->current], false, &link, reply, deadline_ns);
-        if (rc == 0)
-            redis_link_release(link);
-        if (rc == 0 || rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY ||
-            redis->current + 1 == redis->node_count)
-            return rc;
-    }
+    struct redis_node *node;
+    struct redis_link *link = NULL;
+    int rc = redis_node_link_any(redis, REDIS_NO_SLOT, &node, &link, reply, deadline_ns);
+    redis_link_release(link);
+    /* A replica that waits for its busy primary has at least proved the URL right. */
+    return rc == -SKEIN_EAGAIN && node->replica ? 0 : rc;
 }
 
 int

@@ -148,7 +148,9 @@ ask(struct redis_wire *wire, const char *const *words, struct skein_redis_reply 
         rc = redis_wire_read(wire, reply, deadline_ns);
     if (rc < 0)
         return rc;
-    if (redis_is_error(reply, "NOPERM") && strcmp(words[0], "PING") == 0)
+    /* A server that cannot save refuses PING like a write, but still serves reads. */
+    if (strcmp(words[0], "PING") == 0 &&
+        (redis_is_error(reply, "NOPERM") || redis_is_error(reply, "MISCONF")))
         reply->type = SKEIN_REDIS_STRING;
     if (reply->type != SKEIN_REDIS_ERROR) {
         skein_redis_reply_deinit(reply);
@@ -158,6 +160,21 @@ ask(struct redis_wire *wire, const char *const *words, struct skein_redis_reply 
         return -SKEIN_EBUSY;
     return strcmp(words[0], "AUTH") == 0 || redis_is_error(reply, "NOAUTH") ? -SKEIN_EIDENTITY
                                                                             : -SKEIN_EREFUSED;
+}
+
+/* A server that will not tell its role counts as a primary. */
+static int
+ask_role(struct redis_wire *wire, uint64_t deadline_ns)
+{
+    struct skein_redis_reply reply;
+    int rc = redis_wire_send(wire, (const char *const[]){"ROLE", NULL}, deadline_ns);
+    if (rc == 0)
+        rc = redis_wire_read(wire, &reply, deadline_ns);
+    if (rc < 0)
+        return rc;
+    wire->replica = reply.count > 0 && strcmp(reply.elements[0].data, "slave") == 0;
+    skein_redis_reply_deinit(&reply);
+    return 0;
 }
 
 /* There is always one round trip, so that a refused client certificate or a missing password shows
@@ -172,11 +189,13 @@ greet(struct redis_wire *wire, const struct skein_redis *redis, struct skein_red
     const char *const select[] = {"SELECT", redis->database, NULL};
     const char *const hello[] = {"HELLO", "3", NULL}, *const ping[] = {"PING", NULL};
     int rc = 0;
-    if (user || password)
+    if (user || (password && *password))
         rc = ask(wire, user && password ? with_user : without_user, reply, deadline_ns);
     if (rc == 0 && redis->database)
         rc = ask(wire, select, reply, deadline_ns);
-    return rc < 0 ? rc : ask(wire, redis->options.protocol == 3 ? hello : ping, reply, deadline_ns);
+    if (rc == 0)
+        rc = ask(wire, redis->options.protocol == 3 ? hello : ping, reply, deadline_ns);
+    return rc == 0 && redis->node_count > 1 && !redis->owners ? ask_role(wire, deadline_ns) : rc;
 }
 
 int

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What every call on a connection shares: waiting, cancellation, and the meaning of a failure. */
+#include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/socket.h>
@@ -119,9 +120,17 @@ db_resume(struct skein_db *db, uint64_t deadline_ns)
                  "a database connection is used by two fibers at once, or from a row callback; "
                  "give each fiber its own with skein_db_acquire");
     db->busy = true;
-    db->stale = false;
+    db->stale = db->misplaced = db->unconfirmed = false;
     db->error.code = 0;
     db->deadline_ns = skein_deadline_nearest(deadline_ns);
+}
+
+/* A statement that is sent on a connection that the server has closed would end as unknown. */
+static bool
+is_closed_by_server(const struct skein_db *db)
+{
+    struct pollfd entry = {.fd = db->socket, .events = POLLRDHUP};
+    return db->socket >= 0 && poll(&entry, 1, 0) > 0;
 }
 
 int
@@ -138,8 +147,52 @@ db_enter(struct skein_db *db, uint64_t deadline_ns)
     }
     db_resume(db, deadline_ns);
     db->exposed = false;
+    db->partial = db->partial && db->depth > 0;
     int rc = db->broken ? db_lose(db, "open a new one") : db_due(db);
+    if (rc == 0 && db->depth == 0 && is_closed_by_server(db))
+        rc = db_lose(db, "the server closed it while it was idle");
     return rc < 0 ? db_leave(db, rc) : 0;
+}
+
+/* Runs a driver's question in a cleanup period of its own, and leaves the call as it was. */
+static bool
+ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db))
+{
+    const struct skein_db before = *db;
+    skein_shield(true);
+    db->interruption = 0;
+    db->deadline_ns = skein_deadline_in(db->options.cleanup_ns);
+    bool answer = question(db);
+    if (db->interruption)
+        skein_shield(false);
+    skein_shield(false);
+    db->interruption = before.interruption;
+    db->deadline_ns = before.deadline_ns;
+    db->error = before.error;
+    db->stale = before.stale;
+    db->misplaced = before.misplaced;
+    return answer;
+}
+
+/* A server that is cancelled while a commit waits for a synchronous replica reports success.
+ * PostgreSQL adds a warning, unless the session has turned warnings off. */
+int
+db_confirm(struct skein_db *db)
+{
+    bool cancelled_commit = db->interruption && db->exposed && db->driver->commits_wait &&
+                            !db->driver->in_transaction(db);
+    if (!db->unconfirmed && !(cancelled_commit && ask_aside(db, db->driver->commits_wait)))
+        return 0;
+    return db_fail(db, -SKEIN_EUNKNOWN,
+                   "the server committed, but was cancelled while it may have been waiting for a "
+                   "synchronous replica, so a failover can lose the change");
+}
+
+static void
+add_to_error(struct skein_db *db, const char *text)
+{
+    size_t end = strlen(db->error.text);
+    snprintf(db->error.text + end, sizeof(db->error.text) - end, "; %s", text);
 }
 
 static int
@@ -149,9 +202,8 @@ classify(struct skein_db *db, int rc)
     bool late = rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED;
     if (error->code != rc)
         db_fail(db, rc, "%s", skein_error_text(rc));
-    if (db->broken && db->exposed) {
-        size_t end = strlen(error->text);
-        snprintf(error->text + end, sizeof(error->text) - end, "; the outcome is unknown");
+    if (db->broken && (db->exposed || db->partial)) {
+        add_to_error(db, "the outcome is unknown");
         return error->code = -SKEIN_EUNKNOWN;
     }
     if (db->interruption && (late || db->broken)) {
@@ -160,8 +212,14 @@ classify(struct skein_db *db, int rc)
         if (!db->broken)
             snprintf(error->text, sizeof(error->text), "%s", skein_error_text(rc));
     }
-    error->retry_safe =
-        !db->exposed && (late || rc == -SKEIN_EBUSY || rc == -SKEIN_ECLOSED || db->stale);
+    db->demoted = db->demoted || db->misplaced;
+    bool may_pass =
+        late || rc == -SKEIN_EBUSY || rc == -SKEIN_ECLOSED || db->stale || db->misplaced;
+    if (may_pass && !db->exposed && !db->partial && !db->broken && db->driver->keeps_changes)
+        db->partial = ask_aside(db, db->driver->keeps_changes);
+    if (may_pass && db->partial)
+        add_to_error(db, "part of the work may be committed");
+    error->retry_safe = may_pass && !db->exposed && !db->partial;
     return rc;
 }
 

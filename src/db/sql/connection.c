@@ -76,6 +76,48 @@ destroy(struct skein_stream *stream)
 
 static const struct skein_stream_ops close_only = {.close = destroy};
 
+struct skein_db *
+db_create(const struct db_driver *driver, char *url, const struct skein_db_options *options)
+{
+    struct skein_db *db = mem_zalloc(driver->db_bytes);
+    db->stream = (struct skein_stream){&close_only, skein_shard_current()};
+    db->driver = driver;
+    db->options = *options;
+    db->url = url;
+    db->socket = -1;
+    db->counts = &db->own_counts;
+    list_init(&db->statements);
+    return db;
+}
+
+int
+db_connect(struct skein_db *db, struct skein_db_error *out_error, uint64_t deadline_ns)
+{
+    db_resume(db, deadline_ns);
+    int rc = db->driver->connect(db);
+    if (rc < 0)
+        db_break(db);
+    rc = db_leave(db, rc);
+    if (rc == 0)
+        return 0;
+    if (out_error)
+        *out_error = db->error;
+    skein_stream_close(&db->stream);
+    return rc;
+}
+
+uint64_t
+db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count)
+{
+    uint64_t now_ns = skein_now_ns(), until_ns = db->deadline_ns;
+    if (until_ns != SKEIN_NEVER && until_ns > now_ns && left_count > 1)
+        until_ns = now_ns + (until_ns - now_ns) / left_count;
+    if (timeout_s <= 0 || timeout_s > INT32_MAX)
+        return until_ns;
+    uint64_t timeout_ns = skein_deadline_in((uint64_t)timeout_s * 1000000000);
+    return timeout_ns < until_ns ? timeout_ns : until_ns;
+}
+
 int
 skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
               struct skein_db_error *out_error, uint64_t deadline_ns)
@@ -89,24 +131,10 @@ skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_o
         mem_free(trimmed);
         return rc;
     }
-    struct skein_db *db = mem_zalloc(driver->db_bytes);
-    db->stream = (struct skein_stream){&close_only, skein_shard_current()};
-    db->driver = driver;
-    db->options = *options;
-    db->url = trimmed;
-    db->socket = -1;
-    db->counts = &db->own_counts;
-    list_init(&db->statements);
-    db_resume(db, deadline_ns);
-    rc = db_leave(db, driver->connect(db));
-    if (rc == 0) {
+    struct skein_db *db = db_create(driver, trimmed, options);
+    rc = db_connect(db, out_error, deadline_ns);
+    if (rc == 0)
         *out_db = db;
-        return 0;
-    }
-    if (out_error)
-        *out_error = db->error;
-    db_break(db);
-    skein_stream_close(&db->stream);
     return rc;
 }
 
@@ -175,6 +203,10 @@ db_find_statement(struct skein_db *db, const char *sql, struct db_statement **ou
         struct db_statement *statement = LIST_ENTRY(link, struct db_statement, link);
         if (statement->sql_bytes != bytes || memcmp(statement->sql, sql, bytes) != 0)
             continue;
+        if (statement->outdated) {
+            forget(db, statement);
+            break;
+        }
         list_remove(link);
         list_push_front(&db->statements, link);
         *out_statement = statement;
@@ -185,6 +217,8 @@ db_find_statement(struct skein_db *db, const char *sql, struct db_statement **ou
     struct db_statement *statement = mem_zalloc(db->driver->statement_bytes);
     statement->sql = mem_strdup(sql);
     statement->sql_bytes = bytes;
+    statement->may_commit[false] = db_text_may_commit(db, sql, false);
+    statement->may_commit[true] = db_text_may_commit(db, sql, true);
     list_push_front(&db->statements, &statement->link);
     db->statement_count++;
     int rc = db->driver->prepare(db, statement);

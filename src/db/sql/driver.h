@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "base/wire.h"
+#include "db/sql/text.h"
 #include "skein/db.h"
 
 /*
@@ -19,6 +20,8 @@ struct db_statement {
     size_t sql_bytes;
     uint64_t batch_number; /* of the last batch that used it */
     size_t param_count;
+    bool may_commit[2]; /* db_text_may_commit, outside and inside a transaction */
+    bool outdated;      /* set by the driver: prepare it anew before its next use */
 };
 
 struct db_driver {
@@ -45,6 +48,13 @@ struct db_driver {
     /* Asks the server to stop the running statement, by db->deadline_ns. **Returns** 0 once the
      * request cannot hit a later statement any more. Only for drivers that call db_wait. */
     int (*cancel)(struct skein_db *db);
+    /* The rest may be NULL. Whether a backslash escapes within an ordinary string. */
+    bool (*escapes)(struct skein_db *db);
+    /* Asks the server whether its commits wait for a replica. True if that cannot be learned. */
+    bool (*commits_wait)(struct skein_db *db);
+    /* Asks whether the failed statement or its transaction has made changes that no rollback
+     * undoes. True if that cannot be learned. */
+    bool (*keeps_changes)(struct skein_db *db);
     const char *begin_sql[4]; /* by the flags of skein_db_begin */
 };
 
@@ -60,6 +70,10 @@ struct skein_db {
     char *url;
     int socket;  /* the library's; -1: none */
     bool broken; /* the connection is lost, permanently */
+    /* A pooler such as PgBouncer may run each transaction in another session of the server. */
+    bool shares_sessions;
+    /* The server has refused a write as read-only, as a former primary does after a failover. */
+    bool demoted;
     struct skein_db_error error;
 
     /* The call in progress. */
@@ -68,6 +82,10 @@ struct skein_db {
     int interruption; /* not 0: the call is shielded, and deadline_ns is the end of cleanup_ns */
     bool exposed;     /* the server may commit something without hearing from us again */
     bool stale;       /* set by the driver: the statement failed because it must be prepared anew */
+    bool misplaced;   /* set by the driver: the statement failed because the server is read-only */
+    bool unconfirmed; /* set by the driver: a commit has stopped waiting for its replicas */
+    /* Part of the call, or of its transaction, may be committed whatever becomes of the rest. */
+    bool partial;
 
     /* The result that is being read. */
     struct db_statement *running;
@@ -89,6 +107,7 @@ struct skein_db {
     struct skein_db_error failure; /* why it has failed */
 
     struct skein_db_pool *pool; /* NULL: not pooled */
+    uint64_t pool_generation;
     struct skein_pool_conn lease;
     struct db_counts *counts, own_counts;
 };
@@ -116,6 +135,15 @@ void db_break(struct skein_db *db);
 int db_wait(struct skein_db *db, uint32_t what) SKEIN_MUST_CHECK;
 /* db_interrupt - note that the call timed out or was cancelled, and begin its cleanup period. */
 void db_interrupt(struct skein_db *db, int reason);
+/* db_create - a connection that is not connected yet. It takes over @url, from mem_alloc. */
+struct skein_db *db_create(const struct db_driver *driver, char *url,
+                           const struct skein_db_options *options);
+/* db_connect - connect @db, or free it. **Returns** like skein_db_open. */
+int db_connect(struct skein_db *db, struct skein_db_error *out_error,
+               uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* db_host_deadline - when to give up one host and try the next. A silent host must leave time for
+ * the others of the @left_count. @timeout_s: the URL's connect_timeout, or 0. */
+uint64_t db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count);
 /* db_set_columns - make room for a row of @count columns. */
 void db_set_columns(struct skein_db *db, size_t count);
 
@@ -134,6 +162,9 @@ int db_enter(struct skein_db *db, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void db_resume(struct skein_db *db, uint64_t deadline_ns);
 /* db_leave - end a call, and classify its failure. **Returns** the code for the caller. */
 int db_leave(struct skein_db *db, int rc);
+/* db_confirm - check a statement or commit that the server has reported as successful.
+ * **Returns** 0; -SKEIN_EUNKNOWN if a cancellation may have ended its wait for a replica. */
+int db_confirm(struct skein_db *db) SKEIN_MUST_CHECK;
 /* db_due - **Returns** -SKEIN_ECANCELED or -SKEIN_ETIMEDOUT if the call should stop, else 0. */
 int db_due(const struct skein_db *db);
 /* db_find_statement - get @sql from the cache, or prepare it. */

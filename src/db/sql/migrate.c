@@ -12,14 +12,14 @@
 #include "base/sha1.h"
 #include "core/owner.h"
 #include "db/number.h"
-#include "db/sql/driver.h"
+#include "db/sql/migrate.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
 
 #define FILE_BYTES_MAX ((size_t)64 << 20)
-#define LOCK_POLL_NS UINT64_C(50000000)
 #define NO_TRANSACTION "-- no transaction"
+#define SQL_BYTES 256 /* of a statement on the records */
 
 struct migration {
     int64_t version;
@@ -36,19 +36,9 @@ struct run {
     struct skein_names names;
     struct migration *list;
     size_t count;
-};
-
-/* The locks are polled: on PostgreSQL, a session that waits for one holds a snapshot, and CREATE
- * INDEX CONCURRENTLY in the holder would wait for that. SQLite's write transaction is its lock. */
-static const struct {
-    const char *lock, *unlock, *begin;
-} dialects[] = {
-    [SKEIN_DB_POSTGRES] = {"SELECT pg_try_advisory_lock(495756011886)",
-                           "SELECT pg_advisory_unlock(495756011886)", "BEGIN"},
-    [SKEIN_DB_MYSQL] = {"SELECT GET_LOCK(CONCAT('skein_migrations.', MD5(DATABASE())), 0)",
-                        "SELECT RELEASE_LOCK(CONCAT('skein_migrations.', MD5(DATABASE())))",
-                        "BEGIN"},
-    [SKEIN_DB_SQLITE] = {NULL, NULL, "BEGIN IMMEDIATE"},
+    struct migrate_lock lock;
+    struct migrate_session session;
+    bool saw_unfinished; /* a record with finished = 0 */
 };
 
 /* ---- the files ---- */
@@ -135,7 +125,8 @@ check_record(struct run *run, const struct skein_db_value *record, struct skein_
     struct migration key = {.version = record[0].integer};
     const char *name = record[1].data ? record[1].data : "";
     struct migration *file = bsearch(&key, run->list, run->count, sizeof(key), by_version);
-    if (!record[3].integer)
+    run->saw_unfinished = !record[3].integer;
+    if (run->saw_unfinished)
         return db_error_set(error, -SKEIN_ECORRUPT,
                             "%s was left half done; undo it by hand and delete version %" PRId64
                             " from skein_migrations, or complete it and set finished to 1",
@@ -161,9 +152,10 @@ find_next(struct run *run, struct migration **out_file)
     struct skein_db_error error = {0};
     struct skein_db_row row;
     int64_t newest = -1;
-    int rc = skein_db_query(
-        db, "SELECT version, name, checksum, finished FROM skein_migrations ORDER BY version", NULL,
-        0, run->deadline_ns);
+    char sql[SQL_BYTES];
+    snprintf(sql, sizeof(sql), "SELECT version, name, checksum, finished FROM %s ORDER BY version",
+             run->session.table);
+    int rc = skein_db_query(db, sql, NULL, 0, run->deadline_ns);
     while (rc >= 0 && (rc = skein_db_next(db, &row, run->deadline_ns)) > 0) {
         newest = row.values[0].integer;
         if (!error.code)
@@ -184,89 +176,180 @@ find_next(struct run *run, struct migration **out_file)
     return 0;
 }
 
-static int
-apply(struct run *run, const struct migration *file)
+/* ---- applying a file ---- */
+
+static bool
+is_bare(const struct migration *file)
 {
-    struct skein_db *db = run->db;
-    const char *text = file->text;
-    size_t first_line = strcspn(text, "\n");
-    bool bare = first_line >= strlen(NO_TRANSACTION) &&
-                strncasecmp(text, NO_TRANSACTION, strlen(NO_TRANSACTION)) == 0;
-    const struct skein_db_value record[] = {skein_db_int(file->version), skein_db_text(file->name),
-                                            skein_db_text(file->checksum),
-                                            skein_db_int((int64_t)(skein_wall_ns() / 1000000000))};
-    int64_t rc = skein_db_exec(db, "INSERT INTO skein_migrations VALUES ($1, $2, $3, $4, 0)",
-                               record, 4, run->deadline_ns);
-    if (rc >= 0 && bare)
-        rc = skein_db_script(db, "COMMIT", run->deadline_ns);
-    if (rc >= 0 && *text)
-        rc = skein_db_script(db, text, run->deadline_ns);
-    if (rc >= 0)
-        rc = skein_db_exec(db, "UPDATE skein_migrations SET finished = 1 WHERE version = $1",
-                           record, 1, run->deadline_ns);
-    if (rc >= 0 && db->driver->in_transaction(db))
-        rc = skein_db_script(db, "COMMIT", run->deadline_ns);
-    if (rc >= 0)
-        return 0;
-    struct skein_db_error cause = db->error;
-    snprintf(db->error.text, sizeof(db->error.text), "%.100s: %.400s", file->name, cause.text);
-    return (int)rc;
+    return strncasecmp(file->text, NO_TRANSACTION, strlen(NO_TRANSACTION)) == 0;
 }
 
-/* Leaves a transaction open. The records are read again for each file, because on SQLite another
- * process may get its turn in between. */
-static int
-apply_all(struct run *run)
+/* It would undo the file's record, and let the statements after it commit without one. */
+static bool
+has_rollback(struct skein_db *db, const char *text)
 {
-    int rc = skein_db_script(run->db,
-                             "CREATE TABLE IF NOT EXISTS skein_migrations (version BIGINT PRIMARY "
-                             "KEY, name VARCHAR(255) NOT NULL, checksum VARCHAR(40) NOT NULL, "
-                             "applied_at BIGINT NOT NULL, finished INTEGER NOT NULL)",
-                             run->deadline_ns);
-    for (int applied_count = 0; rc == 0; applied_count++) {
-        struct migration *file = NULL;
-        rc = skein_db_script(run->db, dialects[run->db->driver->kind].begin, run->deadline_ns);
-        if (rc == 0)
-            rc = find_next(run, &file);
-        if (rc == 0 && !file)
-            return applied_count;
-        if (rc == 0)
-            rc = apply(run, file);
+    for (; *text; text = db_text_end(db, text)) {
+        if (db_text_begins(db, text, "ROLLBACK ABORT") && !db_text_has(db, text, "TO"))
+            return true;
+        /* The record is committed by then, and on MySQL the rest may be a procedure's body. */
+        if (db->driver->kind == SKEIN_DB_MYSQL && db_text_begins(db, text, "CREATE ALTER BEGIN"))
+            return false;
+    }
+    return false;
+}
+
+static int
+end_transaction(struct run *run)
+{
+    struct skein_db *db = run->db;
+    return db->driver->in_transaction(db) ? skein_db_script(db, "COMMIT", run->deadline_ns) : 0;
+}
+
+/* PostgreSQL makes one transaction of the statements that it gets in one text. */
+static int
+run_one_by_one(struct run *run, char *text)
+{
+    int rc = 0;
+    while (rc == 0 && *text) {
+        char *end = text + (db_text_end(run->db, text) - text), after = *end;
+        *end = 0;
+        rc = skein_db_script(run->db, text, run->deadline_ns);
+        *end = after;
+        text = end;
     }
     return rc;
 }
 
 static int
-lock(struct run *run)
+run_text(struct run *run, const struct migration *file)
 {
-    const char *sql = dialects[run->db->driver->kind].lock;
-    while (sql) {
-        struct skein_db_row row;
-        int rc = skein_db_get(run->db, sql, NULL, 0, &row, run->deadline_ns);
-        if (rc <= 0 || row.values[0].integer == 1)
-            return rc < 0 ? rc : 0;
-        if (row.values[0].type == SKEIN_DB_NULL)
-            return db_fail(run->db, -SKEIN_EINVALID, "the URL names no database");
-        rc = skein_sleep(skein_deadline_in(LOCK_POLL_NS));
-        if (rc == 0 && skein_now_ns() >= run->deadline_ns)
-            rc = -SKEIN_ETIMEDOUT;
-        if (rc < 0)
-            return db_fail(run->db, rc, "another process holds the migration lock: %s",
-                           skein_error_text(rc));
-    }
-    return 0;
+    struct skein_db *db = run->db;
+    int rc = is_bare(file) ? end_transaction(run) : 0;
+    if (rc < 0 || !*(const char *)file->text)
+        return rc;
+    if (is_bare(file) && db->driver->kind == SKEIN_DB_POSTGRES)
+        return run_one_by_one(run, file->text);
+    return skein_db_script(db, file->text, run->deadline_ns);
 }
 
-/* Also after a failed attempt to lock, which may have been granted just as it was interrupted. */
-static void
-unlock(struct skein_db *db)
+static int
+insert_record(struct run *run, const struct migration *file)
 {
-    const char *sql = dialects[db->driver->kind].unlock;
+    const struct skein_db_value record[] = {skein_db_int(file->version), skein_db_text(file->name),
+                                            skein_db_text(file->checksum),
+                                            skein_db_int((int64_t)(skein_wall_ns() / 1000000000))};
+    char sql[SQL_BYTES];
+    snprintf(sql, sizeof(sql), "INSERT INTO %s VALUES ($1, $2, $3, $4, 0)", run->session.table);
+    int64_t rc = skein_db_exec(run->db, sql, record, 4, run->deadline_ns);
+    return rc < 0 ? (int)rc : 0;
+}
+
+static int
+finish_record(struct run *run, const struct migration *file)
+{
+    const struct skein_db_value version = skein_db_int(file->version);
+    char sql[SQL_BYTES];
+    snprintf(sql, sizeof(sql), "UPDATE %s SET finished = 1 WHERE version = $1", run->session.table);
+    int64_t count = skein_db_exec(run->db, sql, &version, 1, run->deadline_ns);
+    if (count != 0)
+        return count < 0 ? (int)count : 0;
+    /* Without a record the file would run again, so it gets an unfinished one. That goes with the
+     * file's changes if they are still to be rolled back. */
+    int rc = insert_record(run, file);
+    return rc < 0 ? rc
+                  : db_fail(run->db, -SKEIN_ECORRUPT,
+                            "it undid or deleted its own record in skein_migrations");
+}
+
+static int
+apply(struct run *run, const struct migration *file)
+{
+    struct skein_db *db = run->db;
+    int rc = 0;
+    if (!is_bare(file) && has_rollback(db, file->text))
+        rc = db_fail(db, -SKEIN_EINVALID,
+                     "ROLLBACK would end the file's transaction; use a savepoint, or begin the "
+                     "file with \"" NO_TRANSACTION "\"");
+    if (rc == 0)
+        rc = insert_record(run, file);
+    if (rc == 0)
+        rc = run_text(run, file);
+    if (rc == 0)
+        rc = migrate_session_settle(&run->session);
+    if (rc == 0)
+        rc = finish_record(run, file);
+    if (rc == 0)
+        rc = end_transaction(run);
+    if (rc == 0)
+        return run->session.defers_keys ? migrate_session_restore(&run->session) : 0;
+    struct skein_db_error cause = db->error;
+    snprintf(db->error.text, sizeof(db->error.text), "%.100s: %.400s", file->name, cause.text);
+    return rc;
+}
+
+/* ---- the run ---- */
+
+/* Begins a transaction with the lock, and finds the next file. The records are read again each
+ * time, because another process may get its turn between two transactions. */
+static int
+look(struct run *run, struct migration **out_file)
+{
+    run->saw_unfinished = false;
+    int rc = migrate_lock_begin(&run->lock);
+    if (rc == 0 && !run->session.table)
+        rc = migrate_session_open(&run->session);
+    return rc < 0 ? rc : find_next(run, out_file);
+}
+
+/* An unfinished record may be that of a process that is still at work, and holds the guard. */
+static bool
+needs_guard(const struct run *run, const struct migration *file)
+{
+    return !run->lock.lasts &&
+           (run->saw_unfinished ||
+            (file && (is_bare(file) || db_text_may_commit(run->db, file->text, true))));
+}
+
+/* A file is looked up twice, because what it needs has to be set up outside a transaction. */
+static int
+apply_all(struct run *run)
+{
+    const struct migration *prepared = NULL;
+    for (int applied_count = 0;;) {
+        struct migration *file = NULL;
+        int rc = look(run, &file);
+        if (needs_guard(run, file)) {
+            rc = end_transaction(run);
+            rc = rc < 0 ? rc : migrate_lock_guard(&run->lock);
+        } else if (rc == 0 && file && file == prepared) {
+            rc = apply(run, file);
+            applied_count++;
+        } else if (rc == 0) {
+            rc = end_transaction(run);
+            if (rc == 0 && run->session.defers_keys)
+                rc = migrate_session_restore(&run->session);
+            if (rc == 0 && !file)
+                return applied_count;
+            rc = rc < 0 ? rc : migrate_session_prepare(&run->session, file->text);
+            prepared = file;
+        }
+        if (rc < 0)
+            return rc;
+    }
+}
+
+/* A connection that cannot be put back as it was is given up. */
+static void
+clean_up(struct run *run, bool failed)
+{
+    struct skein_db *db = run->db;
     struct skein_db_error before = db->error;
-    uint64_t deadline_ns = skein_deadline_in(db->options.cleanup_ns);
     skein_shield(true);
+    uint64_t deadline_ns = run->session.deadline_ns = skein_deadline_in(db->options.cleanup_ns);
     if ((db->driver->in_transaction(db) && skein_db_script(db, "ROLLBACK", deadline_ns) < 0) ||
-        (sql && skein_db_exec(db, sql, NULL, 0, deadline_ns) < 0))
+        (failed && migrate_session_restore(&run->session) < 0))
+        db_break(db);
+    if (migrate_lock_release(&run->lock, deadline_ns) < 0)
         db_break(db);
     skein_shield(false);
     db->error = before;
@@ -278,14 +361,20 @@ skein_db_migrate(struct skein_db *db, const char *directory, uint64_t deadline_n
     OWNER_CHECK(db->stream.shard);
     if (db->depth > 0 || db->running || db->driver->in_transaction(db))
         return db_fail(db, -SKEIN_EINVALID, "migrations cannot run inside a transaction or query");
-    struct run run = {.db = db, .directory = directory, .deadline_ns = deadline_ns};
+    deadline_ns = skein_deadline_nearest(deadline_ns);
+    struct run run = {.db = db,
+                      .directory = directory,
+                      .deadline_ns = deadline_ns,
+                      .lock = {.db = db, .deadline_ns = deadline_ns},
+                      .session = {.db = db, .deadline_ns = deadline_ns}};
     int rc = load_all(&run);
     if (rc == 0) {
-        rc = lock(&run);
+        rc = migrate_lock_session(&run.lock);
         if (rc == 0)
             rc = apply_all(&run);
-        unlock(db);
+        clean_up(&run, rc < 0);
     }
+    migrate_session_deinit(&run.session);
     for (size_t i = 0; i < run.count; i++)
         skein_free(run.list[i].text);
     mem_free(run.list);

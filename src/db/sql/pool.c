@@ -16,6 +16,9 @@ struct skein_db_pool {
     struct skein_db_options db_options;
     struct skein_db_error connect_error; /* of the latest attempt that failed */
     struct db_counts counts;
+    /* It rises when a connection finds its server demoted. The other connections of that
+     * generation probably lead to the same server, so they are closed too. */
+    uint64_t generation;
 };
 
 static const struct skein_metric metric_rows[] = {
@@ -54,6 +57,7 @@ open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_n
         return db_error_set(&pool->connect_error, rc, "setup_sql failed: %s", db->error.text);
     db->counts = &pool->counts;
     db->pool = pool;
+    db->pool_generation = pool->generation;
     return 0;
 }
 
@@ -64,6 +68,8 @@ lives(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns)
 {
     struct skein_db *db = db_of(stream);
     struct pollfd entry = {.fd = db->socket, .events = POLLIN};
+    if (db->pool_generation != db->pool->generation)
+        return false;
     if (db->socket < 0 || (!check && poll(&entry, 1, 0) == 0))
         return true;
     db_resume(db, deadline_ns);
@@ -192,7 +198,8 @@ skein_db_release(struct skein_db *db)
         base_die(__FILE__, __LINE__,
                  "skein_db_release: the connection was not acquired, or is released twice; a "
                  "connection from skein_db_open needs skein_db_close");
-    bool clean = db_reset(db);
+    db->pool->generation += db->demoted && db->pool_generation == db->pool->generation;
+    bool clean = db_reset(db) && db->pool_generation == db->pool->generation;
     struct skein_pool_conn lease = db->lease;
     db->lease.owned = NULL;
     skein_pool_release(db->pool->pool, &lease, clean ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_NONE);

@@ -24,7 +24,18 @@ check_params(struct skein_db *db, const struct db_statement *statement,
     return 0;
 }
 
-/* A single statement is atomic, so one that the server itself reports as failed had no effect. */
+/* Notes what the server may commit from here on. A COMMIT that is not ours to track either
+ * happens or fails as a whole. */
+static void
+expose(struct skein_db *db, const struct db_statement *statement)
+{
+    bool inside = db->depth > 0 || db->driver->in_transaction(db);
+    db->exposed = db->depth == 0;
+    if (statement->may_commit[inside])
+        db->partial = db->depth > 0 || !db_text_begins(db, statement->sql, "COMMIT END");
+}
+
+/* A statement that the server itself reports as failed had no effect, unless it is `partial`. */
 static int
 note_verdict(struct skein_db *db, int rc)
 {
@@ -35,10 +46,10 @@ note_verdict(struct skein_db *db, int rc)
 
 /* After COMMIT as plain SQL, or DDL on MySQL, later statements would be committed one by one. */
 static int
-check_still_in_transaction(struct skein_db *db)
+check_success(struct skein_db *db)
 {
     if (db->depth == 0 || db->driver->in_transaction(db))
-        return 0;
+        return db_confirm(db);
     return db_fail(db, -SKEIN_EINVALID,
                    "the statement ended the transaction that skein_db_begin had begun; use "
                    "skein_db_commit, and on MySQL keep DDL out of transactions");
@@ -52,7 +63,7 @@ fetch(struct skein_db *db)
         db->row_count++;
     else
         db->running = NULL;
-    return rc == 0 ? check_still_in_transaction(db) : note_verdict(db, rc);
+    return rc == 0 ? check_success(db) : note_verdict(db, rc);
 }
 
 /* Rows that arrive after an interruption are dropped, so the call fails even if the statement
@@ -91,7 +102,7 @@ start_once(struct skein_db *db, const char *sql, const struct skein_db_value *pa
     db->counts->statement_count++;
     db->row_count = 0;
     db->changed_count = 0;
-    db->exposed = db->depth == 0;
+    expose(db, statement);
     db->running = statement;
     rc = db->driver->start(db, statement, params);
     if (rc == 0)
@@ -253,8 +264,9 @@ skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
         return rc;
     db->counts->statement_count++;
     db->exposed = db->depth == 0;
+    db->partial = db->partial || (db->depth > 0 && db_text_may_commit(db, sql, true));
     rc = db->driver->script(db, sql);
-    return db_leave(db, rc < 0 ? rc : check_still_in_transaction(db));
+    return db_leave(db, rc < 0 ? rc : check_success(db));
 }
 
 /* ---- batches ---- */
@@ -298,10 +310,13 @@ run_prepared(struct skein_db *db, const struct batch *batch, struct db_statement
         return rc;
     if (db->driver->pipeline) {
         db->counts->statement_count += batch->count;
-        db->exposed = db->depth == 0;
+        for (size_t i = 0; i < batch->count; i++) {
+            expose(db, statements[i]);
+            db->partial = db->partial || statements[i]->may_commit[true];
+        }
         rc = db->driver->pipeline(db, statements, batch->steps, batch->count, batch->on_row,
                                   batch->arg);
-        return rc < 0 ? note_verdict(db, rc) : check_still_in_transaction(db);
+        return rc < 0 ? note_verdict(db, rc) : check_success(db);
     }
     for (size_t i = 0; i < batch->count && rc == 0; i++) {
         struct skein_db_step *step = &batch->steps[i];

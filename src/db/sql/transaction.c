@@ -69,7 +69,10 @@ skein_db_commit(struct skein_db *db, uint64_t deadline_ns)
     } else if (rc == 0) {
         db->exposed = !db->read_only;
         rc = db->driver->script(db, "COMMIT");
-        db->exposed = db->exposed && db->broken;
+        if (rc == 0)
+            rc = db_confirm(db);
+        else
+            db->exposed = db->exposed && db->broken;
         rc = db_leave(db, rc);
     }
     if (rc < 0) {

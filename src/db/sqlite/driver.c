@@ -11,6 +11,7 @@
 #include "core/io/work.h"
 #include "db/number.h"
 #include "db/sql/driver.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 #define CHUNK_BYTES ((size_t)64 << 10)
@@ -380,6 +381,40 @@ open_file(void *arg)
                            NULL);
 }
 
+/* SQLite ends a URI at a #, and Skein 0.2.0 let it. A database that got its name that way must not
+ * be silently replaced by an empty one. */
+static int
+check_cut_name(struct skein_db *db, const char *path)
+{
+    size_t bytes = strcspn(path, "#?");
+    struct skein_stat stat;
+    if (path[bytes] != '#')
+        return 0;
+    char *name = mem_strdup(path);
+    name[strcspn(name, "?")] = 0;
+    bool exists = skein_file_stat(name, &stat) == 0;
+    name[bytes] = 0;
+    int rc = 0;
+    if (!exists && skein_file_stat(name, &stat) == 0 && !stat.is_directory)
+        rc = db_fail(db, -SKEIN_EINVALID,
+                     "%s exists, and may be the database that is meant; remove the # and what "
+                     "follows from the URL, or write it as %%23 for a new file",
+                     name);
+    mem_free(name);
+    return rc;
+}
+
+/* **Returns** a text for sqlite3_free, or NULL. */
+static char *
+make_uri(const char *path)
+{
+    sqlite3_str *uri = sqlite3_str_new(NULL);
+    sqlite3_str_appendall(uri, "file:");
+    for (size_t name_bytes = strcspn(path, "?"), i = 0; path[i]; i++)
+        sqlite3_str_appendf(uri, path[i] == '#' && i < name_bytes ? "%%%X" : "%c", path[i]);
+    return sqlite3_str_finish(uri);
+}
+
 static int
 open_connection(struct skein_db *db)
 {
@@ -389,13 +424,16 @@ open_connection(struct skein_db *db)
         return db_fail(db, -SKEIN_EINVALID, "write sqlite:FILE, or sqlite::memory:");
     if (strncmp(path, "//", 2) == 0)
         path += 2;
-    char *uri = sqlite3_mprintf("file:%s", path);
+    int rc = check_cut_name(db, path);
+    if (rc < 0)
+        return rc;
+    char *uri = make_uri(path);
     if (!uri)
         return -SKEIN_ENOMEM;
     lite->sql = uri;
     int status = run(lite, open_file);
     sqlite3_free(uri);
-    int rc = status == SQLITE_OK ? db->interruption : fail(lite, status);
+    rc = status == SQLITE_OK ? db->interruption : fail(lite, status);
     if (rc == 0) {
         sqlite3_busy_handler(lite->conn, on_busy, lite);
         sqlite3_progress_handler(lite->conn, INSTRUCTIONS_PER_CHECK, on_progress, lite);

@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the driver asks the server on its own account, and cancelling a statement. */
+#include <stdio.h>
+
+#include "db/mysql/internal.h"
+
+/* A balancer may lead the sender of a KILL to each of the other servers first. */
+#define KILL_ATTEMPT_COUNT 16
+#define INCOMPLETE_ROLLBACK "1196" /* ER_WARNING_NOT_COMPLETE_ROLLBACK */
+
+static int
+ask(struct mariadb *my, const char *sql, db_mysql_row_fn *on_row, void *arg)
+{
+    return db_mysql_run(my, sql, strlen(sql), on_row, arg);
+}
+
+static bool
+is_on(const char *value)
+{
+    return value && strcmp(value, "0") != 0 && strcmp(value, "OFF") != 0;
+}
+
+struct description {
+    char *identity;
+    bool *read_only;
+};
+
+static void
+take_description(void *arg, MYSQL_ROW row, unsigned count)
+{
+    const struct description *description = arg;
+    if (count < 2 || !row[0])
+        return;
+    snprintf(description->identity, MARIADB_IDENTITY_BYTES, "%s", row[0]);
+    *description->read_only = is_on(row[1]);
+}
+
+/* The end of a UUID is chosen at random when the server starts, so it tells even clones and
+ * restarts apart. A server that refuses the question is still usable. */
+int
+db_mysql_identify(struct mariadb *my, bool *out_read_only)
+{
+    my->identity[0] = 0;
+    int rc = ask(my,
+                 "SELECT CONCAT_WS(' ', SUBSTRING(UUID(), 20), @@server_id, @@port, @@hostname), "
+                 "@@read_only",
+                 take_description, &(struct description){my->identity, out_read_only});
+    return rc == -SKEIN_EREFUSED ? 0 : rc;
+}
+
+/* Connection ids are unique only within one run of one server, so KILL is sent to no other. A text
+ * of several statements stops for certain only with its connection. */
+int
+db_mysql_cancel(struct skein_db *db)
+{
+    const struct mariadb *my = mariadb_of(db);
+    char sql[48];
+    if (!my->cancellable || !my->identity[0])
+        return -SKEIN_ETIMEDOUT;
+    snprintf(sql, sizeof(sql), "KILL %s %lu", my->in_script ? "CONNECTION" : "QUERY",
+             mysql_thread_id(my->conn));
+    for (int i = 0; i < KILL_ATTEMPT_COUNT; i++) {
+        struct skein_db *killer = db_create(db->driver, mem_strdup(db->url), &db->options);
+        mariadb_of(killer)->kills = true;
+        mariadb_of(killer)->host_index = my->host_index;
+        int rc = db_connect(killer, NULL, db->deadline_ns);
+        if (rc < 0)
+            return rc;
+        bool same = strcmp(mariadb_of(killer)->identity, my->identity) == 0;
+        rc = same ? skein_db_script(killer, sql, db->deadline_ns) : 0;
+        skein_db_close(killer);
+        if (same)
+            return rc;
+    }
+    return -SKEIN_ENOTFOUND;
+}
+
+static void
+find_switch(void *found, MYSQL_ROW row, unsigned count)
+{
+    *(bool *)found |= count >= 2 && is_on(row[1]);
+}
+
+bool
+db_mysql_commits_wait(struct skein_db *db)
+{
+    bool found = false;
+    return ask(mariadb_of(db),
+               "SHOW VARIABLES WHERE variable_name IN "
+               "('rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled')",
+               find_switch, &found) < 0 ||
+           found;
+}
+
+/* ---- tables without transactions, such as MyISAM's and Aria's ---- */
+
+static void
+find_warning(void *found, MYSQL_ROW row, unsigned count)
+{
+    *(bool *)found |= count >= 2 && row[1] && strcmp(row[1], INCOMPLETE_ROLLBACK) == 0;
+}
+
+/* The server warns of such changes when it rolls back: after a deadlock it has just done so, and
+ * otherwise a rollback of nothing makes it say. */
+static bool
+transaction_keeps_changes(struct mariadb *my)
+{
+    bool found = false;
+    int rc = ask(my, "SHOW WARNINGS", find_warning, &found);
+    if (rc == 0 && !found)
+        rc = ask(my, "SAVEPOINT skein_probe", NULL, NULL);
+    if (rc == 0 && !found && my->base.driver->in_transaction(&my->base))
+        rc = ask(my, "ROLLBACK TO SAVEPOINT skein_probe; SHOW WARNINGS", find_warning, &found);
+    return rc < 0 || found;
+}
+
+struct search {
+    const char *sql;
+    bool found;
+};
+
+static bool
+is_name_byte(char c)
+{
+    return c == '_' || (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z');
+}
+
+static void
+find_table(void *arg, MYSQL_ROW row, unsigned count)
+{
+    struct search *search = arg;
+    const char *name = count > 0 && row[0] ? row[0] : "";
+    for (const char *at = search->sql; *name && (at = strcasestr(at, name)); at++)
+        search->found |=
+            (at == search->sql || !is_name_byte(at[-1])) && !is_name_byte(at[strlen(name)]);
+}
+
+/* A statement outside a transaction gets no such warning, so its text is searched for the names. */
+bool
+db_mysql_keeps_changes(struct skein_db *db)
+{
+    struct mariadb *my = mariadb_of(db);
+    if (db->depth > 0)
+        return !db->read_only && transaction_keeps_changes(my);
+    if (!my->write || !db->error.server_code || db->misplaced || db->stale)
+        return false;
+    struct search search = {my->write->sql, false};
+    return ask(my,
+               "SELECT table_name FROM information_schema.tables JOIN information_schema.engines "
+               "USING (engine) WHERE table_schema = DATABASE() AND savepoints <> 'YES'",
+               find_table, &search) < 0 ||
+           search.found;
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * WAIT and WAITAOF. They block their connection, so they cannot use the shared one; but they wait
+ * only for their own connection's writes. So a private connection first makes a write that leaves
+ * nothing behind. Replication is in order, so whoever has that write has all earlier ones.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "db/number.h"
+#include "db/redis/internal.h"
+
+#define KEY_BYTES 48
+#define ARG_COUNT_MAX 4
+#define MS_NS UINT64_C(1000000)
+
+struct wait {
+    struct skein_redis *redis;
+    const struct skein_redis_step *step;
+    uint64_t begun_ns, deadline_ns;
+};
+
+/* **Returns** the slot of a key that @node owns, or any key if it is NULL; else REDIS_NO_SLOT. */
+static int
+make_key(struct skein_redis *redis, const struct redis_node *node, char out_key[KEY_BYTES])
+{
+    bool owns = !node;
+    for (int slot = 0; !owns && slot < REDIS_SLOT_COUNT; slot++)
+        owns = redis->owners[slot] && redis_node_for(redis, slot) == node;
+    for (uint64_t number = skein_random(); owns; number++) {
+        snprintf(out_key, KEY_BYTES, "skein:wait:%" PRIx64, number);
+        int slot = redis_key_slot(skein_redis_text(out_key));
+        if (!node || (redis->owners[slot] && redis_node_for(redis, slot) == node))
+            return slot;
+    }
+    return REDIS_NO_SLOT;
+}
+
+/* A user who may not write that key has to wait on the shared connection. */
+static int
+link_after_writes(const struct wait *wait, const char *key, int slot, struct redis_link **out_link,
+                  struct skein_redis_reply *reply)
+{
+    const struct skein_redis_arg set[] = {{"SET", 3}, skein_redis_text(key), {"", 0}};
+    const struct skein_redis_arg del[] = {{"DEL", 3}, skein_redis_text(key)};
+    const struct skein_redis_step steps[] = {{set, 3}, {del, 2}};
+    struct redis_call call = {.request = {.steps = steps, .step_count = 2, .transaction = true},
+                              .traits = REDIS_READS,
+                              .slot = slot,
+                              .keep_link = true};
+    int rc = redis_call_run(wait->redis, &call, wait->deadline_ns);
+    *out_link = call.link;
+    skein_redis_reply_deinit(reply);
+    *reply = call.request.reply;
+    if (rc != -SKEIN_EREFUSED && rc != -SKEIN_EPROTO)
+        return rc;
+    return redis_node_link(wait->redis, redis_node_for(wait->redis, slot), false, out_link, reply,
+                           wait->deadline_ns);
+}
+
+/* The last argument is the timeout, which all nodes of a cluster share. 0 means none. */
+static int
+wait_on_link(const struct wait *wait, struct redis_link *link, struct skein_redis_reply *reply)
+{
+    struct skein_redis_arg argv[ARG_COUNT_MAX];
+    struct skein_redis_step step = *wait->step;
+    struct skein_redis_arg last = step.argv[step.argc - 1];
+    char text[DB_NUMBER_BYTES];
+    int64_t timeout_ms, spent_ms = (int64_t)((skein_now_ns() - wait->begun_ns) / MS_NS);
+    if (wait->redis->owners && step.argc <= ARG_COUNT_MAX && last.bytes > 0 &&
+        db_parse_int(last.data, last.bytes, &timeout_ms) && timeout_ms > 0) {
+        step.argv = memcpy(argv, step.argv, step.argc * sizeof(argv[0]));
+        timeout_ms = timeout_ms > spent_ms ? timeout_ms - spent_ms : 1;
+        argv[step.argc - 1] = (struct skein_redis_arg){text, db_format_int(text, timeout_ms)};
+    }
+    struct redis_request request = {.steps = &step, .step_count = 1, .patient = true};
+    int rc = redis_link_run(link, &request, wait->deadline_ns);
+    skein_redis_reply_deinit(reply);
+    *reply = request.reply;
+    if (rc < 0 && rc != -SKEIN_ECANCELED && request.sent)
+        return redis_unknown(reply);
+    return rc == 0 && reply->type == SKEIN_REDIS_ERROR ? -SKEIN_EREFUSED : rc;
+}
+
+/* **Returns** 0 with the server's reply; 1 if @node has no part in the result; an error. */
+static int
+wait_on_node(const struct wait *wait, const struct redis_node *node,
+             struct skein_redis_reply *reply)
+{
+    struct redis_link *link = NULL;
+    char key[KEY_BYTES];
+    bool knew_cluster = wait->redis->owners != NULL;
+    int slot = make_key(wait->redis, node, key);
+    if (slot == REDIS_NO_SLOT)
+        return 1;
+    int rc = link_after_writes(wait, key, slot, &link, reply);
+    if (rc < 0)
+        return rc;
+    rc = !knew_cluster && wait->redis->owners ? 1 : wait_on_link(wait, link, reply);
+    redis_link_put_idle(link);
+    return rc;
+}
+
+/* The reply is one count, or an array of two. */
+static void
+keep_least(struct skein_redis_reply *least, const struct skein_redis_reply *other)
+{
+    if (other->integer < least->integer)
+        least->integer = other->integer;
+    for (size_t i = 0; i < least->count && i < other->count; i++)
+        if (other->elements[i].integer < least->elements[i].integer)
+            ((struct skein_redis_reply *)(uintptr_t)least->elements)[i].integer =
+                other->elements[i].integer;
+}
+
+/* In a cluster, every primary counts that the client has written to. */
+static int
+wait_on_cluster(const struct wait *wait, struct skein_redis_reply *reply)
+{
+    struct skein_redis *redis = wait->redis;
+    int result = 1;
+    for (size_t i = 0; i < redis->node_count && result >= 0; i++) {
+        struct skein_redis_reply one = {0};
+        int rc = redis->nodes[i]->written ? wait_on_node(wait, redis->nodes[i], &one) : 1;
+        if (rc == 0 && result == 0) {
+            keep_least(reply, &one);
+        } else if (rc <= 0) {
+            struct skein_redis_reply older = *reply;
+            *reply = one;
+            one = older;
+            result = rc;
+        }
+        skein_redis_reply_deinit(&one);
+    }
+    return result > 0 ? wait_on_node(wait, NULL, reply) : result;
+}
+
+int
+redis_wait(struct skein_redis *redis, const struct skein_redis_step *step,
+           struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    const struct wait wait = {redis, step, skein_now_ns(), skein_deadline_nearest(deadline_ns)};
+    redis->user_count++;
+    int rc = redis->owners ? 1 : wait_on_node(&wait, NULL, reply);
+    if (rc > 0)
+        rc = wait_on_cluster(&wait, reply);
+    redis->user_count--;
+    return rc;
+}

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: success and retry_safe are claimed only where the server's rules guarantee them. */
+#include "tests/db/sql.h"
+
+/* The server has the statement long before this, even on a busy machine, once it is prepared. */
+static uint64_t
+soon(void)
+{
+    return skein_deadline_in(400 * MS);
+}
+
+static bool
+retry_safe(const struct skein_db *db)
+{
+    return skein_db_last_error(db)->retry_safe;
+}
+
+static void
+statements_stay_apart(void)
+{
+    struct skein_db *writer = fresh_table(), *reader = connect_db();
+    for (int64_t id = 0; id < 6; id += 2) {
+        MUST(insert(writer, id) == 1 && insert(writer, id + 1) == 1);
+        OK(skein_db_begin(writer, 0, patient()));
+        EQUAL(skein_db_exec(writer, "DELETE FROM t WHERE id = $1", PARAMS(skein_db_int(id)),
+                            patient()),
+              1);
+        for (int round = 0; round < 4; round++) {
+            EQUAL(skein_db_exec(reader, "SELECT * FROM t WHERE id = $1",
+                                PARAMS(skein_db_int(id + 1)), patient()),
+                  1);
+            MUST(round > 0 || skein_db_commit(writer, patient()) == 0);
+        }
+    }
+    EQUAL(number(reader, "SELECT count(*) FROM t"), 3);
+    disconnect_db(reader);
+    disconnect_db(writer);
+}
+
+static void
+commit_within_a_transaction(void)
+{
+    struct skein_db *db = fresh_table();
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 1), 1);
+    run_sql(db, "/* ; */ commit; BEGIN");
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    MUST(!retry_safe(db) && strstr(skein_db_last_error(db)->text, "may be committed"));
+    MUST(skein_db_commit(db, patient()) < 0 && !retry_safe(db));
+    EQUAL(number(db, "SELECT count(*) FROM t"), 1);
+
+    /* The next transaction starts clean, and a word in a string is no statement. */
+    OK(skein_db_begin(db, 0, patient()));
+    run_sql(db, "SELECT '; COMMIT'");
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    MUST(retry_safe(db));
+    skein_db_rollback(db);
+    if (kind == SKEIN_DB_POSTGRES) {
+        EQUAL(skein_db_script(db, "BEGIN; DELETE FROM t; SELECT 1 / 0", patient()),
+              -SKEIN_EREFUSED);
+        EQUAL(skein_db_exec(db, "COMMIT", NULL, 0, patient()), -SKEIN_EREFUSED);
+        EQUAL(number(db, "SELECT count(*) FROM t"), 1);
+    }
+    disconnect_db(db);
+}
+
+static void
+procedure_commits(void)
+{
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *db = fresh_table();
+    run_sql(db, kind == SKEIN_DB_POSTGRES
+                    ? "CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ BEGIN INSERT INTO t VALUES (1, "
+                      "0); COMMIT; RAISE deadlock_detected; END $$"
+                    : "CREATE PROCEDURE p() BEGIN INSERT INTO t VALUES (1, 0); SIGNAL SQLSTATE "
+                      "'40001' SET MYSQL_ERRNO = 1213; END");
+    EQUAL(skein_db_exec(db, "CALL p()", NULL, 0, patient()), -SKEIN_EBUSY);
+    MUST(!retry_safe(db) && number(db, "SELECT count(*) FROM t") == 1);
+    disconnect_db(db);
+}
+
+static void
+mysql_commits_implicitly(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *holder = fresh_table(), *db = connect_db();
+    run_sql(db, "CREATE TABLE held (i INT); CREATE TABLE plain (i INT) ENGINE = MyISAM;"
+                "SET lock_wait_timeout = 0, innodb_lock_wait_timeout = 0");
+    run_sql(holder, "BEGIN; INSERT INTO held VALUES (1); INSERT INTO t VALUES (9, 0)");
+    failure_context = skein_db_last_error(db)->text;
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(insert(db, 1), 1);
+    EQUAL(skein_db_exec(db, "ALTER TABLE held ADD j INT", NULL, 0, patient()), -SKEIN_EBUSY);
+    MUST(!retry_safe(db));
+    skein_db_rollback(db);
+    EQUAL(number(db, "SELECT count(*) FROM t"), 1);
+
+    /* No rollback undoes a change to a MyISAM table. */
+    for (int touched = 0; touched < 2; touched++) {
+        OK(skein_db_begin(db, 0, patient()));
+        run_sql(db, touched ? "INSERT INTO plain VALUES (1)" : "SELECT * FROM plain");
+        EQUAL(insert(db, 9), -SKEIN_EBUSY);
+        EQUAL(retry_safe(db), !touched);
+        skein_db_rollback(db);
+    }
+    const char *half = "INSERT INTO plain VALUES (2), (SLEEP(3600))";
+    OK(skein_db_prepare(db, half, patient()));
+    EQUAL(skein_db_exec(db, half, NULL, 0, soon()), -SKEIN_ETIMEDOUT);
+    MUST(!retry_safe(db));
+    MUST(insert(db, 9) == -SKEIN_EBUSY && retry_safe(db));
+    disconnect_db(holder);
+    disconnect_db(db);
+}
+
+static void
+script_stops_at_its_deadline(void)
+{
+    struct skein_db *db = fresh_table();
+    const char *wait = kind == SKEIN_DB_MYSQL ? "DO SLEEP(3600)" : endless_sql;
+    EQUAL(skein_db_script(db, text("%s; INSERT INTO t VALUES (1, 0)", wait), soon()),
+          -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, wait, NULL, 0, soon()), -SKEIN_ETIMEDOUT);
+    if (kind == SKEIN_DB_MYSQL) {
+        struct skein_db *other = connect_db();
+        int rc =
+            skein_db_script(other, "/*! DO SLEEP(3600) */; INSERT INTO t VALUES (2, 0)", soon());
+        MUST(rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ETIMEDOUT);
+        disconnect_db(other);
+        EVENTUALLY(endless_count(db) == 0);
+    }
+    EQUAL(number(db, "SELECT count(*) FROM t"), 0);
+    disconnect_db(db);
+}
+
+static void
+column_is_widened(void)
+{
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    const char *sql = "INSERT INTO wide VALUES ($1, $2, $3)",
+               *id = "SELECT 1 FROM wide WHERE u = $1";
+    const char *uuid = "00000000-0000-0000-0000-000000000000";
+    struct skein_db *db = connect_db();
+    struct skein_db_row row;
+    run_sql(db, "CREATE TABLE wide (i INT, r REAL, d DATE, u UUID)");
+    EQUAL(skein_db_exec(db, sql, PARAMS(skein_db_int(1), skein_db_null(), skein_db_null()),
+                        patient()),
+          1);
+    OK(skein_db_exec(db, id, PARAMS(skein_db_text(uuid)), patient()));
+    run_sql(db, "ALTER TABLE wide ALTER i TYPE BIGINT, ALTER r TYPE FLOAT8, ALTER d TYPE "
+                "TIMESTAMP, ALTER u TYPE TEXT; DELETE FROM wide");
+    OK(skein_db_exec(db, id, PARAMS(skein_db_text(uuid)), patient()));
+    EQUAL(skein_db_exec(db, sql, PARAMS(skein_db_int(3000000000), skein_db_null(), skein_db_null()),
+                        patient()),
+          1);
+    EQUAL(skein_db_exec(
+              db, sql,
+              PARAMS(skein_db_int(2), skein_db_real(0.1), skein_db_text("2001-02-03 04:05:06")),
+              patient()),
+          1);
+    EQUAL(skein_db_get(db, "SELECT r, d FROM wide WHERE i = 2", NULL, 0, &row, patient()), 1);
+    MUST(row.values[0].real == 0.1 && strcmp(row.values[1].data, "2001-02-03 04:05:06") == 0);
+    disconnect_db(db);
+}
+
+/* ---- synchronous replication without a replica ---- */
+
+static struct skein_db *admin;
+static int64_t last_id;
+
+/* Cancels the fiber that commits, or only its statement, once the server waits. */
+static void
+disturb_commit(void *scope)
+{
+    const char *waiting =
+        kind == SKEIN_DB_POSTGRES
+            ? "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+            : "FROM information_schema.processlist WHERE state LIKE '%semi-sync%'";
+    EVENTUALLY(number(admin, text("SELECT count(*) %s", waiting)) == 1);
+    if (scope)
+        skein_scope_cancel(scope);
+    else
+        run_sql(admin, text("SELECT pg_cancel_backend(pid) %s", waiting));
+}
+
+static void
+commit_transaction(void *db)
+{
+    OK(skein_db_begin(db, 0, patient()));
+    if (kind == SKEIN_DB_POSTGRES && last_id == 0)
+        run_sql(db, "SET LOCAL client_min_messages = error");
+    EQUAL(insert(db, ++last_id), 1);
+    EQUAL(skein_db_commit(db, patient()), -SKEIN_EUNKNOWN);
+}
+
+static void
+commit_statement(void *db)
+{
+    EQUAL(insert(db, ++last_id), -SKEIN_EUNKNOWN);
+}
+
+static void
+require_replica(bool required)
+{
+    if (kind == SKEIN_DB_MYSQL) {
+        run_sql(admin, text("SET GLOBAL rpl_semi_sync_master_timeout = 3600000, "
+                            "GLOBAL rpl_semi_sync_master_enabled = %d",
+                            required));
+        return;
+    }
+    run_sql(admin, text("ALTER SYSTEM SET synchronous_standby_names = '%s'", required ? "x" : ""));
+    run_sql(admin, "SELECT pg_reload_conf()");
+    EVENTUALLY(number(admin, "SELECT length(current_setting('synchronous_standby_names'))") ==
+               required);
+    /* It is the checkpointer that makes commits wait. */
+    run_sql(admin, "CHECKPOINT");
+}
+
+static void
+replica_is_absent(void)
+{
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    admin = connect_admin(setting.port);
+    struct skein_db *db = fresh_table();
+    require_replica(true);
+    for (int round = 0; round < (kind == SKEIN_DB_POSTGRES ? 4 : 2); round++) {
+        struct skein_scope scope;
+        skein_scope_init(&scope);
+        failure_context = skein_db_last_error(db)->text;
+        OK(skein_spawn(&scope, "commit", round % 2 ? commit_statement : commit_transaction, db,
+                       SKEIN_STACK_LARGE));
+        disturb_commit(round < 2 ? &scope : NULL);
+        skein_scope_join(&scope);
+        MUST(!retry_safe(db));
+    }
+    require_replica(false);
+    EQUAL(insert(db, 100), 1);
+    disconnect_db(db);
+    disconnect_db(admin);
+}
+
+void
+test_verdicts(void)
+{
+    static const struct test_case cases[] = {
+        CASE(statements_stay_apart),    CASE(commit_within_a_transaction),  CASE(procedure_commits),
+        CASE(mysql_commits_implicitly), CASE(script_stops_at_its_deadline), CASE(column_is_widened),
+        CASE(replica_is_absent),
+    };
+    run_cases(cases, BASE_COUNT_OF(cases));
+}
