@@ -35,7 +35,11 @@ extern "C" {
  * and a change clears the cache. If a file disappears, its last contents stay in effect.
  *
  * A name has 1 to 253 letters, digits, hyphens, underscores and dots. The search list of
- * resolv.conf applies unless the name ends with a dot.
+ * resolv.conf, of up to 256 domains, applies unless the name ends with a dot.
+ *
+ * As resolv.conf(5) says, the default server is the local one, the default search list is the
+ * domain of the host's name, and LOCALDOMAIN and RES_OPTIONS override the file. None of that
+ * applies if there is no such file.
  *
  * The cache holds cache_count_max answers and evicts the least recently used. An answer is cut to
  * SKEIN_DNS_ADDRESSES_MAX addresses or SKEIN_DNS_SERVICES_MAX services.
@@ -82,7 +86,7 @@ struct skein_dns_options {
     }
 
 /*
- * skein_dns_open - create a resolver and read its files. A missing file counts as empty. Suspends.
+ * skein_dns_open - create a resolver and read its files. Either may be missing. Suspends.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; -SKEIN_ETOOBIG if a file exceeds 1
  * MiB; or an error of skein_file_pread.
  */

@@ -362,6 +362,23 @@ place_for(struct skein_dns_services *services, uint32_t *count, uint16_t priorit
     return priority < last->priority ? last : NULL;
 }
 
+/* Goes through the search list as a lookup of addresses does. */
+static int
+search_services(struct skein_dns *dns, const char *name, bool absolute,
+                struct dns_answer *out_answer, uint64_t deadline_ns)
+{
+    char full[SKEIN_DNS_NAME_BYTES];
+    int missing = -SKEIN_ENOTFOUND;
+    for (uint32_t i = 0; candidate(dns, name, absolute, i, full); i++) {
+        int rc = dns_resolve(dns, full, DNS_SRV, out_answer, deadline_ns);
+        if (rc == -SKEIN_EAGAIN)
+            missing = rc;
+        else if (rc != -SKEIN_ENOTFOUND)
+            return rc;
+    }
+    return missing;
+}
+
 int
 skein_dns_service(struct skein_dns *dns, const char *name, struct skein_dns_services *out_services,
                   uint64_t deadline_ns)
@@ -373,7 +390,7 @@ skein_dns_service(struct skein_dns *dns, const char *name, struct skein_dns_serv
         return rc;
     dns_files_follow(dns);
     struct dns_answer *answer = mem_alloc(sizeof(*answer));
-    rc = dns_resolve(dns, checked, DNS_SRV, answer, deadline_ns);
+    rc = search_services(dns, checked, name[strlen(name) - 1] == '.', answer, deadline_ns);
     uint32_t count = 0;
     for (uint32_t i = 0; rc == 0 && i < answer->count; i++) {
         const struct dns_record *record = &answer->records[i];

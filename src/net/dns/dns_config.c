@@ -100,9 +100,13 @@ read_search(struct dns_config *config, struct text *text)
 {
     char word[WORD_BYTES];
     config->search_count = 0; /* the last line counts */
-    while (config->search_count < DNS_SEARCH_MAX && next_word(text, word))
+    config->has_search = true;
+    while (config->search_count < DNS_SEARCH_MAX && next_word(text, word)) {
+        config->search =
+            mem_realloc(config->search, (config->search_count + 1) * sizeof(config->search[0]));
         if (dns_name_check(word, config->search[config->search_count]) == 0)
             config->search_count++;
+    }
 }
 
 void
@@ -124,6 +128,33 @@ dns_config_resolv(struct dns_config *config, const char *data, size_t count, uin
             config->servers[config->server_count++] = addr;
         }
     }
+}
+
+static struct text
+line_of(const char *line)
+{
+    const char *end = line + strcspn(line, "\n");
+    return (struct text){.at = line, .end = end, .line_end = end};
+}
+
+void
+dns_config_complete(struct dns_config *config, const char *local_domain, const char *options,
+                    const char *host_name, uint16_t port)
+{
+    const char *dot = strchr(host_name, '.');
+    if (!local_domain && !config->has_search && dot)
+        local_domain = dot + 1;
+    if (local_domain) {
+        struct text text = line_of(local_domain);
+        read_search(config, &text);
+    }
+    if (options) {
+        struct text text = line_of(options);
+        read_options(config, &text);
+    }
+    if (config->server_count == 0)
+        config->servers[config->server_count++] =
+            (struct skein_addr){.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}, .port = port};
 }
 
 void
@@ -159,6 +190,9 @@ dns_config_deinit(struct dns_config *config)
     for (size_t i = 0; i < config->host_count; i++)
         mem_free(config->hosts[i].name);
     mem_free(config->hosts);
+    mem_free(config->search);
     config->hosts = NULL;
+    config->search = NULL;
+    config->search_count = 0;
     config->host_count = config->host_capacity = 0;
 }

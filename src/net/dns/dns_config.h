@@ -10,7 +10,7 @@
  */
 
 #define DNS_SERVERS_MAX 8
-#define DNS_SEARCH_MAX 16
+#define DNS_SEARCH_MAX 256
 
 struct dns_host {
     char *name;
@@ -20,8 +20,9 @@ struct dns_host {
 struct dns_config {
     struct skein_addr servers[DNS_SERVERS_MAX];
     uint32_t server_count;
-    char search[DNS_SEARCH_MAX][SKEIN_DNS_NAME_BYTES];
+    char (*search)[SKEIN_DNS_NAME_BYTES];
     uint32_t search_count;
+    bool has_search;        /* a list was given, even an empty one */
     uint32_t dot_count_min; /* ndots: fewer dots than these, and the search list comes first */
     uint64_t timeout_ns;
     uint32_t attempt_count;
@@ -32,6 +33,10 @@ struct dns_config {
 
 /* dns_config_resolv - of the @count bytes of a resolv.conf. @port: the servers'. */
 void dns_config_resolv(struct dns_config *config, const char *text, size_t count, uint16_t port);
+/* dns_config_complete - what resolv.conf(5) adds after the file: the values of LOCALDOMAIN and
+ * RES_OPTIONS, which may be NULL, and the defaults of the local server and the host's domain. */
+void dns_config_complete(struct dns_config *config, const char *local_domain, const char *options,
+                         const char *host_name, uint16_t port);
 /* dns_config_hosts - of the @count bytes of a hosts file. */
 void dns_config_hosts(struct dns_config *config, const char *text, size_t count);
 /* dns_config_add_host - @name in any form; one that is no name is left out. */

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "net/dns/dns_internal.h"
@@ -71,6 +73,20 @@ read_stamps(const struct skein_dns *dns, struct dns_stamp out_stamps[2])
     }
 }
 
+/* Only a resolv.conf that exists brings in the environment and the host's name, so a simulated node
+ * without one stays deterministic. */
+static void
+read_resolv_conf(const struct skein_dns *dns, struct dns_config *config, const char *text,
+                 size_t count)
+{
+    char host_name[SKEIN_DNS_NAME_BYTES] = "";
+    if (gethostname(host_name, sizeof(host_name) - 1) < 0)
+        host_name[0] = '\0';
+    dns_config_resolv(config, text, count, dns->options.port);
+    dns_config_complete(config, secure_getenv("LOCALDOMAIN"), secure_getenv("RES_OPTIONS"),
+                        host_name, dns->options.port);
+}
+
 static int
 read_files(const struct skein_dns *dns, const struct dns_stamp stamps[2], struct dns_config *config)
 {
@@ -84,7 +100,7 @@ read_files(const struct skein_dns *dns, const struct dns_stamp stamps[2], struct
         return rc;
     rc = read_one(dns->options.resolv_conf_path, &stamps[1], &text, &count);
     if (text)
-        dns_config_resolv(config, text, count, dns->options.port);
+        read_resolv_conf(dns, config, text, count);
     mem_free(text);
     return rc;
 }

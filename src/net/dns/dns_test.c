@@ -22,6 +22,24 @@ run_cases(void **state)
 }
 
 static void
+defaults_of_resolv_conf(void)
+{
+    struct dns_config config = {.dot_count_min = 1};
+    dns_config_complete(&config, NULL, NULL, "node.site.example", 5353);
+    assert_true(config.server_count == 1 && config.servers[0].port == 5353);
+    assert_int_equal(config.servers[0].ip[12], 127);
+    assert_int_equal(config.search_count, 1);
+    assert_string_equal(config.search[0], "site.example");
+    dns_config_complete(&config, "a b c d e f g h i j k l m n o p q r", "ndots:4", "x.y", 53);
+    assert_true(config.search_count == 18 && config.dot_count_min == 4);
+    assert_string_equal(config.search[17], "r");
+    dns_config_resolv(&config, "search .", 8, 53);
+    dns_config_complete(&config, NULL, NULL, "x.y", 53);
+    assert_int_equal(config.search_count, 0);
+    dns_config_deinit(&config);
+}
+
+static void
 config_is_read(void **state)
 {
     static const char resolv[] = "# a comment\n"
@@ -56,6 +74,7 @@ config_is_read(void **state)
     assert_string_equal(config.hosts[2].name, "six");
     assert_string_equal(config.hosts[4].name, "fine");
     dns_config_deinit(&config);
+    defaults_of_resolv_conf();
 }
 
 static bool
@@ -129,6 +148,9 @@ files_are_used(void *arg)
     CHECK(check, strcmp(fake.last_name, "missing") == 0);
     CHECK(check,
           skein_dns_lookup(dns, "missing.", SKEIN_DNS_V4, &out, soon_ns) == -SKEIN_ENOTFOUND);
+    static struct skein_dns_services services;
+    CHECK(check, skein_dns_service(dns, "_svc", &services, soon_ns) == 0);
+    CHECK(check, services.count == 3 && strcmp(fake.last_name, "_svc.missing.test") == 0);
     /* Of two that are called alike, both families are asked for the same. */
     CHECK(check, skein_dns_lookup(dns, "twin", SKEIN_DNS_ANY, &out, soon_ns) == 0);
     CHECK(check, out.count == 1 && out.list[0].ip[10] == 0xff);
