@@ -63,6 +63,40 @@ test_mdns_finds_only_its_own_cluster(void **state)
     wire_writer_deinit(&response);
 }
 
+static void
+test_mdns_known_answers_goodbyes_and_denials(void **state)
+{
+    struct mdns_self one = {"a", {{1}}, {.ip = {[10] = 0xff, 0xff, 10, 0, 0, 1}, .port = 7}};
+    struct wire_writer out = {0}, query = {0};
+    struct mdns_packet packet;
+    mdns_encode_response(&out, &one, MDNS_ALL, 0, (struct bytes){0});
+    assert_true(mdns_decode(bytes_borrow(out.data, out.count), &one, &one.addr, &packet));
+    assert_true(packet.found.count == 0 && packet.gone.count == 1);
+
+    /* A response that repeats its question becomes a query with a known answer. */
+    mdns_encode_query(&query);
+    for (uint32_t ttl_s = MDNS_TTL_S / 2 - 1; ttl_s <= MDNS_TTL_S / 2; ttl_s++) {
+        out.count = 0;
+        mdns_encode_response(&out, &one, MDNS_PTR, ttl_s, bytes_borrow(query.data, query.count));
+        out.data[2] = 0;
+        assert_true(mdns_decode(bytes_borrow(out.data, out.count), &one, &one.addr, &packet));
+        assert_int_equal(packet.asked, ttl_s < MDNS_TTL_S / 2 ? MDNS_PTR : 0);
+    }
+
+    /* An A record begins like a question, whose type is made AAAA. */
+    out.count = 0;
+    mdns_encode_response(&out, &one, MDNS_A, MDNS_TTL_S, (struct bytes){0});
+    memcpy(out.data, query.data, 12);
+    out.data[out.count - 13] = 28;
+    assert_true(mdns_decode(bytes_borrow(out.data, out.count), &one, &one.addr, &packet));
+    assert_int_equal(packet.asked, MDNS_ONLY_A);
+    out.count = 0;
+    mdns_encode_response(&out, &one, packet.asked, MDNS_TTL_S, (struct bytes){0});
+    assert_memory_equal(out.data + out.count - 9, "local\0\0\1\x40", 9);
+    wire_writer_deinit(&query);
+    wire_writer_deinit(&out);
+}
+
 int
 source_cases(void)
 {
@@ -70,6 +104,7 @@ source_cases(void)
         cmocka_unit_test(test_bad_sources_name_the_cause),
         cmocka_unit_test(test_sources_as_people_write_them),
         cmocka_unit_test(test_mdns_finds_only_its_own_cluster),
+        cmocka_unit_test(test_mdns_known_answers_goodbyes_and_denials),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -158,15 +158,28 @@ remember(struct mdns *mdns, const struct skein_addr *addr)
     mdns->heard[slot].until_ns = skein_deadline_in(REMEMBER_NS);
 }
 
+/* The record lasts for one more second (RFC 6762, section 10.1). */
+static void
+forget(struct mdns *mdns, const struct skein_addr *addr)
+{
+    uint64_t until_ns = skein_deadline_in(CLUSTER_SECOND_NS);
+    for (size_t i = 0; i < BASE_COUNT_OF(mdns->heard); i++)
+        if (cluster_same_addr(&mdns->heard[i].addr, addr) && mdns->heard[i].until_ns > until_ns)
+            mdns->heard[i].until_ns = until_ns;
+}
+
 static void
 take_packet(struct mdns *mdns, const struct skein_datagram *datagram, struct bytes data)
 {
     struct interface *interface = find_interface(mdns, datagram->interface_index);
     struct mdns_packet packet;
-    /* Only the local link counts (RFC 6762, section 11), so nobody can use us as a reflector. */
-    if (!interface ||
-        ((wire_load(datagram->addr.ip + 12, 4) ^ wire_load(interface->addr.ip + 12, 4)) &
-         interface->mask))
+    /* Only the local link counts, so nobody can use us as a reflector. No router forwards a packet
+     * for the group, so its source may be in any subnet (RFC 6762, section 11). */
+    bool is_multicast =
+        datagram->has_local && memcmp(datagram->local.ip, group.ip, sizeof group.ip) == 0;
+    if (!interface || (!is_multicast && ((wire_load(datagram->addr.ip + 12, 4) ^
+                                          wire_load(interface->addr.ip + 12, 4)) &
+                                         interface->mask)))
         return;
     struct mdns_self self = self_on(mdns, interface);
     if (!mdns_decode(data, &self, &datagram->addr, &packet))
@@ -184,6 +197,8 @@ take_packet(struct mdns *mdns, const struct skein_datagram *datagram, struct byt
     interface->asked |= packet.asked;
     for (uint32_t i = 0; i < packet.found.count; i++)
         remember(mdns, &packet.found.addrs[i]);
+    for (uint32_t i = 0; i < packet.gone.count; i++)
+        forget(mdns, &packet.gone.addrs[i]);
 }
 
 static void

@@ -14,7 +14,7 @@
 #define CLASS_IN 1u
 #define CACHE_FLUSH 0x8000u
 
-enum { TYPE_A = 1, TYPE_PTR = 12, TYPE_TXT = 16, TYPE_SRV = 33, TYPE_ANY = 255 };
+enum { TYPE_A = 1, TYPE_PTR = 12, TYPE_TXT = 16, TYPE_SRV = 33, TYPE_NSEC = 47, TYPE_ANY = 255 };
 
 struct names {
     char instance[64], host[64], cluster[16 + SKEIN_CLUSTER_NAME_BYTES], id[80];
@@ -23,7 +23,7 @@ struct names {
 struct record {
     size_t name_at, data_at, data_bytes;
     uint16_t type;
-    bool is_goodbye;
+    uint32_t ttl_s;
 };
 
 static struct names
@@ -85,7 +85,7 @@ asked_by(const struct names *own, const char *name, uint16_t type)
                        : strcasecmp(name, own->instance) == 0 ? MDNS_SRV | MDNS_TXT
                        : strcasecmp(name, own->host) == 0     ? MDNS_A
                                                               : 0;
-    return of_type & of_name;
+    return of_name == MDNS_A && !(of_type & MDNS_A) ? MDNS_ONLY_A : of_type & of_name;
 }
 
 /* Returns the offset after the questions, or 0. */
@@ -128,13 +128,15 @@ has_string(struct bytes data, const struct record *text, const char *wanted)
 
 static void
 find_nodes(struct bytes data, const struct record *records, size_t count, const struct names *own,
-           const struct skein_addr *from, struct skein_cluster_found *found)
+           const struct skein_addr *from, struct mdns_packet *packet)
 {
-    for (size_t i = 0; i < count && found->count < SKEIN_CLUSTER_FOUND_MAX; i++) {
+    for (size_t i = 0; i < count; i++) {
         const struct record *service = &records[i];
+        struct skein_cluster_found *found = service->ttl_s ? &packet->found : &packet->gone;
         char name[NAME_BYTES], host[NAME_BYTES];
-        if (service->type != TYPE_SRV || service->is_goodbye || service->data_bytes < 7 ||
-            !get_name(data, service->name_at, name) || !get_name(data, service->data_at + 6, host))
+        if (service->type != TYPE_SRV || found->count == SKEIN_CLUSTER_FOUND_MAX ||
+            service->data_bytes < 7 || !get_name(data, service->name_at, name) ||
+            !get_name(data, service->data_at + 6, host))
             continue;
         const char *dot = strchr(name, '.');
         const struct record *text = find_record(data, records, count, TYPE_TXT, name);
@@ -150,6 +152,25 @@ find_nodes(struct bytes data, const struct record *records, size_t count, const 
     }
 }
 
+/* The shared records that the asker has for at least half their lifetime (RFC 6762, section 7.1).
+ */
+static unsigned
+known_by(struct bytes data, const struct record *records, size_t count, const struct names *own)
+{
+    unsigned known = 0;
+    for (size_t i = 0; i < count; i++) {
+        char name[NAME_BYTES], target[NAME_BYTES];
+        if (records[i].type != TYPE_PTR || records[i].ttl_s < MDNS_TTL_S / 2 ||
+            !get_name(data, records[i].name_at, name) ||
+            !get_name(data, records[i].data_at, target))
+            continue;
+        unsigned which = asked_by(own, name, TYPE_PTR);
+        if (strcasecmp(target, which == MDNS_PTR ? own->instance : SERVICE) == 0)
+            known |= which & (MDNS_PTR | MDNS_SERVICES);
+    }
+    return known;
+}
+
 bool
 mdns_decode(struct bytes data, const struct mdns_self *self, const struct skein_addr *from,
             struct mdns_packet *out_packet)
@@ -158,29 +179,34 @@ mdns_decode(struct bytes data, const struct mdns_self *self, const struct skein_
     struct record records[RECORDS_MAX];
     char name[NAME_BYTES];
     out_packet->asked = out_packet->found.count = out_packet->found.listed_count = 0;
+    out_packet->gone.count = out_packet->gone.listed_count = 0;
     /* The opcode and the response code must be 0. */
     if (data.count < HEADER_BYTES || (load_be16(data.data + 2) & 0x780fu))
         return false;
     size_t at = get_questions(data, &own, &out_packet->asked), count = 0;
-    if (!at || !(load_be16(data.data + 2) & FLAG_RESPONSE))
-        return at != 0;
-    out_packet->asked = 0;
-    size_t total =
-        0u + load_be16(data.data + 6) + load_be16(data.data + 8) + load_be16(data.data + 10);
+    if (!at)
+        return false;
+    bool is_response = load_be16(data.data + 2) & FLAG_RESPONSE;
+    size_t total = load_be16(data.data + 6);
+    if (is_response)
+        total += 0u + load_be16(data.data + 8) + load_be16(data.data + 10);
     for (; count < total && count < RECORDS_MAX; count++) {
         size_t fixed = get_name(data, at, name);
         if (!fixed || fixed + 10 > data.count)
             return false;
-        records[count] = (struct record){.name_at = at,
-                                         .data_at = fixed + 10,
-                                         .data_bytes = load_be16(data.data + fixed + 8),
-                                         .type = load_be16(data.data + fixed),
-                                         .is_goodbye = wire_load(data.data + fixed + 4, 4) == 0};
+        records[count] = (struct record){
+            .name_at = at,
+            .data_at = fixed + 10,
+            .data_bytes = load_be16(data.data + fixed + 8),
+            .type = load_be16(data.data + fixed),
+            .ttl_s = __builtin_bswap32((uint32_t)wire_load(data.data + fixed + 4, 4))};
         at = records[count].data_at + records[count].data_bytes;
         if (at > data.count)
             return false;
     }
-    find_nodes(data, records, count, &own, from, &out_packet->found);
+    out_packet->asked &= is_response ? 0 : ~known_by(data, records, count, &own);
+    if (is_response)
+        find_nodes(data, records, count, &own, from, out_packet);
     return true;
 }
 
@@ -223,14 +249,15 @@ put_record(struct wire_writer *out, const struct mdns_self *self, const struct n
            unsigned which, uint32_t ttl_s, bool is_multicast)
 {
     bool shared = which & (MDNS_PTR | MDNS_SERVICES);
-    put_name(out, which == MDNS_SERVICES ? ALL_SERVICES
-                  : which == MDNS_PTR    ? SERVICE
-                  : which == MDNS_A      ? own->host
-                                         : own->instance);
-    put_be16(out, shared              ? TYPE_PTR
-                  : which == MDNS_A   ? TYPE_A
-                  : which == MDNS_SRV ? TYPE_SRV
-                                      : TYPE_TXT);
+    put_name(out, which == MDNS_SERVICES           ? ALL_SERVICES
+                  : which == MDNS_PTR              ? SERVICE
+                  : which & (MDNS_A | MDNS_ONLY_A) ? own->host
+                                                   : own->instance);
+    put_be16(out, shared                 ? TYPE_PTR
+                  : which == MDNS_ONLY_A ? TYPE_NSEC
+                  : which == MDNS_A      ? TYPE_A
+                  : which == MDNS_SRV    ? TYPE_SRV
+                                         : TYPE_TXT);
     put_be16(out, CLASS_IN | (is_multicast && !shared ? CACHE_FLUSH : 0));
     wire_put_u32(out, __builtin_bswap32(ttl_s));
     put_be16(out, 0);
@@ -244,6 +271,9 @@ put_record(struct wire_writer *out, const struct mdns_self *self, const struct n
     } else if (which == MDNS_TXT) {
         put_string(out, own->cluster, strlen(own->cluster));
         put_string(out, own->id, strlen(own->id));
+    } else if (which == MDNS_ONLY_A) {
+        put_name(out, own->host);
+        wire_put_raw(out, (const uint8_t[]){0, 1, 0x80 >> TYPE_A}, 3); /* a bitmap of types */
     } else {
         wire_put_raw(out, self->addr.ip + 12, 4);
     }
@@ -268,7 +298,7 @@ mdns_encode_response(struct wire_writer *out, const struct mdns_self *self, unsi
         wire_put_raw(out, query.data + HEADER_BYTES,
                      get_questions(query, &own, &again) - HEADER_BYTES);
     for (int i = 0; i < 2; i++)
-        for (unsigned which = 1; which <= MDNS_SERVICES; which *= 2)
+        for (unsigned which = 1; which <= MDNS_ONLY_A; which *= 2)
             if (sections[i] & which)
                 put_record(out, self, &own, which, ttl_s, query.count == 0);
 }

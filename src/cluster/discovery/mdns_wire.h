@@ -27,11 +27,20 @@ struct mdns_self {
 };
 
 /* The records that a query asks for, as bits. */
-enum { MDNS_PTR = 1, MDNS_SRV = 2, MDNS_TXT = 4, MDNS_A = 8, MDNS_ALL = 15, MDNS_SERVICES = 16 };
+enum {
+    MDNS_PTR = 1,
+    MDNS_SRV = 2,
+    MDNS_TXT = 4,
+    MDNS_A = 8,
+    MDNS_ALL = 15,
+    MDNS_SERVICES = 16,
+    MDNS_ONLY_A = 32, /* an NSEC record: the host has no other type (RFC 6762, section 6.1) */
+};
 
 struct mdns_packet {
-    unsigned asked;
+    unsigned asked;                   /* without those that the asker lists as known */
     struct skein_cluster_found found; /* nodes of our cluster in a response */
+    struct skein_cluster_found gone;  /* those that say goodbye */
 };
 
 /* mdns_decode - takes any bytes. A node whose A record is not in the packet gets @from's address.
