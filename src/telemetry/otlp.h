@@ -11,6 +11,7 @@
  * The OTLP exporter.
  *
  *   otlp_env.c   the OTEL_* variables    otlp_encode.c   protobuf    otlp_send.c   HTTP and gRPC
+ *   otlp_pause.c the pause that a collector asks for
  */
 
 #define OTLP_PAIRS_MAX 64
@@ -28,12 +29,17 @@ struct otlp_target {
     uint64_t timeout_ns; /* of one export, with its retries */
     struct otlp_pairs headers;
     struct skein_http_client *client;
-    int logged_status; /* the last refusal that was logged */
+    uint64_t resume_ns; /* the collector has asked for a pause until then */
+    int logged_status;  /* the last refusal that was logged */
 };
 
 /* otlp_target_connect - prepare the client, once the other members are set. @tls is for https. */
 int otlp_target_connect(struct otlp_target *target,
                         const struct skein_tls_options *tls) SKEIN_MUST_CHECK;
+
+/* otlp_asked_pause - whether the response says when to try again: with Retry-After, or with gRPC's
+ * RetryInfo. The pause is at most an hour. */
+bool otlp_asked_pause(const struct skein_http_exchange *x, uint64_t *out_pause_ns);
 
 /*
  * otlp_send - send one request, and retry it while the collector is unreachable or overloaded.

@@ -35,7 +35,8 @@ struct otlp {
 /* A variable's value without white space around it, which env files from Windows have. */
 struct variable {
     char name[64];
-    char text[4096]; /* empty if it is unset */
+    char text[4096]; /* empty if it is unset; lists can be longer, and do not use it */
+    bool is_cut;
 };
 
 static bool
@@ -44,6 +45,7 @@ get(struct variable *out, const char *name)
     const char *text = getenv(name);
     snprintf(out->name, sizeof(out->name), "%s", name);
     snprintf(out->text, sizeof(out->text), "%s", text ? text + strspn(text, " \t") : "");
+    out->is_cut = text && strlen(text) >= sizeof(out->text);
     for (size_t count = strlen(out->text);
          count > 0 && isspace((unsigned char)out->text[count - 1]);)
         out->text[--count] = '\0';
@@ -94,6 +96,23 @@ number_in(const struct variable *variable, uint64_t fallback, uint64_t max)
     return fallback;
 }
 
+/* A timeout of 0 means no limit. */
+static uint64_t
+timeout_in(const struct variable *variable, uint64_t fallback_ns)
+{
+    if (variable->text[0] && !variable->text[strspn(variable->text, "0")])
+        return SKEIN_NEVER;
+    return number_in(variable, fallback_ns / MS_NS, DAY_MS) * MS_NS;
+}
+
+static void
+get_timeout(const char *name, uint64_t *timeout_ns)
+{
+    struct variable variable;
+    (void)get(&variable, name);
+    *timeout_ns = timeout_in(&variable, *timeout_ns);
+}
+
 static uint64_t
 get_number(const char *name, uint64_t fallback, uint64_t max)
 {
@@ -142,7 +161,7 @@ decode(char *text)
 {
     char *start = text + strspn(text, " \t"), *to = start, *kept = start;
     for (const char *at = start; *at; at++) {
-        bool is_blank = *at == ' ' || *at == '\t';
+        bool is_blank = isspace((unsigned char)*at);
         bool is_escape =
             *at == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2]);
         *to++ = (char)(is_escape ? strtol((char[]){at[1], at[2], '\0'}, NULL, 16) : *at);
@@ -155,14 +174,33 @@ decode(char *text)
 
 /* "a=1,b=x%20y". It changes @text. */
 static bool
-pairs_parse(struct otlp_pairs *pairs, char *text)
+pairs_parse(struct otlp_pairs *pairs, char *text, bool folds_case)
 {
     for (char *item; (item = strsep(&text, ","));) {
         char *name = decode(strsep(&item, "="));
+        for (char *c = name; folds_case && *c; c++)
+            *c = (char)(*c >= 'A' && *c <= 'Z' ? *c | 0x20 : *c);
         if (item ? !*name || !pairs_put(pairs, name, decode(item)) : *name != '\0')
             return false;
     }
     return true;
+}
+
+/* Adds all pairs of a variable that is set, or none. */
+static bool
+pairs_read(struct otlp_pairs *pairs, const struct variable *variable, bool folds_case)
+{
+    struct otlp_pairs grown = {0};
+    const char *value = getenv(variable->name);
+    char *text = mem_strdup(value ? value : "");
+    for (size_t i = 0; i < pairs->count; i++)
+        pairs_put(&grown, pairs->list[i].name, pairs->list[i].value);
+    bool valid = pairs_parse(&grown, text, folds_case);
+    pairs_deinit(valid ? pairs : &grown);
+    if (valid)
+        *pairs = grown;
+    mem_free(text);
+    return valid;
 }
 
 static void
@@ -173,15 +211,17 @@ describe_process(struct otlp_pairs *resource, const char *service_name,
     char host[256] = "";
     pairs_put(resource, "service.name", service_name);
     pairs_put(resource, "telemetry.sdk.name", "skein");
+    pairs_put(resource, "telemetry.sdk.language", "c");
     pairs_put(resource, "telemetry.sdk.version", SKEIN_VERSION_STRING);
     if (gethostname(host, sizeof(host) - 1) == 0)
         pairs_put(resource, "host.name", host);
     for (size_t i = 0; i < count; i++)
         pairs_put(resource, labels[i].name, labels[i].value);
-    if (get(&variable, "OTEL_RESOURCE_ATTRIBUTES") && !pairs_parse(resource, variable.text))
+    if (get(&variable, "OTEL_RESOURCE_ATTRIBUTES") && !pairs_read(resource, &variable, false))
         ignore(&variable, "key=value pairs separated by commas");
-    if (get(&variable, "OTEL_SERVICE_NAME"))
-        pairs_put(resource, "service.name", variable.text);
+    if (get(&variable, "OTEL_SERVICE_NAME") &&
+        (variable.is_cut || !pairs_put(resource, "service.name", variable.text)))
+        ignore(&variable, "up to 4095 bytes of UTF-8");
 }
 
 /* ---- targets ---- */
@@ -214,10 +254,11 @@ read_url(struct otlp_target *target, const struct signal *signal, char out_why[5
     if (target->is_grpc && !strstr(endpoint.text, "://"))
         scheme = get_otlp(&insecure, signal, "INSECURE") && is(&insecure, "true") ? "http://"
                                                                                   : "https://";
-    int length = (int)strlen(endpoint.text);
-    length -= !is_complete && endpoint.text[length - 1] == '/';
-    length = snprintf(target->url, sizeof(target->url), "%s%.*s%s", scheme, length, endpoint.text,
-                      is_complete ? "" : path);
+    int length = (int)strcspn(endpoint.text, "?#");
+    const char *query = target->is_grpc ? "" : endpoint.text + length;
+    length -= !is_complete && length > 0 && endpoint.text[length - 1] == '/';
+    length = snprintf(target->url, sizeof(target->url), "%s%.*s%s%s", scheme, length, endpoint.text,
+                      is_complete ? "" : path, query);
     return (size_t)length < sizeof(target->url) && http_url_parse(target->url, &url)
                ? 0
                : refuse(&endpoint, "a URL like http://collector:4318", out_why);
@@ -229,7 +270,7 @@ read_headers(struct otlp_target *target, const struct signal *signal, char out_w
     struct variable variable;
     pairs_put(&target->headers, "user-agent", "skein/" SKEIN_VERSION_STRING);
     bool valid =
-        !get_otlp(&variable, signal, "HEADERS") || pairs_parse(&target->headers, variable.text);
+        !get_otlp(&variable, signal, "HEADERS") || pairs_read(&target->headers, &variable, true);
     for (size_t i = 0; i < target->headers.count; i++) {
         const struct skein_http_field *field = &target->headers.list[i];
         size_t bytes = strlen(field->value);
@@ -249,6 +290,7 @@ connect_target(struct otlp_target *target, const struct signal *signal, char out
                                           ? certificate.text
                                           : NULL,
                         .key_file = get_otlp(&key, signal, "CLIENT_KEY") ? key.text : NULL}};
+    tls.allow_tls12 = true; /* as without these files */
     bool has_files = tls.ca_file || tls.certificate.chain_file || tls.certificate.key_file;
     int rc = otlp_target_connect(target, has_files ? &tls : NULL);
     if (rc < 0)
@@ -270,7 +312,7 @@ open_target(struct otlp_target *target, const struct signal *signal, char out_wh
     if (variable.text[0] && !target->compresses && !is(&variable, "none"))
         ignore(&variable, "gzip or none");
     (void)get_otlp(&variable, signal, "TIMEOUT");
-    target->timeout_ns = number_in(&variable, 10000, DAY_MS) * MS_NS;
+    target->timeout_ns = timeout_in(&variable, 10000 * MS_NS);
     int rc = read_url(target, signal, out_why);
     if (rc == 0)
         rc = read_headers(target, signal, out_why);
@@ -339,6 +381,19 @@ read_sampler(struct skein_telemetry_options *options)
     options->follow_parent = follows;
 }
 
+/* A receiver that wants another form drops what it gets, so the user must hear of it. */
+static void
+check_metric_forms(void)
+{
+    struct variable variable;
+    if (get(&variable, "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE") &&
+        !is(&variable, "cumulative"))
+        ignore(&variable, "cumulative; a collector's cumulativetodelta processor can convert it");
+    if (get(&variable, "OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION") &&
+        !is(&variable, "explicit_bucket_histogram"))
+        ignore(&variable, "explicit_bucket_histogram");
+}
+
 static void
 read_schedule(struct skein_telemetry_options *options)
 {
@@ -347,9 +402,9 @@ read_schedule(struct skein_telemetry_options *options)
     options->batch_spans_max =
         (uint32_t)get_number("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", options->batch_spans_max, 1 << 20);
     get_duration("OTEL_BSP_SCHEDULE_DELAY", &options->span_delay_ns);
-    get_duration("OTEL_BSP_EXPORT_TIMEOUT", &options->span_timeout_ns);
+    get_timeout("OTEL_BSP_EXPORT_TIMEOUT", &options->span_timeout_ns);
     get_duration("OTEL_METRIC_EXPORT_INTERVAL", &options->metric_interval_ns);
-    get_duration("OTEL_METRIC_EXPORT_TIMEOUT", &options->metric_timeout_ns);
+    get_timeout("OTEL_METRIC_EXPORT_TIMEOUT", &options->metric_timeout_ns);
 }
 
 int
@@ -380,6 +435,8 @@ skein_telemetry_open_otlp(struct skein_telemetry **out_telemetry, const char *se
     options.exporter.arg = otlp;
     read_sampler(&options);
     read_schedule(&options);
+    if (options.exporter.export_metrics)
+        check_metric_forms();
     rc = skein_telemetry_open(out_telemetry, &options);
     if (rc < 0)
         snprintf(out_why, 512, "cannot start exporting: %s", skein_error_text(rc));

@@ -88,10 +88,12 @@ refuse(struct otlp_target *target, const char *kind, int status)
 
 /* Returns 0, -SKEIN_EREFUSED, or -SKEIN_EBUSY if a retry may succeed. */
 static int
-judge(struct otlp_target *target, struct skein_http_exchange *x)
+judge(struct otlp_target *target, struct skein_http_exchange *x, bool names_pause)
 {
     /* CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE and DATA_LOSS. */
-    const unsigned retryable_codes = 1 << 1 | 1 << 4 | 1 << 10 | 1 << 11 | 1 << 14 | 1 << 15;
+    unsigned retryable_codes = 1 << 1 | 1 << 4 | 1 << 10 | 1 << 11 | 1 << 14 | 1 << 15;
+    /* RESOURCE_EXHAUSTED may also mean that the message is too large. */
+    retryable_codes |= names_pause ? 1 << 8 : 0;
     int status = skein_http_status(x);
     if (status == 429 || (status >= 502 && status <= 504))
         return -SKEIN_EBUSY;
@@ -107,10 +109,9 @@ judge(struct otlp_target *target, struct skein_http_exchange *x)
     return code == 0 ? 0 : refuse(target, "grpc_status", (int)code);
 }
 
-/* Raises *@delay_ns to what the collector asks for. */
+/* A pause that the collector asks for also holds for later batches. */
 static int
-attempt(struct otlp_target *target, const struct skein_http_request *request, uint64_t *delay_ns,
-        uint64_t deadline_ns)
+attempt(struct otlp_target *target, const struct skein_http_request *request, uint64_t deadline_ns)
 {
     struct skein_http_exchange *x;
     const char *response;
@@ -120,12 +121,12 @@ attempt(struct otlp_target *target, const struct skein_http_request *request, ui
         return rc;
     /* Over HTTP the status decides, and the body is read only to keep the connection. */
     rc = skein_http_body(x, &response, &bytes, deadline_ns);
+    uint64_t pause_ns;
+    bool names_pause = otlp_asked_pause(x, &pause_ns);
     if (rc == 0 || !target->is_grpc)
-        rc = judge(target, x);
-    const char *after = skein_http_header(x, "retry-after");
-    uint64_t seconds = after ? strtoull(after, NULL, 10) : 0;
-    if (seconds > *delay_ns / SECOND_NS)
-        *delay_ns = (seconds < 3600 ? seconds : 3600) * SECOND_NS;
+        rc = judge(target, x, names_pause);
+    if (rc == -SKEIN_EBUSY && names_pause)
+        target->resume_ns = skein_deadline_in(pause_ns);
     skein_http_close(x);
     return rc;
 }
@@ -152,17 +153,19 @@ otlp_send(struct otlp_target *target, const struct wire_writer *message, uint64_
                                                .body_bytes = body.count};
     uint64_t own_ns = skein_deadline_in(target->timeout_ns);
     deadline_ns = own_ns < deadline_ns ? own_ns : deadline_ns;
-    int rc;
+    int rc = -SKEIN_EBUSY;
     for (uint64_t backoff_ns = BACKOFF_NS_MIN;; backoff_ns *= backoff_ns < BACKOFF_NS_MAX ? 2 : 1) {
-        uint64_t delay_ns = backoff_ns + skein_random() % backoff_ns;
-        rc = attempt(target, &request, &delay_ns, deadline_ns);
-        if (rc == 0 || rc == -SKEIN_EREFUSED || rc == -SKEIN_EINVALID)
+        uint64_t resume_ns = target->resume_ns;
+        if (resume_ns > skein_now_ns() &&
+            (skein_sleep(resume_ns < deadline_ns ? resume_ns : deadline_ns) < 0 ||
+             resume_ns >= deadline_ns))
             break;
-        /* If no retry fits, the pause is kept all the same, so that the next batch respects it. */
-        uint64_t retry_ns = skein_deadline_in(delay_ns);
-        if (skein_sleep(retry_ns < deadline_ns ? retry_ns : deadline_ns) < 0 ||
-            retry_ns >= deadline_ns)
+        rc = attempt(target, &request, deadline_ns);
+        if (rc == 0 || rc == -SKEIN_EREFUSED || rc == -SKEIN_EINVALID || rc == -SKEIN_ECANCELED)
             break;
+        resume_ns = skein_deadline_in(backoff_ns + skein_random() % backoff_ns);
+        if (resume_ns > target->resume_ns)
+            target->resume_ns = resume_ns;
     }
     if (rc == 0)
         target->logged_status = 0;

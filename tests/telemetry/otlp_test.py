@@ -7,6 +7,7 @@ a collector that is dead or slow harms nothing.
 """
 import concurrent.futures
 import contextlib
+import email.utils
 import gzip
 import http.server
 import pathlib
@@ -14,6 +15,7 @@ import re
 import socket
 import sys
 import threading
+import time
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
@@ -39,6 +41,8 @@ class Receiver:
     def __init__(self):
         self.spans, self.metrics, self.resources, self.keys = [], {}, {}, set()
         self.statuses = []  # to answer with before accepting
+        self.pause = None  # if set, it makes the Retry-After or RetryInfo of every answer
+        self.requests = []  # (time, path, headers)
 
     def take(self, request, key):
         self.keys.add(key)
@@ -67,14 +71,17 @@ def over_http(receiver):
 
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
+            receiver.requests.append((time.monotonic(), self.path, self.headers))
             status = receiver.statuses.pop() if receiver.statuses else 200
             kind = {"/base/v1/traces": trace_pb.ExportTraceServiceRequest,
-                    "/base/v1/metrics": metrics_pb.ExportMetricsServiceRequest}[self.path]
+                    "/base/v1/metrics": metrics_pb.ExportMetricsServiceRequest}[self.path.split("?")[0]]
             if self.headers["Content-Encoding"] == "gzip":
                 body = gzip.decompress(body)
             if status == 200 and self.headers["Content-Type"] == "application/x-protobuf":
                 receiver.take(kind.FromString(body), self.headers["x-key"])
             self.send_response(status)
+            if receiver.pause:
+                self.send_header("Retry-After", receiver.pause())
             self.send_header("Content-Length", "0")
             self.end_headers()
 
@@ -96,6 +103,10 @@ def over_grpc(receiver):
             self.response = response
 
         def Export(self, request, context):
+            receiver.requests.append((time.monotonic(), None, None))
+            if receiver.statuses:
+                context.set_trailing_metadata([("grpc-status-details-bin", receiver.pause())])
+                context.abort(receiver.statuses.pop(), "slow down")
             receiver.take(request, dict(context.invocation_metadata()).get("x-key"))
             return self.response()
 
@@ -189,6 +200,50 @@ def test_only_overload_is_retried(folder):
         client.call("INCR", "n")
         until("a retry", lambda: receiver.root("INCR"))
         assert not receiver.root("DECR") and not receiver.metrics
+
+
+def retry_info():
+    """A google.rpc.Status whose RetryInfo asks for 2 s."""
+    def field(number, data):
+        return bytes([number << 3 | 2, len(data)]) + data
+
+    kind = b"type.googleapis.com/google.rpc.RetryInfo"
+    return b"\x08\x08" + field(3, field(1, kind) + field(2, field(1, b"\x08\x02")))
+
+
+def test_pauses_are_obeyed(folder):
+    """With the short timeout, the pause outlasts its batch."""
+    cases = [(over_http, 429, lambda: "2", "500"),
+             (over_http, 503, lambda: email.utils.formatdate(time.time() + 3, usegmt=True), "0"),
+             (over_grpc, grpc.StatusCode.RESOURCE_EXHAUSTED, retry_info, "0")]
+    for i, (transport, status, pause, timeout) in enumerate(cases):
+        (folder / str(i)).mkdir()
+        receiver = Receiver()
+        receiver.statuses, receiver.pause = [status], pause
+        with transport(receiver) as variables, cluster([SKEIN], folder / str(i), [], {
+                **variables, **QUICKLY, "OTEL_METRICS_EXPORTER": "none",
+                "OTEL_EXPORTER_OTLP_TIMEOUT": timeout}) as (node,):
+            client = node.client()
+            until("a second request", lambda: client.call("INCR", "n") and len(receiver.requests) > 1)
+            assert receiver.requests[1][0] - receiver.requests[0][0] > 1.9
+            assert "refuses an export" not in node.log.read_text()
+            assert "ignoring a variable" not in node.log.read_text()
+
+
+def test_details_of_the_variables(folder):
+    receiver, token = Receiver(), "t" * 6000
+    with over_http(receiver) as variables, cluster([SKEIN], folder, [], {
+            **QUICKLY, "OTEL_EXPORTER_OTLP_ENDPOINT": variables["OTEL_EXPORTER_OTLP_ENDPOINT"] + "?k=v",
+            "OTEL_EXPORTER_OTLP_HEADERS": f"User-Agent=mine,x-key={token}\r",
+            "OTEL_RESOURCE_ATTRIBUTES": "zone=1,broken",
+            "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE": "delta"}) as (node,):
+        until("metrics", lambda: receiver.metrics)
+        _, path, headers = receiver.requests[0]
+        assert path.endswith("s?k=v") and headers.get_all("User-Agent") == ["mine"]
+        assert receiver.keys == {token}
+        resource = receiver.resources["skein-1"]
+        assert "zone" not in resource and resource["telemetry.sdk.language"] == "c"
+        node.logged("ignoring a variable.*TEMPORALITY")
 
 
 def counter(node, name):
