@@ -12,6 +12,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -192,6 +193,56 @@ keeper_poll(struct keeper *keeper)
 {
     int status = 128 + SIGKILL; /* what the service gets if the supervisor dies */
     return recv(keeper->socket, &status, sizeof(status), MSG_DONTWAIT) < 0 ? -1 : status;
+}
+
+/* Returns the parent of @pid, or 0 if the process is gone. */
+static pid_t
+read_process(pid_t pid, char *out_state)
+{
+    char path[32], line[256] = "";
+    snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0)
+        (void)!read(fd, line, sizeof(line) - 1);
+    system_close(&fd);
+    const char *after_name = strrchr(line, ')');
+    if (!after_name || strlen(after_name) < 5)
+        return 0;
+    *out_state = after_name[2];
+    return (pid_t)strtol(after_name + 4, NULL, 10);
+}
+
+struct sweep {
+    pid_t supervisor;
+    int signal;
+    bool found_running;
+};
+
+static void
+signal_if_descendant(pid_t pid, void *arg)
+{
+    struct sweep *sweep = arg;
+    char state = 'X', ignored;
+    pid_t ancestor = read_process(pid, &state);
+    while (ancestor > 1 && ancestor != sweep->supervisor)
+        ancestor = read_process(ancestor, &ignored);
+    if (ancestor != sweep->supervisor)
+        return;
+    sweep->found_running |= !strchr("TtZX", state);
+    kill(pid, sweep->signal);
+}
+
+/* A process may fork until it has stopped, so SIGSTOP is repeated. One that waits for a disk or for
+ * a stopped child stops only afterwards, hence the limit. */
+void
+keeper_signal_all(const struct keeper *keeper, int signal)
+{
+    for (int round = 0; round < 20; round++) {
+        struct sweep sweep = {keeper->supervisor, signal, false};
+        rig_visit_numbers("/proc", signal_if_descendant, &sweep);
+        if (signal != SIGSTOP || !sweep.found_running || system_sleep(RIG_MS) < 0)
+            return;
+    }
 }
 
 void

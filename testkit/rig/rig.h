@@ -38,6 +38,8 @@ struct keeper {
 int keeper_start(struct keeper *keeper, const struct keeper_plan *plan);
 /* keeper_poll - the exit code, or 128 plus the signal; -1 while the service runs. */
 int keeper_poll(struct keeper *keeper);
+/* keeper_signal_all - signal the service and all its descendants, also in other process groups. */
+void keeper_signal_all(const struct keeper *keeper, int signal);
 /* keeper_stop - kill the service and its descendants, and wait until they are gone. */
 void keeper_stop(struct keeper *keeper);
 

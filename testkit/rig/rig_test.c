@@ -142,6 +142,35 @@ assert_fault_ends(struct skein_rig *rig, const char *name, enum skein_fault faul
     assert_int_equal(skein_rig_wait(rig, name, PATIENCE_NS), 0);
 }
 
+static char
+state_of(const char *pid)
+{
+    char path[64], line[256] = "";
+    snprintf(path, sizeof(path), "/proc/%.20s/stat", pid);
+    FILE *file = fopen(path, "r");
+    assert_true(file && fgets(line, sizeof(line), file));
+    fclose(file);
+    return strrchr(line, ')')[2];
+}
+
+/* PostgreSQL's children each have a session of their own. */
+static void
+test_pause_reaches_other_sessions(void **state)
+{
+    struct skein_rig *rig = *state;
+    char path[] = "/tmp/skein-rig-pid-XXXXXX", script[160], pid[32] = "";
+    int fd = mkstemp(path);
+    snprintf(script, sizeof(script), "setsid sh -c 'printf $$ >%s; " IDLE "' & wait", path);
+    ADD(rig, script, "parent");
+    assert_int_equal(skein_rig_start(rig, "parent"), 0);
+    assert_true(read(fd, pid, sizeof(pid) - 1) > 0 && close(fd) == 0 && unlink(path) == 0);
+    assert_int_equal(skein_fault_inject(rig, "parent", SKEIN_FAULT_PAUSE), 0);
+    for (uint64_t until_ns = system_now_ns() + PATIENCE_NS; state_of(pid) != 'T';)
+        assert_true(system_now_ns() < until_ns && system_sleep(RIG_MS) == 0);
+    assert_int_equal(skein_fault_heal(rig, "parent"), 0);
+    assert_int_not_equal(state_of(pid), 'T');
+}
+
 #define ON_SIGNAL(action) "trap '" action "; exit' USR1; echo up; while :; do sleep 0.02; done"
 
 static void
@@ -251,8 +280,10 @@ test_killed_runner(void **state)
 int
 rig_tests(void)
 {
-    const struct CMUnitTest tests[] = {TEST(test_mistakes),  TEST(test_order_and_placeholders),
-                                       TEST(test_schedule),  TEST(test_memory_and_cpu),
-                                       TEST(test_full_disk), TEST(test_killed_runner)};
+    const struct CMUnitTest tests[] = {
+        TEST(test_mistakes),     TEST(test_order_and_placeholders),
+        TEST(test_schedule),     TEST(test_memory_and_cpu),
+        TEST(test_full_disk),    TEST(test_pause_reaches_other_sessions),
+        TEST(test_killed_runner)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -207,6 +207,8 @@ skein_rig_signal(struct skein_rig *rig, const char *name, int signal)
     pid_t pid = rig_is_running(service) ? service->keeper.pid : 0;
     if (pid == 0 || kill(service->options.foreground ? pid : -pid, signal) < 0)
         return FAIL_WITH(-ESRCH, rig->why, "%s is not running", name);
+    if (!service->options.foreground && (signal == SIGSTOP || signal == SIGCONT))
+        keeper_signal_all(&service->keeper, signal);
     return 0;
 }
 

@@ -143,8 +143,8 @@ int skein_rig_stop(struct skein_rig *rig, const char *name) SKEIN_MUST_CHECK;
  * **Returns** 0. */
 int skein_rig_kill(struct skein_rig *rig, const char *name);
 
-/* skein_rig_signal - signal a service's process group. **Returns** 0; -ESRCH if it is not running.
- */
+/* skein_rig_signal - signal a service's process group. SIGSTOP and SIGCONT also reach the
+ * descendants that have left it. **Returns** 0; -ESRCH if it is not running. */
 int skein_rig_signal(struct skein_rig *rig, const char *name, int signal);
 
 /* skein_rig_pid - get a service's process id, or 0 if it is not running. */
