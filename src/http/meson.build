@@ -14,6 +14,8 @@ http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', '
   'client/proxy.c', 'client/resend.c', 'client/resolve.c', 'client/sessions.c')
 http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension.c', 'ws/frame.c',
   'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/send.c', 'ws/stream.c')
+http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
+  'form/remote.c', 'form/values.c')
 http_args = []
 if have_http2
   http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/session.c', 'h2/stream.c')

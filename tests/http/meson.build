@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 http_fixture = static_library('http_fixture', 'fixture.c', have_tls ? tls_fixture : [],
   c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [http, sim])
-foreach t : ['exchange', 'wire', 'middleware', 'client', 'failover', 'keepalive']
+foreach t : ['exchange', 'wire', 'middleware', 'form', 'client', 'failover', 'keepalive']
   test('http/' + t, executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
     link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)
 endforeach
