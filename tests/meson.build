@@ -73,6 +73,8 @@ if build_tests
       ['redis_types', 'redis_types.py', ['1', '1000'], []],
       ['redis_types_resp3_lmdb', 'redis_types.py', ['6', '3000'], ['long']],
       ['redis_answers', 'redis_answers.py', [], []],
+      ['redis_long_work', 'redis_long_work.py', [], ['long', 'unsanitized']],
+      ['redis_long_work_partitions', 'redis_long_work.py', ['--partitions', '4'], ['soak']],
       ['redis_blocking', 'redis_blocking.py', [], ['long']],
       ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
       ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],

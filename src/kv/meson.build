@@ -58,6 +58,8 @@ if build_tests
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
       dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
+  test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
+    suite: ['unit', 'long'], protocol: 'exitcode', timeout: 300)
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.

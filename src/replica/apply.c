@@ -16,6 +16,7 @@
 /* Replies to reads that one turn makes: the heartbeats of a leader that copies for seconds come too
  * late. */
 #define TURN_REPLY_BYTES ((uint64_t)16 << 20)
+#define TURN_READ_NS UINT64_C(20000000)
 
 static void
 finish_proposal(struct replica *replica, struct proposal *proposal, int status)
@@ -234,9 +235,32 @@ apply_alone(struct replica *replica, const struct raft_entry *entry)
     replica->applied_term = entry->term;
 }
 
-/* Adds the replies' lengths to @bytes, and stops when they are enough for a turn. */
+/* Reads are answered in turns, so that heartbeats go out in between. */
+struct read_turn {
+    uint64_t reply_bytes, begun_ns;
+    bool is_over;
+};
+
+/* False if the machine gave up, and wants the long work announced first. */
+static bool
+query(struct replica *replica, struct request *request, uint64_t now_ms)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    struct replica_command command = {.index = replica->applied_index,
+                                      .time_ms = replica->log_time_ms,
+                                      .data = request->command,
+                                      .now_ms = now_ms,
+                                      .edition = replica->edition.machine,
+                                      .is_long = request->resolve_need == RESOLVE_LONG};
+    ops->query(replica->machine, &command, &replica->host->reply);
+    if (command.is_long || !ops->resolver || !ops->resolver->gave_up(replica->machine))
+        return true;
+    request->resolve_need = RESOLVE_LONG;
+    return false;
+}
+
 static void
-answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
+answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn *turn)
 {
     skein_assert(batch->index != 0 && batch->index <= replica->applied_index);
     if (batch->begun_boot_ns > replica->reads.fresh_ns)
@@ -245,7 +269,7 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
     uint64_t now_ns = skein_now_ns(), now_ms = replica_now_ms(replica);
     uint32_t count = 0, generation = fence_generation(replica);
     while (!list_is_empty(&batch->requests)) {
-        if (*bytes >= TURN_REPLY_BYTES)
+        if (turn->is_over)
             return;
         struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
         skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
@@ -256,18 +280,15 @@ answer_batch(struct replica *replica, struct read_batch *batch, uint64_t *bytes)
             request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
             continue;
         }
-        struct replica_command command = {.index = replica->applied_index,
-                                          .time_ms = replica->log_time_ms,
-                                          .data = request->command,
-                                          .now_ms = now_ms,
-                                          .edition = replica->edition.machine};
-        if (!request->is_barrier)
-            replica->host->options.machine_ops->query(replica->machine, &command, out);
-        if (persist_machine_failed(replica)) {
+        bool answered = request->is_barrier || query(replica, request, now_ms);
+        if (persist_machine_failed(replica) || !answered) {
             out->count = 0;
+            turn->is_over = true;
             return;
         }
-        *bytes += out->count;
+        turn->reply_bytes += out->count;
+        turn->is_over = turn->reply_bytes >= TURN_REPLY_BYTES ||
+                        skein_now_ns() - turn->begun_ns >= TURN_READ_NS;
         request_finish(replica, request, 0, out->data, out->count);
         out->count = 0;
         count++;
@@ -281,24 +302,27 @@ void
 apply_reads(struct replica *replica)
 {
     bool answered = false;
-    uint64_t bytes = 0;
-    if (replica->load || replica->reads.more)
+    if (replica->load || replica->reads.more || list_is_empty(&replica->reads.batches))
         return;
     persist_prepare_reads(replica);
+    struct read_turn turn = {.begun_ns = skein_now_ns()};
     list_for_each_safe (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index == 0 || batch->index > replica->applied_index)
             continue;
-        answer_batch(replica, batch, &bytes);
+        answer_batch(replica, batch, &turn);
         if (replica->phase == REPLICA_FAILED)
             return;
-        replica->reads.more = bytes >= TURN_REPLY_BYTES;
+        replica->reads.more = turn.is_over;
         if (replica->reads.more)
             break;
         answered = true;
     }
     if (replica->reads.more || (answered && !list_is_empty(&replica->queue)))
         replica_signal(replica);
+    /* The turns of many Raft groups add up in one round of the driver. */
+    if (replica->reads.more)
+        busy_expect(replica->host, (skein_now_ns() - turn.begun_ns) / 1000000);
 }
 
 /* What was proposed up to there may or may not be in the state that is installed. */

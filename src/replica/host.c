@@ -95,6 +95,7 @@ host_create(const struct replica_options *options)
 {
     struct host *host = mem_zalloc(sizeof *host);
     host->magic = REPLICA_MAGIC;
+    list_init(&host->busy.ring);
     host->options = *options;
     host->link = options->link;
     host->data_dir = mem_strdup(options->data_dir);
@@ -389,6 +390,8 @@ drop_inbox(struct host *host)
 void
 host_free(struct host *host)
 {
+    list_remove(&host->busy.ring);
+    list_init(&host->busy.ring); /* the driver still ends its round */
     host_metrics_close(host);
     host->ending = true;
     for (uint32_t i = 0; i < host->group_count; i++)

@@ -40,6 +40,7 @@ struct replica_command {
     /* Only for query and resolve, because members differ in them. */
     uint64_t now_ms;  /* the log time that an entry would get now */
     uint16_t edition; /* of the machine's commands, in force */
+    bool is_long;     /* a query that was given up runs again, and the peers wait for long_ms */
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
@@ -78,6 +79,8 @@ struct replica_resolver_ops {
      * append its replacement to @out. */
     enum replica_resolved (*resolve)(void *machine, const struct replica_command *command,
                                      unsigned flags, struct wire_writer *out);
+    /* gave_up - the last query needs long_ms. Its reply is dropped, and it is made again. */
+    bool (*gave_up)(void *machine);
     /* original_checksum - if @command is a replacement made in a session, get the CRC-32C of
      * the original behind its head_bytes. Sessions recognize a retry by it. */
     bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);

@@ -222,12 +222,11 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
     if (!found)
         return -SKEIN_ENOTFOUND;
     size_t old_bytes = record_value(leaf->records[at]).count;
-    skein_assert(value_bytes >= old_bytes);
     *out_data = record_extend(leaf->records[at], value_bytes);
     if (!*out_data) {
         /* A value that grows will probably grow again. */
-        size_t spare_bytes = value_bytes > old_bytes ? value_bytes / 4 : 0;
-        struct record *record = record_copy(leaf->records[at], value_bytes + spare_bytes);
+        size_t room_bytes = value_bytes > old_bytes ? value_bytes + value_bytes / 4 : old_bytes;
+        struct record *record = record_copy(leaf->records[at], room_bytes);
         if (!record)
             return -SKEIN_ENOMEM;
         table->memory_bytes += record_memory_bytes(record);

@@ -60,8 +60,17 @@ uint8_t *
 record_extend(struct record *record, size_t value_bytes)
 {
     struct bytes_buf *buf = record_buf(record);
-    if (record->value_bytes == RECORD_EXTERNAL || record->node_refs > 1 || buf->refs > 1 ||
-        sizeof(*record) + record->key_bytes + value_bytes > buf->capacity_bytes)
+    struct bytes *external = record_external(record);
+    if (record->node_refs > 1 || buf->refs > 1)
+        return NULL;
+    if (external) {
+        size_t offset = (size_t)(external->data - external->buf->data);
+        if (external->buf->refs > 1 || offset + value_bytes > external->buf->capacity_bytes)
+            return NULL;
+        external->count = value_bytes;
+        return external->buf->data + offset;
+    }
+    if (sizeof(*record) + record->key_bytes + value_bytes > buf->capacity_bytes)
         return NULL;
     record->value_bytes = (uint32_t)value_bytes;
     return record->data + record->key_bytes;

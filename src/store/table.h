@@ -101,13 +101,16 @@ struct store_ops {
      */
     void (*prefetch)(struct store_table *table, const struct bytes *keys, size_t key_count);
     /*
-     * edit - make an existing value writable, and extend it to @value_bytes, at least its size; the
+     * edit - make an existing value writable, and cut or extend it to @value_bytes; the
      * new bytes are undefined. *@out_data is valid until the next call on the table. Amortised
      * O(1), because the value is copied only if a reader or a snapshot shares it. 0 or
      * -SKEIN_ENOTFOUND. NULL: use put.
      */
     int (*edit)(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
                 uint8_t **out_data);
+    /* preserve - these bytes of the value from the last edit are about to change. Only a table
+     * that can take changes back has it. */
+    void (*preserve)(struct store_table *table, const uint8_t *data, size_t offset, size_t count);
     /* remove - 0 or -SKEIN_ENOTFOUND. */
     int (*remove)(struct store_table *table, const void *key, size_t key_bytes);
     /* clear - remove every key. O(1) for the caller; memory is given back in steps. */

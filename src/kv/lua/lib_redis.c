@@ -83,6 +83,7 @@ call(lua_State *state)
     struct kv_arg reply = vm->run->call(vm->run, vm->argv, argc, vm->calls_resp3);
     if (vm->run->aborted)
         vm->abort_reason = "it wrote too much";
+    vm_check_time(state);
     vm_charge(state, reply.count / KV_LUA_STEP_BYTES);
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
     vm_push_reply(state, &in);

@@ -13,6 +13,9 @@
 /* The frames of on_own_stack, which never returns. */
 #define STACK_ENTRY_BYTES 2048
 #define HOOK_STEPS 100
+/* The instructions between two hooks go through about this much memory at most. */
+#define HOOK_BYTES ((size_t)100 << 20)
+#define CLOCK_STEPS 4096u
 #define TEXT_BYTES_MAX ((size_t)128 << 20)
 #define CACHE_BYTES_MAX ((size_t)4 << 20)
 #define CACHE_ENTRY_BYTES 512
@@ -33,6 +36,38 @@ vm_of(lua_State *state)
     return vm;
 }
 
+static void on_count(lua_State *state, lua_Debug *debug);
+
+static bool
+is_late(struct kv_lua *vm)
+{
+    struct kv_lua_run *run = vm->run;
+    vm->clock_steps = run->steps + CLOCK_STEPS;
+    if (!vm->abort_reason && (run->late || (run->now_ns && run->now_ns() > run->deadline_ns))) {
+        vm->abort_reason = "it ran for too long";
+        run->late = true;
+    }
+    return run->late;
+}
+
+static void
+set_hook(struct kv_lua *vm, lua_State *state)
+{
+    size_t count = HOOK_BYTES / (vm->largest_bytes + 1);
+    lua_sethook(state, on_count, LUA_MASKCOUNT, count < HOOK_STEPS ? (int)count + 1 : HOOK_STEPS);
+}
+
+/* False if the time is up. Most library functions of stock Lua charge no steps. */
+static bool
+admit_large(struct kv_lua *vm, size_t bytes)
+{
+    if (bytes > vm->largest_bytes && !vm->abort_reason) {
+        vm->largest_bytes = bytes;
+        set_hook(vm, vm->state);
+    }
+    return !is_late(vm);
+}
+
 static void *
 allocate(void *owner, void *block, size_t old_bytes, size_t bytes)
 {
@@ -43,6 +78,8 @@ allocate(void *owner, void *block, size_t old_bytes, size_t bytes)
         return NULL;
     }
     void *moved = NULL;
+    if (vm->run && bytes > old_bytes && bytes >= HOOK_BYTES / HOOK_STEPS && !admit_large(vm, bytes))
+        return NULL;
     if (bytes <= old_bytes || !vm->run)
         moved = mem_realloc(block, bytes); /* Lua cannot handle a failure here. */
     else if (bytes - old_bytes <= KV_LUA_HEAP_BYTES_MAX &&
@@ -58,8 +95,6 @@ allocate(void *owner, void *block, size_t old_bytes, size_t bytes)
     return moved;
 }
 
-static void on_count(lua_State *state, lua_Debug *debug);
-
 void
 vm_charge(lua_State *state, uint64_t steps)
 {
@@ -67,6 +102,8 @@ vm_charge(lua_State *state, uint64_t steps)
     vm->run->steps += steps;
     if (vm->run->steps > vm->run->steps_max && !vm->abort_reason)
         vm->abort_reason = "it took too many steps";
+    if (vm->run->steps >= vm->clock_steps)
+        (void)is_late(vm);
     if (!vm->abort_reason)
         return;
     /* pcall and coroutines catch the error, so every further instruction raises it again. */
@@ -75,16 +112,22 @@ vm_charge(lua_State *state, uint64_t steps)
     lua_error(state);
 }
 
+void
+vm_check_time(lua_State *state)
+{
+    (void)is_late(vm_of(state));
+    vm_charge(state, 0);
+}
+
 static void
 on_count(lua_State *state, lua_Debug *debug)
 {
     struct kv_lua *vm = vm_of(state);
-    struct kv_lua_run *run = vm->run;
-    if (run->now_ns && !vm->abort_reason && run->now_ns() > run->deadline_ns) {
-        vm->abort_reason = "it ran for too long";
-        run->late = true;
-    }
-    vm_charge(state, HOOK_STEPS);
+    (void)is_late(vm);
+    vm_charge(state, (uint64_t)lua_gethookcount(state));
+    /* Each coroutine has a hook of its own. */
+    if (vm->largest_bytes)
+        set_hook(vm, state);
 }
 
 void
@@ -163,12 +206,12 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
     size_t begin = run->out->count;
     vm->run = run;
     vm->abort_reason = NULL;
-    vm->text.count = 0;
+    vm->clock_steps = vm->largest_bytes = vm->text.count = 0;
     vm->calls_resp3 = vm->loading = false;
     vm->name = (struct kv_arg){0};
     vm->json = vm_json_defaults;
     prng_init(&vm->random, run->seed);
-    lua_sethook(vm->state, on_count, LUA_MASKCOUNT, HOOK_STEPS);
+    set_hook(vm, vm->state);
     bool failed = lua_cpcall(vm->state, body, arg) != 0;
     vm->run = NULL;
     run->aborted |= vm->abort_reason != NULL;

@@ -55,7 +55,7 @@ struct kv_lua_run {
     uint64_t steps_max;
     uint64_t steps; /* used so far; call may add to it */
     bool aborted;   /* the run hit a limit, so the caller must undo its writes; call may set it */
-    bool late;      /* the limit was the deadline */
+    bool late;      /* the limit was the deadline; call may set it, and then need not reply */
 };
 
 /* kv_lua_open - never NULL. kv_lua_close accepts NULL. */

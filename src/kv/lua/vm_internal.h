@@ -44,8 +44,10 @@ struct kv_lua {
     /* The current run. */
     struct kv_lua_run *run;
     const char *abort_reason;
-    bool calls_resp3; /* redis.setresp(3) */
-    bool loading;     /* a library's top level is running */
+    uint64_t clock_steps; /* the clock is read again at this step */
+    size_t largest_bytes; /* of one string or table, which bounds the work of one instruction */
+    bool calls_resp3;     /* redis.setresp(3) */
+    bool loading;         /* a library's top level is running */
     struct prng random;
     struct vm_json_settings json;
     struct kv_arg name; /* for error messages: the function, or empty for a script */
@@ -56,6 +58,8 @@ struct kv_lua {
 struct kv_lua *vm_of(lua_State *state);
 /* vm_charge - account for @steps of work. Raises an error once the run has hit a limit. */
 void vm_charge(lua_State *state, uint64_t steps);
+/* vm_check_time - vm_charge, after work that no steps measure. */
+void vm_check_time(lua_State *state);
 /* vm_put - append to vm->text, and charge for it. vm_push_text pops everything from @begin on into
  * a Lua string. */
 void vm_put(lua_State *state, const void *data, size_t count);

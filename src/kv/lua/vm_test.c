@@ -251,6 +251,49 @@ resolve(struct bench *leader, const struct wire_writer *batch, unsigned flags,
     return resolved;
 }
 
+/* Large strings are changed in the leader's own table, and must be as they were afterwards. */
+static void
+edits_are_taken_back(void **state)
+{
+    static const char edits[] =
+        "for i = 1, 300 do redis.call('setbit', 'b', i * 101, 1) redis.call('append', 'b', i) "
+        "redis.call('bitfield', 'b', 'incrby', 'u13', i * 7, 3) redis.call('hset', 'h', i, i) end "
+        "redis.call('expire', 'b', 50) redis.call('rename', 'b', 'c') "
+        "redis.call('setrange', 'c', 3, 'xyz') redis.call('copy', 'c', 'b') "
+        "redis.call('append', 'b', 'end') for i = 1, 3000 do redis.call('pfadd', 'p', i) end ";
+    struct bench leader = bench_open(NULL), follower = bench_open(NULL);
+    struct wire_writer batch = {0}, entry = {0};
+    char failing[sizeof edits + 100];
+    snprintf(failing, sizeof failing,
+             "%s local t = {('x'):rep(2^20)} for i = 1, 6 do t = {t, t} end return t", edits);
+    bench_call(&leader, "setrange b 5000 x", false);
+    bench_call(&follower, "setrange b 5000 x", false);
+    for (int round = 0; round < 2; round++) {
+        kv_batch_begin(&batch, &bench_limits);
+        add_script(&batch, failing);
+        add_script(&batch, edits);
+        add_script(&batch, failing);
+        add_script(&batch,
+                   "return redis.sha1hex(redis.call('get', 'b') .. redis.call('get', 'p'))");
+        (void)resolve(&leader, &batch, REPLICA_RESOLVE_LONG, &entry);
+        bench_run(&leader, &entry, false);
+        bench_run(&follower, &entry, false);
+        assert_int_equal(kv_machine_checksum(leader.machine),
+                         kv_machine_checksum(follower.machine));
+        /* What the last script saw on the fork is what the log has produced. */
+        kv_batch_begin(&batch, &bench_limits);
+        add_script(&batch,
+                   "return redis.sha1hex(redis.call('get', 'b') .. redis.call('get', 'p'))");
+        (void)resolve(&follower, &batch, 0, &entry);
+        assert_non_null(
+            memmem(entry.data, entry.count, leader.reply.data + leader.reply.count - 42, 40));
+    }
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&entry);
+    bench_close(&leader);
+    bench_close(&follower);
+}
+
 static void
 effects_make_followers_alike(void **state)
 {
@@ -323,6 +366,7 @@ main(void)
                                        cmocka_unit_test(the_sandbox_holds),
                                        cmocka_unit_test(the_stack_suffices),
                                        cmocka_unit_test(an_overlay_is_a_table),
+                                       cmocka_unit_test(edits_are_taken_back),
                                        cmocka_unit_test(effects_make_followers_alike),
                                        cmocka_unit_test(stored_effects_still_apply)};
     return cmocka_run_group_tests(tests, NULL, NULL);

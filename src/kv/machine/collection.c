@@ -4,6 +4,7 @@
 /* The most that a reply spends on an element beside its name. */
 #define ELEMENT_FRAME_BYTES 8
 #define SCORE_FRAME_BYTES 32
+#define SEEK_NS 200u
 
 enum kv_shape
 kv_exec_pairs_shape(const struct kv_exec *exec, bool with_values)
@@ -38,6 +39,7 @@ kv_exec_elements(struct kv_exec *exec, struct kv_object *object, uint64_t first,
     struct kv_element element;
     if (count == 0 || !kv_exec_replying(exec))
         return;
+    kv_keyspace_pause(exec->keys, SEEK_NS);
     kv_elements_open(&cursor, object, reverse ? first + count : first);
     for (; count > 0 && kv_exec_replying(exec); count--)
         if ((reverse ? kv_elements_previous : kv_elements_next)(&cursor, &element))

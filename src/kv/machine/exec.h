@@ -128,6 +128,9 @@ bool kv_exec_block(struct kv_exec *exec, enum kv_type type, const struct kv_arg 
 /* kv_exec_timeout_arg - a timeout in seconds, with a fraction. */
 bool kv_exec_timeout_arg(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_ms);
 
+/* LCS fills a table with two bytes for each cell. */
+#define KV_LCS_CELLS_MAX (UINT64_C(1) << 25)
+
 void kv_exec_syntax_error(struct kv_exec *exec);
 void kv_exec_invalid_expire(struct kv_exec *exec);
 

@@ -14,6 +14,15 @@
 
 /* Values up to this are put together on the stack; the table copies them. */
 #define SMALL_VALUE_BYTES 1200
+#define PAUSE_NS UINT64_C(2000000)
+
+/* What a key is given: @head followed by @tail. */
+struct value {
+    enum kv_type type;
+    struct kv_arg head, tail;
+    uint64_t expiry_ms;
+    const struct bytes *row; /* a row that holds this value and that nobody else uses, or NULL */
+};
 
 const char *
 kv_type_name(enum kv_type type)
@@ -123,8 +132,8 @@ kv_keyspace_event(struct keyspace *keys, char kind, const char *name, struct kv_
         keys->listener.event(keys->listener.owner, kind, name, keys->db, key);
 }
 
-static void
-report_change(struct keyspace *keys, struct kv_arg key)
+void
+kv_row_report_change(struct keyspace *keys, struct kv_arg key)
 {
     if (keys->observer)
         keys->observer->changed(keys->observer, keys->db, &key);
@@ -154,6 +163,17 @@ move_in_index(struct keyspace *keys, struct kv_arg key, uint64_t old_ms, uint64_
         db->counted += new_ms <= db->counted_ms;
         report_expiry(keys, new_ms);
     }
+}
+
+void
+kv_keyspace_pause(struct keyspace *keys, uint64_t ns)
+{
+    if (!keys->may_yield || (keys->unpaused_ns += ns) < PAUSE_NS)
+        return;
+    keys->unpaused_ns = 0;
+    skein_yield();
+    if (skein_cancelled())
+        kv_row_note(keys, -SKEIN_ECANCELED);
 }
 
 void
@@ -210,34 +230,36 @@ kv_keyspace_has(struct keyspace *keys, struct kv_arg key)
 }
 
 static void
-write_row(struct keyspace *keys, struct kv_arg key, enum kv_type type, struct kv_arg head,
-          struct kv_arg tail, uint64_t expiry_ms)
+write_row(struct keyspace *keys, struct kv_arg key, const struct value *value)
 {
     uint8_t small[SMALL_VALUE_BYTES], *to = small;
-    size_t at = keys->extended ? ROW_TYPED_HEAD_BYTES : ROW_PLAIN_HEAD_BYTES;
-    struct bytes value = {.data = small, .count = at + head.count + tail.count};
+    struct kv_arg head = value->head, tail = value->tail;
+    size_t at = kv_row_head_bytes(keys);
+    struct bytes row = {.data = small, .count = at + head.count + tail.count};
     size_t key_bytes = make_key(keys, key);
     skein_assert(key_bytes > 0);
-    skein_assert(type == KV_STRING || keys->extended);
-    if (value.count > sizeof(small)) {
-        struct bytes_buf *buf = bytes_try_new(value.count);
+    skein_assert(value->type == KV_STRING || keys->extended);
+    keys->worked_bytes += head.count + tail.count;
+    if (value->row) {
+        row = bytes_ref(*value->row);
+        to = row.buf->data + (row.data - row.buf->data);
+        keys->spared_bytes += head.count;
+    } else if (row.count > sizeof(small)) {
+        struct bytes_buf *buf = bytes_try_new(row.count);
         if (!buf) {
             kv_row_note(keys, -SKEIN_ENOMEM);
             return;
         }
-        value = bytes_of(buf, value.count);
+        row = bytes_of(buf, row.count);
         to = buf->data;
     }
-    wire_store(to, keys->extended ? expiry_ms | ROW_TYPED : expiry_ms, 8);
-    if (keys->extended)
-        wire_store(to + 8, kv_row_stamp(keys, type), 8);
-    if (head.count)
+    kv_row_put_head(keys, to, value->type, value->expiry_ms);
+    if (head.count && !value->row)
         memcpy(to + at, head.data, head.count);
     if (tail.count)
         memcpy(to + at + head.count, tail.data, tail.count);
-    keys->worked_bytes += head.count + tail.count;
-    kv_row_put(keys, keys->scratch, key_bytes, value);
-    bytes_unref(&value);
+    kv_row_put(keys, keys->scratch, key_bytes, row);
+    bytes_unref(&row);
 }
 
 static uint64_t
@@ -258,8 +280,7 @@ note_expired(struct keyspace *keys, struct kv_arg key)
 /* Writes @key without knowing what is stored. The old row is read only if it may have an index
  * entry or pages, which keeps a plain SET at one descent of the table. */
 static void
-replace(struct keyspace *keys, struct kv_arg key, enum kv_type type, struct kv_arg head,
-        struct kv_arg tail, uint64_t expiry_ms)
+replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
     struct keyspace_entry old;
@@ -275,43 +296,62 @@ replace(struct keyspace *keys, struct kv_arg key, enum kv_type type, struct kv_a
     if (was_expired && keys->extended)
         note_expired(keys, key);
     uint64_t before = row_count(keys);
-    write_row(keys, key, type, head, tail, expiry_ms);
+    write_row(keys, key, value);
     bool added = row_count(keys) > before;
     db->key_count += added;
-    move_in_index(keys, key, old_expiry_ms, expiry_ms);
+    move_in_index(keys, key, old_expiry_ms, value->expiry_ms);
     if (keys->usage && (added || !may_matter))
         kv_usage_touch(keys, key);
     if (added || was_expired)
         kv_keyspace_event(keys, 'n', "new", key);
-    report_change(keys, key);
+    kv_row_report_change(keys, key);
 }
 
 void
 kv_keyspace_put(struct keyspace *keys, struct kv_arg key, struct kv_arg head, struct kv_arg tail,
                 uint64_t expiry_ms)
 {
-    replace(keys, key, KV_STRING, head, tail, expiry_ms);
+    replace(keys, key, &(struct value){KV_STRING, head, tail, expiry_ms});
 }
 
 void
 kv_keyspace_update(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *old,
                    enum kv_type type, struct kv_arg head, struct kv_arg tail, uint64_t expiry_ms)
 {
+    const struct value value = {type, head, tail, expiry_ms};
     if (old->type == KV_NONE) {
-        replace(keys, key, type, head, tail, expiry_ms);
+        replace(keys, key, &value);
         return;
     }
-    write_row(keys, key, type, head, tail, expiry_ms);
+    write_row(keys, key, &value);
     move_in_index(keys, key, old->expiry_ms, expiry_ms);
-    report_change(keys, key);
+    kv_row_report_change(keys, key);
 }
 
 void
-kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *entry,
+kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *entry,
                        uint64_t expiry_ms)
 {
     struct kv_arg value = {entry->value, entry->value_bytes};
-    kv_keyspace_update(keys, key, entry, entry->type, value, (struct kv_arg){0}, expiry_ms);
+    uint64_t old_ms = entry->expiry_ms;
+    if (!kv_row_is_reusable(keys, entry)) {
+        kv_keyspace_update(keys, key, entry, entry->type, value, (struct kv_arg){0}, expiry_ms);
+        kv_keyspace_entry_deinit(entry);
+    } else if (kv_row_edit(keys, key, entry, value.count, expiry_ms)) {
+        move_in_index(keys, key, old_ms, expiry_ms);
+        kv_row_report_change(keys, key);
+    }
+}
+
+void
+kv_keyspace_adopt(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *entry)
+{
+    bool is_own = kv_row_is_reusable(keys, entry) && entry->held.buf && entry->held.buf->refs == 1;
+    replace(keys, key,
+            &(struct value){.type = entry->type,
+                            .head = {entry->value, entry->value_bytes},
+                            .expiry_ms = entry->expiry_ms,
+                            .row = is_own ? &entry->held : NULL});
 }
 
 static uint64_t
@@ -326,7 +366,7 @@ remove_rows(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms)
     kv_row_remove(keys, keys->scratch, make_key(keys, key));
     keys->dbs[keys->db].key_count--;
     move_in_index(keys, key, expiry_ms, 0);
-    report_change(keys, key);
+    kv_row_report_change(keys, key);
 }
 
 void

@@ -126,6 +126,9 @@ struct keyspace {
     uint64_t drawn; /* random numbers that reads have used */
     /* Of values written, or read to their end: what a script pays for. */
     uint64_t worked_bytes;
+    uint64_t spared_bytes; /* of those, what was not touched; the frozen interpreter pays for it */
+    bool may_yield;        /* this is a view, for one long read */
+    uint64_t unpaused_ns;  /* of expected work since it yielded */
     uint64_t new_page_count; /* in the current batch */
     uint8_t *scratch;        /* table keys are put together here */
     int failure;             /* the table's first code that was none of the expected; 0: none */
@@ -178,6 +181,9 @@ size_t kv_keyspace_table_key(const struct keyspace *keys, struct kv_arg key, uin
                              size_t room_bytes);
 /* kv_keyspace_event - report an event of the current database to the listener. */
 void kv_keyspace_event(struct keyspace *keys, char kind, const char *name, struct kv_arg key);
+/* kv_keyspace_pause - a read has spent about @ns without using the table. A view yields now and
+ * then, and fails if its fiber is cancelled. */
+void kv_keyspace_pause(struct keyspace *keys, uint64_t ns);
 /* kv_keyspace_advance - log time never goes back. */
 void kv_keyspace_advance(struct keyspace *keys, uint64_t time_ms);
 /* kv_keyspace_expire - remove at most @count_max keys that have expired, in the order of the index.
@@ -196,9 +202,13 @@ void kv_keyspace_put(struct keyspace *keys, struct kv_arg key, struct kv_arg hea
 void kv_keyspace_update(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *old,
                         enum kv_type type, struct kv_arg head, struct kv_arg tail,
                         uint64_t expiry_ms);
-/* kv_keyspace_set_expiry - of the key that was read as @entry. */
-void kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key,
-                            const struct keyspace_entry *entry, uint64_t expiry_ms);
+/* kv_keyspace_set_expiry - of the key that was read as @entry, which this releases. */
+void kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *entry,
+                            uint64_t expiry_ms);
+/* kv_keyspace_adopt - store the value and expiry of @entry as @key. Its pages now belong to @key,
+ * and so does its memory if its old key has been unlinked. */
+void kv_keyspace_adopt(struct keyspace *keys, struct kv_arg key,
+                       const struct keyspace_entry *entry);
 /* kv_keyspace_unlink - remove the key that was read as @entry, but not its pages. */
 void kv_keyspace_unlink(struct keyspace *keys, struct kv_arg key,
                         const struct keyspace_entry *entry);
@@ -209,16 +219,20 @@ bool kv_keyspace_deleted_since(const struct keyspace *keys, struct kv_arg key,
 
 /* A string that is being changed. */
 struct keyspace_edit {
-    uint8_t *data;
+    const uint8_t *data;
     size_t count;
     uint64_t expiry_ms;
-    bool in_place;
+    uint8_t *row;      /* private, as is the next */
+    size_t head_bytes; /* 0 unless the row is the table's own */
 };
 /* kv_keyspace_edit - make the string that was read as @old (zeroed: absent) writable, and pad it
  * with zeros to at least @bytes. This releases @old. The keyspace must not be used until the
  * commit. false: the keyspace has failed. */
 bool kv_keyspace_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *old,
                       size_t bytes, struct keyspace_edit *out_edit);
+/* kv_keyspace_write - permit changing @count bytes from @offset on. Returns edit->data. */
+uint8_t *kv_keyspace_write(struct keyspace *keys, const struct keyspace_edit *edit, size_t offset,
+                           size_t count);
 void kv_keyspace_commit(struct keyspace *keys, struct kv_arg key, const struct keyspace_edit *edit);
 
 /* kv_keyspace_remove - false: it was absent. */

@@ -140,13 +140,14 @@ kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b)
     report_all_changed(keys);
 }
 
-/* Copies the key of the first row with @prefix to the scratch buffer; 0: there is none. */
+/* Copies the key of the first row with @prefix, from @from on, to the scratch buffer; 0: there is
+ * none. */
 static size_t
-first_row(struct keyspace *keys, struct kv_arg prefix)
+first_row(struct keyspace *keys, struct kv_arg prefix, struct kv_arg from)
 {
     struct bytes key, value;
     struct store_cursor *cursor =
-        keys->table->ops->cursor_open(keys->table, NULL, prefix.data, prefix.count);
+        keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
     size_t key_bytes = kv_row_next(keys, cursor, prefix, &key, &value) ? key.count : 0;
     if (key_bytes)
         memcpy(keys->scratch, key.data, key_bytes);
@@ -174,14 +175,18 @@ kv_keyspace_collect(struct keyspace *keys, uint64_t count_max)
     static const uint8_t any = ROW_GARBAGE;
     uint8_t job[GARBAGE_KEY_BYTES_MAX];
     while (count_max > 0 && keys->garbage_count > 0 && !keys->failure) {
-        size_t job_bytes = first_row(keys, (struct kv_arg){&any, 1}), key_bytes = 1;
+        struct kv_arg prefix = {&any, 1};
+        size_t job_bytes = first_row(keys, prefix, prefix), key_bytes = 1;
         if (job_bytes < 2 || job_bytes > sizeof(job)) {
             kv_row_note(keys, -SKEIN_ECORRUPT);
             return;
         }
         memcpy(job, keys->scratch, job_bytes);
-        for (; count_max > 0 && key_bytes > 0; count_max--) {
-            key_bytes = first_row(keys, (struct kv_arg){job + 1, job_bytes - 1});
+        prefix = (struct kv_arg){job + 1, job_bytes - 1};
+        /* Each search goes on from the last row, because an overlay steps over removed ones. */
+        for (struct kv_arg from = prefix; count_max > 0 && key_bytes > 0; count_max--) {
+            key_bytes = first_row(keys, prefix, from);
+            from = (struct kv_arg){keys->scratch, key_bytes};
             if (key_bytes)
                 collect_row(keys, key_bytes);
         }

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/exec/exec_stream.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/object.h"
 #include "kv/machine/scripting.h"
@@ -21,16 +22,34 @@
 #define MANY_ARGUMENTS 1024u
 #define COMMAND_US_MIN 500u
 #define LONG_READ_US 20000u
+/* Elements that trimming removes for the price of one, since it drops whole pages. */
+#define PAGE_ELEMENTS 16u
+#define LCS_CELLS_PER_US 32u
+#define SKETCH_ELEMENTS 64u
+/* No reply has room for more random elements. */
+#define DRAWS_MAX (KV_REPLY_BYTES_MAX / 6)
+/* A pattern this long can cost far more than reading the name that it is matched against. */
+#define LONG_PATTERN_BYTES 64u
 
 /* How many elements a command visits. */
 enum reach {
     WHOLE,    /* all of each of its keys */
     EDIT,     /* a few in place, but a table on disk copies the whole string */
+    OFFSET,   /* as EDIT, and the string may grow to the offset in argv[2] */
+    STRING,   /* all of a string, and nothing of a collection */
     RANKS,    /* from the rank in argv[2] to that in argv[3], unless these are scores */
+    OUTSIDE,  /* all but those ranks */
     RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
     NUMBER,   /* as many as argv[2] says */
+    DRAWS,    /* the same, and a negative number may exceed the size */
+    COUNTED,  /* as many as COUNT says, of any of its keys */
     CURSOR,   /* as many as COUNT says */
     KEYSPACE, /* all keys */
+    PRODUCT,  /* the lengths of two strings, multiplied */
+    SKETCHES, /* the registers of each key */
+    UNREAD,   /* the entries of streams after the given ids */
+    TRIMMED,  /* the entries that MAXLEN or MINID removes */
+    PENDING,  /* a stream's pending entries and consumers */
 };
 
 /* In alphabetical order. */
@@ -38,33 +57,51 @@ static const struct row {
     const char *name;
     enum reach reach;
 } rows[] = {
-    {"append", WHOLE},
+    {"append", EDIT},
     {"bitcount", WHOLE},
     {"bitfield", EDIT},
     {"bitop", WHOLE},
     {"bitpos", WHOLE},
+    {"blmpop", COUNTED},
+    {"bzmpop", COUNTED},
     {"copy", WHOLE},
     {"dump", WHOLE},
+    {"expire", EDIT},
+    {"expireat", EDIT},
+    {"georadius", WHOLE},
     {"georadius_ro", WHOLE},
+    {"georadiusbymember", WHOLE},
     {"georadiusbymember_ro", WHOLE},
     {"geosearch", WHOLE},
+    {"geosearchstore", WHOLE},
     {"hgetall", WHOLE},
     {"hkeys", WHOLE},
-    {"hrandfield", NUMBER},
+    {"hrandfield", DRAWS},
     {"hscan", CURSOR},
     {"hvals", WHOLE},
     {"keys", KEYSPACE},
+    {"lcs", PRODUCT},
     {"linsert", WHOLE},
+    {"lmpop", COUNTED},
     {"lpop", NUMBER},
     {"lpos", WHOLE},
     {"lrange", RANKS},
     {"lrem", WHOLE},
+    {"ltrim", OUTSIDE},
+    {"move", STRING},
+    {"persist", EDIT},
+    {"pexpire", EDIT},
+    {"pexpireat", EDIT},
+    {"pfcount", SKETCHES},
+    {"pfmerge", SKETCHES},
+    {"rename", STRING},
+    {"renamenx", STRING},
     {"rpop", NUMBER},
     {"scan", CURSOR},
     {"sdiff", WHOLE},
     {"sdiffstore", WHOLE},
-    {"setbit", EDIT},
-    {"setrange", EDIT},
+    {"setbit", OFFSET},
+    {"setrange", OFFSET},
     {"sinter", WHOLE},
     {"sintercard", WHOLE},
     {"sinterstore", WHOLE},
@@ -72,20 +109,29 @@ static const struct row {
     {"sort", WHOLE},
     {"sort_ro", WHOLE},
     {"spop", NUMBER},
-    {"srandmember", NUMBER},
+    {"srandmember", DRAWS},
     {"sscan", CURSOR},
     {"sunion", WHOLE},
     {"sunionstore", WHOLE},
+    {"xadd", TRIMMED},
+    {"xautoclaim", COUNTED},
+    {"xgroup", PENDING},
+    {"xinfo", PENDING},
+    {"xpending", PENDING},
     {"xrange", RANGE},
+    {"xread", UNREAD},
+    {"xreadgroup", UNREAD},
     {"xrevrange", RANGE},
+    {"xtrim", TRIMMED},
     {"zdiff", WHOLE},
     {"zdiffstore", WHOLE},
     {"zinter", WHOLE},
     {"zintercard", WHOLE},
     {"zinterstore", WHOLE},
+    {"zmpop", COUNTED},
     {"zpopmax", NUMBER},
     {"zpopmin", NUMBER},
-    {"zrandmember", NUMBER},
+    {"zrandmember", DRAWS},
     {"zrange", RANKS},
     {"zrangebylex", RANGE},
     {"zrangebyscore", RANGE},
@@ -111,6 +157,17 @@ static uint64_t
 smaller(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
+}
+
+/* 0 unless @key holds a string. */
+static uint64_t
+length_of(struct keyspace *keys, struct kv_arg key)
+{
+    struct keyspace_entry entry = {0};
+    (void)kv_keyspace_get(keys, key, &entry);
+    uint64_t bytes = entry.type == KV_STRING ? entry.value_bytes : 0;
+    kv_keyspace_entry_deinit(&entry);
+    return bytes;
 }
 
 static uint64_t
@@ -197,6 +254,108 @@ between_ranks(const struct kv_arg *argv, uint64_t size)
 }
 
 static uint64_t
+size_of_all(struct keyspace *keys, const struct kv_arg *argv, struct kv_key_range range)
+{
+    uint64_t size = 0;
+    for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)
+        size += size_of(keys, argv[kv_key_at(range, n)]);
+    return size;
+}
+
+/* How many times more than usual a name may cost, if there is a pattern. */
+static uint64_t
+pattern_factor(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 1; i < argc; i++)
+        if (argv[i].count > LONG_PATTERN_BYTES && (argc == 2 || kv_exec_is(argv[i - 1], "match")))
+            return argv[i].count * argv[i].count / LONG_PATTERN_BYTES;
+    return 1;
+}
+
+/* XREAD and XREADGROUP. */
+static uint64_t
+unread_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
+               struct kv_key_range range)
+{
+    uint64_t bound = UINT64_MAX, total = 0;
+    uint32_t key_count = kv_key_count(range);
+    struct kv_arg name = {0};
+    for (uint32_t i = 1; i + 1 < range.first; i++) {
+        if (kv_exec_is(argv[i], "count") && magnitude(argv[i + 1]) > 0)
+            bound = magnitude(argv[i + 1]);
+        if (kv_exec_is(argv[i], "group"))
+            name = argv[++i];
+    }
+    for (uint32_t i = range.first; i < range.end && bound >= COMMAND_US_MIN / WRITE_US; i++) {
+        struct kv_stream stream;
+        struct stream_group group;
+        struct stream_id after;
+        if (!kv_stream_open(&stream, keys, argv[i]))
+            continue;
+        bool has_id = kv_stream_parse_id(argv[i + key_count], 0, &after);
+        struct stream_range unread = {0};
+        if (name.data && kv_stream_find_group(&stream, name, &group))
+            unread = has_id ? kv_stream_pending(&stream, &group, NULL, after, STREAM_ID_MAX)
+                            : kv_stream_entries(&stream, group.last_id, STREAM_ID_MAX);
+        else if (has_id)
+            unread = kv_stream_entries(&stream, after, STREAM_ID_MAX);
+        total += smaller(unread.count, bound);
+        kv_stream_close(&stream, NULL);
+    }
+    return total;
+}
+
+/* XTRIM and XADD. */
+static uint64_t
+trimmed_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
+{
+    uint32_t at = 2 + kv_exec_is(argv[2], "nomkstream");
+    bool by_length = kv_exec_is(argv[at], "maxlen");
+    struct kv_stream stream;
+    struct stream_id id;
+    if ((!by_length && !kv_exec_is(argv[at], "minid")) || at + 1 == argc)
+        return 0;
+    at += 1 + (at + 2 < argc && (kv_exec_is(argv[at + 1], "=") || kv_exec_is(argv[at + 1], "~")));
+    if (!kv_stream_open(&stream, keys, argv[1]))
+        return 0;
+    uint64_t count = 0;
+    if (by_length)
+        count = stream.length - smaller(stream.length, magnitude(argv[at]));
+    else if (kv_stream_parse_id(argv[at], 0, &id))
+        count = kv_stream_entries(&stream, STREAM_ID_MIN, id).count;
+    kv_stream_close(&stream, NULL);
+    return count;
+}
+
+/* The rows of a stream beside its entries, for the subcommands that can visit them all. */
+static uint64_t
+pending_rows(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
+             struct kv_key_range range)
+{
+    bool is_full = argc > 3 && kv_exec_is(argv[3], "full");
+    bool lists = range.first == 1 && argc > 3;
+    struct kv_stream stream;
+    if (range.first == range.end ||
+        !(is_full || lists || kv_exec_is(argv[1], "destroy") ||
+          kv_exec_is(argv[1], "delconsumer")) ||
+        !kv_stream_open(&stream, keys, argv[range.first]))
+        return 0;
+    uint64_t count = stream.object.count - (is_full ? 0 : stream.length);
+    kv_stream_close(&stream, NULL);
+    return lists && argc > 5 && !kv_exec_is(argv[3], "idle") ? smaller(count, magnitude(argv[5]))
+                                                             : count;
+}
+
+/* SETBIT and SETRANGE. */
+static uint64_t
+padding_steps(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv)
+{
+    uint64_t end = magnitude(argv[2]) / (command->exec == kv_exec_cmd_setbit ? 8 : 1);
+    uint64_t steps = smaller(end, KV_VALUE_BYTES_MAX) / STRING_STEP_BYTES;
+    return steps < COMMAND_US_MIN / WRITE_US ? 0 : steps - smaller(steps, size_of(keys, argv[1]));
+}
+
+static uint64_t
 elements_of(struct keyspace *keys, const struct kv_command *command, enum reach reach,
             const struct kv_arg *argv, uint32_t argc)
 {
@@ -204,11 +363,16 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum reach 
     uint64_t size = 0;
     switch (reach) {
     case WHOLE:
-        for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)
-            size += size_of(keys, argv[kv_key_at(range, n)]);
-        return size;
+        return size_of_all(keys, argv, range);
     case EDIT:
-        return keys->table->ops->disk ? size_of(keys, argv[1]) : 0;
+    case OFFSET:
+        size = reach == OFFSET ? padding_steps(keys, command, argv) : 0;
+        return size + (keys->table->ops->disk ? length_of(keys, argv[1]) / STRING_STEP_BYTES : 0);
+    case STRING:
+        return length_of(keys, argv[1]) / STRING_STEP_BYTES;
+    case OUTSIDE:
+        size = size_of(keys, argv[1]);
+        return (size - between_ranks(argv, size)) / PAGE_ELEMENTS;
     case RANKS:
     case RANGE:
         size = size_of(keys, argv[1]);
@@ -216,19 +380,37 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum reach 
             return between_ranks(argv, size);
         return smaller(between_scores(keys, argv, size), bound_of(argv, argc, UINT64_MAX));
     case NUMBER:
+    case DRAWS:
         size = argc > 2 ? magnitude(argv[2]) : 0;
-        return size < COMMAND_US_MIN / WRITE_US ? 0 : smaller(size, size_of(keys, argv[1]));
+        if (size < COMMAND_US_MIN / WRITE_US)
+            return 0;
+        return smaller(size, reach == DRAWS && argv[2].data[0] == '-' ? DRAWS_MAX
+                                                                      : size_of(keys, argv[1]));
+    case COUNTED:
+        size = bound_of(argv, argc, 0);
+        return size < COMMAND_US_MIN / WRITE_US ? 0 : smaller(size, size_of_all(keys, argv, range));
     case CURSOR:
         size = range.first < range.end ? size_of(keys, argv[1]) : kv_keyspace_count(keys);
-        return smaller(size, bound_of(argv, argc, 0));
+        return smaller(size, bound_of(argv, argc, 10)) * pattern_factor(argv, argc);
     case KEYSPACE:
-        return kv_keyspace_count(keys);
+        return kv_keyspace_count(keys) * pattern_factor(argv, argc);
+    case PRODUCT:
+        return smaller(length_of(keys, argv[1]) * length_of(keys, argv[2]), KV_LCS_CELLS_MAX) /
+               LCS_CELLS_PER_US;
+    case SKETCHES:
+        return (uint64_t)argc * SKETCH_ELEMENTS;
+    case UNREAD:
+        return unread_entries(keys, argv, argc, range);
+    case TRIMMED:
+        return trimmed_entries(keys, argv, argc) / PAGE_ELEMENTS;
+    case PENDING:
+        return pending_rows(keys, argv, argc, range);
     }
     return 0;
 }
 
-static uint64_t
-command_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
+uint64_t
+kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
 {
     if (argv[0].count == 3 && argc < MANY_ARGUMENTS) /* GET and SET need no lookup */
         return 0;
@@ -267,13 +449,15 @@ batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
     uint32_t argc;
     if (kv_batch_open(&reader, batch) < 0)
         return 0;
+    if (reader.left > MANY_ARGUMENTS) /* only a transaction has so many commands */
+        us = (uint64_t)reader.left * WRITE_US;
     while (kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
         if (for_snapshot && needs_the_driver(machine->argv[0])) {
             us = 0;
             break;
         }
         machine->keys.db = reader.context.db;
-        us += command_us(&machine->keys, machine->argv, argc);
+        us += kv_command_expected_us(&machine->keys, machine->argv, argc);
     }
     machine->keys.db = 0;
     return machine->keys.table->ops->disk ? us * ON_DISK_FACTOR : us;
@@ -304,6 +488,7 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, uint64_t now_ms,
     copy->keys.table = store_view_open(machine->keys.table);
     copy->keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
     copy->keys.usage = NULL;
+    copy->keys.may_yield = true;
     machine->keys.drawn += UINT32_MAX; /* the copy uses up random numbers */
     copy->scripting = NULL;
     copy->argv = NULL;

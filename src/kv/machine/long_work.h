@@ -10,6 +10,9 @@
  * (replica/peer/busy.h). No reply depends on it.
  */
 
+/* kv_command_expected_us - several times what a command would take now; 0 if it is quick. */
+uint64_t kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc);
+
 /* kv_machine_expected_ms - several times what these batches would take on the present state. */
 uint64_t kv_machine_expected_ms(void *machine, const struct bytes *batches, size_t count);
 

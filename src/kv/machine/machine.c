@@ -177,7 +177,7 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
     struct machine *machine = kv_machine_of(opaque);
     size_t start = reply ? reply->count : 0;
     if (machine->scripting)
-        kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, KV_SCRIPT_QUERY_STEPS);
+        kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command->is_long);
     machine->keys.query_ms = command->now_ms;
     int rc = run_batch(machine, command, reply, false);
     machine->keys.query_ms = 0;

@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/edition.h"
+#include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
@@ -14,7 +15,6 @@
 /* Kept free for each further command, which may become an error. */
 #define RESERVED_BYTES 160u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
-#define STEPS_PER_US 100u
 
 struct kv_fork {
     struct machine machine;
@@ -136,7 +136,8 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     run_script(fork, exec, command, argc);
     uint8_t name = KV_INTERNAL_EFFECTS, head[KV_EFFECTS_HEAD_BYTES];
     wire_store(head, fork->checksum, 4);
-    wire_store(head + 4, scripting->write_steps / STEPS_PER_US, 4);
+    uint64_t work_us = scripting->write_steps / KV_SCRIPT_STEPS_PER_US;
+    wire_store(head + 4, work_us < UINT32_MAX ? work_us : UINT32_MAX, 4);
     kv_batch_set_edition(&scripting->writes, exec->edition);
     bool wrote = kv_batch_count(&scripting->writes) > 0;
     const struct kv_arg argv[] = {{&name, 1},
@@ -165,10 +166,11 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
                 ? crc32c(0, batch.data + KV_BATCH_LIMITS_BYTES, batch.count - KV_BATCH_LIMITS_BYTES)
                 : 0;
     }
-    kv_scripting_begin(scripting, KV_SCRIPT_REPLAY,
-                       is_long ? KV_LUA_STEPS_MAX : KV_SCRIPT_QUICK_STEPS);
-    if (!is_long && fork->machine.replaces && scripting->now_ns)
-        scripting->deadline_ns = scripting->now_ns() + KV_SCRIPT_QUICK_NS;
+    /* The other commands run on the fork too. */
+    uint64_t expected_ms = kv_machine_expected_ms(&fork->machine, &batch, 1);
+    if (!is_long && expected_ms > KV_SCRIPT_QUICK_NS / 1000000)
+        return REPLICA_RESOLVED_TOO_LONG;
+    kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, is_long);
     kv_machine_apply(&fork->machine, command, NULL);
     if (scripting->ran_out && !is_long)
         return REPLICA_RESOLVED_TOO_LONG;
@@ -176,8 +178,14 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         kv_batch_set_edition(&fork->batch, fork->machine.replacement_edition);
         wire_put_raw(out, fork->batch.data, fork->batch.count);
     }
-    fork->steps += scripting->steps;
+    fork->steps += kv_scripting_cost(scripting) + expected_ms * 1000 * KV_SCRIPT_STEPS_PER_US;
     return fork->steps < KV_SCRIPT_QUICK_STEPS ? REPLICA_RESOLVED : REPLICA_RESOLVED_LAST;
+}
+
+static bool
+gave_up(void *opaque)
+{
+    return kv_machine_of(opaque)->scripting->ran_out;
 }
 
 /* A batch in a session has one command. */
@@ -200,6 +208,7 @@ const struct replica_resolver_ops kv_machine_resolver = {.is_needed = is_needed,
                                                          .begin = begin,
                                                          .end = end,
                                                          .resolve = resolve,
+                                                         .gave_up = gave_up,
                                                          .original_checksum = original_checksum,
                                                          .long_ms = KV_LUA_TIME_NS_MAX / 1000000};
 

@@ -13,12 +13,27 @@ struct layer {
     bool cleared; /* the whole base is hidden */
 };
 
-/* What a row of the layer was before a change. */
+/* Beyond this many undos, a row is recorded only once, so that they do not outgrow the data. */
+#define REPEATED_UNDOS_MAX 256u
+
+/* How to take one change back. Its key and the bytes of a patch are in the journal's text. */
 struct undo {
+    enum { UNDO_REMOVE, UNDO_PUT, UNDO_PATCH, UNDO_CLEAR } kind;
     struct store_table *table;
     size_t key_begin, key_bytes;
-    bool existed;
-    struct bytes value;
+    union {
+        struct bytes value;
+        struct {
+            size_t value_bytes, offset, count, text_begin;
+        } patch;
+        struct layer layer;
+    };
+};
+
+struct journal {
+    struct undo *undos;
+    size_t count, capacity;
+    struct wire_writer text;
 };
 
 struct overlay {
@@ -29,11 +44,13 @@ struct overlay {
 
     uint64_t row_count; /* the keyspace learns from it whether a put has added a key */
 
+    struct journal of_base;   /* since the overlay was opened */
+    struct journal of_layer;  /* since the mark */
+    struct journal *edited;   /* its last undo is that of the last edit; NULL: that needs none */
+    struct store_table *kept; /* keys of `written` that of_layer restores whole; may be NULL */
     bool marked;
     uint64_t marked_row_count;
-    struct undo *undos;
-    size_t undo_count, undo_capacity;
-    struct wire_writer undo_keys;
+    size_t marked_base_count;
 };
 
 struct side {
@@ -105,17 +122,93 @@ overlay_get(struct store_table *table, const void *key, size_t key_bytes, struct
     return rc == -SKEIN_ENOTFOUND ? get_from_base(overlay, key, key_bytes, out_value) : rc;
 }
 
+static struct undo *
+add_undo(struct journal *journal, struct store_table *table, const void *key, size_t key_bytes)
+{
+    mem_grow(&journal->undos, &journal->capacity, journal->count, sizeof(struct undo));
+    struct undo *undo = &journal->undos[journal->count++];
+    *undo = (struct undo){.table = table, .key_begin = journal->text.count, .key_bytes = key_bytes};
+    wire_put_raw(&journal->text, key, key_bytes);
+    return undo;
+}
+
+static bool
+needs_undo(const struct overlay *overlay, struct store_table *table, const void *key,
+           size_t key_bytes)
+{
+    struct store_table *kept = table == overlay->layer.written ? overlay->kept : NULL;
+    struct bytes mark = {0};
+    bool is_kept = kept && kept->ops->get(kept, key, key_bytes, &mark) == 0;
+    bytes_unref(&mark);
+    return overlay->marked && !is_kept;
+}
+
+static void
+forget_kept(struct overlay *overlay)
+{
+    if (overlay->kept)
+        overlay->kept->ops->close(overlay->kept);
+    overlay->kept = NULL;
+}
+
 static void
 record(struct overlay *overlay, struct store_table *table, const void *key, size_t key_bytes)
 {
-    if (!overlay->marked)
+    if (!needs_undo(overlay, table, key, key_bytes))
         return;
-    mem_grow(&overlay->undos, &overlay->undo_capacity, overlay->undo_count, sizeof(struct undo));
-    struct undo *undo = &overlay->undos[overlay->undo_count++];
-    *undo = (struct undo){
-        .table = table, .key_begin = overlay->undo_keys.count, .key_bytes = key_bytes};
-    undo->existed = table->ops->get(table, key, key_bytes, &undo->value) == 0;
-    wire_put_raw(&overlay->undo_keys, key, key_bytes);
+    struct undo *undo = add_undo(&overlay->of_layer, table, key, key_bytes);
+    undo->kind = table->ops->get(table, key, key_bytes, &undo->value) == 0 ? UNDO_PUT : UNDO_REMOVE;
+    /* Without memory for this, the row is only recorded again. */
+    if (overlay->of_layer.count > REPEATED_UNDOS_MAX && table == overlay->layer.written &&
+        (overlay->kept || store_memtable_open(&overlay->kept) == 0))
+        (void)overlay->kept->ops->put(overlay->kept, key, key_bytes, (struct bytes){0});
+}
+
+static int
+overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+             uint8_t **out_data)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *holder = overlay->layer.written;
+    struct bytes old = {0};
+    int rc = holder->ops->get(holder, key, key_bytes, &old);
+    overlay->edited = needs_undo(overlay, holder, key, key_bytes) ? &overlay->of_layer : NULL;
+    if (rc == -SKEIN_ENOTFOUND) {
+        rc = get_from_base(overlay, key, key_bytes, &old);
+        holder = overlay->base;
+        overlay->edited = &overlay->of_base;
+    }
+    size_t old_bytes = old.count;
+    bytes_unref(&old);
+    skein_assert(value_bytes >= old_bytes);
+    if (rc == 0)
+        rc = holder->ops->edit(holder, key, key_bytes, value_bytes, out_data);
+    if (rc == 0 && overlay->edited) {
+        struct undo *undo = add_undo(overlay->edited, holder, key, key_bytes);
+        undo->kind = UNDO_PATCH;
+        undo->patch.value_bytes = old_bytes;
+        undo->patch.offset = undo->patch.count = undo->patch.text_begin = 0;
+    }
+    return rc;
+}
+
+/* Each range is an undo of its own, which shares the key of the one before it. */
+static void
+overlay_preserve(struct store_table *table, const uint8_t *data, size_t offset, size_t count)
+{
+    struct journal *journal = overlay_of(table)->edited;
+    if (!journal)
+        return;
+    struct undo last = journal->undos[journal->count - 1];
+    if (offset >= last.patch.value_bytes)
+        return;
+    struct undo *undo = add_undo(journal, last.table, NULL, 0);
+    *undo = last;
+    undo->patch.text_begin = journal->text.count;
+    undo->patch.offset = offset;
+    undo->patch.count =
+        count < last.patch.value_bytes - offset ? count : last.patch.value_bytes - offset;
+    wire_put_raw(&journal->text, data + offset, undo->patch.count);
 }
 
 static int
@@ -162,8 +255,14 @@ overlay_clear(struct store_table *table)
         overlay->failure = rc;
         return;
     }
-    skein_assert(!overlay->marked);
-    close_layer(&overlay->layer);
+    if (overlay->marked) {
+        struct undo *undo = add_undo(&overlay->of_layer, NULL, NULL, 0);
+        undo->kind = UNDO_CLEAR;
+        undo->layer = overlay->layer;
+    } else {
+        close_layer(&overlay->layer);
+    }
+    forget_kept(overlay);
     overlay->layer = empty;
     overlay->row_count = 0;
 }
@@ -246,33 +345,77 @@ kv_overlay_mark(struct store_table *table)
     struct overlay *overlay = overlay_of(table);
     overlay->marked = true;
     overlay->marked_row_count = overlay->row_count;
+    overlay->marked_base_count = overlay->of_base.count;
 }
 
 void
 kv_overlay_keep(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
-    while (overlay->undo_count > 0)
-        bytes_unref(&overlay->undos[--overlay->undo_count].value);
-    overlay->undo_keys.count = 0;
+    struct journal *journal = &overlay->of_layer;
+    while (journal->count > 0) {
+        struct undo *undo = &journal->undos[--journal->count];
+        if (undo->kind == UNDO_PUT)
+            bytes_unref(&undo->value);
+        else if (undo->kind == UNDO_CLEAR)
+            close_layer(&undo->layer);
+    }
+    journal->text.count = 0;
+    forget_kept(overlay);
     overlay->marked = false;
+}
+
+static int
+take_back(struct overlay *overlay, const struct journal *journal, struct undo *undo)
+{
+    struct store_table *table = undo->table;
+    if (undo->kind == UNDO_CLEAR) {
+        close_layer(&overlay->layer);
+        overlay->layer = undo->layer;
+        return 0;
+    }
+    const uint8_t *key = journal->text.data + undo->key_begin;
+    uint8_t *data;
+    int rc;
+    if (undo->kind == UNDO_PATCH) {
+        rc = table->ops->edit(table, key, undo->key_bytes, undo->patch.value_bytes, &data);
+        if (rc == 0)
+            memcpy(data + undo->patch.offset, journal->text.data + undo->patch.text_begin,
+                   undo->patch.count);
+        return rc;
+    }
+    rc = undo->kind == UNDO_PUT ? table->ops->put(table, key, undo->key_bytes, undo->value)
+                                : table->ops->remove(table, key, undo->key_bytes);
+    bytes_unref(&undo->value);
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+static int
+roll_back(struct overlay *overlay, struct journal *journal, size_t count)
+{
+    int rc = 0;
+    while (journal->count > count && rc == 0)
+        rc = take_back(overlay, journal, &journal->undos[--journal->count]);
+    return rc;
 }
 
 int
 kv_overlay_undo(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
-    int rc = 0;
     overlay->row_count = overlay->marked_row_count;
-    for (size_t i = overlay->undo_count; i-- > 0 && rc == 0;) {
-        const struct undo *undo = &overlay->undos[i];
-        const uint8_t *key = overlay->undo_keys.data + undo->key_begin;
-        rc = undo->existed ? undo->table->ops->put(undo->table, key, undo->key_bytes, undo->value)
-                           : undo->table->ops->remove(undo->table, key, undo->key_bytes);
-        rc = rc == -SKEIN_ENOTFOUND ? 0 : rc;
-    }
+    int rc = roll_back(overlay, &overlay->of_layer, 0);
+    if (rc == 0)
+        rc = roll_back(overlay, &overlay->of_base, overlay->marked_base_count);
     kv_overlay_keep(table);
     return rc;
+}
+
+static void
+free_journal(struct journal *journal)
+{
+    wire_writer_deinit(&journal->text);
+    mem_free(journal->undos);
 }
 
 static void
@@ -281,8 +424,11 @@ overlay_close(struct store_table *table)
     struct overlay *overlay = overlay_of(table);
     kv_overlay_keep(table);
     close_layer(&overlay->layer);
-    wire_writer_deinit(&overlay->undo_keys);
-    mem_free(overlay->undos);
+    /* The base would keep a change that is in no log entry. */
+    if (roll_back(overlay, &overlay->of_base, 0) < 0)
+        mem_exhausted("no memory to take back what a script has tried");
+    free_journal(&overlay->of_base);
+    free_journal(&overlay->of_layer);
     mem_free(overlay);
 }
 
@@ -293,6 +439,8 @@ kv_overlay_open(struct store_table **out_table, struct store_table *base)
                                          .close = overlay_close,
                                          .get = overlay_get,
                                          .put = overlay_put,
+                                         .edit = overlay_edit,
+                                         .preserve = overlay_preserve,
                                          .remove = overlay_remove,
                                          .clear = overlay_clear,
                                          .stats = overlay_stats,
@@ -301,6 +449,7 @@ kv_overlay_open(struct store_table **out_table, struct store_table *base)
                                          .cursor_close = overlay_cursor_close};
     struct store_stats stats;
     struct layer layer;
+    skein_assert(base->ops->edit);
     base->ops->stats(base, &stats);
     int rc = open_layer(&layer, false);
     if (rc < 0)

@@ -7,14 +7,17 @@
 /*
  * A table that shows another one, and keeps its own changes to itself. It takes no snapshots, and
  * its statistics have only key_count.
+ *
+ * Copying a large value for a small change would cost O(n). So edit changes a value of the base
+ * where it lies, and the overlay takes that back when it is closed.
  */
 
-/* kv_overlay_open - @base is borrowed, and must not change until the overlay is closed.
+/* kv_overlay_open - @base is borrowed, and must not be used until the overlay is closed.
  * **Returns** 0 or -SKEIN_ENOMEM. */
 int kv_overlay_open(struct store_table **out_table, struct store_table *base) SKEIN_MUST_CHECK;
 
 /* kv_overlay_mark - from now on, record how to undo the changes. kv_overlay_keep ends that, and
- * kv_overlay_undo ends it and goes back to the mark. The table must not be cleared in between. */
+ * kv_overlay_undo ends it and goes back to the mark. */
 void kv_overlay_mark(struct store_table *overlay);
 void kv_overlay_keep(struct store_table *overlay);
 int kv_overlay_undo(struct store_table *overlay) SKEIN_MUST_CHECK;

@@ -96,6 +96,23 @@ kv_row_prefix(uint8_t *to, uint8_t kind, uint64_t space)
 bool kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry);
 /* kv_row_read_key - as kv_keyspace_get, but also finds a key that has expired. */
 bool kv_row_read_key(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry);
+/* kv_row_head_bytes - before the value in a row that is written now. */
+static inline size_t
+kv_row_head_bytes(const struct keyspace *keys)
+{
+    return keys->extended ? ROW_TYPED_HEAD_BYTES : ROW_PLAIN_HEAD_BYTES;
+}
+/* kv_row_put_head - the expiry, and the stamp if the keyspace has them. */
+void kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type,
+                     uint64_t expiry_ms);
+/* kv_row_is_reusable - @entry is too large to copy, and has the head of a row written now. */
+bool kv_row_is_reusable(const struct keyspace *keys, const struct keyspace_entry *entry);
+/* kv_row_edit - make the reusable row of @entry writable, with a value of @value_bytes and a new
+ * head. This releases @entry. NULL: the keyspace has failed. */
+uint8_t *kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *entry,
+                     size_t value_bytes, uint64_t expiry_ms);
+/* kv_row_report_change - to the observer. */
+void kv_row_report_change(struct keyspace *keys, struct kv_arg key);
 void kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms);
 /* kv_row_index_key - write an index entry's key to keys->scratch, and return its length. */
 size_t kv_row_index_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key);

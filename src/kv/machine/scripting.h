@@ -24,8 +24,7 @@ enum kv_script_mode {
 /* What the scripts of a batch may take before the leader announces long work and starts again. */
 #define KV_SCRIPT_QUICK_STEPS UINT64_C(10000000)
 #define KV_SCRIPT_QUICK_NS UINT64_C(100000000)
-/* The steps of the scripts of one query, which cannot be announced. */
-#define KV_SCRIPT_QUERY_STEPS UINT64_C(40000000)
+#define KV_SCRIPT_STEPS_PER_US 100u
 /* The head of KV_INTERNAL_EFFECTS: u32 checksum of the original batch | u32 microseconds of work */
 #define KV_EFFECTS_HEAD_BYTES 8u
 
@@ -43,6 +42,7 @@ struct kv_scripting {
     /* The current batch. */
     enum kv_script_mode mode;
     uint64_t steps, steps_max, deadline_ns;
+    bool is_long; /* it has the full limits, and the peers wait */
     bool ran_out; /* of steps or time */
 
     /* The current script, while resolving. */
@@ -70,8 +70,9 @@ uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
 
 void kv_scripting_deinit(struct kv_scripting *scripting);
 /* kv_scripting_begin - before a batch that may run scripts. */
-void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
-                        uint64_t steps_max);
+void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, bool is_long);
+/* kv_scripting_cost - the steps of that batch so far, or its time in steps if that is more. */
+uint64_t kv_scripting_cost(const struct kv_scripting *scripting);
 
 /* kv_script_host_open - false, with the error replied, if no Lua may run here. kv_script_host_close
  * makes host->result the command's reply. */

@@ -39,6 +39,8 @@ add_cell(struct kv_shard *shard, uint32_t id, struct replica *replica)
 {
     struct kv_cell *cell = mem_alloc(sizeof(*cell));
     *cell = (struct kv_cell){.shard = shard, .id = id, .replica = replica};
+    if (!list_is_empty(&shard->cells))
+        replica_share_shard(replica, LIST_ENTRY(shard->cells.next, struct kv_cell, link)->replica);
     list_push_back(&shard->cells, &cell->link);
     kv_machine_follow_slots(replica_machine(replica), slots_of, cell);
     return cell;

@@ -10,12 +10,20 @@
 /* An estimate knows nothing of a slow or overloaded machine. */
 #define SAFETY_FACTOR 10u
 
-static void
-announce(struct host *host, uint64_t ms)
+/* The next host of the ring that begins with @first; NULL after the last. */
+static struct host *
+next_host(struct host *host, const struct host *first)
+{
+    struct host *next = LIST_ENTRY(host->busy.ring.next, struct host, busy.ring);
+    return next == first ? NULL : next;
+}
+
+static uint32_t
+send_notices(struct host *host, uint64_t ms)
 {
     struct wire_writer out = {0};
     uint32_t sent_count = 0;
-    for (uint32_t i = 0; i < host->peer_count; i++) {
+    for (uint32_t i = 0; i < host->peer_count && host->link_started; i++) {
         if (host->peers[i].gone)
             continue;
         wire_put_u8(&out, ENVELOPE_BEAT);
@@ -23,9 +31,43 @@ announce(struct host *host, uint64_t ms)
         sent_count += inbox_send_ahead(host, host->peers[i].node, &out) == 0;
     }
     wire_writer_deinit(&out);
-    host->busy.until_ns = skein_deadline_in(ms * MS_NS);
+    return sent_count;
+}
+
+static void
+announce(struct host *first, uint64_t ms)
+{
+    uint64_t now_ns = skein_now_ns();
+    uint32_t sent_count = 0;
+    for (struct host *host = first; host; host = next_host(host, first)) {
+        sent_count += send_notices(host, ms);
+        host->busy.until_ns = now_ns + ms * MS_NS;
+        host->busy.worked_ns = now_ns;
+    }
     if (sent_count > 0 && ms > 0)
         (void)!skein_sleep(skein_deadline_in(SEND_NS));
+}
+
+static void
+note_work(struct host *first, uint64_t now_ns)
+{
+    for (struct host *host = first; host; host = next_host(host, first)) {
+        host->busy.worked_ns = now_ns;
+        /* The disk's answers waited for this node, which is no reason to give up leadership. */
+        bool was_held = now_ns > host->driver.next_tick_ns + host->options.tick_ns;
+        for (uint32_t i = 0; was_held && i < host->group_count; i++)
+            host->groups[i]->writes.moved_ns = now_ns;
+    }
+}
+
+void
+replica_share_shard(struct replica *replica, struct replica *other)
+{
+    struct skein_list *ring = &replica->host->busy.ring;
+    if (replica->host == other->host || !list_is_empty(ring))
+        return;
+    list_remove(ring);
+    list_push_back(&other->host->busy.ring, ring);
 }
 
 void
@@ -59,11 +101,7 @@ busy_end_round(struct host *host)
         return;
     uint64_t now_ns = skein_now_ns(), tick_ns = host->options.tick_ns;
     if (has_worked)
-        busy->worked_ns = now_ns;
-    /* The disk's answers waited for this node, which is no reason to give up leadership. */
-    for (uint32_t i = 0;
-         has_worked && now_ns > host->driver.next_tick_ns + tick_ns && i < host->group_count; i++)
-        host->groups[i]->writes.moved_ns = now_ns;
+        note_work(host, now_ns);
     if (now_ns < busy->until_ns && now_ns - busy->worked_ns < 2 * tick_ns)
         return;
     if (now_ns < busy->until_ns)

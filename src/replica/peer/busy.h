@@ -3,11 +3,14 @@
 #define REPLICA_BUSY_H
 
 #include "base/bytes.h"
+#include "base/list.h"
 
 /*
  * A command is applied without interruption, and the node is silent meanwhile. So before long work
  * a node tells its peers how long it may take. For that time, its followers do not count toward an
  * election, and its leader counts it as alive. A notice of 0 or a broken connection ends the wait.
+ *
+ * Hosts that share a shard are silent together, so they send their notices together.
  *
  * Both rules only postpone a change of leader, as a slow clock would, so they cannot break safety.
  * The notice is an ENVELOPE_BEAT followed by a u16 of milliseconds, which older nodes ignore.
@@ -22,6 +25,8 @@ struct busy {
     uint64_t round_ms;  /* the work expected in this round of the driver so far */
     uint64_t until_ns;  /* as announced; 0: nothing is */
     uint64_t worked_ns; /* when the last round with such work ended */
+    struct skein_list
+        ring; /* of the hosts on this shard; the two times above are the same in all */
 };
 
 /* busy_expect - the driver is about to work for up to @ms. Suspends briefly if that is announced.

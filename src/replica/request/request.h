@@ -33,7 +33,8 @@ enum request_state {
     REQUEST_DONE
 };
 
-/* Whether the leader must resolve a write (replica/request/resolve.h). */
+/* Whether the leader must resolve a write (replica/request/resolve.h). A read can be
+ * RESOLVE_LONG too. */
 enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 
 struct request {

@@ -221,14 +221,21 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
 void
 persist_prepare_reads(struct replica *replica)
 {
-    if (!replica->host->options.machine_ops->prepare)
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    bool has_long = false;
+    if (!ops->prepare)
         return;
     list_for_each (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index == 0 || batch->index > replica->applied_index)
             continue;
-        list_for_each (one, &batch->requests)
-            ahead_add(&replica->host->ahead, LIST_ENTRY(one, struct request, link)->command);
+        list_for_each (one, &batch->requests) {
+            const struct request *request = LIST_ENTRY(one, struct request, link);
+            ahead_add(&replica->host->ahead, request->command);
+            has_long |= request->resolve_need == RESOLVE_LONG;
+        }
     }
+    if (has_long)
+        busy_expect(replica->host, ops->resolver->long_ms);
     prepare(replica);
 }

@@ -46,7 +46,8 @@ put_bit(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *old, int
     uint8_t mask = (uint8_t)(1u << (7 - (offset & 7)));
     if (!kv_keyspace_edit(exec->keys, key, old, at + 1, &edit))
         return;
-    edit.data[at] = (uint8_t)(value ? edit.data[at] | mask : edit.data[at] & ~mask);
+    uint8_t *data = kv_keyspace_write(exec->keys, &edit, at, 1);
+    data[at] = (uint8_t)(value ? edit.data[at] | mask : edit.data[at] & ~mask);
     kv_keyspace_commit(exec->keys, key, &edit);
     kv_keyspace_event(exec->keys, '$', "setbit", key);
 }
@@ -139,5 +140,7 @@ kv_exec_cmd_bitcount(struct kv_exec *exec, const struct kv_arg *argv, uint32_t a
     if (argc == 2 || parse_range(exec, argv, argc, total_bits, &first, &last))
         kv_exec_integer(exec, first <= last ? count_bits(entry.value, first, last) : 0);
     exec->keys->worked_bytes += entry.value_bytes;
+    exec->keys->spared_bytes +=
+        entry.value_bytes - (size_t)(first <= last ? (last - first) / 8 : 0);
     kv_keyspace_entry_deinit(&entry);
 }

@@ -210,9 +210,9 @@ read_field(struct kv_arg value, const struct field *field)
 
 /* Replies, and returns whether the bits changed. */
 static bool
-write_field(struct kv_exec *exec, uint8_t *data, size_t count, const struct field *field)
+write_field(struct kv_exec *exec, const struct keyspace_edit *edit, const struct field *field)
 {
-    int64_t old = read_field((struct kv_arg){data, count}, field);
+    int64_t old = read_field((struct kv_arg){edit->data, edit->count}, field);
     __int128 max = ((__int128)1 << (field->bits - field->is_signed)) - 1;
     __int128 min = field->is_signed ? -max - 1 : 0;
     __int128 wanted = field->action == INCRBY ? (__int128)old + field->operand
@@ -225,6 +225,8 @@ write_field(struct kv_exec *exec, uint8_t *data, size_t count, const struct fiel
     if (field->overflow == SATURATE)
         wanted = wanted < min ? min : wanted > max ? max : wanted;
     int64_t stored = narrow(field, (uint64_t)wanted);
+    uint8_t *data = kv_keyspace_write(exec->keys, edit, (size_t)field->offset / 8,
+                                      (size_t)(field->offset % 8 + field->bits + 7) / 8);
     for (int64_t i = 0; i < field->bits; i++) {
         int64_t at = field->offset + i;
         unsigned mask = 0x80u >> at % 8, bit = (uint64_t)stored >> (field->bits - 1 - i) & 1;
@@ -253,7 +255,7 @@ run_fields(struct kv_exec *exec, struct kv_arg key, const struct field *fields, 
             if (fields[i].action == GET || !edit.data)
                 kv_exec_integer(exec, read_field(value, &fields[i]));
             else
-                changed |= write_field(exec, edit.data, edit.count, &fields[i]);
+                changed |= write_field(exec, &edit, &fields[i]);
         }
     }
     if (edit.data)

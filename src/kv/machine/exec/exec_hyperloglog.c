@@ -185,11 +185,11 @@ add_to_dense(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
             continue;
         if (!edit.data && !kv_keyspace_edit(exec->keys, argv[1], old, 0, &edit))
             return;
-        dense_set(edit.data, index, rank);
+        dense_set(kv_keyspace_write(exec->keys, &edit, HEAD_BYTES + index / 4 * 3, 3), index, rank);
     }
     kv_exec_integer(exec, edit.data != NULL);
     if (edit.data) {
-        edit.data[HEAD_BYTES - 1] |= 0x80;
+        kv_keyspace_write(exec->keys, &edit, HEAD_BYTES - 1, 1)[HEAD_BYTES - 1] |= 0x80;
         kv_keyspace_commit(exec->keys, argv[1], &edit);
         kv_keyspace_event(exec->keys, '$', "pfadd", argv[1]);
     }

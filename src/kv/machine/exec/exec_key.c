@@ -76,15 +76,6 @@ kv_exec_cmd_swapdb(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     kv_exec_ok(exec);
 }
 
-/* Stores the value and expiry of @old as @to. Its pages are not copied: @to now owns them. */
-static void
-put_moved(struct kv_exec *exec, struct kv_arg to, const struct keyspace_entry *old)
-{
-    kv_keyspace_update(exec->keys, to, &(struct keyspace_entry){0}, old->type,
-                       (struct kv_arg){old->value, old->value_bytes}, (struct kv_arg){0},
-                       old->expiry_ms);
-}
-
 /* @only_new: RENAMENX. A key renamed to itself stays as it is. */
 static void
 rename_key(struct kv_exec *exec, const struct kv_arg *argv, bool only_new)
@@ -98,8 +89,8 @@ rename_key(struct kv_exec *exec, const struct kv_arg *argv, bool only_new)
     bool taken = only_new && (same || kv_keyspace_has(exec->keys, argv[2]));
     bool fits = taken || kv_exec_sizes_ok(exec, argv[2], 0);
     if (fits && !taken && !same) {
-        put_moved(exec, argv[2], &old);
         kv_keyspace_unlink(exec->keys, argv[1], &old);
+        kv_keyspace_adopt(exec->keys, argv[2], &old);
         kv_keyspace_event(exec->keys, 'g', "rename_from", argv[1]);
         kv_keyspace_event(exec->keys, 'g', "rename_to", argv[2]);
     }
@@ -147,7 +138,7 @@ kv_exec_cmd_move(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
         kv_keyspace_unlink(keys, argv[1], &old);
         kv_keyspace_event(keys, 'g', "move_from", argv[1]);
         keys->db = to;
-        put_moved(exec, argv[1], &old);
+        kv_keyspace_adopt(keys, argv[1], &old);
         kv_keyspace_event(keys, 'g', "move_to", argv[1]);
         keys->db = from;
     }
@@ -194,7 +185,7 @@ kv_exec_cmd_copy(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
         if (is_open)
             kv_object_copy(&object, argv[2]);
         else
-            put_moved(exec, argv[2], &old);
+            kv_keyspace_adopt(keys, argv[2], &old);
         kv_keyspace_event(keys, 'g', "copy_to", argv[2]);
         kv_exec_integer(exec, 1);
     }

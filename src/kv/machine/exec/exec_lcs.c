@@ -2,8 +2,7 @@
 /* LCS: the longest common subsequence of two strings, by dynamic programming. */
 #include "kv/machine/exec.h"
 
-/* The table takes two bytes per cell, and the node does nothing else while it is filled. */
-#define CELLS_MAX (UINT64_C(1) << 25)
+#define CELL_NS 4u
 
 struct lcs {
     struct kv_arg a, b;
@@ -19,9 +18,10 @@ cell(const struct lcs *lcs, size_t i, size_t j)
 }
 
 static void
-fill(const struct lcs *lcs)
+fill(const struct lcs *lcs, struct keyspace *keys)
 {
     for (size_t i = 1; i <= lcs->a.count; i++) {
+        kv_keyspace_pause(keys, lcs->b.count * CELL_NS);
         for (size_t j = 1; j <= lcs->b.count; j++) {
             uint16_t up = *cell(lcs, i - 1, j), left = *cell(lcs, i, j - 1);
             *cell(lcs, i, j) = lcs->a.data[i - 1] == lcs->b.data[j - 1]
@@ -68,7 +68,7 @@ static void
 reply(struct kv_exec *exec, struct lcs *lcs)
 {
     lcs->table = mem_zalloc((lcs->a.count + 1) * (lcs->b.count + 1) * sizeof(*lcs->table));
-    fill(lcs);
+    fill(lcs, exec->keys);
     size_t length = *cell(lcs, lcs->a.count, lcs->b.count);
     uint8_t *common = mem_alloc(length);
     if (lcs->indexes) {
@@ -119,7 +119,7 @@ KV_EXEC_COMMAND(lcs)
     struct lcs lcs = {{a.value, a.value_bytes}, {b.value, b.value_bytes}};
     if (a.type > KV_STRING || b.type > KV_STRING)
         kv_exec_error(exec, "ERR The specified keys must contain string values");
-    else if ((uint64_t)(a.value_bytes + 1) * (b.value_bytes + 1) > CELLS_MAX)
+    else if ((uint64_t)(a.value_bytes + 1) * (b.value_bytes + 1) > KV_LCS_CELLS_MAX)
         kv_exec_error(exec, "ERR LCS needs strings whose lengths multiply to less than 33554432");
     else if (parse_options(exec, argv, argc, &lcs))
         reply(exec, &lcs);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "kv/command/publish.h"
 #include "kv/edition.h"
+#include "kv/machine/long_work.h"
 #include "kv/machine/scripting.h"
 #include "kv/route.h"
 
@@ -35,12 +36,29 @@ kv_scripting_deinit(struct kv_scripting *scripting)
 }
 
 void
-kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, uint64_t steps_max)
+kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, bool is_long)
 {
     scripting->mode = mode;
     scripting->steps = scripting->deadline_ns = 0;
-    scripting->steps_max = steps_max;
+    scripting->steps_max = is_long ? KV_LUA_STEPS_MAX : KV_SCRIPT_QUICK_STEPS;
+    scripting->is_long = is_long;
     scripting->ran_out = false;
+}
+
+static uint64_t
+time_limit_ns(const struct kv_scripting *scripting)
+{
+    return scripting->is_long ? KV_LUA_TIME_NS_MAX : KV_SCRIPT_QUICK_NS;
+}
+
+uint64_t
+kv_scripting_cost(const struct kv_scripting *scripting)
+{
+    if (!scripting->deadline_ns)
+        return scripting->steps;
+    uint64_t took_ns = scripting->now_ns() + time_limit_ns(scripting) - scripting->deadline_ns;
+    uint64_t steps = took_ns / 1000 * KV_SCRIPT_STEPS_PER_US;
+    return steps > scripting->steps ? steps : scripting->steps;
 }
 
 static struct kv_script_host *
@@ -69,8 +87,14 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
 {
     struct kv_scripting *scripting = host->scripting;
     struct keyspace *keys = host->exec->keys;
-    uint64_t worked_bytes = keys->worked_bytes;
+    uint64_t worked_bytes = keys->worked_bytes - keys->spared_bytes;
     bool records = command->kind == KV_WRITE && scripting->mode == KV_SCRIPT_RESOLVE;
+    /* Nothing can stop a command, so a long one must not begin before the peers wait. */
+    uint64_t expected_us = kv_command_expected_us(keys, argv, argc);
+    if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
+        host->run.late = true;
+        return;
+    }
     if (records) {
         size_t bytes = scripting->writes.count + 4;
         for (uint32_t i = 0; i < argc; i++)
@@ -82,9 +106,12 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
         host->run.out_bytes_max = scripting->room_bytes - bytes;
     }
     run_inner(host->exec, &scripting->reply, resp3, command, argv, argc);
-    uint64_t steps = (keys->worked_bytes - worked_bytes) / WORKED_BYTES_PER_STEP;
+    uint64_t steps =
+        (keys->worked_bytes - keys->spared_bytes - worked_bytes) / WORKED_BYTES_PER_STEP;
     host->run.steps += steps;
-    scripting->write_steps += records ? steps + WRITE_STEPS * (uint64_t)argc : 0;
+    if (records)
+        scripting->write_steps +=
+            steps + WRITE_STEPS * (uint64_t)argc + expected_us * KV_SCRIPT_STEPS_PER_US;
 }
 
 void
@@ -213,7 +240,7 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
     if (!scripting->vm)
         scripting->vm = kv_lua_open();
     if (!scripting->deadline_ns && scripting->now_ns)
-        scripting->deadline_ns = scripting->now_ns() + KV_LUA_TIME_NS_MAX;
+        scripting->deadline_ns = scripting->now_ns() + time_limit_ns(scripting);
     uint64_t used = scripting->steps, limit = scripting->steps_max;
     uint64_t spare = used < limit + limit / 2 ? SPARE_STEPS : 0;
     bool resolves = scripting->mode == KV_SCRIPT_RESOLVE;

@@ -61,8 +61,9 @@ is_all(struct kv_arg pattern)
 }
 
 static bool
-matches(struct kv_arg pattern, struct kv_arg key)
+matches(struct kv_exec *exec, struct kv_arg pattern, struct kv_arg key)
 {
+    kv_keyspace_pause(exec->keys, pattern.count * key.count);
     return kv_glob_match(pattern.data, pattern.count, key.data, key.count);
 }
 
@@ -129,7 +130,7 @@ kv_exec_cmd_keys(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     bool all = is_all(pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, 0);
     while (!exec->too_large && kv_keyspace_cursor_next(&cursor, &item)) {
-        if (all || matches(pattern, item.key))
+        if (all || matches(exec, pattern, item.key))
             exec->too_large = !found_add(&found, item.key);
     }
     kv_keyspace_cursor_close(&cursor);
@@ -216,7 +217,7 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
         }
         seen++;
         bool wanted = (!scan->type || kv_exec_is(*scan->type, kv_type_name(item.type))) &&
-                      (all || matches(scan->pattern, item.key));
+                      (all || matches(exec, scan->pattern, item.key));
         if (!wanted || found_add(found, item.key))
             continue;
         exec->too_large = group_count == 0;
@@ -264,7 +265,7 @@ add_element(void *owner, const struct kv_element *element)
     struct element_scan *walk = owner;
     struct kv_arg pattern = walk->scan.pattern, value = element->value;
     char text[KV_DOUBLE_BYTES_MAX];
-    if (pattern.data && !is_all(pattern) && !matches(pattern, element->name))
+    if (pattern.data && !is_all(pattern) && !matches(walk->exec, pattern, element->name))
         return;
     if (walk->type == KV_ZSET)
         value = (struct kv_arg){(const uint8_t *)text, kv_exec_format_double(element->score, text)};

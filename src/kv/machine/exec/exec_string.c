@@ -56,7 +56,8 @@ put_patched(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *old,
         !kv_keyspace_edit(exec->keys, key, old, offset + patch.count, &edit))
         return;
     if (patch.count)
-        memcpy(edit.data + offset, patch.data, patch.count);
+        memcpy(kv_keyspace_write(exec->keys, &edit, offset, patch.count) + offset, patch.data,
+               patch.count);
     kv_keyspace_commit(exec->keys, key, &edit);
     kv_keyspace_event(exec->keys, '$', exec->command->name, key);
     kv_exec_integer(exec, (int64_t)edit.count);

@@ -13,6 +13,7 @@
 
 /* What stands around a command and an argument in a batch. */
 #define FRAME_BYTES 4
+#define LOCALS_PER_YIELD 64u
 
 static size_t
 held_bytes(const struct kv_conn_multi *multi)
@@ -254,6 +255,8 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
     while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         for (uint32_t place = wire_get_u32(&places); passed < place; passed++)
             put_next_reply(conn, &rest);
+        if (reader.left % LOCALS_PER_YIELD == LOCALS_PER_YIELD - 1)
+            skein_yield();
         struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
         if (local.out->count > end_max)
             kv_reply_too_large(local.out, &conn->face->options.limits);

@@ -1,0 +1,522 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: no command costs more than Redis documents. Every command of the table runs on data of one
+ * size and of ten times that size: alone, many times in one batch as in MULTI, and in a script. The
+ * test counts the bytes that go through the table, and the peak of memory. It times nothing.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+
+#include <cmocka.h>
+
+#include "base/arena.h"
+#include "kv/edition.h"
+#include "kv/machine/exec.h"
+#include "kv/rdb/rdb.h"
+#include "tests/support/kv_machine_fixture.h"
+
+#define SIZE 300u
+#define STRING_BYTES_PER_ELEMENT 200u
+#define REPEATS 8u
+#define ROW_BYTES 64u
+
+/* CONSTANT includes O(log n), because a tree gains at most one level between the two sizes. */
+enum growth { CONSTANT, LINEAR, MOVES /* constant, but a script copies a string */ };
+enum way { ALONE, IN_MULTI, IN_SCRIPT };
+
+/* The keys: a string b, a list l, a hash h, sets s and t, sorted sets z (with equal scores), y and
+ * g (with positions), a stream x with the group c, HyperLogLogs p and q, and as many plain keys. */
+static const struct row {
+    enum growth growth;
+    const char *line;
+} rows[] = {
+    {CONSTANT, "append b x"},
+    {CONSTANT, "bitcount b 0 10"},
+    {CONSTANT, "bitfield b incrby u8 800 1"},
+    {CONSTANT, "bitfield_ro b get u8 800"},
+    {CONSTANT, "bitpos b 0 0 10"},
+    {CONSTANT, "blmove l l left right 0"},
+    {CONSTANT, "blmpop 0 1 l left"},
+    {CONSTANT, "blpop l 0"},
+    {CONSTANT, "brpop l 0"},
+    {CONSTANT, "brpoplpush l l 0"},
+    {CONSTANT, "bzmpop 0 1 y min"},
+    {CONSTANT, "bzpopmax y 0"},
+    {CONSTANT, "bzpopmin y 0"},
+    {CONSTANT, "dbsize"},
+    {CONSTANT, "decr n"},
+    {CONSTANT, "decrby n 2"},
+    {CONSTANT, "del b l h s z x"},
+    {CONSTANT, "exists b l"},
+    {CONSTANT, "expire b 1000"},
+    {CONSTANT, "expire h 1000"},
+    {CONSTANT, "expireat b 99999999"},
+    {CONSTANT, "expiretime b"},
+    {CONSTANT, "flushall"},
+    {CONSTANT, "flushdb"},
+    {CONSTANT, "geoadd g 1 1 new"},
+    {CONSTANT, "geodist g m1 m2"},
+    {CONSTANT, "geohash g m1"},
+    {CONSTANT, "geopos g m1"},
+    {CONSTANT, "get k1"},
+    {CONSTANT, "getbit b 100"},
+    {CONSTANT, "getdel k1"},
+    {CONSTANT, "getex k1 ex 100"},
+    {CONSTANT, "getrange b 5 10"},
+    {CONSTANT, "getset k1 v"},
+    {CONSTANT, "hdel h m1"},
+    {CONSTANT, "hexists h m1"},
+    {CONSTANT, "hget h m1"},
+    {CONSTANT, "hincrby h m1 1"},
+    {CONSTANT, "hincrbyfloat h m1 1"},
+    {CONSTANT, "hlen h"},
+    {CONSTANT, "hmget h m1 m2"},
+    {CONSTANT, "hmset h m1 2"},
+    {CONSTANT, "hrandfield h 2"},
+    {CONSTANT, "hscan h 0"},
+    {CONSTANT, "hset h new 1"},
+    {CONSTANT, "hsetnx h new 1"},
+    {CONSTANT, "hstrlen h m1"},
+    {CONSTANT, "incr n"},
+    {CONSTANT, "incrby n 2"},
+    {CONSTANT, "incrbyfloat n 2"},
+    {CONSTANT, "lcs k1 k2"},
+    {CONSTANT, "lindex l 100"},
+    {CONSTANT, "llen l"},
+    {CONSTANT, "lmove l l left right"},
+    {CONSTANT, "lmpop 1 l left"},
+    {CONSTANT, "lpop l"},
+    {CONSTANT, "lpush l v"},
+    {CONSTANT, "lpushx l v"},
+    {CONSTANT, "lrange l 5 10"},
+    {CONSTANT, "lset l 100 v"},
+    {CONSTANT, "ltrim l 1 -1"},
+    {CONSTANT, "memory usage l"},
+    {CONSTANT, "mget k1 k2"},
+    {CONSTANT, "move h 1"},
+    {CONSTANT, "mset b 1 l 2"},
+    {CONSTANT, "msetnx b 1"},
+    {CONSTANT, "object encoding b"},
+    {CONSTANT, "persist e"},
+    {CONSTANT, "pexpire b 100000"},
+    {CONSTANT, "pexpireat b 99999999999"},
+    {CONSTANT, "pexpiretime b"},
+    {CONSTANT, "pfadd p new"},
+    {CONSTANT, "pfcount p q"},
+    {CONSTANT, "pfmerge p q"},
+    {CONSTANT, "psetex b 1000 v"},
+    {CONSTANT, "pttl b"},
+    {CONSTANT, "publish c m"},
+    {CONSTANT, "randomkey"},
+    {CONSTANT, "rename l new"},
+    {CONSTANT, "renamenx l new"},
+    {CONSTANT, "restore new 0 PAYLOAD"},
+    {CONSTANT, "restore-asking new 0 PAYLOAD"},
+    {CONSTANT, "rpop l"},
+    {CONSTANT, "rpoplpush l l"},
+    {CONSTANT, "rpush l v"},
+    {CONSTANT, "rpushx l v"},
+    {CONSTANT, "sadd s new"},
+    {CONSTANT, "scan 0"},
+    {CONSTANT, "scard s"},
+    {CONSTANT, "set b v"},
+    {CONSTANT, "set h v"},
+    {CONSTANT, "setbit b 100 1"},
+    {CONSTANT, "setex b 100 v"},
+    {CONSTANT, "setnx b v"},
+    {CONSTANT, "setrange b 100 v"},
+    {CONSTANT, "sismember s m1"},
+    {CONSTANT, "smismember s m1 m2"},
+    {CONSTANT, "smove s t m1"},
+    {CONSTANT, "spop s"},
+    {CONSTANT, "spublish c m"},
+    {CONSTANT, "srandmember s 2"},
+    {CONSTANT, "srem s m1"},
+    {CONSTANT, "sscan s 0"},
+    {CONSTANT, "strlen b"},
+    {CONSTANT, "substr b 5 10"},
+    {CONSTANT, "swapdb 0 1"},
+    {CONSTANT, "touch b l"},
+    {CONSTANT, "ttl b"},
+    {CONSTANT, "type b"},
+    {CONSTANT, "unlink b l"},
+    {CONSTANT, "xack x c 5-0"},
+    {CONSTANT, "xadd x * f v"},
+    {CONSTANT, "xautoclaim x c other 0 0 count 2"},
+    {CONSTANT, "xclaim x c other 0 5-0"},
+    {CONSTANT, "xdel x 5-0"},
+    {CONSTANT, "xgroup createconsumer x c new"},
+    {CONSTANT, "xinfo groups x"},
+    {CONSTANT, "xinfo stream x"},
+    {CONSTANT, "xlen x"},
+    {CONSTANT, "xpending x c"},
+    {CONSTANT, "xpending x c - + 2"},
+    {CONSTANT, "xrange x 5 6"},
+    {CONSTANT, "xread count 2 streams x 0"},
+    {CONSTANT, "xreadgroup group c me count 2 streams x 0"},
+    {CONSTANT, "xrevrange x + - count 2"},
+    {CONSTANT, "xsetid x 999999-0"},
+    {CONSTANT, "xtrim x minid 3"},
+    {CONSTANT, "zadd y 5 new"},
+    {CONSTANT, "zcard y"},
+    {CONSTANT, "zcount y -inf +inf"},
+    {CONSTANT, "zincrby y 1 m1"},
+    {CONSTANT, "zlexcount z - +"},
+    {CONSTANT, "zlexcount y [m1 [m2"},
+    {CONSTANT, "zmpop 1 y min"},
+    {CONSTANT, "zmscore y m1 m2"},
+    {CONSTANT, "zpopmax y"},
+    {CONSTANT, "zpopmin y"},
+    {CONSTANT, "zrandmember y 2"},
+    {CONSTANT, "zrange y 5 10"},
+    {CONSTANT, "zrangebylex z - + limit 100 2"},
+    {CONSTANT, "zrangebyscore y -inf +inf limit 100 2"},
+    {CONSTANT, "zrangestore new y 5 10"},
+    {CONSTANT, "zrank y m1"},
+    {CONSTANT, "zrem y m1"},
+    {CONSTANT, "zremrangebylex z [m1 [m1"},
+    {CONSTANT, "zremrangebyrank y 5 6"},
+    {CONSTANT, "zremrangebyscore y 5 6"},
+    {CONSTANT, "zrevrange y 5 10"},
+    {CONSTANT, "zrevrangebylex z + - limit 0 2"},
+    {CONSTANT, "zrevrangebyscore y 10 5"},
+    {CONSTANT, "zrevrank y m1"},
+    {CONSTANT, "zscan y 0"},
+    {CONSTANT, "zscore y m1"},
+    {MOVES, "move b 1"},
+    {MOVES, "rename b new"},
+    {LINEAR, "bitcount b"},
+    {LINEAR, "bitop not new b"},
+    {LINEAR, "copy b new replace"},
+    {LINEAR, "copy l new replace"},
+    {LINEAR, "dump h"},
+    {LINEAR, "georadius g 0 0 9000 km"},
+    {LINEAR, "georadius_ro g 0 0 9000 km"},
+    {LINEAR, "georadiusbymember g m1 9000 km"},
+    {LINEAR, "georadiusbymember_ro g m1 9000 km"},
+    {LINEAR, "geosearch g frommember m1 byradius 9000 km"},
+    {LINEAR, "geosearchstore new g frommember m1 byradius 9000 km"},
+    {LINEAR, "get b"},
+    {LINEAR, "hgetall h"},
+    {LINEAR, "hkeys h"},
+    {LINEAR, "hvals h"},
+    {LINEAR, "keys *"},
+    {LINEAR, "linsert l before none v"},
+    {LINEAR, "lpos l none"},
+    {LINEAR, "lrange l 0 -1"},
+    {LINEAR, "lrem l 0 none"},
+    {LINEAR, "ltrim l 0 0"},
+    {LINEAR, "sdiff s t"},
+    {LINEAR, "sdiffstore new s t"},
+    {LINEAR, "sinter s t"},
+    {LINEAR, "sintercard 2 s t"},
+    {LINEAR, "sinterstore new s t"},
+    {LINEAR, "smembers s"},
+    {LINEAR, "sort l alpha"},
+    {LINEAR, "sort_ro l alpha"},
+    {LINEAR, "sunion s t"},
+    {LINEAR, "sunionstore new s t"},
+    {LINEAR, "xgroup destroy x c"},
+    {LINEAR, "xrange x - +"},
+    {LINEAR, "xtrim x maxlen 0"},
+    {LINEAR, "zdiff 2 y z"},
+    {LINEAR, "zdiffstore new 2 y z"},
+    {LINEAR, "zinter 2 y z"},
+    {LINEAR, "zintercard 2 y z"},
+    {LINEAR, "zinterstore new 2 y z"},
+    {LINEAR, "zremrangebyrank y 1 -1"},
+    {LINEAR, "zunion 2 y z"},
+    {LINEAR, "zunionstore new 2 y z"},
+};
+
+/* ---- counting ---- */
+
+static struct {
+    struct mem_arena *arena;
+    struct store_ops ops;
+    const struct store_ops *real;
+    uint64_t bytes;
+    size_t peak_bytes;
+} meter;
+
+/* A large value is shared, not copied, so reading or storing it costs no more than a page. Copies
+ * of it show as memory. */
+static void
+count(size_t value_bytes)
+{
+    size_t used = arena_used_bytes(meter.arena);
+    meter.bytes += ROW_BYTES + (value_bytes < TREE_PAGE_BYTES ? value_bytes : TREE_PAGE_BYTES);
+    meter.peak_bytes = used > meter.peak_bytes ? used : meter.peak_bytes;
+}
+
+static int
+counted_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    count(TREE_PAGE_BYTES);
+    return meter.real->get(table, key, key_bytes, out_value);
+}
+
+static int
+counted_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+{
+    count(value.count);
+    return meter.real->put(table, key, key_bytes, value);
+}
+
+static int
+counted_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+             uint8_t **out_data)
+{
+    struct bytes old = {0};
+    assert_int_equal(meter.real->get(table, key, key_bytes, &old), 0);
+    uintptr_t place = (uintptr_t)old.data;
+    bytes_unref(&old);
+    int rc = meter.real->edit(table, key, key_bytes, value_bytes, out_data);
+    count(0);
+    meter.bytes += (uintptr_t)*out_data == place ? 0 : value_bytes;
+    return rc;
+}
+
+static int
+counted_remove(struct store_table *table, const void *key, size_t key_bytes)
+{
+    count(0);
+    return meter.real->remove(table, key, key_bytes);
+}
+
+static int
+counted_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    count(0);
+    return meter.real->cursor_next(cursor, out_key, out_value);
+}
+
+static void
+attach_meter(struct store_table *table)
+{
+    meter.real = table->ops;
+    meter.ops = *table->ops;
+    meter.ops.get = counted_get;
+    meter.ops.put = counted_put;
+    meter.ops.edit = counted_edit;
+    meter.ops.remove = counted_remove;
+    meter.ops.cursor_next = counted_next;
+    table->ops = &meter.ops;
+    meter.bytes = 0;
+    meter.peak_bytes = arena_used_bytes(meter.arena);
+}
+
+/* ---- data ---- */
+
+__attribute__((format(printf, 2, 3))) static void
+put(struct bench *bench, const char *format, ...)
+{
+    char line[128];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    assert_int_not_equal(bench_call(bench, line, false)[0], '-');
+}
+
+static bool
+names(const char *line, char key)
+{
+    const char word[] = {' ', key, 0};
+    for (const char *at = line; (at = strstr(at, word)); at++)
+        if (at[2] == ' ' || at[2] == 0)
+            return true;
+    return false;
+}
+
+/* Only the keys that @line names, which keeps the test quick. */
+static void
+fill(struct bench *bench, const char *line, unsigned size)
+{
+    static const struct {
+        char key;
+        const char *before, *between, *after; /* around the number, which may stand twice */
+    } kinds[] = {{'l', "rpush l m", NULL, ""},     {'h', "hset h m", NULL, " 1"},
+                 {'s', "sadd s m", NULL, ""},      {'t', "sadd t m", NULL, "0"},
+                 {'z', "zadd z 0 m", NULL, ""},    {'y', "zadd y ", " m", ""},
+                 {'g', "geoadd g 1 1.", " m", ""}, {'x', "xadd x ", NULL, "-0 f v"},
+                 {'p', "pfadd p m", NULL, ""},     {'q', "pfadd q m", NULL, ""}};
+    bool has_key = false;
+    put(bench, "rpush extended 1");
+    for (size_t k = 0; k < BASE_COUNT_OF(kinds); k++) {
+        /* A HyperLogLog is dense, and so of constant size, only from a few thousand on. */
+        unsigned wanted = strchr("pq", kinds[k].key) ? 2000 + size : size;
+        for (unsigned i = 1; i <= wanted && names(line, kinds[k].key); i++, has_key = true) {
+            if (kinds[k].between)
+                put(bench, "%s%u%s%u", kinds[k].before, i, kinds[k].between, i);
+            else
+                put(bench, "%s%u%s", kinds[k].before, i, kinds[k].after);
+        }
+    }
+    if (names(line, 'x')) {
+        put(bench, "xgroup create x c 0");
+        put(bench, "xreadgroup group c me streams x >");
+    }
+    for (const char *key = "be"; *key; key++) {
+        if (!names(line, *key))
+            continue;
+        put(bench, "setrange %c %u x", *key, size * STRING_BYTES_PER_ELEMENT);
+        put(bench, "append %c x", *key); /* growth is amortised, so it has begun */
+        put(bench, "expire %c 5000", *key);
+        has_key = true;
+    }
+    for (unsigned i = 1; i <= size && !has_key; i++)
+        put(bench, "set k%u v", i);
+}
+
+static struct kv_arg
+word(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+static uint32_t
+split(const char *line, struct kv_arg *argv)
+{
+    static uint8_t payload[] = {0, 1, 'v', RDB_VERSION_WRITTEN, 0, 0, 0, 0, 0, 0, 0, 0, 0};
+    uint32_t argc = 0;
+    wire_store(payload + 5, rdb_crc64(0, payload, 5), 8);
+    for (; *line; line += *line == ' ') {
+        struct kv_arg arg = {(const uint8_t *)line, strcspn(line, " ")};
+        line += arg.count;
+        argv[argc++] = kv_exec_is(arg, "payload") ? (struct kv_arg){payload, sizeof payload} : arg;
+    }
+    return argc;
+}
+
+/* ---- running ---- */
+
+struct cost {
+    uint64_t bytes, memory_bytes;
+};
+
+static void
+resolve(struct bench *bench, struct wire_writer *batch)
+{
+    const struct replica_resolver_ops *ops = kv_machine_ops.resolver;
+    struct wire_writer entry = {0};
+    struct replica_command command = {.time_ms = bench->time_ms,
+                                      .data = bytes_borrow(batch->data, batch->count),
+                                      .edition = KV_EDITION};
+    ops->begin(bench->machine);
+    (void)ops->resolve(bench->machine, &command, REPLICA_RESOLVE_NEEDED | REPLICA_RESOLVE_LONG,
+                       &entry);
+    ops->end(bench->machine);
+    wire_writer_deinit(batch);
+    *batch = entry;
+}
+
+static void
+build(struct bench *bench, const char *line, enum way way, struct wire_writer *batch)
+{
+    struct kv_arg argv[20] = {
+        word("eval"),
+        word("local r = redis.pcall(unpack(ARGV)) for i = 1, 7 do redis.pcall(unpack(ARGV)) end "
+             "return type(r) == 'table' and r.err and r"),
+        word("0")};
+    uint32_t argc = split(line, argv + 3);
+    kv_batch_begin(batch, &bench->limits);
+    kv_batch_require(batch, KV_EDITION);
+    if (way == IN_SCRIPT)
+        kv_batch_add_in(batch, (struct kv_context){0}, argv, 3 + argc);
+    for (unsigned i = 0; i < (way == ALONE ? 1 : way == IN_MULTI ? REPEATS : 0); i++)
+        kv_batch_add(batch, argv + 3, argc);
+}
+
+static struct cost
+measure(const char *line, enum way way, unsigned size)
+{
+    struct bench bench = bench_open(NULL);
+    struct store_table *table = kv_machine_keys(bench.machine)->table;
+    struct wire_writer batch = {0};
+    fill(&bench, line, size);
+    wire_writer_deinit(&bench.reply);
+    build(&bench, "dbsize", IN_SCRIPT, &batch);
+    resolve(&bench, &batch); /* this opens Lua */
+    uint32_t checksum = kv_machine_checksum(bench.machine);
+    size_t used_bytes = arena_used_bytes(meter.arena);
+    build(&bench, line, way, &batch);
+    attach_meter(table);
+    if (way == IN_SCRIPT) {
+        resolve(&bench, &batch);
+        table->ops = meter.real;
+        assert_int_equal(kv_machine_checksum(bench.machine), checksum);
+        table->ops = &meter.ops;
+    }
+    bench_run(&bench, &batch, false);
+    count(0);
+    if (bench.reply.data[0] == '-' && !strstr((const char *)bench.reply.data, "not allowed from"))
+        fail_msg("%s: %s", line, bench.reply.data);
+    table->ops = meter.real;
+    wire_writer_deinit(&batch);
+    bench_close(&bench);
+    return (struct cost){meter.bytes, meter.peak_bytes - used_bytes};
+}
+
+static bool
+is_within(uint64_t small, uint64_t large, bool is_linear)
+{
+    /* The slack covers the garbage that each batch collects, pages that split, and the lookup
+     * cache that a table of some size gets. */
+    return large <= small * (is_linear ? 24 : 3) + (40u << 10);
+}
+
+static void
+costs_grow_as_documented(void **state)
+{
+    static const char *const ways[] = {"alone", "in MULTI", "in a script"};
+    unsigned fault_count = 0;
+    for (const struct row *row = rows; row < rows + BASE_COUNT_OF(rows); row++) {
+        for (enum way way = ALONE; way <= IN_SCRIPT; way++) {
+            struct cost small = measure(row->line, way, SIZE);
+            struct cost large = measure(row->line, way, 10 * SIZE);
+            bool is_linear = row->growth == LINEAR || (row->growth == MOVES && way == IN_SCRIPT);
+            if (is_within(small.bytes, large.bytes, is_linear) &&
+                is_within(small.memory_bytes, large.memory_bytes, is_linear))
+                continue;
+            print_error("%s, %s: work %ju and %ju, memory %ju and %ju\n", row->line, ways[way],
+                        (uintmax_t)small.bytes, (uintmax_t)large.bytes,
+                        (uintmax_t)small.memory_bytes, (uintmax_t)large.memory_bytes);
+            fault_count++;
+        }
+    }
+    assert_int_equal(fault_count, 0);
+}
+
+/* Scripts and functions cost what their commands do. */
+static void
+every_command_has_a_row(void **state)
+{
+    for (size_t i = 0; i < kv_data_command_count; i++) {
+        const struct kv_command *command = &kv_data_commands[i];
+        bool found = command->script;
+        for (const struct row *row = rows; row < rows + BASE_COUNT_OF(rows); row++)
+            found |= strcspn(row->line, " ") == strlen(command->name) &&
+                     strncmp(row->line, command->name, strlen(command->name)) == 0;
+        if (!found)
+            fail_msg("%s has no row", command->name);
+    }
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_has_a_row),
+                                       cmocka_unit_test(costs_grow_as_documented)};
+    uint8_t *map = mmap(NULL, 2 * ARENA_REGION_BYTES, PROT_READ | PROT_WRITE,
+                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (map == MAP_FAILED)
+        return 77;
+    meter.arena = arena_init(map + -(uintptr_t)map % ARENA_REGION_BYTES, (size_t)1 << 30);
+    mem_arena_set_current(meter.arena);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
