@@ -10,7 +10,7 @@ app_sources = app_flag_sources + files(
   'dev_node.c', 'dev_screen.c', 'dev_status.c', 'main.c', 'notify.c', 'nodes.c', 'output.c', 'tell.c', 'world.c')
 app_sources += files('cmd_key.c', 'nodes_access.c')
 app_sources += files('cluster_map.c', 'cluster_rebalance.c')
-app_sources += files('cmd_relay.c')
+app_sources += files('cmd_relay.c', 'snapshot_fit.c')
 app_sources += files('log_check.c')
 app_sources += files('serve_resources.c')
 app_sources += files('cmd_completion.c', 'cmd_config.c')

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "app/serve_access.h"
+#include "core/process/limits.h"
 #include "kv/route.h"
 #include "kv/server/pubsub.h"
 #include "net/addr.h"
@@ -17,6 +18,8 @@
 #define KIB ((uint64_t)1 << 10)
 #define MIB ((uint64_t)1 << 20)
 #define GIB ((uint64_t)1 << 30)
+/* The largest value in one command, which must fit a log entry. */
+#define SET_VALUE_BYTES_MAX (62 * MIB)
 #define FIELD(member) FLAGS_FIELD(struct serve_config, member)
 
 static int
@@ -205,12 +208,13 @@ static const struct flags_row rows[] = {
     SERVE_ACCESS_ROWS,
     {"key-bytes-max", "BYTES", "64K", "The longest key that this node's clients may use.",
      flags_parse_bytes, FIELD(node.limits.key_bytes_max), 1, 64 * KIB},
-    {"value-bytes-max", "BYTES", "16M",
-     "The longest value that this node's clients may write. Raising it also raises "
-     "--command-bytes-max and --query-bytes-max, unless they are set. If they are set lower, they "
-     "lower the default.",
-     parse_value_limit, FIELD(node.limits.value_bytes_max), 1, 62 * MIB,
-     .notes = "Range: 1 to 62M."},
+    {"value-bytes-max", "BYTES", "511M",
+     "The longest value that this node's clients may write. --command-bytes-max and "
+     "--query-bytes-max follow it up to 62M, unless they are set. If they are set lower, they "
+     "lower the default, and so does a memory limit, to a sixteenth of it but not below 16M.",
+     parse_value_limit, FIELD(node.limits.value_bytes_max), 1, 511 * MIB,
+     .notes = "Range: 1 to 511M. A string above 62M is written and read in parts, as with SETBIT, "
+              "APPEND and GETRANGE."},
     {"reply-bytes-max", "BYTES", "64M",
      "The longest reply to this node's clients; a longer one becomes an error.", flags_parse_bytes,
      FIELD(node.limits.reply_bytes_max), KIB, GIB, .live = true},
@@ -475,7 +479,9 @@ check_self(const struct serve_config *config, char out_why[256])
 static uint64_t
 largest_set_bytes(const struct kv_node_options *node)
 {
-    return node->limits.key_bytes_max + node->limits.value_bytes_max + KIB;
+    uint64_t value_bytes = node->limits.value_bytes_max;
+    return node->limits.key_bytes_max + KIB +
+           (value_bytes < SET_VALUE_BYTES_MAX ? value_bytes : SET_VALUE_BYTES_MAX);
 }
 
 static int
@@ -544,10 +550,19 @@ static int (*const checks[])(const struct serve_config *config, char out_why[256
 static void
 fit_value_limit(struct kv_node_options *node, uint64_t room_bytes)
 {
-    uint64_t largest = largest_set_bytes(node), value_bytes = node->limits.value_bytes_max;
-    if (room_bytes < largest)
+    uint64_t rest_bytes = node->limits.key_bytes_max + KIB;
+    if (room_bytes < largest_set_bytes(node))
         node->limits.value_bytes_max =
-            largest - room_bytes < value_bytes - MIB ? value_bytes - (largest - room_bytes) : MIB;
+            room_bytes > rest_bytes + MIB ? room_bytes - rest_bytes : MIB;
+}
+
+/* A node may hold several copies of a value for a moment. */
+static void
+fit_to_memory(struct kv_node_options *node)
+{
+    uint64_t share_bytes = limits_memory() / 16;
+    if (share_bytes > 0 && share_bytes < node->limits.value_bytes_max)
+        node->limits.value_bytes_max = share_bytes > 16 * MIB ? share_bytes : 16 * MIB;
 }
 
 /* Fill the fields that follow from others. */
@@ -557,9 +572,11 @@ derive(struct serve_config *config)
     struct kv_node_options *node = &config->node, defaults;
     kv_node_options_init(&defaults);
     if (!config->has_value_limit) {
+        fit_to_memory(node);
         if (node->replica.command_bytes_max != defaults.replica.command_bytes_max)
             fit_value_limit(node, node->replica.command_bytes_max);
-        fit_value_limit(node, node->query_bytes_max);
+        if (node->query_bytes_max != defaults.query_bytes_max)
+            fit_value_limit(node, node->query_bytes_max);
     }
     uint64_t largest = largest_set_bytes(node);
     if (node->replica.command_bytes_max == defaults.replica.command_bytes_max &&

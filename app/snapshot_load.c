@@ -284,6 +284,8 @@ snapshot_load(const struct snapshot_load *load, struct kv_import *import, char o
     if (rc == 0 && !load->replace)
         rc = check_empty(&loader, out_why);
     if (rc == 0)
+        rc = snapshot_check_fit(load, out_why);
+    if (rc == 0)
         rc = send_file(&loader, import, out_why);
     if (loader.client)
         kv_client_close(loader.client);

@@ -94,6 +94,7 @@ open_face(struct kv_node *node, char out_why[512])
                                    .keepalive_ns = options->keepalive_ns,
                                    .client_count_max = options->client_count_max,
                                    .query_bytes_max = options->query_bytes_max,
+                                   .command_bytes_max = options->replica.command_bytes_max,
                                    .advertised =
                                        !options->route_keys || options->replica.group_count <= 1,
                                    .allow_plaintext = options->allow_plaintext};

@@ -14,6 +14,8 @@
 /* A server executes a command in one step, and other clients wait meanwhile. */
 #define COMMAND_BYTES ((size_t)256 << 10)
 #define COMMAND_ARGUMENTS 2048u
+/* A longer string is written in parts. */
+#define STRING_BYTES_MAX ((size_t)4 << 20)
 
 /* A command under construction. Arguments are copied, because cursors reuse their buffers. */
 struct builder {
@@ -95,7 +97,9 @@ kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command
     struct keyspace_entry entry;
     if (!kv_keyspace_get(keys, key, &entry))
         return true;
-    if (entry.type == KV_STRING) {
+    if (entry.type == KV_STRING && entry.value_bytes > STRING_BYTES_MAX) {
+        writer.stopped = true;
+    } else if (entry.type == KV_STRING) {
         begin(&builder, "SET");
         add(&builder, (struct kv_arg){entry.value, entry.value_bytes});
         if (entry.expiry_ms)
@@ -115,6 +119,20 @@ kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command
     builder_deinit(&builder);
     kv_keyspace_entry_deinit(&entry);
     return is_small;
+}
+
+/* The last part comes first, so that the string is allocated once. */
+static void
+put_parts(struct builder *builder, struct kv_arg string)
+{
+    for (size_t end = string.count; end > 0 && !builder->stopped;) {
+        size_t offset = end > COMMAND_BYTES ? end - COMMAND_BYTES : 0;
+        begin(builder, "SETRANGE");
+        add_words(builder, "%zu", offset);
+        add(builder, (struct kv_arg){string.data + offset, end - offset});
+        finish(builder);
+        end = offset;
+    }
 }
 
 static void
@@ -246,7 +264,9 @@ kv_commands_of_large(struct keyspace *keys, struct kv_arg key, struct kv_command
         return;
     begin(&builder, "DEL");
     finish(&builder);
-    if (entry.type == KV_STREAM)
+    if (entry.type == KV_STRING)
+        put_parts(&builder, (struct kv_arg){entry.value, entry.value_bytes});
+    else if (entry.type == KV_STREAM)
         put_stream(&builder, keys);
     else
         put_elements(&builder, keys, entry.type);

@@ -12,9 +12,9 @@ struct kv_command_sink {
 };
 
 /* kv_commands_of_small - one command, which is safe to repeat. **Returns** false, without a
- * command, for a collection that is too large for that. */
+ * command, for a value that is too large for that. */
 bool kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command_sink *sink);
-/* kv_commands_of_large - a series of commands of moderate size, for a collection. After a failure
+/* kv_commands_of_large - a series of commands of moderate size, for any value. After a failure
  * the whole series must be repeated. */
 void kv_commands_of_large(struct keyspace *keys, struct kv_arg key, struct kv_command_sink *sink);
 

@@ -55,7 +55,7 @@
  * before it) spoils it, and EXEC refuses.
  * Its bytes count as query_bytes of the face.
  */
-#define KV_CONN_MULTI_COMMANDS 65536u
+#define KV_CONN_MULTI_COMMANDS (1u << 20)
 struct kv_conn_multi {
     bool open, spoilt;
     bool write;            /* there is a WRITE among the commands */

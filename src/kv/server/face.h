@@ -72,8 +72,9 @@ struct kv_face_options {
     struct kv_long_reads *long_reads; /* borrowed; NULL: the replica answers every read */
     struct kv_shortage *shortage;     /* borrowed; NULL: writes are never refused for room */
     uint64_t query_bytes_max;
-    bool advertised;      /* SKEIN LEADER names the leader: every key is its group's */
-    bool allow_plaintext; /* peers that are not on loopback may be added */
+    uint64_t command_bytes_max; /* the replica's, for INFO */
+    bool advertised;            /* SKEIN LEADER names the leader: every key is its group's */
+    bool allow_plaintext;       /* peers that are not on loopback may be added */
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
     struct kv_guard *guard;      /* kv/server/guard.h; NULL: there are no roles */

@@ -226,10 +226,15 @@ count_body(struct fake *fake)
     struct wire_writer request = {0};
     size_t count, aborts = 0;
     int handle = fake_connect(fake);
-    wire_put_raw(&request, "multi\r\n", 7);
-    for (uint32_t i = 0; i <= KV_CONN_MULTI_COMMANDS; i++)
-        wire_put_raw(&request, "get a\r\n", 7);
-    wire_put_raw(&request, "exec\r\n", 6);
+    char ok[5];
+    CHECK(&fake->check, skein_socket_send(handle, "multi\r\n", 7, fake_soon()) == 0);
+    CHECK(&fake->check, skein_socket_recv(handle, ok, sizeof ok, fake_soon()) == sizeof ok);
+    /* The replies to a million commands would not fit the socket. */
+    struct kv_conn_multi *multi = &LIST_ENTRY(fake->face->conns.prev, struct kv_conn, link)->multi;
+    kv_batch_begin(&multi->batch, &fake->face->options.limits);
+    fake->face->query_bytes += multi->batch.count;
+    multi->count = KV_CONN_MULTI_COMMANDS - 1;
+    wire_put_raw(&request, "get a\r\nget a\r\nexec\r\n", 20);
     CHECK(&fake->check, skein_socket_send(handle, request.data, request.count, fake_soon()) == 0);
     CHECK(&fake->check, skein_socket_shutdown(handle) == 0);
     char *got = fake_read_all(handle, &count);

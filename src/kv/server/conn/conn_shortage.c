@@ -7,6 +7,8 @@
 
 /* What the log and the table add to a command. */
 #define OVERHEAD_BYTES 128u
+/* Assumed for a result of unknown size. More would make every such command measure the room. */
+#define AMPLIFIED_BYTES (UINT64_C(16) << 20)
 
 /* A script may write anything. */
 static bool
@@ -31,7 +33,7 @@ amplified_bytes(const char *name, const struct kv_arg *argv, uint64_t bytes_max)
     }
     bool amplifies = strncmp(name, "bit", 3) == 0 || strcmp(name, "copy") == 0 ||
                      strcmp(name, "sort") == 0 || strstr(name, "store");
-    return amplifies ? bytes_max : 0;
+    return !amplifies ? 0 : bytes_max < AMPLIFIED_BYTES ? bytes_max : AMPLIFIED_BYTES;
 }
 
 bool

@@ -9,20 +9,27 @@
 #include "kv/server/local.h"
 #include "skein/error.h"
 
-#define KEYS_MAX 64u
+/* A guard has two arguments for each. */
+#define KEYS_MAX (KV_ARGC_MAX / 4)
+/* What a key takes beside its bytes, in a guard and here. */
+#define KEY_FRAME_BYTES 64u
 /* "$16\r\n", the digest, "\r\n". */
 #define DIGEST_REPLY_BYTES (KV_DIGEST_BYTES + 7u)
 /* ":1\r\n" */
 #define ANSWER_BYTES 4u
 
+struct watched {
+    struct bytes key;
+    uint8_t digest[KV_DIGEST_BYTES + 1]; /* and the database */
+};
+
 struct kv_conn_watch {
     struct kv_slots slots;
-    uint32_t count;
     bool changed; /* seen by one of the connection's own commands */
-    struct {
-        struct bytes key;
-        uint8_t digest[KV_DIGEST_BYTES + 1]; /* and the database */
-    } keys[KEYS_MAX];
+    uint64_t bytes;
+    struct watched *keys;
+    uint32_t count, capacity;
+    uint32_t *index; /* an open-addressed table of twice the capacity: 1 + a place in keys, or 0 */
 };
 
 static const struct kv_arg guard_name = {(const uint8_t *)"\0", 1};
@@ -31,10 +38,13 @@ void
 kv_conn_unwatch(struct kv_conn *conn)
 {
     struct kv_conn_watch *watch = conn->watch;
-    for (uint32_t i = 0; watch && i < watch->count; i++) {
-        conn->face->query_bytes -= watch->keys[i].key.count;
+    if (!watch)
+        return;
+    conn->face->query_bytes -= watch->bytes;
+    for (uint32_t i = 0; i < watch->count; i++)
         bytes_unref(&watch->keys[i].key);
-    }
+    mem_free(watch->keys);
+    mem_free(watch->index);
     mem_free(watch);
     conn->watch = NULL;
 }
@@ -62,13 +72,16 @@ void
 kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, uint8_t mode)
 {
     const struct kv_conn_watch *watch = conn->watch;
-    struct kv_arg argv[2 + 2 * KEYS_MAX] = {guard_name, {&mode, 1}};
+    struct kv_arg *argv = mem_alloc((2 + 2 * (size_t)watch->count) * sizeof(*argv));
+    argv[0] = guard_name;
+    argv[1] = (struct kv_arg){&mode, 1};
     for (uint32_t i = 0; i < watch->count; i++) {
         argv[2 + 2 * i] = (struct kv_arg){watch->keys[i].key.data, watch->keys[i].key.count};
         const uint8_t *digest = watch->keys[i].digest;
         argv[3 + 2 * i] = (struct kv_arg){digest, KV_DIGEST_BYTES + (digest[KV_DIGEST_BYTES] != 0)};
     }
     kv_batch_add(batch, argv, 2 + 2 * watch->count);
+    mem_free(argv);
 }
 
 static bool
@@ -102,15 +115,50 @@ kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
     return true;
 }
 
-static bool
-is_watched(const struct kv_conn_watch *watch, uint8_t db, const struct kv_arg *key)
+/* The slot of the index that has @key, or the free one where it belongs. */
+static uint32_t *
+slot_of(const struct kv_conn_watch *watch, uint8_t db, struct kv_arg key)
 {
-    for (uint32_t i = 0; i < watch->count; i++)
-        if (watch->keys[i].digest[KV_DIGEST_BYTES] == db &&
-            watch->keys[i].key.count == key->count &&
-            (key->count == 0 || memcmp(watch->keys[i].key.data, key->data, key->count) == 0))
-            return true;
-    return false;
+    for (uint64_t at = kv_keyspace_hash(key) + db;; at++) {
+        uint32_t *slot = &watch->index[at % (2 * (uint64_t)watch->capacity)];
+        const struct watched *one = *slot ? &watch->keys[*slot - 1] : NULL;
+        if (!one || (one->digest[KV_DIGEST_BYTES] == db && one->key.count == key.count &&
+                     (key.count == 0 || memcmp(one->key.data, key.data, key.count) == 0)))
+            return slot;
+    }
+}
+
+static void
+grow(struct kv_conn_watch *watch)
+{
+    watch->capacity = watch->capacity ? 2 * watch->capacity : 4;
+    watch->keys = mem_realloc(watch->keys, watch->capacity * sizeof(*watch->keys));
+    mem_free(watch->index);
+    watch->index = mem_zalloc(2 * (size_t)watch->capacity * sizeof(*watch->index));
+    for (uint32_t i = 0; i < watch->count; i++) {
+        const struct watched *one = &watch->keys[i];
+        *slot_of(watch, one->digest[KV_DIGEST_BYTES],
+                 (struct kv_arg){one->key.data, one->key.count}) = i + 1;
+    }
+}
+
+/* A key that is watched already keeps its earlier digest. */
+static void
+remember(struct kv_conn *conn, struct kv_arg key, const uint8_t *digest)
+{
+    struct kv_conn_watch *watch = conn->watch;
+    if (watch->count == watch->capacity)
+        grow(watch);
+    uint32_t *slot = slot_of(watch, conn->db, key);
+    if (*slot)
+        return;
+    struct watched *one = &watch->keys[watch->count];
+    *slot = ++watch->count;
+    one->key = bytes_copy(key.data, key.count);
+    memcpy(one->digest, digest, KV_DIGEST_BYTES);
+    one->digest[KV_DIGEST_BYTES] = conn->db;
+    watch->bytes += key.count + KEY_FRAME_BYTES;
+    conn->face->query_bytes += key.count + KEY_FRAME_BYTES;
 }
 
 /* Pruning has extended every partition that is no group of the root. */
@@ -129,11 +177,14 @@ ask(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys, uint
     struct bytes *out_reply)
 {
     static const uint8_t mode = KV_GUARD_DIGEST;
-    struct kv_arg argv[2 + KEYS_MAX] = {guard_name, {&mode, 1}};
+    struct kv_arg *argv = mem_alloc((2 + (size_t)count) * sizeof(*argv));
     struct wire_writer out = {0};
+    argv[0] = guard_name;
+    argv[1] = (struct kv_arg){&mode, 1};
     memcpy(argv + 2, keys, count * sizeof(*keys));
     kv_batch_begin(&out, &conn->face->options.limits);
     kv_batch_add_in(&out, kv_conn_context(conn), argv, 2 + count);
+    mem_free(argv);
     /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
      */
     bool extends =
@@ -156,35 +207,41 @@ static bool
 has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
 {
     const struct kv_face_options *options = &conn->face->options;
-    uint64_t bytes = conn->face->query_bytes;
+    uint64_t bytes = 0, held_bytes = conn->watch ? conn->watch->bytes : 0;
+    if (count > KEYS_MAX - (conn->watch ? conn->watch->count : 0)) {
+        kv_reply_errorf(conn_buffer_out(conn), "ERR at most %u keys can be watched", KEYS_MAX);
+        return false;
+    }
     for (uint32_t i = 0; i < count; i++) {
-        bytes += keys[i].count;
+        bytes += keys[i].count + KEY_FRAME_BYTES;
         if (keys[i].count <= KV_KEY_BYTES_MAX)
             continue;
         kv_reply_errorf(conn_buffer_out(conn), "ERR a key has at most %u bytes", KV_KEY_BYTES_MAX);
         return false;
     }
-    if (bytes <= options->query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
-        return true;
-    kv_reply_error(conn_buffer_out(conn),
-                   "ERR the memory of this node for unfinished commands is used up");
-    return false;
+    const char *why = NULL;
+    if (conn->face->query_bytes + bytes > options->query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
+        why = "ERR the memory of this node for unfinished commands is used up";
+    else if (held_bytes + bytes > options->query_bytes_max)
+        why = "ERR the watched keys are larger than a command may be (--query-bytes-max)";
+    if (why)
+        kv_reply_error(conn_buffer_out(conn), why);
+    return !why;
 }
 
 void
 kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
     struct bytes reply = {0};
-    uint32_t count = argc - 1, before = conn->watch ? conn->watch->count : 0;
+    uint32_t count = argc - 1;
     struct kv_slots slots = kv_conn_watched_slots(conn);
     for (uint32_t i = 1; i < argc; i++)
         slots = kv_slots_join(slots, kv_slots_of(argv[i]));
     bool apart = !kv_layout_find(conn->face->layout, slots);
-    if (conn->multi.open || apart || count > KEYS_MAX - before) {
+    if (conn->multi.open || apart) {
         kv_reply_error(conn_buffer_out(conn), conn->multi.open
                                                   ? "ERR WATCH inside MULTI is not allowed"
-                                              : apart ? KV_REPLY_CROSSSLOT
-                                                      : "ERR at most 64 keys can be watched");
+                                                  : KV_REPLY_CROSSSLOT);
         return;
     }
     const struct kv_arg guard = {(const uint8_t *)"", 1};
@@ -197,18 +254,10 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     }
     if (!conn->watch)
         conn->watch = mem_zalloc(sizeof(*conn->watch));
-    struct kv_conn_watch *watch = conn->watch;
-    watch->slots = slots;
+    conn->watch->slots = slots;
     const uint8_t *digests = reply.data + reply.count - count * DIGEST_REPLY_BYTES;
-    for (uint32_t i = 0; i < count; i++) {
-        if (is_watched(watch, conn->db, &argv[1 + i]))
-            continue;
-        watch->keys[watch->count].key = bytes_copy(argv[1 + i].data, argv[1 + i].count);
-        conn->face->query_bytes += argv[1 + i].count;
-        watch->keys[watch->count].digest[KV_DIGEST_BYTES] = conn->db;
-        memcpy(watch->keys[watch->count++].digest, digests + i * DIGEST_REPLY_BYTES + 5,
-               KV_DIGEST_BYTES);
-    }
+    for (uint32_t i = 0; i < count; i++)
+        remember(conn, argv[1 + i], digests + i * DIGEST_REPLY_BYTES + 5);
     bytes_unref(&reply);
     kv_reply_simple(conn_buffer_out(conn), "OK");
 }

@@ -454,6 +454,12 @@ info_skein(struct wire_writer *text, const struct view *view)
     if (view->face->group_count > 1)
         skein_groups(text, view);
     skein_partitions(text, view);
+    const struct kv_face_options *options = &view->face->options;
+    kv_local_printf(text,
+                    "key_bytes_max:%" PRIu64 "\r\nvalue_bytes_max:%" PRIu64
+                    "\r\ncommand_bytes_max:%" PRIu64 "\r\nkeys_on_disk:%d\r\n",
+                    options->limits.key_bytes_max, options->limits.value_bytes_max,
+                    options->command_bytes_max, view->machine.on_disk);
     kv_local_printf(
         text, "keys:%" PRIu64 "\r\nkeys_expiring:%" PRIu64 "\r\ncommands_applied:%" PRIu64 "\r\n",
         view->machine.key_count, view->machine.expiring_key_count, view->machine.commands_total);
