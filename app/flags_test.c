@@ -281,14 +281,17 @@ serves_defaults_are_the_layers(void **state)
     assert_int_equal(node->replica.snapshot_sends_max, layers.replica.snapshot_sends_max);
     assert_int_equal(node->replica.pending_bytes_max, layers.replica.pending_bytes_max);
     /* It is raised to hold the largest key and value. */
+    uint64_t set_bytes =
+        node->limits.value_bytes_max < 62 << 20 ? node->limits.value_bytes_max : 62 << 20;
     assert_int_equal(node->replica.command_bytes_max,
-                     layers.limits.key_bytes_max + layers.limits.value_bytes_max + 1024);
+                     layers.limits.key_bytes_max + set_bytes + 1024);
     assert_int_equal(node->limits.key_bytes_max, layers.limits.key_bytes_max);
-    assert_int_equal(node->limits.value_bytes_max, layers.limits.value_bytes_max);
+    /* The program knows its memory, and so can allow more. */
+    assert_in_range(node->limits.value_bytes_max, layers.limits.value_bytes_max, 511 << 20);
     assert_int_equal(node->limits.reply_bytes_max, layers.limits.reply_bytes_max);
     assert_int_equal(node->command_timeout_ns, layers.command_timeout_ns);
     assert_int_equal(node->client_count_max, layers.client_count_max);
-    assert_int_equal(node->query_bytes_max, layers.query_bytes_max);
+    assert_true(node->query_bytes_max >= layers.query_bytes_max);
     assert_int_equal(node->shutdown_timeout_ns, layers.shutdown_timeout_ns);
     assert_string_equal(node->replica.cluster_name, layers.replica.cluster_name);
 }

@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "app/snapshot_rdb.h"
+#include "kv/backup/checkpoint_scan.h"
 #include "kv/backup/commands.h"
+#include "kv/machine/tree.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -108,20 +110,19 @@ measure_key(struct fitting *fitting, struct keyspace *keys, struct kv_arg key)
     return bytes;
 }
 
-static void
-subtract_row(void *bytes, struct kv_arg name, struct kv_arg value)
-{
-    *(uint64_t *)bytes -= name.count + value.count + ROW_BYTES_MIN;
-}
-
-/* The table holds one key, and the libraries of functions. */
+/* It errs on the low side. */
 static uint64_t
-memory_of(struct keyspace *keys)
+memory_of(struct keyspace *keys, struct kv_arg key)
 {
-    struct store_stats stats;
-    keys->table->ops->stats(keys->table, &stats);
-    uint64_t bytes = stats.data_bytes + stats.key_count * ROW_BYTES_MIN;
-    kv_keyspace_meta_each(keys, (struct kv_arg){0}, subtract_row, &bytes);
+    struct keyspace_entry entry = {0};
+    struct kv_object object;
+    (void)kv_keyspace_get(keys, key, &entry);
+    uint64_t bytes = key.count + entry.value_bytes + ROW_BYTES_MIN;
+    if (entry.type != KV_STRING && kv_object_open(&object, keys, key, entry.type)) {
+        bytes += kv_object_bytes(&object);
+        kv_object_close(&object);
+    }
+    kv_keyspace_entry_deinit(&entry);
     return bytes;
 }
 
@@ -150,7 +151,7 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     struct fitting *fitting = BASE_CONTAINER_OF(visitor, struct fitting, visitor);
     const struct room *room = &fitting->room;
     uint64_t value_bytes = measure_key(fitting, keys, key);
-    fitting->memory_bytes += memory_of(keys);
+    fitting->memory_bytes += memory_of(keys, key);
     if (key.count > room->key_bytes)
         return refuse(fitting, keys, key, "has a name of", key.count, "--key-bytes-max",
                       room->key_bytes);
@@ -175,7 +176,10 @@ snapshot_check_fit(const struct snapshot_load *load, char out_why[512])
 {
     struct fitting fitting = {.visitor = {check_key}, .sink = {measure}, .room = ask_nodes(load)};
     struct kv_import import = {0};
-    int rc = snapshot_read_rdb(load->path, 1, &fitting.visitor, &import, out_why);
+    int rc = snapshot_is_rdb(load->path)
+                 ? snapshot_read_rdb(load->path, 1, &fitting.visitor, &import, out_why)
+                 : kv_checkpoint_scan(&import, load->path, skein_wall_ns() / 1000000,
+                                      &fitting.visitor, out_why);
     kv_import_close(&import);
     if (!fitting.why[0])
         return rc;

@@ -24,7 +24,7 @@
 #define LONG_READ_US 20000u
 /* Elements that trimming removes for the price of one, since it drops whole pages. */
 #define PAGE_ELEMENTS 16u
-#define LCS_CELLS_PER_US 32u
+#define LCS_CELLS_PER_US 64u
 #define SKETCH_ELEMENTS 64u
 /* No reply has room for more random elements. */
 #define DRAWS_MAX (KV_REPLY_BYTES_MAX / 6)
@@ -412,7 +412,8 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum reach 
 uint64_t
 kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
 {
-    if (argv[0].count == 3 && argc < MANY_ARGUMENTS) /* GET and SET need no lookup */
+    /* GET and SET need no lookup, but LCS does. */
+    if (argv[0].count == 3 && (argv[0].data[0] | 0x20) != 'l' && argc < MANY_ARGUMENTS)
         return 0;
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
