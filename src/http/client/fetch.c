@@ -258,7 +258,7 @@ skein_http_fetch(struct skein_http_client *client, const struct skein_http_reque
             break;
         rc = fetch_with_retries(origin, &hop, &x, deadline_ns);
         origin->use_count--;
-        if (rc < 0)
+        if (rc != 0)
             break;
         const char *location = count_max > 0 ? location_of(x) : NULL;
         if (!location) {

@@ -73,7 +73,7 @@ take_head(struct call *call, size_t bytes)
 {
     struct h1_exchange *h1 = &call->h1;
     struct skein_http_exchange *x = &h1->x;
-    struct h1_head head;
+    struct h1_head head = {0};
     char *text = h1_take_head(&call->conn, bytes);
     bool bodiless = x->is_head || is_tunnel(x);
     int rc = make_room_for_fields(x, text, bytes);
