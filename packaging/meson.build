@@ -42,8 +42,11 @@ foreach library : outside
 endforeach
 # The dynamic loader does not search other prefixes, so a program has to record where to look.
 rpath = prefix in ['/usr', '/usr/local'] ? [] : ['-Wl,-rpath,${libdir}']
+# Public functions take and return jansson's values, so their callers call jansson too.
+public_libraries = ['-pthread'] + (jansson.found() ? ['-ljansson'] : [])
 pkgconfig.generate(name: 'skein', extra_cflags: consumer_args,
-  libraries: ['-L${libdir}', '-lskein', '-pthread'] + rpath, libraries_private: direct_libraries,
+  libraries: ['-L${libdir}', '-lskein'] + public_libraries + rpath,
+  libraries_private: direct_libraries,
   description: 'Shard-per-core runtime, networking, messaging and Raft consensus')
 pkgconfig.generate(name: 'skein-sim', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-sim'],
@@ -60,6 +63,7 @@ cmake_values = {
   'VERSION': meson.project_version(),
   'SOVERSION': soversion,
   'CFLAGS': ';'.join(consumer_args),
+  'PUBLIC_LIBRARIES': ';'.join(public_libraries),
   'RUNTIME_LIBRARIES': ';'.join(runtime_libraries),
   'LIBDIR_TO_INCLUDEDIR': run_command('realpath', '-ms', '--relative-to', prefix / get_option('libdir'),
     prefix / get_option('includedir'), check: true).stdout().strip(),

@@ -2,7 +2,7 @@
 /*
  * A JSON service over HTTP on PostgreSQL, with a pool on each shard. Ends at SIGTERM or Ctrl-C.
  *
- *     cc notes.c -o notes $(pkg-config --cflags --libs skein jansson)
+ *     cc notes.c -o notes $(pkg-config --cflags --libs skein)
  *     DATABASE_URL=postgresql://app@localhost/app ./notes 127.0.0.1:8080 migrations
  *
  *     curl localhost:8080/notes --json '{"title": "milk", "body": "two litres"}'
