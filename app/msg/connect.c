@@ -306,6 +306,7 @@ close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
     report_count(stats->traffic.gap_count, "messages that the publisher dropped", "");
     report_count(stats->unmatched_count, "messages that had no receiver", "");
     report_count(report.unsent_count, "messages left unsent", "");
+    report_count(tool->back ? report.unread_count : 0, "messages that were not forwarded", "");
     report_count(pushes ? stats->unconfirmed_count : 0, "messages that may not have arrived", "");
     if (status == 0 && (tool->refused || (report.unsent_count > 0 && !tool->interrupted)))
         return 1;

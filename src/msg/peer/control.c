@@ -392,11 +392,7 @@ msg_control_start_heartbeats(struct msg_peer *peer)
 void
 msg_control_on_behind(struct msg_peer *peer)
 {
-    struct msg_control *control = &peer->control;
-    control->fell_behind = true;
-    if (control->is_busy || !control->takes_busy || control->heartbeat_ns == SKEIN_NEVER)
-        return;
-    control->is_busy = true;
+    peer->control.is_busy = true;
     msg_control_send_status(peer);
 }
 
@@ -475,8 +471,8 @@ msg_control_on_timer(void *arg)
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
         return;
     }
-    control->is_busy &= peer->paused || control->fell_behind;
-    control->fell_behind = false;
+    control->is_busy &= peer->paused || control->has_paused;
+    control->has_paused = false;
     if (!control->is_busy)
         msg_control_send_status(peer);
     bool expected = peer->extended ? !control->peer_is_busy : probe(peer);

@@ -25,7 +25,8 @@ void msg_control_on_drained(struct msg_peer *peer);
 /* msg_control_on_pong - a peer without the extensions has answered a probe. */
 void msg_control_on_pong(struct msg_peer *peer);
 
-/* msg_control_on_behind - the reader has waited long for the application. */
+/* msg_control_on_behind - the reader has waited long for the application, and the peer takes that.
+ */
 void msg_control_on_behind(struct msg_peer *peer);
 
 /* msg_control_on_eof - the peer has closed its side. Runs in the reader and may suspend. */

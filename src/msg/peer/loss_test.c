@@ -48,14 +48,16 @@ connect_sp(const char *url, uint8_t protocol)
 }
 
 static struct skein_stream *
-connect_zmtp_push(const char *url)
+connect_zmtp_push(const char *url, const void *frames, size_t frame_bytes)
 {
     static const uint8_t greeting[ZMTP_GREETING_BYTES] = {0xff, [9] = 0x7f, 3,   1,
                                                           'N',  'U',        'L', 'L'};
     static const char ready[] = "\4\x1a\5READY\x0bSocket-Type\0\0\0\4PUSH";
     struct skein_stream *stream = connect_raw(url);
     put(stream, greeting, sizeof(greeting));
-    put(stream, ready, sizeof(ready) - 1);
+    /* In one write, so that the connection is never quiet before the frames. */
+    struct iovec iov[] = {{(void *)ready, sizeof(ready) - 1}, {(void *)frames, frame_bytes}};
+    MUST_BE(skein_stream_writev(stream, iov, 2, msg_test_soon()), 0);
     skip_bytes(stream, sizeof(greeting) + sizeof(ready) - 1);
     return stream;
 }
@@ -69,11 +71,11 @@ a_backlog_is_not_probed(void)
                                         .heartbeat_timeout_ns = 60000 * MSG_TEST_MS,
                                         .peer_recv_bytes_max = 1};
     struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
-    struct skein_stream *push = connect_zmtp_push(msg_test_listen(pull, TCP, NULL));
     char jobs[COUNT][5], byte;
     for (size_t i = 0; i < COUNT; i++)
         memcpy(jobs[i], "\0\3job", sizeof(jobs[i]));
-    put(push, jobs, sizeof(jobs));
+    struct skein_stream *push =
+        connect_zmtp_push(msg_test_listen(pull, TCP, NULL), jobs, sizeof(jobs));
     MUST_BE(skein_stream_read(push, &byte, 1, skein_deadline_in(300 * MSG_TEST_MS)),
             -SKEIN_ETIMEDOUT);
     for (size_t i = 0; i < COUNT; i++)

@@ -57,7 +57,7 @@ struct msg_control {
     bool takes_shapes; /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
     bool takes_busy;   /* the peer accepts silence after STATUS_BUSY */
     bool is_busy;      /* this side has said that, and sends no heartbeats */
-    bool fell_behind;  /* since the last heartbeat, the reader had a long pause */
+    bool has_paused;   /* the reader, since the last heartbeat */
     bool peer_is_busy;
     bool status_due;    /* the writer sends a status frame first */
     bool farewell_sent; /* the socket is closing and nothing more will be queued */

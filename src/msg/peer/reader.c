@@ -159,12 +159,14 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
         replace_buffer(peer, unread_bytes(input)) < 0)
         return;
     peer->paused = true;
-    bool watched = peer->control.takes_busy && !peer->control.fell_behind;
+    bool watched = peer->control.takes_busy && !peer->control.is_busy &&
+                   peer->control.heartbeat_ns != SKEIN_NEVER;
     int rc = skein_wait(queue, watched ? msg_min(skein_coarse_now_ns() + BEHIND_NS, deadline_ns)
                                        : deadline_ns);
     if (rc == -SKEIN_ETIMEDOUT && watched)
         msg_control_on_behind(peer);
     peer->paused = false;
+    peer->control.has_paused = true;
     peer->control.silent_ns = 0;
     peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
     if (rc < 0 && rc != -SKEIN_ETIMEDOUT)
