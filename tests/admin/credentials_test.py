@@ -21,6 +21,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "cluster"))
 from store import Store
 
 SKEIN = os.path.abspath(sys.argv[1])
+HTTP_SERVER = os.path.abspath(sys.argv[2])
 DAY = 86400
 CA_CONFIG = """[ca]
 default_ca=x
@@ -127,6 +128,39 @@ class Secure(Cluster):
                 return secure.recv(64) == b"+OK\r\n"
         except OSError:
             return False
+
+
+def speaks_tls12(port):
+    old = context()
+    old.maximum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        with old.wrap_socket(socket.create_connection(("127.0.0.1", port), PATIENCE), server_hostname="127.0.0.1"):
+            return True
+    except OSError:
+        return False
+
+
+def http_servers():
+    """The HTTP port takes --allow-tls12, and skein_http_main follows the rules of the store's ports."""
+    write("ca.cnf", CA_CONFIG)
+    write("index", "")
+    write("trusted.pem", issue("ca", -DAY, 90 * DAY, authority=True))
+    issue("client", -DAY, 90 * DAY)
+    write("live.pem", issue("good", -DAY, 90 * DAY))
+    for flags in [], ["--allow-tls12"]:
+        node = Secure()
+        node.flags = ["--http-tls-cert=live.pem", "--http-tls-key=live.pem", *flags]
+        with node:
+            assert speaks_tls12(node.http_port) == bool(flags)
+    with open("server.log", "w", encoding="utf-8") as log, subprocess.Popen(
+            [HTTP_SERVER, "0", "live.pem", "live.pem"], stdout=subprocess.PIPE, stderr=log, text=True) as server:
+        try:
+            port = int(server.stdout.readline().split(":")[-1])
+            write("live.pem", issue("expired", -2 * DAY, -DAY))
+            until(lambda: "live.pem has expired" in pathlib.Path("server.log").read_text(), "it is refused")
+            assert presented(port) == "good"
+        finally:
+            server.terminate()
 
 
 def certificates():
@@ -271,6 +305,6 @@ if not shutil.which("openssl"):
     sys.exit(77)
 with tempfile.TemporaryDirectory() as folder:
     os.chdir(folder)
-    for case in sys.argv[2:]:
+    for case in sys.argv[3:]:
         globals()[case]()
         print("ok", case)

@@ -12,7 +12,7 @@ test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],
 test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suite: 'soak',
   timeout: 1800)
 test('admin/browser', find_program('browser_test.py'), args: skein_exe, suite: 'soak', timeout: 600)
-foreach case : ['certificates', 'users', 'logins', 'audits']
-  test('admin/credentials_' + case, find_program('credentials_test.py'), args: [skein_exe, case],
-    suite: ['program', 'long'], timeout: 600)
+foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']
+  test('admin/credentials_' + case, find_program('credentials_test.py'),
+    args: [skein_exe, http_examples['http_server'], case], suite: ['program', 'long'], timeout: 600)
 endforeach

@@ -4,6 +4,7 @@
 #include "http/url.h"
 #include "skein/dns.h"
 #include "skein/version.h"
+#include "skein/websocket.h"
 #include "tests/http/fixture.h"
 
 static int
@@ -327,6 +328,25 @@ proxy_exceptions(void)
     }
 }
 
+/* Our server takes whole URLs as a proxy does, and refuses CONNECT. */
+static void
+websocket_needs_a_tunnel(void)
+{
+    char why[SKEIN_WHY_BYTES] = "";
+    struct skein_http_request request = {.url = "http://far.test/", .out_why = why};
+    struct skein_http_exchange *x = NULL;
+    struct skein_ws *ws;
+    rig_start();
+    skein_http_client_close(rig.client);
+    rig.client_options.proxy = rig_url("");
+    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    rig.result = skein_http_fetch(rig.client, &request, &x, soon());
+    FINISH(x, 200, "hello");
+    request.url = "ws://far.test/";
+    EXPECT(skein_ws_connect(rig.client, &request, NULL, &ws, NULL, soon()) == -ECONNREFUSED);
+    EXPECT(strstr(why, "through the proxy: the proxy answers CONNECT with 501"));
+}
+
 static void
 silent_server(void)
 {
@@ -356,6 +376,7 @@ main(int argc, char **argv)
         {"long_and_folded_heads", long_and_folded_heads, ONLY_H1},
         {"user_agents", user_agents, 0},
         {"proxy_exceptions", proxy_exceptions, ON_KERNEL | ONLY_H1},
+        {"websocket_needs_a_tunnel", websocket_needs_a_tunnel, ONLY_H1 | IN_SIMULATOR},
         {"silent_server", silent_server, IN_SIMULATOR},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);

@@ -145,6 +145,38 @@ frozen_address_is_passed_over(void)
 }
 
 static void
+unreachable_address_leaves_time(void)
+{
+    const char *backends[] = {"10.0.0.1:8001", "10.0.0.1:8002"};
+    struct skein_endpoint endpoint = {.addr = {.ip = {[10] = 255, 255, 10, 0, 0, 1}, .port = 8001}};
+    struct skein_net_options net = {.backlog = 1};
+    struct skein_stream *queued[8];
+    size_t count = 0;
+    /* A listener with a full backlog drops further attempts to connect. */
+    int full = skein_net_listen(&endpoint, &net), rc = 0;
+    while (count < BASE_COUNT_OF(queued) &&
+           (rc = skein_stream_connect(&queued[count], &endpoint, NULL,
+                                      skein_deadline_in(SECOND))) == 0)
+        count++;
+    REQUIRE(full >= 0 && rc == -SKEIN_ETIMEDOUT);
+    struct skein_http_server *server = start_counting(backends[1], &rig.count);
+    rig.client_options.backends = backends;
+    rig.client_options.backend_count = 2;
+    rig_start();
+    for (int i = 0; i < 10; i++) {
+        struct skein_http_exchange *x = NULL;
+        rig.result =
+            skein_http_fetch(rig.client, &(struct skein_http_request){"POST", rig_url("/")}, &x,
+                             skein_deadline_in(3 * SECOND));
+        FINISH(x, 200, "");
+    }
+    while (count > 0)
+        skein_stream_close(queued[--count]);
+    skein_close(full);
+    skein_http_server_stop(server, 0);
+}
+
+static void
 addresses_of_a_name_share_the_load(void)
 {
     struct skein_dns_entry entries[] = {{"all.test", {.ip = {[10] = 255, 255, 127, 0, 0, 1}}},
@@ -328,6 +360,7 @@ main(int argc, char **argv)
         {"server_replaces_connections", server_replaces_connections, IN_SIMULATOR},
         {"callers_wait_for_a_stream", callers_wait_for_a_stream, IN_SIMULATOR},
         {"frozen_address_is_passed_over", frozen_address_is_passed_over, ONLY_H2 | IN_SIMULATOR},
+        {"unreachable_address_leaves_time", unreachable_address_leaves_time, IN_SIMULATOR},
         {"addresses_of_a_name_share_the_load", addresses_of_a_name_share_the_load, ON_KERNEL},
         {"recovery_after_a_long_outage", recovery_after_a_long_outage, IN_SIMULATOR},
         {"name_moves_and_its_server_fails", name_moves_and_its_server_fails, ONLY_H2 | ON_KERNEL},
