@@ -290,7 +290,6 @@ connect_target(struct otlp_target *target, const struct signal *signal, char out
                                           ? certificate.text
                                           : NULL,
                         .key_file = get_otlp(&key, signal, "CLIENT_KEY") ? key.text : NULL}};
-    tls.allow_tls12 = true; /* as without these files */
     bool has_files = tls.ca_file || tls.certificate.chain_file || tls.certificate.key_file;
     int rc = otlp_target_connect(target, has_files ? &tls : NULL);
     if (rc < 0)

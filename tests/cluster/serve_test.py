@@ -56,7 +56,7 @@ def read_reply(stream):
 
 
 class Node:
-    def __init__(self, index, arguments, secret=SECRET, program=None):
+    def __init__(self, index, arguments, secret=SECRET, program=None, prefix=24):
         self.name, self.ip, self.arguments = f"n{index}", f"10.9.0.{10 + index}", arguments
         self.program = program or [skein, "serve", *OPEN, *SMALL]
         self.dir = pathlib.Path(self.name)
@@ -64,8 +64,10 @@ class Node:
         (self.dir / "secret").write_bytes(secret.encode())
         sh(f"ip netns add {self.name}")
         sh(f"ip link add v{self.name} master lan up type veth peer name eth netns {self.name}")
-        sh(f"ip -n {self.name} address add {self.ip}/24 dev eth")
+        sh(f"ip -n {self.name} address add {self.ip}/{prefix} dev eth")
         sh(f"ip -n {self.name} link set eth up")
+        if prefix > 24:
+            sh(f"ip -n {self.name} route add 10.9.0.0/24 dev eth")
         sh(f"ip -n {self.name} link set lo up")
         self.start()
 
@@ -209,7 +211,8 @@ def test_mdns():
         import zeroconf
     except ImportError:
         sys.exit(SKIP)
-    nodes = [Node(i, discover("mdns")) for i in (1, 2, 3)]
+    # Two nodes are alone in their subnets, on the same link.
+    nodes = [Node(i, discover("mdns"), prefix=24 if i == 1 else 32) for i in (1, 2, 3)]
     await_cluster(nodes)
     service, names = "_skein._udp.local.", set()
 

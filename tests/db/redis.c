@@ -85,6 +85,8 @@ start_server(void)
                           text("%s/server.pem", folder),
                           "--tls-key-file",
                           text("%s/server.key", folder),
+                          "--tls-protocols",
+                          "TLSv1.2",
                           "--tls-ca-cert-file",
                           text("%s/ca.pem", folder),
                           NULL};

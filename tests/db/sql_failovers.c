@@ -37,7 +37,7 @@ silent_first_host(void)
     EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS)), -SKEIN_ETIMEDOUT);
     EQUAL(number(db, "SELECT 1"), 1);
     disconnect_db(db);
-    /* Without connect_timeout, the hosts share the deadline. */
+    /* Without connect_timeout, a host gets half the time. */
     failure_context = error.text;
     EVENTUALLY(skein_db_open(&db, both, NULL, &error, skein_deadline_in(2000 * MS)) == 0);
     disconnect_db(db);

@@ -153,7 +153,7 @@ migration_without_transaction(void)
             "CREATE INDEX CONCURRENTLY t1 ON t (n); /* a /* nested; */ comment; */\n"
             "DO $x$ BEGIN PERFORM pg_sleep(0.3), '$$;'; END $x$; SELECT E'\\';', 'a\\', 1 \";\";"
             "CREATE FUNCTION two() RETURNS int BEGIN ATOMIC SELECT 1; SELECT CASE WHEN true THEN 2 "
-            "END; END; CREATE INDEX CONCURRENTLY t2 ON t (n);",
+            "END; END; CREATE INDEX CONCURRENTLY t2 ON t (n); DEALLOCATE ALL;",
         [SKEIN_DB_MYSQL] = "DO SLEEP(0.3); CREATE PROCEDURE undo_all() BEGIN DO 1; ROLLBACK; END;",
         [SKEIN_DB_SQLITE] = "WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r LIMIT "
                             "1000000) SELECT count(*) FROM r;"};
@@ -219,6 +219,11 @@ migration_moves_the_search_path(void)
     /* A tenant that chooses its schema has records of its own. */
     run_sql(db, "CREATE SCHEMA tenant");
     EQUAL(migrate_at(text("%s&options=-csearch_path%%3Dtenant,public", url)), 2);
+    /* The table is in a schema that only the role's earlier path had. */
+    run_sql(db, "DROP TABLE public.skein_migrations");
+    put_file("3_role.sql", "ALTER ROLE app SET search_path = shop");
+    EQUAL(migrate_at(url), 3);
+    EQUAL(migrate_at(url), 0);
     run_sql(db, "ALTER ROLE app RESET search_path; DROP SCHEMA app, shop, own, tenant CASCADE");
     disconnect_db(db);
 }

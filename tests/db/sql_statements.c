@@ -42,8 +42,10 @@ urls(void)
         EQUAL(try_url(text("%s#main", url), "app.db exists"), -SKEIN_EINVALID);
         return;
     }
-    if (pooled)
+    if (pooled) {
+        EQUAL(try_url(text("%s&password=secret", url), "authentication"), -SKEIN_EIDENTITY);
         return;
+    }
     const char *scheme = setting.subject;
     char login[128];
     unsigned port = setting.port;
@@ -63,11 +65,12 @@ urls(void)
         text("%s:%u/app?sslmode=verify-full&sslrootcert=%s", login, port, setting.folder);
     OK(try_url(text("%s/ca.pem", secure), ""));
     EQUAL(try_url(text("%s/client.pem", secure), "certificate"), -SKEIN_EIDENTITY);
-    /* This is the same address, but no name of the certificate. */
-    EQUAL(try_url(text("%s://app:secret@127.1:%u/app?sslmode=verify-full&sslrootcert=%s/ca.pem",
-                       scheme, port, setting.folder),
-                  "certificate"),
-          -SKEIN_EIDENTITY);
+    /* This is the same address, but no name of the certificate, except to libpq. */
+    if (kind == SKEIN_DB_MYSQL)
+        EQUAL(try_url(text("%s://app:secret@127.1:%u/app?sslmode=verify-full&sslrootcert=%s/ca.pem",
+                           scheme, port, setting.folder),
+                      "certificate"),
+              -SKEIN_EIDENTITY);
     EQUAL(try_url(text("%s://app:secret@127.0.0.1:%u/app?sslmode=verify-full", scheme, port),
                   "certificate"),
           -SKEIN_EIDENTITY);

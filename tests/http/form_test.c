@@ -97,11 +97,11 @@ forms_in_any_pieces(void)
 {
     static const char body[] =
         "preamble\r\n--B \t\r\ncontent-disposition:Form-Data;NAME=\"a;\\\"\";\r\n\r\n"
-        "\r\n--Bx\r\n--B-\r\n-\r\n" FIELD("empty") FIELD(
-            "skip") "unread\r\n" FIELD("f; filename=\"C:\\dir\\x.txt\"\r\nContent-Type: "
-                                       "text/csv") "\r\n" FIELD("g; filename=x; "
-                                                                "filename*=UTF-8''..%2Fna%C3%AFve%"
-                                                                "0A") "1\r\n--B--\r\nepilogue";
+        "\r\n--Bx\r\n--B-\r\n-\r\n" FIELD("empty") FIELD("skip") "unread\r\n" FIELD(
+            "f; filename=\"C:\\dir\\x.txt\"\r\nContent-Type: "
+            "text/csv") "\r\n" FIELD("g; filename=x; "
+                                     "filename*=UTF-8''..%2Fna%C3%AFve%"
+                                     "0A") "1\r\n--B--\r\nepilogue";
     static const char wanted[] = "a;\",-,-=\r\n--Bx\r\n--B-\r\n-|empty,-,-=|skip,-,-=skipped|"
                                  "f,x.txt,text/csv=|g,na\xc3\xafve%0A,-=1|";
     rig_route("POST", "/parts", list_parts);

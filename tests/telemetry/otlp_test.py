@@ -13,6 +13,8 @@ import http.server
 import pathlib
 import re
 import socket
+import ssl
+import subprocess
 import sys
 import threading
 import time
@@ -65,7 +67,7 @@ class Receiver:
 
 
 @contextlib.contextmanager
-def over_http(receiver):
+def over_http(receiver, tls=None):
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
@@ -89,9 +91,11 @@ def over_http(receiver):
             pass
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         try:
-            yield {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{server.server_port}/base/"}
+            yield {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http{'s' if tls else ''}://127.0.0.1:{server.server_port}/base/"}
         finally:
             server.shutdown()
 
@@ -244,6 +248,19 @@ def test_details_of_the_variables(folder):
         resource = receiver.resources["skein-1"]
         assert "zone" not in resource and resource["telemetry.sdk.language"] == "c"
         node.logged("ignoring a variable.*TEMPORALITY")
+
+
+def test_own_authority_with_tls12(folder):
+    key, cert = folder / "key.pem", folder / "cert.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1",
+                    "-nodes", "-keyout", key, "-out", cert, "-subj", "/CN=collector",
+                    "-addext", "subjectAltName=IP:127.0.0.1"], check=True, capture_output=True)
+    receiver, tls = Receiver(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(cert, key)
+    tls.maximum_version = ssl.TLSVersion.TLSv1_2
+    with over_http(receiver, tls) as variables, cluster([SKEIN], folder, [], {
+            **variables, **QUICKLY, "OTEL_EXPORTER_OTLP_CERTIFICATE": str(cert)}):
+        until("metrics", lambda: receiver.metrics)
 
 
 def counter(node, name):

@@ -121,13 +121,16 @@ static bool
 ends_at_semicolon(struct skein_db *db, const char *sql, const char *end)
 {
     size_t bytes = (size_t)(end - sql);
-    if (memmem(sql, bytes, "/*!", 3) || memmem(sql, bytes, "/*M!", 4) ||
-        db_text_has(db, sql, "BEGIN PROCEDURE FUNCTION TRIGGER EVENT PACKAGE"))
-        return db_text_begins(db, sql, "BEGIN") && *db_text_next(db, sql) == ';';
+    if (memmem(sql, bytes, "/*!", 3) || memmem(sql, bytes, "/*M!", 4))
+        return false;
+    if (db_text_begins(db, sql, "BEGIN"))
+        return *db_text_next(db, sql) == ';';
+    if (db_text_begins(db, sql, "CREATE ALTER SET"))
+        return !db_text_has(db, sql, "PROCEDURE FUNCTION TRIGGER EVENT PACKAGE STATEMENT");
     return db_text_begins(db, sql,
-                          "SELECT WITH INSERT UPDATE DELETE REPLACE DO CALL SET USE SHOW CREATE "
-                          "ALTER DROP RENAME TRUNCATE LOCK UNLOCK START COMMIT ROLLBACK SAVEPOINT "
-                          "RELEASE PREPARE EXECUTE DEALLOCATE GRANT REVOKE ANALYZE OPTIMIZE");
+                          "SELECT WITH INSERT UPDATE DELETE REPLACE DO CALL USE SHOW DROP RENAME "
+                          "TRUNCATE LOCK UNLOCK START COMMIT ROLLBACK SAVEPOINT RELEASE PREPARE "
+                          "EXECUTE DEALLOCATE GRANT REVOKE ANALYZE OPTIMIZE");
 }
 
 /* DO ignores the errors of its expressions, and so also that it was interrupted. */

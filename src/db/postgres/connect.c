@@ -91,7 +91,8 @@ explain_failure(struct postgres *pg)
         strstr(text, "certificate") || strstr(text, "SSL was required") ||
         strstr(text, "authentication failed"))
         code = -SKEIN_EIDENTITY;
-    else if (strncmp(state, "53", 2) == 0 || strncmp(state, "57", 2) == 0)
+    else if (strncmp(state, "53", 2) == 0 || strncmp(state, "57", 2) == 0 ||
+             strstr(text, "no more connections allowed")) /* PgBouncer has one state for all */
         code = -SKEIN_EBUSY;
     else if (state[0])
         code = -SKEIN_EREFUSED;

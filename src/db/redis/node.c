@@ -172,23 +172,24 @@ redis_node_link(struct skein_redis *redis, struct redis_node *node, bool private
                       node->host, node->port);
 }
 
-/* The hosts share the time that is left. A replica that was passed over gets a second turn. */
+/* A silent host leaves half the time for the others. A replica that was passed over gets a second
+ * turn. In a cluster, the other nodes would only redirect. */
 int
 redis_node_link_any(struct skein_redis *redis, int slot, struct redis_node **out_node,
                     struct redis_link **out_link, struct skein_redis_reply *reply,
                     uint64_t deadline_ns)
 {
     bool second_round = false;
-    for (size_t left_count = redis->node_count;;) {
+    for (size_t left_count = redis->owners ? 1 : redis->node_count;;) {
         uint64_t until_ns = deadline_ns;
         if (left_count > 1 && deadline_ns != SKEIN_NEVER && deadline_ns > skein_now_ns())
-            until_ns = redis_soon(deadline_ns, (deadline_ns - skein_now_ns()) / left_count);
+            until_ns = redis_soon(deadline_ns, (deadline_ns - skein_now_ns()) / 2);
         *out_node = redis_node_for(redis, slot);
         int rc = redis_node_link(redis, *out_node, false, out_link, reply, until_ns);
         if (rc == 0 || rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY)
             return rc;
         redis_node_failed(redis, *out_node);
-        if (rc == -SKEIN_EAGAIN && !second_round) {
+        if (rc == -SKEIN_EAGAIN && (*out_node)->replica && !second_round) {
             second_round = true;
             left_count = redis->node_count + 1;
         }

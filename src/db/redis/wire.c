@@ -170,7 +170,7 @@ ask_role(struct redis_wire *wire, uint64_t deadline_ns)
     int rc = redis_wire_send(wire, (const char *const[]){"ROLE", NULL}, deadline_ns);
     if (rc == 0)
         rc = redis_wire_read(wire, &reply, deadline_ns);
-    if (rc < 0)
+    if (rc != 0)
         return rc;
     wire->replica = reply.count > 0 && strcmp(reply.elements[0].data, "slave") == 0;
     skein_redis_reply_deinit(&reply);

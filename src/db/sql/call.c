@@ -120,7 +120,7 @@ db_resume(struct skein_db *db, uint64_t deadline_ns)
                  "a database connection is used by two fibers at once, or from a row callback; "
                  "give each fiber its own with skein_db_acquire");
     db->busy = true;
-    db->stale = db->misplaced = db->unconfirmed = false;
+    db->stale = db->misplaced = false;
     db->error.code = 0;
     db->deadline_ns = skein_deadline_nearest(deadline_ns);
 }
@@ -146,7 +146,7 @@ db_enter(struct skein_db *db, uint64_t deadline_ns)
         return db->error.code;
     }
     db_resume(db, deadline_ns);
-    db->exposed = false;
+    db->exposed = db->unconfirmed = false;
     db->partial = db->partial && db->depth > 0;
     int rc = db->broken ? db_lose(db, "open a new one") : db_due(db);
     if (rc == 0 && db->depth == 0 && is_closed_by_server(db))

@@ -111,7 +111,7 @@ db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count
 {
     uint64_t now_ns = skein_now_ns(), until_ns = db->deadline_ns;
     if (until_ns != SKEIN_NEVER && until_ns > now_ns && left_count > 1)
-        until_ns = now_ns + (until_ns - now_ns) / left_count;
+        until_ns = now_ns + (until_ns - now_ns) / 2;
     if (timeout_s <= 0 || timeout_s > INT32_MAX)
         return until_ns;
     uint64_t timeout_ns = skein_deadline_in((uint64_t)timeout_s * 1000000000);

@@ -141,8 +141,8 @@ struct skein_db *db_create(const struct db_driver *driver, char *url,
 /* db_connect - connect @db, or free it. **Returns** like skein_db_open. */
 int db_connect(struct skein_db *db, struct skein_db_error *out_error,
                uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* db_host_deadline - when to give up one host and try the next. A silent host must leave time for
- * the others of the @left_count. @timeout_s: the URL's connect_timeout, or 0. */
+/* db_host_deadline - when to give up one host and try the next. A silent host leaves half the time
+ * for the others of the @left_count. @timeout_s: the URL's connect_timeout, or 0. */
 uint64_t db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count);
 /* db_set_columns - make room for a row of @count columns. */
 void db_set_columns(struct skein_db *db, size_t count);

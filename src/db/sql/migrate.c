@@ -274,6 +274,8 @@ apply(struct run *run, const struct migration *file)
         rc = insert_record(run, file);
     if (rc == 0)
         rc = run_text(run, file);
+    /* The file may have deallocated them, which a transaction could not recover from. */
+    db_forget_statements(db);
     if (rc == 0)
         rc = migrate_session_settle(&run->session);
     if (rc == 0)

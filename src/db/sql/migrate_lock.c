@@ -65,7 +65,9 @@ lock_transaction(struct skein_db *db, uint64_t deadline_ns)
 int
 migrate_lock_begin(struct migrate_lock *lock)
 {
-    if (lock->lasts && lock->db->driver->kind != SKEIN_DB_SQLITE)
+    /* PostgreSQL locks the transaction too, because DISCARD ALL releases the session's lock. */
+    enum skein_db_kind kind = lock->db->driver->kind;
+    if (kind == SKEIN_DB_MYSQL || (kind == SKEIN_DB_POSTGRES && lock->guard))
         return skein_db_script(lock->db, "BEGIN", lock->deadline_ns);
     return lock_transaction(lock->db, lock->deadline_ns);
 }

@@ -8,8 +8,13 @@
 #define COLUMNS                                                                                \
     "(version BIGINT PRIMARY KEY, name VARCHAR(255) NOT NULL, checksum VARCHAR(40) NOT NULL, " \
     "applied_at BIGINT NOT NULL, finished INTEGER NOT NULL)"
-/* The comment on a table whose migrations have put another schema first in the search path. */
-#define CLAIM "'Also the migrations of the schema ' || current_schema()"
+/* Whether the connection has chosen its search path, instead of getting its role's. */
+#define PATH_IS_CHOSEN \
+    "(SELECT source IN ('client', 'session') FROM pg_settings WHERE name = 'search_path')"
+/* The comment on a table that such a connection might otherwise not find again. */
+#define CLAIM                                                                                \
+    "CASE WHEN " PATH_IS_CHOSEN " THEN 'The migrations of the schema ' || current_schema() " \
+    "ELSE 'The migrations of the role ' || current_user END"
 
 /* Each query writes the script that restores today's settings. */
 static const char *const settings_sql[] = {
@@ -40,17 +45,23 @@ static const char *const settings_sql[] = {
 /*
  * The table belongs in the first schema of the search path, so that tenants which choose a path
  * each have their own. But a migration can change which schema is first, by creating one or by
- * altering the role or the database. So a table elsewhere counts if it claims that schema, or if
- * the connection has not chosen its path and the table is ours and where a default path puts it.
+ * altering the role or the database. So a table elsewhere counts if it has the claim, or if the
+ * connection has not chosen its path and the table is ours and where a default path puts it.
  */
 static const char postgres_find_sql[] =
     "SELECT format('%I." TABLE "', nspname) FROM pg_class c JOIN pg_namespace n ON n.oid = "
     "relnamespace WHERE relname = '" TABLE "' AND relpersistence <> 't' AND (nspname = "
-    "current_schema() OR obj_description(c.oid, 'pg_class') = " CLAIM " OR (pg_has_role(relowner, "
-    "'USAGE') AND (nspname = ANY (current_schemas(false)) OR nspname IN ('public', current_user)) "
-    "AND (SELECT source NOT IN ('client', 'session') FROM pg_settings WHERE name = "
-    "'search_path'))) ORDER BY array_position(current_schemas(false), nspname), nspname = 'public' "
-    "LIMIT 1";
+    "current_schema() OR obj_description(c.oid, 'pg_class') = " CLAIM " OR (NOT " PATH_IS_CHOSEN
+    " AND pg_has_role(relowner, 'USAGE') AND (nspname = ANY (current_schemas(false)) OR nspname "
+    "IN ('public', current_user)))) ORDER BY array_position(current_schemas(false), nspname), "
+    "nspname = 'public' LIMIT 1";
+
+/* Writes the COMMENT that the table $1 needs, if any. $2: the first schema before the files. */
+static const char postgres_claim_sql[] =
+    "SELECT format('COMMENT ON TABLE %s IS %L', $1::text, " CLAIM ") FROM pg_class c JOIN "
+    "pg_namespace n ON n.oid = relnamespace WHERE c.oid = $1::text::regclass AND "
+    "pg_has_role(relowner, 'USAGE') AND CASE WHEN " PATH_IS_CHOSEN " THEN current_schema() <> "
+    "$2::text ELSE nspname NOT IN ('public', current_user) END";
 
 /* Sets *@out_text to a copy of the first value, or to NULL if there is none. */
 static int
@@ -109,7 +120,7 @@ needs_keys_off(struct skein_db *db, const char *text)
         if ((db_text_begins(db, text, "DROP") &&
              db_text_begins(db, db_text_next(db, text), "TABLE")) ||
             (db_text_begins(db, text, "PRAGMA") && db_text_has(db, text, "FOREIGN_KEYS") &&
-             db_text_has(db, text, "OFF 0 FALSE NO")))
+             !db_text_has(db, text, "ON 1 TRUE YES")))
             return true;
     return false;
 }
@@ -165,10 +176,7 @@ claim_schema(struct migrate_session *session)
     struct skein_db_row row;
     const struct skein_db_value params[] = {skein_db_text(session->table),
                                             skein_db_text(session->schema)};
-    int rc = skein_db_get(session->db,
-                          "SELECT format('COMMENT ON TABLE %s IS %L', $1::text, " CLAIM
-                          ") WHERE current_schema() <> $2::text",
-                          params, 2, &row, session->deadline_ns);
+    int rc = skein_db_get(session->db, postgres_claim_sql, params, 2, &row, session->deadline_ns);
     if (rc <= 0)
         return rc;
     char *sql = mem_strdup(row.values[0].data);
