@@ -107,6 +107,33 @@ int cluster_fetch_map(struct cluster *cluster, struct bytes *out_text) SKEIN_MUS
 int cluster_show_map(struct cluster *cluster);
 int cluster_change_map(struct cluster *cluster);
 
+/* cluster_print_map_json - @text is a reply to SKEIN PARTITIONS. */
+void cluster_print_map_json(struct bytes text);
+
+/* A "replica:" line of SKEIN PARTITIONS. */
+struct cluster_replica {
+    unsigned partition, node;
+    int is_root;
+    char state[16];
+    int64_t lag_entries, key_count; /* -1: unknown */
+    uint64_t last_term, last_index;
+};
+/* cluster_replica_parse - false if @line is of another kind. */
+bool cluster_replica_parse(const struct nodes_line *line, struct cluster_replica *out);
+bool cluster_replica_is_listed(const struct cluster_replica *replica);
+/* The replicas that one node should have, those of the root included. */
+struct cluster_tally {
+    unsigned count, current_count, unknown_count, quarantined_count;
+    uint64_t lag_entries;
+};
+struct cluster_tally cluster_tally_replicas(struct bytes text, unsigned node);
+/* cluster_print_replicas - a table of @all replicas, or of those that are not current. */
+void cluster_print_replicas(struct bytes text, bool all);
+/* cluster_show_partition - print the replicas of the action's partition, if a node reports them. */
+void cluster_show_partition(struct cluster *cluster);
+/* cluster_can_stop - **Returns** the exit status. */
+int cluster_can_stop(struct cluster *cluster);
+
 /* cluster_print_string - as JSON. */
 void cluster_print_string(const char *text);
 /* cluster_print_result - how an action ended. */

@@ -96,6 +96,27 @@ print_policy(struct bytes text)
     printf("\n");
 }
 
+/* "1:0,2:1200,3:?": the entries that each replica lacks. */
+static const char *
+format_lag(struct bytes text, unsigned partition, char out[512])
+{
+    struct nodes_line line;
+    struct cluster_replica r;
+    size_t count = 0;
+    snprintf(out, 512, "-");
+    for (size_t at = 0; count < 450 && nodes_next(text, NULL, &at, &line);) {
+        if (!cluster_replica_parse(&line, &r) || r.partition != partition ||
+            !cluster_replica_is_listed(&r))
+            continue;
+        count += (size_t)snprintf(out + count, 16, "%s%u:", count ? "," : "", r.node);
+        if (r.lag_entries < 0 || strcmp(r.state, "empty") == 0)
+            count += (size_t)snprintf(out + count, 8, r.lag_entries < 0 ? "?" : "empty");
+        else
+            count += (size_t)snprintf(out + count, 24, "%" PRId64, r.lag_entries);
+    }
+    return out;
+}
+
 static void
 print_tables(struct bytes text)
 {
@@ -103,17 +124,17 @@ print_tables(struct bytes text)
     struct cluster_partition p;
     struct cluster_host h;
     print_policy(text);
-    printf("\n%-10s %-12s %-7s %-10s %-14s %-8s %s\n", "PARTITION", "SLOTS", "LEADER", "STATE",
-           "VOTERS", "READERS", "LEAVING");
+    printf("\n%-10s %-12s %-7s %-11s %-14s %-8s %-8s %s\n", "PARTITION", "SLOTS", "LEADER", "STATE",
+           "VOTERS", "READERS", "LEAVING", "LAG");
     for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
-        char slots[24], leader[12] = "none";
+        char slots[24], leader[12] = "none", lag[512];
         if (!cluster_partition_parse(&line, &p))
             continue;
         snprintf(slots, sizeof(slots), "%u-%u", p.first_slot, p.last_slot);
         if (p.leader)
             snprintf(leader, sizeof(leader), "%u", p.leader);
-        printf("%-10u %-12s %-7s %-10s %-14s %-8s %s\n", p.id, slots, leader, p.state, p.voters,
-               p.readers, p.leaving);
+        printf("%-10u %-12s %-7s %-11s %-14s %-8s %-8s %s\n", p.id, slots, leader, p.state,
+               p.voters, p.readers, p.leaving, format_lag(text, p.id, lag));
     }
     printf("\n%-5s %-7s %-22s %-10s %-9s %-4s %-7s %-9s %s\n", "NODE", "KIND", "CLIENTS", "ZONE",
            "STATE", "UP", "SHARE", "REPLICAS", "LEADS");
@@ -126,6 +147,7 @@ print_tables(struct bytes text)
                h.is_member ? "member" : "data", h.client, h.zone[0] ? h.zone : "-", h.state,
                h.is_up ? "yes" : "no", share, h.replica_count, h.leader_count);
     }
+    cluster_print_replicas(text, false);
 }
 
 static const char *
@@ -152,7 +174,40 @@ print_json_text(const char *name, const char *text)
 }
 
 static void
-print_json(struct bytes text)
+print_json_count(const char *name, int64_t value)
+{
+    if (value < 0)
+        printf(", \"%s\": null", name);
+    else
+        printf(", \"%s\": %" PRId64, name, value);
+}
+
+static void
+print_json_replicas(struct bytes text)
+{
+    struct nodes_line line;
+    struct cluster_replica r;
+    const char *between = "";
+    uint64_t best = nodes_number(text, "best_replica");
+    printf(", \"replicas\": [");
+    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
+        if (!cluster_replica_parse(&line, &r))
+            continue;
+        printf("%s\n  {\"partition\": %u, \"node\": %u, \"root\": %s", between, r.partition, r.node,
+               boolean(r.is_root != 0));
+        print_json_text("state", r.state);
+        print_json_count("lag_entries", r.lag_entries);
+        print_json_count("keys", r.key_count);
+        printf(", \"last_term\": %" PRIu64 ", \"last_index\": %" PRIu64 "}", r.last_term,
+               r.last_index);
+        between = ",";
+    }
+    printf("\n]");
+    print_json_count("best_replica", best ? (int64_t)best : -1);
+}
+
+void
+cluster_print_map_json(struct bytes text)
 {
     struct nodes_line line;
     struct cluster_partition p;
@@ -195,7 +250,9 @@ print_json(struct bytes text)
                h.leader_count);
         between = ",";
     }
-    printf("\n]}\n");
+    printf("\n]");
+    print_json_replicas(text);
+    printf("}\n");
 }
 
 int
@@ -209,7 +266,7 @@ cluster_show_map(struct cluster *cluster)
     if (!nodes_number(text, "current"))
         fprintf(stderr, "skein cluster: the root does not answer, so this may be out of date\n");
     if (cluster->options.json)
-        print_json(text);
+        cluster_print_map_json(text);
     else if (nodes_number(text, "epoch"))
         print_tables(text);
     else

@@ -15,7 +15,7 @@
 #define ORDER_NS (15000 * UINT64_C(1000000))
 
 struct progress {
-    uint32_t count, splitting_count, moving_count, dropping_count;
+    uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count;
     uint32_t down_node;          /* one of the nodes that do not answer */
     bool is_led;                 /* the partition that is recovered */
     struct cluster_host subject; /* the node that is drained */
@@ -67,6 +67,7 @@ read_progress(const struct cluster *cluster, struct bytes text)
             progress.splitting_count += strcmp(partition.state, "splitting") == 0;
             progress.moving_count += strcmp(partition.state, "moving") == 0;
             progress.dropping_count += strcmp(partition.state, "dropping") == 0;
+            progress.catching_up_count += strcmp(partition.state, "catching-up") == 0;
         } else if (cluster_host_parse(&line, &host)) {
             if (!host.is_up && strcmp(host.state, "active") == 0)
                 progress.down_node = host.node;
@@ -88,8 +89,10 @@ describe(const struct progress *progress, char out[256])
                             progress->count == 1 ? "" : "s");
     if (progress->down_node)
         at += snprintf(out + at, 256 - (size_t)at, ", node %u is down", progress->down_node);
-    snprintf(out + at, 256 - (size_t)at, ": %u splitting, %u moving, %u dropping keys",
-             progress->splitting_count, progress->moving_count, progress->dropping_count);
+    snprintf(out + at, 256 - (size_t)at,
+             ": %u splitting, %u moving, %u dropping keys, %u catching up",
+             progress->splitting_count, progress->moving_count, progress->dropping_count,
+             progress->catching_up_count);
 }
 
 static int
@@ -131,7 +134,8 @@ await(struct cluster *cluster, const struct progress *before)
         /* Other partitions may need recovery too, and keep the map from settling. */
         if (now.is_led)
             return finish_with(cluster, "done",
-                               "the partition serves again; drain the nodes that are lost");
+                               "the partition serves again, and its other replicas are "
+                               "quarantined; drain the nodes that are lost");
         /* The map also settles when a replica has nowhere to go, until a node returns. */
         if (settled && strcmp(now.subject.state, "draining") != 0 &&
             !is_action(cluster, "recover-partition"))
@@ -239,6 +243,8 @@ cluster_change_map(struct cluster *cluster)
         warn(cluster, partitioned, before.count);
         add_policy(cluster, numbers);
     }
+    if (is_action(cluster, "recover-partition") && !cluster->options.json)
+        cluster_show_partition(cluster);
     int status = give_order(cluster);
     if (status != 0)
         return status;

@@ -39,7 +39,8 @@ parse_policy(const struct flags_row *row, const char *text, void *field, char ou
 
 static const struct flags_row rows[] = {
     {"wait", NULL, NULL,
-     "Wait until the change is complete, report progress, and resubmit it after a failover.",
+     "Wait until the change is complete, report progress, and resubmit it after a failover. "
+     "can-stop: wait until the answer is yes.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, wait)},
     {"force", NULL, NULL,
      "Make the change even if a majority of the new voters is unreachable. No acknowledged write "
@@ -107,7 +108,9 @@ static const struct flags_command cluster_command = {
         "stepdown [NODE]              move leadership off this node (default: the leader)\n"
         "recover --data DIR           after permanently losing a majority, create a new\n"
         "                             cluster from one node's data (needs --accept-loss)\n"
-        "partitions                   show the partition map and each node's share\n"
+        "can-stop NODE                exit with 0 if the cluster stays available without\n"
+        "                             this node; with --wait, wait until it does\n"
+        "partitions                   show the partition map, and each replica's lag\n"
         "rebalance                    even out the shares; first use partitions the cluster\n"
         "drain NODE                   move all replicas off a node\n"
         "undrain NODE                 let a drained node hold replicas again\n"
@@ -115,9 +118,10 @@ static const struct flags_command cluster_command = {
         "move PARTITION NODE NODE     move a replica from the first node to the second\n"
         "attach NODE=ADDR:PORT        admit a data node, which is no member of the root\n"
         "detach NODE                  forget a data node that has been drained\n"
-        "recover-partition PARTITION NODE|empty\n"
+        "recover-partition PARTITION [NODE|empty]\n"
+        "                             show what each replica holds; with --accept-loss,\n"
         "                             restart a partition that has permanently lost its\n"
-        "                             majority, from one replica (needs --accept-loss)\n"
+        "                             majority from one replica, by default the best\n"
         "\n"
         "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
         "it, with --join and with itself and the members in --peers. A change applies to\n"
@@ -362,6 +366,15 @@ cluster_main(void *arg)
         return cluster_invite(cluster);
     if (strcmp(cluster->action, "partitions") == 0)
         return cluster_show_map(cluster);
+    if (strcmp(cluster->action, "can-stop") == 0)
+        return cluster_can_stop(cluster);
+    if (strcmp(cluster->action, "recover-partition") == 0 && !cluster->options.accept_loss) {
+        cluster_show_partition(cluster);
+        fprintf(stderr,
+                "skein cluster: recover-partition loses every write that the chosen replica lacks; "
+                "if the other replicas cannot return, confirm with --accept-loss\n");
+        return FLAGS_EXIT_USAGE;
+    }
     if (cluster->changes_map)
         return cluster_change_map(cluster);
     if (cluster->argc == 0)
@@ -389,6 +402,7 @@ translate_map_action(struct cluster *cluster, char **arguments, int count)
         const char *action, *command, *usage;
         int min, max;
     } actions[] = {{"partitions", NULL, "no argument", 0, 0},
+                   {"can-stop", "CAN-STOP", "NODE", 1, 1},
                    {"rebalance", "REBALANCE", "only flags", 0, 0},
                    {"drain", "DRAIN", "NODE", 1, 1},
                    {"undrain", "UNDRAIN", "NODE", 1, 1},
@@ -396,7 +410,7 @@ translate_map_action(struct cluster *cluster, char **arguments, int count)
                    {"move", "MOVE", "PARTITION NODE NODE", 3, 3},
                    {"attach", "ATTACH", "NODE=[KEY@]ADDR:PORT", 1, 1},
                    {"detach", "DETACH", "NODE", 1, 1},
-                   {"recover-partition", "RECOVER", "PARTITION NODE|empty", 2, 2}};
+                   {"recover-partition", "RECOVER", "PARTITION [NODE|empty]", 1, 2}};
     for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
         if (strcmp(arguments[0], actions[i].action) != 0)
             continue;
@@ -411,7 +425,9 @@ translate_map_action(struct cluster *cluster, char **arguments, int count)
         cluster->argv[cluster->argc++] = actions[i].command;
         for (int a = 1; a < count; a++)
             cluster->argv[cluster->argc++] = arguments[a];
-        if (strcmp(cluster->action, "recover-partition") != 0)
+        if (strcmp(cluster->action, "can-stop") == 0)
+            return is_node(arguments[0], arguments[1]);
+        if (strcmp(cluster->action, "recover-partition") != 0 || count == 2)
             return true;
         if (strcmp(arguments[2], "empty") != 0)
             return is_node(arguments[0], arguments[2]);
@@ -489,12 +505,6 @@ cmd_cluster(int argc, char **argv)
     bool needs_data = recovers || strcmp(cluster.action, "init") == 0;
     bool has_data = cluster.options.data_dir && (needs_data || !getenv("SKEIN_DATA"));
     bool recovers_partition = strcmp(cluster.action, "recover-partition") == 0;
-    if (recovers_partition && !cluster.options.accept_loss) {
-        fprintf(stderr,
-                "skein cluster: recover-partition loses every write that the chosen replica lacks; "
-                "if the other replicas cannot return, confirm with --accept-loss\n");
-        return FLAGS_EXIT_USAGE;
-    }
     if (needs_data != has_data ||
         (cluster.options.accept_loss && !recovers && !recovers_partition)) {
         fprintf(stderr,

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "app/cluster.h"
 #include "app/commands.h"
 #include "app/json.h"
 #include "app/nodes.h"
@@ -22,7 +23,8 @@ struct status {
     bool has_leader;
     char cluster[40], cluster_addr[NET_ADDR_TEXT_BYTES]; /* of the first node that has one */
     bool split;
-    char waiting[192]; /* what a node says it waits for */
+    char waiting[192];     /* what a node says it waits for */
+    struct bytes replicas; /* one node's reply to SKEIN PARTITIONS; may be empty */
 };
 
 static const struct flags_row rows[] = {
@@ -40,8 +42,11 @@ static const struct flags_command status_command = {
     .name = "status",
     .usage = "[--json] [OPTION...]",
     .summary = "show the state of each node",
-    .details = "Exit status: 0 a node leads; 1 no node leads, none answers, or the nodes belong "
-               "to\ndifferent clusters.",
+    .details =
+        "CURRENT counts the node's replicas that have every acknowledged write, of all that it\n"
+        "should have, and LAG the log entries that the others lack.\n\nExit status: 0 a node "
+        "leads; 1 no node leads, none answers, or the nodes belong "
+        "to\ndifferent clusters.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -55,6 +60,12 @@ is_number(const struct nodes_line *line)
         digits++;
     return digits > 0 && digits <= 15 && digits == line->value_bytes &&
            (digits == 1 || line->value[0] != '0');
+}
+
+static struct cluster_tally
+tally_of(const struct status *status, struct bytes info)
+{
+    return cluster_tally_replicas(status->replicas, (unsigned)nodes_number(info, "node"));
 }
 
 static void
@@ -75,26 +86,36 @@ print_json(struct status *status, const char *addr, int rc, struct bytes text)
         else
             json_print(line.value, line.value_bytes);
     }
+    struct cluster_tally tally = tally_of(status, text);
+    if (tally.count > tally.unknown_count)
+        printf(", \"replicas\": %u, \"replicas_current\": %u, \"replicas_quarantined\": %u, "
+               "\"lag_entries\": %" PRIu64,
+               tally.count, tally.current_count, tally.quarantined_count, tally.lag_entries);
     printf("}");
 }
 
 static void
 print_row(struct status *status, const char *addr, int rc, struct bytes text)
 {
-    char phase[24], role[24];
+    char phase[24], role[24], current[24] = "-", lag[24] = "-";
+    struct cluster_tally tally = tally_of(status, text);
+    if (tally.count > tally.unknown_count) {
+        snprintf(current, sizeof(current), "%u/%u", tally.current_count, tally.count);
+        snprintf(lag, sizeof(lag), "%" PRIu64, tally.lag_entries);
+    }
     if (status->first)
-        printf("%-15s %-4s %-8s %-10s %-6s %-5s %-9s %-9s %s\n", "ADDRESS", "NODE", "PHASE", "ROLE",
-               "LEADER", "TERM", "COMMIT", "APPLIED", "KEYS");
+        printf("%-15s %-4s %-8s %-10s %-6s %-5s %-9s %-9s %-9s %-7s %s\n", "ADDRESS", "NODE",
+               "PHASE", "ROLE", "LEADER", "TERM", "COMMIT", "APPLIED", "KEYS", "CURRENT", "LAG");
     if (rc < 0) {
         printf("%-15s %-4s %s\n", addr, "-", skein_error_text(rc));
         return;
     }
     printf("%-15s %-4" PRIu64 " %-8s %-10s %-6" PRIu64 " %-5" PRIu64 " %-9" PRIu64 " %-9" PRIu64
-           " %" PRIu64 "\n",
+           " %-9" PRIu64 " %-7s %s\n",
            addr, nodes_number(text, "node"), nodes_text(text, "phase", phase, sizeof(phase)),
            nodes_text(text, "role", role, sizeof(role)), nodes_number(text, "leader"),
            nodes_number(text, "term"), nodes_number(text, "commit"), nodes_number(text, "applied"),
-           nodes_number(text, "keys"));
+           nodes_number(text, "keys"), current, lag);
 }
 
 static void
@@ -126,34 +147,71 @@ note_cluster(struct status *status, const char *addr, struct bytes text)
     }
 }
 
+static void
+print_replica_notes(const struct status *status, struct bytes info)
+{
+    struct cluster_tally tally = tally_of(status, info);
+    uint64_t node = nodes_number(info, "node");
+    if (tally.current_count + tally.unknown_count < tally.count)
+        printf("\nnode %" PRIu64 " has not caught up: %u of its %u replicas are current\n", node,
+               tally.current_count, tally.count);
+    if (tally.quarantined_count)
+        printf("\nnode %" PRIu64 " has quarantined %u of its replicas; see skein cluster "
+               "partitions\n",
+               node, tally.quarantined_count);
+}
+
+static void
+ask_replicas(struct status *status, const struct skein_addr *addr)
+{
+    static const char *const argv[] = {"SKEIN", "PARTITIONS"};
+    struct kv_reply reply = {.type = KV_REPLY_NULL};
+    if (nodes_call(addr, BASE_COUNT_OF(argv), argv, &reply,
+                   skein_deadline_in(status->options.timeout_ns)) == 0 &&
+        reply.type == KV_REPLY_BULK)
+        status->replicas = bytes_ref(reply.text);
+    kv_reply_deinit(&reply);
+}
+
 static int
 status_main(void *arg)
 {
     struct status *status = arg;
+    const struct nodes *nodes = &status->options.nodes;
+    struct bytes texts[BASE_COUNT_OF(nodes->list)] = {0};
+    int results[BASE_COUNT_OF(nodes->list)] = {0};
+    const struct skein_addr *informant = NULL;
+    char addr[NET_ADDR_TEXT_BYTES], role[24];
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        results[i] =
+            nodes_info(&nodes->list[i], &texts[i], skein_deadline_in(status->options.timeout_ns));
+        note_waiting(status, texts[i]);
+        note_cluster(status, net_addr_format(&nodes->list[i], addr), texts[i]);
+        bool leads = strcmp(nodes_text(texts[i], "role", role, sizeof(role)), "leader") == 0;
+        status->has_leader |= leads;
+        if (leads ||
+            (!informant && (nodes_number(texts[i], "leader") || strcmp(role, "data") == 0)))
+            informant = &nodes->list[i];
+    }
+    if (informant && !status->split)
+        ask_replicas(status, informant);
     if (status->options.json)
         printf("{\"nodes\": [");
-    status->first = true;
-    for (uint32_t i = 0; i < status->options.nodes.count; i++) {
-        struct bytes text = {0};
-        char addr[NET_ADDR_TEXT_BYTES], role[24];
-        net_addr_format(&status->options.nodes.list[i], addr);
-        int rc = nodes_info(&status->options.nodes.list[i], &text,
-                            skein_deadline_in(status->options.timeout_ns));
-        if (status->options.json)
-            print_json(status, addr, rc, text);
-        else
-            print_row(status, addr, rc, text);
-        note_waiting(status, text);
-        note_cluster(status, addr, text);
-        if (strcmp(nodes_text(text, "role", role, sizeof(role)), "leader") == 0)
-            status->has_leader = true;
-        bytes_unref(&text);
-        status->first = false;
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        status->first = i == 0;
+        (status->options.json ? print_json : print_row)(
+            status, net_addr_format(&nodes->list[i], addr), results[i], texts[i]);
     }
     if (status->options.json)
         printf("\n]}\n");
     else if (status->waiting[0])
         printf("\n%s\n", status->waiting);
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        if (!status->options.json)
+            print_replica_notes(status, texts[i]);
+        bytes_unref(&texts[i]);
+    }
+    bytes_unref(&status->replicas);
     return status->has_leader && !status->split ? 0 : 1;
 }
 

@@ -6,7 +6,7 @@ app_sources = app_flag_sources + files(
   'cmd_check_history.c',
   'cluster_init.c',
   'cluster_invite.c',
-  'cluster_recover.c', 'cluster_show.c', 'cluster_transfer.c', 'cmd_client.c', 'cmd_cluster.c', 'cmd_dev.c', 'cmd_iotune.c', 'cmd_log.c', 'cmd_metrics.c', 'cmd_serve.c', 'cmd_sim.c', 'cmd_snapshot.c', 'snapshot_load.c', 'snapshot_rdb.c', 'cmd_status.c', 'cmd_version.c', 'dev_log.c', 'json.c',
+  'cluster_recover.c', 'cluster_replicas.c', 'cluster_show.c', 'cluster_transfer.c', 'cmd_client.c', 'cmd_cluster.c', 'cmd_dev.c', 'cmd_iotune.c', 'cmd_log.c', 'cmd_metrics.c', 'cmd_serve.c', 'cmd_sim.c', 'cmd_snapshot.c', 'snapshot_load.c', 'snapshot_rdb.c', 'cmd_status.c', 'cmd_version.c', 'dev_log.c', 'json.c',
   'dev_node.c', 'dev_screen.c', 'dev_status.c', 'main.c', 'notify.c', 'nodes.c', 'output.c', 'tell.c', 'world.c')
 app_sources += files('cmd_key.c', 'nodes_access.c')
 app_sources += files('cluster_map.c', 'cluster_rebalance.c')

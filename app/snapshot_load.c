@@ -227,8 +227,10 @@ load_library(struct kv_import_visitor *visitor, struct kv_arg code)
 static int
 check_empty(struct loader *loader, char out_why[512])
 {
-    const struct kv_arg dbsize = ARG("DBSIZE");
+    const struct kv_arg asking = ARG("ASKING"), dbsize = ARG("DBSIZE");
     for (loader->db = 0; loader->db < KV_DB_COUNT && loader->failure == 0; loader->db++) {
+        /* A node that redirects would count only the partitions that it leads. */
+        put_command(&loader->sink, &asking, 1);
         put_command(&loader->sink, &dbsize, 1);
         if (flush(loader) > 0 && loader->failure == 0) {
             snprintf(out_why, 512,

@@ -70,6 +70,23 @@ put_node_list(struct wire_writer *text, const json_t *partition, const char *nam
 }
 
 static void
+put_replicas(struct wire_writer *text, const json_t *map)
+{
+    const json_t *replicas = json_object_get(map, "replicas");
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
+        const json_t *r = json_array_get(replicas, i);
+        kv_local_printf(text,
+                        "replica:%" PRId64 " node=%" PRId64 " root=%d state=%s lag=%" PRId64
+                        " keys=%" PRId64 " term=%" PRId64 " index=%" PRId64 "\r\n",
+                        admin_integer(r, "partition"), admin_integer(r, "node"),
+                        admin_is_true(r, "root"), admin_text(r, "state"),
+                        admin_integer_or(r, "lag_entries", -1), admin_integer_or(r, "keys", -1),
+                        admin_integer(r, "last_term"), admin_integer(r, "last_index"));
+    }
+    kv_local_printf(text, "best_replica:%" PRId64 "\r\n", admin_integer(map, "best_replica"));
+}
+
+static void
 put_map(struct wire_writer *text, const json_t *map)
 {
     const json_t *partitions = json_object_get(map, "partitions");
@@ -149,7 +166,8 @@ map_operation_of(uint32_t argc, const char *const *argv, json_t *args)
 {
     static const struct {
         const char *word, *operation, *params[3];
-    } rows[] = {{"PARTITIONS", "list-partitions"},
+    } rows[] = {{"PARTITIONS", "list-partitions", {"partition"}},
+                {"CAN-STOP", "can-stop", {"node"}},
                 {"REBALANCE", "rebalance"},
                 {"DRAIN", "drain", {"node"}},
                 {"UNDRAIN", "undrain", {"node"}},
@@ -232,6 +250,11 @@ put_answer(struct wire_writer *text, const char *operation, const json_t *answer
         put_members(text, answer);
     } else if (strcmp(operation, "list-partitions") == 0) {
         put_map(text, answer);
+        put_replicas(text, answer);
+    } else if (strcmp(operation, "can-stop") == 0) {
+        bool yes = admin_is_true(answer, "can_stop");
+        kv_local_printf(text, yes ? "OK%s" : "REFUSED %s", admin_text(answer, "reason"));
+        return yes ? KV_REPLY_SIMPLE : KV_REPLY_ERROR;
     } else if (strcmp(operation, "invite") == 0) {
         wire_put_raw(text, admin_text(answer, "ticket"), strlen(admin_text(answer, "ticket")));
     } else {

@@ -110,7 +110,8 @@ void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns);
 
 /*
  * skein_partitions_failure - check whether a replica on this node has failed, such as by a disk
- * error. The process should then restart. **Returns** 0, or the error with a message in @out_why.
+ * error. The process should then restart, unless the node was removed (-SKEIN_EREMOVED).
+ * **Returns** 0, or the error with a message in @out_why.
  */
 int skein_partitions_failure(struct skein_partitions *node,
                              char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
@@ -241,7 +242,9 @@ int skein_partitions_set_policy(struct skein_partitions *node,
  * skein_partitions_recover - restart partition @id after it has permanently lost the majority of
  * its voters. It continues from its replica on node @from, or empty on this node if @from is 0, and
  * the other replicas are replaced. **Acknowledged writes that the replica lacks are lost.** The
- * call first waits 2 s for the partition, and is refused if that answers.
+ * call first waits 2 s for the partition, and is refused if that answers. It is also refused if
+ * @from does not answer or has none of the data, or is 0 while a node that answers has some. The
+ * replaced replicas are kept as `partitions/ID-EPOCH.quarantined`.
  */
 int skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
                              uint64_t deadline_ns,

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/operator.h"
 #include "replica/membership/member_change.h"
 #include "sim/world/disk.h"
 #include "sim/partitions/partitions.h"
@@ -119,6 +120,29 @@ grow(void)
     return settle(NODE_COUNT);
 }
 
+/* The replicas in @state, on all nodes that answer. */
+static uint32_t
+count_replicas(enum holding_state state)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holdings holdings;
+    uint32_t count = 0;
+    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
+    for (size_t i = 0; i < holdings.count; i++)
+        count += holdings.list[i].state == state && !holdings.list[i].is_root;
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    return count;
+}
+
+static void
+await_verdicts(void)
+{
+    while (count_replicas(HOLDING_UNLISTED) > 0)
+        pause_ms(100);
+}
+
 /* ---- the machines ---- */
 
 static void
@@ -221,6 +245,9 @@ grow_and_shrink(void)
     EXPECT(holds(1) + holds(2) + holds(3) == t.status.partition_count * t.policy.replica_count);
     EXPECT(grow_ns < 10 * SIM_SECOND && shrink_ns < 10 * SIM_SECOND);
     EXPECT(t.write_ns_max < 250 * SIM_MS);
+    await_verdicts();
+    EXPECT(count_replicas(HOLDING_QUARANTINED) == 0);
+    EXPECT(count_replicas(HOLDING_CURRENT) == t.status.partition_count * t.policy.replica_count);
 }
 
 static void
@@ -267,12 +294,16 @@ lose_data_on_one_node(void)
     for (enum damage damage = DAMAGE_WIPE; damage <= DAMAGE_CORRUPT; damage++) {
         t.nodes[2].damage = damage;
         set_running(2, false);
+        EXPECT(partition_can_stop(partition_api_shard(t.node), 3, t.why) < 0);
         set_running(2, true);
-        pause_ms(5000);
+        while (partition_can_stop(partition_api_shard(t.node), 3, t.why) < 0)
+            pause_ms(10);
         set_running(3, false);
         pause_ms(100);
         increment_all();
         set_running(3, true);
+        while (partition_can_stop(partition_api_shard(t.node), 2, t.why) < 0)
+            pause_ms(10);
     }
 }
 
@@ -345,6 +376,9 @@ lose_three_nodes(void)
     (void)settle(NODE_COUNT);
     for (uint32_t i = 0; i < t.status.partition_count; i++)
         EXPECT(t.all[i].voter_count == t.policy.replica_count);
+    /* Their replicas may have writes that the recoveries lack. */
+    await_verdicts();
+    EXPECT(count_replicas(HOLDING_QUARANTINED) >= recovered);
 }
 
 static void

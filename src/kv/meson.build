@@ -25,7 +25,7 @@ kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'serve
 kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/long_work.c', 'machine/exec/exec_prune.c')
-kv_face_sources += files('partition/cell.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
+kv_face_sources += files('partition/cell.c', 'partition/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
   'partition/wait.c', 'partition/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c', 'server/face_edition.c')

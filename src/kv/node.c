@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/holdings.h"
 #include "kv/directory.h"
 #include "kv/expire.h"
 #include "kv/long_read.h"
@@ -199,6 +200,22 @@ lock_data_node(struct kv_node *node, char out_why[512])
     return node->lock < 0 ? node->lock : 0;
 }
 
+/* The face waits for its callers, and closes before the partitions. */
+static bool
+is_ready(void *arg)
+{
+    struct kv_node *node = arg;
+    struct kv_face *face = node->face;
+    char why[256];
+    if (!face)
+        return false;
+    face->caller_count++;
+    bool ready = partition_is_ready(face->partitions, why);
+    face->caller_count--;
+    skein_wake_all(&face->empty_q);
+    return ready;
+}
+
 static int
 check_options(const struct kv_node_options *options, char out_why[512])
 {
@@ -269,6 +286,8 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
         rc = start_shards(node, out_why);
     if (rc == 0 && options->metrics)
         rc = kv_scrape_open(&node->scrape, &options->metrics_listen, out_why);
+    if (node->scrape && partitions->is_data_node)
+        kv_scrape_serve_readiness(node->scrape, is_ready, node);
     if (rc < 0) {
         kv_node_stop(node);
         return rc;

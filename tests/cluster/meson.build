@@ -42,6 +42,13 @@ if jansson.found() and have_quic
   endforeach
   test('partition/store_redirect', find_program('redirect_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
+  foreach case, tier : {'best_replica': 'long', 'emptied_node': 'long', 'lagging_member': 'long',
+      'lost_node': 'long', 'same_results': 'long', 'move_to_lost_node': 'long',
+      'outdated_root': 'soak', 'new_members': 'soak', 'all_partitions_lost': 'soak',
+      'witness': 'soak'}
+    test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],
+      suite: ['program', tier], timeout: 600)
+  endforeach
   foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
     test('partition/store_' + name, find_program('store_partitions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)

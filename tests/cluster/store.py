@@ -54,7 +54,8 @@ class Store(Cluster):
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
                 [self.skein, "serve", "--node", str(node), "--peers", peers, "--data", self.dir / str(node),
-                 "--listen", self.connect([node]), "--segment-bytes", "1M", "--command-timeout-ms", "20000",
+                 "--listen", self.connect([node]), "--segment-bytes", "1M",
+                 *["--command-timeout-ms", "20000"] * ("--command-timeout-ms" not in flags),
                  *["--http", str(self.base + 200 + node)] * has_api,
                  *["--key", self.key_file(node)] * self.keyed, *self.flags, *flags], stderr=log, env=ENVIRONMENT)
 

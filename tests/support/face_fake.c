@@ -8,6 +8,7 @@
 
 #include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
+#include "kv/partition/functions.h"
 #include "kv/backup/export.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
@@ -650,5 +651,25 @@ fake_yield_until(bool (*condition)(struct fake *fake), struct fake *fake)
         if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(SECOND_NS / 10000)) < 0)
             return CHECK(&fake->check, !"the condition came true");
     }
+    return true;
+}
+
+void
+partition_survey_fully(struct partition_shard *shard, uint32_t partition,
+                       struct partition_survey *out)
+{
+    partition_survey(shard, 0, out);
+}
+
+int
+partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[512])
+{
+    snprintf(out_why, 512, "the fake has no replicas");
+    return -SKEIN_EREFUSED;
+}
+
+bool
+kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *limits)
+{
     return true;
 }

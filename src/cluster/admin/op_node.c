@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/partition/holdings.h"
 #include "skein/config.h"
 #include "skein/health.h"
 #include "skein/memory.h"
@@ -51,6 +52,10 @@ admin_health(struct skein_admin *admin, bool ready, json_t *checks)
                     : admin->closing                  ? "it is stopping"
                                                       : "");
         ok &= check(checks, "leader", SKEIN_HEALTH_READY, led ? "" : "it knows no leader");
+        if (admin->partitions && ok) {
+            (void)partition_is_ready(admin->partitions, why);
+            ok &= check(checks, "replicas", SKEIN_HEALTH_READY, why);
+        }
     }
     if (admin->options.health)
         ok &= skein_health_run(admin->options.health,

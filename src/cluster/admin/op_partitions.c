@@ -40,32 +40,62 @@ describe_node(const struct partition_node_summary *node)
                      (int)node->replica_count, "leads", (int)node->leader_count);
 }
 
-static void
-reply_with_map(struct admin_call *call, unsigned flags)
+static json_t *
+describe_replica(const struct holding *one)
 {
-    struct partition_survey survey;
-    json_t *partitions = json_array(), *nodes = json_array();
-    partition_survey(call->admin->partitions, flags, &survey);
+    return json_pack(
+        "{s:I,s:i,s:b,s:s,s:o,s:o,s:I,s:I}", "partition", (json_int_t)one->partition, "node",
+        (int)one->node, "root", one->is_root, "state", holding_state_name(one->state),
+        "lag_entries", admin_json_count(one->lag_entries), "keys", admin_json_count(one->key_count),
+        "last_term", (json_int_t)one->last_term, "last_index", (json_int_t)one->last_index);
+}
+
+/* Frees @survey. */
+static void
+reply_with_map(struct admin_call *call, struct partition_survey survey)
+{
+    json_t *partitions = json_array(), *nodes = json_array(), *replicas = json_array();
     for (uint32_t i = 0; i < survey.count; i++)
         json_array_append_new(partitions, describe_partition(&survey.partitions[i]));
     for (uint32_t i = 0; i < survey.node_count; i++)
         json_array_append_new(nodes, describe_node(&survey.nodes[i]));
+    for (size_t i = 0; i < survey.holdings.count; i++)
+        json_array_append_new(replicas, describe_replica(&survey.holdings.list[i]));
     json_t *policy = json_pack(
         "{s:i,s:i,s:i,s:I,s:i}", "partitions", (int)survey.policy.partition_count, "replicas",
         (int)survey.policy.replica_count, "read_replicas", (int)survey.policy.read_replica_count,
         "bytes_per_second", (json_int_t)survey.policy.move_bytes_per_second, "moves",
         (int)survey.policy.move_count_max);
-    admin_reply(call, json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o}", "partitioned", survey.epoch > 0,
-                                "epoch", (json_int_t)survey.epoch, "current", survey.current,
-                                "settled", survey.settled, "policy", policy, "partitions",
-                                partitions, "nodes", nodes));
+    admin_reply(call,
+                json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o}", "partitioned", survey.epoch > 0,
+                          "epoch", (json_int_t)survey.epoch, "current", survey.current, "settled",
+                          survey.settled, "policy", policy, "partitions", partitions, "nodes",
+                          nodes, "replicas", replicas, "best_replica",
+                          admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1)));
     partition_survey_deinit(&survey);
 }
 
 void
 admin_list_partitions(struct admin_call *call)
 {
-    reply_with_map(call, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS);
+    struct partition_survey survey;
+    partition_survey_fully(call->admin->partitions,
+                           (uint32_t)admin_integer_or(call->args, "partition", HOLDINGS_ALL),
+                           &survey);
+    reply_with_map(call, survey);
+}
+
+void
+admin_can_stop(struct admin_call *call)
+{
+    char why[512] = "";
+    uint32_t node = (uint32_t)admin_integer(call->args, "node");
+    int rc = partition_can_stop(call->admin->partitions, node, why);
+    if (rc == 0 || rc == -SKEIN_EREFUSED)
+        admin_reply(call, json_pack("{s:i,s:b,s:o}", "node", (int)node, "can_stop", rc == 0,
+                                    "reason", text_or_null(why)));
+    else
+        admin_fail_with(call, rc, why);
 }
 
 static void
@@ -73,11 +103,14 @@ give_order(struct admin_call *call, const struct partition_order *order)
 {
     char why[512];
     int rc = partition_order(call->admin->partitions, order, call->deadline_ns, why);
-    if (rc == 0)
-        reply_with_map(call, PARTITION_ASK_ROOT);
-    else
+    struct partition_survey survey;
+    if (rc < 0) {
         admin_fail_with(call, rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT ? rc : -SKEIN_EUNKNOWN,
                         why);
+        return;
+    }
+    partition_survey(call->admin->partitions, PARTITION_ASK_ROOT, &survey);
+    reply_with_map(call, survey);
 }
 
 static uint32_t
@@ -156,7 +189,7 @@ admin_detach(struct admin_call *call)
 void
 admin_recover(struct admin_call *call)
 {
-    give_order(call,
-               &(struct partition_order){PARTITION_ORDER_RECOVER, .peer.node = number(call, "from"),
-                                         .partition = number(call, "partition")});
+    uint32_t from = (uint32_t)admin_integer_or(call->args, "from", PARTITION_BEST);
+    give_order(call, &(struct partition_order){PARTITION_ORDER_RECOVER, .peer.node = from,
+                                               .partition = number(call, "partition")});
 }

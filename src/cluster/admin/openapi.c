@@ -37,11 +37,20 @@ static const struct {
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
     {"Map", "The partition map. It is `current` if the root has confirmed that none is newer.",
      "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
-     "partitions:Range[] nodes:Host[]"},
+     "partitions:Range[] nodes:Host[] replicas:Replica[] best_replica:integer?"},
+    {"Replica",
+     "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
+     "behind, empty, leaderless, closed, unknown, unlisted or quarantined.",
+     "partition:integer node:integer root:boolean state:string lag_entries:integer? keys:integer? "
+     "last_term:integer last_index:integer"},
+    {"CanStop", "`reason` names a Raft group that needs the node.",
+     "node:integer can_stop:boolean reason:string?"},
     {"Policy", "As last given to rebalance; 0 selects the default.",
      "partitions:integer replicas:integer read_replicas:integer bytes_per_second:integer "
      "moves:integer"},
-    {"Range", "A partition. `state` is stable, splitting, moving, recovering, dropping or root.",
+    {"Range",
+     "A partition. `state` is stable, splitting, moving, recovering, dropping, catching-up or "
+     "root.",
      "id:integer first_slot:integer last_slot:integer leader:integer? state:string "
      "voters:integer[] readers:integer[] leaving:integer[]"},
     {"Host",

@@ -53,6 +53,9 @@ const struct admin_operation admin_operations[] = {
        .choices = "voter learner"}, FORCE}},
     {"remove-member", "DELETE", V1 "/members/{node}", MANAGER, 202, "Change", admin_remove_member,
      "Remove a member, which then exits.", 0, {NODE(true, "The member."), FORCE}},
+    {"can-stop", "GET", V1 "/members/{node}/can-stop", OBSERVER, 200, "CanStop", admin_can_stop,
+     "Say whether every Raft group keeps a majority of current replicas without this node.", 0,
+     {NODE(true, "A member or a data node.")}},
     {"change-members", "POST", V1 "/member-changes", MANAGER, 202, "Change", admin_change_members,
      "Change several members at once.", ADMIN_ON_LEADER,
      {{"action", ADMIN_CHOICE, true, "As in skein cluster.",
@@ -74,7 +77,9 @@ const struct admin_operation admin_operations[] = {
        "The node; the leader by default.")}},
 
     {"list-partitions", "GET", V1 "/partitions", OBSERVER, 200, "Map", admin_list_partitions,
-     "Show the partition map, and each node's share."},
+     "Show the partition map, each node's share, and what each replica holds.", 0,
+     {{"partition", ADMIN_INTEGER, false,
+       "Report only this partition's replicas, and which is best for a recovery.", 0, INT32_MAX}}},
     {"rebalance", "POST", V1 "/partitions/rebalance", MANAGER, 202, "Map", admin_rebalance,
      "Even out the nodes' shares. The first use partitions the cluster, which cannot be undone: "
      "multi-key commands may then fail with CROSSSLOT, and older versions cannot join.", 0,
@@ -109,8 +114,9 @@ const struct admin_operation admin_operations[] = {
      "Forget a data node that has been drained.", 0, {NODE(true, "The node.")}},
     {"recover-partition", "POST", V1 "/partitions/recover", ADMIN, 202, "Map", admin_recover,
      "Restart a partition that has permanently lost its majority. Writes may be lost.", 0,
-     {PARTITION, {"from", ADMIN_INTEGER, true,
-       "The node whose replica it continues from; with 0 it starts empty.", 0, UINT16_MAX}}},
+     {PARTITION, {"from", ADMIN_INTEGER, false,
+       "The node whose replica it continues from, by default the best; with 0 it starts empty.", 0,
+       UINT16_MAX}}},
 
     {"get-config", "GET", V1 "/config", MONITOR, 200, "Config", admin_get_config,
      "Show this node's options and their sources, with secrets masked."},

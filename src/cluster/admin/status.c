@@ -170,13 +170,39 @@ describe_partitions(struct view *view)
     return partitions;
 }
 
+/* A member's own report says that it has not caught up. */
+static void
+judge_replicas(struct view *view, const struct holdings *holdings,
+               const struct partition_node_summary *node)
+{
+    uint32_t lagging = 0, quarantined = 0;
+    for (size_t i = 0; i < holdings->count; i++) {
+        enum holding_state state = holdings->list[i].state;
+        if (holdings->list[i].node != node->node)
+            continue;
+        lagging += state == HOLDING_EMPTY || state == HOLDING_BEHIND;
+        quarantined += state == HOLDING_QUARANTINED;
+    }
+    if (lagging && !node->is_member)
+        add_problem(view, false, node->node,
+                    admin_json_format("node %u: %u of its replicas have not caught up", node->node,
+                                      lagging));
+    if (quarantined)
+        add_problem(view, false, node->node,
+                    admin_json_format("node %u has quarantined %u of its replicas; delete "
+                                      "partitions/*.quarantined there when no key is missed",
+                                      node->node, quarantined));
+}
+
 /* Suspends. Members that are down are reported with their other figures. */
 static void
 judge_map(struct view *view)
 {
     struct partition_survey survey;
     uint32_t leaderless = 0;
-    partition_survey(view->admin->partitions, PARTITION_ASK_LEADERS, &survey);
+    struct partition_shard *shard = view->admin->partitions;
+    bool has_map = shard && partition_shard_map(shard);
+    partition_survey(shard, has_map ? PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS : 0, &survey);
     for (uint32_t i = 0; i < survey.count; i++)
         leaderless += survey.partitions[i].leader == 0;
     if (leaderless)
@@ -188,6 +214,7 @@ judge_map(struct view *view)
         if (!node->is_member && !node->is_up && node->replica_count)
             add_problem(view, false, node->node,
                         admin_json_format("node %u has replicas and does not answer", node->node));
+        judge_replicas(view, &survey.holdings, node);
     }
     partition_survey_deinit(&survey);
 }

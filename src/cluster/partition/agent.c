@@ -64,6 +64,15 @@ spread(struct partition_host *host, struct bytes encoded)
         partition_on_shard(i, install_here, &delivery);
 }
 
+void
+agent_spread(struct partition_host *host)
+{
+    struct wire_writer out = {0};
+    partition_map_encode(&out, host->shards[0]->map);
+    spread(host, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+}
+
 static void
 keep_main(void *arg)
 {
@@ -279,6 +288,7 @@ load(struct partition_host *host)
                 host->options.replica.node, obs_quote(quoted, sizeof quoted, why, strlen(why)));
     struct partition_map *map = rc == 0 ? partition_map_decode(stored) : NULL;
     if (map) {
+        standing_load(host);
         cells_sweep(host, map);
         spread(host, stored);
     }
@@ -302,6 +312,11 @@ agent_start(struct partition_host *host)
     int rc = skein_spawn(&host->agent, "partition-keep", keep_main, host, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&host->agent, "partition-poll", poll_main, host, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc =
+            skein_spawn(&host->agent, "partition-standing", standing_main, host, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&host->agent, "partition-retire", retire_main, host, SKEIN_STACK_LARGE);
     if (rc < 0 || !host->options.root)
         return rc;
     host->guard = (struct fence_guard){controller_objects, is_taken};

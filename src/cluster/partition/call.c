@@ -10,6 +10,8 @@
 #define PAUSE_NS_MIN (2 * PARTITION_MS)
 #define PAUSE_NS_MAX (50 * PARTITION_MS)
 #define SUSPECT_NS PARTITION_SECOND
+/* After a notice that a long read is still running (serve.c). */
+#define WORKING_NS (2 * PARTITION_SECOND)
 #define STACK_CALL_COUNT 8u
 
 /* One call while it is being made. */
@@ -21,7 +23,9 @@ struct attempt {
     struct trace_stages *stages; /* the caller's, if it watches them */
     uint32_t node;
     uint32_t count;
-    bool doubtful; /* an earlier attempt may have been applied */
+    bool doubtful;  /* an earlier attempt may have been applied */
+    bool is_linked; /* in shard->calls */
+    bool is_long;   /* the other side has said that it is still working */
     struct skein_waitq answered;
 };
 
@@ -29,6 +33,21 @@ static bool
 is_repeatable(const struct partition_call *call)
 {
     return call->call.kind == REPLICA_READ || call->call.session != 0;
+}
+
+/* All attempts at a read share one id, so that the reply to a slow one is not wasted. */
+static bool
+takes_late_replies(const struct partition_call *call)
+{
+    return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_READ;
+}
+
+static void
+unlink_attempt(struct attempt *attempt)
+{
+    if (attempt->is_linked)
+        list_remove(&attempt->link);
+    attempt->is_linked = false;
 }
 
 static uint32_t
@@ -91,8 +110,9 @@ list_root(const struct partition_shard *shard, struct choices *choices)
         if (map->nodes[i].flags & PARTITION_NODE_ROOT && map->nodes[i].peer.node != shard->node &&
             !(map->nodes[i].flags & PARTITION_NODE_NO_DATA))
             add_choice(choices, map->nodes[i].peer.node);
-    for (uint32_t i = 0; !map && !options->root && i < options->seeds.count; i++)
-        add_choice(choices, options->seeds.list[i].node);
+    for (uint32_t i = 0; !options->root && mesh_uses_seeds(shard) && i < options->seeds.count; i++)
+        if (!map || !partition_map_node(map, options->seeds.list[i].node))
+            add_choice(choices, options->seeds.list[i].node);
 }
 
 static void
@@ -175,7 +195,8 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     uint8_t head[CALL_HEAD_BYTES + sizeof *trace];
     list_choices(shard, outer, &choices);
     attempt->node = choose(shard, &choices, attempt->count);
-    attempt->id = ++shard->last_call_id;
+    if (!attempt->is_linked)
+        attempt->id = ++shard->last_call_id;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
     wire_store(head, attempt->id, 8);
@@ -199,8 +220,18 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
                            : -SKEIN_ENOLEADER;
     attempt->call->call.status = rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc;
     attempt->state = rc < 0 ? ATTEMPT_ANSWERED : ATTEMPT_SENT;
-    if (rc == 0)
+    if (rc == 0 && !attempt->is_linked)
         list_push_back(&shard->calls[attempt->id % PARTITION_CALL_BUCKETS], &attempt->link);
+    attempt->is_linked |= rc == 0;
+}
+
+/* Clients' calls wait while this node's map may be outdated (standing.c). */
+static bool
+may_call(const struct partition_shard *shard, const struct partition_call *call)
+{
+    return (call->op != PARTITION_SUBMIT && call->op != PARTITION_SERVE) ||
+           call->partition == PARTITION_INVENTORY ||
+           atomic_load(&shard->host->standing.state) == PARTITION_SERVING;
 }
 
 static void
@@ -216,11 +247,14 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.reply = (struct bytes){0};
     call->call.replica = local_replica(shard, attempt);
-    if (now_ns >= deadline_ns) {
+    if (now_ns >= deadline_ns || !may_call(shard, call)) {
         call->call.status = -SKEIN_ENOLEADER;
         attempt->state = ATTEMPT_ANSWERED;
     } else if (call->call.replica && !call_is_long(shard, &call->call)) {
         attempt->state = ATTEMPT_LOCAL;
+        /* The replica follows a change of leader by itself, and would drop a late reply. */
+        if (takes_late_replies(call) && call->call.level < REPLICA_FOLLOWER)
+            attempt->until_ns = deadline_ns;
     } else {
         send_call(shard, attempt, now_ns);
     }
@@ -229,7 +263,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_
 static void
 answer(struct attempt *attempt, int status)
 {
-    list_remove(&attempt->link);
+    if (status == 0 || !takes_late_replies(attempt->call))
+        unlink_attempt(attempt);
     attempt->call->call.status = status;
     attempt->state = ATTEMPT_ANSWERED;
     skein_wake_all(&attempt->answered);
@@ -257,26 +292,46 @@ note_stages(const struct attempt *attempt, const uint8_t *reported)
         *attempt->stages = stages;
 }
 
+static struct attempt *
+find_attempt(struct partition_shard *shard, struct bytes body)
+{
+    uint64_t id = wire_load(body.data, 8);
+    list_for_each (link, &shard->calls[id % PARTITION_CALL_BUCKETS])
+        if (LIST_ENTRY(link, struct attempt, link)->id == id)
+            return LIST_ENTRY(link, struct attempt, link);
+    return NULL;
+}
+
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
-    if (body.count < REPLY_HEAD_BYTES)
+    struct attempt *attempt = body.count < REPLY_HEAD_BYTES ? NULL : find_attempt(shard, body);
+    if (!attempt)
         return;
-    uint64_t id = wire_load(body.data, 8);
-    list_for_each (link, &shard->calls[id % PARTITION_CALL_BUCKETS]) {
-        struct attempt *attempt = LIST_ENTRY(link, struct attempt, link);
-        if (attempt->id != id || attempt->node != head->from)
-            continue;
-        int status = -(int)wire_load(body.data + 8, 2);
-        set_hint(shard, attempt->call->partition, (uint32_t)wire_load(body.data + 10, 2));
-        if (status == 0)
-            attempt->call->call.reply =
-                bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
-        if (attempt->stages)
-            note_stages(attempt, body.data + REPLY_STAGES_AT);
-        answer(attempt, status);
+    int status = -(int)wire_load(body.data + 8, 2);
+    bool is_awaited = attempt->state == ATTEMPT_SENT && attempt->node == head->from;
+    bool is_late = status == 0 && takes_late_replies(attempt->call) &&
+                   (attempt->state == ATTEMPT_SENT || attempt->state == ATTEMPT_NONE);
+    if (!is_awaited && !is_late)
         return;
-    }
+    set_hint(shard, attempt->call->partition, (uint32_t)wire_load(body.data + 10, 2));
+    if (status == 0)
+        attempt->call->call.reply =
+            bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
+    if (attempt->stages)
+        note_stages(attempt, body.data + REPLY_STAGES_AT);
+    bool is_older = attempt->call->partition == PARTITION_INVENTORY && status == -SKEIN_ENOTLEADER;
+    answer(attempt, is_older ? -SKEIN_EFORMAT : status);
+}
+
+void
+call_on_working(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+{
+    struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, body);
+    if (!attempt || attempt->state != ATTEMPT_SENT || !takes_late_replies(attempt->call))
+        return;
+    attempt->is_long = true;
+    attempt->until_ns = skein_deadline_in(WORKING_NS);
 }
 
 void
@@ -285,7 +340,7 @@ call_on_lost(struct partition_shard *shard, uint32_t node)
     for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
         list_for_each_safe (link, &shard->calls[i]) {
             struct attempt *attempt = LIST_ENTRY(link, struct attempt, link);
-            if (attempt->node == node)
+            if (attempt->node == node && attempt->state == ATTEMPT_SENT)
                 answer(attempt, unanswered_status(attempt));
         }
     }
@@ -296,8 +351,12 @@ await(struct partition_shard *shard, struct attempt *attempt)
 {
     int rc = 0;
     skein_hurry(true);
-    while (attempt->state == ATTEMPT_SENT && rc == 0)
-        rc = skein_wait(&attempt->answered, attempt->until_ns);
+    while (attempt->state == ATTEMPT_SENT && rc == 0) {
+        uint64_t until_ns = attempt->until_ns;
+        rc = skein_wait(&attempt->answered, until_ns);
+        if (rc == -SKEIN_ETIMEDOUT && attempt->until_ns > until_ns)
+            rc = 0;
+    }
     skein_hurry(false);
     if (attempt->state != ATTEMPT_SENT)
         return;
@@ -356,18 +415,26 @@ submit_local(struct attempt *attempts, uint32_t count)
 /* **Returns** whether a call is to be made again. */
 static bool
 run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
-          uint64_t deadline_ns)
+          uint64_t *deadline_ns)
 {
     bool again = false;
     for (uint32_t i = 0; i < count; i++)
         if (attempts[i].state == ATTEMPT_NONE)
-            begin(shard, &attempts[i], deadline_ns);
+            begin(shard, &attempts[i], *deadline_ns);
     submit_local(attempts, count);
     for (uint32_t i = 0; i < count; i++) {
-        if (attempts[i].state == ATTEMPT_SENT)
-            await(shard, &attempts[i]);
+        if (attempts[i].state != ATTEMPT_SENT)
+            continue;
+        uint64_t begun_ns = skein_now_ns();
+        await(shard, &attempts[i]);
+        /* As without partitions, the time that a long read runs does not count. */
+        if (attempts[i].is_long && attempts[i].call->call.status == 0 &&
+            *deadline_ns != SKEIN_NEVER)
+            *deadline_ns += skein_now_ns() - begun_ns;
+    }
+    for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state == ATTEMPT_ANSWERED)
-            judge(&attempts[i], deadline_ns);
+            judge(&attempts[i], *deadline_ns);
         again |= attempts[i].state == ATTEMPT_NONE;
     }
     return again;
@@ -384,12 +451,14 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         attempts[i] = (struct attempt){.call = &calls[i]};
         skein_waitq_init(&attempts[i].answered);
     }
-    for (uint64_t pause_ns = PAUSE_NS_MIN; run_round(shard, attempts, count, deadline_ns);) {
+    for (uint64_t pause_ns = PAUSE_NS_MIN; run_round(shard, attempts, count, &deadline_ns);) {
         uint64_t until_ns = skein_deadline_in(pause_ns);
         if (skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns) < 0)
             break;
         pause_ns = 2 * pause_ns < PAUSE_NS_MAX ? 2 * pause_ns : PAUSE_NS_MAX;
     }
+    for (uint32_t i = 0; i < count; i++)
+        unlink_attempt(&attempts[i]);
     if (attempts != on_stack)
         mem_free(attempts);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The life of a cell on one node: opened when the map lists it, and removed when it no longer does.
+ * The life of a cell on one node: opened when the map lists it, and closed when it no longer does.
+ * retire.c then decides what becomes of its directory.
+ *
  * A new directory only ever joins. The founder of a cell is the copy that a split makes, or the
  * replica that an operator has chosen for a recovery.
  */
@@ -131,6 +133,7 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     if (cell->replica)
         replica->fence.least_generation = least_generation;
     cell->opened_ns = skein_now_ns();
+    cell->currency.proven_ns = 0;
     return rc;
 }
 
@@ -280,6 +283,18 @@ run(struct cell *cell, char out_why[512])
     return 0;
 }
 
+static bool
+lacks_fence(const struct cell *cell)
+{
+    const struct replica *replica = cell->replica;
+    struct raft_status status;
+    if (!replica || !replica->raft || replica->load)
+        return false;
+    raft_status(replica->raft, &status);
+    return replica->applied_index == status.last_index &&
+           fence_generation(replica) < cell->fence_generation;
+}
+
 static void
 cell_main(void *arg)
 {
@@ -292,12 +307,11 @@ cell_main(void *arg)
                  skein_error_text(rc));
     else
         rc = run(cell, why);
+    bool is_unfenced = lacks_fence(cell);
     close_replica(cell);
-    if (!cell_partition(cell, shard->map)) {
-        obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node,
-                cell->id);
-        cell_dir_remove(cell->dir);
-    } else if (rc < 0 && !skein_cancelled()) {
+    if (!partition_map_find(shard->map, cell->id)) {
+        cell_dir_drop_copy(cell, is_unfenced);
+    } else if (rc < 0 && cell_partition(cell, shard->map) && !skein_cancelled()) {
         partition_fail(shard->host, rc, why);
         (void)!skein_sleep(SKEIN_NEVER); /* it stays listed, so that it is not started again */
     }
@@ -327,6 +341,8 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
                           .since = home ? 0 : holder->since,
                           .is_home = is_home,
                           .replica = home};
+    if (partition == &shard->map->split.child)
+        cell->fence_generation = partition->generation + 1;
     skein_scope_init(&cell->users);
     int rc = skein_spawn(&shard->cell_fibers, "cell", cell_main, cell, SKEIN_STACK_LARGE);
     if (rc < 0) {

@@ -6,10 +6,14 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "disk/wal/wal_inspect.h"
 #include "obs/log.h"
+#include "replica/membership/identity.h"
 #include "skein/file.h"
 
 #define PATH_BYTES 4096u
+#define QUARANTINED ".quarantined"
 
 char *
 partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since)
@@ -32,30 +36,226 @@ cell_dir_remove(const char *dir)
         (void)!skein_file_remove_tree(gone);
 }
 
+static bool
+parse_name(const char *name, struct cell_dir *out_dir)
+{
+    static const char *const suffixes[] = {[CELL_DIR_PLAIN] = "",
+                                           [CELL_DIR_QUARANTINED] = QUARANTINED,
+                                           [CELL_DIR_COPY] = ".copy",
+                                           [CELL_DIR_GONE] = ".gone"};
+    char *end;
+    out_dir->id = (uint32_t)strtoul(name, &end, 10);
+    if (end == name || *end != '-')
+        return false;
+    out_dir->since = (uint32_t)strtoul(end + 1, &end, 10);
+    for (size_t i = 0; i < BASE_COUNT_OF(suffixes); i++) {
+        out_dir->kind = i;
+        if (strcmp(end, suffixes[i]) == 0)
+            return true;
+    }
+    return false;
+}
+
 void
-cells_sweep(struct partition_host *host, struct partition_map *map)
+cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs)
 {
     struct skein_names names = {0};
+    *out_dirs = (struct cell_dirs){0};
     if (skein_file_list(host->data_dir, &names) < 0)
         return;
     for (size_t i = 0; i < names.count; i++) {
-        char *end, path[4096];
-        unsigned long id = strtoul(names.names[i], &end, 10);
-        if (end == names.names[i] || *end != '-')
+        char path[PATH_BYTES];
+        struct cell_dir dir;
+        if (!parse_name(names.names[i], &dir))
             continue;
-        unsigned long since = strtoul(end + 1, &end, 10);
-        struct partition *partition = partition_map_find(map, (uint32_t)id);
-        const struct partition_holder *holder =
-            partition ? partition_holder(partition, host->options.replica.node) : NULL;
         snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names.names[i]);
-        if (strcmp(end, ".copy") == 0)
-            (void)!skein_file_unlink(path, 0);
-        else if (strcmp(end, ".gone") == 0)
-            (void)!skein_file_remove_tree(path);
-        else if (!*end && since <= map->epoch && !(holder && holder->since == since))
-            cell_dir_remove(path);
+        dir.path = mem_strdup(path);
+        mem_grow(&out_dirs->list, &out_dirs->capacity, out_dirs->count, sizeof dir);
+        out_dirs->list[out_dirs->count++] = dir;
     }
     skein_names_deinit(&names);
+}
+
+void
+cell_dirs_deinit(struct cell_dirs *dirs)
+{
+    for (size_t i = 0; i < dirs->count; i++)
+        mem_free(dirs->list[i].path);
+    mem_free(dirs->list);
+}
+
+bool
+cell_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,
+                     const struct cell_dir *dir)
+{
+    struct partition *partition = partition_map_find(map, dir->id);
+    const struct partition_holder *holder =
+        partition ? partition_holder(partition, host->options.replica.node) : NULL;
+    return dir->since <= map->epoch && !(holder && holder->since == dir->since);
+}
+
+enum cell_content
+cell_dir_content(const struct partition_host *host, const char *dir, uint64_t *out_lineage)
+{
+    struct identity identity;
+    struct skein_stat stat;
+    char why[512], log[PATH_BYTES];
+    int rc = identity_read(dir, &identity, why);
+    snprintf(log, sizeof log, "%.4000s/wal", dir);
+    *out_lineage = rc == 0 ? wire_load(identity.map.cluster, 8) : 0;
+    if (rc == 0 && identity.node != host->options.replica.node)
+        return CELL_FOREIGN;
+    if (rc == 0)
+        return identity.state == GENESIS_UNBORN ? CELL_NOTHING : CELL_DATA;
+    return rc == -ENOENT && skein_file_stat(log, &stat) == -ENOENT ? CELL_NOTHING : CELL_DATA;
+}
+
+static void
+note_position(struct holding *holding, uint64_t term, uint64_t index)
+{
+    if (index <= holding->last_index)
+        return;
+    holding->last_term = term;
+    holding->last_index = index;
+}
+
+/* How far a closed directory has come. It takes no lock, so its cell may open it meanwhile. */
+static void
+read_position(const struct partition_host *host, const char *dir, struct holding *holding)
+{
+    struct wal_inspect log = {0};
+    struct skein_names names = {0};
+    struct identity identity;
+    char path[PATH_BYTES], why[512];
+    if (cell_dir_content(host, dir, &holding->lineage) != CELL_DATA ||
+        identity_read(dir, &identity, why) < 0)
+        return;
+    snprintf(path, sizeof path, "%.4000s/wal", dir);
+    if (wal_inspect(path, &log, why) == 0 && log.log.group_count > 0) {
+        const struct wal_group_recovery *group = &log.log.groups[0];
+        note_position(holding, group->start_term, group->start_index);
+        if (group->entry_count > 0)
+            note_position(holding, group->entries[group->entry_count - 1].term,
+                          group->entries[group->entry_count - 1].index);
+    }
+    wal_inspect_deinit(&log);
+    /* A checkpoint that was just received or recovered is ahead of the log. */
+    if (skein_file_list(dir, &names) < 0)
+        return;
+    for (size_t i = 0; i < names.count; i++) {
+        const char *suffix = strrchr(names.names[i], '.');
+        struct checkpoint_reader *reader;
+        struct checkpoint_info info;
+        snprintf(path, sizeof path, "%.3700s/%.300s", dir, names.names[i]);
+        if (!suffix || strcmp(suffix, ".skc") != 0 ||
+            checkpoint_open(&reader, path, identity.map.cluster, &info, why) < 0)
+            continue;
+        note_position(holding, info.snapshot.term, info.snapshot.index);
+        checkpoint_close(reader);
+    }
+    skein_names_deinit(&names);
+}
+
+static bool
+is_open(const struct holdings *found, const struct cell_dir *dir)
+{
+    for (size_t i = 0; dir->kind == CELL_DIR_PLAIN && i < found->count; i++)
+        if (found->list[i].partition == dir->id && found->list[i].since == dir->since &&
+            found->list[i].state != HOLDING_QUARANTINED)
+            return true;
+    return false;
+}
+
+void
+cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdings *found)
+{
+    struct cell_dirs dirs = {0};
+    if (host->shards[0]->map)
+        cell_dirs_list(host, &dirs);
+    for (size_t i = 0; i < dirs.count; i++) {
+        const struct cell_dir *dir = &dirs.list[i];
+        if (dir->kind > CELL_DIR_QUARANTINED || is_open(found, dir) ||
+            (partition != HOLDINGS_ALL && dir->id != partition))
+            continue;
+        struct holding *holding = holdings_add(found, dir->id, host->options.replica.node);
+        holding->since = dir->since;
+        holding->state = dir->kind == CELL_DIR_QUARANTINED ? HOLDING_QUARANTINED
+                         : cell_dir_is_unlisted(host, host->shards[0]->map, dir) ? HOLDING_UNLISTED
+                                                                                 : HOLDING_CLOSED;
+        if (partition != HOLDINGS_ALL)
+            read_position(host, dir->path, holding);
+    }
+    cell_dirs_deinit(&dirs);
+}
+
+void
+cell_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir, const char *why)
+{
+    char aside[PATH_BYTES], quoted[600];
+    snprintf(aside, sizeof aside, "%.4000s" QUARANTINED, dir);
+    int rc = skein_file_rename(dir, aside);
+    if (rc == 0)
+        rc = skein_file_sync_directory(host->data_dir);
+    obs_log(OBS_WARN, "partition", rc == 0 ? "replica quarantined" : "cannot quarantine a replica",
+            "node=%u partition=%u dir=%s why=\"%s\" fix=\"delete it when no key is missed\"",
+            host->options.replica.node, id, obs_quote(quoted, sizeof quoted, aside, strlen(aside)),
+            why);
+}
+
+void
+cells_sweep(struct partition_host *host, struct partition_map *map)
+{
+    struct cell_dirs dirs;
+    uint64_t lineage;
+    cell_dirs_list(host, &dirs);
+    for (size_t i = 0; i < dirs.count; i++) {
+        const struct cell_dir *dir = &dirs.list[i];
+        if (dir->kind == CELL_DIR_COPY)
+            (void)!skein_file_unlink(dir->path, 0);
+        else if (dir->kind == CELL_DIR_GONE)
+            (void)!skein_file_remove_tree(dir->path);
+        if (dir->kind != CELL_DIR_PLAIN || dir->since > map->epoch ||
+            partition_map_find(map, dir->id))
+            continue;
+        enum cell_content content = cell_dir_content(host, dir->path, &lineage);
+        if (content == CELL_NOTHING)
+            cell_dir_remove(dir->path);
+        else if (content == CELL_DATA)
+            cell_dir_set_aside(host, dir->id, dir->path, "the map has no such partition");
+    }
+    cell_dirs_deinit(&dirs);
+}
+
+static int
+rescue(const struct cell *cell, bool confirmed, struct rescue_report *out_report, char why[512])
+{
+    const struct partition_options *given = &cell->shard->host->options;
+    struct rescue_options options = {cell->dir, given->replica.machine_ops,
+                                     given->replica.machine_config, .confirmed = confirmed};
+    struct skein_stat stat;
+    int rc = skein_file_stat(cell->dir, &stat);
+    if (rc < 0)
+        return rc == -ENOENT ? -SKEIN_ENOTFOUND : rc;
+    return given->hooks->rescue ? given->hooks->rescue(given->owner, &options, out_report, why)
+                                : rescue_run(&options, out_report, why);
+}
+
+/*
+ * A copy takes no writes of its own before it has the fence. With the fence it may have served: a
+ * root that was recovered from an outdated member aborts a split whose commit it has missed.
+ */
+void
+cell_dir_drop_copy(struct cell *cell, bool is_unfenced)
+{
+    struct rescue_report report = {0};
+    char why[512] = "";
+    int rc = is_unfenced ? 0 : rescue(cell, false, &report, why);
+    if (rc == -SKEIN_ENOTFOUND || (rc == 0 && report.generation < cell->fence_generation))
+        cell_dir_remove(cell->dir);
+    else if (rc != -SKEIN_EBUSY && !skein_cancelled()) /* a seed that still copies removes it */
+        cell_dir_set_aside(cell->shard->host, cell->id, cell->dir,
+                           "its split was aborted in the last step");
+    rescue_report_deinit(&report);
 }
 
 static bool
@@ -94,22 +294,47 @@ cell_dir_quarantine(struct cell *cell, char why[512])
     return rc < 0 ? rc : skein_file_sync_directory(host->data_dir);
 }
 
+/* The choice is that of holdings_best, by which the operator has chosen this node. */
+static int
+adopt_unlisted(struct cell *cell)
+{
+    struct partition_host *host = cell->shard->host;
+    struct holding own = {0}, best = {0};
+    struct cell_dirs dirs;
+    const char *path = NULL;
+    read_position(host, cell->dir, &own);
+    if (own.last_index > 0)
+        return 0;
+    cell_dirs_list(host, &dirs);
+    for (size_t i = 0; i < dirs.count; i++) {
+        const struct cell_dir *dir = &dirs.list[i];
+        struct holding other = {0};
+        if (dir->id == cell->id && dir->kind <= CELL_DIR_QUARANTINED)
+            read_position(host, dir->path, &other);
+        if (holdings_better(&other, path ? &best : NULL)) {
+            best = other;
+            path = dir->path;
+        }
+    }
+    int rc = 0;
+    if (path && cell_dir_content(host, cell->dir, &own.lineage) == CELL_NOTHING)
+        cell_dir_remove(cell->dir);
+    else if (path)
+        cell_dir_set_aside(host, cell->id, cell->dir, "no entry of it can be read");
+    if (path && (rc = skein_file_rename(path, cell->dir)) == 0)
+        rc = skein_file_sync_directory(host->data_dir);
+    cell_dirs_deinit(&dirs);
+    return rc;
+}
+
 int
 cell_dir_recover(struct cell *cell)
 {
-    const struct partition_options *given = &cell->shard->host->options;
-    const struct replica_options *replica = &given->replica;
-    struct rescue_options options = {cell->dir, replica->machine_ops, replica->machine_config,
-                                     .confirmed = true};
     struct rescue_report report = {0};
-    struct skein_stat stat;
     char why[512] = "", quoted[600];
-    int rc = skein_file_stat(cell->dir, &stat);
+    int rc = adopt_unlisted(cell);
     if (rc == 0)
-        rc = given->hooks->rescue ? given->hooks->rescue(given->owner, &options, &report, why)
-                                  : rescue_run(&options, &report, why);
-    else if (rc == -ENOENT)
-        rc = -SKEIN_ENOTFOUND;
+        rc = rescue(cell, true, &report, why);
     rescue_report_deinit(&report);
     /* A directory that never joined opens as it is, and founds an empty partition. */
     bool is_empty = rc == -SKEIN_ENOTFOUND;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/plan.h"
 #include "replica/control/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/state.h"
@@ -182,6 +183,38 @@ yield_to(struct cell *cell, uint32_t node)
     return false;
 }
 
+static bool
+is_barred(const struct partition_map *map, uint32_t node)
+{
+    return partition_map_node(map, node)->flags & (PARTITION_NODE_DRAINING | PARTITION_NODE_GONE);
+}
+
+/* The planner replaces a drained target if it can. It never takes a leaving replica back, because
+ * only the leader knows that its own is still a member. */
+static bool
+has_nowhere_to_go(const struct cell *cell, const struct partition_map *map,
+                  struct partition *partition)
+{
+    bool is_stuck = !partition->recovering && !is_barred(map, cell->shard->node) &&
+                    partition_holder(partition, cell->shard->node)->role == PARTITION_LEAVING &&
+                    !has_heir(cell->replica, partition);
+    for (uint32_t i = 0; is_stuck && i < partition->holder_count; i++)
+        is_stuck = partition->holders[i].role != PARTITION_VOTER ||
+                   is_barred(map, partition->holders[i].node);
+    return is_stuck;
+}
+
+static int
+edit_taken_back(struct partition_map *map, void *arg)
+{
+    const struct cell *cell = arg;
+    struct partition *partition = cell_partition(cell, map);
+    if (!partition || !replica_leads(cell->replica) || !has_nowhere_to_go(cell, map, partition))
+        return 0;
+    partition_plan_take_back(partition, cell->shard->node);
+    return 1;
+}
+
 /* A leader that leaves hands over first, and to the preferred node, which saves a second transfer.
  */
 static void
@@ -192,6 +225,18 @@ move(struct cell *cell, struct partition *partition)
         yield_to(cell, partition->holders[0].node))
         return;
     move_members(cell, partition);
+}
+
+/* Clients are refused until the generation is the map's, so none sees a partition that a recovery
+ * has left incomplete. */
+static bool
+raise_generation(struct cell *cell, const struct partition *partition)
+{
+    const struct partition_options *options = &cell->shard->host->options;
+    if (partition->recovering && options->hooks->replenish &&
+        options->hooks->replenish(options->owner, cell->replica, skein_deadline_in(STEP_NS)) < 0)
+        return false;
+    return fence_raise(cell->replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
 }
 
 bool
@@ -210,9 +255,11 @@ cell_lead(struct cell *cell)
         if (partition->moving)
             move_members(cell, partition);
     } else if (partition && fence_generation(replica) < partition->generation) {
-        more = fence_raise(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
+        more = raise_generation(cell, partition);
     } else if (partition) {
-        if (partition->moving && !cell->is_home)
+        if (partition->moving && !cell->is_home && has_nowhere_to_go(cell, map, partition))
+            (void)!partition_update(cell->shard, edit_taken_back, cell, skein_deadline_in(STEP_NS));
+        else if (partition->moving && !cell->is_home)
             move(cell, partition);
         if (partition->pruning)
             more = prune(cell, map, partition);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An operator's changes to the map. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
@@ -11,7 +12,8 @@
 struct edit {
     const struct partition_change *change;
     const char *objection;
-    uint32_t asking; /* this node */
+    char text[256];  /* for an objection with numbers */
+    uint32_t source; /* of a recovery: the node that the partition continues on */
     /* What an earlier round tried to store, with unknown outcome. */
     bool tried;
     struct partition_bound tried_at;
@@ -77,7 +79,7 @@ apply(struct partition_map *map, void *arg)
         if (edit->tried && partition->generation != edit->tried_generation)
             return 0;
         edit->tried_generation = partition->generation;
-        edit->objection = partition_plan_recover(map, partition, change->node, edit->asking);
+        edit->objection = partition_plan_recover(map, partition, edit->source);
     } else if (change->kind == PARTITION_MOVE) {
         if (edit->tried && partition_holder(partition, change->to))
             return 0;
@@ -90,6 +92,74 @@ apply(struct partition_map *map, void *arg)
     }
     edit->tried = true;
     return edit->objection ? -SKEIN_EREFUSED : 1;
+}
+
+static int
+refuse_source(struct edit *edit, const char *problem, const struct holding *best)
+{
+    int at = snprintf(edit->text, sizeof edit->text, "%s; ", problem);
+    if (best)
+        snprintf(edit->text + at, sizeof edit->text - (size_t)at,
+                 "node %u has the best replica (%s, up to entry %" PRIu64 "), so recover from that",
+                 best->node, holding_state_name(best->state), best->last_index);
+    else
+        snprintf(edit->text + at, sizeof edit->text - (size_t)at,
+                 "start a node that has its data, or recover it empty");
+    edit->objection = edit->text;
+    return -SKEIN_EREFUSED;
+}
+
+/* Decides by what the replicas hold which node the partition continues on. */
+static int
+choose_source(struct edit *edit, const struct holdings *holdings, uint32_t asking)
+{
+    uint32_t node = edit->change->node;
+    const struct holding *best = holdings_best(holdings, 0), *named = NULL, *older = NULL;
+    for (size_t i = 0; i < holdings->count; i++) {
+        const struct holding *one = &holdings->list[i];
+        named = one->node == node && holding_is_listed(one) ? one : named;
+        older = one->is_older ? one : older;
+    }
+    edit->source = node ? node : asking;
+    if (node == 0)
+        return best ? refuse_source(edit, "the partition is not lost", best) : 0;
+    if (named && named->is_older)
+        return 0;
+    if (node == PARTITION_BEST && older) {
+        snprintf(edit->text, sizeof edit->text,
+                 "node %u runs an older version, which does not report what it holds; name the "
+                 "node to recover from",
+                 older->node);
+        edit->objection = edit->text;
+        return -SKEIN_EREFUSED;
+    }
+    const struct holding *chosen = node == PARTITION_BEST ? best : holdings_best(holdings, node);
+    if (!chosen)
+        return refuse_source(edit,
+                             node == PARTITION_BEST ? "no node that answers has any of its data"
+                             : !named               ? "that node has no replica of this partition"
+                             : named->state == HOLDING_UNKNOWN ? "that node does not answer"
+                                                               : "that node's replica is empty",
+                             best);
+    edit->source = chosen->node;
+    return 0;
+}
+
+static int
+prepare_recovery(struct partition_shard *shard, struct edit *edit)
+{
+    struct partition_map *map = partition_map_ref(shard->map);
+    const struct partition *partition = partition_map_find(map, edit->change->partition);
+    struct holdings holdings = {0};
+    int rc = 0;
+    /* Otherwise the edit has the objection. */
+    if (partition && !partition_is_home(map, partition) && partition != &map->split.child) {
+        holdings_gather(shard, map, partition->id, &holdings);
+        rc = choose_source(edit, &holdings, shard->node);
+    }
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    return rc;
 }
 
 /* **Returns** 0 if the partition does not answer although the root does. */
@@ -114,12 +184,40 @@ probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
     return -SKEIN_EREFUSED;
 }
 
+struct check {
+    struct partition_host *host;
+    struct edit *edit;
+    uint64_t deadline_ns;
+    int status;
+};
+
+static int64_t
+check_change(void *arg)
+{
+    struct check *check = arg;
+    struct partition_shard *shard = check->host->shards[0];
+    const struct partition_change *change = check->edit->change;
+    if (change->kind == PARTITION_RECOVER) {
+        check->status = probe(shard, check->edit, check->deadline_ns);
+        if (check->status == 0)
+            check->status = prepare_recovery(shard, check->edit);
+    } else if (!partition_node_is_up(shard, change->to)) {
+        check->edit->objection = "the second node is down";
+        check->status = -SKEIN_EREFUSED;
+    }
+    return 0;
+}
+
 int
 partition_change(struct partition_shard *shard, const struct partition_change *change,
                  uint64_t deadline_ns, char out_why[512])
 {
-    struct edit edit = {.change = change, .asking = shard->node};
-    int rc = change->kind == PARTITION_RECOVER ? probe(shard, &edit, deadline_ns) : 0;
+    struct edit edit = {.change = change};
+    struct check check = {shard->host, &edit, deadline_ns};
+    /* Only shard 0 knows which nodes are up. */
+    if (change->kind == PARTITION_RECOVER || change->kind == PARTITION_MOVE)
+        partition_on_shard(0, check_change, &check);
+    int rc = check.status;
     if (rc == 0)
         rc = partition_update(shard, apply, &edit, deadline_ns);
     if (rc == -SKEIN_EFORMAT)

@@ -231,12 +231,15 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
     if (options->root) {
         host->options.self.peer = cell_peer(options->replica.node);
         host->options.self.flags |= PARTITION_NODE_ROOT;
+        host->root_currency =
+            mem_zalloc(replica_group_count(options->root) * sizeof *host->root_currency);
     }
     host->shard_count = skein_shard_count();
     host->options.self.shard_count = (uint16_t)host->shard_count;
     host->shards = mem_zalloc(host->shard_count * sizeof(struct partition_shard *));
     skein_scope_init(&host->agent);
     skein_waitq_init(&host->root_changed);
+    skein_waitq_init(&host->standing.refused);
     int rc = start(host, out_why);
     if (rc < 0)
         partition_host_stop(host, 0);
@@ -312,6 +315,7 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
         host->options.link->ops->stop(host->options.link);
     explicit_bzero(&host->key, sizeof host->key);
     mem_free(host->controller);
+    mem_free(host->root_currency);
     mem_free(host->shards);
     mem_free(host->data_dir);
     mem_free(host->root_dir);

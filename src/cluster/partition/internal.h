@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "cluster/partition/holdings.h"
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
 #include "replica/control/fence.h"
@@ -18,8 +19,27 @@
 #define PARTITION_SECOND (1000 * PARTITION_MS)
 /* The partition number of calls that concern the map. */
 #define PARTITION_DIRECTORY UINT32_MAX
+/* That of calls for a node's report on its replicas. Version 0.2.0 answers that it has none. */
+#define PARTITION_INVENTORY (UINT32_MAX - 1)
 #define PARTITION_CALL_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
+
+/* The evidence that a replica has caught up (inventory.c). */
+struct currency {
+    uint64_t proven_ns;     /* when the last read barrier that succeeded began; 0: none has */
+    uint32_t barrier_count; /* in flight */
+};
+
+enum partition_standing { PARTITION_SERVING, PARTITION_UNCONFIRMED, PARTITION_REMOVED };
+
+/* Whether this node may serve by its map (standing.c). Only `state` is read on other shards. */
+struct standing {
+    atomic_int state;
+    bool has_old_map; /* it was read from the file, and the root has not answered since */
+    bool is_stored;   /* the removal is recorded on disk */
+    uint32_t refusal_count;
+    struct skein_waitq refused;
+};
 
 /* This node's replica of one partition, with the fiber that looks after it. */
 struct cell {
@@ -38,6 +58,8 @@ struct cell {
     struct wire_writer prune_cursor;
     uint32_t prune_generation;
     uint32_t recovered_generation; /* of the last recovery that this process has prepared */
+    uint32_t fence_generation;     /* of the split whose copy it was when it started; else 0 */
+    struct currency currency;
 };
 
 struct partition_shard {
@@ -81,6 +103,8 @@ struct partition_host {
     struct controller *controller;
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
+    struct standing standing;
+    struct currency *root_currency; /* by Raft group */
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;
@@ -101,9 +125,33 @@ void partition_fail(struct partition_host *host, int code, const char *why);
 
 /* ---- agent.c ---- */
 int agent_start(struct partition_host *host) SKEIN_MUST_CHECK;
+/* agent_spread - give shard 0's map to all shards. Suspends. */
+void agent_spread(struct partition_host *host);
 /* agent_answer_poll - on a member of the root. */
 int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
                       struct wire_writer *reply, uint64_t deadline_ns);
+
+/* ---- standing.c ---- */
+/* standing_load - the node starts with a saved map. Suspends. */
+void standing_load(struct partition_host *host);
+/* standing_on_refusal - a node whose map has @epoch does not list this one. */
+void standing_on_refusal(struct partition_shard *shard, uint32_t epoch);
+/* standing_main, retire_main - fibers of the host (arg) on shard 0. */
+void standing_main(void *arg);
+void retire_main(void *arg);
+
+/* ---- inventory.c, holdings.c ---- */
+void inventory_request(struct wire_writer *out, uint32_t partition);
+/* inventory_serve - answer a call for PARTITION_INVENTORY. Suspends. */
+int inventory_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply);
+/* inventory_decode - append @node's report. **Returns** false, and appends nothing, if it is
+ * malformed. */
+bool inventory_decode(struct bytes reply, uint32_t node, struct holdings *out);
+/* holdings_add - a new element without figures. It is valid until the next one is added. */
+struct holding *holdings_add(struct holdings *holdings, uint32_t partition, uint32_t node);
+/* holdings_of_holders - like holdings_gather, but asks only the partition's listed nodes. */
+void holdings_of_holders(struct partition_shard *shard, struct partition_map *map,
+                         uint32_t partition, struct holdings *out);
 
 /* ---- controller.c ---- */
 /* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
@@ -132,14 +180,48 @@ struct partition *cell_partition(const struct cell *cell, struct partition_map *
 struct replica_peer cell_peer(uint32_t node);
 
 /* ---- cell_dir.c; all of these suspend ---- */
-/* cells_sweep - remove the directories that @map no longer lists. */
+/* An entry of the folder `partitions`. */
+struct cell_dir {
+    char *path;
+    uint32_t id, since;
+    enum { CELL_DIR_PLAIN, CELL_DIR_QUARANTINED, CELL_DIR_COPY, CELL_DIR_GONE } kind;
+};
+struct cell_dirs {
+    struct cell_dir *list;
+    size_t count, capacity;
+};
+/* cell_dirs_list - empty if the folder cannot be read. **Ownership**: cell_dirs_deinit. */
+void cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs);
+void cell_dirs_deinit(struct cell_dirs *dirs);
+/* cell_dirs_describe - add the directories of @partition, or of all, that @found lacks. */
+void cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdings *found);
+/* cell_dir_is_unlisted - whether @map is late enough to know the directory, and does not list it.
+ */
+bool cell_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,
+                          const struct cell_dir *dir);
+
+enum cell_content {
+    CELL_NOTHING, /* it never joined its Raft cluster */
+    CELL_FOREIGN, /* it is another node's */
+    CELL_DATA     /* or whatever cannot be read, which has the lineage 0 */
+};
+enum cell_content cell_dir_content(const struct partition_host *host, const char *dir,
+                                   uint64_t *out_lineage);
+/* cells_sweep - at the start, finish what a crash has interrupted. */
 void cells_sweep(struct partition_host *host, struct partition_map *map);
+/* cell_dir_set_aside - quarantine a directory that may have the only copy of some writes. */
+void cell_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
+                        const char *why);
+/* cell_dir_drop_copy - dispose of the closed copy of an aborted split. @is_unfenced: it is known to
+ * lack the fence. */
+void cell_dir_drop_copy(struct cell *cell, bool is_unfenced);
 /* cell_dir_remove - if it fails, cells_sweep finishes the work at the next start. */
 void cell_dir_remove(const char *dir);
 /* cell_dir_quarantine - move a corrupt directory away if other nodes can replace it. **Returns** 0,
  * or an error with the fix appended to @why. */
 int cell_dir_quarantine(struct cell *cell, char why[512]) SKEIN_MUST_CHECK;
-/* cell_dir_recover - make the closed cell's directory a cluster of one, or else an absent one. */
+/* cell_dir_recover - make the closed cell's directory a cluster of one. If it has no data, the
+ * best unlisted directory of the partition takes its place, if there is one. */
 int cell_dir_recover(struct cell *cell) SKEIN_MUST_CHECK;
 
 /* ---- cell_link.c ---- */
@@ -163,6 +245,9 @@ int split_serve_feed(struct replica *replica, struct bytes request, struct wire_
 int call_one(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns);
 bool call_is_long(const struct partition_shard *shard, const struct replica_call *call);
 void call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
+/* call_on_working - the other side is still executing a long read. */
+void call_on_working(struct partition_shard *shard, const struct mesh_head *head,
+                     struct bytes body);
 /* call_on_lost - replies from @node may have been lost. */
 void call_on_lost(struct partition_shard *shard, uint32_t node);
 void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);

@@ -211,6 +211,8 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
         serve_on_call(shard, &head, message);
     } else if (head.type == MESH_REPLY) {
         call_on_reply(shard, &head, message);
+    } else if (head.type == MESH_WORKING) {
+        call_on_working(shard, &head, message);
     } else if (head.type == MESH_NOTE) {
         const struct partition_options *options = &shard->host->options;
         if (options->hooks->on_note && shard->index == 0)

@@ -24,7 +24,12 @@
 #define MESH_HANDSHAKE_NS UINT64_C(5000000000)
 #define MESH_BUCKETS 64u
 
-enum mesh_type { MESH_RAFT, MESH_CALL, MESH_REPLY, MESH_NOTE, MESH_TYPE_END };
+/* The acceptor's last byte in the handshake (mesh_dial.c). */
+#define MESH_ADMITTED 1
+#define MESH_UNLISTED 2
+
+/* A node ignores a type that it does not know. */
+enum mesh_type { MESH_RAFT, MESH_CALL, MESH_REPLY, MESH_NOTE, MESH_WORKING, MESH_TYPE_END };
 
 struct mesh_head {
     enum mesh_type type;
@@ -85,10 +90,13 @@ void mesh_on_lost(struct partition_shard *shard, uint32_t node);
 /* ---- mesh_dial.c ---- */
 /* mesh_dial - the fiber of a queue for a node (arg). */
 void mesh_dial(void *arg);
-/* mesh_listed - the address and key of @node, by the map or the seeds; NULL if it is unknown or
- * removed. The key counts only if mesh_is_keyed. */
+/* mesh_listed - the address and key of @node, by the map, the root or the seeds; NULL if it is
+ * unknown or removed. The key counts only if mesh_is_keyed. */
 const struct replica_peer *mesh_listed(struct partition_shard *shard, uint32_t node);
 bool mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer);
+/* mesh_uses_seeds - without a map, and on a data node until the root has answered: the members
+ * in a saved map may all have been replaced. */
+bool mesh_uses_seeds(const struct partition_shard *shard);
 /* mesh_watch - let the kernel notice a peer that has vanished. */
 void mesh_watch(int handle);
 

@@ -13,6 +13,7 @@
 #define RECEIVE_BYTES ((size_t)64 << 10)
 /* On one shard, of connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
+#define LINGER_NS (500 * PARTITION_MS)
 
 struct inbound {
     struct partition_shard *shard;
@@ -43,6 +44,18 @@ objection(const struct inbound *in)
     return admitted ? NULL : "the partition map does not list it";
 }
 
+/* Version 0.2.0 takes any byte for an admission, and would dial again at once if this closed. */
+static void
+say_unlisted(const struct inbound *in, struct skein_stream *stream)
+{
+    uint64_t deadline_ns = skein_deadline_in(LINGER_NS);
+    uint8_t bytes[256] = {MESH_UNLISTED};
+    wire_store(bytes + 1, in->shard->map->epoch, 4);
+    ssize_t n = skein_stream_write(stream, bytes, 5, deadline_ns) == 0;
+    while (n > 0 && skein_now_ns() < deadline_ns)
+        n = skein_stream_read(stream, bytes, sizeof bytes, deadline_ns);
+}
+
 static int
 shake_hands(struct inbound *in, struct skein_stream **stream)
 {
@@ -59,10 +72,12 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
         memcpy(in->key.bytes, identity.key, sizeof in->key.bytes);
     const char *why = objection(in);
     if (!why)
-        return skein_stream_write(*stream, "\1", 1, deadline_ns);
+        return skein_stream_write(*stream, &(uint8_t){MESH_ADMITTED}, 1, deadline_ns);
     /* Without a map, this node is the one that lags. */
     obs_log(in->shard->map ? OBS_WARN : OBS_DEBUG, "partition", "connection refused",
             "node=%u from=%u why=\"%s\"", in->shard->node, in->node, why);
+    if (in->shard->map && in->map_id == in->shard->map->id && !mesh_listed(in->shard, in->node))
+        say_unlisted(in, *stream);
     return -SKEIN_EIDENTITY;
 }
 

@@ -3,13 +3,14 @@
  * The sending end of a connection.
  *
  *   dialler: u64 magic | u8 version | u16 from | u16 to | u16 shard | u8 keyed | u64 map id | name
- *   acceptor: one byte;  then TLS with raw keys, if keyed;  acceptor: one byte, if it admits the
- * node
+ *   acceptor: one byte;  then TLS with raw keys, if keyed
+ *   acceptor: MESH_ADMITTED, or MESH_UNLISTED | u32 its map's epoch, or nothing
  */
 #include <string.h>
 
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
+#include "replica/state.h"
 #include "skein/dial.h"
 #include "skein/group.h"
 #include "skein/stream.h"
@@ -23,17 +24,33 @@
 #define SILENCE_NS (10 * PARTITION_SECOND)
 #define PIECE_BYTES ((size_t)1 << 20)
 
-const struct replica_peer *
-mesh_listed(struct partition_shard *shard, uint32_t node)
+bool
+mesh_uses_seeds(const struct partition_shard *shard)
+{
+    const struct partition_host *host = shard->host;
+    return !shard->map || (!host->options.root && shard->index == 0 && host->standing.has_old_map);
+}
+
+static const struct replica_peer *
+seed_of(const struct partition_shard *shard, uint32_t node)
 {
     const struct replica_peers *seeds = &shard->host->options.seeds;
-    const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
-    if (listed)
-        return listed->flags & PARTITION_NODE_GONE ? NULL : &listed->peer;
-    for (uint32_t i = 0; !shard->map && i < seeds->count; i++)
+    for (uint32_t i = 0; mesh_uses_seeds(shard) && i < seeds->count; i++)
         if (seeds->list[i].node == node)
             return &seeds->list[i];
     return NULL;
+}
+
+const struct replica_peer *
+mesh_listed(struct partition_shard *shard, uint32_t node)
+{
+    const struct replica *root = shard->index == 0 ? shard->host->options.root : NULL;
+    const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
+    if (listed)
+        return listed->flags & PARTITION_NODE_GONE ? NULL : &listed->peer;
+    if (!shard->map && root && root->host->known.count > 0)
+        return roster_find(&root->host->known, node);
+    return seed_of(shard, node);
 }
 
 /* While a cluster migrates to keys, a pair uses them once the map has recorded both. */
@@ -93,6 +110,18 @@ place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
 }
 
 static int
+read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
+{
+    uint8_t verdict, epoch[4];
+    int rc = skein_stream_read_all(queue->stream, &verdict, 1, deadline_ns);
+    if (rc < 0 || verdict != MESH_UNLISTED)
+        return rc;
+    if (skein_stream_read_all(queue->stream, epoch, sizeof epoch, deadline_ns) == 0)
+        standing_on_refusal(queue->shard, (uint32_t)wire_load(epoch, sizeof epoch));
+    return -SKEIN_EIDENTITY;
+}
+
+static int
 open_stream(struct mesh_queue *queue, bool as_seed)
 {
     struct partition_shard *shard = queue->shard;
@@ -118,7 +147,7 @@ open_stream(struct mesh_queue *queue, bool as_seed)
     if (rc == 0 && keyed)
         rc = skein_tls_connect(shard->mesh.tls, &queue->stream,
                                &(struct skein_tls_peer){.key = &peer.key}, NULL, deadline_ns);
-    return rc < 0 ? rc : skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+    return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
 
 /* Nothing arrives on this connection, so a read returns only at its end. */

@@ -3,6 +3,7 @@ partition_lib = static_library('skein_partition',
   'agent.c', 'api.c', 'api_map.c', 'call.c', 'cell.c', 'cell_dir.c', 'cell_lead.c', 'cell_link.c', 'change.c',
   'controller.c', 'directory.c', 'host.c', 'map.c', 'map_codec.c', 'mesh.c', 'mesh_accept.c',
   'mesh_dial.c', 'operator.c', 'owner.c', 'survey.c',
+  'holdings.c', 'inventory.c', 'retire.c', 'standing.c',
   'plan.c', 'route.c', 'scheme.c', 'serve.c', 'split.c',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: replica)
@@ -11,4 +12,6 @@ libskein_parts += partition_lib
 if build_tests
   test('partition/map', executable('partition_map_test', 'map_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 300)
+  test('partition/holdings', executable('partition_holdings_test', 'holdings_test.c',
+    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

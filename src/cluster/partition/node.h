@@ -34,6 +34,11 @@ struct partition_hooks {
     int (*prune)(void *owner, struct replica *replica, uint32_t generation,
                  const struct skein_partition_range *keep, struct wire_writer *cursor,
                  uint64_t deadline_ns);
+    /* On the leader of a recovered partition, before it serves: restore what every partition has a
+     * copy of. It is repeated until it returns 0, and may be NULL. */
+    int (*replenish)(void *owner, struct replica *replica, uint64_t deadline_ns);
+    /* For status. It must not suspend, and may be NULL. */
+    uint64_t (*count_keys)(struct replica *replica);
     /* Answer a PARTITION_SERVE. It may suspend, is cancelled if the replica closes, and returns 0
      * or the call's status. -SKEIN_ENOTLEADER makes the caller try the leader. */
     int (*serve)(void *owner, uint32_t id, struct replica *replica, struct bytes request,
@@ -180,6 +185,8 @@ typedef int partition_edit(struct partition_map *map, void *arg);
 int partition_update(struct partition_shard *shard, partition_edit *edit, void *arg,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+#define PARTITION_BEST UINT32_MAX
+
 /* An operator's request, as in skein/partition.h. */
 struct partition_change {
     enum {
@@ -188,8 +195,9 @@ struct partition_change {
         PARTITION_REBALANCE,
         PARTITION_USE,
         PARTITION_POLICY,
-        PARTITION_RECOVER /* `partition` continues from its replica on `node`, or empty if that is 0
-                           */
+        /* `partition` continues from its replica on `node`, which may be PARTITION_BEST, or empty
+         * if that is 0. */
+        PARTITION_RECOVER
     } kind;
     uint32_t partition;
     const struct partition_bound *at; /* NULL: the middle */

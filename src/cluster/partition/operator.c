@@ -7,8 +7,8 @@
 #include "cluster/partition/internal.h"
 #include "replica/membership/roster.h"
 
-/* A recovery first waits this long for the partition to answer. */
-#define RECOVER_NS (2 * PARTITION_SECOND)
+/* A recovery first waits this long for the partition to answer, and for its nodes' reports. */
+#define RECOVER_NS (5 * PARTITION_SECOND)
 /* An operator should hear soon that a member is down or too old, whatever the nodes' timeout. */
 #define ORDER_NS (5 * PARTITION_SECOND)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
@@ -176,6 +176,32 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
         return update(shard, order, deadline_ns, out_why);
     }
     return partition_change(shard, &change, deadline_ns, out_why);
+}
+
+int
+partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[512])
+{
+    struct partition_survey survey;
+    if (!shard)
+        return refuse(out_why, "this node runs without partitions");
+    partition_survey(shard, PARTITION_ASK_ROOT | PARTITION_ASK_REPLICAS, &survey);
+    bool is_known = partition_survey_node(&survey, node) != NULL;
+    for (size_t i = 0; i < survey.holdings.count; i++)
+        is_known |= survey.holdings.list[i].node == node;
+    int rc = 0;
+    if (!survey.current)
+        rc = -SKEIN_ENOLEADER;
+    else if (!is_known)
+        rc = -SKEIN_ENOTFOUND;
+    else if (!holdings_can_stop(&survey.holdings, node, out_why))
+        rc = -SKEIN_EREFUSED;
+    if (rc == -SKEIN_ENOLEADER)
+        snprintf(out_why, 512, "the members have no leader, or node %u does not reach it",
+                 shard->node);
+    if (rc == -SKEIN_ENOTFOUND)
+        snprintf(out_why, 512, "the cluster has no node %u", node);
+    partition_survey_deinit(&survey);
+    return rc;
 }
 
 int

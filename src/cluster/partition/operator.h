@@ -2,7 +2,7 @@
 #ifndef PARTITION_OPERATOR_H
 #define PARTITION_OPERATOR_H
 
-#include "cluster/partition/node.h"
+#include "cluster/partition/holdings.h"
 #include "replica/membership/member_change.h"
 
 /*
@@ -16,9 +16,10 @@
 /* A partition that owns keys. */
 struct partition_summary {
     uint32_t id, first_slot, last_slot;
-    uint32_t leader;   /* 0 if it has not answered */
-    const char *state; /* stable, splitting, moving, recovering, dropping, or root while the root
-                          has its keys */
+    uint32_t leader; /* 0 if it has not answered */
+    /* stable, splitting, moving, recovering, dropping, root while the root has its keys, or
+     * catching-up while it has a leader and a replica that answers is not current */
+    const char *state;
     uint32_t holder_count;
     struct partition_holder holders[PARTITION_HOLDERS_MAX];
 };
@@ -39,21 +40,28 @@ struct partition_survey {
     uint32_t node;  /* this one */
     uint32_t epoch; /* 0 if the cluster is not partitioned; the lists are then empty */
     bool current;   /* the root has confirmed that there is no newer map */
-    bool settled;
+    bool settled;   /* nothing moves or splits, and no replica is catching up */
     struct skein_partition_policy policy;
     uint32_t count, node_count;
     struct partition_summary *partitions; /* by slot */
     struct partition_node_summary *nodes; /* by number */
+    struct holdings holdings;             /* with PARTITION_ASK_REPLICAS; also without a map */
+    uint32_t best_node; /* of a single partition: whose replica a recovery would use; 0: none */
 };
 
 enum partition_survey_flag {
-    PARTITION_ASK_ROOT = 1,   /* for the newest map; this node's copy is used if that fails */
-    PARTITION_ASK_LEADERS = 2 /* otherwise the leaders are this node's best guesses */
+    PARTITION_ASK_ROOT = 1,    /* for the newest map; this node's copy is used if that fails */
+    PARTITION_ASK_LEADERS = 2, /* otherwise the leaders are this node's best guesses */
+    PARTITION_ASK_REPLICAS = 4
 };
 
 /* partition_survey - with any flag it suspends, for a second or two at most. **Ownership**:
  * partition_survey_deinit. */
 void partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out);
+/* partition_survey_fully - partition_survey with all flags. @partition is as for holdings_gather.
+ */
+void partition_survey_fully(struct partition_shard *shard, uint32_t partition,
+                            struct partition_survey *out);
 void partition_survey_deinit(struct partition_survey *survey);
 
 /* partition_survey_node - NULL if the map does not list @node. */
@@ -79,7 +87,7 @@ enum partition_order_kind {
     PARTITION_ORDER_MOVE,
     PARTITION_ORDER_ATTACH,
     PARTITION_ORDER_DETACH,
-    PARTITION_ORDER_RECOVER /* from the replica on `peer`, or empty if that is node 0 */
+    PARTITION_ORDER_RECOVER /* from `peer`, which is a node as in partition_change */
 };
 
 struct partition_order {
@@ -96,6 +104,12 @@ struct partition_order {
  * creates a map. Suspends. **Returns** 0, or with @out_why as partition_change. */
 int partition_order(struct partition_shard *shard, const struct partition_order *order,
                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* partition_can_stop - whether every Raft group would keep a majority of current replicas if @node
+ * stopped now. Suspends. **Returns** 0; with @out_why, -SKEIN_EREFUSED, -SKEIN_ENOTFOUND for an
+ * unknown node, or -SKEIN_ENOLEADER. */
+int partition_can_stop(struct partition_shard *shard, uint32_t node,
+                       char out_why[512]) SKEIN_MUST_CHECK;
 
 /* partition_check_members - **Returns** -SKEIN_EINVALID, with @out_why, if a change of the root's
  * members names a data node; otherwise 0. */

@@ -261,26 +261,30 @@ partition_plan_move(struct partition_map *map, struct partition *partition, uint
     return NULL;
 }
 
-const char *
-partition_plan_recover(struct partition_map *map, struct partition *partition, uint32_t node,
-                       uint32_t spare)
+void
+partition_plan_take_back(struct partition *partition, uint32_t node)
 {
-    const struct partition_node *listed = partition_map_node(map, node ? node : spare);
-    struct partition_holder *holder = partition_holder(partition, node ? node : spare);
+    make_first(partition, partition_holder(partition, node));
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        if (i == 0 || partition->holders[i].role == PARTITION_VOTER)
+            partition->holders[i].role = i == 0 ? PARTITION_VOTER : PARTITION_LEAVING;
+}
+
+const char *
+partition_plan_recover(struct partition_map *map, struct partition *partition, uint32_t node)
+{
+    const struct partition_node *listed = partition_map_node(map, node);
+    struct partition_holder *holder = partition_holder(partition, node);
     if (partition_is_home(map, partition))
         return "this partition is part of the root; recover the cluster instead";
-    if (node && !holder)
-        return "that node has no replica of this partition";
     if (!listed || (listed->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)))
         return "the node is unknown, removed or without storage";
-    if (!node && holder)
-        return "this node has a replica of the partition; recover from that, or ask another node";
     if (!holder && partition->holder_count == PARTITION_HOLDERS_MAX)
         return "this partition has too many replicas; recover from one of them";
     if (is_splitting(map, partition))
         partition_map_abort_split(map);
     if (!holder) {
-        add_holder(map, partition, spare, PARTITION_VOTER);
+        add_holder(map, partition, node, PARTITION_VOTER);
         holder = &partition->holders[partition->holder_count - 1];
     }
     make_first(partition, holder);
@@ -289,6 +293,8 @@ partition_plan_recover(struct partition_map *map, struct partition *partition, u
     /* If the old majority returns, it refuses everybody who has this map. */
     partition->generation += 2;
     partition->moving = partition->recovering = true;
+    /* The replica may be from before a split. */
+    partition->pruning = true;
     return NULL;
 }
 
@@ -602,7 +608,9 @@ plan(struct planner *p)
         /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
             uint32_t place = place_of(p, map->split.child.holders[i].node);
-            if (!is_up(p, place) || (map->nodes[place].flags & PARTITION_NODE_GONE)) {
+            /* The seed may be draining: that is how the root's keys leave it. */
+            uint8_t barred = PARTITION_NODE_GONE | (i > 0 ? PARTITION_NODE_DRAINING : 0);
+            if (!is_up(p, place) || (map->nodes[place].flags & barred)) {
                 partition_map_abort_split(map);
                 return true;
             }

@@ -25,10 +25,15 @@ const char *partition_plan_split(struct partition_map *map, const uint8_t *healt
 const char *partition_plan_move(struct partition_map *map, struct partition *partition,
                                 uint32_t from, uint32_t to);
 
-/* partition_plan_recover - @partition is to continue from its replica on @node, or if that is 0,
- * empty on node @spare. **Returns** NULL or the objection. */
+/* partition_plan_take_back - call a move off: the leaving replica on @node stays as the only voter.
+ */
+void partition_plan_take_back(struct partition *partition, uint32_t node);
+
+/* partition_plan_recover - @partition is to continue on @node, which becomes a holder if it is
+ * none.
+ * **Returns** NULL or the objection. */
 const char *partition_plan_recover(struct partition_map *map, struct partition *partition,
-                                   uint32_t node, uint32_t spare);
+                                   uint32_t node);
 
 /* partition_plan_needs - a partition in which @node votes, and whose voters that are up and not
  * removed are no majority; NULL if there is none. */

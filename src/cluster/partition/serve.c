@@ -4,9 +4,11 @@
 #include "replica/control/control.h"
 #include "replica/state.h"
 
+#define WORKING_NS (200 * PARTITION_MS)
+
 struct served {
     struct partition_shard *shard;
-    struct cell *cell; /* NULL for the directory */
+    struct cell *cell; /* NULL for the directory and the inventory */
     struct replica *replica;
     uint32_t from, from_shard;
     uint64_t id, deadline_ns;
@@ -38,16 +40,45 @@ reply(const struct served *served, int status, struct bytes body)
                     status == 0 ? body : (struct bytes){0}, false);
 }
 
+static void
+report_working(void *arg)
+{
+    const struct served *served = arg;
+    struct mesh_head to = {MESH_WORKING, served->shard->node, served->from_shard,
+                           served->call.partition};
+    uint8_t id[8];
+    wire_store(id, served->id, sizeof id);
+    while (skein_sleep(skein_deadline_in(WORKING_NS)) == 0)
+        (void)mesh_send(served->shard, served->from, &to, bytes_borrow(id, sizeof id),
+                        (struct bytes){0}, true);
+}
+
+/* A long read has no time limit, so the caller needs another way to tell it from a silent node. */
+static void
+read_long(struct served *served)
+{
+    const struct partition_options *options = &served->shard->host->options;
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    served->call.call.status =
+        skein_spawn(&scope, "partition-working", report_working, served, SKEIN_STACK_SMALL) < 0
+            ? -SKEIN_EBUSY
+            : 0;
+    if (served->call.call.status == 0)
+        options->hooks->read_long(options->owner, &served->call.call, served->deadline_ns);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+}
+
 static int
 submit(struct served *served)
 {
-    const struct partition_options *options = &served->shard->host->options;
     struct replica_call *call = &served->call.call;
     if (call->level == REPLICA_LEASE && !replica_has_leases(served->replica))
         return -SKEIN_EREFUSED;
     call->replica = served->replica;
     if (call_is_long(served->shard, call))
-        options->hooks->read_long(options->owner, call, served->deadline_ns);
+        read_long(served);
     else
         replica_submit_any(call, 1, served->deadline_ns);
     return call->status;
@@ -59,6 +90,8 @@ carry_out(struct served *served, struct wire_writer *out)
     const struct partition_options *options = &served->shard->host->options;
     struct replica *replica = served->replica;
     struct bytes request = served->call.call.command;
+    if (served->call.partition == PARTITION_INVENTORY)
+        return inventory_serve(served->shard->host, request, out);
     if (!served->cell)
         return directory_serve(served->shard->host, served->from, served->call.op, request, out,
                                served->deadline_ns);
@@ -130,6 +163,8 @@ static struct skein_scope *
 find_replica(struct served *served)
 {
     struct partition_shard *shard = served->shard;
+    if (served->call.partition == PARTITION_INVENTORY)
+        return shard->index == 0 && !shard->stopping ? &shard->serving : NULL;
     if (served->call.partition == PARTITION_DIRECTORY) {
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
         return served->replica && !witness_is_self(served->replica) ? &shard->serving : NULL;

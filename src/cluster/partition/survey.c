@@ -134,8 +134,29 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
     }
 }
 
-void
-partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out)
+/* A node that is down, or a partition without a leader, shows by itself and may stay so. */
+static void
+note_catching_up(struct partition_survey *survey)
+{
+    for (size_t at = 0; at < survey->holdings.count; at++) {
+        const struct holding *holding = &survey->holdings.list[at];
+        if (holding->state == HOLDING_UNKNOWN || holding->state >= HOLDING_CURRENT)
+            continue;
+        survey->settled &= !(holding->is_root && survey->current);
+        for (uint32_t i = 0; i < survey->count; i++) {
+            struct partition_summary *summary = &survey->partitions[i];
+            if (summary->id != holding->partition || !summary->leader)
+                continue;
+            survey->settled = false;
+            if (strcmp(summary->state, "stable") == 0)
+                summary->state = "catching-up";
+        }
+    }
+}
+
+static void
+take_survey(struct partition_shard *shard, unsigned flags, uint32_t partition,
+            struct partition_survey *out)
 {
     struct partition_map *map = NULL;
     *out = (struct partition_survey){.node = shard ? shard->node : 0, .current = !shard};
@@ -147,6 +168,8 @@ partition_survey(struct partition_shard *shard, unsigned flags, struct partition
     if (!map && shard && shard->map)
         map = partition_map_ref(shard->map);
     out->settled = !map || partition_map_is_settled(map);
+    if (shard && (flags & PARTITION_ASK_REPLICAS))
+        holdings_gather(shard, map, partition, &out->holdings);
     if (!map)
         return;
     skein_assert(map->scheme == SKEIN_PARTITION_SLOTS);
@@ -159,7 +182,25 @@ partition_survey(struct partition_shard *shard, unsigned flags, struct partition
     if (flags & PARTITION_ASK_LEADERS)
         ask_leaders(shard, map, out);
     describe_nodes(shard, map, out);
+    note_catching_up(out);
     partition_map_unref(map);
+}
+
+void
+partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out)
+{
+    take_survey(shard, flags, HOLDINGS_ALL, out);
+}
+
+void
+partition_survey_fully(struct partition_shard *shard, uint32_t partition,
+                       struct partition_survey *out)
+{
+    take_survey(shard, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS,
+                partition, out);
+    const struct holding *best =
+        partition == HOLDINGS_ALL ? NULL : holdings_best(&out->holdings, 0);
+    out->best_node = best && !best->is_root ? best->node : 0;
 }
 
 void
@@ -167,4 +208,5 @@ partition_survey_deinit(struct partition_survey *survey)
 {
     mem_free(survey->partitions);
     mem_free(survey->nodes);
+    holdings_deinit(&survey->holdings);
 }

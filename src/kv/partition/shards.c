@@ -3,13 +3,29 @@
 
 #include <stdio.h>
 
+#include "kv/partition/functions.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
 #define SECOND_NS UINT64_C(1000000000)
+#define SPARE_NS (5 * SECOND_NS)
 
 /* ---- hooks ---- */
+
+/* Libraries that were loaded under an older version, or while the root had no leader, are not in
+ * its spare copy. */
+static void
+keep_spare_functions(void *arg)
+{
+    struct kv_shards *shards = arg;
+    struct partition_shard *partitions = shards->of[0]->partitions;
+    const struct replica *root = partition_shard_options(partitions)->root;
+    bool saved = false;
+    while (skein_sleep(skein_deadline_in(SPARE_NS)) == 0)
+        saved = replica_leads(root) &&
+                (saved || kv_functions_save_spare(partitions, &shards->options.limits));
+}
 
 static void
 on_map(void *owner, struct partition_shard *partitions)
@@ -22,6 +38,9 @@ on_map(void *owner, struct partition_shard *partitions)
         /* Data nodes do not see the root's log, so its messages are relayed too from now on. */
         list_for_each (link, &shard->cells)
             kv_relay_attach(LIST_ENTRY(link, struct kv_cell, link));
+        if (skein_shard_index() == 0 && partition_shard_options(partitions)->root)
+            (void)!skein_spawn(&shard->shards->scope, "spare-functions", keep_spare_functions,
+                               shard->shards, SKEIN_STACK_LARGE);
     }
     kv_face_follow_map(shard->face, partition_shard_map(partitions));
 }
@@ -33,10 +52,28 @@ read_long(void *owner, struct replica_call *call, uint64_t deadline_ns)
     reads->read(reads, call, deadline_ns);
 }
 
+static int
+replenish(void *owner, struct replica *replica, uint64_t deadline_ns)
+{
+    const struct kv_shards *shards = owner;
+    return kv_functions_replenish(kv_shard_here(shards)->partitions, replica,
+                                  &shards->options.limits, deadline_ns);
+}
+
+static uint64_t
+count_keys(struct replica *replica)
+{
+    struct kv_machine_stats stats;
+    kv_machine_stats(replica_machine(replica), &stats);
+    return stats.key_count;
+}
+
 static const struct partition_hooks hooks = {.open = kv_cell_open,
                                              .rescue = kv_cell_rescue,
                                              .close = kv_cell_close,
                                              .prune = kv_cell_prune,
+                                             .replenish = replenish,
+                                             .count_keys = count_keys,
                                              .serve = kv_serve,
                                              .on_map = on_map,
                                              .on_note = kv_relay_on_note,

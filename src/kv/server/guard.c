@@ -27,7 +27,7 @@ static const struct rule rules[] = {
     {"command", SKEIN_ROLE_OBSERVER},
     {"client", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"capa", "getname", "id", "setinfo", "setname"}},
     {"skein", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"help", "leader", "slot"}},
-    {"skein", SKEIN_ROLE_OBSERVER, READS, {"members", "partitions"}},
+    {"skein", SKEIN_ROLE_OBSERVER, READS, {"can-stop", "members", "partitions"}},
     {"config", SKEIN_ROLE_MONITOR, READS, {"get"}},
     {"skein",
      SKEIN_ROLE_MEMBER_MANAGER,

@@ -9,7 +9,8 @@
 #include "skein/socket.h"
 
 /*
- * The metrics of a shard over HTTP, on a port of its own: GET and HEAD of /metrics, nothing else.
+ * The metrics of a shard over HTTP, on a port of its own: GET and HEAD of /metrics, and of
+ * /readyz, because a data node has no other HTTP port.
  *
  *     listener fiber --accept--> at most KV_SCRAPE_CONNS fibers: one request, one answer, closed
  *
@@ -28,6 +29,8 @@ struct kv_scrape;
  * failure. **Returns** 0, or as net_listen and skein_spawn. **Runs on** a fiber, suspends. */
 int kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *listen,
                    char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_scrape_serve_readiness - answer /readyz by @is_ready, which may suspend. */
+void kv_scrape_serve_readiness(struct kv_scrape *scrape, bool (*is_ready)(void *arg), void *arg);
 struct skein_addr kv_scrape_addr(const struct kv_scrape *scrape);
 /* kv_scrape_stop - end every connection, free. @scrape may be NULL. Suspends. */
 void kv_scrape_stop(struct kv_scrape *scrape);

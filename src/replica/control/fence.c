@@ -54,6 +54,12 @@ fence_offline_epoch(const struct replica *replica)
     return get(replica->sessions->table, MAP_KEY, NULL);
 }
 
+uint32_t
+fence_offline_generation(const struct replica *replica)
+{
+    return get(replica->sessions->table, GENERATION_KEY, NULL);
+}
+
 int
 fence_raise(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
 {

@@ -59,6 +59,8 @@ int fence_raise(struct replica *replica, uint32_t generation,
 uint32_t fence_map(const struct replica *replica, struct bytes *out_map);
 /* fence_offline_epoch - the map's epoch in a replica that was read without being started. */
 uint32_t fence_offline_epoch(const struct replica *replica);
+/* fence_offline_generation - the same for its generation. */
+uint32_t fence_offline_generation(const struct replica *replica);
 /* fence_store_map - store @map if the stored epoch is the one before @epoch. **Returns** as
  * control_update; -SKEIN_EAGAIN if it is another. */
 int fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map,

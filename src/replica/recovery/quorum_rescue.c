@@ -131,6 +131,7 @@ take_all(struct rescue *rescue)
     if (rc == 0) {
         note_damage(report, &log);
         report->map_epoch = fence_offline_epoch(host->groups[0]);
+        report->generation = fence_offline_generation(host->groups[0]);
     }
     report->config = host->groups[0]->config;
     wal_inspect_deinit(&log);

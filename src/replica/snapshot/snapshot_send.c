@@ -19,6 +19,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#define RATE_LOOK_NS UINT64_C(1000000000)
 #define MS_NS UINT64_C(1000000)
 /* Nothing acknowledged for so long: ask again. Doubled each time, up to the second. */
 #define ACK_NS_MIN (500 * MS_NS)
@@ -149,7 +150,16 @@ snapshot_throttle(struct host *host, uint64_t count)
 {
     uint64_t wait_ns = throttle_take(&host->snapshot_throttle, count, skein_now_ns());
     host->counters.snapshot_bytes_sent += count;
-    return wait_ns ? skein_sleep(skein_deadline_in(wait_ns)) : 0;
+    uint64_t rate = host->snapshot_throttle.bytes_per_second, until_ns = skein_deadline_in(wait_ns);
+    int rc = 0;
+    /* At a low rate one chunk takes minutes, and an operator who raises the rate expects an effect.
+     */
+    while (wait_ns && rc == 0 && rate == host->snapshot_throttle.bytes_per_second &&
+           skein_now_ns() < until_ns) {
+        uint64_t look_ns = skein_deadline_in(RATE_LOOK_NS);
+        rc = skein_sleep(look_ns < until_ns ? look_ns : until_ns);
+    }
+    return rc;
 }
 
 /* The next chunk. 0: it did not fit into the link's queue. */

@@ -3,7 +3,7 @@
 // Text from the cluster reaches the page only as text nodes, never as markup.
 
 const POLL_MS = 1000;
-const TIMEOUT_MS = 2500;
+const TIMEOUT_MS = 3000;
 const EVENT_COUNT = 50;
 const HISTORY_MS = 300000;
 const DASH = "–";
@@ -112,6 +112,15 @@ const COLUMNS = {
 
 const nodeList = (nodes) => [nodes.join(", ") || DASH];
 
+// Each replica as its node reports it, such as "2: behind by 1,200".
+function replicaBadges(range) {
+  const tones = { current: "ok", unknown: "critical", unlisted: "plain" };
+  return state.map.replicas?.filter((replica) => replica.partition === range.id)
+    .flatMap((replica) => [element("span", `badge ${tones[replica.state] ?? "warning"}`,
+      `${replica.node}: ${replica.state}` +
+      (replica.state === "behind" ? ` by ${count(replica.lag_entries)}` : "")), " "]) ?? [DASH];
+}
+
 const MAP_COLUMNS = {
   "Partition": (range) => [`partition ${range.id}`],
   "State": (range) => [element("span", `badge ${range.state === "stable" ? "ok" : "warning"}`,
@@ -121,6 +130,7 @@ const MAP_COLUMNS = {
   "Voters": (range) => nodeList(range.voters),
   "Read replicas": (range) => nodeList(range.readers),
   "Leaving": (range) => nodeList(range.leaving),
+  "Replicas": replicaBadges,
 };
 
 function showTable(id, columns, rows, isWell) {

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/partition/functions.h"
 #include "kv/server/conn.h"
 
 #include <string.h>
@@ -136,6 +137,14 @@ needs_own_turn(const struct kv_conn *conn, const struct kv_command *command)
            is_too_new(conn->face, parser->argv, parser->argc);
 }
 
+static bool
+changes_functions(const struct kv_command *command, const struct kv_arg *argv)
+{
+    return command->script && strcmp(command->name, "function") == 0 &&
+           (kv_local_is(&argv[1], "load") || kv_local_is(&argv[1], "delete") ||
+            kv_local_is(&argv[1], "restore") || kv_local_is(&argv[1], "flush"));
+}
+
 /* A command of the machine: into the turn, or, when it is for several partitions, after it. */
 static int
 handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
@@ -149,8 +158,9 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         if (command->blocks && kv_conn_may_block(command, argv, argc))
             return kv_conn_block(conn, kv_route(command, argv, argc), command);
     }
-    if ((rc = kv_turn_add(conn, turn, command, argv, argc)) != KV_TURN_SEVERAL ||
-        (rc = kv_turn_end(conn, turn)) < 0)
+    bool saves_spare = conn->face->layout->epoch && changes_functions(command, argv);
+    rc = saves_spare ? KV_TURN_SEVERAL : kv_turn_add(conn, turn, command, argv, argc);
+    if (rc != KV_TURN_SEVERAL || (rc = kv_turn_end(conn, turn)) < 0)
         return rc;
     size_t mark = conn_buffer_pending(conn);
     if (conn->watch && command->first_key)
@@ -158,6 +168,8 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     else
         kv_conn_spread(conn, 0, 0, command, argv, argc);
     conn_buffer_count_reply(conn, command, mark, false);
+    if (saves_spare)
+        (void)kv_functions_save_spare(conn->face->partitions, &conn->face->options.limits);
     return conn_buffer_send_if_long(conn);
 }
 
@@ -237,11 +249,12 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         conn->plain_count = 0;
     bool is_data = arity_ok && command->kind != KV_LOCAL;
     int rc = is_data ? turn_away(conn, turn, command) : 0;
+    bool runs = rc == 0 && is_data && !conn->multi.open && !only_listens(conn);
+    if (runs)
+        rc = handle_data(conn, turn, command);
     conn->asking &= conn->multi.open || (command && command->local == kv_local_multi);
-    if (rc != 0)
-        return rc < 0 ? rc : 0;
-    if (is_data && !conn->multi.open && !only_listens(conn))
-        return handle_data(conn, turn, command);
+    if (runs || rc != 0)
+        return runs || rc < 0 ? rc : 0;
     rc = kv_turn_end(conn, turn);
     kv_conn_push_flush(conn);
     size_t mark = conn_buffer_pending(conn);

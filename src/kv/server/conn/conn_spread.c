@@ -78,7 +78,8 @@ divide_slots(struct kv_spreading *spread, struct kv_slots slots, const struct kv
 {
     struct kv_conn *conn = spread->conn;
     const struct kv_layout *layout = conn->face->layout;
-    bool own_only = spread->command->kind == KV_READ && kv_conn_wants_redirects(conn);
+    bool own_only =
+        spread->command->kind == KV_READ && kv_conn_wants_redirects(conn) && !conn->asking;
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
         if (kv_slots_cover(slots, part->slots) && (!own_only || kv_face_holds(conn->face, part)))
             add_piece(spread, part->slots, argv, spread->argc);

@@ -194,7 +194,7 @@ kv_spread_reply(struct kv_spreading *spread)
             return;
         }
     }
-    if (read && !spread->call_of && kv_conn_wants_redirects(spread->conn))
+    if (read && !spread->call_of && kv_conn_wants_redirects(spread->conn) && !spread->conn->asking)
         leave_out_followers(spread);
     if (bytes > options->limits.reply_bytes_max) {
         kv_reply_too_large(out, &options->limits);

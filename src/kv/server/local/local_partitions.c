@@ -53,12 +53,23 @@ put_holders(struct wire_writer *text, const char *name, const struct partition_s
 }
 
 static void
-list_partitions(struct kv_local *local)
+put_replica(struct wire_writer *text, const struct holding *holding)
+{
+    kv_local_printf(text,
+                    "replica:%u node=%u root=%d state=%s lag=%" PRId64 " keys=%" PRId64
+                    " term=%" PRIu64 " index=%" PRIu64 "\r\n",
+                    holding->partition, holding->node, holding->is_root,
+                    holding_state_name(holding->state), holding->lag_entries, holding->key_count,
+                    holding->last_term, holding->last_index);
+}
+
+static void
+list_partitions(struct kv_local *local, uint32_t partition)
 {
     struct partition_survey survey;
     struct wire_writer text = {0};
     const struct skein_partition_policy *policy = &survey.policy;
-    partition_survey(local->face->partitions, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS, &survey);
+    partition_survey_fully(local->face->partitions, partition, &survey);
     kv_local_printf(&text, "node:%u\r\nepoch:%u\r\ncurrent:%d\r\nsettled:%d\r\n", survey.node,
                     survey.epoch, survey.current, survey.settled);
     kv_local_printf(&text,
@@ -84,6 +95,10 @@ list_partitions(struct kv_local *local)
                         node->is_member, node->is_up, node->state, node->slot_count,
                         node->replica_count, node->leader_count, node->zone);
     }
+    for (size_t i = 0; i < survey.holdings.count; i++)
+        put_replica(&text, &survey.holdings.list[i]);
+    if (survey.best_node)
+        kv_local_printf(&text, "best_replica:%u\r\n", survey.best_node);
     kv_reply_bulk(local->out, text.data, text.count);
     wire_writer_deinit(&text);
     partition_survey_deinit(&survey);
@@ -157,8 +172,9 @@ parse_order(const struct kv_local *local, const struct kv_arg *argv, uint32_t ar
                parse_u32(&argv[1], "a node", 1, UINT16_MAX, &order->peer.node, why) &&
                parse_u32(&argv[2], "a node", 1, UINT16_MAX, &order->to, why);
     case PARTITION_ORDER_RECOVER:
+        order->peer.node = PARTITION_BEST;
         return parse_u32(&argv[0], "a partition", 0, INT32_MAX, &order->partition, why) &&
-               parse_u32(&argv[1], "a node", 0, UINT16_MAX, &order->peer.node, why);
+               (argc == 1 || parse_u32(&argv[1], "a node", 0, UINT16_MAX, &order->peer.node, why));
     case PARTITION_ORDER_ATTACH:
         if (!kv_local_parse_node(local, &argv[0], &order->peer, why))
             return false;
@@ -193,6 +209,27 @@ give_order(struct kv_local *local, enum partition_order_kind kind, const struct 
                         why);
 }
 
+static void
+can_stop(struct kv_local *local, const struct kv_arg *node_arg)
+{
+    char why[512];
+    uint32_t node;
+    if (kv_local_needs_root(local))
+        return;
+    int rc = parse_u32(node_arg, "a node", 1, UINT16_MAX, &node, why)
+                 ? partition_can_stop(local->face->partitions, node, why)
+                 : -SKEIN_EINVALID;
+    if (rc == 0)
+        kv_reply_simple(local->out, "OK");
+    else
+        kv_reply_errorf(local->out, "%s %s",
+                        rc == -SKEIN_EREFUSED    ? "REFUSED"
+                        : rc == -SKEIN_ENOLEADER ? "NOTLEADER"
+                        : rc == -SKEIN_ENOTFOUND ? "NOMEMBER"
+                                                 : "ERR",
+                        why);
+}
+
 bool
 kv_local_partitions(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -207,7 +244,7 @@ kv_local_partitions(struct kv_local *local, const struct kv_arg *argv, uint32_t 
                   {"move", PARTITION_ORDER_MOVE, 3, 3},
                   {"attach", PARTITION_ORDER_ATTACH, 1, 1},
                   {"detach", PARTITION_ORDER_DETACH, 1, 1},
-                  {"recover", PARTITION_ORDER_RECOVER, 2, 2}};
+                  {"recover", PARTITION_ORDER_RECOVER, 1, 2}};
     for (size_t i = 0; i < BASE_COUNT_OF(orders); i++) {
         if (!kv_local_is(&argv[1], orders[i].name))
             continue;
@@ -217,11 +254,18 @@ kv_local_partitions(struct kv_local *local, const struct kv_arg *argv, uint32_t 
             give_order(local, orders[i].kind, argv + 2, argc - 2);
         return true;
     }
-    if (!kv_local_is(&argv[1], "partitions"))
+    bool lists = kv_local_is(&argv[1], "partitions");
+    uint32_t partition = HOLDINGS_ALL;
+    char why[256];
+    if (!lists && !kv_local_is(&argv[1], "can-stop"))
         return false;
-    if (argc == 2)
-        list_partitions(local);
+    if (lists ? argc > 3 : argc != 3)
+        kv_local_wrong_arity(local, "skein", lists ? "partitions" : "can-stop");
+    else if (!lists)
+        can_stop(local, &argv[2]);
+    else if (argc == 2 || parse_u32(&argv[2], "a partition", 0, INT32_MAX, &partition, why))
+        list_partitions(local, partition);
     else
-        kv_local_wrong_arity(local, "skein", "partitions");
+        kv_reply_errorf(local->out, "ERR %s", why);
     return true;
 }

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_HOLDINGS_H
+#define PARTITION_HOLDINGS_H
+
+#include "cluster/partition/node.h"
+
+/*
+ * What the replicas really hold, as their nodes report it. The map says only what they should hold,
+ * so status, recovery and deletion are decided from this (docs/design/0045-partitions.md). The
+ * root's Raft groups are included, also in a cluster without a map. Everything runs on shard 0.
+ *
+ *   inventory.c  a node's report on itself, and its readiness
+ *   holdings.c   asking all nodes, and the decisions that follow from their reports
+ */
+
+#define HOLDINGS_ALL UINT32_MAX
+
+/* The values are sent between nodes. */
+enum holding_state {
+    HOLDING_UNKNOWN,    /* the node has not answered */
+    HOLDING_EMPTY,      /* it has none of the partition's data yet */
+    HOLDING_CLOSED,     /* its directory is listed, but is not open, as during a recovery */
+    HOLDING_LEADERLESS, /* it knows no leader, so it cannot tell what it lacks */
+    HOLDING_BEHIND,     /* it has a leader, and has not caught up */
+    HOLDING_CURRENT,    /* it has applied every write that was acknowledged before it was asked */
+    HOLDING_UNLISTED,   /* the map no longer lists it; it is kept until others have its data */
+    HOLDING_QUARANTINED,
+    HOLDING_STATE_END
+};
+
+static inline const char *
+holding_state_name(enum holding_state state)
+{
+    static const char *const names[HOLDING_STATE_END] = {
+        "unknown", "empty", "closed", "leaderless", "behind", "current", "unlisted", "quarantined"};
+    return names[state];
+}
+
+struct holding {
+    uint32_t partition, node, since;
+    enum holding_state state;
+    bool is_root;     /* `partition` is a Raft group of the root */
+    bool is_older;    /* the node runs a version that reports no figures */
+    uint64_t lineage; /* from the Raft cluster's id, which a recovery changes; 0: unknown */
+    uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
+    int64_t key_count;                                           /* -1: unknown */
+    int64_t lag_entries;                                         /* -1: unknown */
+    /* The Raft members as of its last applied entry, with bits of enum raft_member. */
+    uint8_t member_count;
+    struct holding_member {
+        uint16_t node;
+        uint8_t roles;
+    } members[RAFT_MEMBERS_MAX];
+};
+
+/* Whether the map or the root's member list expects this replica. */
+static inline bool
+holding_is_listed(const struct holding *holding)
+{
+    return holding->state < HOLDING_UNLISTED;
+}
+
+/* Ordered by partition, and then by node. */
+struct holdings {
+    struct holding *list;
+    size_t count, capacity;
+};
+void holdings_deinit(struct holdings *holdings);
+
+/*
+ * holdings_gather - ask the nodes for their replicas of @partition, or for HOLDINGS_ALL. There is
+ * an element for every expected replica, and one for each directory that is kept unlisted. The logs
+ * of closed directories are read only for a single partition. @map is NULL if the cluster has none.
+ * Suspends for about a second at most, and for one partition for up to three.
+ * **Ownership**: holdings_deinit.
+ */
+void holdings_gather(struct partition_shard *shard, struct partition_map *map, uint32_t partition,
+                     struct holdings *out);
+
+/* holdings_better - whether a recovery should prefer @a to @b, which may be NULL. */
+bool holdings_better(const struct holding *a, const struct holding *b);
+/* holdings_best - the replica that a recovery would use on @node, or with 0 the best on any node.
+ * NULL if none has data. @holdings are those of one partition. */
+const struct holding *holdings_best(const struct holdings *holdings, uint32_t node);
+
+/* holdings_can_stop - whether every Raft group in which @node votes has a majority of current
+ * replicas without it. If not, @out_why names one that has none. */
+bool holdings_can_stop(const struct holdings *holdings, uint32_t node, char out_why[512]);
+
+/* partition_is_ready - whether each of this node's replicas has caught up since it was opened.
+ * Replicas that a move or split is still adding or removing do not count. Suspends briefly. */
+bool partition_is_ready(struct partition_shard *shard, char out_why[256]);
+
+#endif

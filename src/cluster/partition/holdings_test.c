@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a node's report keeps its format, and recovery and can-stop decide by what replicas hold.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster/partition/internal.h"
+
+/* Partition 7 since epoch 9, current, lineage 5, at term 2 and index 40, with 3 keys and one voter.
+ */
+static const uint8_t sample[] = {7, 0, 0, 0, 9,  0, 0, 0, 5, 5, 0, 0, 0,  0, 0, 0, 0, 2, 0, 0, 0,
+                                 0, 0, 0, 0, 40, 0, 0, 0, 0, 0, 0, 0, 39, 0, 0, 0, 0, 0, 0, 0, 38,
+                                 0, 0, 0, 0, 0,  0, 0, 3, 0, 0, 0, 0, 0,  0, 0, 1, 4, 0, 1};
+
+static void
+a_malformed_report_adds_nothing(void **state)
+{
+    struct holdings holdings = {0};
+    uint8_t crowded[sizeof sample + (size_t)3 * 255] = {0};
+    for (size_t count = 1; count < sizeof sample; count++)
+        assert_false(inventory_decode(bytes_borrow(sample, count), 4, &holdings));
+    memcpy(crowded, sample, sizeof sample);
+    crowded[sizeof sample - 4] = 255;
+    assert_false(inventory_decode(bytes_borrow(crowded, sizeof crowded), 4, &holdings));
+    assert_int_equal(holdings.count, 0);
+    holdings_deinit(&holdings);
+}
+
+static void
+the_stored_sample_is_read(void **state)
+{
+    struct holdings holdings = {0};
+    assert_true(inventory_decode(bytes_borrow(sample, sizeof sample), 4, &holdings));
+    const struct holding *one = holdings.list;
+    assert_int_equal(holdings.count, 1);
+    assert_true(one->partition == 7 && one->node == 4 && one->since == 9 && one->lineage == 5);
+    assert_string_equal(holding_state_name(one->state), "current");
+    assert_true(one->last_term == 2 && one->last_index == 40 && one->commit_index == 39);
+    assert_true(one->applied_index == 38 && one->key_count == 3 && one->member_count == 1);
+    assert_true(one->members[0].node == 4 && one->members[0].roles == RAFT_VOTER);
+    holdings_deinit(&holdings);
+}
+
+static void
+add(struct holdings *holdings, uint32_t node, enum holding_state state, uint64_t lineage,
+    uint64_t term, uint64_t index)
+{
+    struct holding *holding = holdings_add(holdings, 7, node);
+    holding->state = state;
+    holding->lineage = lineage;
+    holding->last_term = term;
+    holding->last_index = index;
+}
+
+static void
+the_best_replica_has_the_latest_log(void **state)
+{
+    struct holdings holdings = {0};
+    add(&holdings, 1, HOLDING_EMPTY, 0, 0, 0);
+    add(&holdings, 2, HOLDING_UNKNOWN, 0, 0, 0);
+    assert_null(holdings_best(&holdings, 0));
+    add(&holdings, 1, HOLDING_QUARANTINED, 8, 9, 900);
+    assert_int_equal(holdings_best(&holdings, 0)->node, 1);
+    /* A copy from before an earlier recovery loses, however long its log is. */
+    add(&holdings, 3, HOLDING_LEADERLESS, 5, 2, 50);
+    assert_int_equal(holdings_best(&holdings, 0)->node, 3);
+    add(&holdings, 4, HOLDING_CLOSED, 5, 3, 45);
+    assert_int_equal(holdings_best(&holdings, 0)->node, 4);
+    add(&holdings, 5, HOLDING_UNLISTED, 5, 3, 46);
+    assert_int_equal(holdings_best(&holdings, 0)->node, 5);
+    /* Node 3 would use its listed directory. */
+    add(&holdings, 3, HOLDING_UNLISTED, 5, 4, 99);
+    assert_int_equal(holdings_best(&holdings, 3)->last_index, 50);
+    assert_null(holdings_best(&holdings, 2));
+    holdings_deinit(&holdings);
+}
+
+/* Nodes from 1 on. @states: c current, b behind, u unknown. @roles: a digit of enum raft_member, or
+ * w for a witness. */
+static bool
+can_stop(const char *states, const char *roles, uint32_t node)
+{
+    struct holdings holdings = {0};
+    char why[512] = "";
+    for (uint32_t i = 0; states[i]; i++)
+        add(&holdings, i + 1,
+            states[i] == 'c'   ? HOLDING_CURRENT
+            : states[i] == 'b' ? HOLDING_BEHIND
+                               : HOLDING_UNKNOWN,
+            5, 1, 1);
+    holdings.list->applied_index = 1;
+    for (uint32_t i = 0; roles[i]; i++)
+        holdings.list->members[holdings.list->member_count++] = (struct holding_member){
+            (uint16_t)(i + 1),
+            (uint8_t)(roles[i] == 'w' ? RAFT_VOTER | RAFT_WITNESS : roles[i] - '0')};
+    bool yes = holdings_can_stop(&holdings, node, why);
+    assert_true(yes == (why[0] == '\0'));
+    holdings_deinit(&holdings);
+    return yes;
+}
+
+static void
+a_node_can_stop_if_a_current_majority_remains(void **state)
+{
+    assert_false(can_stop("c", "1", 1));
+    assert_false(can_stop("cc", "11", 2));
+    assert_true(can_stop("ccc", "111", 1));
+    assert_false(can_stop("ccb", "111", 1));
+    assert_true(can_stop("ccu", "111", 3));
+    assert_true(can_stop("ccccu", "11111", 1));
+    assert_false(can_stop("cccbu", "11111", 1));
+    /* The map lists node 3, which is no member yet or only a learner. */
+    assert_false(can_stop("ccc", "11", 1));
+    assert_false(can_stop("ccc", "114", 1));
+    assert_true(can_stop("cbc", "114", 3));
+    /* Both halves of a joint configuration count. */
+    assert_false(can_stop("cccu", "3312", 1));
+    assert_true(can_stop("cccc", "3312", 1));
+    assert_true(can_stop("ccc", "11w", 1));
+    assert_false(can_stop("ccc", "1ww", 1));
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_malformed_report_adds_nothing),
+        cmocka_unit_test(the_stored_sample_is_read),
+        cmocka_unit_test(the_best_replica_has_the_latest_log),
+        cmocka_unit_test(a_node_can_stop_if_a_current_majority_remains)};
+    return cmocka_run_group_tests_name("holdings", tests, NULL, NULL);
+}

@@ -1,0 +1,300 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A node's report on its own replicas. A follower cannot tell from its log whether it lags, so a
+ * replica counts as current only after a read barrier that began after the question.
+ *
+ *   request: u8 version | u32 partition, or HOLDINGS_ALL
+ *   reply:   for each replica, u32 partition | u32 since | u8 state | u64 lineage |
+ *            u64 last term | u64 last index | u64 commit | u64 applied |
+ *            u64 keys | u8 count x (u16 node | u8 roles)
+ */
+#include <stdio.h>
+
+#include "cluster/partition/internal.h"
+#include "replica/control/control.h"
+#include "replica/state.h"
+
+#define INVENTORY_VERSION 1
+#define BARRIER_NS (500 * PARTITION_MS)
+/* A probe does not wait for a slow barrier. The next probe sees its result. */
+#define READY_WAIT_NS (100 * PARTITION_MS)
+#define LOOK_NS (2 * PARTITION_MS)
+
+struct visit {
+    struct partition_host *host;
+    uint32_t partition;
+    uint64_t since_ns; /* an earlier barrier proves nothing */
+    uint64_t until_ns;
+    struct holdings *found;
+};
+
+struct barrier {
+    struct replica *replica;
+    struct currency *currency;
+};
+
+static void
+barrier_main(void *arg)
+{
+    struct barrier *barrier = arg;
+    uint64_t begun_ns = skein_now_ns();
+    if (control_catch_up(barrier->replica, begun_ns + BARRIER_NS) == 0 &&
+        begun_ns > barrier->currency->proven_ns)
+        barrier->currency->proven_ns = begun_ns;
+    barrier->currency->barrier_count--;
+    mem_free(barrier);
+}
+
+static bool
+has_leader(const struct replica *replica)
+{
+    return replica->raft && raft_leader(replica->raft) != RAFT_NONE;
+}
+
+static bool
+is_intact(const struct replica *replica)
+{
+    return replica->phase == REPLICA_RUNNING && !replica->load && !replica->repairing &&
+           !replica->receive.transfer;
+}
+
+/* One open replica on the current shard. */
+struct subject {
+    uint32_t partition, since;
+    struct replica *replica;
+    struct currency *currency;
+    struct skein_scope *scope; /* is joined before the replica closes */
+};
+
+/* @step must not suspend. **Returns** whether it was true of any replica. */
+static bool
+each_open(const struct visit *visit, bool (*step)(const struct visit *, const struct subject *))
+{
+    struct partition_host *host = visit->host;
+    struct partition_shard *shard = partition_host_shard(host);
+    struct replica *root = shard->index == 0 ? host->options.root : NULL;
+    bool any = false, all = visit->partition == HOLDINGS_ALL;
+    for (uint32_t i = 0; root && !shard->stopping && i < replica_group_count(root); i++)
+        if (all || i == visit->partition)
+            any |= step(visit, &(struct subject){i, 0, replica_group(root, i),
+                                                 &host->root_currency[i], &shard->serving});
+    list_for_each (link, &shard->cells) {
+        struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        if (!cell->is_home && cell->replica && (all || cell->id == visit->partition))
+            any |= step(visit, &(struct subject){cell->id, cell->since, cell->replica,
+                                                 &cell->currency, &cell->users});
+    }
+    return any;
+}
+
+static bool
+is_proven(const struct visit *visit, const struct subject *subject)
+{
+    /* A witness has no state that could lag. */
+    if (witness_is_self(subject->replica))
+        return subject->replica->phase == REPLICA_RUNNING && has_leader(subject->replica);
+    return subject->currency->proven_ns >= visit->since_ns && is_intact(subject->replica);
+}
+
+static bool
+begin_barrier(const struct visit *visit, const struct subject *subject)
+{
+    if (!is_intact(subject->replica))
+        subject->currency->proven_ns = 0;
+    if (!is_intact(subject->replica) || !has_leader(subject->replica) || is_proven(visit, subject))
+        return false;
+    struct barrier *barrier = mem_alloc(sizeof *barrier);
+    *barrier = (struct barrier){subject->replica, subject->currency};
+    if (skein_spawn(subject->scope, "barrier", barrier_main, barrier, SKEIN_STACK_SMALL) == 0)
+        subject->currency->barrier_count++;
+    else
+        mem_free(barrier);
+    return true;
+}
+
+static bool
+awaits_barrier(const struct visit *visit, const struct subject *subject)
+{
+    return subject->currency->barrier_count > 0 && !is_proven(visit, subject);
+}
+
+static bool
+describe(const struct visit *visit, const struct subject *subject)
+{
+    const struct partition_options *options = &visit->host->options;
+    struct replica *replica = subject->replica;
+    struct raft_status raft = {0};
+    if (replica->raft)
+        raft_status(replica->raft, &raft);
+    struct holding *holding = holdings_add(visit->found, subject->partition, options->replica.node);
+    holding->since = subject->since;
+    holding->state = is_proven(visit, subject) ? HOLDING_CURRENT
+                     : raft.last_index == 0    ? HOLDING_EMPTY
+                     : has_leader(replica)     ? HOLDING_BEHIND
+                                               : HOLDING_LEADERLESS;
+    holding->lineage = wire_load(replica->host->identity.map.cluster, 8);
+    holding->last_term = raft.last_term;
+    holding->last_index = raft.last_index;
+    holding->commit_index = raft.hard_state.commit;
+    holding->applied_index = replica->applied_index;
+    if (options->hooks->count_keys && !witness_is_self(replica) &&
+        replica_machine_is_whole(replica))
+        holding->key_count = (int64_t)options->hooks->count_keys(replica);
+    for (uint32_t i = 0; i < replica->config.count; i++)
+        holding->members[holding->member_count++] = (struct holding_member){
+            (uint16_t)replica_raft_node(replica->config.ids[i]), replica->config.roles[i]};
+    return true;
+}
+
+static int64_t
+begin_barriers(void *visit)
+{
+    (void)each_open(visit, begin_barrier);
+    return 0;
+}
+
+static int64_t
+describe_shard(void *arg)
+{
+    const struct visit *visit = arg;
+    while (each_open(visit, awaits_barrier) && skein_now_ns() < visit->until_ns &&
+           skein_sleep(skein_deadline_in(LOOK_NS)) == 0)
+        continue;
+    (void)each_open(visit, describe);
+    return 0;
+}
+
+/* All barriers begin first, so that a slow one on one shard takes no time from the others. */
+static void
+visit_shards(struct visit *visit)
+{
+    for (unsigned i = 0; i < visit->host->shard_count; i++)
+        partition_on_shard(i, begin_barriers, visit);
+    for (unsigned i = 0; i < visit->host->shard_count; i++)
+        partition_on_shard(i, describe_shard, visit);
+}
+
+void
+inventory_request(struct wire_writer *out, uint32_t partition)
+{
+    wire_put_u8(out, INVENTORY_VERSION);
+    wire_put_u32(out, partition);
+}
+
+static void
+put_holding(struct wire_writer *out, const struct holding *holding)
+{
+    wire_put_u32(out, holding->partition);
+    wire_put_u32(out, holding->since);
+    wire_put_u8(out, (uint8_t)holding->state);
+    wire_put_u64(out, holding->lineage);
+    wire_put_u64(out, holding->last_term);
+    wire_put_u64(out, holding->last_index);
+    wire_put_u64(out, holding->commit_index);
+    wire_put_u64(out, holding->applied_index);
+    wire_put_u64(out, (uint64_t)holding->key_count);
+    wire_put_u8(out, holding->member_count);
+    for (uint32_t i = 0; i < holding->member_count; i++) {
+        wire_put_u16(out, holding->members[i].node);
+        wire_put_u8(out, holding->members[i].roles);
+    }
+}
+
+bool
+inventory_decode(struct bytes reply, uint32_t node, struct holdings *out)
+{
+    struct wire_reader in = wire_reader_of(reply.data, reply.count);
+    size_t count = out->count;
+    while (!in.failed && wire_left(&in) > 0) {
+        struct holding *holding = holdings_add(out, wire_get_u32(&in), node);
+        holding->since = wire_get_u32(&in);
+        uint8_t state = wire_get_u8(&in);
+        holding->state = state < HOLDING_STATE_END ? state : HOLDING_UNKNOWN;
+        holding->lineage = wire_get_u64(&in);
+        holding->last_term = wire_get_u64(&in);
+        holding->last_index = wire_get_u64(&in);
+        holding->commit_index = wire_get_u64(&in);
+        holding->applied_index = wire_get_u64(&in);
+        holding->key_count = (int64_t)wire_get_u64(&in);
+        holding->member_count = wire_get_u8(&in);
+        in.failed |= holding->member_count > RAFT_MEMBERS_MAX;
+        for (uint32_t i = 0; !in.failed && i < holding->member_count; i++) {
+            holding->members[i].node = wire_get_u16(&in);
+            holding->members[i].roles = wire_get_u8(&in);
+        }
+    }
+    if (in.failed)
+        out->count = count;
+    return !in.failed;
+}
+
+int
+inventory_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply)
+{
+    struct wire_reader in = wire_reader_of(request.data, request.count);
+    struct holdings found = {0};
+    uint8_t version = wire_get_u8(&in);
+    struct visit visit = {host, wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
+                          &found};
+    if (in.failed || version != INVENTORY_VERSION)
+        return -SKEIN_EPROTO;
+    visit_shards(&visit);
+    cell_dirs_describe(host, visit.partition, &found);
+    for (size_t i = 0; i < found.count; i++)
+        put_holding(reply, &found.list[i]);
+    holdings_deinit(&found);
+    return 0;
+}
+
+/* Otherwise every rebalancing would take the traffic away from all nodes. */
+static bool
+is_in_transit(const struct partition *partition, const struct partition_holder *holder)
+{
+    bool is_newest = true, has_elder = false;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        is_newest &= partition->holders[i].since <= holder->since;
+        has_elder |= partition->holders[i].since < holder->since;
+    }
+    return holder->role == PARTITION_LEAVING || (partition->moving && is_newest && has_elder);
+}
+
+static bool
+is_current(const struct holdings *found, uint32_t partition, uint32_t since)
+{
+    for (size_t i = 0; i < found->count; i++)
+        if (found->list[i].partition == partition && found->list[i].since == since)
+            return found->list[i].state == HOLDING_CURRENT;
+    return false;
+}
+
+bool
+partition_is_ready(struct partition_shard *shard, char out_why[256])
+{
+    struct partition_host *host = shard->host;
+    struct replica *root = host->options.root;
+    struct holdings found = {0};
+    uint32_t count = 0, current_count = 0;
+    /* Any barrier will do: a partition that loses its leader must not make all its nodes unready.
+     */
+    visit_shards(&(struct visit){host, HOLDINGS_ALL, 1, skein_deadline_in(READY_WAIT_NS), &found});
+    for (; root && count < replica_group_count(root); count++)
+        current_count += is_current(&found, count, 0);
+    for (uint32_t i = 0; shard->map && i < shard->map->count; i++) {
+        struct partition *partition = &shard->map->partitions[i];
+        const struct partition_holder *holder = partition_holder(partition, shard->node);
+        if (!holder || is_in_transit(partition, holder))
+            continue;
+        count++;
+        current_count += is_current(&found, partition->id, holder->since);
+    }
+    holdings_deinit(&found);
+    enum partition_standing standing = atomic_load(&host->standing.state);
+    out_why[0] = '\0';
+    if (standing == PARTITION_REMOVED)
+        snprintf(out_why, 256, "it was removed from the partition map");
+    else if (standing == PARTITION_UNCONFIRMED || (!shard->map && (!root || fence_map(root, NULL))))
+        snprintf(out_why, 256, "it waits for the partition map");
+    else if (current_count < count)
+        snprintf(out_why, 256, "only %u of its %u replicas have caught up", current_count, count);
+    return out_why[0] == '\0';
+}

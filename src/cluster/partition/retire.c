@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What becomes of a directory that the map no longer lists. The map is no proof that other nodes
+ * have its data: it may come from a recovered root, or follow a recovery from a worse replica. So
+ * the directory stays until a majority of the partition's voters report that they are current.
+ *
+ *   they continue its Raft cluster    deleted, since they have all that it had committed
+ *   they were recovered from another  quarantined, since it may have writes that they lack
+ */
+#include "cluster/partition/internal.h"
+#include "obs/log.h"
+
+#define RETRY_NS_MIN (100 * PARTITION_MS)
+#define RETRY_NS_MAX (5 * PARTITION_SECOND)
+
+enum verdict { VERDICT_NONE, VERDICT_SUCCEEDED, VERDICT_DIVERGED };
+
+static enum verdict
+ask_successors(struct partition_shard *shard, struct partition_map *map,
+               struct partition *partition, uint64_t lineage)
+{
+    struct holdings holdings;
+    uint32_t voter_count = 0, same_count = 0, other_count = 0;
+    holdings_of_holders(shard, map, partition->id, &holdings);
+    for (const struct holding *one = holdings.list; one < holdings.list + holdings.count; one++) {
+        if (!holding_is_listed(one) ||
+            partition_holder(partition, one->node)->role != PARTITION_VOTER)
+            continue;
+        voter_count++;
+        if (one->state == HOLDING_CURRENT && !one->is_older)
+            *(one->lineage == lineage ? &same_count : &other_count) += 1;
+    }
+    holdings_deinit(&holdings);
+    return 2 * same_count > voter_count    ? VERDICT_SUCCEEDED
+           : 2 * other_count > voter_count ? VERDICT_DIVERGED
+                                           : VERDICT_NONE;
+}
+
+struct usage {
+    struct partition_host *host;
+    const struct cell_dir *dir;
+    uint32_t epoch;
+    bool is_used;
+};
+
+/* A shard with an older map could still open the directory. */
+static int64_t
+look_for_user(void *arg)
+{
+    struct usage *usage = arg;
+    struct partition_shard *shard = partition_host_shard(usage->host);
+    usage->is_used |= !shard->map || shard->map->epoch < usage->epoch;
+    list_for_each (link, &shard->cells) {
+        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        usage->is_used |= cell->id == usage->dir->id && cell->since == usage->dir->since;
+    }
+    return 0;
+}
+
+/* **Returns** whether the directory is to be judged again. */
+static bool
+judge(struct partition_host *host, struct partition_map *map, const struct cell_dir *dir)
+{
+    struct partition_shard *shard = host->shards[0];
+    struct partition *partition = partition_map_find(map, dir->id);
+    /* The copy of an aborted split is judged by its cell, or else by cells_sweep. */
+    if (dir->kind != CELL_DIR_PLAIN || !cell_dir_is_unlisted(host, map, dir) || !partition ||
+        partition == &map->split.child || partition_is_home(map, partition))
+        return false;
+    struct usage usage = {host, dir, map->epoch, partition->recovering};
+    for (unsigned i = 0; i < host->shard_count; i++)
+        partition_on_shard(i, look_for_user, &usage);
+    if (usage.is_used)
+        return true;
+    uint64_t lineage = 0;
+    enum cell_content content = cell_dir_content(host, dir->path, &lineage);
+    if (content == CELL_FOREIGN)
+        return false;
+    enum verdict verdict = content == CELL_NOTHING ? VERDICT_SUCCEEDED
+                                                   : ask_successors(shard, map, partition, lineage);
+    /* A recovery that has begun meanwhile may have chosen this directory. */
+    if (verdict == VERDICT_NONE || skein_cancelled() ||
+        partition_map_find(shard->map, dir->id)->recovering)
+        return true;
+    if (verdict == VERDICT_DIVERGED) {
+        cell_dir_set_aside(host, dir->id, dir->path,
+                           "the partition's replicas do not descend from it, as after a recovery");
+        return false;
+    }
+    obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node, dir->id);
+    cell_dir_remove(dir->path);
+    return false;
+}
+
+static uint32_t
+judge_all(struct partition_host *host)
+{
+    struct partition_map *map = partition_map_ref(host->shards[0]->map);
+    struct cell_dirs dirs;
+    uint32_t left_count = 0;
+    cell_dirs_list(host, &dirs);
+    for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++)
+        left_count += judge(host, map, &dirs.list[i]);
+    cell_dirs_deinit(&dirs);
+    partition_map_unref(map);
+    return left_count;
+}
+
+void
+retire_main(void *arg)
+{
+    struct partition_host *host = arg;
+    struct partition_shard *shard = host->shards[0];
+    uint64_t retry_ns = RETRY_NS_MIN;
+    while (!skein_cancelled()) {
+        uint32_t epoch = shard->map ? shard->map->epoch : 0;
+        uint32_t left_count = epoch ? judge_all(host) : 0;
+        if (left_count && retry_ns < RETRY_NS_MAX && 2 * retry_ns >= RETRY_NS_MAX)
+            obs_log(OBS_WARN, "partition",
+                    "keeping unlisted replicas until other nodes show that they have the data",
+                    "node=%u count=%u", shard->node, left_count);
+        retry_ns = !left_count                   ? RETRY_NS_MIN
+                   : 2 * retry_ns < RETRY_NS_MAX ? 2 * retry_ns
+                                                 : RETRY_NS_MAX;
+        if ((shard->map ? shard->map->epoch : 0) == epoch)
+            (void)!skein_wait(&shard->map_changed,
+                              left_count ? skein_deadline_in(retry_ns) : SKEIN_NEVER);
+        /* A split changes the map several times in quick succession. */
+        (void)!skein_sleep(skein_deadline_in(RETRY_NS_MIN));
+    }
+}

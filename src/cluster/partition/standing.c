@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Whether this node may serve by its map. While it was away, its partitions may have been recovered
+ * on other nodes and it may have been removed, and its old replicas would then serve stale data.
+ *
+ *   starts with a saved map --> UNCONFIRMED --the root answers, or is silent for 3 s--> SERVING
+ *   a node with a newer map refuses it --> REMOVED --the root answers after all--> SERVING
+ *
+ * REMOVED is kept in a file, so that it also holds after a restart without a network.
+ */
+#include <stdio.h>
+
+#include "cluster/partition/internal.h"
+#include "disk/smallfile.h"
+#include "obs/log.h"
+#include "skein/file.h"
+
+#define FILE_NAME "removed"
+#define FILE_VERSION 1
+/* Partitions serve without the root, so a node cannot wait for it indefinitely. */
+#define CONFIRM_NS (3 * PARTITION_SECOND)
+#define ASK_NS PARTITION_SECOND
+#define PAUSE_NS (20 * PARTITION_MS)
+
+static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'O', 'U', 'T'};
+
+static const char *
+file_path(const struct partition_host *host, char out[4096])
+{
+    snprintf(out, 4096, "%.4000s/" FILE_NAME, host->data_dir);
+    return out;
+}
+
+void
+standing_load(struct partition_host *host)
+{
+    char path[4096];
+    struct skein_stat stat;
+    host->standing.is_stored = skein_file_stat(file_path(host, path), &stat) == 0;
+    host->standing.has_old_map = true;
+    atomic_store(&host->standing.state,
+                 host->standing.is_stored ? PARTITION_REMOVED : PARTITION_UNCONFIRMED);
+}
+
+void
+standing_on_refusal(struct partition_shard *shard, uint32_t epoch)
+{
+    struct standing *standing = &shard->host->standing;
+    /* Otherwise the other node is the one that lags, or this node has yet to be added. Shard 0 is
+     * enough, because it keeps dialling the root. */
+    if (shard->index != 0 || !shard->map || epoch <= shard->map->epoch ||
+        !partition_map_node(shard->map, shard->node))
+        return;
+    standing->refusal_count++;
+    atomic_store(&standing->state, PARTITION_REMOVED);
+    skein_wake_all(&standing->refused);
+}
+
+/* A member ends when the root removes it, and may instead be waiting to be added again. */
+static void
+record_removal(struct partition_host *host)
+{
+    struct standing *standing = &host->standing;
+    uint32_t node = host->options.replica.node;
+    char why[512];
+    if (!standing->is_stored) {
+        obs_log(OBS_WARN, "partition", "the partition map no longer lists this node", "node=%u",
+                node);
+        standing->is_stored = true;
+        int rc = smallfile_write(host->data_dir, FILE_NAME, magic, FILE_VERSION, "", 0);
+        if (rc < 0 && rc != -SKEIN_ECANCELED)
+            obs_log(OBS_WARN, "partition", "cannot record the removal", "node=%u error=%s", node,
+                    skein_error_name(rc));
+    }
+    snprintf(why, sizeof why,
+             "node %u was removed from the cluster, and its replicas are untouched; to use it "
+             "again, attach it and start it",
+             node);
+    if (!host->options.root)
+        partition_fail(host, -SKEIN_EREMOVED, why);
+}
+
+static void
+confirm(struct partition_host *host, uint32_t refusal_count)
+{
+    struct standing *standing = &host->standing;
+    char path[4096];
+    /* No shard may serve by the old map. */
+    agent_spread(host);
+    if (standing->is_stored && skein_file_unlink(file_path(host, path), 0) == 0)
+        (void)!skein_file_sync_directory(host->data_dir);
+    standing->is_stored = standing->has_old_map = false;
+    if (standing->refusal_count == refusal_count)
+        atomic_store(&standing->state, PARTITION_SERVING);
+}
+
+void
+standing_main(void *arg)
+{
+    struct partition_host *host = arg;
+    struct partition_shard *shard = host->shards[0];
+    struct standing *standing = &host->standing;
+    uint64_t until_ns = skein_deadline_in(CONFIRM_NS);
+    uint32_t refusal_count = 0;
+    while (!skein_cancelled()) {
+        struct partition_map *map = NULL;
+        if (standing->refusal_count != refusal_count) {
+            refusal_count = standing->refusal_count;
+            record_removal(host);
+        }
+        if (atomic_load(&standing->state) == PARTITION_SERVING && !standing->has_old_map) {
+            (void)!skein_wait(&standing->refused, SKEIN_NEVER);
+            continue;
+        }
+        /* A member would ask only itself at first. */
+        for (uint32_t i = 0; i < shard->map->node_count; i++)
+            if (shard->map->nodes[i].flags & PARTITION_NODE_ROOT)
+                (void)mesh_connected(shard, shard->map->nodes[i].peer.node);
+        if (partition_read_map(shard, skein_deadline_in(ASK_NS), &map) == 0) {
+            partition_map_unref(map);
+            confirm(host, refusal_count);
+        } else if (atomic_load(&standing->state) == PARTITION_UNCONFIRMED &&
+                   skein_now_ns() >= until_ns) {
+            obs_log(OBS_WARN, "partition", "the root does not answer; serving by the saved map",
+                    "node=%u epoch=%u", shard->node, shard->map->epoch);
+            atomic_store(&standing->state, PARTITION_SERVING);
+        } else {
+            (void)!skein_wait(
+                &standing->refused,
+                skein_deadline_in(skein_now_ns() < until_ns ? PAUSE_NS : 10 * PAUSE_NS));
+        }
+    }
+}

@@ -1,0 +1,359 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: an operator's bad day costs no last copy, status tells what the replicas hold, a removed
+node stops serving, and partitioning changes no result.
+
+    mishaps_test.py SKEIN CASE...
+
+The case `upgrade` needs the program of release 0.2.0 in $RELEASED_SKEIN.
+"""
+import http.client
+import json
+import os
+import shutil
+import signal
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+sys.dont_write_bytecode = True
+from store import Store, slot, until  # noqa: E402
+
+SKEIN, KEYS = sys.argv[1], 200
+SMALL = ["--shards", "1"]
+NO_LOG = ["--checkpoint-interval-ms", "200", "--keep-log-bytes", "0"]
+LIBRARY = "#!lua name=shop\nredis.register_function('touch', function(k) return redis.call('incr', k[1]) end)"
+
+
+def attach(store, node, *flags):
+    until(lambda: store.map()["partitioned"], "there is a map")
+    store.start(node, "--data-node", *flags)
+    store.ctl("attach", f"{node}={store.peer(node)}")
+    store.settled(f"node {node} is active", lambda now: any(
+        one["node"] == node and one["state"] == "active" and one["up"] for one in now["nodes"]))
+
+
+def directories(store, node, pattern="*"):
+    return sorted(path.name for path in (store.dir / str(node) / "partitions").glob(f"[0-9]{pattern}"))
+
+
+def empty(store, node):
+    store.stop(node)
+    shutil.rmtree(store.dir / str(node))
+
+
+def states(now, node):
+    return {one["state"] for one in now["replicas"] if one["node"] == node and not one["root"]}
+
+
+def call(store, node, *words):
+    with store.resp(node) as resp:
+        return resp(*words)
+
+
+def at_once(action, items):
+    """Each order of a recovery first waits seconds for nodes that are down."""
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(action, items))
+
+
+def probe(port):
+    connection = http.client.HTTPConnection("127.0.0.1", port, 10)
+    try:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status
+    finally:
+        connection.close()
+
+
+def await_checkpoints(store, nodes, pattern):
+    """Then the log is cut, and a new replica needs the snapshot."""
+    for node in nodes:
+        until(lambda node=node: any(path.stat().st_size > 400000 for path in (store.dir / str(node)).glob(pattern)),
+              f"node {node} has a checkpoint")
+
+
+def case_best_replica():
+    """Of three replicas one is lost, one emptied and one complete."""
+    with Store(SKEIN, 1, "--replicas", "3", *SMALL, keyed=False) as store:
+        for node in (2, 3):
+            attach(store, node)
+        one = store.settled("there are three voters", lambda now: all(
+            len(one["voters"]) == 3 for one in now["partitions"]))["partitions"][0]["id"]
+        store.fill(KEYS)
+        until(lambda: states(store.map(), 3) == {"current"}, "node 3 has the keys")
+        store.stop(2)
+        store.stop(3)
+        # The member loses its replica, but not the map.
+        store.stop(1, signal.SIGTERM)
+        for name in directories(store, 1):
+            shutil.rmtree(store.dir / "1" / "partitions" / name)
+        store.start(1)
+        store.await_ready(1)
+        store.refused("no node that answers has any", "recover-partition", one, "--accept-loss")
+        store.start(3, "--data-node")
+        until(lambda: states(store.map(), 3) == {"leaderless"}, "node 3 is back")
+        for at in (None, store.url(1)):
+            shown = store.ctl("recover-partition", one, at=at, check=False)
+            rows = {row[1]: row[2:5] for row in map(str.split, shown.stdout.splitlines()[1:4])}
+            assert shown.returncode and "Node 3 has the best replica" in shown.stdout, shown
+            assert [rows[node][0] for node in "123"] == ["empty", "unknown", "leaderless"], rows
+        whys = {1: "replica is empty", 2: "does not answer", "empty": "is not lost"}
+        at_once(lambda source: store.refused(f"{whys[source]}; node 3 has the best", "recover-partition", one,
+                                             source, "--accept-loss"), whys)
+        store.ctl("recover-partition", one, "--accept-loss", at=store.url(1))
+        store.check_filler(1, KEYS)
+
+        # The lost replica returns. It may have writes that the recovery lacks.
+        old = directories(store, 2)
+        store.start(2, "--data-node")
+        until(lambda: directories(store, 2, "*.quarantined") == [f"{old[0]}.quarantined"], "it is set aside")
+        store.settled("node 2 has a new replica", lambda now: states(now, 2) == {"current", "quarantined"})
+        assert "replica quarantined" in store.log(2)
+        until(lambda: "has quarantined 1" in json.dumps(store.api(1, "GET", "cluster")), "the dashboard says so")
+
+        # The quarantined copy is the last one.
+        for node in (2, 3):
+            store.stop(node)
+        store.stop(1, signal.SIGTERM)
+        for node in (1, 2):
+            for name in set(directories(store, node)) - {f"{old[0]}.quarantined"}:
+                shutil.rmtree(store.dir / str(node) / "partitions" / name)
+        store.start(1)
+        store.start(2, "--data-node")
+        store.await_ready(1)
+        until(lambda: "quarantined" in states(store.map(), 2), "node 2 is back")
+        store.ctl("recover-partition", one, "--accept-loss")
+        store.check_filler(1, KEYS)
+
+
+def case_outdated_root():
+    """The root is recovered from a member that never heard of the nodes with the newest replicas."""
+    with Store(SKEIN, 3, "--partitions", "1", *SMALL, keyed=False) as store:
+        store.settled()
+        store.stop(1, signal.SIGTERM)
+        for node in (4, 5):
+            attach(store, node)
+        newest = store.settled("all five have a replica", lambda now: len(now["partitions"][0]["voters"]) == 5)
+        assert set(store.pipeline(2, [f"SET filler-{i} {i:0100}" for i in range(KEYS)])) == {"+OK"}
+        for node in (2, 3, 4, 5):
+            store.stop(node)
+        held = directories(store, 4)
+        store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss")
+        store.start(1)
+        store.await_ready(1)
+        while store.map()["epoch"] <= newest["epoch"]:
+            store.ctl("rebalance", "--no-wait")
+        store.start(4, "--data-node")
+        store.await_exit(4)
+        store.ctl("attach", f"4={store.peer(4)}")
+        store.start(4, "--data-node")
+        until(lambda: "unlisted" in states(store.map(), 4), "node 4 keeps its replica")
+        assert directories(store, 4) == held
+        shown = store.ctl("recover-partition", newest["partitions"][0]["id"], "--accept-loss").stdout
+        assert "Node 4 has the best replica" in shown, shown
+        store.check_filler(1, KEYS)
+
+
+def case_emptied_node():
+    """While an emptied node copies its partitions, everything says so."""
+    with Store(SKEIN, 3, "--partitions", "1", *SMALL, *NO_LOG, keyed=False) as store:
+        store.settled()
+        store.fill(5000)
+        await_checkpoints(store, (2, 3), "partitions/*/*.skc")
+        store.ctl("can-stop", 2, "--wait")
+        store.ctl("rebalance", "--bytes-per-second", "1K")
+        empty(store, 1)
+        store.refused("node 1 does not answer", "can-stop", 2, at=store.connect([2]))
+        store.start(1)
+        now = until(lambda: (now := store.map())["partitions"][0]["state"] == "catching-up" and states(now, 1) == {"empty"} and
+                    all(one["state"] == "current" for one in now["replicas"] if one["root"]) and now,
+                    "only the partition lags")
+        lagging = next(one for one in now["replicas"] if one["node"] == 1 and not one["root"])
+        assert not now["settled"] and lagging["lag_entries"] > 0, now
+        assert "1:empty" in store.ctl("partitions").stdout
+        assert "node 1 has not caught up: 1 of its 2" in store.run("status", "--connect", store.connect()).stdout
+        assert store.http(1, "GET", "/readyz").status == 503
+        until(lambda: "replicas have caught up" in json.dumps(store.api(2, "GET", "cluster")), "the dashboard says so")
+        for at in (None, store.url(3)):
+            store.refused("the replica on node 1 is empty", "can-stop", 2, at=at)
+            store.refused("has no node 9", "can-stop", 9, at=at)
+            store.ctl("can-stop", 1, "--wait", at=at)
+        store.ctl("rebalance", "--bytes-per-second", 0)
+        store.ctl("can-stop", 2, "--wait")
+        until(lambda: store.http(1, "GET", "/readyz").status == 200, "node 1 is ready")
+        assert store.info(1)["keys"] == "5000"
+
+
+def case_lagging_member():
+    """Without partitions: a member that needs a snapshot knows its leader, but is not ready."""
+    with Store(SKEIN, 3, "--groups", "2", *SMALL, *NO_LOG, "--snapshot-bytes-per-second", "1K") as store:
+        store.ctl("can-stop", 3, "--wait")
+        store.stop(3, signal.SIGTERM)
+        until(lambda: "node 3 does not answer" in store.ctl("can-stop", 1, check=False).stderr, "node 1 is needed")
+        store.ctl("can-stop", 3, "--wait")
+        store.fill(10000)
+        await_checkpoints(store, (1, 2), "*.skc")
+        for node in (1, 2):
+            until(lambda node=node: int(store.info(node)["log_first"]) > 10, "the log is cut")
+        store.start(3)
+        store.await_ready(3)
+        until(lambda: "node 3 is behind" in store.ctl("can-stop", 1, check=False).stderr, "node 3 is behind")
+        assert store.http(3, "GET", "/readyz").status == 503
+        row = until(lambda: (row := json.loads(store.run("status", "--json", "--connect", store.connect()).stdout)
+                             ["nodes"][2]).get("replicas") and row, "status has the replicas")
+        assert row["replicas_current"] < row["replicas"] == 2 and row["lag_entries"] > 0, row
+        for node in (1, 2):
+            assert call(store, node, "CONFIG", "SET", "snapshot-bytes-per-second", "0") == "+OK"
+        store.ctl("can-stop", 1, "--wait")
+        until(lambda: store.http(3, "GET", "/readyz").status == 200, "node 3 is ready")
+
+
+def case_witness():
+    with Store(SKEIN, 3, *SMALL, keyed=False, node_flags={3: ["--witness"]}) as store:
+        for node in (1, 2, 3):
+            store.ctl("can-stop", node, "--wait", at=store.connect([3, 2, 1]))
+        store.stop(3)
+        until(lambda: "node 3 does not answer" in store.ctl("can-stop", 1, check=False).stderr, "node 1 is needed")
+
+
+def case_lost_node():
+    """With keys: the only node with replicas is given up, and then it returns."""
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
+        metrics = store.base + 202
+        attach(store, 2, "--metrics", f"127.0.0.1:{metrics}")
+        store.ctl("drain", 1)
+        until(lambda: not directories(store, 1), "the moved replicas are deleted")
+        until(lambda: probe(metrics) == 200, "the data node is ready")
+        store.refused("too few voters", "can-stop", 2)
+        store.ctl("undrain", 1, "--no-wait")
+        assert call(store, 1, "FUNCTION", "LOAD", LIBRARY) == "shop"
+        assert store.pipeline(1, [f"SET key-{i} old" for i in range(40)]) == ["+OK"] * 40
+        store.settled()
+        store.stop(2)
+        held = directories(store, 2)
+        at_once(lambda one: store.ctl("recover-partition", one["id"], "empty", "--accept-loss"),
+                [one for one in store.map()["partitions"] if one["voters"] == [2]])
+        assert store.pipeline(1, [f"FCALL touch 1 count-{i}" for i in range(40)]) == [":1"] * 40
+        store.ctl("drain", 2)
+        store.ctl("detach", 2)
+        store.start(2, "--data-node")
+        store.await_exit(2)
+        assert "was removed from the cluster" in store.log(2) and set(held) >= set(directories(store, 2)) != set()
+
+        # It remembers that, also when it cannot ask.
+        store.stop(1, signal.SIGTERM)
+        store.start(2, "--data-node", "--command-timeout-ms", "4000", "--metrics", f"127.0.0.1:{metrics}")
+        replies = until(lambda: call(store, 2, "MGET", *(f"key-{i}" for i in range(40))), "it answers")
+        assert replies.startswith("-NOLEADER") and probe(metrics) == 503, replies
+        store.start(1)
+        store.await_exit(2)
+        attach(store, 2)
+        assert "shop" in until(lambda: call(store, 2, "FUNCTION", "LIST"), "it serves again")
+
+
+def case_all_partitions_lost():
+    """No partition is left that has the functions."""
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+        attach(store, 2)
+        store.ctl("drain", 1)
+        assert call(store, 2, "FUNCTION", "LOAD", LIBRARY) == "shop"
+        partitions = store.map()["partitions"]
+        empty(store, 2)
+        store.start(2, "--data-node")
+        for one in partitions[:2]:
+            store.ctl("recover-partition", one["id"], "empty", "--accept-loss")
+            key = next(key for key in map(str, range(999)) if one["first_slot"] <= slot(key) <= one["last_slot"])
+            assert store.pipeline(1, [f"FCALL touch 1 {key}"]) == [":1"]
+            with store.resp(1) as resp:
+                assert resp("WATCH", key) == "+OK" and call(store, 1, "SET", key, 1) == "+OK"
+                assert [resp(*words.split()) for words in ("MULTI", f"DEL {key}", "EXEC")][2] == "", "WATCH missed it"
+
+
+def case_move_to_lost_node():
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, *NO_LOG, keyed=False) as store:
+        store.settled()
+        store.fill(5000)
+        await_checkpoints(store, [1], "partitions/*/*.skc")
+        attach(store, 2)
+        store.ctl("drain", 2)
+        store.ctl("rebalance", "--bytes-per-second", "1K")
+        store.ctl("undrain", 2, "--no-wait")
+        until(lambda: any(one["leaving"] for one in store.map()["partitions"]), "a partition moves")
+        store.stop(2)
+        until(lambda: not store.map()["nodes"][1]["up"], "node 2 is down")
+        store.refused("is down", "move", store.map()["partitions"][0]["id"], 1, 2)
+        store.ctl("drain", 2)
+        store.ctl("detach", 2)
+        store.settled()
+        store.check_filler(1, 5000)
+
+
+def case_new_members():
+    """While a data node is down, the root's only member is replaced."""
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+        attach(store, 5)
+        store.ctl("drain", 1)
+        store.fill(KEYS)
+        store.stop(5, signal.SIGTERM)
+        store.start(2, "--join")
+        store.ctl("add", f"2={store.peer(2)}", "--wait")
+        store.ctl("remove", 1, "--wait", at=store.connect([1, 2]))
+        store.await_exit(1)
+        store.count = 2
+        store.start(5, "--data-node")
+        store.check_filler(2, KEYS)
+
+
+def case_same_results():
+    """A read that outlasts the command timeout, WATCH across a split, and a load's check."""
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+        store.settled()
+        assert set(store.pipeline(1, [f"SADD set {' '.join(map(str, range(i, i + 500)))}"
+                                      for i in range(0, 5000, 500)])) == {":500"}
+        with store.resp(1) as changed, store.resp(1) as unchanged:
+            assert store.pipeline(1, ["SET a 1", "SET b 1"]) == ["+OK"] * 2
+            assert changed("WATCH", "a") == unchanged("WATCH", "b") == "+OK"
+            assert store.pipeline(1, ["SET a 1"]) == ["+OK"]
+            attach(store, 2, "--redirect")
+            store.ctl("drain", 1)
+            assert [changed(*words.split()) for words in ("MULTI", "INCR a", "EXEC")][2] == ""
+            assert [unchanged(*words.split()) for words in ("MULTI", "INCR b", "EXEC")][2] == ":2"
+        assert call(store, 1, "CONFIG", "SET", "command-timeout-ms", 2000) == "+OK"
+        copies, seconds = 10, 0
+        while seconds < 2.5:
+            begun = time.monotonic()
+            assert len(call(store, 1, "SUNION", *["set"] * copies).split()) == 5000
+            seconds = time.monotonic() - begun
+            copies = int(copies * min(10, 3.5 / seconds)) + 1
+        store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
+        store.stop(1, signal.SIGTERM)
+        store.start(1, "--redirect")
+        store.await_ready(1)
+        assert store.pipeline(1, ["DBSIZE"]) == [":0"]
+        loaded = store.run("snapshot", "load", store.dir / "backup", "--connect", store.connect(), check=False)
+        assert loaded.returncode and "the cluster has keys" in loaded.stderr, loaded
+
+
+def case_upgrade():
+    """Release 0.2.0 reports no replicas, and still counts when it has caught up."""
+    with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--partitions", "2", *SMALL) as store:
+        store.settled()
+        store.fill(KEYS)
+        store.skein = SKEIN
+        store.refused("older version", "can-stop", 1)
+        for node in (1, 2, 3):
+            if node > 1:
+                store.ctl("can-stop", node, "--wait")
+            assert store.stop(node, signal.SIGTERM) == 0
+            store.start(node)
+            store.await_ready(node)
+            store.check_filler(node, KEYS)
+            if node == 1:
+                store.ctl("split", store.settled()["partitions"][0]["id"])
+        store.settled("all are current", lambda now: {one["state"] for one in now["replicas"]} == {"current"})
+
+
+for case in sys.argv[2:]:
+    globals()[f"case_{case}"]()
+    print("ok", case, flush=True)
