@@ -31,6 +31,9 @@ static const struct command commands[] = {
     {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
+#ifdef SKEIN_HAVE_FOLLOW
+    {"follow", cmd_follow, "copy a running Redis or Valkey, and keep up with its writes"},
+#endif
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},
 #ifdef SKEIN_HAVE_MSG
     {"msg", cmd_msg, "send and receive messages, also with msg-rs, nng and ZeroMQ"},

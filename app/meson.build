@@ -38,6 +38,14 @@ if have_cluster
   app_dependencies += recovery
 endif
 
+if have_redis
+  app_sources += files('follow/apply.c', 'follow/cmd_follow.c', 'follow/compare.c',
+    'follow/cut_over.c', 'follow/feed.c', 'follow/source.c', 'follow/sync.c', 'follow/target.c',
+    'follow/value.c')
+  app_args += '-DSKEIN_HAVE_FOLLOW'
+  app_dependencies += db
+endif
+
 if have_msg
   app_sources += files('msg/bench.c', 'msg/cmd_msg.c', 'msg/connect.c', 'msg/modes.c',
     'msg/options.c', 'msg/secure.c', 'msg/text.c')

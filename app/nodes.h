@@ -106,6 +106,9 @@ int nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *
  */
 int nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply) SKEIN_MUST_CHECK;
 
+/* nodes_error_may_pass - whether another attempt, perhaps at another node, may avoid @error. */
+bool nodes_error_may_pass(struct bytes error);
+
 /*
  * nodes_info - ask the node at @addr for INFO's sections stats and skein. @out_text: **Ownership**:
  * bytes_unref.

@@ -48,17 +48,6 @@ has_code(struct bytes error, const char *code)
     return error.count >= strlen(code) && memcmp(error.data, code, strlen(code)) == 0;
 }
 
-static bool
-is_transient(struct bytes error)
-{
-    static const char *const codes[] = {"NOLEADER ", "UNKNOWN ", "BUSY ",       "STOPPING ",
-                                        "NOTYET ",   "WITNESS ", "DISKFAILED ", "TRYAGAIN "};
-    for (size_t i = 0; i < BASE_COUNT_OF(codes); i++)
-        if (has_code(error, codes[i]))
-            return true;
-    return false;
-}
-
 static int
 lost(struct loader *loader, int rc)
 {
@@ -99,7 +88,7 @@ receive_all(struct loader *loader, uint32_t count, int64_t *out_sum)
                      (int)reply.text.count, reply.text.data);
             bool redirected = has_code(reply.text, "MOVED ") || has_code(reply.text, "ASK ");
             loader->asks |= redirected;
-            verdict = redirected || is_transient(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
+            verdict = redirected || nodes_error_may_pass(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
         }
         *out_sum += reply.type == KV_REPLY_INTEGER ? reply.integer : 0;
         kv_reply_deinit(&reply);

@@ -76,6 +76,8 @@ if build_tests
       ['redis_long_work', 'redis_long_work.py', [], ['long', 'unsanitized']],
       ['redis_long_work_partitions', 'redis_long_work.py', ['--partitions', '4'], ['soak']],
       ['redis_limits', 'redis_limits.py', [], ['long', 'sanitized']],
+      ['redis_follow', 'redis_follow.py', [], ['long', 'sanitized']],
+      ['redis_follow_celery', 'redis_follow_celery.py', [], ['soak']],
       ['redis_blocking', 'redis_blocking.py', [], ['long']],
       ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
       ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],

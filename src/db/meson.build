@@ -28,6 +28,7 @@ foreach name, driver : {
 endforeach
 have_redis = get_option('redis').allowed()
 if have_redis
+  db_sources += files('redis/dial.c')
   db_sources += files('redis/call.c', 'redis/commands.c', 'redis/link.c', 'redis/multi.c',
     'redis/node.c', 'redis/open.c', 'redis/reply.c', 'redis/session.c', 'redis/subscriber.c',
     'redis/wait.c', 'redis/wire.c')

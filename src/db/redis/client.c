@@ -60,14 +60,26 @@ put_header(struct wire_writer *out, char kind, size_t value)
 }
 
 void
+kv_client_encode(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc)
+{
+    put_header(out, '*', argc);
+    for (uint32_t i = 0; i < argc; i++) {
+        put_header(out, '$', argv[i].count);
+        wire_put_raw(out, argv[i].data, argv[i].count);
+        wire_put_raw(out, "\r\n", 2);
+    }
+}
+
+void
 kv_client_send(struct kv_client *client, const struct kv_arg *argv, uint32_t argc)
 {
-    put_header(&client->out, '*', argc);
-    for (uint32_t i = 0; i < argc; i++) {
-        put_header(&client->out, '$', argv[i].count);
-        wire_put_raw(&client->out, argv[i].data, argv[i].count);
-        wire_put_raw(&client->out, "\r\n", 2);
-    }
+    kv_client_encode(&client->out, argv, argc);
+}
+
+void
+kv_client_send_encoded(struct kv_client *client, const void *data, size_t count)
+{
+    wire_put_raw(&client->out, data, count);
 }
 
 int

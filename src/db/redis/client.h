@@ -25,6 +25,10 @@ int kv_client_connect_any(struct kv_client **out_client, const struct skein_addr
                           uint32_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* kv_client_send - queue one command; nothing is sent before flush or receive. */
 void kv_client_send(struct kv_client *client, const struct kv_arg *argv, uint32_t argc);
+/* kv_client_encode, kv_client_send_encoded - the same in two steps, for commands that are kept. */
+struct wire_writer;
+void kv_client_encode(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc);
+void kv_client_send_encoded(struct kv_client *client, const void *data, size_t count);
 int kv_client_flush(struct kv_client *client, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* kv_client_receive - flush, then one reply. After any failure the connection is useless: close it.
  * **Returns** 0; -SKEIN_EEOF: the server closed; -SKEIN_EPROTO; -SKEIN_ETIMEDOUT; -errno. */

@@ -1,0 +1,159 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein follow: the flags, the messages, and starting again after a lost connection. */
+#include <stdarg.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "app/commands.h"
+#include "app/follow/follow.h"
+#include "skein/shard.h"
+
+#define FIELD(member) FLAGS_FIELD(struct follow_options, member)
+
+static const struct flags_row rows[] = {
+    {"source", "URL", NULL,
+     "The Redis or Valkey server, as redis://USER:PASSWORD@HOST:PORT or rediss://HOST?cacert=FILE.",
+     flags_parse_text, FIELD(source_url), .secret = true},
+    {"connect", "LIST", NODES_DEFAULT, "Client addresses of the nodes, separated by commas.",
+     nodes_parse, FIELD(nodes)},
+    {"cut-over", NULL, NULL,
+     "Catch up, compare both sides, pause the source's writes, and exit once the sides are equal.",
+     flags_parse_switch, FIELD(cut_over)},
+    {"writers-stopped", NULL, NULL,
+     "With --cut-over: do not pause the source, because nothing writes to it any more.",
+     flags_parse_switch, FIELD(writers_stopped)},
+    {"replace", NULL, NULL,
+     "Delete all keys and functions of a cluster that is not a copy of this source.",
+     flags_parse_switch, FIELD(replace), .env = "follow-replace"},
+    {"temporary-dir", "DIR", "/var/tmp", "Where the source's snapshot is kept while it is loaded.",
+     flags_parse_text, FIELD(temporary_dir)},
+    {"buffer-bytes", "BYTES", "1G", "Memory for writes that are received and not yet applied.",
+     flags_parse_bytes, FIELD(buffer_bytes), 1 << 20, UINT64_C(1) << 40},
+    {"timeout-ms", "MS", "300000", "Give up when either side has not answered for this long.",
+     flags_parse_number, FIELD(timeout_ns), 1, 86400000, 1000000},
+    NODES_ACCESS_ROWS(struct follow_options),
+};
+
+static const struct flags_command follow_command = {
+    .name = "follow",
+    .usage = "--source URL [OPTION...]",
+    .summary = "copy a running Redis or Valkey, and keep up with its writes",
+    .details = "Stop it at any time; the same command continues where the cluster stands. Keep\n"
+               "applications away from the cluster until a run with --cut-over has exited with 0.",
+    .rows = rows,
+    .row_count = BASE_COUNT_OF(rows),
+};
+
+int
+follow_fail(struct follow *follow, int rc, const char *format, ...)
+{
+    char text[sizeof follow->why]; /* an argument may be the earlier reason */
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    memcpy(follow->why, text, sizeof text);
+    return rc;
+}
+
+void
+follow_say(struct follow *follow, const char *format, ...)
+{
+    char note[sizeof follow->tell.said];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(note, sizeof note, format, arguments);
+    va_end(arguments);
+    if (tell_is_due(&follow->tell, note, skein_now_ns()))
+        fprintf(stderr, "%s\n", note);
+}
+
+const char *
+follow_quote(struct kv_arg text, char out[256])
+{
+    size_t at = 0, i = 0;
+    for (; i < text.count && at < 240; i++) {
+        uint8_t byte = text.data[i];
+        bool plain = byte >= ' ' && byte < 127 && byte != '\\';
+        at += (size_t)snprintf(out + at, 5, plain ? "%c" : "\\x%02x", byte);
+    }
+    snprintf(out + at, 4, "%s", i < text.count ? "..." : "");
+    return out;
+}
+
+bool
+follow_is(struct kv_arg text, const char *word)
+{
+    return text.count == strlen(word) &&
+           strncasecmp((const char *)text.data, word, text.count) == 0;
+}
+
+void
+follow_send_select(struct kv_client *client, uint32_t db)
+{
+    char text[12];
+    snprintf(text, sizeof text, "%u", db);
+    kv_client_send(client, (struct kv_arg[]){follow_word("SELECT"), follow_word(text)}, 2);
+}
+
+/* One connection to the source, from the marker on. *@out_synced: the source has accepted it. */
+static int
+follow_once(struct follow *follow, bool *out_synced)
+{
+    kv_resp_init(&follow->parser, follow->options->buffer_bytes);
+    int rc = follow_target_open(follow);
+    if (rc == 0)
+        rc = follow_source_open(follow);
+    if (rc == 0)
+        rc = follow_sync(follow);
+    *out_synced = rc == 0;
+    if (rc == 0)
+        rc = follow->options->cut_over ? follow_cut_over(follow) : follow_apply(follow, UINT64_MAX);
+    follow_feed_close(&follow->feed);
+    follow_target_close(&follow->target);
+    if (follow->source)
+        kv_client_close(follow->source);
+    follow->source = NULL;
+    kv_resp_deinit(&follow->parser);
+    return rc;
+}
+
+static int
+follow_main(void *arg)
+{
+    struct follow follow = {.options = arg};
+    uint64_t give_up_ns = 0; /* a source that was never reached is more likely a mistake */
+    bool synced;
+    int rc;
+    follow.may_replace = follow.options->replace;
+    while ((rc = follow_once(&follow, &synced)) == -SKEIN_EAGAIN) {
+        if (synced)
+            give_up_ns = skein_deadline_in(follow.options->timeout_ns);
+        if (skein_now_ns() >= give_up_ns)
+            break;
+        follow_say(&follow, "reconnecting: %s", follow.why);
+        (void)skein_sleep(skein_deadline_in(FOLLOW_SECOND_NS / 5));
+    }
+    if (rc < 0 && !nodes_denied())
+        fprintf(stderr, "skein follow: %s\n", follow.why);
+    return rc < 0;
+}
+
+int
+cmd_follow(int argc, char **argv)
+{
+    struct follow_options options = {0};
+    char **arguments;
+    int count;
+    enum flags_outcome outcome =
+        flags_parse(&follow_command, argc - 1, argv + 1, &options, &arguments, &count);
+    if (outcome != FLAGS_RUN)
+        return flags_exit(outcome);
+    if (!options.source_url || (options.writers_stopped && !options.cut_over)) {
+        fprintf(stderr, "skein follow: %s\n",
+                options.source_url ? "--writers-stopped needs --cut-over"
+                                   : "name the server to copy, as in --source redis://db:6379");
+        return FLAGS_EXIT_USAGE;
+    }
+    return nodes_run("follow", &options.nodes, follow_main, &options);
+}

@@ -1,0 +1,286 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Transactions on the target. Each attempt watches and reads the marker first:
+ * - If it has its old value, the batch is sent. Should an earlier attempt still be in flight, WATCH
+ *   lets only one of the two be applied.
+ * - If it has the new value, an earlier attempt was applied, and its reply was lost.
+ * - Otherwise somebody else follows too, or has removed the marker. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "app/follow/follow.h"
+#include "skein/shard.h"
+
+/* The commands around a batch, with the marker. */
+#define FRAME_BYTES ((size_t)512)
+
+static void
+send_words(struct kv_client *client, const char *first, const char *second, const char *third)
+{
+    const char *words[] = {first, second, third};
+    struct kv_arg argv[3];
+    uint32_t argc = 0;
+    for (; argc < 3 && words[argc]; argc++)
+        argv[argc] = follow_word(words[argc]);
+    kv_client_send(client, argv, argc);
+}
+
+static void
+disconnect(struct follow_target *target)
+{
+    if (target->client)
+        kv_client_close(target->client);
+    target->client = NULL;
+}
+
+void
+follow_target_close(struct follow_target *target)
+{
+    disconnect(target);
+    wire_writer_deinit(&target->batch);
+    target->command_count = 0;
+}
+
+int
+follow_target_receive(struct follow *follow, struct kv_reply *out_reply)
+{
+    char quoted[256];
+    *out_reply = (struct kv_reply){0};
+    int rc = kv_client_receive(follow->target.client, out_reply,
+                               skein_deadline_in(30 * FOLLOW_SECOND_NS));
+    if (rc < 0)
+        return follow_fail(follow, -SKEIN_EAGAIN, "a node does not answer (%s)",
+                           skein_error_text(rc));
+    if (out_reply->type != KV_REPLY_ERROR)
+        return 0;
+    rc = nodes_error_may_pass(out_reply->text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
+    follow_fail(follow, rc, "the cluster answers: %s",
+                follow_quote(follow_text_of(out_reply), quoted));
+    kv_reply_deinit(out_reply);
+    return rc;
+}
+
+/* Keeps the last of @count replies. */
+static int
+receive_last(struct follow *follow, uint32_t count, struct kv_reply *out_reply)
+{
+    int rc = follow_target_receive(follow, out_reply);
+    while (rc == 0 && --count > 0) {
+        kv_reply_deinit(out_reply);
+        rc = follow_target_receive(follow, out_reply);
+    }
+    return rc;
+}
+
+int
+follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow, void *arg),
+                    void *arg)
+{
+    struct follow_target *target = &follow->target;
+    const struct nodes *nodes = &follow->options->nodes;
+    uint64_t give_up_ns = skein_deadline_in(follow->options->timeout_ns);
+    for (;; target->node = (target->node + 1) % nodes->count) {
+        struct skein_stream *stream;
+        int rc = target->client ? 0
+                                : nodes_open_stream(&stream, &nodes->list[target->node],
+                                                    skein_deadline_in(3 * FOLLOW_SECOND_NS));
+        if (rc < 0) {
+            rc = follow_fail(follow, nodes_denied() ? rc : -SKEIN_EAGAIN,
+                             "no node answers at --connect (%s)", skein_error_text(rc));
+        } else {
+            target->client = target->client ? target->client : kv_client_open(stream);
+            rc = attempt(follow, arg);
+        }
+        if (rc == 0)
+            return 0;
+        disconnect(target); /* replies may be unread */
+        if (rc != -SKEIN_EAGAIN || skein_now_ns() >= give_up_ns)
+            return rc == -SKEIN_EAGAIN ? -SKEIN_ETIMEDOUT : rc;
+        follow_say(follow, "waiting for the cluster: %s", follow->why);
+        (void)skein_sleep(skein_deadline_in(FOLLOW_SECOND_NS / 10));
+    }
+}
+
+static int
+watch_marker(struct follow *follow, char out[FOLLOW_MARKER_BYTES])
+{
+    struct kv_reply reply;
+    char quoted[256];
+    send_words(follow->target.client, "SELECT", "0", NULL);
+    send_words(follow->target.client, "WATCH", FOLLOW_MARKER, NULL);
+    send_words(follow->target.client, "GET", FOLLOW_MARKER, NULL);
+    int rc = receive_last(follow, 3, &reply);
+    snprintf(out, FOLLOW_MARKER_BYTES, "%.127s", follow_quote(follow_text_of(&reply), quoted));
+    kv_reply_deinit(&reply);
+    return rc;
+}
+
+static int
+open_attempt(struct follow *follow, void *arg)
+{
+    struct kv_reply reply;
+    send_words(follow->target.client, "INFO", "skein", NULL);
+    int rc = follow_target_receive(follow, &reply);
+    if (rc == 0 &&
+        (nodes_number(reply.text, "partition_epoch") || nodes_number(reply.text, "groups") > 1))
+        rc = follow_fail(follow, -SKEIN_EREFUSED,
+                         "the cluster has partitions or several --groups, so it cannot apply the "
+                         "source's commands atomically; follow into a cluster without them, and "
+                         "run skein cluster rebalance after the cut-over");
+    uint64_t limit = nodes_number(reply.text, "command_bytes_max");
+    follow->target.command_bytes_max = limit ? limit : UINT64_MAX;
+    kv_reply_deinit(&reply);
+    if (rc == 0)
+        rc = watch_marker(follow, follow->target.marker);
+    if (rc < 0)
+        return rc;
+    send_words(follow->target.client, "UNWATCH", NULL, NULL);
+    rc = follow_target_receive(follow, &reply);
+    kv_reply_deinit(&reply);
+    return rc;
+}
+
+int
+follow_target_open(struct follow *follow)
+{
+    return follow_target_retry(follow, open_attempt, NULL);
+}
+
+void
+follow_target_add(struct follow_target *target, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_client_encode(&target->batch, argv, argc);
+    target->command_count++;
+}
+
+void
+follow_target_select(struct follow_target *target, uint32_t db)
+{
+    char text[12];
+    snprintf(text, sizeof text, "%" PRIu32, db);
+    follow_target_add(target, (struct kv_arg[]){follow_word("SELECT"), follow_word(text)}, 2);
+}
+
+/* The name and first argument of the batch's command number @index. */
+static const char *
+describe(const struct follow_target *target, uint32_t index, char out[300])
+{
+    struct kv_resp parser;
+    char name[256], key[256];
+    size_t at = 0, consumed = 0;
+    skein_assert(index < target->command_count);
+    kv_resp_init(&parser, SIZE_MAX);
+    for (uint32_t i = 0; i <= index; i++, at += consumed)
+        if (kv_resp_next(&parser, target->batch.data + at, target->batch.count - at, &consumed) !=
+            1)
+            mem_exhausted("no memory to describe a command");
+    snprintf(out, 300, "%.30s \"%s\"", follow_quote(parser.argv[0], name),
+             follow_quote(parser.argc > 1 ? parser.argv[1] : follow_word(""), key));
+    kv_resp_deinit(&parser);
+    return out;
+}
+
+/* A command can fail here although it succeeded at the source, as when its key has expired
+ * meanwhile. The comparison finds that key. */
+static void
+report_errors(struct follow *follow, const struct kv_reply *results)
+{
+    struct follow_target *target = &follow->target;
+    char command[300], quoted[256];
+    for (uint32_t i = 0; i < target->command_count && i + 1 < results->element_count; i++) {
+        const struct kv_reply *result = &results->elements[i + 1];
+        if (result->type != KV_REPLY_ERROR)
+            continue;
+        target->error_count++;
+        follow_say(follow, "a command failed, so --cut-over will copy its key again: %s: %s",
+                   describe(target, i, command), follow_quote(follow_text_of(result), quoted));
+    }
+}
+
+static int
+run_transaction(struct follow *follow, const char *marker)
+{
+    struct follow_target *target = &follow->target;
+    struct kv_reply reply;
+    char command[300];
+    /* The marker is absent while the batch runs, so that SWAPDB cannot carry it away. */
+    send_words(target->client, "MULTI", NULL, NULL);
+    send_words(target->client, "DEL", FOLLOW_MARKER, NULL);
+    kv_client_send_encoded(target->client, target->batch.data, target->batch.count);
+    send_words(target->client, "SELECT", "0", NULL);
+    send_words(target->client, *marker ? "SET" : "DEL", FOLLOW_MARKER, *marker ? marker : NULL);
+    send_words(target->client, "EXEC", NULL, NULL);
+    int rc = receive_last(follow, 2, &reply);
+    for (uint32_t i = 0; rc == 0 && i < target->command_count + 3; i++) {
+        kv_reply_deinit(&reply);
+        rc = follow_target_receive(follow, &reply);
+        if (rc == -SKEIN_EREFUSED && i < target->command_count)
+            follow_fail(follow, rc, "%s was not applied; %s", describe(target, i, command),
+                        follow->why);
+    }
+    if (rc == 0 && reply.type != KV_REPLY_ARRAY)
+        rc = follow_fail(follow, -SKEIN_EAGAIN, "the key " FOLLOW_MARKER " changed meanwhile");
+    if (rc == 0)
+        report_errors(follow, &reply);
+    kv_reply_deinit(&reply);
+    return rc;
+}
+
+struct commit {
+    const char *marker;
+    bool sent; /* an attempt may have been applied */
+};
+
+static int
+commit_attempt(struct follow *follow, void *arg)
+{
+    struct commit *commit = arg;
+    char found[FOLLOW_MARKER_BYTES];
+    int rc = watch_marker(follow, found);
+    if (rc < 0 || (commit->sent && strcmp(found, commit->marker) == 0))
+        return rc;
+    if (strcmp(found, follow->target.marker) != 0)
+        return follow_fail(follow, -SKEIN_EREFUSED,
+                           "the key " FOLLOW_MARKER " was %s; only one skein follow may write to "
+                           "the cluster, and the cluster must not evict keys",
+                           *found ? "changed by somebody else" : "removed");
+    commit->sent = true;
+    return run_transaction(follow, commit->marker);
+}
+
+int
+follow_target_commit(struct follow *follow, const char *marker)
+{
+    struct follow_target *target = &follow->target;
+    /* Equal markers would hide whether an attempt was applied. */
+    skein_assert(strcmp(marker, target->marker) != 0);
+    /* A node closes the connection at such a command, which would look like a crash. */
+    if (target->batch.count + FRAME_BYTES > target->command_bytes_max) {
+        char command[300];
+        return follow_fail(
+            follow, -SKEIN_ETOOBIG,
+            "%s was not applied; it needs a --command-bytes-max of %zu on every node",
+            describe(target, target->command_count - 1, command),
+            target->batch.count + FRAME_BYTES);
+    }
+    int rc = follow_target_retry(follow, commit_attempt, &(struct commit){marker});
+    if (rc == 0)
+        snprintf(target->marker, sizeof target->marker, "%s", marker);
+    target->batch.count = target->command_count = 0;
+    return rc;
+}
+
+int
+follow_target_advance(struct follow *follow)
+{
+    const struct follow_position *position = &follow->position;
+    char marker[FOLLOW_MARKER_BYTES];
+    /* The random part distinguishes commits at one position, and those of two followers. */
+    snprintf(marker, sizeof marker, "1 %s %" PRIu64 " %" PRIu32 " %016" PRIx64, position->history,
+             position->offset, position->db, skein_random());
+    int rc = follow_target_commit(follow, marker);
+    if (rc == 0) {
+        follow->feed.ack_offset = position->offset;
+        skein_wake_all(&follow->feed.ack_wanted);
+    }
+    return rc;
+}

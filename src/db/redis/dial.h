@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DB_REDIS_DIAL_H
+#define DB_REDIS_DIAL_H
+
+#include "skein/stream.h"
+
+/*
+ * redis_dial - connect and log in to the server at @url, as skein_redis_open does, and hand over
+ * the connection. It is for conversations that the client cannot hold, such as replication.
+ * **Returns** as skein_redis_open.
+ */
+int redis_dial(struct skein_stream **out_stream, const char *url, char out_why[256],
+               uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#endif
