@@ -28,7 +28,7 @@ says() { [ "$("${@:2}")" = "$1" ]; }
 fill() {
     awk -v prefix="$2" -v count="$3" 'BEGIN { for (v = "0123456789"; length(v) < 10000;) v = v v v v v v v v v v
         for (i = 0; i < count; i++) printf "SET %s%d %s\r\n", prefix, i, v }' |
-        cli "$1" --pipe --pipe-timeout 0 2>&1
+        cli "$1" --pipe --pipe-timeout 120 2>&1
 }
 
 install_cluster() {
@@ -125,7 +125,9 @@ memory_limit() {
     systemctl restart skein@3
     within "node 3 serves under its limit" says hello cli 3 get greeting
     for ((round = 0; round < 40; round++)); do
-        ! fill 1 "$round:" 1000 | grep OOM >/dev/null || break
+        fill 1 "$round:" 1000 >/tmp/out
+        echo "round $round: $(tail -n 1 /tmp/out), $(field 3 used_memory) of $(field 3 maxmemory) bytes"
+        ! grep -q OOM /tmp/out || break
     done
     [ "$round" -lt 40 ] || fail "400 MB went into a node with a limit of 192 MiB"
     keys=$(cli 3 dbsize)
