@@ -88,7 +88,8 @@ receive_all(struct loader *loader, uint32_t count, int64_t *out_sum)
                      (int)reply.text.count, reply.text.data);
             bool redirected = has_code(reply.text, "MOVED ") || has_code(reply.text, "ASK ");
             loader->asks |= redirected;
-            verdict = redirected || nodes_error_may_pass(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
+            verdict =
+                redirected || nodes_error_may_pass(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
         }
         *out_sum += reply.type == KV_REPLY_INTEGER ? reply.integer : 0;
         kv_reply_deinit(&reply);

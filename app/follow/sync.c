@@ -45,7 +45,7 @@ read_line(struct follow *follow, char out[LINE_BYTES])
 static int
 download(struct follow *follow, int file)
 {
-    char head[LINE_BYTES];
+    char head[LINE_BYTES] = "";
     int rc = read_line(follow, head);
     if (rc < 0)
         return rc;
@@ -222,7 +222,7 @@ int
 follow_sync(struct follow *follow)
 {
     struct follow_position *position = &follow->position;
-    char answer[LINE_BYTES], history[FOLLOW_HISTORY_BYTES], offset[24];
+    char answer[LINE_BYTES] = "", history[FOLLOW_HISTORY_BYTES], offset[24];
     bool complete = parse_marker(follow->target.marker, position);
     int rc = *position->history || follow->may_replace ? 0 : check_empty(follow);
     if (rc < 0 || (rc = handshake(follow, complete, answer)) < 0)
