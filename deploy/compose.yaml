@@ -12,7 +12,8 @@ x-node: &node
     - --http=0.0.0.0:7201
     - --allow-plaintext
   secrets: [cluster, password]
-  restart: on-failure
+  # Docker does not start an "on-failure" container again after the machine has rebooted.
+  restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
   stop_grace_period: 20s

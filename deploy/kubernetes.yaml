@@ -36,6 +36,7 @@ metadata:
   name: skein
 spec:
   serviceName: skein-peers
+  # Each needs a machine of its own. To lower this, use deploy/scale-down.
   replicas: 4
   # The first pod cannot become ready alone.
   podManagementPolicy: Parallel
@@ -53,6 +54,8 @@ spec:
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
+        # Otherwise every start would open the private data files to the group.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -60,11 +63,13 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: skein}
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels: {app.kubernetes.io/name: skein}
+      # Any pod may become a voter, so no two share a machine. A spread constraint would allow that.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: skein}
       containers:
         - name: skein
           image: skein:0.3.0
@@ -80,6 +85,10 @@ spec:
             - --requirepass-file=/run/secrets/skein/password
             - --http=0.0.0.0:7201
             - --allow-plaintext
+          # For commands that are run with kubectl exec.
+          env:
+            - {name: SKEIN_CONNECT, value: "127.0.0.1:7001"}
+            - {name: SKEIN_PASSWORD_FILE, value: /run/secrets/skein/password}
           ports:
             - {name: client, containerPort: 7001}
             - {name: raft, containerPort: 7101, protocol: UDP}

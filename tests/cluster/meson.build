@@ -19,6 +19,10 @@ foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'movin
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
     depends: example_cluster, suite: ['program', tier], timeout: 600)
 endforeach
+foreach scenario, tier : {'manifests': 'long', 'kubernetes_tls': 'long', 'secure_cluster': 'long'}
+  test('cluster/recipe_' + scenario, find_program('recipes_test.py'), args: [skein_exe, scenario],
+    suite: ['program', tier], timeout: 600)
+endforeach
 test('cluster/deploy', find_program('deploy_test.sh'), suite: 'soak', timeout: 600)
 
 foreach mode, tier : {'keys': 'long', 'plaintext': 'soak'}

@@ -419,7 +419,7 @@ def test_kubernetes():
             until(url, lambda url=url: succeeds(nodes[0], "curl", "-f", "--noproxy", "*", url))
 
 
-def main():
+def main(scenarios):
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if os.getpid() != 1:
         if not shutil.which("ip") or subprocess.run([*UNSHARE, "true"], check=False).returncode:
@@ -437,7 +437,7 @@ def main():
         except subprocess.CalledProcessError:
             return SKIP
         try:
-            globals()["test_" + sys.argv[2]]()
+            scenarios["test_" + sys.argv[2]]()
         except Exception:
             for log in sorted(pathlib.Path().glob("*/log")):
                 print(f"---- {log}", *log.read_text().splitlines()[-40:], sep="\n")
@@ -450,4 +450,5 @@ def main():
 
 
 skein = os.path.abspath(sys.argv[1])
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main(globals()))
