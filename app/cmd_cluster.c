@@ -226,6 +226,21 @@ finish(struct cluster *cluster, const char *result, const char *note, int status
     return status;
 }
 
+/* With --discover, the leader begins to promote a spare as soon as a removal is complete, and that
+ * change hides the outcome of ours. The member list in @text still tells. */
+static bool
+has_removed(const struct cluster *cluster, struct bytes text)
+{
+    bool removed = strcmp(cluster->argv[1], "REMOVE") == 0;
+    for (uint32_t i = 2u + cluster->options.force; removed && i < cluster->argc; i++) {
+        char line[32];
+        int count =
+            snprintf(line, sizeof(line), "\nmember:%lu ", strtoul(cluster->argv[i], NULL, 10));
+        removed = text.count > 0 && !memmem(text.data, text.count, line, (size_t)count);
+    }
+    return removed;
+}
+
 enum waited { WAITED_DONE, WAITED_FAILED, WAITED_AGAIN };
 
 static enum waited
@@ -241,7 +256,12 @@ await(struct cluster *cluster, const char *id)
         nodes_text(text, "change_note", note, sizeof(note));
         char now_id[32];
         bool same = strcmp(nodes_text(text, "change_id", now_id, sizeof(now_id)), id) == 0;
+        bool removed = !same && has_removed(cluster, text);
         bytes_unref(&text);
+        if (removed) {
+            snprintf(cluster->note, sizeof(cluster->note), "the members are as wanted");
+            return WAITED_DONE;
+        }
         if (!same && strcmp(value, "running") == 0) {
             snprintf(cluster->note, sizeof(cluster->note), "another change took its place");
             return WAITED_FAILED;
