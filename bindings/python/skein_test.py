@@ -54,7 +54,8 @@ class SkeinTest(Fixture):
         ]
         facts.append(f"SKEIN_MSG_DROP_COUNT == {_abi.DROP_COUNT}")
         for name, kind in vars(_abi).items():
-            if name.startswith("skein_"):
+            if hasattr(kind, "_fields_"):
+                name = "skein_" + name.removeprefix("skein_")
                 fields = [field for field, _ in kind._fields_]
                 relation = "<=" if "_rest" in fields else "=="
                 facts.append(f"sizeof(struct {name}) {relation} {ctypes.sizeof(kind)}")

@@ -107,10 +107,11 @@ class Skein:
             return
         self.report = report = self.socket.close(timeout=None if wait else 0, warn=False)
         stats = report.stats
-        if wait:
+        if wait and self.kind != "rep":  # whose client may have given up
             assert (report.unsent, report.unconfirmed) == (0, 0), (self.kind, report, stats)
         if wait and self.kind in ("push", "pull", "router", "rep", "sub"):
-            assert (stats.sent, stats.drops) == (self.sent, {}), (self.kind, self.sent, stats)
+            assert stats.sent == self.sent, (self.kind, self.sent, stats)
+            assert not stats.drops or self.kind == "rep", (self.kind, stats)
             assert stats.received == self.received + report.unread, (self.kind, report, stats)
 
     def ready(self, others):
@@ -147,32 +148,34 @@ class Run:
 def lazy_pirate(run):
     """A client asks again on a new socket until it is answered. The client idles, and the server
     restarts with a request in its hands."""
-    url, count = run.url(), 30
+    url, done = run.url(), threading.Event()
+    questions, answers = [b"%d" % number for number in range(30)], []
 
     def serve():
-        for last in (b"20", b"stop"):
-            with run.socket("server", "rep", listen=url) as server:
-                while (request := server.recv()) != [last]:
+        with run.socket("server", "rep", listen=url) as server:
+            while (request := server.recv()) != [b"20"]:
+                server.send([*request, b"done"])
+        time.sleep(PAUSE)
+        with run.socket("server", "rep", listen=url) as server:
+            while not done.is_set():
+                if request := server.recv(0.05):
                     server.send([*request, b"done"])
-                if last == b"stop":
-                    return server.send([b"stopped"])
-            time.sleep(PAUSE)
 
     def ask(client, question):
         client.send([question])
-        return client.recv(2)
+        return client.recv(1)
 
-    server, answers, end = run.start(serve), [], time.monotonic() + WAIT
-    questions = [b"%d" % number for number in range(count)] + [b"stop"]
-    while len(answers) <= count and time.monotonic() < end:
+    server, end = run.start(serve), time.monotonic() + WAIT
+    run.case.callback(done.set)
+    while len(answers) < len(questions) and time.monotonic() < end:
         with run.socket("client", "req", connect=url) as client:
-            while len(answers) <= count and (answer := ask(client, questions[len(answers)])):
-                answers.append(answer)
-                if len(answers) == 10:
-                    time.sleep(PAUSE)
+            while len(answers) < len(questions) and (got := ask(client, questions[len(answers)])):
+                answers.append(got)
+                time.sleep(PAUSE if len(answers) == 10 else 0)
             client.close(wait=False)
+    done.set()
     server.result()
-    return answers, [[question, b"done"] for question in questions[:-1]] + [[b"stopped"]]
+    return answers, [[question, b"done"] for question in questions]
 
 
 def load_balancer(run):
@@ -335,6 +338,26 @@ def publications(run):
     return [got for got, _ in results], [wanted for _, wanted in results]
 
 
+def overflow(case, transport):
+    """Where both libraries drop publications for a subscriber that does not read, Skein counts
+    exactly those that do not arrive."""
+    url, count, received = case.url(transport), 4000, 0
+    publisher = case.enter_context(skein.Socket("pub", linger=WAIT, **HEARTBEATS))
+    subscriber = Zmq("sub", prefix=b"")
+    case.callback(subscriber.close)
+    publisher.listen(url)
+    subscriber.connect(url)
+    publisher.wait_subscribers("", timeout=WAIT)
+    for _ in range(count):
+        publisher.send(FILLER * 16)
+    publisher.send(b"last")
+    while (frames := subscriber.recv()) not in (None, [b"last"]):
+        received += 1
+    stats = publisher.close().stats
+    assert frames and stats.sent == count + 1, stats
+    assert stats.drops == {"oldest": count - received}, (received, stats)
+
+
 ROLES = {
     lazy_pirate: ["client", "server"],
     load_balancer: ["client", "broker", "worker"],
@@ -345,7 +368,7 @@ ROLES = {
 
 def main():
     warnings.simplefilter("error", skein.UnsentWarning)
-    cases = []
+    cases = [(overflow, "tcp")]
     for pattern, roles in ROLES.items():
 
         def compare(case, transport, skein_roles, pattern=pattern):

@@ -139,13 +139,16 @@ class skein_msg_endpoint_options(Structure):
     )
 
 
-class skein_tls_certificate(Structure):
+# The structs of the headers for TLS, QUIC and threads, without their prefix.
+
+
+class tls_certificate(Structure):
     _fields_ = _fields(("chain_file key_file chain_pem key_pem", c_char_p))
 
 
-class skein_tls_options(Structure):
+class tls_options(Structure):
     _fields_ = _fields(
-        ("certificate", skein_tls_certificate),
+        ("certificate", tls_certificate),
         ("self_signed_name", c_char_p),
         ("key sni_certificates", c_void_p),
         ("sni_certificate_count", c_size_t),
@@ -159,19 +162,19 @@ class skein_tls_options(Structure):
     )
 
 
-class skein_tls_error(Structure):
+class tls_error(Structure):
     _fields_ = _fields(("failure", c_int), ("text", c_char * 512))
 
 
-class skein_msg_tls_options(Structure):
+class msg_tls_options(Structure):
     _fields_ = _fields(("tls", c_void_p), ("server", c_char_p), _REST)
 
 
-class skein_msg_quic_options(Structure):
+class msg_quic_options(Structure):
     _fields_ = _fields(("quic", c_void_p), _REST)  # `quic` starts with the TLS context
 
 
-class skein_msgt_poll_item(Structure):
+class msgt_poll_item(Structure):
     _fields_ = _fields(("socket", c_void_p), ("fd", c_int), ("events revents", c_short))
 
 

@@ -141,7 +141,9 @@ class _Resources:
                 rc = lib.skein_msgt_shutdown(self.handle, left_ms, byref(c))
         finally:
             if rc == -errno.EINTR:  # a signal handler has raised an exception: stop waiting
-                retried(lib.skein_msgt_shutdown, self.handle, 0, byref(c))
+                rest = _abi.skein_msg_close_report()
+                if retried(lib.skein_msgt_shutdown, self.handle, 0, byref(rest)) != -_abi.ECLOSED:
+                    c = rest
             if warn and c.unsent_count + c.unconfirmed_count:
                 self._warn(c.unsent_count, c.unconfirmed_count)
         if rc == -errno.EDEADLK:

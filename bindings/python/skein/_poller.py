@@ -34,7 +34,7 @@ class Poller:
         """Wait for at most `timeout` seconds, and list what is ready with its events. A socket that
         was closed has POLLHUP."""
         sources = list(self._events.items())
-        items = (_abi.skein_msgt_poll_item * len(sources))()
+        items = (_abi.msgt_poll_item * len(sources))()
         for item, (source, events) in zip(items, sources):
             item.events = events
             if isinstance(source, BaseSocket):

@@ -176,10 +176,8 @@ class Tls:
     def _open(self, handle: ctypes.c_void_p, borrowed: list[Any]) -> _TlsContext:
         if any(len(pin) != _PIN_BYTES for pin in self.pins):
             raise ValueError(f"a pin has {_PIN_BYTES} bytes")
-        config = _abi.skein_tls_options(
-            _abi.skein_tls_certificate(
-                _path(self.certificate), _path(self.key or self.certificate)
-            ),
+        config = _abi.tls_options(
+            _abi.tls_certificate(_path(self.certificate), _path(self.key or self.certificate)),
             self_signed_name=c_string("name", self.self_signed_name),
             ca_file=_path(self.ca),
             crl_file=_path(self.crl),
@@ -194,7 +192,7 @@ class Tls:
             config.admit = callback(
                 _abi.tls_admit_fn, lambda peer: verdict(admit(name_of(peer))), False, borrowed
             )
-        context, error = _TlsContext(), _abi.skein_tls_error()
+        context, error = _TlsContext(), _abi.tls_error()
         rc = retried(lib.skein_msgt_tls_open, handle, byref(context), byref(config), byref(error))
         if rc < 0:
             raise error_of(rc, error.text)
@@ -204,10 +202,10 @@ class Tls:
     def _transport_options(self, handle: ctypes.c_void_p, url: str, borrowed: list[Any]) -> int:
         scheme = url.partition("://")[0]
         if scheme == "quic" and self.server_name is None:
-            borrowed.append(_abi.skein_msg_quic_options(self._open(handle, borrowed).value))
+            borrowed.append(_abi.msg_quic_options(self._open(handle, borrowed).value))
         elif scheme in ("tls", "tls+tcp", "wss"):
             name = c_string("server name", self.server_name)
-            borrowed.append(_abi.skein_msg_tls_options(self._open(handle, borrowed).value, name))
+            borrowed.append(_abi.msg_tls_options(self._open(handle, borrowed).value, name))
         elif scheme == "quic":
             raise ValueError("quic:// checks the host in the URL, and takes no server_name")
         else:
