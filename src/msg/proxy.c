@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Forwarding between two sockets, with one fiber for each direction. */
-#include <errno.h>
-
 #include "msg/pattern/pattern.h"
+#include "msg/stats.h"
 
 #define BATCH_COUNT 64
 
@@ -39,24 +38,6 @@ flows(const struct direction *direction)
     return msg_socket_receives(direction->from) && sends(direction->to);
 }
 
-static enum skein_msg_drop
-reason_of(int error)
-{
-    switch (error) {
-    case -SKEIN_ENOTFOUND:
-        return SKEIN_MSG_DROP_DISCONNECTED;
-    case -SKEIN_EINVALID:
-        return SKEIN_MSG_DROP_MALFORMED;
-    case -SKEIN_ETOOBIG:
-        return SKEIN_MSG_DROP_TOO_BIG;
-    case -ENOBUFS:
-    case -SKEIN_ENOMEM:
-        return SKEIN_MSG_DROP_NEWEST;
-    default:
-        return SKEIN_MSG_DROP_CLOSED;
-    }
-}
-
 /* Only PUB has a field for the topic. Other patterns get it as ZeroMQ has it: as the first part. */
 static __attribute__((noinline)) int
 send_with_topic(struct skein_msg_socket *to, const struct skein_msg *message)
@@ -80,10 +61,9 @@ forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_t
                  : skein_msg_send_batch(to, message, 1, SKEIN_NEVER);
     if (rc >= 0)
         return 0;
-    to->stats.traffic.sent_count++;
-    to->stats.traffic.drop_counts[reason_of(rc)]++;
-    to->report.unsent_count += reason_of(rc) == SKEIN_MSG_DROP_CLOSED;
-    return reason_of(rc) == SKEIN_MSG_DROP_CLOSED ? rc : 0;
+    bool ends = msg_stats_count_unsendable(to, rc) == SKEIN_MSG_DROP_CLOSED;
+    to->report.unsent_count += ends;
+    return ends ? rc : 0;
 }
 
 static void

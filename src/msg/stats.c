@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "msg/stats.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -272,4 +273,30 @@ msg_stats_remove_peer(struct msg_peer *peer)
         peer->socket->peers.metrics_count--;
     }
     skein_histogram_close(peer->latency.histogram);
+}
+
+static enum skein_msg_drop
+reason_of(int error)
+{
+    switch (error) {
+    case -SKEIN_ENOTFOUND:
+        return SKEIN_MSG_DROP_DISCONNECTED;
+    case -SKEIN_EINVALID:
+        return SKEIN_MSG_DROP_MALFORMED;
+    case -SKEIN_ETOOBIG:
+        return SKEIN_MSG_DROP_TOO_BIG;
+    case -ENOBUFS:
+    case -SKEIN_ENOMEM:
+        return SKEIN_MSG_DROP_NEWEST;
+    default:
+        return SKEIN_MSG_DROP_CLOSED;
+    }
+}
+
+enum skein_msg_drop
+msg_stats_count_unsendable(struct skein_msg_socket *socket, int error)
+{
+    socket->stats.traffic.sent_count++;
+    socket->stats.traffic.drop_counts[reason_of(error)]++;
+    return reason_of(error);
 }

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "msg/pattern/pattern.h"
+#include "msg/stats.h"
 #include "msg/thread/socket.h"
 
 #define RETRY_NS 10000000
@@ -70,21 +71,6 @@ forward_once(struct skein_msgt *socket, struct handoff_record *record, uint64_t 
     return rc;
 }
 
-static enum skein_msg_drop
-reason_of(int error)
-{
-    switch (-error) {
-    case ENOBUFS:
-        return SKEIN_MSG_DROP_NEWEST;
-    case SKEIN_EINVALID:
-        return SKEIN_MSG_DROP_MALFORMED;
-    case SKEIN_ETOOBIG:
-        return SKEIN_MSG_DROP_TOO_BIG;
-    default:
-        return SKEIN_MSG_DROP_DISCONNECTED;
-    }
-}
-
 /* The sender was told that the message is queued, so it must end up sent or counted.
  * **Returns** 0 if it has; -SKEIN_EAGAIN; -SKEIN_ECANCELED. */
 static int
@@ -96,10 +82,8 @@ forward(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadl
             return -SKEIN_ECANCELED;
     if (rc == -SKEIN_EAGAIN || rc == -SKEIN_ECANCELED)
         return rc;
-    if (rc < 0) {
-        socket->core->stats.traffic.sent_count++;
-        socket->core->stats.traffic.drop_counts[reason_of(rc)]++;
-    }
+    if (rc < 0)
+        msg_stats_count_unsendable(socket->core, rc);
     return 0;
 }
 
