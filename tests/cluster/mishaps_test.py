@@ -179,6 +179,7 @@ def case_emptied_node():
             store.refused("the replica on node 1 is empty", "can-stop", 2, at=at)
             store.refused("has no node 9", "can-stop", 9, at=at)
             store.ctl("can-stop", 1, "--wait", at=at)
+        store.refused("the replica on node 1 is empty", "remove", 2)
         store.ctl("rebalance", "--bytes-per-second", 0)
         store.ctl("can-stop", 2, "--wait")
         until(lambda: store.http(1, "GET", "/readyz").status == 200, "node 1 is ready")
@@ -319,6 +320,10 @@ def case_same_results():
             store.ctl("drain", 1)
             assert [changed(*words.split()) for words in ("MULTI", "INCR a", "EXEC")][2] == ""
             assert [unchanged(*words.split()) for words in ("MULTI", "INCR b", "EXEC")][2] == ":2"
+        # Only expiries of its own keys let an MSET's transaction be divided.
+        assert slot("b") < slot("c") < slot("a")
+        replies = store.pipeline(1, ["MULTI", "MSET a 5 b 5", "EXPIRE c 100", "EXEC", "GET a"])
+        assert replies[3].startswith("-CROSSSLOT") and replies[4] == "1", replies
         assert call(store, 1, "CONFIG", "SET", "command-timeout-ms", 2000) == "+OK"
         copies, seconds = 10, 0
         while seconds < 2.5:

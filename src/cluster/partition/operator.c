@@ -204,6 +204,46 @@ partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[51
     return rc;
 }
 
+static bool
+is_leaving(const struct replica_change *change, uint32_t node)
+{
+    bool is_named = false;
+    for (uint32_t i = 0; i < (change->kind == REPLICA_REPLACE ? 1 : change->peer_count); i++)
+        is_named |= change->peers[i].node == node;
+    return change->kind == REPLICA_SET ? !is_named : is_named;
+}
+
+/*
+ * The root's own guard knows which nodes are down (controller_objects), but not that a node which
+ * is up has lost its replicas. A voter that merely lags will catch up, so it counts here.
+ */
+static int
+check_replicas(struct partition_shard *shard, const struct replica_change *change,
+               char out_why[512])
+{
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holdings holdings;
+    size_t count = 0;
+    bool has_empty = false, ok = true;
+    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
+    for (size_t i = 0; i < holdings.count; i++) {
+        struct holding one = holdings.list[i];
+        has_empty |= !one.is_root && one.state == HOLDING_EMPTY;
+        if (one.state > HOLDING_EMPTY && one.state < HOLDING_CURRENT)
+            one.state = HOLDING_CURRENT;
+        if (!one.is_root)
+            holdings.list[count++] = one;
+    }
+    holdings.count = count;
+    for (uint32_t i = 0; has_empty && ok && i < map->node_count; i++)
+        if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+            is_leaving(change, map->nodes[i].peer.node))
+            ok = holdings_can_stop(&holdings, map->nodes[i].peer.node, out_why);
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    return ok ? 0 : -SKEIN_EREFUSED;
+}
+
 int
 partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                         char out_why[512])
@@ -218,5 +258,9 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
             return -SKEIN_EINVALID;
         }
     }
-    return 0;
+    bool removes = change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE ||
+                   change->kind == REPLICA_SET;
+    return map && removes && !change->force && replica_leads(shard->host->options.root)
+               ? check_replicas(shard, change, out_why)
+               : 0;
 }

@@ -111,8 +111,9 @@ int partition_order(struct partition_shard *shard, const struct partition_order 
 int partition_can_stop(struct partition_shard *shard, uint32_t node,
                        char out_why[512]) SKEIN_MUST_CHECK;
 
-/* partition_check_members - **Returns** -SKEIN_EINVALID, with @out_why, if a change of the root's
- * members names a data node; otherwise 0. */
+/* partition_check_members - before a change of the root's members. Suspends. **Returns** 0; with
+ * @out_why, -SKEIN_EINVALID if it names a data node, or -SKEIN_EREFUSED if it removes a node that a
+ * partition needs while another replica is empty. */
 int partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                             char out_why[512]) SKEIN_MUST_CHECK;
 

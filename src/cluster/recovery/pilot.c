@@ -164,7 +164,25 @@ move_state(const struct pilot *pilot, const char *to_dir)
     return rc == 0 ? skein_file_sync_directory(dir) : rc;
 }
 
-/* The old state is kept for the operator, but only that of the latest removal. */
+/* The members have all of the root's state, but a replica of a partition may be its last copy. */
+static int
+clear_removed(const char *removed)
+{
+    char path[CLUSTER_PATH_BYTES];
+    struct skein_stat stat;
+    snprintf(path, sizeof path, "%.*s/partitions", (int)sizeof path - 20, removed);
+    if (skein_file_stat(path, &stat) == -ENOENT) {
+        (void)!skein_file_remove_tree(removed);
+        return 0;
+    }
+    uint32_t number = 1;
+    do
+        snprintf(path, sizeof path, "%.*s-%u", (int)sizeof path - 20, removed, number++);
+    while (skein_file_stat(path, &stat) == 0);
+    return skein_file_rename(removed, path);
+}
+
+/* The old state is kept for the operator; without partitions, only that of the latest removal. */
 static int
 vacate(struct pilot *pilot, char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
@@ -172,8 +190,9 @@ vacate(struct pilot *pilot, char out_why[SKEIN_CLUSTER_WHY_BYTES])
     struct seat seat = pilot->seat;
     seat.kind = SEAT_VACATED;
     snprintf(removed, sizeof removed, "%s/removed", pilot->options.data_dir);
-    (void)!skein_file_remove_tree(removed);
-    int rc = cluster_make_directory(removed);
+    int rc = clear_removed(removed);
+    if (rc == 0)
+        rc = cluster_make_directory(removed);
     if (rc == 0 && (rc = move_state(pilot, removed)) == 0)
         rc = store_seat(pilot, &seat);
     if (rc < 0)

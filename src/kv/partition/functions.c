@@ -138,10 +138,17 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
         /* Nothing is flushed, because the replica may have the last copy of a library. */
         struct replica_call restore =
             call_replica(replica, limits, payload_of(&dump), "replace", deadline_ns);
-        if ((rc = restore.status) == 0 && restore.reply.count && restore.reply.data[0] == '-')
+        /* Repeating these would keep the keys unavailable too. */
+        bool is_refused = restore.status == -SKEIN_ETOOBIG ||
+                          (restore.reply.count && restore.reply.data[0] == '-');
+        rc = is_refused ? 0 : restore.status;
+        if (is_refused)
             obs_log(OBS_ERROR, "partition", "a recovered partition refuses the functions",
-                    "why=%s fix=\"FUNCTION RESTORE with FLUSH\"",
-                    obs_quote(quoted, sizeof quoted, restore.reply.data, restore.reply.count));
+                    "error=%s why=%s fix=\"load the libraries again\"",
+                    skein_error_name(restore.status ? restore.status : -SKEIN_EREFUSED),
+                    obs_quote(quoted, sizeof quoted,
+                              restore.reply.count ? (const char *)restore.reply.data : "",
+                              restore.reply.count));
         call_deinit(&restore);
     }
     call_deinit(&dump);

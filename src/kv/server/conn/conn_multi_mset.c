@@ -4,6 +4,7 @@
  * send it to store many keys with a timeout. Each partition gets a transaction with its own keys,
  * so no key is ever stored without its expiry, but as with MSET alone the whole is not atomic.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -163,13 +164,41 @@ parse(struct division *division, struct bytes batch)
     mem_free(argv);
 }
 
+static int
+compare_keys(const void *left, const void *right)
+{
+    const struct kv_arg *a = left, *b = right;
+    if (a->count != b->count)
+        return a->count < b->count ? -1 : 1;
+    return a->count ? memcmp(a->data, b->data, a->count) : 0;
+}
+
+/* Any other key would make it an ordinary transaction, which must not be applied in parts. */
+static bool
+expires_only_own_keys(const struct division *division)
+{
+    size_t count = division->mset_argc / 2;
+    struct kv_arg *keys = mem_alloc(count * sizeof(*keys));
+    bool all = true;
+    for (size_t i = 0; i < count; i++)
+        keys[i] = division->mset[1 + 2 * i];
+    qsort(keys, count, sizeof(*keys), compare_keys);
+    for (uint32_t i = 0; all && i < division->expiry_count; i++)
+        all = bsearch(&division->expiries[i].argv[1], keys, count, sizeof(*keys), compare_keys);
+    mem_free(keys);
+    return all;
+}
+
 int
 kv_multi_divide(struct kv_conn *conn, struct bytes batch, struct bytes *out_reply)
 {
     struct division division = {conn, skein_deadline_in(conn->face->options.command_timeout_ns)};
     struct wire_writer out = {0};
     parse(&division, batch);
-    submit(&division, KV_SLOTS_ALL);
+    if (expires_only_own_keys(&division))
+        submit(&division, KV_SLOTS_ALL);
+    else
+        division.failure = -SKEIN_EMOVED;
     bool complete = division.mset_reply.count > 0;
     wire_put_raw(&out, division.mset_reply.data, division.mset_reply.count);
     for (uint32_t i = 0; i < division.expiry_count; i++) {
