@@ -278,12 +278,14 @@ def logins():
         for path in ("resp", "http", "quic"):
             assert re.search(rf"audit.*authentication failed.* client=127\.0\.0\.1:\d+ path={path}", cluster.log(1))
 
-        token = cluster.api(1, "POST", "access/tokens", {"name": "brief", "role": "admin", "valid_seconds": 12}, right)
+        token = cluster.api(1, "POST", "access/tokens", {"name": "brief", "role": "admin", "valid_seconds": 28}, right)
         cluster.api(1, "PUT", "access/anonymous", {"role": "observer"}, right)
         until(lambda: metric(cluster.base + 201, "skein_admin_token_expiry_seconds", right) == token["expires"],
               "the gauge has the token")
         until(lambda: f"id={token['id']}" in "".join(re.findall("token expires soon.*", cluster.log(1))),
               "the token is announced")
+        until(lambda: "the last admin token" in str(cluster.api(1, "GET", "cluster", headers=right)),
+              "the status warns of the lockout")
 
 
 def audits():
