@@ -48,6 +48,8 @@ class Zmq:
         self.context = zmq.Context()
         self.socket = self.context.socket(getattr(zmq, kind.upper()))
         self.socket.linger = self.socket.sndtimeo = WAIT * 1000
+        if "sub" in kind:  # or closing would wait to tell a departed publisher its subscriptions
+            self.socket.linger = 0
         if "pub" in kind:  # neither library may drop publications, or results would vary
             self.socket.sndhwm = 0
         if prefix is not None:
