@@ -68,6 +68,7 @@ malformed_forms(void)
         FIELD("a") "1\r\n--B",
         FIELD("a") "1\r\n--B\r\n",
         FIELD("a; name=b") "1\r\n--B--",
+        FIELD("a; name*=utf-8''b") "1\r\n--B--",
         FIELD("\"open") "1\r\n--B--",
         FIELD("\"a\"b") "1\r\n--B--",
         FIELD("\"a\nb\"") "1\r\n--B--",
@@ -119,6 +120,26 @@ forms_in_any_pieces(void)
     }
 }
 
+static void
+names_as_clients_quote_them(void)
+{
+    static const char *const cases[][2] = {
+        {"name*=utf-8''%C3%A9", "\xc3\xa9,-"},
+        {"name=\"first\\ name\"", "first name,-"},
+        {"name=\"a%22b%5Cc%2\"; filename=\"%22q%22%5C100%25%0A\"", "a\"b\\c%2,\"q\"%5C100%25%0A"},
+        {"name=f; filename*=UTF-8'en'it's%2522.txt", "f,it's%22.txt"},
+    };
+    rig_route("POST", "/parts", list_parts);
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        char body[200], wanted[100];
+        snprintf(body, sizeof(body), "--B\r\nContent-Disposition: form-data; %s\r\n\r\n1\r\n--B--",
+                 cases[i][0]);
+        snprintf(wanted, sizeof(wanted), "%s,-=1|", cases[i][1]);
+        FINISH(post(TYPE, body), 200, wanted);
+    }
+}
+
 static char
 upload_byte(size_t at)
 {
@@ -138,7 +159,7 @@ take_upload(struct skein_http_exchange *x, void *arg)
     REQUIRE(skein_http_multipart_next(form, &part, SKEIN_NEVER) == 1);
     EXPECT(skein_http_multipart_read(form, piece, sizeof(piece), SKEIN_NEVER) == 0);
     REQUIRE(skein_http_multipart_next(form, &part, SKEIN_NEVER) == 1);
-    EXPECT_TEXT(part.filename, "a%22%0D%0Ab");
+    EXPECT_TEXT(part.filename, "a\"%0D%0Ab");
     EXPECT_TEXT(part.content_type, "image/png");
     while ((got = skein_http_multipart_read(form, piece, sizeof(piece), SKEIN_NEVER)) > 0)
         for (ssize_t i = 0; i < got; i++)
@@ -298,6 +319,7 @@ main(int argc, char **argv)
 {
     static const struct rig_case cases[] = {
         {"malformed_forms", malformed_forms, 0},
+        {"names_as_clients_quote_them", names_as_clients_quote_them, ONLY_H1},
         {"forms_in_any_pieces", forms_in_any_pieces, 0},
         {"upload_is_streamed", upload_is_streamed, 0},
         {"repeated_parameters", repeated_parameters, 0},

@@ -34,14 +34,15 @@ struct skein_http_multipart {
 
 /* ---- header values ---- */
 
-/* Old browsers send Windows paths unescaped, so a backslash escapes only a quote or a backslash.
+/* Old browsers send Windows paths unescaped, so a backslash escapes only what senders do escape:
+ * a quote, a backslash and, from aiohttp, white space.
  * **Returns** what follows the string, or NULL. */
 static char *
 unquote(char *text)
 {
     char *to = text, *from = text + 1;
     for (; *from && *from != '"'; from++) {
-        from += from[0] == '\\' && (from[1] == '"' || from[1] == '\\');
+        from += from[0] == '\\' && from[1] && strchr("\"\\ \t", from[1]);
         *to++ = *from;
     }
     bool closed = *from == '"';
@@ -93,12 +94,33 @@ split_value(char *text, const char *type, const char *const *names, char **out_v
 static char *
 decode_extended(char *text)
 {
-    char *start = strrchr(text, '\''), *to = text;
+    /* The text begins after the second apostrophe; JavaScript leaves later ones unencoded. */
+    char *start = strchr(text, '\''), *to = text;
+    start = start ? strchr(start + 1, '\'') : NULL;
     for (const char *from = start ? start + 1 : text; *from; from++) {
         int high = *from == '%' ? http_hex(from[1]) : -1, low = high < 0 ? -1 : http_hex(from[2]);
         bool is_escape = low >= 0 && high >= 2; /* control characters stay encoded */
         *to++ = (char)(is_escape ? high * 16 + low : *from);
         from += is_escape ? 2 : 0;
+    }
+    *to = '\0';
+    return text;
+}
+
+/* Browsers, curl and our writer send a quote as %22 but leave a percent sign as it is, so other
+ * escapes may be the user's own text. Our writer also encodes a backslash, which in a file's name
+ * stays encoded, or it would count as a directory. @text may be NULL. */
+static char *
+decode_plain(char *text, bool is_file)
+{
+    if (!text)
+        return NULL;
+    char *to = text;
+    for (const char *from = text; *from; from++) {
+        bool is_quote = strncmp(from, "%22", 3) == 0;
+        bool is_backslash = !is_file && strncmp(from, "%5C", 3) == 0;
+        *to++ = (char)(is_quote ? '"' : is_backslash ? '\\' : *from);
+        from += is_quote || is_backslash ? 2 : 0;
     }
     *to = '\0';
     return text;
@@ -117,8 +139,8 @@ base_name(const char *path)
 static int
 parse_head(char *head, size_t bytes, struct skein_http_part *out_part)
 {
-    static const char *const names[] = {"name", "filename", "filename*", NULL};
-    char *disposition = NULL, *type = NULL, *values[3] = {0};
+    static const char *const names[] = {"name", "name*", "filename", "filename*", NULL};
+    char *disposition = NULL, *type = NULL, *values[4] = {0};
     for (char *line = head, *end; line < head + bytes; line = end + 2) {
         end = line + http_value_span(line, (size_t)(head + bytes - line));
         if (end[0] != '\r' || end[1] != '\n')
@@ -133,10 +155,12 @@ parse_head(char *head, size_t bytes, struct skein_http_part *out_part)
         if (value)
             *value = trim(line);
     }
-    if (!disposition || !split_value(disposition, "form-data", names, values) || !values[0])
+    if (!disposition || !split_value(disposition, "form-data", names, values) ||
+        !values[0] == !values[1]) /* two names are refused as a repeated one is */
         return -SKEIN_EINVALID;
-    const char *filename = values[2] ? decode_extended(values[2]) : values[1];
-    *out_part = (struct skein_http_part){values[0], filename ? base_name(filename) : NULL, type};
+    const char *field = values[1] ? decode_extended(values[1]) : decode_plain(values[0], false);
+    const char *filename = values[3] ? decode_extended(values[3]) : decode_plain(values[2], true);
+    *out_part = (struct skein_http_part){field, filename ? base_name(filename) : NULL, type};
     return 0;
 }
 
