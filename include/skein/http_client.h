@@ -106,11 +106,11 @@ struct skein_http_request {
  * response, an idempotent request is repeated within the retry budget. Any status counts as
  * success, also one that arrives before the whole body was sent.
  * **Ownership**: close *@out_exchange with skein_http_close.
- * **Returns** 0; -SKEIN_EINVALID for a malformed URL, method or header; -SKEIN_ENOTFOUND if the
- * host does not exist; -ELOOP after too many redirects; -SKEIN_EREFUSED for a redirect from https
- * to http, or if a proxy refuses the tunnel; -SKEIN_ETOOBIG for an oversized head; an error of
- * skein_pool_acquire (-ECONNREFUSED, or -SKEIN_EBUSY if all circuit breakers are open) or of the
- * TLS handshake.
+ * **Returns** 0; -SKEIN_EINVALID for a malformed URL, method, header or proxy variable;
+ * -SKEIN_ENOTFOUND if the host does not exist; -ELOOP after too many redirects; -SKEIN_EREFUSED for
+ * a redirect from https to http, or if a proxy refuses the tunnel; -SKEIN_ETOOBIG for an oversized
+ * head; an error of skein_pool_acquire (-ECONNREFUSED, or -SKEIN_EBUSY if all circuit breakers are
+ * open) or of the TLS handshake.
  */
 int skein_http_fetch(struct skein_http_client *client, const struct skein_http_request *request,
                      struct skein_http_exchange **out_exchange,

@@ -344,7 +344,30 @@ websocket_needs_a_tunnel(void)
     FINISH(x, 200, "hello");
     request.url = "ws://far.test/";
     EXPECT(skein_ws_connect(rig.client, &request, NULL, &ws, NULL, soon()) == -ECONNREFUSED);
-    EXPECT(strstr(why, "through the proxy: the proxy answers CONNECT with 501"));
+    EXPECT(strstr(why, ": the proxy answers CONNECT with 501"));
+}
+
+static void
+failures_name_their_cause(void)
+{
+    char why[SKEIN_WHY_BYTES] = "";
+    struct skein_http_request request = {.url = "http://u:p@far.test/", .out_why = why};
+    struct skein_http_exchange *x = NULL;
+    rig_route(NULL, "/r/:status", redirect);
+    rig_start();
+    EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == -SKEIN_EINVALID);
+    EXPECT(strstr(why, "Authorization header"));
+    request.url = rig_url("/r/302?to=http://u:p@far.test/");
+    EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == -SKEIN_EPROTO);
+    EXPECT(strstr(why, "a URL with a user"));
+    FINISH(rig_fetch("GET", "/r/302?to=/%3Fa@b", NULL, NULL), 200, "hello");
+
+    skein_http_client_close(rig.client);
+    rig.client_options.proxy = "10.0.0.1:9";
+    REQUIRE(skein_http_client_open(&rig.client, &rig.client_options) == 0);
+    request.url = "http://far.test/";
+    EXPECT(skein_http_fetch(rig.client, &request, &x, soon()) == -ECONNREFUSED);
+    EXPECT(strstr(why, "through the proxy 10.0.0.1:9: the proxy itself cannot be reached"));
 }
 
 static void
@@ -377,6 +400,7 @@ main(int argc, char **argv)
         {"user_agents", user_agents, 0},
         {"proxy_exceptions", proxy_exceptions, ON_KERNEL | ONLY_H1},
         {"websocket_needs_a_tunnel", websocket_needs_a_tunnel, ONLY_H1 | IN_SIMULATOR},
+        {"failures_name_their_cause", failures_name_their_cause, ONLY_H1 | IN_SIMULATOR},
         {"silent_server", silent_server, IN_SIMULATOR},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);

@@ -195,8 +195,12 @@ def test_proxy(folder):
                           {"HTTP_PROXY": proxy, "NO_PROXY": "a.test, 127.0.0.0/8"}]:
             expect(through_proxy(plain, None, "auto", "GET", f"http://{plain}", **variables),
                    b"11 200\nhello", f"direct with {list(variables)}")
-        expect(fetch("auto", "GET", f"http://{plain}", HTTP_PROXY=f"socks5://{anonymous}"),
-               b"EINVALID \n", "another kind of proxy")
+        socks = f"socks5://{anonymous}"
+        expect_failure(fetch("auto", "GET", f"http://{plain}", HTTP_PROXY=socks),
+                       b"EINVALID", b"HTTP_PROXY must be", "another kind of proxy")
+        for variables in [{"HTTPS_PROXY": socks}, {"HTTP_PROXY": socks, "NO_PROXY": "127.0.0.1"}]:
+            expect(fetch("auto", "GET", f"http://{plain}", **variables), b"11 200\nhello",
+                   "an unusable proxy that is not needed")
         server.shutdown()
 
 

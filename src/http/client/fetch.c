@@ -41,6 +41,13 @@ find_header(const struct skein_http_request *request, const char *name)
     return NULL;
 }
 
+static bool
+has_user(const char *url)
+{
+    const char *authority = strstr(url, "://");
+    return authority && authority[3 + strcspn(authority + 3, "@/?#")] == '@';
+}
+
 static int
 hop_init(struct hop *hop, const struct skein_http_request *request)
 {
@@ -48,9 +55,12 @@ hop_init(struct hop *hop, const struct skein_http_request *request)
     hop->foreign = hop->bodiless = false;
     if (!request->method)
         hop->request.method = "GET";
+    if (request->url && has_user(request->url))
+        return explain(hop, -SKEIN_EINVALID,
+                       "the URL has a user; put credentials in an Authorization header");
     if (!request->url || !http_url_parse(request->url, &hop->url))
         return explain(hop, -SKEIN_EINVALID,
-                       "the URL must be http[s]://HOST[:PORT][/PATH], without a user or spaces");
+                       "the URL must be http[s]://HOST[:PORT][/PATH], without spaces");
     if (http_token_bytes(hop->request.method) == 0 || strcmp(hop->request.method, "CONNECT") == 0)
         return explain(hop, -SKEIN_EINVALID, "the method is malformed or is CONNECT");
     return 0;
@@ -125,6 +135,15 @@ begin_at(struct http_origin *origin, const struct hop *hop, bool verify,
 static int
 origin_of(struct skein_http_client *client, const struct hop *hop, struct http_origin **out_origin)
 {
+    const struct http_proxy *proxy = http_proxies_unusable(&client->proxies, &hop->url);
+    if (proxy) {
+        char text[SKEIN_WHY_BYTES];
+        snprintf(text, sizeof(text),
+                 "%s must be http://[USER:PASSWORD@]HOST[:PORT]; SOCKS and TLS proxies are not "
+                 "supported",
+                 proxy->unusable);
+        return explain(hop, -SKEIN_EINVALID, text);
+    }
     bool upgrade = find_header(&hop->request, "upgrade") != NULL;
     int rc = http_origin_acquire(client, &hop->url, upgrade, out_origin);
     return rc < 0 ? explain(hop, rc, "the client's pool cannot be opened; check its options") : 0;
@@ -226,6 +245,10 @@ static int
 follow(struct hop *hop, int status, const char *url_text)
 {
     struct http_url url;
+    if (has_user(url_text))
+        return explain(hop, -SKEIN_EPROTO,
+                       "a redirect leads to a URL with a user, which is not followed; set "
+                       "redirect_count_max to 0 to get the redirect itself");
     if (!http_url_parse(url_text, &url))
         return explain(hop, -SKEIN_EPROTO, "a redirect leads to no valid http or https URL");
     if (hop->url.secure && !url.secure)

@@ -49,10 +49,12 @@ http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN
     } else if (rc == -SKEIN_EAGAIN && last->rc != rc) {
         cause = "too many requests wait for a connection (pool.waiter_count_max)";
     }
+    char via[96] = "";
+    if (origin->proxy)
+        snprintf(via, sizeof(via), " through the proxy %.64s", origin->proxy->url.authority);
     /* A cause that does not fit is cut. */
     if (snprintf(out_why, SKEIN_WHY_BYTES, "cannot connect to %.64s port %u%s: %s%s", origin->host,
-                 (unsigned)origin->port, origin->proxy ? " through the proxy" : "", lead,
-                 cause) < 0)
+                 (unsigned)origin->port, via, lead, cause) < 0)
         out_why[0] = '\0';
 }
 
@@ -171,6 +173,12 @@ dial_callback(struct http_origin *origin, struct http_lease *lease, uint64_t dea
     return options->connect(options->arg, &lease->conn.stream, deadline_ns);
 }
 
+static bool
+is_unreachable(int rc)
+{
+    return rc == -ECONNREFUSED || rc == -EHOSTUNREACH || rc == -ENETUNREACH;
+}
+
 int
 http_origin_dial(struct http_origin *origin, const struct skein_ask *ask, bool verify,
                  struct http_lease *out_lease, uint64_t deadline_ns)
@@ -185,7 +193,10 @@ http_origin_dial(struct http_origin *origin, const struct skein_ask *ask, bool v
         origin->failure.rc = 0;
     else if (rc != origin->failure.rc && rc != -SKEIN_EBUSY && rc != -SKEIN_EAGAIN &&
              rc != -SKEIN_ECANCELED)
-        http_origin_fail(origin, rc, "%s", skein_error_text(rc));
+        http_origin_fail(
+            origin, rc, "%s%s",
+            origin->proxy && is_unreachable(rc) ? "the proxy itself cannot be reached: " : "",
+            skein_error_text(rc));
     return rc;
 }
 

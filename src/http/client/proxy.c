@@ -81,8 +81,16 @@ http_proxies_init(struct http_proxies *proxies, const struct skein_http_client_o
     if (options->proxy_from_environment && !exceptions)
         exceptions = variable("no_proxy", "NO_PROXY");
     *proxies = (struct http_proxies){.exceptions = exceptions ? mem_strdup(exceptions) : NULL};
-    int rc = proxy_init(&proxies->plain, plain, options->proxy ? "options" : "HTTP_PROXY");
-    return rc < 0 ? rc : proxy_init(&proxies->secure, secure, "HTTPS_PROXY");
+    if (options->proxy) {
+        int rc = proxy_init(&proxies->plain, plain, "options");
+        return rc < 0 ? rc : proxy_init(&proxies->secure, secure, "options");
+    }
+    /* The environment is shared with other programs, and this one may never need the variable. */
+    if (proxy_init(&proxies->plain, plain, "HTTP_PROXY") < 0)
+        proxies->plain.unusable = "HTTP_PROXY";
+    if (proxy_init(&proxies->secure, secure, "HTTPS_PROXY") < 0)
+        proxies->secure.unusable = "HTTPS_PROXY";
+    return 0;
 }
 
 void
@@ -169,7 +177,14 @@ http_proxies_choose(const struct http_proxies *proxies, const struct http_url *u
         }
         at += bytes;
     }
-    return proxy->url.port != 0 ? proxy : NULL;
+    return proxy->url.port != 0 || proxy->unusable ? proxy : NULL;
+}
+
+const struct http_proxy *
+http_proxies_unusable(const struct http_proxies *proxies, const struct http_url *url)
+{
+    const struct http_proxy *proxy = url->secure ? &proxies->secure : &proxies->plain;
+    return proxy->unusable ? http_proxies_choose(proxies, url) : NULL;
 }
 
 /* ---- tunnels (RFC 9110, section 9.3.6) ---- */
@@ -201,6 +216,8 @@ http_proxy_tunnel(struct http_origin *origin, struct skein_stream **stream, uint
         rc = skein_http_end(x, NULL, 0, deadline_ns);
     if (rc == 0 && (rc = skein_http_await(x, deadline_ns)) > 0)
         rc = rc / 100 == 2 ? skein_http_upgrade(x, stream, deadline_ns) : refusal_of(origin, rc);
+    else if (rc != -SKEIN_ECANCELED)
+        http_origin_fail(origin, rc, "the proxy does not answer CONNECT: %s", skein_error_text(rc));
     (void)x->ops->close(x);
     return rc;
 }

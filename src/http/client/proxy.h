@@ -10,8 +10,9 @@
 struct http_origin;
 
 struct http_proxy {
-    struct http_url url; /* only the host and the port; a port of 0 means no proxy */
-    char *authorization; /* the value of Proxy-Authorization, or NULL */
+    struct http_url url;  /* only the host and the port; a port of 0 means no proxy */
+    char *authorization;  /* the value of Proxy-Authorization, or NULL */
+    const char *unusable; /* the variable that holds a proxy we cannot use; else NULL */
 };
 
 /* Zeroed has no proxies. */
@@ -21,13 +22,18 @@ struct http_proxies {
 };
 
 /* http_proxies_init - read the options, and the environment if they say so.
- * **Returns** 0; -SKEIN_EINVALID for a malformed proxy, which is logged. Call deinit either way. */
+ * **Returns** 0; -SKEIN_EINVALID for a malformed `proxy`, which is logged. A malformed variable
+ * only marks its proxy as unusable. Call deinit either way. */
 int http_proxies_init(struct http_proxies *proxies,
                       const struct skein_http_client_options *options) SKEIN_MUST_CHECK;
 void http_proxies_deinit(struct http_proxies *proxies);
-/* http_proxies_choose - the proxy for @url, or NULL. */
+/* http_proxies_choose - the proxy for @url, which may be unusable, or NULL. */
 const struct http_proxy *http_proxies_choose(const struct http_proxies *proxies,
                                              const struct http_url *url);
+/* http_proxies_unusable - the same if that proxy is unusable, else NULL. Such a request must fail,
+ * because going directly would bypass what the user has asked for. */
+const struct http_proxy *http_proxies_unusable(const struct http_proxies *proxies,
+                                               const struct http_url *url);
 
 /* http_proxy_tunnel - ask the proxy at the other end of *@stream to connect it to @origin. It may
  * replace *@stream. **Returns** 0; -SKEIN_EREFUSED; -ECONNREFUSED if the proxy cannot connect. */

@@ -145,7 +145,8 @@ resolve(struct http_origin *origin, uint64_t deadline_ns)
     mem_free(found.targets);
     if (origin->target_count == 0) {
         failure = failure < 0 ? failure : -SKEIN_ENOTFOUND;
-        return http_origin_fail(origin, failure, "the name cannot be resolved: %s",
+        return http_origin_fail(origin, failure, "the %s cannot be resolved: %s",
+                                origin->proxy ? "proxy's name" : "name",
                                 failure == -SKEIN_ENOTFOUND ? "there is no such host"
                                                             : skein_error_text(failure));
     }
