@@ -9,6 +9,7 @@
 
 #include "app/commands.h"
 #include "app/dev.h"
+#include "app/serve_config.h"
 #include "app/flags.h"
 #include "app/nodes.h"
 #include "app/serve_config.h"
@@ -20,6 +21,15 @@
 #include "kv/route.h"
 #include "net/addr.h"
 #include "skein/error.h"
+
+/* A node would refuse another word only in its log. */
+static int
+parse_redis_mode(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    enum kv_redis_mode mode;
+    int rc = serve_parse_redis_mode(row, text, &mode, out_why);
+    return rc < 0 ? rc : flags_parse_text(row, text, field, out_why);
+}
 
 static const struct flags_row rows[] = {
     {"nodes", "N", "3", "The number of nodes.", flags_parse_number,
@@ -45,6 +55,8 @@ static const struct flags_row rows[] = {
     {"replicas", "R", "0", "Keep each partition on this many nodes. 0 means every node.",
      flags_parse_number, FLAGS_FIELD(struct dev_options, replicas), 0,
      SKEIN_PARTITION_REPLICAS_MAX},
+    {"redis-mode", "MODE", "both", "What clients find: standalone, cluster or both.",
+     parse_redis_mode, FLAGS_FIELD(struct dev_options, redis_mode), .max = 16},
     {"plaintext", NULL, NULL,
      "Let the nodes talk plain TCP. By default they talk QUIC, each with a key in DIR/node-N.key.",
      flags_parse_switch, FLAGS_FIELD(struct dev_options, plaintext)},

@@ -42,6 +42,7 @@ struct dev_options {
     bool no_restart;
     enum kv_store store;
     uint32_t groups, shards, partitions, replicas;
+    const char *redis_mode;
     bool plaintext;
 };
 

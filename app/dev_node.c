@@ -75,6 +75,8 @@ arguments_init(struct arguments *a, const struct dev_node *node)
     a->argv[count++] = "--http";
     a->argv[count++] = a->metrics;
 #endif
+    a->argv[count++] = "--redis-mode";
+    a->argv[count++] = options->redis_mode;
     a->argv[count] = NULL;
 }
 

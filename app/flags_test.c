@@ -364,6 +364,8 @@ serve_refuses_what_does_not_fit_together(void **state)
         {SERVE_LEAST " --metrics 127.0.0.1:7201", true},
         {SERVE_LEAST " --value-bytes-max 62M", true},
         {SERVE_LEAST " --value-bytes-max 300M", true},
+        {SERVE_LEAST " --redirect --redis-mode standalone", false},
+        {SERVE_LEAST " --redirect --redis-mode cluster", true},
         {SERVE_LEAST " --query-bytes-max 20M", true},
         {SERVE_LEAST " --value-bytes-max 16M --command-bytes-max 15M", false},
         {SERVE_LEAST " --value-bytes-max 16M --command-bytes-max 17M", true},

@@ -55,6 +55,23 @@ parse_policy(const struct flags_row *row, const char *text, void *field, char ou
     return -SKEIN_EINVALID;
 }
 
+int
+serve_parse_redis_mode(const struct flags_row *row, const char *text, void *field,
+                       char out_why[256])
+{
+    static const char *const names[] = {[KV_REDIS_BOTH] = "both",
+                                        [KV_REDIS_STANDALONE] = "standalone",
+                                        [KV_REDIS_CLUSTER] = "cluster"};
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
+        if (strcmp(text, names[i]) == 0) {
+            *(enum kv_redis_mode *)field = (enum kv_redis_mode)i;
+            return 0;
+        }
+    }
+    snprintf(out_why, 256, "standalone, cluster or both");
+    return -SKEIN_EINVALID;
+}
+
 static int
 parse_events(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
@@ -175,6 +192,17 @@ static const struct flags_row rows[] = {
      "leads, and let DBSIZE, KEYS and SCAN cover only what this node leads.",
      flags_parse_switch, FIELD(node.partitions.redirects),
      .notes = "Without it, a client can ask for this with CLIENT CAPA redirect."},
+    {"redis-mode", "MODE", "both",
+     "What kind of Redis server clients find: standalone, cluster or both. Give standalone unless "
+     "your clients are cluster clients, because those that detect the mode refuse commands with "
+     "several keys on a cluster.",
+     serve_parse_redis_mode, FIELD(node.redis_mode),
+     .notes =
+         "With both, a node says that it is standalone, but also reports cluster_enabled:1 and "
+         "answers CLUSTER. With standalone it refuses CLUSTER."},
+    {"sentinel-names", "NAMES", "mymaster",
+     "The names that SENTINEL MASTERS lists beside that of --cluster, separated by commas.",
+     flags_parse_text, FIELD(node.sentinel_names), .max = 1024},
     {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",
      serve_parse_listen, FIELD(node.listen)},
     {"advertise", "ADDR:PORT", NULL,
@@ -526,6 +554,8 @@ check_partitions(const struct serve_config *config, char out_why[256])
     if (config->cluster.zone && strpbrk(config->cluster.zone, " \t\r\n") &&
         !config->cluster.discover)
         why = "--zone: a name without spaces";
+    else if (node->partitions.redirects && node->redis_mode == KV_REDIS_STANDALONE)
+        why = "--redirect: a standalone server sends no redirections; give --redis-mode cluster";
     else if (!node->partitions.is_data_node)
         return 0;
     else if (config->cluster.discover || serve_keys_has_ticket(&config->keys) ||

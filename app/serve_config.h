@@ -76,4 +76,7 @@ void serve_config_init(void *settings);
  */
 int serve_config_load(struct serve_config *out_config, int argc, char **argv) SKEIN_MUST_CHECK;
 
+/* serve_parse_redis_mode - into an enum kv_redis_mode. */
+flags_parse_fn serve_parse_redis_mode;
+
 #endif

@@ -8,6 +8,7 @@ x-node: &node
     - --expect=3
     - --secret-file=/run/secrets/cluster
     - --listen=0.0.0.0:7001
+    - --redis-mode=standalone
     - --requirepass-file=/run/secrets/password
     - --http=0.0.0.0:7201
     - --allow-plaintext

@@ -82,6 +82,7 @@ spec:
             - --spare-learner
             - --replace-after-ms=300000
             - --listen=0.0.0.0:7001
+            - --redis-mode=standalone
             - --requirepass-file=/run/secrets/skein/password
             - --http=0.0.0.0:7201
             - --allow-plaintext

@@ -28,7 +28,8 @@ kv_machine_sources += files('machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_face_sources += files('partition/cell.c', 'partition/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
   'partition/wait.c', 'partition/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
-kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c', 'server/face_edition.c')
+kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c', 'server/face_edition.c',
+  'server/local/local_sentinel.c')
 kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',

@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "kv/machine/machine.h"
 #include "kv/server/access.h"
+#include "kv/server/face.h"
 #include "kv/shortage.h"
 #include "kv/server/slowlog.h"
 #include "obs/log.h"
@@ -42,11 +43,13 @@ struct kv_node_options {
      * address of the machine. */
     struct skein_addr advertise;
     char advertise_host[REPLICA_HOST_BYTES]; /* replaces the address of advertise; or empty */
-    struct kv_limits limits;      /* of the commands that come in by this node, on every member */
-    uint64_t command_timeout_ns;  /* 5 s: how long a client's command may wait for a leader and its
-                                     outcome */
-    uint32_t client_count_max;    /* 10000: more connections are refused with an error */
-    uint64_t query_bytes_max;     /* 32 MiB: of one client's unparsed command */
+    struct kv_limits limits;     /* of the commands that come in by this node, on every member */
+    uint64_t command_timeout_ns; /* 5 s: how long a client's command may wait for a leader and its
+                                    outcome */
+    uint32_t client_count_max;   /* 10000: more connections are refused with an error */
+    uint64_t query_bytes_max;    /* 32 MiB: of one client's unparsed command */
+    enum kv_redis_mode redis_mode;
+    const char *sentinel_names;   /* borrowed; may be NULL */
     uint64_t keepalive_ns;        /* 60 s: a client whose host is silent for so long is closed */
     uint32_t event_mask;          /* of keyspace notifications (kv/server/pubsub.h) */
     uint64_t shutdown_timeout_ns; /* 5 s */

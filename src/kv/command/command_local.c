@@ -36,6 +36,7 @@ const struct kv_command kv_local_commands[] = {
     ROW("role", 1, "noscript loading stale fast", kv_local_role),
     ROW("script", -2, "noscript", kv_local_script),
     ROW("select", 2, "loading stale fast", kv_local_select),
+    ROW("sentinel", -2, "noscript loading stale", kv_local_sentinel),
     ROW("skein", -2, "admin noscript loading stale no_multi", kv_local_skein),
     ROW("slowlog", -2, "admin loading stale", kv_local_slowlog),
     {"ssubscribe", -2, KV_LOCAL, "pubsub noscript loading stale", 1, -1, 1,

@@ -316,6 +316,7 @@ static const struct kv_doc server_docs[] = {
     {"memory", "USAGE key [SAMPLES count]", "Estimate the memory of a key."},
     {"replconf", "[option value]+", "Prepare a connection for SYNC."},
     {"role", "", "Report that this node takes writes."},
+    {"sentinel", "subcommand [arg]+", "Tell clients of Redis Sentinel where to connect."},
     {"skein", "subcommand [arg]+", "Manage the cluster, sessions and read levels."},
     {"slowlog", "<GET|LEN|RESET> [count]", "Read the slowest recent commands."},
     {"swapdb", "db db", "Exchange two databases."},

@@ -326,6 +326,7 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     kv_lua_close(face->compiler);
     kv_notify_detach(face);
     kv_pubsub_deinit(&face->pubsub);
+    kv_sentinel_deinit(&face->sentinel);
     mem_free(face->info_base);
     kv_face_free(face);
     skein_shield(false);

@@ -15,6 +15,7 @@
 #include "kv/server/blocking.h"
 #include "kv/server/command_stats.h"
 #include "kv/server/face_metrics.h"
+#include "kv/server/sentinel.h"
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
 #include "kv/script/script_cache.h"
@@ -49,12 +50,21 @@
 /* Batches of one turn, each for another partition. */
 #define KV_FACE_BATCHES_MAX 64u
 
+/* What kind of Redis server clients are told that this is. */
+enum kv_redis_mode {
+    KV_REDIS_BOTH, /* standalone in HELLO and redis_mode, but with cluster_enabled and CLUSTER */
+    KV_REDIS_STANDALONE,
+    KV_REDIS_CLUSTER
+};
+
 struct kv_face_options {
     struct replica *replica; /* of the root, borrowed; NULL on a data node and on other shards */
     uint32_t node;
     bool is_member; /* of the root */
     bool redirects; /* every client gets MOVED and ASK (conn_redirect.c) */
-    bool deferred;  /* nobody is accepted before kv_face_accept */
+    enum kv_redis_mode redis_mode;
+    const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */
+    bool deferred;                             /* nobody is accepted before kv_face_accept */
     /* Sums the statistics of this node's cells. Suspends. It may be NULL. */
     void (*gather_cells)(void *owner, struct kv_machine_stats *out_stats);
     void (*on_close)(void *owner); /* on the face's shard, also for each worker; may be NULL */
@@ -168,6 +178,7 @@ struct kv_face {
     struct kv_scripts scripts;
     struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
     struct kv_pubsub pubsub;
+    struct kv_sentinel sentinel;
     struct kv_info_base *info_base; /* the counters at CONFIG RESETSTAT; may be NULL */
     /* A stack of small buffers for commands: the top is in the cache, whoever had it. */
     uint32_t spare_count;

@@ -24,6 +24,7 @@
  *   conn_sync.c       REPLCONF SYNC
  *   local_info.c      INFO
  *   local_script.c    SCRIPT ... EVALSHA
+ *   local_sentinel.c  SENTINEL ...
  *   local_skein.c     SKEIN ...
  *   local_partitions.c, local_slots.c   the parts of SKEIN and CLUSTER that concern partitions
  *
@@ -68,6 +69,7 @@ void kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint3
 void kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_pubsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_replconf(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_sentinel(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 
 struct kv_subcommand {
@@ -104,6 +106,26 @@ void kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand);
 /* kv_local_parse_node - "4" or "4=[KEY@]HOST:PORT", if the address is permitted. */
 bool kv_local_parse_node(const struct kv_local *local, const struct kv_arg *arg,
                          struct replica_peer *out_peer, char why[256]);
+
+/* kv_local_mode - "standalone" or "cluster", for HELLO and INFO. */
+const char *kv_local_mode(const struct kv_face *face);
+
+/* Where clients reach a member of the root. */
+#define KV_PLACE_ID_DIGITS 40
+struct kv_place {
+    char id[KV_PLACE_ID_DIGITS + 1];
+    char host[REPLICA_HOST_BYTES]; /* empty: the one that the client has connected to */
+    uint16_t port;
+    bool is_self, is_up;
+};
+struct kv_places {
+    struct kv_place places[REPLICA_NODES_MAX + 1];
+    uint32_t count, up_count;
+    uint64_t term;
+    bool has_leader; /* the first place is the leader's, and otherwise this node's */
+};
+/* kv_local_places - a data node knows only its own. */
+void kv_local_places(const struct kv_face *face, struct kv_places *out_places);
 
 /* kv_info_reset - INFO counts from here on. The metrics go on. */
 void kv_info_reset(struct kv_face *face);

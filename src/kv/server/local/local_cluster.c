@@ -23,26 +23,10 @@
  * sent. While the leader or its client address is unknown, this node is listed as the master.
  */
 
-#define ID_DIGITS 40
-
-struct place {
-    char id[ID_DIGITS + 1];
-    char host[REPLICA_HOST_BYTES];
-    uint16_t port;
-    bool is_self, is_up;
-};
-
-/* The master comes first. */
-struct shard {
-    struct place places[REPLICA_NODES_MAX + 1];
-    uint32_t count, up_count;
-    uint64_t term;
-};
-
 static void
-put_id(char out[ID_DIGITS + 1], uint32_t node)
+put_id(char out[KV_PLACE_ID_DIGITS + 1], uint32_t node)
 {
-    snprintf(out, ID_DIGITS + 1, "%040" PRIx32, node);
+    snprintf(out, KV_PLACE_ID_DIGITS + 1, "%040" PRIx32, node);
 }
 
 /* Without brackets and port; of an address that is every one of the machine nothing: the client
@@ -62,26 +46,30 @@ put_host(char out[NET_ADDR_TEXT_BYTES], const struct skein_addr *addr)
 }
 
 static void
-add_place(const struct kv_face *face, struct shard *shard, const struct replica_node *node,
+add_place(const struct kv_face *face, struct kv_places *shard, const struct replica_node *node,
           bool is_self)
 {
-    struct place *place = &shard->places[shard->count++];
-    *place = (struct place){.port = node->client.port, .is_self = is_self, .is_up = node->is_up};
+    struct kv_place *place = &shard->places[shard->count++];
+    *place = (struct kv_place){.port = node->client.port, .is_self = is_self, .is_up = node->is_up};
     put_id(place->id, node->node);
     snprintf(place->host, sizeof place->host, "%s",
-             replica_client_host(face->options.replica, node->node));
+             face->options.replica ? replica_client_host(face->options.replica, node->node) : "");
     if (!place->host[0])
         put_host(place->host, &node->client);
     shard->up_count += node->is_up;
 }
 
-static void
-look(const struct kv_face *face, struct shard *shard)
+void
+kv_local_places(const struct kv_face *face, struct kv_places *shard)
 {
-    struct replica_status status;
-    struct replica_node nodes[REPLICA_NODES_MAX + 1];
-    replica_status(face->options.replica, &status);
-    uint32_t count = replica_nodes(face->options.replica, nodes), master = 0;
+    struct replica_status status = {0};
+    struct replica_node nodes[REPLICA_NODES_MAX + 1] = {
+        {.node = face->options.node, .is_up = true}};
+    uint32_t count = 1, master = 0;
+    if (face->options.replica) {
+        replica_status(face->options.replica, &status);
+        count = replica_nodes(face->options.replica, nodes);
+    }
     if (nodes[0].client.port == 0)
         nodes[0].client = face->addr;
     for (uint32_t i = 1; i < count; i++)
@@ -89,6 +77,7 @@ look(const struct kv_face *face, struct shard *shard)
             master = i;
     shard->count = shard->up_count = 0;
     shard->term = status.raft.hard_state.term;
+    shard->has_leader = nodes[master].node == status.leader_node;
     add_place(face, shard, &nodes[master], master == 0);
     for (uint32_t i = 0; i < count; i++)
         if (i != master && nodes[i].client.port && !nodes[i].is_witness)
@@ -105,14 +94,14 @@ put_text(struct kv_local *local, const char *text)
 static void
 cluster_slots(struct kv_local *local)
 {
-    struct shard shard;
-    look(local->face, &shard);
+    struct kv_places shard;
+    kv_local_places(local->face, &shard);
     kv_reply_array(local->out, 1);
     kv_reply_array(local->out, 2 + shard.up_count);
     kv_reply_integer(local->out, 0);
     kv_reply_integer(local->out, KV_SLOT_COUNT - 1);
     for (uint32_t i = 0; i < shard.count; i++) {
-        const struct place *place = &shard.places[i];
+        const struct kv_place *place = &shard.places[i];
         if (!place->is_up)
             continue;
         kv_reply_array(local->out, 4);
@@ -126,8 +115,8 @@ cluster_slots(struct kv_local *local)
 static void
 cluster_shards(struct kv_local *local)
 {
-    struct shard shard;
-    look(local->face, &shard);
+    struct kv_places shard;
+    kv_local_places(local->face, &shard);
     kv_reply_array(local->out, 1);
     kv_local_map(local, 2);
     put_text(local, "slots");
@@ -137,7 +126,7 @@ cluster_shards(struct kv_local *local)
     put_text(local, "nodes");
     kv_reply_array(local->out, shard.count);
     for (uint32_t i = 0; i < shard.count; i++) {
-        const struct place *place = &shard.places[i];
+        const struct kv_place *place = &shard.places[i];
         kv_local_map(local, 7);
         put_text(local, "id");
         put_text(local, place->id);
@@ -160,10 +149,10 @@ static void
 cluster_nodes(struct kv_local *local)
 {
     struct wire_writer text = {0};
-    struct shard shard;
-    look(local->face, &shard);
+    struct kv_places shard;
+    kv_local_places(local->face, &shard);
     for (uint32_t i = 0; i < shard.count; i++) {
-        const struct place *place = &shard.places[i];
+        const struct kv_place *place = &shard.places[i];
         kv_local_printf(&text, "%s %s:%u@%u %s%s%s %s 0 0 %" PRIu64 " %s", place->id, place->host,
                         place->port, place->port, place->is_self ? "myself," : "",
                         i == 0 ? "master" : "slave", place->is_up ? "" : ",fail",
@@ -197,7 +186,7 @@ static void
 cluster_myid(struct kv_local *local)
 {
     struct replica_status status;
-    char id[ID_DIGITS + 1];
+    char id[KV_PLACE_ID_DIGITS + 1];
     replica_status(local->face->options.replica, &status);
     put_id(id, status.node);
     put_text(local, id);
@@ -233,6 +222,10 @@ kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
                 {"info", cluster_info},
                 {"myid", cluster_myid}};
     bool keyslot = kv_local_is(&argv[1], "keyslot");
+    if (local->face->options.redis_mode == KV_REDIS_STANDALONE) {
+        kv_reply_error(local->out, "ERR This instance has cluster support disabled");
+        return;
+    }
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         if (!kv_local_is(&argv[1], rows[i].name))
             continue;
@@ -252,6 +245,12 @@ kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
         kv_local_help(local, help, BASE_COUNT_OF(help));
     else
         kv_local_unknown_subcommand(local, &argv[1], "CLUSTER");
+}
+
+const char *
+kv_local_mode(const struct kv_face *face)
+{
+    return face->options.redis_mode == KV_REDIS_CLUSTER ? "cluster" : "standalone";
 }
 
 /* Clients of a cluster say so to whom they take for a replica; any node may answer then. */

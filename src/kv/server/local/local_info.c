@@ -139,8 +139,8 @@ static void
 info_server(struct wire_writer *text, const struct view *view)
 {
     uint64_t uptime = (view->now_ns - view->face->opened_ns) / SECOND_NS;
-    kv_local_printf(text, "redis_version:%s\r\nredis_mode:standalone\r\nserver_name:skein\r\n",
-                    KV_REDIS_VERSION);
+    kv_local_printf(text, "redis_version:%s\r\nredis_mode:%s\r\nserver_name:skein\r\n",
+                    KV_REDIS_VERSION, kv_local_mode(view->face));
     kv_local_printf(text, "arch_bits:%zu\r\nserver_time_usec:%" PRIu64 "\r\n", 8 * sizeof(void *),
                     skein_wall_ns() / 1000);
     kv_local_printf(text, "os:%s\r\nprocess_id:%" PRIu64 "\r\n", view->process.os,
@@ -309,7 +309,8 @@ info_replication(struct wire_writer *text, const struct view *view)
 static void
 info_cluster(struct wire_writer *text, const struct view *view)
 {
-    kv_local_printf(text, "cluster_enabled:1\r\n");
+    kv_local_printf(text, "cluster_enabled:%d\r\n",
+                    view->face->options.redis_mode != KV_REDIS_STANDALONE);
 }
 
 static void

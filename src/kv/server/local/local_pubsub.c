@@ -51,6 +51,8 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     bool ok = kv_conn_push_open(local->conn) == 0;
     for (uint32_t i = 1; i < argc && ok; i++) {
         ok = kv_pubsub_add(local->conn, kind, argv[i]);
+        if (ok && kind != KV_SHARD_CHANNEL)
+            kv_sentinel_note_topic(local->face, kind == KV_PATTERN, argv[i]);
         if (ok)
             confirm(local, command, kind, &argv[i]);
     }

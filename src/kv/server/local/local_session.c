@@ -246,7 +246,7 @@ hello_reply(struct kv_local *local)
     put_text(out, "id");
     kv_reply_integer(out, (int64_t)local->conn->id);
     put_text(out, "mode");
-    put_text(out, "standalone");
+    put_text(out, kv_local_mode(local->face));
     put_text(out, "role");
     put_text(out, "master");
     put_text(out, "modules");

@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* SENTINEL, and the message +switch-master (kv/server/sentinel.h). */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "kv/command/glob.h"
+#include "kv/server/local.h"
+#include "net/addr.h"
+#include "replica/membership/member_change.h"
+#include "skein/shard.h"
+#include "skein/socket.h"
+#include "skein/timer.h"
+
+#define LOOK_NS UINT64_C(50000000)
+/* Further names are answered, but not announced. */
+#define NAMES_BYTES_MAX 4096u
+#define SWITCH_CHANNEL "+switch-master"
+
+static struct kv_arg
+text_arg(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+/* Takes the next name off a list in which commas end or separate them. */
+static struct kv_arg
+next_name(struct kv_arg *list)
+{
+    const uint8_t *comma = memchr(list->data, ',', list->count);
+    struct kv_arg name = {list->data, comma ? (size_t)(comma - list->data) : list->count};
+    size_t taken = name.count + (comma != NULL);
+    *list = (struct kv_arg){list->data + taken, list->count - taken};
+    return name;
+}
+
+static struct kv_arg
+names_of(const struct kv_face *face)
+{
+    return (struct kv_arg){face->sentinel.names.data, face->sentinel.names.count};
+}
+
+static void
+add_name(struct kv_face *face, struct kv_arg name)
+{
+    struct wire_writer *names = &face->sentinel.names;
+    if (name.count == 0 || !kv_local_name_ok(&name) || memchr(name.data, ',', name.count) ||
+        names->count + name.count >= NAMES_BYTES_MAX)
+        return;
+    for (struct kv_arg list = names_of(face); list.count > 0;) {
+        struct kv_arg known = next_name(&list);
+        if (known.count == name.count && memcmp(known.data, name.data, name.count) == 0)
+            return;
+    }
+    wire_put_raw(names, name.data, name.count);
+    wire_put_u8(names, ',');
+}
+
+void
+kv_sentinel_deinit(struct kv_sentinel *sentinel)
+{
+    wire_writer_deinit(&sentinel->names);
+}
+
+/* ---- following the leader ---- */
+
+static void
+publish_switch(struct kv_face *face, const struct kv_place *from, const struct kv_place *to)
+{
+    struct wire_writer text = {0};
+    for (struct kv_arg list = names_of(face); list.count > 0; text.count = 0) {
+        struct kv_arg name = next_name(&list);
+        kv_local_printf(&text, "%.*s %s %u %s %u", (int)name.count, (const char *)name.data,
+                        from->host[0] ? from->host : to->host, from->port, to->host, to->port);
+        kv_pubsub_publish(&face->pubsub, false, text_arg(SWITCH_CHANNEL),
+                          &(struct kv_arg){text.data, text.count});
+    }
+    wire_writer_deinit(&text);
+}
+
+static void
+follower_main(void *arg)
+{
+    struct kv_face *face = arg;
+    struct kv_places *now = mem_alloc(sizeof(*now));
+    kv_local_places(face, now);
+    struct kv_place master = now->places[0];
+    while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0) {
+        const struct kv_place *leader = &now->places[0];
+        kv_local_places(face, now);
+        if (!now->has_leader || !leader->host[0] || strcmp(leader->id, master.id) == 0)
+            continue;
+        publish_switch(face, &master, leader);
+        master = *leader;
+    }
+    mem_free(now);
+}
+
+static void
+begin(struct kv_face *face)
+{
+    const struct kv_face_options *options = &face->options;
+    if (face->sentinel.is_following || face->stopping)
+        return;
+    for (struct kv_arg list = text_arg(options->sentinel_names ? options->sentinel_names : "");
+         list.count > 0;)
+        add_name(face, next_name(&list));
+    if (options->cluster_name)
+        add_name(face, text_arg(options->cluster_name));
+    face->sentinel.listed_bytes = face->sentinel.names.count;
+    face->sentinel.is_following =
+        skein_spawn(&face->scope, "sentinel", follower_main, face, SKEIN_STACK_SMALL) == 0;
+}
+
+void
+kv_sentinel_note_topic(struct kv_face *face, bool is_pattern, struct kv_arg topic)
+{
+    if (is_pattern ? kv_glob_match(topic.data, topic.count, SWITCH_CHANNEL, strlen(SWITCH_CHANNEL))
+                   : kv_local_is(&topic, SWITCH_CHANNEL))
+        begin(face);
+}
+
+/* ---- the command ---- */
+
+/* **Ownership**: mem_free. A sentinel's reply cannot leave the host open, as CLUSTER SLOTS can, and
+ * the TLS ports of other nodes are not known. */
+static struct kv_places *
+look(struct kv_local *local)
+{
+    struct kv_places *shard = mem_alloc(sizeof(*shard));
+    struct skein_addr addr = local->face->addr;
+    char text[NET_ADDR_TEXT_BYTES];
+    kv_local_places(local->face, shard);
+    (void)!skein_socket_local_addr(skein_stream_socket(local->conn->stream), &addr);
+    net_addr_format(&addr, text);
+    int brackets = text[0] == '[';
+    for (struct kv_place *place = shard->places; place < shard->places + shard->count; place++) {
+        if (!place->host[0])
+            snprintf(place->host, sizeof place->host, "%.*s",
+                     (int)(strrchr(text, ':') - text) - 2 * brackets, text + brackets);
+        if (!local->conn->tls || !place->is_self)
+            continue;
+        place->port = local->face->tls_addr.port;
+        shard->places[0] = *place;
+        shard->count = shard->up_count = 1;
+    }
+    return shard;
+}
+
+static void
+put_pair(struct kv_local *local, const char *name, const char *value)
+{
+    kv_local_bulk(local, name);
+    kv_local_bulk(local, value);
+}
+
+static void
+put_number(struct kv_local *local, const char *name, uint64_t value)
+{
+    char text[24];
+    snprintf(text, sizeof text, "%" PRIu64, value);
+    put_pair(local, name, text);
+}
+
+/* Begins a map with @more_count further pairs. */
+static void
+put_instance(struct kv_local *local, struct kv_arg name, const struct kv_place *place,
+             const char *role, uint64_t more_count)
+{
+    char flags[48];
+    snprintf(flags, sizeof flags, "%s%s%s", place->is_up ? "" : "s_down,", role,
+             place->is_up ? "" : ",disconnected");
+    kv_local_map(local, 5 + more_count);
+    kv_local_bulk(local, "name");
+    kv_reply_bulk(local->out, name.data, name.count);
+    put_pair(local, "ip", place->host);
+    put_number(local, "port", place->port);
+    put_pair(local, "runid", place->id);
+    put_pair(local, "flags", flags);
+}
+
+static void
+put_master(struct kv_local *local, const struct kv_places *shard, struct kv_arg name)
+{
+    put_instance(local, name, &shard->places[0], "master", 5);
+    put_pair(local, "role-reported", "master");
+    put_number(local, "config-epoch", shard->term);
+    put_number(local, "num-slaves", shard->count - 1);
+    put_number(local, "num-other-sentinels", shard->count - 1);
+    put_number(local, "quorum", shard->count / 2 + 1);
+}
+
+static void
+sentinel_masters(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    struct kv_arg names = {local->face->sentinel.names.data, local->face->sentinel.listed_bytes};
+    uint64_t count = 0;
+    for (size_t i = 0; i < names.count; i++)
+        count += names.data[i] == ',';
+    kv_reply_array(local->out, count);
+    while (names.count > 0)
+        put_master(local, shard, next_name(&names));
+    mem_free(shard);
+}
+
+static void
+sentinel_master(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    put_master(local, shard, argv[2]);
+    mem_free(shard);
+}
+
+static void
+sentinel_address(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    add_name(local->face, argv[2]);
+    kv_reply_array(local->out, 2);
+    put_number(local, shard->places[0].host, shard->places[0].port);
+    mem_free(shard);
+}
+
+static void
+sentinel_replicas(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    const struct kv_place *master = shard->places;
+    char name[REPLICA_HOST_BYTES + 8];
+    kv_reply_array(local->out, shard->count - 1);
+    for (const struct kv_place *place = master + 1; place < master + shard->count; place++) {
+        snprintf(name, sizeof name, "%s:%u", place->host, place->port);
+        put_instance(local, text_arg(name), place, "slave", 4);
+        put_pair(local, "role-reported", "slave");
+        put_pair(local, "master-link-status", place->is_up ? "ok" : "err");
+        put_pair(local, "master-host", master->host);
+        put_number(local, "master-port", master->port);
+    }
+    mem_free(shard);
+}
+
+static void
+sentinel_sentinels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    kv_reply_array(local->out, shard->count - 1);
+    for (const struct kv_place *place = shard->places; place < shard->places + shard->count;
+         place++)
+        if (!place->is_self)
+            put_instance(local, text_arg(place->id), place, "sentinel", 0);
+    mem_free(shard);
+}
+
+static void
+sentinel_ckquorum(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    if (shard->up_count > shard->count / 2)
+        kv_reply_simplef(local->out,
+                         "OK %u usable Sentinels. Quorum and failover authorization can be reached",
+                         shard->up_count);
+    else
+        kv_reply_errorf(local->out, "NOQUORUM %u usable Sentinels, which is no majority",
+                        shard->up_count);
+    mem_free(shard);
+}
+
+static void
+sentinel_myid(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_places *shard = look(local);
+    for (uint32_t i = 0; i < shard->count; i++)
+        if (shard->places[i].is_self)
+            kv_local_bulk(local, shard->places[i].id);
+    mem_free(shard);
+}
+
+/* The leader chooses its successor. Another node says which one leads. */
+static void
+sentinel_failover(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct replica *root = local->face->options.replica;
+    char why[512] = "";
+    if (kv_local_needs_root(local))
+        return;
+    int rc = replica_transfer(root, 0, why);
+    if (rc < 0)
+        kv_reply_errorf(local->out, "%s %s", rc == -SKEIN_ENOTLEADER ? "NOTLEADER" : "NOGOODSLAVE",
+                        why);
+    else
+        kv_reply_simple(local->out, "OK");
+}
+
+void
+kv_local_sentinel(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    static const struct kv_subcommand rows[] = {
+        {"ckquorum", 3, sentinel_ckquorum, "<name>", "Check that a majority of the nodes is up."},
+        {"failover", 3, sentinel_failover, "<name>", "Transfer leadership to another node."},
+        {"get-master-addr-by-name", 3, sentinel_address, "<name>", "Return the leader's address."},
+        {"master", 3, sentinel_master, "<name>", "Describe the leader."},
+        {"masters", 2, sentinel_masters, "", "Describe the leader under each configured name."},
+        {"myid", 2, sentinel_myid, "", "Return the ID of this node."},
+        {"replicas", 3, sentinel_replicas, "<name>", "Describe the nodes that do not lead."},
+        {"sentinels", 3, sentinel_sentinels, "<name>", "Describe the other nodes."},
+        {"slaves", 3, sentinel_replicas, "<name>", "The same as REPLICAS."}};
+    begin(local->face);
+    kv_local_dispatch(local, "SENTINEL", rows, BASE_COUNT_OF(rows), argv, argc);
+}

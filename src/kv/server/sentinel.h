@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SENTINEL_H
+#define KV_SENTINEL_H
+
+#include <stdbool.h>
+
+#include "base/wire.h"
+#include "resp/arg.h"
+
+/*
+ * Every node is also a sentinel for clients of Redis Sentinel (local/local_sentinel.c). The master
+ * is the leader of the root's first Raft group, and the other members are its replicas. Every node
+ * takes every command, so a client with outdated knowledge only pays for one more hop.
+ *
+ * There is one store, so every name of a master means it. Once a client uses any of this, a fiber
+ * follows the leader and publishes +switch-master to this node's subscribers, for each name that is
+ * configured or that a client has asked about.
+ */
+
+struct kv_face;
+
+/* Zeroed memory has not been used by any client. */
+struct kv_sentinel {
+    bool is_following;
+    struct wire_writer names; /* each ends with a comma */
+    size_t listed_bytes;      /* the configured ones come first */
+};
+
+void kv_sentinel_deinit(struct kv_sentinel *sentinel);
+/* kv_sentinel_note_topic - a client has subscribed to a channel or a pattern. */
+void kv_sentinel_note_topic(struct kv_face *face, bool is_pattern, struct kv_arg topic);
+
+#endif
