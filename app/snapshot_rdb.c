@@ -9,7 +9,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "kv/edition.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
@@ -146,7 +145,7 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
     const struct backup_state state = {.ops = &kv_machine_ops,
                                        .machines = import.machines,
                                        .group_count = group_count,
-                                       .edition = KV_EDITION_TYPES,
+                                       .edition = kv_import_edition(&import),
                                        .time_ms = skein_wall_ns() / 1000000,
                                        .registry = import.registry};
     if (rc < 0)

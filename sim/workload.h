@@ -84,6 +84,10 @@ void workload_bank_turn(struct sim_client *client);
 /* workload_bank_audit - false if it was not answered. */
 bool workload_bank_audit(struct sim_client *client);
 
+/* ---- workload_fields.c ---- */
+/* workload_fields_turn - one write or audit of a hash with expiring fields. */
+void workload_fields_turn(struct sim_client *client);
+
 /* ---- workload_queue.c ---- */
 /* workload_queue_turn - one push, blocking pop or audit on the client's connection. */
 void workload_queue_turn(struct sim_client *client);

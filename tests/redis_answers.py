@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: replies that applications rely on are right through any node: durations between writes,
-empty transactions, cursors in Lua, the order of replies and messages, and the fields of INFO.
+empty transactions, cursors in Lua, the order of replies and messages, the fields of INFO, and
+what Redis 7.4 adds.
 
     tests/redis_answers.py SKEIN
 """
@@ -101,6 +102,41 @@ def own_messages(servers):
     assert client.reply() == message
 
 
+def expiring_fields(servers):
+    client, listener = servers.client(1), servers.client(2)
+    assert listener.call("CONFIG", "SET", "notify-keyspace-events", "Kgh") == OK
+    client.call("HSET", "session", "a", 1, "b", 2)
+    listener.call("SUBSCRIBE", "__keyspace@0__:session")
+    assert client.call("EVAL", "return redis.call('hpexpire', KEYS[1], 20, 'fields', 2, 'a', 'b')", 1, "session") == [1, 1]
+    assert [listener.reply()[2] for _ in range(3)] == [b"hexpire", b"hexpired", b"del"]
+    assert client.call("EXISTS", "session") == 0
+
+
+def scripts_and_the_server(servers):
+    client = servers.client(servers.leader() % 3 + 1)
+    assert client.call("SELECT", 2) == OK and client.call("SET", "k", 1) == OK
+    for name in ("EVAL", "EVAL_RO"):
+        assert client.call(name, "return {redis.call('info'):match('role:%a+'), redis.call('wait', 1, 0), "
+                           "redis.call('pubsub', 'numsub', 'c')}", 0) == [b"role:master", 1, [b"c", 0]]
+    assert client.call("EVAL", "local t = os.clock() while os.clock() - t < 0.01 do end return 1", 0) == 1
+    stopped = client.call("EVAL", "redis.call('flushall') return ('x'):rep(2^20):rep(40)", 0)
+    assert isinstance(stopped, Error) and client.call("DBSIZE") == 1, stopped
+    assert client.call("EVAL", "redis.call('flushdb') redis.call('set', 'new', 1) return redis.call('keys', '*')", 0) == [b"new"]
+    assert client.call("KEYS", "*") == [b"new"]
+
+
+def monitors(servers):
+    monitor, client = servers.client(1), servers.client(1)
+    assert monitor.call("MONITOR") == OK
+    client.call("SET", "a b", b'"\n\xff')
+    client.call("AUTH", "secret")
+    lines = [monitor.reply()[1].split(b"] ")[1] for _ in range(2)]
+    assert lines == [b'"SET" "a b" "\\"\\n\\xff"', b'"AUTH" "(redacted)"'], lines
+    assert monitor.call("RESET") == ("+", b"RESET") or monitor.reply() == ("+", b"RESET")
+    client.call("PING")
+    assert monitor.call("ECHO", "quiet") == b"quiet"
+
+
 def statistics(servers):
     client = servers.client(1)
     client.call("SET", "large", b"x" * 1_000_000)
@@ -124,7 +160,7 @@ def statistics(servers):
 def main():
     with Servers(sys.argv[1], 3) as servers:
         for check in (durations, short_lives, empty_transactions, cursors, names_in_order, own_messages,
-                      statistics):
+                      expiring_fields, scripts_and_the_server, monitors, statistics):
             check(servers)
             print("ok", check.__name__, flush=True)
 

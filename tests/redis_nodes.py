@@ -92,7 +92,7 @@ def partitions(servers):
     assert "another Raft group" in client.call("EVAL", "return redis.call('keys', '*')", 0)
     assert client.call("EVAL", "return redis.call('blpop', KEYS[1], 0)", 1, "none") is None
     assert client.call("EVAL", "return redis.call('echo', 0.1)", 0) == b"0.1"
-    assert "not allowed" in client.call("EVAL", "return redis.call('flushall')", 0)
+    assert "another Raft group" in client.call("EVAL", "return redis.call('flushall')", 0)
 
 
 def upgrade(old, new):

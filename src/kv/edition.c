@@ -4,6 +4,7 @@
 #include <stdbool.h>
 
 #include "kv/machine/exec.h"
+#include "kv/rdb/format.h"
 
 /* SET key value IFEQ old. */
 #define IFEQ_ARGC_MIN 5u
@@ -32,10 +33,33 @@ names_other_db(const struct kv_arg *argv, uint32_t argc)
     return false;
 }
 
+/* Of a command that is marked `revised`: whether earlier editions refuse these arguments. */
+static bool
+has_new_syntax(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (!kv_command_arity_ok(command, argc))
+        return false;
+    if (is(argv[0], "bitcount"))
+        return argc == 3;
+    if (is(argv[0], "restore") || is(argv[0], "restore-asking"))
+        return argv[3].count > 0 && rdb_has_expiring_fields(argv[3].data[0]);
+    if (is(argv[0], "xread"))
+        for (uint32_t i = kv_keys_streams(argv, argc).end; i > 0 && i < argc; i++)
+            if (is(argv[i], "+"))
+                return true;
+    if (is(argv[0], "hscan") || is(argv[0], "zscan"))
+        for (uint32_t i = 3; i < argc; i += 2)
+            if (is(argv[i], "novalues") || is(argv[i], "noscores"))
+                return true;
+    return false;
+}
+
 uint8_t
 kv_edition_of(const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (command && command->revised && has_new_syntax(command, argv, argc))
+        return KV_EDITION_FIELDS;
     if (command && command->edition)
         return command->edition;
     if (argc > COPY_ARGC_PLAIN && is(argv[0], "copy"))

@@ -24,12 +24,12 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn/conn
 kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
 kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
-kv_machine_sources += files('machine/long_work.c', 'machine/exec/exec_prune.c')
+kv_machine_sources += files('machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_face_sources += files('partition/cell.c', 'partition/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
   'partition/wait.c', 'partition/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c', 'server/face_edition.c',
-  'server/local/local_sentinel.c')
+  'server/local/local_monitor.c', 'server/local/local_sentinel.c')
 kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
@@ -61,6 +61,8 @@ if build_tests
   endforeach
   test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 300)
+  test('kv/fields', executable('kv_fields_test', 'machine/fields_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
+    args: files('machine/fields_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.

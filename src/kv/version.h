@@ -3,7 +3,7 @@
 #define KV_VERSION_H
 
 /* The Redis release whose replies are followed; clients choose features by it. */
-#define KV_REDIS_VERSION "7.2.0"
-#define KV_REDIS_VERSION_NUMBER 0x070200
+#define KV_REDIS_VERSION "7.4.0"
+#define KV_REDIS_VERSION_NUMBER 0x070400
 
 #endif

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/machine/object.h"
+#include "kv/machine/fields.h"
 #include "kv/machine/stream.h"
 #include "kv/rdb/rdb.h"
 
@@ -136,6 +136,24 @@ put_parts(struct builder *builder, struct kv_arg string)
 }
 
 static void
+put_field_expiries(struct builder *builder, struct kv_object *hash)
+{
+    struct tree_cursor cursor;
+    struct kv_element element;
+    kv_elements_open(&cursor, hash, 0);
+    while (!builder->stopped && kv_elements_next(&cursor, &element)) {
+        uint64_t expiry_ms = kv_field_expiry(hash, element.name);
+        if (!expiry_ms)
+            continue;
+        begin(builder, "HPEXPIREAT");
+        add_words(builder, "%" PRIu64 " FIELDS 1", expiry_ms);
+        add(builder, element.name);
+        finish(builder);
+    }
+    kv_tree_close(&cursor);
+}
+
+static void
 put_elements(struct builder *builder, struct keyspace *keys, enum kv_type type)
 {
     static const char *const commands[] = {
@@ -159,6 +177,8 @@ put_elements(struct builder *builder, struct keyspace *keys, enum kv_type type)
     }
     finish(builder);
     kv_tree_close(&cursor);
+    if (object.expiring_count > 0)
+        put_field_expiries(builder, &object);
     kv_object_close(&object);
 }
 

@@ -9,6 +9,7 @@
 #define HEADER_BYTES 17
 #define CONTEXT_SHIFT 24
 #define CONTEXT_RESP3 0x10u
+#define CONTEXT_ADMIN 0x20u
 
 bool
 kv_limits_ok(const struct kv_limits *limits)
@@ -60,7 +61,9 @@ kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct
     kv_batch_require(out, edition);
     /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
     bool resp3 = context.resp3 && out->data[0] >= KV_EDITION_TYPES;
-    wire_put_u32(out, argc | (context.db | (resp3 ? CONTEXT_RESP3 : 0)) << CONTEXT_SHIFT);
+    bool admin = context.admin && out->data[0] >= KV_EDITION_FIELDS;
+    uint32_t bits = context.db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0);
+    wire_put_u32(out, argc | bits << CONTEXT_SHIFT);
     for (uint32_t i = 0; i < argc; i++) {
         skein_assert(argv[i].count <= UINT32_MAX);
         wire_put_u32(out, (uint32_t)argv[i].count);
@@ -102,8 +105,10 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
     if (!reader->left)
         return wire_done(&reader->in) ? -SKEIN_ENOTFOUND : -SKEIN_EPROTO;
     uint32_t argc = wire_get_u32(&reader->in), context = argc >> CONTEXT_SHIFT;
-    if (reader->edition >= KV_EDITION_TYPES && context < 2 * CONTEXT_RESP3) {
-        reader->context = (struct kv_context){context % KV_DB_COUNT, context >= CONTEXT_RESP3};
+    if (reader->edition >= KV_EDITION_TYPES &&
+        context < 2 * (reader->edition >= KV_EDITION_FIELDS ? CONTEXT_ADMIN : CONTEXT_RESP3)) {
+        reader->context = (struct kv_context){context % KV_DB_COUNT, (context & CONTEXT_RESP3) != 0,
+                                              (context & CONTEXT_ADMIN) != 0};
         argc -= context << CONTEXT_SHIFT;
     }
     if (reader->in.failed || !argc || argc > KV_ARGC_MAX || argc > wire_left(&reader->in) / 4)

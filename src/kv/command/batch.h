@@ -18,7 +18,8 @@
  *   u32 count | count x ( u32 argc | argc x ( u32 bytes | bytes ) )
  *
  * From edition 3 on, the top byte of argc is the command's context: its database in the low four
- * bits, and then whether its reply may use RESP3's maps, sets and doubles.
+ * bits, and then whether its reply may use RESP3's maps, sets and doubles. From edition 5 on, the
+ * next bit says that an admin sent it, whose script may call FLUSHDB.
  *
  * The reply to a batch is the RESP2 replies of its commands, one after another, ready to be sent.
  * Each command is atomic; a batch is applied without another batch in between.
@@ -53,6 +54,7 @@ void kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t a
 struct kv_context {
     uint8_t db;
     bool resp3;
+    bool admin;
 };
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,

@@ -108,6 +108,9 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 /* Keys of several groups in what is carried out in one; Redis' words. */
 #define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
 
+#define KV_REPLY_NOTYET \
+    "NOTYET not every node of the cluster runs a version that knows this command"
+
 /* RESP2 replies, appended to @out. */
 void kv_reply_simple(struct wire_writer *out, const char *text); /* +text */
 void kv_reply_simplef(struct wire_writer *out, const char *format, ...)

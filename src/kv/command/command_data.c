@@ -34,7 +34,13 @@
         name, arity, kind, flags, keys, KV_SPREAD_REFUSED, kv_exec_cmd_##exec, \
             .edition = KV_EDITION_TYPES, __VA_ARGS__                           \
     }
-/* The same, for a write without keys that every Raft group applies. */
+/* A command on one key, of KV_EDITION_FIELDS. */
+#define FIELDS(name, arity, kind, flags, exec)                                \
+    {                                                                         \
+        name, arity, kind, flags, ONE, KV_SPREAD_REFUSED, kv_exec_cmd_##exec, \
+            .edition = KV_EDITION_FIELDS                                      \
+    }
+/* A write of KV_EDITION_TYPES without keys, which every Raft group applies. */
 #define EVERYWHERE(name, arity, flags, exec)                                     \
     {                                                                            \
         name, arity, KV_WRITE, flags, NO_KEYS, KV_SPREAD_OK, kv_exec_cmd_##exec, \
@@ -49,7 +55,8 @@
 /* clang-format off */
 const struct kv_command kv_data_commands[] = {
     ROW("append", 3, KV_WRITE, "write denyoom fast", ONE, append),
-    ROW("bitcount", -2, KV_READ, "readonly", ONE, bitcount),
+    {"bitcount", -2, KV_READ, "readonly", ONE, KV_SPREAD_REFUSED, kv_exec_cmd_bitcount,
+     .revised = true},
     NEW("bitfield", -2, KV_WRITE, "write denyoom", ONE, bitfield),
     NEW("bitfield_ro", -2, KV_READ, "readonly fast", ONE, bitfield),
     NEW("bitop", -4, KV_WRITE, "write denyoom", FROM_SECOND, bitop),
@@ -104,6 +111,9 @@ const struct kv_command kv_data_commands[] = {
     ROW("getset", 3, KV_WRITE, "write denyoom fast", ONE, getset),
     NEW("hdel", -3, KV_WRITE, "write fast", ONE, hdel),
     NEW("hexists", 3, KV_READ, "readonly fast", ONE, hexists),
+    FIELDS("hexpire", -6, KV_WRITE, "write denyoom fast", hexpire),
+    FIELDS("hexpireat", -6, KV_WRITE, "write denyoom fast", hexpireat),
+    FIELDS("hexpiretime", -5, KV_READ, "readonly fast", hexpiretime),
     NEW("hget", 3, KV_READ, "readonly fast", ONE, hget),
     NEW("hgetall", 2, KV_READ, "readonly", ONE, hgetall),
     NEW("hincrby", 4, KV_WRITE, "write denyoom fast", ONE, hincrby),
@@ -112,11 +122,17 @@ const struct kv_command kv_data_commands[] = {
     NEW("hlen", 2, KV_READ, "readonly fast", ONE, hlen),
     NEW("hmget", -3, KV_READ, "readonly fast", ONE, hmget),
     NEW("hmset", -4, KV_WRITE, "write denyoom fast", ONE, hmset),
+    FIELDS("hpersist", -5, KV_WRITE, "write fast", hpersist),
+    FIELDS("hpexpire", -6, KV_WRITE, "write denyoom fast", hpexpire),
+    FIELDS("hpexpireat", -6, KV_WRITE, "write denyoom fast", hpexpireat),
+    FIELDS("hpexpiretime", -5, KV_READ, "readonly fast", hpexpiretime),
+    FIELDS("hpttl", -5, KV_READ, "readonly fast", hpttl),
     NEW("hrandfield", -2, KV_READ, "readonly", ONE, hrandfield),
     NEW("hscan", -3, KV_READ, "readonly", ONE, hscan, .revised = true),
     NEW("hset", -4, KV_WRITE, "write denyoom fast", ONE, hset),
     NEW("hsetnx", 4, KV_WRITE, "write denyoom fast", ONE, hsetnx),
     NEW("hstrlen", 3, KV_READ, "readonly fast", ONE, hstrlen),
+    FIELDS("httl", -5, KV_READ, "readonly fast", httl),
     NEW("hvals", 2, KV_READ, "readonly", ONE, hvals),
     ROW("incr", 2, KV_WRITE, "write denyoom fast", ONE, incr),
     ROW("incrby", 3, KV_WRITE, "write denyoom fast", ONE, incrby),
@@ -156,8 +172,8 @@ const struct kv_command kv_data_commands[] = {
     SPREAD("randomkey", 1, KV_READ, "readonly", NO_KEYS, randomkey, KV_SPREAD_ANY),
     ROW("rename", 3, KV_WRITE, "write", TWO, rename),
     ROW("renamenx", 3, KV_WRITE, "write fast", TWO, renamenx),
-    NEW("restore", -4, KV_WRITE, "write denyoom", ONE, restore),
-    NEW("restore-asking", -4, KV_WRITE, "write denyoom asking", ONE, restore),
+    NEW("restore", -4, KV_WRITE, "write denyoom", ONE, restore, .revised = true),
+    NEW("restore-asking", -4, KV_WRITE, "write denyoom asking", ONE, restore, .revised = true),
     NEW("rpop", -2, KV_WRITE, "write fast", ONE, rpop),
     NEW("rpoplpush", 3, KV_WRITE, "write denyoom", TWO, rpoplpush),
     NEW("rpush", -3, KV_WRITE, "write denyoom fast", ONE, rpush),
@@ -207,7 +223,7 @@ const struct kv_command kv_data_commands[] = {
     NEW("xpending", -3, KV_READ, "readonly", ONE, xpending),
     NEW("xrange", -4, KV_READ, "readonly", ONE, xrange),
     NEW("xread", -4, KV_READ, "readonly blocking movablekeys", NO_KEYS, xread,
-        .find_keys = kv_keys_streams, .blocks = true),
+        .find_keys = kv_keys_streams, .blocks = true, .revised = true),
     NEW("xreadgroup", -7, KV_WRITE, "write blocking movablekeys", NO_KEYS, xread,
         .find_keys = kv_keys_streams, .blocks = true),
     NEW("xrevrange", -4, KV_READ, "readonly", ONE, xrevrange),

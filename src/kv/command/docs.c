@@ -34,7 +34,7 @@ static const struct kv_doc string_docs[] = {
 };
 
 static const struct kv_doc bitmap_docs[] = {
-    {"bitcount", "key [start end [BYTE|BIT]]", "Count the set bits."},
+    {"bitcount", "key [start [end [BYTE|BIT]]]", "Count the set bits."},
     {"bitfield",
      "key [GET type offset|SET type offset value|INCRBY type offset increment|OVERFLOW mode]+",
      "Read and change integers of any width."},
@@ -85,6 +85,11 @@ static const struct kv_doc generic_docs[] = {
 static const struct kv_doc hash_docs[] = {
     {"hdel", "key field+", "Delete fields."},
     {"hexists", "key field", "Check whether a field exists."},
+    {"hexpire", "key seconds [NX|XX|GT|LT] FIELDS count field+",
+     "Make fields expire after seconds."},
+    {"hexpireat", "key unix-seconds [NX|XX|GT|LT] FIELDS count field+",
+     "Make fields expire at a time in seconds."},
+    {"hexpiretime", "key FIELDS count field+", "Get the expiry of fields in seconds."},
     {"hget", "key field", "Get a field's value."},
     {"hgetall", "key", "Get all fields and values."},
     {"hincrby", "key field increment", "Add to an integer field."},
@@ -93,11 +98,19 @@ static const struct kv_doc hash_docs[] = {
     {"hlen", "key", "Count the fields."},
     {"hmget", "key field+", "Get several values."},
     {"hmset", "key <field value>+", "Set fields."},
+    {"hpersist", "key FIELDS count field+", "Remove the expiry of fields."},
+    {"hpexpire", "key ms [NX|XX|GT|LT] FIELDS count field+",
+     "Make fields expire after milliseconds."},
+    {"hpexpireat", "key unix-ms [NX|XX|GT|LT] FIELDS count field+",
+     "Make fields expire at a time in milliseconds."},
+    {"hpexpiretime", "key FIELDS count field+", "Get the expiry of fields in milliseconds."},
+    {"hpttl", "key FIELDS count field+", "Get the milliseconds until fields expire."},
     {"hrandfield", "key [count [WITHVALUES]]", "Get random fields."},
-    {"hscan", "key cursor [MATCH pattern] [COUNT count]", "Iterate over the fields."},
+    {"hscan", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterate over the fields."},
     {"hset", "key <field value>+", "Set fields."},
     {"hsetnx", "key field value", "Set a field unless it exists."},
     {"hstrlen", "key field", "Get the length of a value."},
+    {"httl", "key FIELDS count field+", "Get the seconds until fields expire."},
     {"hvals", "key", "List the values."},
 };
 
@@ -188,7 +201,7 @@ static const struct kv_doc sorted_set_docs[] = {
     {"zrevrangebyscore", "key max min [WITHSCORES] [LIMIT offset count]",
      "Get a range by score, highest first."},
     {"zrevrank", "key member [WITHSCORE]", "Get a member's rank from the highest."},
-    {"zscan", "key cursor [MATCH pattern] [COUNT count]", "Iterate over the members."},
+    {"zscan", "key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "Iterate over the members."},
     {"zscore", "key member", "Get a score."},
     {"zunion", "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
      "Unite sorted sets."},
@@ -314,6 +327,7 @@ static const struct kv_doc server_docs[] = {
     {"flushdb", "[ASYNC|SYNC]", "Delete the keys of the database."},
     {"info", "[section]+", "Get this node's statistics."},
     {"memory", "USAGE key [SAMPLES count]", "Estimate the memory of a key."},
+    {"monitor", "", "Stream the commands of this node's clients."},
     {"replconf", "[option value]+", "Prepare a connection for SYNC."},
     {"role", "", "Report that this node takes writes."},
     {"sentinel", "subcommand [arg]+", "Tell clients of Redis Sentinel where to connect."},

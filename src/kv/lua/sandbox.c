@@ -306,6 +306,24 @@ safe_randomseed(lua_State *state)
     return 0;
 }
 
+/* A script has the processor to itself, so the time that passes is its processor time. */
+static int
+os_clock(lua_State *state)
+{
+    const struct kv_lua *vm = vm_of(state);
+    lua_pushnumber(state, vm->run->now_ns ? (double)(vm->run->now_ns() - vm->begun_ns) / 1e9
+                                          : (double)vm->run->steps / 1e8);
+    return 1;
+}
+
+static void
+open_os(lua_State *state)
+{
+    lua_createtable(state, 0, 1);
+    lua_pushcfunction(state, os_clock);
+    lua_setfield(state, -2, "clock");
+}
+
 /* Replaces the function @name of the table at the top. */
 static void
 guard(lua_State *state, const char *name, lua_CFunction function)
@@ -401,11 +419,9 @@ vm_open_sandbox(lua_State *state)
     static const struct {
         const char *name;
         void (*open)(lua_State *state);
-    } libraries[] = {{"redis", vm_open_redis},
-                     {"cjson", vm_open_json},
-                     {"cmsgpack", vm_open_msgpack},
-                     {"bit", vm_open_bit},
-                     {"struct", vm_open_struct}};
+    } libraries[] = {
+        {"redis", vm_open_redis}, {"cjson", vm_open_json}, {"cmsgpack", vm_open_msgpack},
+        {"bit", vm_open_bit},     {"os", open_os},         {"struct", vm_open_struct}};
     lua_newtable(state);
     lua_rawseti(state, LUA_REGISTRYINDEX, VM_READ_ONLY);
     lua_newtable(state);

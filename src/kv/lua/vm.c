@@ -206,6 +206,7 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
     size_t begin = run->out->count;
     vm->run = run;
     vm->abort_reason = NULL;
+    vm->begun_ns = run->now_ns ? run->now_ns() : 0;
     vm->clock_steps = vm->largest_bytes = vm->text.count = 0;
     vm->calls_resp3 = vm->loading = false;
     vm->name = (struct kv_arg){0};

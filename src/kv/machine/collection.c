@@ -68,7 +68,7 @@ kv_exec_size(struct kv_exec *exec, struct kv_arg key, enum kv_type type)
     struct kv_object object;
     if (!kv_exec_open(exec, &object, key, type))
         return;
-    kv_exec_integer(exec, (int64_t)kv_object_size(&object));
+    kv_exec_integer(exec, (int64_t)kv_fields_size(&object));
     kv_object_close(&object);
 }
 

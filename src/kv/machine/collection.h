@@ -3,6 +3,7 @@
 #define KV_COLLECTION_H
 
 #include "kv/machine/exec.h"
+#include "kv/machine/fields.h"
 
 /* What the commands on lists, hashes, sets and sorted sets share. */
 

@@ -34,6 +34,7 @@ struct kv_exec {
     bool stopped; /* the rest of the batch is not carried out */
     const struct kv_command *command;
     bool resp3; /* replies may use maps, sets and doubles; nulls are converted by the server */
+    bool admin; /* its client is one */
     struct kv_scripting *scripting; /* NULL within a script */
     uint64_t waiter; /* the client of this command can wait; 0: blocking commands do not block */
 };

@@ -28,8 +28,9 @@
 enum growth { CONSTANT, LINEAR, MOVES /* constant, but a script copies a string */ };
 enum way { ALONE, IN_MULTI, IN_SCRIPT };
 
-/* The keys: a string b, a list l, a hash h, sets s and t, sorted sets z (with equal scores), y and
- * g (with positions), a stream x with the group c, HyperLogLogs p and q, and as many plain keys. */
+/* The keys: a string b, a list l, hashes h and f (whose fields expire), sets s and t, sorted sets z
+ * (with equal scores), y and g (with positions), a stream x with the group c, HyperLogLogs p and q,
+ * and as many plain keys. */
 static const struct row {
     enum growth growth;
     const char *line;
@@ -70,7 +71,20 @@ static const struct row {
     {CONSTANT, "getset k1 v"},
     {CONSTANT, "hdel h m1"},
     {CONSTANT, "hexists h m1"},
+    {CONSTANT, "hexpire f 99999999 fields 1 m1"},
+    {CONSTANT, "hexpireat f 99999999 fields 1 m1"},
+    {CONSTANT, "hpexpire f 99999999 fields 1 m1"},
+    {CONSTANT, "hpexpireat f 99999999 fields 1 m1"},
+    {CONSTANT, "hpersist f fields 1 m1"},
+    {CONSTANT, "httl f fields 1 m1"},
+    {CONSTANT, "hpttl f fields 1 m1"},
+    {CONSTANT, "hexpiretime f fields 1 m1"},
+    {CONSTANT, "hpexpiretime f fields 1 m1"},
     {CONSTANT, "hget h m1"},
+    {CONSTANT, "hdel f m1"},
+    {CONSTANT, "hlen f"},
+    {CONSTANT, "hset f m1 2"},
+    {CONSTANT, "rename f new"},
     {CONSTANT, "hincrby h m1 1"},
     {CONSTANT, "hincrbyfloat h m1 1"},
     {CONSTANT, "hlen h"},
@@ -145,7 +159,7 @@ static const struct row {
     {CONSTANT, "type b"},
     {CONSTANT, "unlink b l"},
     {CONSTANT, "xack x c 5-0"},
-    {CONSTANT, "xadd x * f v"},
+    {CONSTANT, "xadd x * n v"},
     {CONSTANT, "xautoclaim x c other 0 0 count 2"},
     {CONSTANT, "xclaim x c other 0 5-0"},
     {CONSTANT, "xdel x 5-0"},
@@ -341,6 +355,7 @@ fill(struct bench *bench, const char *line, unsigned size)
         char key;
         const char *before, *between, *after; /* around the number, which may stand twice */
     } kinds[] = {{'l', "rpush l m", NULL, ""},     {'h', "hset h m", NULL, " 1"},
+                 {'f', "hset f m", NULL, " 1"},    {'f', "hexpire f 500 fields 1 m", NULL, ""},
                  {'s', "sadd s m", NULL, ""},      {'t', "sadd t m", NULL, "0"},
                  {'z', "zadd z 0 m", NULL, ""},    {'y', "zadd y ", " m", ""},
                  {'g', "geoadd g 1 1.", " m", ""}, {'x', "xadd x ", NULL, "-0 f v"},

@@ -165,6 +165,27 @@ move_in_index(struct keyspace *keys, struct kv_arg key, uint64_t old_ms, uint64_
     }
 }
 
+static void
+move_in_field_index(struct keyspace *keys, struct kv_arg key, uint64_t old_ms, uint64_t new_ms)
+{
+    if (old_ms == new_ms)
+        return;
+    if (old_ms)
+        kv_row_remove(keys, keys->scratch, kv_row_fields_key(keys, old_ms, key));
+    if (new_ms) {
+        kv_row_put(keys, keys->scratch, kv_row_fields_key(keys, new_ms, key), (struct bytes){0});
+        keys->field_expiry_ms = new_ms < keys->field_expiry_ms ? new_ms : keys->field_expiry_ms;
+        report_expiry(keys, new_ms);
+    }
+}
+
+/* Whether a key may own rows beside its own and its entry in the index of expiries. */
+static bool
+may_own_rows(const struct keyspace *keys)
+{
+    return keys->object_count > 0 || keys->field_expiry_ms != UINT64_MAX;
+}
+
 void
 kv_keyspace_pause(struct keyspace *keys, uint64_t ns)
 {
@@ -284,10 +305,11 @@ replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
     struct keyspace_entry old;
-    uint64_t old_expiry_ms = 0;
-    bool may_matter = db->expiring_count > 0 || keys->object_count > 0;
+    uint64_t old_expiry_ms = 0, old_field_ms = 0;
+    bool may_matter = db->expiring_count > 0 || may_own_rows(keys);
     if (may_matter && kv_row_read_key(keys, key, &old)) {
         old_expiry_ms = old.expiry_ms;
+        old_field_ms = old.field_expiry_ms;
         kv_tree_discard(keys, &old);
         kv_keyspace_entry_deinit(&old);
     }
@@ -300,6 +322,8 @@ replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
     bool added = row_count(keys) > before;
     db->key_count += added;
     move_in_index(keys, key, old_expiry_ms, value->expiry_ms);
+    if (old_field_ms || value->type == KV_HASH)
+        move_in_field_index(keys, key, old_field_ms, kv_row_field_expiry(value->type, value->head));
     if (keys->usage && (added || !may_matter))
         kv_usage_touch(keys, key);
     if (added || was_expired)
@@ -323,7 +347,9 @@ kv_keyspace_update(struct keyspace *keys, struct kv_arg key, const struct keyspa
         replace(keys, key, &value);
         return;
     }
+    uint64_t field_ms = kv_row_field_expiry(type, head);
     write_row(keys, key, &value);
+    move_in_field_index(keys, key, old->field_expiry_ms, field_ms);
     move_in_index(keys, key, old->expiry_ms, expiry_ms);
     kv_row_report_change(keys, key);
 }
@@ -372,6 +398,7 @@ remove_rows(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms)
 void
 kv_keyspace_unlink(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *entry)
 {
+    move_in_field_index(keys, key, entry->field_expiry_ms, 0);
     remove_rows(keys, key, entry->expiry_ms);
     if (keys->extended) {
         uint64_t hash = deletion_hash(keys, key);
@@ -404,7 +431,8 @@ void
 kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms)
 {
     struct keyspace_entry entry;
-    if (keys->object_count > 0 && kv_row_read_key(keys, key, &entry)) {
+    if (may_own_rows(keys) && kv_row_read_key(keys, key, &entry)) {
+        move_in_field_index(keys, key, entry.field_expiry_ms, 0);
         kv_tree_discard(keys, &entry);
         kv_keyspace_entry_deinit(&entry);
     }

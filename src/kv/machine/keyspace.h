@@ -16,6 +16,7 @@
  *
  *   'k' hash(6) key,   'l' space(5) hash(6) key      a key's value, in space 0 or another space
  *   'x' expiry(8) key, 'y' space(5) expiry(8) key    the index of expiries
+ *   'h' space(5) expiry(8) key                       a hash, by the first expiry of its fields
  *   'p' object(6) page(6)                            a page of a large collection (tree.h)
  *   'g' prefix                                       rows with this prefix are garbage
  *   'f' name                                         a row that is no key (kv_keyspace_meta_put)
@@ -64,6 +65,8 @@ struct keyspace_listener {
     /* Delivers @message to this node's subscribers, or if it is NULL only counts them. */
     uint64_t (*publish)(void *owner, bool sharded, struct kv_arg channel,
                         const struct kv_arg *message);
+    /* Replies to INFO, PUBSUB or WAIT for a script. False if there is no server to ask. */
+    bool (*answer)(void *owner, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out);
 };
 
 /* What the server needs to serve blocked clients (kv/server/blocking.h). Nothing that is
@@ -120,7 +123,8 @@ struct keyspace {
     bool loading;                   /* a snapshot is half loaded, so the table must not be read */
     uint64_t hit_count, miss_count; /* of the keys that read commands looked up */
     bool reading;                   /* a read command is running */
-    uint64_t query_ms;              /* the present during a query, else 0 */
+    uint64_t field_expiry_ms; /* no field expires before this; UINT64_MAX: there is no 'h' row */
+    uint64_t query_ms;        /* the present during a query, else 0 */
     /* Woken when something is set to expire within KEYSPACE_SOON_MS; may be NULL. */
     struct skein_waitq *expires_soon;
     uint64_t drawn; /* random numbers that reads have used */
@@ -142,7 +146,8 @@ struct keyspace_entry {
     struct bytes held; /* a reference: what value points into */
     const uint8_t *value;
     size_t value_bytes;
-    uint64_t expiry_ms; /* 0: never */
+    uint64_t expiry_ms;       /* 0: never */
+    uint64_t field_expiry_ms; /* the first of a hash's fields; 0: none has one */
     uint64_t version; /* changes with every write; 0 if written before the keyspace was extended */
     enum kv_type type;
 };
@@ -304,6 +309,7 @@ bool kv_keyspace_restore(struct keyspace *keys, struct wire_reader *in);
 struct keyspace_tally {
     struct {
         uint64_t key_count, expiring_count, index_count;
+        uint64_t hash_count, hash_index_count; /* with expiring fields */
     } dbs[KV_DB_COUNT];
     uint64_t garbage_count;
 };

@@ -61,6 +61,7 @@ kv_row_reset_dbs(struct keyspace *keys)
     keys->space_count = KV_DB_COUNT;
     keys->object_count = 0;
     keys->garbage_count = 0;
+    keys->field_expiry_ms = UINT64_MAX;
 }
 
 static void
@@ -126,6 +127,11 @@ kv_keyspace_flush(struct keyspace *keys)
     } else if (db->key_count > 0) {
         kv_row_add_garbage(keys, prefix, kv_row_prefix(prefix, ROW_KEY, db->space));
         kv_row_add_garbage(keys, prefix, kv_row_prefix(prefix, ROW_INDEX, db->space));
+        if (kv_row_first_fields(keys, NULL) != UINT64_MAX) {
+            (void)kv_row_fields_key(keys, 0, (struct kv_arg){0});
+            memcpy(prefix, keys->scratch, sizeof(prefix));
+            kv_row_add_garbage(keys, prefix, sizeof(prefix));
+        }
         *db = (struct keyspace_db){.space = keys->space_count++};
         report_all_changed(keys);
     }

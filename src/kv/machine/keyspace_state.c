@@ -46,6 +46,7 @@ bool
 kv_keyspace_restore(struct keyspace *keys, struct wire_reader *in)
 {
     keys->extended = true;
+    keys->field_expiry_ms = 0;
     keys->evicted_total = wire_get_u64(in);
     keys->space_count = wire_get_u64(in);
     keys->object_count = wire_get_u64(in);
@@ -87,6 +88,30 @@ split(const struct keyspace *keys, struct bytes row, bool has_space, size_t numb
     return has_space == (space != 0) && space < keys->space_count;
 }
 
+/* The 'h' rows come before the keys. */
+static bool
+is_in_field_index(struct keyspace *keys, const struct parts *parts, uint64_t expiry_ms)
+{
+    struct bytes value = {0};
+    keys->db = parts->db;
+    bool found =
+        kv_row_get(keys, keys->scratch, kv_row_fields_key(keys, expiry_ms, parts->key), &value);
+    keys->db = 0;
+    bytes_unref(&value);
+    return found;
+}
+
+static bool
+check_field_index(const struct keyspace *keys, struct bytes row, struct keyspace_tally *tally)
+{
+    if (row.count < ROW_PREFIX_BYTES_MAX + 8)
+        return false;
+    uint64_t space = kv_load_big_endian(row.data + 1, ROW_SPACE_BYTES);
+    if (db_of(keys, space) < KV_DB_COUNT)
+        tally->dbs[db_of(keys, space)].hash_index_count++;
+    return space < keys->space_count;
+}
+
 static bool
 check_key(struct keyspace *keys, struct bytes row, struct bytes value, struct keyspace_tally *tally)
 {
@@ -100,6 +125,8 @@ check_key(struct keyspace *keys, struct bytes row, struct bytes value, struct ke
     if (parts.db < KV_DB_COUNT) {
         tally->dbs[parts.db].key_count++;
         tally->dbs[parts.db].expiring_count += entry.expiry_ms != 0;
+        tally->dbs[parts.db].hash_count += entry.field_expiry_ms != 0;
+        return !entry.field_expiry_ms || is_in_field_index(keys, &parts, entry.field_expiry_ms);
     }
     return true;
 }
@@ -134,6 +161,8 @@ check_row(struct keyspace *keys, struct bytes key, struct bytes value, struct ke
     case ROW_INDEX:
     case ROW_INDEX + 1:
         return value.count == 0 && check_index(keys, key, tally);
+    case ROW_FIELDS:
+        return value.count == 0 && check_field_index(keys, key, tally);
     case ROW_PAGE:
         return key.count == ROW_PAGE_KEY_BYTES &&
                kv_tree_page_ok((struct kv_arg){value.data, value.count});
@@ -158,11 +187,13 @@ kv_keyspace_loaded(struct keyspace *keys, const struct keyspace_tally *tally)
     for (size_t i = 0; i < KV_DB_COUNT; i++) {
         struct keyspace_db *db = &keys->dbs[i];
         if (tally->dbs[i].expiring_count != tally->dbs[i].index_count ||
+            tally->dbs[i].hash_count != tally->dbs[i].hash_index_count ||
             (keys->extended && db->key_count != tally->dbs[i].key_count))
             return -SKEIN_ECORRUPT;
         db->key_count = tally->dbs[i].key_count;
         db->expiring_count = tally->dbs[i].expiring_count;
         db->counted = db->counted_ms = 0;
     }
+    keys->field_expiry_ms = 0;
     return keys->garbage_count == tally->garbage_count ? 0 : -SKEIN_ECORRUPT;
 }

@@ -23,6 +23,9 @@ kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry)
                                          .expiry_ms = expiry & ~ROW_TYPED,
                                          .version = stamp >> 8,
                                          .type = (enum kv_type)(stamp & 0xff)};
+    if (out_entry->type == KV_HASH)
+        out_entry->field_expiry_ms =
+            kv_row_field_expiry(KV_HASH, (struct kv_arg){out_entry->value, out_entry->value_bytes});
     return true;
 }
 

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/fields.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
 #include "skein/error.h"
@@ -18,6 +19,7 @@
 #define SNAPSHOT_HEAD_BYTES 25
 /* Removed before a batch at the most, so that a crowd of expiries is spread over many. */
 #define EXPIRE_COUNT_MAX 64
+#define EXPIRE_FIELDS_MAX 128
 /* Rows of garbage removed after a batch, plus two for each page that it created. */
 #define COLLECT_COUNT 64
 /* A batch's arguments beyond this are not kept allocated for the next. */
@@ -133,6 +135,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
            (rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
         machine->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
+        exec.admin = reader.context.admin;
         if (!machine->replaces || !kv_machine_replace(machine, &exec, &reader, argc))
             run_command(machine, &exec, argc, may_write);
         machine->keys.command_count += may_write;
@@ -161,6 +164,7 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     struct machine *machine = kv_machine_of(opaque);
     kv_keyspace_advance(&machine->keys, command->time_ms);
     kv_keyspace_expire(&machine->keys, EXPIRE_COUNT_MAX);
+    kv_fields_expire(&machine->keys, EXPIRE_FIELDS_MAX);
     machine->keys.new_page_count = 0;
     int rc = check_batch(machine, command->data);
     if (rc == -SKEIN_EFORMAT)
@@ -342,7 +346,10 @@ uint64_t
 kv_machine_next_expiry_ms(void *opaque)
 {
     struct keyspace *keys = kv_machine_keys(opaque);
-    return keys->garbage_count > 0 ? 0 : kv_keyspace_next_expiry_ms(keys);
+    if (keys->garbage_count > 0)
+        return 0;
+    uint64_t key_ms = kv_keyspace_next_expiry_ms(keys), field_ms = kv_fields_next_expiry_ms(keys);
+    return key_ms < field_ms ? key_ms : field_ms;
 }
 
 uint32_t

@@ -102,6 +102,7 @@ machine_open(void **out_machine, const char *dir, void *opaque)
     }
     machine->scripting = mem_zalloc(sizeof(*machine->scripting));
     machine->scripting->slots = KV_SLOTS_ALL;
+    machine->scripting->listener = &machine->keys.listener;
     *out_machine = machine;
     return 0;
 }

@@ -63,7 +63,6 @@ begin(void *opaque)
     keys->usage = NULL;
     fork->machine.argv = NULL;
     fork->machine.argv_capacity = 0;
-    machine->scripting->listener = &machine->keys.listener;
     if (kv_overlay_open(&keys->table, machine->keys.table) < 0)
         mem_exhausted("no memory to run a script");
 }
@@ -161,6 +160,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     if (fork->machine.replaces) {
         kv_batch_begin(&fork->batch, &reader.limits);
         fork->machine.replacement_edition = kv_script_edition(reader.edition, command->edition);
+        kv_batch_require(&fork->batch, fork->machine.replacement_edition);
         fork->checksum =
             flags & REPLICA_RESOLVE_IN_SESSION
                 ? crc32c(0, batch.data + KV_BATCH_LIMITS_BYTES, batch.count - KV_BATCH_LIMITS_BYTES)

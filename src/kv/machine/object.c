@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/object.h"
 
+#include "kv/machine/fields.h"
 #include "kv/machine/page.h"
 #include "resp/resp.h"
 
@@ -40,7 +41,8 @@ decode_score(const uint8_t *from)
 static uint64_t
 first_rank(const struct kv_object *object)
 {
-    return object->type == KV_ZSET && object->encoding == KV_PAGED ? object->count / 2 : 0;
+    return object->type == KV_ZSET && object->encoding == KV_PAGED ? object->count / 2
+                                                                   : 2 * object->expiring_count;
 }
 
 uint64_t
@@ -140,20 +142,23 @@ kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count, un
     uint64_t last = 0, next = 0;
     if (paged && position > KEYSPACE_HASH_MAX)
         return 0;
+    /* A sorted set has each member again behind these. No name has the hash 0. */
+    uint64_t end = object->type == KV_ZSET ? kv_object_size(object) : object->count;
     if (paged)
-        (void)kv_tree_seek(&cursor, object, hashed_key(&key, object, position, (struct kv_arg){0}),
+        (void)kv_tree_seek(&cursor, object,
+                           hashed_key(&key, object, position ? position : 1, (struct kv_arg){0}),
                            NULL);
     else
         kv_tree_at(&cursor, object, 0);
-    for (uint64_t seen = 0;
-         cursor.rank < kv_object_size(object) && kv_elements_next(&cursor, &element); seen++) {
+    for (uint64_t seen = 0; cursor.rank < end && kv_elements_next(&cursor, &element); seen++) {
         uint64_t hash = paged ? kv_keyspace_hash(element.name) : 0;
         if (seen >= count && (hash ^ last) >> dropped_bits) {
             next = hash;
             break;
         }
         last = hash;
-        visit(owner, &element);
+        if (!kv_field_is_due(object, element.name))
+            visit(owner, &element);
     }
     kv_tree_close(&cursor);
     return next;
@@ -167,9 +172,8 @@ kv_list_push(struct kv_object *list, enum kv_side side, struct kv_arg element)
     kv_tree_insert(&cursor, (struct kv_arg){0}, element);
 }
 
-/* Moves a small collection to the layout of a large one. */
-static void
-enlarge(struct kv_object *object)
+void
+kv_object_enlarge(struct kv_object *object)
 {
     struct bytes old = bytes_copy(object->root.data, object->root.count);
     struct kv_object small;
@@ -205,7 +209,7 @@ kv_map_find(struct tree_cursor *cursor, struct kv_object *map, struct kv_arg nam
     }
     bool found = kv_tree_seek(cursor, map, name_key(&key, map, name), out_value);
     tree_buffer_deinit(&key);
-    return found;
+    return found && !kv_field_is_due(map, name);
 }
 
 bool
@@ -258,7 +262,7 @@ kv_map_put(struct kv_object *map, struct kv_arg name, struct kv_arg value)
     struct tree_cursor cursor;
     struct tree_buffer key;
     if (map->encoding != KV_PAGED && value.count > FLAT_BYTES_MAX)
-        enlarge(map);
+        kv_object_enlarge(map);
     bool paged = map->encoding == KV_PAGED;
     tree_buffer_init(&key);
     bool found = paged ? kv_tree_seek(&cursor, map, name_key(&key, map, name), NULL)
@@ -270,7 +274,7 @@ kv_map_put(struct kv_object *map, struct kv_arg name, struct kv_arg value)
     kv_tree_close(&cursor);
     tree_buffer_deinit(&key);
     if (!found && !paged && !add_to_small(map, name, value)) {
-        enlarge(map);
+        kv_object_enlarge(map);
         (void)kv_map_put(map, name, value);
     }
     return !found;
@@ -353,7 +357,7 @@ kv_zset_put(struct kv_object *zset, struct kv_arg member, double score)
     }
     kv_tree_close(&cursor);
     if (!paged && !found && (zset->count >= FLAT_COUNT_MAX || member.count > FLAT_BYTES_MAX)) {
-        enlarge(zset);
+        kv_object_enlarge(zset);
         return kv_zset_put(zset, member, score);
     }
     if (found)

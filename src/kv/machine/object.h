@@ -43,10 +43,14 @@ typedef void kv_element_fn(void *owner, const struct kv_element *element);
 uint64_t kv_elements_scan(struct kv_object *object, uint64_t position, uint64_t count,
                           unsigned dropped_bits, kv_element_fn *visit, void *owner);
 
+/* kv_object_enlarge - move a small collection to the layout of a large one. */
+void kv_object_enlarge(struct kv_object *object);
+
 void kv_list_push(struct kv_object *list, enum kv_side side, struct kv_arg element);
 
 /* Hashes and sets; a set's values are empty. find opens @cursor, which holds the value until it is
- * closed. put returns whether the name is new, and remove whether it existed. */
+ * closed. put returns whether the name is new, and remove whether it existed. find and has do not
+ * see a field that is due (fields.h), and such a field must be reaped before put or remove. */
 bool kv_map_find(struct tree_cursor *cursor, struct kv_object *map, struct kv_arg name,
                  struct kv_arg *out_value);
 bool kv_map_has(struct kv_object *map, struct kv_arg name);

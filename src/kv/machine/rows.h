@@ -10,6 +10,7 @@
 /* The first byte of a row's key. In spaces other than 0, keys and the index use the next letter. */
 #define ROW_META 'f'
 #define ROW_GARBAGE 'g'
+#define ROW_FIELDS 'h' /* always with its space */
 #define ROW_KEY 'k'
 #define ROW_PAGE 'p'
 #define ROW_INDEX 'x'
@@ -91,6 +92,16 @@ kv_row_prefix(uint8_t *to, uint8_t kind, uint64_t space)
     kv_store_big_endian(to + 1, space, ROW_SPACE_BYTES);
     return ROW_PREFIX_BYTES_MAX;
 }
+
+/* A hash with expiring fields has this meta: u48 their number | u64 the first expiry. */
+#define ROW_FIELDS_META_BYTES (ROW_ID_BYTES + 8)
+/* kv_row_field_expiry - the first expiry of a field, from the start of a value; 0: none. */
+uint64_t kv_row_field_expiry(enum kv_type type, struct kv_arg value);
+/* kv_row_fields_key - write the key of an 'h' row to keys->scratch, and return its length. */
+size_t kv_row_fields_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key);
+/* kv_row_first_fields - the first expiry of a field in the current database, with its key appended
+ * to @out_key, which may be NULL. UINT64_MAX: there is none. */
+uint64_t kv_row_first_fields(struct keyspace *keys, struct wire_writer *out_key);
 
 /* kv_row_decode - the value of a key's row; @out_entry takes over @stored. false: malformed. */
 bool kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry);

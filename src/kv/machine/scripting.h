@@ -36,7 +36,7 @@ struct kv_scripting {
     struct kv_slots (*find_slots)(void *owner);
     void *owner;
     uint64_t (*now_ns)(void);
-    const struct keyspace_listener *listener; /* the real keyspace's, while resolving */
+    const struct keyspace_listener *listener; /* the real keyspace's, not the fork's */
     uint64_t run_count;
 
     /* The current batch. */

@@ -47,12 +47,13 @@ struct kv_object {
     enum kv_encoding encoding;
     uint64_t expiry_ms; /* may be set along with `changed` */
     bool changed;
-    uint8_t height;      /* levels below the root */
-    uint64_t count;      /* entries */
-    uint64_t id;         /* of its pages, if height > 0 */
-    uint64_t page_count; /* pages numbered so far */
-    struct kv_arg root;  /* in `stored` or in `buffer` */
-    struct kv_arg meta;  /* a stream's own fields, borrowed until the object is closed */
+    uint8_t height;                           /* levels below the root */
+    uint64_t count;                           /* entries */
+    uint64_t id;                              /* of its pages, if height > 0 */
+    uint64_t page_count;                      /* pages numbered so far */
+    uint64_t expiring_count, first_expiry_ms; /* of a hash's fields (fields.h) */
+    struct kv_arg root;                       /* in `stored` or in `buffer` */
+    struct kv_arg meta; /* a stream's own fields, borrowed until the object is closed */
     struct tree_buffer buffer;
 };
 

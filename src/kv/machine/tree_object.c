@@ -28,8 +28,25 @@ decode(struct kv_object *object, const struct keyspace_entry *entry)
     object->meta.count = wire_get_u8(&in);
     object->meta.data = wire_get_raw(&in, object->meta.count);
     object->root = (struct kv_arg){in.at, wire_left(&in)};
+    object->first_expiry_ms = entry->field_expiry_ms;
+    object->expiring_count =
+        entry->field_expiry_ms && !in.failed ? wire_load(object->meta.data, ROW_ID_BYTES) : 0;
+    if (entry->field_expiry_ms && (encoding != KV_PAGED || object->expiring_count == 0 ||
+                                   object->expiring_count > object->count / 3))
+        return false;
     return !in.failed && encoding <= KV_INTEGERS &&
            object->height <= (encoding == KV_PAGED ? TREE_HEIGHT_MAX : 0);
+}
+
+uint64_t
+kv_row_field_expiry(enum kv_type type, struct kv_arg value)
+{
+    if (type != KV_HASH || value.count < 2)
+        return 0;
+    size_t at = 2 + ROW_ID_BYTES + (value.data[1] ? PAGE_LINK_BYTES : 0);
+    if (value.count <= at + ROW_FIELDS_META_BYTES || value.data[at] != ROW_FIELDS_META_BYTES)
+        return 0;
+    return wire_load(value.data + at + 1 + ROW_ID_BYTES, 8);
 }
 
 void
@@ -67,9 +84,15 @@ kv_object_open(struct kv_object *object, struct keyspace *keys, struct kv_arg ke
 static void
 save(struct kv_object *object)
 {
-    uint8_t head[HEAD_BYTES_MAX];
+    uint8_t head[HEAD_BYTES_MAX], fields[ROW_FIELDS_META_BYTES];
     size_t at = 2 + ROW_ID_BYTES;
-    skein_assert(object->meta.count <= META_BYTES_MAX);
+    struct kv_arg meta = object->meta;
+    if (object->type == KV_HASH) {
+        wire_store(fields, object->expiring_count, ROW_ID_BYTES);
+        wire_store(fields + ROW_ID_BYTES, object->first_expiry_ms, 8);
+        meta = (struct kv_arg){fields, object->expiring_count ? sizeof(fields) : 0};
+    }
+    skein_assert(meta.count <= META_BYTES_MAX);
     head[0] = (uint8_t)object->encoding;
     head[1] = object->height;
     wire_store(head + 2, object->count, ROW_ID_BYTES);
@@ -78,15 +101,14 @@ save(struct kv_object *object)
         wire_store(head + at + ROW_ID_BYTES, object->page_count, ROW_ID_BYTES);
         at += PAGE_LINK_BYTES;
     }
-    head[at++] = (uint8_t)object->meta.count;
-    if (object->meta.count)
-        memcpy(head + at, object->meta.data, object->meta.count);
+    head[at++] = (uint8_t)meta.count;
+    if (meta.count)
+        memcpy(head + at, meta.data, meta.count);
     /* Without our reference the table can reuse the row's memory. */
     if (object->root.data == object->buffer.data)
         bytes_unref(&object->stored.held);
     kv_keyspace_update(object->keys, object->key, &object->stored, object->type,
-                       (struct kv_arg){head, at + object->meta.count}, object->root,
-                       object->expiry_ms);
+                       (struct kv_arg){head, at + meta.count}, object->root, object->expiry_ms);
 }
 
 void
@@ -187,6 +209,8 @@ kv_object_copy(struct kv_object *from, struct kv_arg key)
     to.page_count = from->page_count;
     to.root = from->root;
     to.meta = from->meta;
+    to.expiring_count = from->expiring_count;
+    to.first_expiry_ms = from->first_expiry_ms;
     to.changed = true;
     if (to.height > 0)
         to.id = ++from->keys->object_count;

@@ -88,11 +88,20 @@ on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key
     send_to_all(cell->shard->partitions, &head, key);
 }
 
+static bool
+on_question(void *owner, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
+{
+    struct kv_face *face = ((const struct kv_cell *)owner)->shard->face;
+    if (face)
+        kv_face_answer_script(face, argv, argc, out);
+    return face != NULL;
+}
+
 void
 kv_relay_attach(struct kv_cell *cell)
 {
-    kv_machine_keys(replica_machine(cell->replica))->listener =
-        (struct keyspace_listener){.owner = cell, .event = on_event, .publish = on_publish};
+    kv_machine_keys(replica_machine(cell->replica))->listener = (struct keyspace_listener){
+        .owner = cell, .event = on_event, .publish = on_publish, .answer = on_question};
 }
 
 /* ---- receiving ---- */

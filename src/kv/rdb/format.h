@@ -32,9 +32,17 @@ enum rdb_type {
     RDB_STREAM_2 = 19,
     RDB_SET_LISTPACK = 20,
     RDB_STREAM_3 = 21,
-    RDB_HASH_EXPIRING_FIRST = 22,
-    RDB_HASH_EXPIRING_LAST = 25
+    RDB_HASH_EXPIRING_EARLY = 22, /* Redis' release candidates; Valkey gives it another layout */
+    RDB_HASH_EXPIRING_LISTPACK_EARLY = 23,
+    RDB_HASH_EXPIRING = 24,
+    RDB_HASH_EXPIRING_LISTPACK = 25
 };
+
+static inline bool
+rdb_has_expiring_fields(uint8_t type)
+{
+    return type >= RDB_HASH_EXPIRING_EARLY && type <= RDB_HASH_EXPIRING_LISTPACK;
+}
 
 enum rdb_entry_flag { RDB_ENTRY_DELETED = 1, RDB_ENTRY_SAME_NAMES = 2 };
 

@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "kv/backup/format.h"
+#include "kv/edition.h"
+#include "kv/machine/fields.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"
 #include "replica/control/registry.h"
@@ -163,6 +165,15 @@ kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_
     import->expired_count = loading.target.expired_count;
     import->library_count = loading.target.library_count;
     return rc;
+}
+
+uint16_t
+kv_import_edition(const struct kv_import *import)
+{
+    for (uint32_t i = 0; i < import->group_count; i++)
+        if (kv_fields_next_expiry_ms(kv_machine_keys(import->machines[i])) != UINT64_MAX)
+            return KV_EDITION_FIELDS;
+    return KV_EDITION_TYPES;
 }
 
 void

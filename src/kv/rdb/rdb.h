@@ -8,8 +8,8 @@
 
 /*
  * Redis' RDB format, for files and for the payloads of DUMP and RESTORE. It reads what Redis 5 to
- * 7.4 and Valkey write, except modules' data and hash fields with an expiry. It writes version 10,
- * which Redis 7.0 and everything later reads. Nothing here does I/O.
+ * 7.4 and Valkey write, except modules' data. It writes version 10, which Redis 7.0 and everything
+ * later reads, except that a hash with expiring fields needs Redis 7.4. Nothing here does I/O.
  */
 
 #define RDB_VERSION_WRITTEN 10
@@ -22,6 +22,8 @@ struct rdb_reader {
     const uint8_t *begin;
     uint64_t key_bytes_max, value_bytes_max; /* the latter also of each element */
     uint64_t inflate_bytes_left;             /* that compressed strings may still expand to */
+    bool is_valkey;
+    bool refuses_expiring_fields; /* as editions before KV_EDITION_FIELDS do */
     /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */
     int failure;
     size_t failure_offset;

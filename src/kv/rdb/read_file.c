@@ -32,7 +32,7 @@ read_version(struct rdb_reader *reader)
     unsigned version = 0;
     if (!magic || !rdb_is_file(magic, MAGIC_BYTES))
         return rdb_fail(reader, -SKEIN_ECORRUPT, "this is not an RDB file");
-    bool valkey = magic[0] == 'V';
+    bool valkey = reader->is_valkey = magic[0] == 'V';
     for (size_t i = valkey ? 6 : 5; i < MAGIC_BYTES; i++) {
         if (magic[i] < '0' || magic[i] > '9')
             return rdb_fail(reader, -SKEIN_ECORRUPT, "the version is not a number");
@@ -184,6 +184,7 @@ rdb_payload_open(struct rdb_reader *reader)
     const uint8_t *end = reader->in.end - PAYLOAD_END_BYTES;
     uint64_t version = wire_load(end, 2);
     reader->in.end = end;
+    reader->is_valkey = version == RDB_VALKEY_VERSION;
     return (version <= RDB_REDIS_VERSION_MAX || version == RDB_VALKEY_VERSION) &&
            wire_load(end + 2, 8) == rdb_crc64(0, reader->in.at, count - 8);
 }

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/machine/object.h"
+#include "kv/machine/fields.h"
 #include "kv/rdb/format.h"
 
 #define NODE_PLAIN 1
@@ -36,7 +36,11 @@ static const struct layout {
                [RDB_HASH_LISTPACK] = {KV_HASH, true, RDB_LISTPACK},
                [RDB_ZSET_LISTPACK] = {KV_ZSET, true, RDB_LISTPACK},
                [RDB_LIST_LISTPACKS] = {KV_LIST},
-               [RDB_SET_LISTPACK] = {KV_SET, true, RDB_LISTPACK}};
+               [RDB_SET_LISTPACK] = {KV_SET, true, RDB_LISTPACK},
+               [RDB_HASH_EXPIRING_EARLY] = {KV_HASH},
+               [RDB_HASH_EXPIRING_LISTPACK_EARLY] = {KV_HASH},
+               [RDB_HASH_EXPIRING] = {KV_HASH},
+               [RDB_HASH_EXPIRING_LISTPACK] = {KV_HASH}};
 
 static void
 add(struct loading *loading, struct kv_element element)
@@ -132,6 +136,54 @@ read_counted(struct loading *loading, uint8_t type)
     }
 }
 
+/* A field that is due is stored too, and removed like any other. */
+static void
+add_field(struct loading *loading, struct kv_element element, uint64_t expiry_ms)
+{
+    if (expiry_ms > KV_FIELD_EXPIRY_MS_MAX)
+        rdb_fail(loading->reader, -SKEIN_ECORRUPT, "the expiry of a field is out of range");
+    add(loading, element);
+    if (!loading->reader->failure)
+        kv_field_set_expiry(&loading->object, element.name, expiry_ms);
+}
+
+/* Each field is followed by its value and its expiry, or 0. */
+static void
+read_packed_fields(struct loading *loading)
+{
+    struct rdb_packed packed;
+    struct rdb_item name, value, expiry;
+    rdb_packed_open(&packed, loading->reader, RDB_LISTPACK,
+                    rdb_get_string(loading->reader, &loading->first));
+    while (rdb_packed_next(&packed, &name) && rdb_packed_need(&packed, &value) &&
+           rdb_packed_need(&packed, &expiry))
+        add_field(loading, (struct kv_element){name.text, value.text},
+                  expiry.is_integer ? (uint64_t)expiry.integer : UINT64_MAX);
+}
+
+/* Redis puts the expiry before each field: 0 for none, and otherwise 1 more than its distance from
+ * the first one. Valkey puts it after the value, with -1 for none. */
+static void
+read_expiring_fields(struct loading *loading, uint8_t type)
+{
+    struct rdb_reader *reader = loading->reader;
+    uint64_t first_ms = type >= RDB_HASH_EXPIRING ? rdb_get_uint(reader, 8) : 1;
+    bool follows = reader->is_valkey && type == RDB_HASH_EXPIRING_EARLY;
+    if (type == RDB_HASH_EXPIRING_LISTPACK || type == RDB_HASH_EXPIRING_LISTPACK_EARLY) {
+        read_packed_fields(loading);
+        return;
+    }
+    for (uint64_t left = rdb_get_length(reader); left > 0 && !reader->failure; left--) {
+        uint64_t distance = follows ? 0 : rdb_get_length(reader);
+        uint64_t expiry_ms = distance ? first_ms + distance - 1 : 0;
+        struct kv_element element = {.name = rdb_get_string(reader, &loading->first)};
+        element.value = rdb_get_string(reader, &loading->second);
+        if (follows && (expiry_ms = rdb_get_uint(reader, 8)) == UINT64_MAX)
+            expiry_ms = 0;
+        add_field(loading, element, expiry_ms);
+    }
+}
+
 bool
 rdb_value_ends(struct rdb_reader *reader, bool last)
 {
@@ -147,7 +199,9 @@ read_collection(struct rdb_reader *reader, uint8_t type, struct keyspace *keys, 
     struct loading loading = {.reader = reader};
     kv_object_create(&loading.object, keys, key, layouts[type].type);
     loading.object.expiry_ms = expiry_ms;
-    if (layouts[type].packed)
+    if (rdb_has_expiring_fields(type))
+        read_expiring_fields(&loading, type);
+    else if (layouts[type].packed)
         read_packed(&loading, layouts[type].packing);
     else
         read_counted(&loading, type);
@@ -172,15 +226,15 @@ rdb_read_value(struct rdb_reader *reader, uint8_t type, struct keyspace *keys, s
         if (rdb_fits(reader, value) && rdb_value_ends(reader, last))
             kv_keyspace_put(keys, key, value, (struct kv_arg){0}, expiry_ms);
         wire_writer_deinit(&buffer);
+    } else if (rdb_has_expiring_fields(type) && reader->refuses_expiring_fields) {
+        rdb_fail(reader, -SKEIN_EFORMAT,
+                 "hash fields with an expiry are not supported; remove it with HPERSIST");
     } else if (type < BASE_COUNT_OF(layouts) && layouts[type].type != KV_NONE) {
         read_collection(reader, type, keys, key, expiry_ms, last);
     } else if (type == RDB_STREAM_1 || type == RDB_STREAM_2 || type == RDB_STREAM_3) {
         rdb_read_stream(reader, type, keys, key, expiry_ms, last);
     } else if (type == RDB_MODULE || type == RDB_MODULE_OLD) {
         rdb_fail(reader, -SKEIN_EFORMAT, "values of modules are not supported");
-    } else if (type >= RDB_HASH_EXPIRING_FIRST && type <= RDB_HASH_EXPIRING_LAST) {
-        rdb_fail(reader, -SKEIN_EFORMAT,
-                 "hash fields with an expiry are not supported; remove it with HPERSIST");
     } else {
         rdb_fail(reader, -SKEIN_EFORMAT, "the type %u is unknown", type);
     }

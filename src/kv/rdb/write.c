@@ -3,7 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/machine/object.h"
+#include "kv/machine/fields.h"
+#include "kv/machine/rows.h"
 #include "kv/rdb/format.h"
 #include "kv/version.h"
 
@@ -55,9 +56,15 @@ put_collection(struct rdb_writer *writer, struct keyspace *keys, struct kv_arg k
     struct kv_element element;
     if (!kv_object_open(&object, keys, key, type))
         return;
+    if (object.expiring_count)
+        wire_put_u64(&writer->out, object.first_expiry_ms);
     rdb_put_length(writer, kv_object_size(&object));
     kv_elements_open(&cursor, &object, 0);
     while (rdb_goes_on(writer) && kv_elements_next(&cursor, &element)) {
+        if (object.expiring_count) {
+            uint64_t expiry_ms = kv_field_expiry(&object, element.name);
+            rdb_put_length(writer, expiry_ms ? expiry_ms - object.first_expiry_ms + 1 : 0);
+        }
         rdb_put_string(writer, element.name);
         if (type == KV_HASH)
             rdb_put_string(writer, element.value);
@@ -69,12 +76,12 @@ put_collection(struct rdb_writer *writer, struct keyspace *keys, struct kv_arg k
 }
 
 static void
-put_type(struct rdb_writer *writer, enum kv_type type)
+put_type(struct rdb_writer *writer, enum kv_type type, struct kv_arg stored)
 {
     static const uint8_t types[] = {
         [KV_STRING] = RDB_STRING, [KV_LIST] = RDB_LIST, [KV_SET] = RDB_SET,
         [KV_ZSET] = RDB_ZSET,     [KV_HASH] = RDB_HASH, [KV_STREAM] = RDB_STREAM_2};
-    wire_put_u8(&writer->out, types[type]);
+    wire_put_u8(&writer->out, kv_row_field_expiry(type, stored) ? RDB_HASH_EXPIRING : types[type]);
 }
 
 /* @stored is used only for a string. */
@@ -94,7 +101,7 @@ void
 rdb_write_value(struct rdb_writer *writer, struct keyspace *keys, struct kv_arg key,
                 const struct keyspace_entry *entry)
 {
-    put_type(writer, entry->type);
+    put_type(writer, entry->type, (struct kv_arg){entry->value, entry->value_bytes});
     put_content(writer, keys, key, entry->type, (struct kv_arg){entry->value, entry->value_bytes});
 }
 
@@ -154,7 +161,7 @@ rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_s
             wire_put_u8(&writer->out, RDB_EXPIRY_MS);
             wire_put_u64(&writer->out, item.expiry_ms);
         }
-        put_type(writer, item.type);
+        put_type(writer, item.type, item.value);
         rdb_put_string(writer, item.key);
         put_content(writer, keys, item.key, item.type, item.value);
     }

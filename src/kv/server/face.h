@@ -224,6 +224,9 @@ int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST
 bool kv_face_is_partitioned(const struct kv_face *face);
 /* kv_face_gather - on shard 0: refresh what the face knows of the other shards. Suspends. */
 void kv_face_gather(struct kv_face *face);
+/* kv_face_answer_script - INFO, PUBSUB or WAIT, from what this shard knows. Does not suspend. */
+void kv_face_answer_script(struct kv_face *face, const struct kv_arg *argv, uint32_t argc,
+                           struct wire_writer *out);
 /* kv_face_count_command - statistics, at @now_ns. */
 void kv_face_count_command(struct kv_face *face, uint64_t now_ns);
 /* kv_face_commands_per_second - of the last full second. */

@@ -15,6 +15,7 @@ open_worker(void *arg)
     struct kv_face *face =
         kv_face_create(&(struct kv_face_options){.node = given->node,
                                                  .is_member = given->is_member,
+                                                 .redis_mode = given->redis_mode,
                                                  .on_close = given->on_close,
                                                  .owner = given->owner,
                                                  .group_count = given->group_count,

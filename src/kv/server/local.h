@@ -20,6 +20,7 @@
  *   local_command.c   COMMAND ...
  *   local_config.c    CONFIG ...
  *   local_acl.c       ACL ...
+ *   local_monitor.c   MONITOR
  *   local_pubsub.c    SUBSCRIBE UNSUBSCRIBE ... PUBSUB
  *   conn_sync.c       REPLCONF SYNC
  *   local_info.c      INFO
@@ -33,7 +34,7 @@
 
 struct kv_local {
     struct kv_face *face;
-    struct kv_conn *conn;
+    struct kv_conn *conn; /* NULL for a script, and then nothing may suspend */
     struct wire_writer *out;
 };
 
@@ -70,6 +71,7 @@ void kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uin
 void kv_local_pubsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_replconf(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_sentinel(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_monitor(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 
 struct kv_subcommand {
@@ -106,6 +108,9 @@ void kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand);
 /* kv_local_parse_node - "4" or "4=[KEY@]HOST:PORT", if the address is permitted. */
 bool kv_local_parse_node(const struct kv_local *local, const struct kv_arg *arg,
                          struct replica_peer *out_peer, char why[256]);
+
+/* kv_public_argc - how many arguments may be shown. The others may be passwords or tokens. */
+uint32_t kv_public_argc(const struct kv_arg *argv, uint32_t argc);
 
 /* kv_local_mode - "standalone" or "cluster", for HELLO and INFO. */
 const char *kv_local_mode(const struct kv_face *face);

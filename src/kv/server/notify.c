@@ -79,10 +79,23 @@ kv_notify_event(void *owner, char kind, const char *name, uint8_t db, struct kv_
         notify(pubsub, "keyevent", db, event, key);
 }
 
-static uint64_t
-on_publish(void *owner, bool sharded, struct kv_arg channel, const struct kv_arg *message)
+static void
+on_event(void *face, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
-    return kv_pubsub_publish(owner, sharded, channel, message);
+    kv_notify_event(&((struct kv_face *)face)->pubsub, kind, name, db, key);
+}
+
+static uint64_t
+on_publish(void *face, bool sharded, struct kv_arg channel, const struct kv_arg *message)
+{
+    return kv_pubsub_publish(&((struct kv_face *)face)->pubsub, sharded, channel, message);
+}
+
+static bool
+on_question(void *face, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
+{
+    kv_face_answer_script(face, argv, argc, out);
+    return true;
 }
 
 static void
@@ -95,9 +108,9 @@ set_listener(struct kv_face *face, struct keyspace_listener listener)
 void
 kv_notify_attach(struct kv_face *face)
 {
-    set_listener(face, (struct keyspace_listener){.owner = &face->pubsub,
-                                                  .event = kv_notify_event,
-                                                  .publish = on_publish});
+    set_listener(
+        face, (struct keyspace_listener){
+                  .owner = face, .event = on_event, .publish = on_publish, .answer = on_question});
 }
 
 void

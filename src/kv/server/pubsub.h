@@ -34,7 +34,8 @@ struct kv_pubsub {
     uint64_t counts[KV_TOPIC_KINDS]; /* subscriptions */
     uint32_t client_count;           /* connections with any subscription */
     uint64_t outbox_bytes, outbox_bytes_max;
-    uint32_t event_mask; /* notify-keyspace-events (notify.c) */
+    uint32_t event_mask;      /* notify-keyspace-events (notify.c) */
+    struct kv_conn *monitors; /* the first of a list */
     uint64_t delivered_count, overflow_count;
 };
 
@@ -46,6 +47,8 @@ struct kv_subscriber {
     struct skein_waitq wake, sent;
     struct skein_scope scope;
     bool dropped;
+    bool monitors;
+    struct kv_conn *next_monitor;
 };
 
 /* ---- the registry (pubsub.c); nothing suspends ---- */
@@ -78,6 +81,8 @@ int kv_conn_push_open(struct kv_conn *conn) SKEIN_MUST_CHECK;
 void kv_conn_push_close(struct kv_conn *conn);
 /* kv_conn_push - queue a push of @count bulk strings. */
 void kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count);
+/* kv_conn_push_raw - queue a message that is already in the connection's protocol. */
+void kv_conn_push_raw(struct kv_conn *conn, const struct wire_writer *message);
 /* kv_conn_push_head - begin a push, which in RESP2 is an array. */
 void kv_conn_push_head(const struct kv_conn *conn, struct wire_writer *out, size_t count);
 /* kv_conn_push_flush - move the outbox behind the pending replies, so that it precedes the next. */
@@ -87,6 +92,13 @@ int kv_conn_push_pause(struct kv_conn *conn, uint64_t deadline_ns) SKEIN_MUST_CH
 void kv_conn_push_resume(struct kv_conn *conn);
 /* kv_conn_push_wake - no reply is pending any more. */
 void kv_conn_push_wake(struct kv_conn *conn);
+
+/* ---- MONITOR (local_monitor.c) ---- */
+
+/* kv_monitor_feed - show the command that @conn has just parsed to this node's monitors. */
+void kv_monitor_feed(struct kv_conn *conn);
+/* kv_monitor_stop - @conn may be no monitor. */
+void kv_monitor_stop(struct kv_conn *conn);
 
 /* ---- keyspace notifications (notify.c) ---- */
 

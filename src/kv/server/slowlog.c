@@ -61,9 +61,8 @@ put_text(struct wire_writer *out, const char *text)
     kv_reply_bulk(out, text, strlen(text));
 }
 
-/* How many arguments may be shown. The others may be passwords or tokens. */
-static uint32_t
-public_count(const struct subject *subject)
+uint32_t
+kv_public_argc(const struct kv_arg *argv, uint32_t argc)
 {
     static const struct {
         const char *name;
@@ -71,9 +70,9 @@ public_count(const struct subject *subject)
     } sensitive[] = {{"acl", 2},   {"auth", 1},    {"config", 3},
                      {"hello", 1}, {"migrate", 1}, {"skein", 2}};
     for (size_t i = 0; i < BASE_COUNT_OF(sensitive); i++)
-        if (kv_local_is(&subject->argv[0], sensitive[i].name))
+        if (kv_local_is(&argv[0], sensitive[i].name))
             return sensitive[i].count;
-    return kv_command_find(subject->argv[0]) ? subject->argc : 1;
+    return kv_command_find(argv[0]) ? argc : 1;
 }
 
 static void
@@ -120,7 +119,7 @@ put_arguments(struct wire_writer *out, const struct kv_measure *measure,
               const struct subject *subject, uint64_t took_ns)
 {
     uint32_t shown = subject->argc > ARGUMENTS_MAX ? ARGUMENTS_MAX - 1 : subject->argc;
-    uint32_t open_count = public_count(subject);
+    uint32_t open_count = kv_public_argc(subject->argv, subject->argc);
     bool was_replicated = measure->stages.total_ns > 0;
     char text[200];
     kv_reply_array(out,

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/edition.h"
 #include "kv/machine/exec.h"
 
 /* As in Redis, whose values end at 512 MiB. */
@@ -95,12 +96,13 @@ static bool
 parse_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, int64_t total_bits,
             int64_t *out_first, int64_t *out_last)
 {
-    int64_t start, end;
-    if (argc > 5 || argc == 3) {
+    int64_t start, end = -1;
+    if (argc > 5 || (argc == 3 && exec->edition < KV_EDITION_FIELDS)) {
         kv_exec_syntax_error(exec);
         return false;
     }
-    if (!kv_exec_integer_arg(exec, argv[2], &start) || !kv_exec_integer_arg(exec, argv[3], &end))
+    if (!kv_exec_integer_arg(exec, argv[2], &start) ||
+        (argc > 3 && !kv_exec_integer_arg(exec, argv[3], &end)))
         return false;
     *out_first = 1;
     *out_last = 0;

@@ -17,9 +17,13 @@ set_fields(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bool 
     }
     if (!kv_exec_elements_ok(exec, argv, 2, argc) || !kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return -1;
-    for (uint32_t i = 2; i < argc; i += 2)
-        if (!only_new || !kv_map_has(&hash, argv[i]))
-            added += kv_map_put(&hash, argv[i], argv[i + 1]);
+    for (uint32_t i = 2; i < argc; i += 2) {
+        kv_field_reap(&hash, argv[i]);
+        if (only_new && kv_map_has(&hash, argv[i]))
+            continue;
+        kv_field_set_expiry(&hash, argv[i], 0);
+        added += kv_map_put(&hash, argv[i], argv[i + 1]);
+    }
     kv_object_close_with(&hash, 'h', "hset");
     return added;
 }
@@ -83,7 +87,7 @@ measure_field(struct kv_exec *exec, const struct kv_arg *argv, bool length)
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
     bool found = kv_map_find(&cursor, &hash, argv[2], &value);
-    kv_exec_integer(exec, length ? (int64_t)value.count : found);
+    kv_exec_integer(exec, length && found ? (int64_t)value.count : found);
     kv_tree_close(&cursor);
     kv_object_close(&hash);
 }
@@ -110,7 +114,7 @@ KV_EXEC_COMMAND(hdel)
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
     for (uint32_t i = 2; i < argc; i++)
-        removed += kv_map_remove(&hash, argv[i]);
+        removed += kv_field_remove(&hash, argv[i]);
     kv_object_close_with(&hash, 'h', "hdel");
     kv_exec_integer(exec, removed);
 }
@@ -123,9 +127,11 @@ get_all(struct kv_exec *exec, struct kv_arg key, bool fields, bool values)
     struct kv_element element;
     if (!kv_exec_open(exec, &hash, key, KV_HASH))
         return;
-    (fields && values ? kv_exec_map : kv_exec_array)(exec, hash.count);
+    (fields && values ? kv_exec_map : kv_exec_array)(exec, kv_fields_size(&hash));
     kv_elements_open(&cursor, &hash, 0);
     while (kv_exec_replying(exec) && kv_elements_next(&cursor, &element)) {
+        if (kv_field_is_due(&hash, element.name))
+            continue;
         if (fields)
             kv_exec_arg(exec, element.name);
         if (values)
@@ -160,6 +166,7 @@ KV_EXEC_COMMAND(hincrby)
     if (!kv_exec_integer_arg(exec, argv[3], &by) || !kv_exec_elements_ok(exec, argv, 2, 3) ||
         !kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
+    kv_field_reap(&hash, argv[2]);
     bool valid = !kv_map_find(&cursor, &hash, argv[2], &old) || kv_exec_parse_integer(old, &value);
     kv_tree_close(&cursor);
     if (!valid) {
@@ -184,6 +191,7 @@ KV_EXEC_COMMAND(hincrbyfloat)
     if (!kv_exec_add_decimal(exec, NULL, argv[3], NULL, text, &sum) ||
         !kv_exec_elements_ok(exec, argv, 2, 3) || !kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
+    kv_field_reap(&hash, argv[2]);
     bool found = kv_map_find(&cursor, &hash, argv[2], &old);
     bool valid = kv_exec_add_decimal(exec, found ? &old : NULL, argv[3],
                                      "ERR hash value is not a float", text, &sum);

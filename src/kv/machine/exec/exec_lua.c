@@ -137,15 +137,23 @@ is_in_group(const struct kv_script_host *host, const struct kv_command *command,
     return kv_slots_cover(owned, used);
 }
 
-/* A write without keys, such as FLUSHALL, needs rights that the script's user may lack. */
 static bool
-is_callable(const struct kv_command *command)
+asks_the_server(const struct kv_command *command)
+{
+    return strcmp(command->name, "info") == 0 || strcmp(command->name, "pubsub") == 0 ||
+           strcmp(command->name, "wait") == 0;
+}
+
+/* A write without keys, such as FLUSHALL, needs an admin's rights. */
+static bool
+is_callable(const struct kv_script_host *host, const struct kv_command *command)
 {
     if (command->kind == KV_LOCAL)
         return strcmp(command->name, "time") == 0 || strcmp(command->name, "select") == 0 ||
-               strcmp(command->name, "ping") == 0 || strcmp(command->name, "echo") == 0;
+               strcmp(command->name, "ping") == 0 || strcmp(command->name, "echo") == 0 ||
+               asks_the_server(command);
     return !command->script && (command->kind == KV_READ || kv_command_has_keys(command) ||
-                                command->spread == KV_SPREAD_ANYWHERE);
+                                command->spread == KV_SPREAD_ANYWHERE || host->exec->admin);
 }
 
 static const char *
@@ -154,9 +162,11 @@ refusal(const struct kv_script_host *host, const struct kv_command *command,
 {
     if (!command || command->internal)
         return "ERR Unknown Redis command called from script";
+    if (command->edition > kv_script_edition(host->exec->edition, host->exec->group_edition))
+        return KV_REPLY_NOTYET;
     if (!kv_command_arity_ok(command, argc))
         return "ERR Wrong number of args calling Redis command from script";
-    if (!is_callable(command))
+    if (!is_callable(host, command))
         return "ERR This Redis command is not allowed from script";
     if (command->kind == KV_WRITE && host->run.read_only)
         return "ERR Write commands are not allowed from read-only scripts.";
@@ -182,6 +192,10 @@ answer_local(struct kv_script_host *host, const struct kv_command *command,
     } else if (strcmp(command->name, "select") == 0) {
         if (kv_exec_db_arg(&inner, argv[1], &keys->db))
             kv_exec_ok(&inner);
+    } else if (asks_the_server(command)) {
+        const struct keyspace_listener *server = host->scripting->listener;
+        if (!server->answer || !server->answer(server->owner, argv, argc, inner.out))
+            kv_exec_error(&inner, "ERR this node is not serving clients");
     } else if (argc > 1) {
         kv_reply_bulk(inner.out, argv[1].data, argv[1].count);
     } else {
@@ -226,7 +240,7 @@ on_permits(struct kv_lua_run *run, struct kv_arg name)
     const struct kv_command *command = kv_command_find(name);
     if (!command || command->internal)
         return -1;
-    return is_callable(command) && !(command->kind == KV_WRITE && run->read_only);
+    return is_callable(host_of(run), command) && !(command->kind == KV_WRITE && run->read_only);
 }
 
 bool
@@ -327,7 +341,8 @@ kv_exec_cmd_effects(struct kv_exec *exec, const struct kv_arg *argv, uint32_t ar
                                           &count)) == 0) {
         const struct kv_command *command = kv_data_command_find(scripting->argv[0]);
         exec->keys->db = writes.context.db;
-        if (command && !command->script && kv_command_arity_ok(command, count))
+        if (command && !command->script && command->edition <= exec->edition &&
+            kv_command_arity_ok(command, count))
             run_inner(exec, NULL, writes.context.resp3, command, scripting->argv, count);
     }
     if (exec->out)

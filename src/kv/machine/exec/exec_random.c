@@ -64,6 +64,28 @@ reply_random(struct kv_exec *exec, struct kv_object *object, int64_t count, enum
     }
 }
 
+/* Ranks would count the fields that are due, so @hash becomes a copy without them, in the returned
+ * scratch keyspace. That is needed only while very many fields expire at once. */
+static struct keyspace *
+drop_due_fields(struct kv_object *hash)
+{
+    struct keyspace *scratch = kv_keyspace_open_scratch();
+    struct kv_arg key = hash->key;
+    struct kv_object copy;
+    struct tree_cursor cursor;
+    struct kv_element element;
+    kv_object_create(&copy, scratch, key, KV_HASH);
+    kv_elements_open(&cursor, hash, 0);
+    while (kv_elements_next(&cursor, &element))
+        if (!kv_field_is_due(hash, element.name))
+            (void)kv_map_put(&copy, element.name, element.value);
+    kv_tree_close(&cursor);
+    kv_object_close(&copy);
+    kv_object_close(hash);
+    (void)kv_object_open(hash, scratch, key, KV_HASH);
+    return scratch;
+}
+
 /* key [count [option]] */
 static void
 random_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, enum kv_type type,
@@ -87,6 +109,7 @@ random_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, 
     }
     if (!kv_exec_open(exec, &object, argv[1], type))
         return;
+    struct keyspace *scratch = kv_fields_any_due(&object) ? drop_due_fields(&object) : NULL;
     enum kv_shape shape = kv_exec_pairs_shape(exec, argc == 4);
     uint64_t size = kv_object_size(&object), wanted = (uint64_t)(count < 0 ? -count : count);
     if (argc > 2)
@@ -96,6 +119,8 @@ random_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, 
         kv_exec_null(exec);
     reply_random(exec, &object, count, shape);
     kv_object_close(&object);
+    if (scratch)
+        kv_keyspace_close_scratch(scratch, exec->keys);
 }
 
 KV_EXEC_COMMAND(srandmember)

@@ -142,6 +142,8 @@ struct scan {
     int64_t count;
     struct kv_arg pattern;     /* data NULL: every key */
     const struct kv_arg *type; /* NULL: any */
+    const char *bare_option;   /* that leaves out values or scores; NULL: there is none */
+    bool is_bare;
 };
 
 static bool
@@ -179,6 +181,9 @@ parse_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint3
             scan->pattern = argv[i + 1];
             if (!pattern_ok(exec, scan->pattern))
                 return false;
+        } else if (scan->bare_option && kv_exec_is(argv[i], scan->bare_option)) {
+            scan->is_bare = true;
+            i--; /* it has no value */
         } else if (has_value && first == 2 && kv_exec_is(argv[i], "type")) {
             scan->type = &argv[i + 1];
         } else {
@@ -270,7 +275,7 @@ add_element(void *owner, const struct kv_element *element)
     if (walk->type == KV_ZSET)
         value = (struct kv_arg){(const uint8_t *)text, kv_exec_format_double(element->score, text)};
     if (!found_add(&walk->found, element->name) ||
-        (walk->type != KV_SET && !found_add(&walk->found, value)))
+        (walk->type != KV_SET && !walk->scan.is_bare && !found_add(&walk->found, value)))
         walk->exec->too_large = true;
 }
 
@@ -279,6 +284,8 @@ scan_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, en
 {
     struct element_scan walk = {exec, {.count = SCAN_COUNT}, found_begin(exec), type};
     struct kv_object object;
+    if (exec->edition >= KV_EDITION_FIELDS && type != KV_SET)
+        walk.scan.bare_option = type == KV_HASH ? "novalues" : "noscores";
     if (!parse_cursor(exec, argv[2], &walk.scan.cursor) ||
         !kv_exec_open(exec, &object, argv[1], type))
         return;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* XREAD and XREADGROUP. */
+#include "kv/edition.h"
 #include "kv/machine/exec/exec_stream.h"
 
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
@@ -94,9 +95,15 @@ check_stream(struct kv_exec *exec, const struct read *read, uint32_t i, struct s
             ? !kv_exec_open_group(exec, &stream, read->keys[i], *read->group, NOGROUP_HINT, &group)
             : !kv_exec_open_stream(exec, &stream, read->keys[i]))
         return false;
+    bool wants_last =
+        !read->group && exec->edition >= KV_EDITION_FIELDS && kv_exec_is(read->ids[i], "+");
     *out_after = stream.last_id;
+    if (wants_last && stream.length > 0) {
+        *out_after = kv_stream_end_id(&stream, true);
+        (void)kv_stream_id_step(out_after, false);
+    }
     kv_stream_close(&stream, NULL);
-    if (kv_exec_is(read->ids[i], read->group ? ">" : "$"))
+    if (wants_last || kv_exec_is(read->ids[i], read->group ? ">" : "$"))
         return true;
     if (!kv_exec_is(read->ids[i], read->group ? "$" : ">"))
         return kv_exec_id_arg(exec, read->ids[i], out_after);

@@ -367,7 +367,6 @@ test_bits(void **state)
         {"strlen b", ":2"},
         {"set b foobar ex 10", "+OK"},
         {"bitcount b", ":26"},
-        {"bitcount b 0", SYNTAX},
         {"bitcount b 0 0", ":4"},
         {"bitcount b 1 1 byte", ":6"},
         {"bitcount b 5 30 BIT", ":17"},

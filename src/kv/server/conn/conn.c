@@ -124,8 +124,7 @@ kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
             break;
     if (edition <= kv_face_edition(conn->face))
         return false;
-    kv_reply_error(conn_buffer_out(conn),
-                   "NOTYET not every node of the cluster runs a version that knows this command");
+    kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
     return true;
 }
 
@@ -242,6 +241,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
                         command->kind != KV_LOCAL;
     bool permitted = unrestricted || kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
+    if (arity_ok && conn->face->pubsub.monitors && !strstr(command->flags, "admin"))
+        kv_monitor_feed(conn);
     if (arity_ok)
         command = kv_conn_script(conn, command);
     count_command(conn, command);

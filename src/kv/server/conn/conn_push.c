@@ -91,6 +91,7 @@ kv_conn_push_close(struct kv_conn *conn)
     if (!subscriber)
         return;
     kv_pubsub_remove_all(conn);
+    kv_monitor_stop(conn);
     skein_scope_cancel(&subscriber->scope);
     skein_scope_join(&subscriber->scope);
     conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
@@ -108,16 +109,15 @@ kv_conn_push_head(const struct kv_conn *conn, struct wire_writer *out, size_t co
         out->data[at] = '>';
 }
 
-void
-kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count)
+/* False if the subscriber is, or has now been, dropped for lack of room for about @bytes. */
+static bool
+admit(struct kv_conn *conn, size_t bytes)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
     struct kv_pubsub *pubsub = &conn->face->pubsub;
-    struct wire_writer *outbox = &subscriber->outbox;
-    size_t before = outbox->count, behind = before + subscriber->sending_bytes;
-    size_t bytes = parts[count - 1].count;
+    size_t behind = subscriber->outbox.count + subscriber->sending_bytes;
     if (subscriber->dropped)
-        return;
+        return false;
     if ((behind > 0 && behind + bytes > pubsub->outbox_bytes_max) ||
         (behind + bytes > BEHIND_BYTES_MIN &&
          pubsub->outbox_bytes > KV_PUBSUB_ALL_OUTBOX_BYTES_MAX)) {
@@ -126,15 +126,41 @@ kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count)
                 "client=%s unsent_bytes=%zu", net_addr_format(&conn->peer, addr), behind);
         pubsub->overflow_count++;
         drop(conn);
-        return;
     }
+    return !subscriber->dropped;
+}
+
+/* The outbox had @before bytes. */
+static void
+note_queued(struct kv_conn *conn, size_t before)
+{
+    conn->face->pubsub.outbox_bytes += conn->subscriber->outbox.count - before;
+    conn->face->pubsub.delivered_count++;
+    if (before == 0)
+        skein_wake_one(&conn->subscriber->wake);
+}
+
+void
+kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count)
+{
+    struct wire_writer *outbox = &conn->subscriber->outbox;
+    size_t before = outbox->count;
+    if (!admit(conn, parts[count - 1].count))
+        return;
     kv_conn_push_head(conn, outbox, count);
     for (size_t i = 0; i < count; i++)
         kv_reply_bulk(outbox, parts[i].data, parts[i].count);
-    pubsub->outbox_bytes += outbox->count - before;
-    pubsub->delivered_count++;
-    if (before == 0)
-        skein_wake_one(&subscriber->wake);
+    note_queued(conn, before);
+}
+
+void
+kv_conn_push_raw(struct kv_conn *conn, const struct wire_writer *message)
+{
+    size_t before = conn->subscriber->outbox.count;
+    if (!admit(conn, message->count))
+        return;
+    wire_put_raw(&conn->subscriber->outbox, message->data, message->count);
+    note_queued(conn, before);
 }
 
 void

@@ -20,10 +20,11 @@ struct filter {
 static char
 flag_of(const struct kv_conn *conn)
 {
-    return kv_conn_is_blocked(conn)      ? 'b'
-           : conn->multi.open            ? 'x'
-           : kv_conn_subscriptions(conn) ? 'P'
-                                         : 'N';
+    return kv_conn_is_blocked(conn)                         ? 'b'
+           : conn->subscriber && conn->subscriber->monitors ? 'O'
+           : conn->multi.open                               ? 'x'
+           : kv_conn_subscriptions(conn)                    ? 'P'
+                                                            : 'N';
 }
 
 static const struct skein_addr *

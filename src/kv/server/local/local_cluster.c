@@ -268,13 +268,17 @@ kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     kv_reply_simple(local->out, "OK");
 }
 
-/* Of the partition that has the fewest. */
+/* Of the partition that has the fewest. A script cannot wait for a survey, and is told the root's.
+ */
 static uint32_t
-voter_count(const struct kv_face *face)
+voter_count(const struct kv_local *local)
 {
+    const struct kv_face *face = local->face;
     struct partition_survey survey;
     struct replica_status status;
-    if (!kv_local_is_partitioned(face)) {
+    if (!local->conn && !face->options.replica)
+        return 0;
+    if (!local->conn || !kv_local_is_partitioned(face)) {
         replica_status(face->options.replica, &status);
         return raft_config_count(&status.raft.config, RAFT_VOTER);
     }
@@ -309,5 +313,5 @@ kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR timeout is negative");
         return;
     }
-    kv_reply_integer(local->out, voter_count(local->face) / 2);
+    kv_reply_integer(local->out, voter_count(local) / 2);
 }

@@ -37,6 +37,7 @@ struct view {
     struct kv_process process;
     struct kv_command_stats *commands; /* since CONFIG RESETSTAT */
     uint32_t led_count;
+    bool for_script;
     bool plain; /* no section was named */
     uint64_t now_ns;
 };
@@ -517,8 +518,10 @@ static void
 look(struct view *view)
 {
     struct replica_status status;
-    kv_face_gather(view->face);
-    partition_survey(view->face->partitions, 0, &view->survey);
+    if (!view->for_script) {
+        kv_face_gather(view->face);
+        partition_survey(view->face->partitions, 0, &view->survey);
+    }
     view->status.node = view->survey.node;
     view->status.phase = REPLICA_RUNNING;
     if (view->survey.epoch == 0)
@@ -551,11 +554,15 @@ look(struct view *view)
 void
 kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct view view = {.face = local->face, .plain = argc == 1, .now_ns = skein_now_ns()};
+    struct view view = {.face = local->face,
+                        .plain = argc == 1,
+                        .for_script = !local->conn,
+                        .now_ns = skein_now_ns()};
     struct wire_writer text = {0};
     look(&view);
     for (size_t i = 0; i < BASE_COUNT_OF(sections); i++) {
-        if (!section_wanted(&sections[i], argv + 1, argc - 1))
+        if (!section_wanted(&sections[i], argv + 1, argc - 1) ||
+            (view.for_script && sections[i].put == info_skein))
             continue;
         kv_local_printf(&text, "%s# %s\r\n", text.count ? "\r\n" : "", sections[i].title);
         sections[i].put(&text, &view);

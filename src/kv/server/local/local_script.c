@@ -49,12 +49,20 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_con
         kv_batch_add_in(batch, context, publish.argv, BASE_COUNT_OF(publish.argv));
         return;
     }
-    if (command->revised && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
+    context.admin = command->script && conn->user.rights == KV_RIGHTS_ADMIN;
+    if ((command->revised || context.admin) && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
         kv_batch_require(batch, KV_EDITION_FIELDS);
     /* Until every node has real Lua, a script runs in the frozen interpreter. */
     if (command->script && kv_face_edition(conn->face) >= KV_EDITION_TYPES)
         kv_batch_require(batch, KV_EDITION_TYPES);
     kv_batch_add_in(batch, context, argv, argc);
+}
+
+void
+kv_face_answer_script(struct kv_face *face, const struct kv_arg *argv, uint32_t argc,
+                      struct wire_writer *out)
+{
+    kv_command_find(argv[0])->local(&(struct kv_local){.face = face, .out = out}, argv, argc);
 }
 
 void

@@ -122,6 +122,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     kv_pubsub_remove_all(conn);
+    kv_monitor_stop(conn);
     conn_buffer_set_replies(conn, KV_REPLIES_ON);
     conn_buffer_speak(conn, false);
     kv_conn_log_out(conn);
@@ -216,7 +217,7 @@ kv_local_set(struct kv_local *local, uint64_t count)
 void
 kv_local_text(struct kv_local *local, const struct wire_writer *text)
 {
-    if (!local->conn->resp3) {
+    if (!local->conn || !local->conn->resp3) {
         kv_reply_bulk(local->out, text->data, text->count);
         return;
     }

@@ -76,7 +76,7 @@ hello(void **state)
 }
 
 #define HELLO_OF(HEAD, PROTO)                                                                      \
-    HEAD "$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.2.0\r\n$5\r\nproto\r\n:" PROTO   \
+    HEAD "$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:" PROTO   \
          "\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n" \
          "$7\r\nmodules\r\n*0\r\n"
 

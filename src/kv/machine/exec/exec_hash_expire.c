@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* HEXPIRE, HTTL, HPERSIST and their relatives (kv/machine/fields.h). */
+#include "kv/machine/collection.h"
+
+/* What is replied for a field. */
+enum { NO_FIELD = -2, NO_EXPIRY = -1, UNCHANGED = 0, CHANGED = 1, DELETED = 2 };
+enum condition { ALWAYS, NX, XX, GT, LT };
+
+/* FIELDS count field ..., from argument @at to the end. */
+static bool
+fields_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t at,
+          const char *not_positive)
+{
+    int64_t count;
+    if (at + 1 >= argc || !kv_exec_is(argv[at], "fields")) {
+        kv_exec_error(exec,
+                      "ERR Mandatory argument FIELDS is missing or not at the right position");
+        return false;
+    }
+    if (!kv_exec_range_arg(exec, argv[at + 1], 1, INT64_MAX, not_positive, &count))
+        return false;
+    if (count == argc - at - 2)
+        return true;
+    kv_exec_error(exec, "ERR The `numfields` parameter must match the number of arguments");
+    return false;
+}
+
+static bool
+parse_when(struct kv_exec *exec, struct kv_arg arg, int64_t unit_ms, bool is_absolute,
+           uint64_t *out_ms)
+{
+    int64_t amount, base_ms = is_absolute ? 0 : (int64_t)exec->keys->time_ms;
+    if (!kv_exec_integer_arg(exec, arg, &amount))
+        return false;
+    if (amount < 0) {
+        kv_exec_error(exec, "ERR invalid expire time, must be >= 0");
+        return false;
+    }
+    if (amount > (KV_FIELD_EXPIRY_MS_MAX - base_ms) / unit_ms) {
+        kv_exec_invalid_expire(exec);
+        return false;
+    }
+    *out_ms = (uint64_t)(amount * unit_ms + base_ms);
+    return true;
+}
+
+/* No expiry counts as one that never comes. */
+static bool
+holds(enum condition condition, uint64_t current_ms, uint64_t wanted_ms)
+{
+    switch (condition) {
+    case NX:
+        return current_ms == 0;
+    case XX:
+        return current_ms != 0;
+    case GT:
+        return current_ms != 0 && wanted_ms > current_ms;
+    case LT:
+        return current_ms == 0 || wanted_ms < current_ms;
+    case ALWAYS:
+        break;
+    }
+    return true;
+}
+
+static int
+expire_field(struct kv_object *hash, struct kv_arg name, enum condition condition, uint64_t when_ms)
+{
+    if (!kv_map_has(hash, name))
+        return NO_FIELD;
+    if (!holds(condition, kv_field_expiry(hash, name), when_ms))
+        return UNCHANGED;
+    if (when_ms > hash->keys->time_ms) {
+        kv_field_set_expiry(hash, name, when_ms);
+        return CHANGED;
+    }
+    (void)kv_field_remove(hash, name);
+    return DELETED;
+}
+
+static void
+expire(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, int64_t unit_ms,
+       bool is_absolute)
+{
+    static const char *const names[] = {[NX] = "nx", [XX] = "xx", [GT] = "gt", [LT] = "lt"};
+    enum condition condition = ALWAYS;
+    struct kv_object hash;
+    uint64_t when_ms = 0;
+    for (enum condition one = NX; one <= LT; one++)
+        condition = kv_exec_is(argv[3], names[one]) ? one : condition;
+    uint32_t at = condition == ALWAYS ? 3 : 4;
+    if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
+        return;
+    if (parse_when(exec, argv[2], unit_ms, is_absolute, &when_ms) &&
+        fields_ok(exec, argv, argc, at, "ERR Parameter `numFields` should be greater than 0")) {
+        kv_exec_array(exec, argc - at - 2);
+        for (uint32_t i = at + 2; i < argc; i++)
+            kv_exec_integer(exec, expire_field(&hash, argv[i], condition, when_ms));
+    }
+    kv_object_close_with(&hash, 'h', when_ms > exec->keys->time_ms ? "hexpire" : "hdel");
+}
+
+KV_EXEC_COMMAND(hexpire)
+{
+    expire(exec, argv, argc, 1000, false);
+}
+
+KV_EXEC_COMMAND(hpexpire)
+{
+    expire(exec, argv, argc, 1, false);
+}
+
+KV_EXEC_COMMAND(hexpireat)
+{
+    expire(exec, argv, argc, 1000, true);
+}
+
+KV_EXEC_COMMAND(hpexpireat)
+{
+    expire(exec, argv, argc, 1, true);
+}
+
+/* Replies each field's expiry from @base_ms on, rounded up. A write removes it instead. */
+static void
+visit_fields(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint64_t base_ms,
+             uint64_t unit_ms)
+{
+    struct kv_object hash;
+    if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
+        return;
+    bool valid = fields_ok(exec, argv, argc, 2, "ERR Number of fields must be a positive integer");
+    if (valid)
+        kv_exec_array(exec, argc - 4);
+    for (uint32_t i = 4; i < argc && valid; i++) {
+        bool exists = kv_map_has(&hash, argv[i]);
+        uint64_t expiry_ms = exists ? kv_field_expiry(&hash, argv[i]) : 0;
+        uint64_t left_ms = expiry_ms > base_ms ? expiry_ms - base_ms : 0;
+        if (!expiry_ms) {
+            kv_exec_integer(exec, exists ? NO_EXPIRY : NO_FIELD);
+        } else if (exec->command->kind == KV_WRITE) {
+            kv_field_set_expiry(&hash, argv[i], 0);
+            kv_exec_integer(exec, CHANGED);
+        } else {
+            kv_exec_integer(exec, (int64_t)((left_ms + unit_ms - 1) / unit_ms));
+        }
+    }
+    kv_object_close_with(&hash, 'h', "hpersist");
+}
+
+KV_EXEC_COMMAND(httl)
+{
+    visit_fields(exec, argv, argc, kv_keyspace_now_ms(exec->keys), 1000);
+}
+
+KV_EXEC_COMMAND(hpttl)
+{
+    visit_fields(exec, argv, argc, kv_keyspace_now_ms(exec->keys), 1);
+}
+
+KV_EXEC_COMMAND(hexpiretime)
+{
+    visit_fields(exec, argv, argc, 0, 1000);
+}
+
+KV_EXEC_COMMAND(hpexpiretime)
+{
+    visit_fields(exec, argv, argc, 0, 1);
+}
+
+KV_EXEC_COMMAND(hpersist)
+{
+    visit_fields(exec, argv, argc, 0, 1);
+}
