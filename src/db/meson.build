@@ -13,7 +13,7 @@ db_drivers = []
 foreach name, driver : {
     'postgres': ['libpq', '>=14', ['connect.c', 'driver.c', 'hosts.c', 'values.c']],
     'mysql': ['libmariadb', '>=3.1',
-      ['connect.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
+      ['connect.c', 'delimiter.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3', '>=3.37', ['driver.c']],
   }
   client = dependency(driver[0], version: driver[1], required: get_option(name))

@@ -170,6 +170,38 @@ migration_without_transaction(void)
     disconnect_db(db);
 }
 
+static void
+migration_from_a_dump(void)
+{
+    static const char *const dumps[] = {
+        [SKEIN_DB_POSTGRES] = "--\n-- dump\n--\n\n\\restrict a1B\n\nINSERT INTO t VALUES (1, "
+                              "length('\n\\restrict x'));\n\\unrestrict a1B\n",
+        [SKEIN_DB_MYSQL] =
+            "/*!40101 SET NAMES utf8mb4 */;\nCREATE TABLE d (i INT,\ndelimiter INT);\n"
+            "-- DELIMITER !\ndelimiter $$\nDROP PROCEDURE IF EXISTS p$$ $$\n"
+            "CREATE PROCEDURE p() BEGIN IF 0 THEN DO 1; ROLLBACK; END IF; /* $$ */ -- it's $$\n"
+            "INSERT INTO t VALUES (1, length('$$;')); END$$\nDELIMITER ;;\n"
+            "/*!50003 CREATE*/ /*!50003 PROCEDURE q() BEGIN CALL p(); UPDATE t SET n = n * 4; END "
+            "*/;;\nDELIMITER ;\nCALL q(); DROP PROCEDURE p; DROP PROCEDURE q; DROP TABLE d"};
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    struct skein_db *db = start_over("dump");
+    put_file("1_dump.sql", dumps[kind]);
+    EQUAL(skein_db_migrate(db, directory, patient()), 1);
+    EQUAL(number(db, "SELECT n FROM t"), 12);
+    EQUAL(migrate_at(url), 0);
+    if (kind == SKEIN_DB_POSTGRES) {
+        refused(db, "2_psql.sql", "DELETE FROM t;\n\\connect other\n", -SKEIN_EINVALID,
+                "line 2: \\connect is");
+        refused(db, "2_copy.sql", "COPY t FROM stdin;\n2\t0\n\\.\n", -SKEIN_EINVALID, "--inserts");
+    } else {
+        refused(db, "2_bad.sql", "DELIMITER //\nDO nothing()//\nDELETE FROM t//", -SKEIN_EREFUSED,
+                "nothing");
+    }
+    EQUAL(number(db, "SELECT n FROM t"), 12);
+    disconnect_db(db);
+}
+
 #define REBUILD                                                                                  \
     "CREATE TABLE new (id INTEGER PRIMARY KEY, name TEXT); INSERT INTO new (id) SELECT id FROM " \
     "users; DROP TABLE users; ALTER TABLE new RENAME TO users;"
@@ -249,6 +281,7 @@ test_migrations(void)
         CASE(migrations),
         CASE(migration_changes_its_session),
         CASE(migration_without_transaction),
+        CASE(migration_from_a_dump),
         CASE(migration_rebuilds_a_table),
         CASE(migration_moves_the_search_path),
         CASE(migration_in_a_narrow_pool),

@@ -256,6 +256,87 @@ transactions(void)
 }
 
 static void
+session_changes(void)
+{
+    struct skein_db *db = fresh_table();
+    for (int i = 0; kind == SKEIN_DB_POSTGRES && i < 4; i++) {
+        const char *sql = i < 2 ? "DISCARD ALL" : "DEALLOCATE ALL";
+        EQUAL(number(db, "SELECT 1"), 1);
+        OK(i % 2 ? skein_db_script(db, sql, patient())
+                 : skein_db_exec(db, sql, NULL, 0, patient()));
+        OK(skein_db_begin(db, 0, patient()));
+        EQUAL(number(db, "SELECT 1"), 1);
+        OK(skein_db_commit(db, patient()));
+    }
+    if (kind == SKEIN_DB_MYSQL) {
+        run_sql(db, "CREATE TABLE engines (i INT)");
+        EQUAL(number(db, "SELECT count(*) > 0 FROM engines"), 0);
+        run_sql(db, "/*!40101 DO 1 */; USE information_schema; DO 1");
+        EQUAL(number(db, "SELECT count(*) > 0 FROM engines"), 1);
+        OK(skein_db_exec(db, "USE app", NULL, 0, patient()));
+        EQUAL(number(db, "SELECT count(*) > 0 FROM engines"), 0);
+        EQUAL(number(db, "SELECT length(1 || 2)"), 1);
+        run_sql(db, "DROP TABLE engines; SET sql_mode = 'PIPES_AS_CONCAT'");
+        EQUAL(number(db, "SELECT length(1 || 2)"), 2);
+    }
+    if (kind == SKEIN_DB_SQLITE) {
+        run_sql(db, "CREATE TABLE child (id REFERENCES t); INSERT INTO t VALUES (1, 0)");
+        EQUAL(skein_db_exec(db, "DROP TABLE t", NULL, 0, patient()), 0);
+        run_sql(db, "DROP TABLE child");
+    }
+    disconnect_db(db);
+}
+
+static void
+bit_columns(void)
+{
+    static const char *const forms[] = {"b", "max(b)", "coalesce(b)", "(SELECT b FROM bits)",
+                                        "max(b) OVER ()"};
+    struct skein_db_row row;
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = connect_db();
+    run_sql(db, "CREATE TABLE bits (flag BIT, digit BIT(8), b BIT(16), wide BIT(64));"
+                "INSERT INTO bits VALUES (1, 49, 258, ~0)");
+    for (size_t i = 0; i < BASE_COUNT_OF(forms); i++)
+        EQUAL(number(db, text("SELECT %s FROM bits", forms[i])), 258);
+    EQUAL(number(db, "SELECT max(flag) FROM bits"), 1);
+    EQUAL(skein_db_get(db, "SELECT flag, digit, wide FROM bits", NULL, 0, &row, patient()), 1);
+    MUST(row.values[0].integer == 1 && row.values[0].data[0] == 1 && row.values[1].integer == 49);
+    MUST(strcmp(row.values[2].data, "18446744073709551615") == 0);
+    disconnect_db(db);
+}
+
+static void
+oversized_packets(void)
+{
+    struct skein_db_row row;
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = connect_db();
+    size_t limit = (size_t)number(db, "SELECT @@max_allowed_packet"), taken = 0;
+    char *big = malloc(4 * limit + 1);
+    MUST(big);
+    memset(big, '1', 4 * limit);
+    memcpy(big, "SELECT ", 7);
+    big[4 * limit] = 0;
+    EQUAL(skein_db_script(db, big, patient()), -SKEIN_EREFUSED);
+    EQUAL(skein_db_prepare(db, big, patient()), -SKEIN_EREFUSED);
+    OK(skein_db_begin(db, 0, patient()));
+    EQUAL(skein_db_exec(db, "DO $1", PARAMS(skein_db_text(big)), patient()), -SKEIN_EREFUSED);
+    MUST(!skein_db_last_error(db)->retry_safe && strstr(skein_db_last_error(db)->text, "max_all"));
+    skein_db_rollback(db);
+    /* The largest value that the driver sends is one that the server takes. */
+    for (size_t bytes = limit; !taken && bytes > limit - 32; bytes--)
+        if (skein_db_get(db, "SELECT length($1)", PARAMS(skein_db_blob(big, bytes)), &row,
+                         patient()) == 1)
+            taken = bytes;
+    MUST(taken > 0 && row.values[0].integer == (int64_t)taken);
+    free(big);
+    disconnect_db(db);
+}
+
+static void
 add_row(void *arg, size_t step, const struct skein_db_row *row)
 {
     *(int64_t *)arg += row->values[0].integer * (int64_t)step;
@@ -297,8 +378,11 @@ void
 test_statements(void)
 {
     static const struct test_case cases[] = {
-        CASE(million_rows),    CASE(urls),         CASE(values),  CASE(placeholders),
-        CASE(statement_cache), CASE(transactions), CASE(batches),
+        CASE(million_rows),    CASE(urls),
+        CASE(values),          CASE(placeholders),
+        CASE(statement_cache), CASE(transactions),
+        CASE(batches),         CASE(session_changes),
+        CASE(bit_columns),     CASE(oversized_packets),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Statements on MySQL and MariaDB, through libmariadb's non-blocking calls. */
 #include <errmsg.h>
+#include <mysqld_error.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "core/backend/quiet.h"
@@ -63,6 +65,20 @@ fail_statement(struct mariadb *my, MYSQL_STMT *stmt)
                          mysql_stmt_error(stmt));
 }
 
+/* The server would hang up in mid-packet, which looks like a failure that is worth a retry. */
+static int
+check_packet(struct mariadb *my, size_t bytes)
+{
+    char text[160];
+    if (my->packet_bytes_max <= 0 || bytes < (uint64_t)my->packet_bytes_max)
+        return 0;
+    snprintf(text, sizeof(text),
+             "the statement takes %zu bytes, but must stay below the server's max_allowed_packet "
+             "of %lld; send less, or raise that setting",
+             bytes, (long long)my->packet_bytes_max);
+    return db_fail_server(&my->base, -SKEIN_EREFUSED, "08S01", ER_NET_PACKET_TOO_LARGE, text);
+}
+
 static unsigned
 server_status(struct mariadb *my)
 {
@@ -105,7 +121,9 @@ read_rows(struct mariadb *my, db_mysql_row_fn *on_row, void *arg)
 int
 db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn *on_row, void *arg)
 {
-    int failed;
+    int failed = check_packet(my, 1 + bytes);
+    if (failed)
+        return failed;
     CALL(my, mysql_real_query, &failed, my->conn, sql, bytes);
     while (!failed) {
         int rc = mysql_field_count(my->conn) ? read_rows(my, on_row, arg) : 0;
@@ -140,10 +158,22 @@ hides_interruption(struct skein_db *db, const char *sql)
     return db->interruption && db_text_begins(db, sql, "DO");
 }
 
+/* A prepared statement stays with the database, sql_mode and character set that it was parsed in.
+ */
+static void
+note_session_change(struct skein_db *db, const char *sql)
+{
+    if (db_text_begins(db, sql, "USE") ||
+        (db_text_begins(db, sql, "SET") &&
+         db_text_has(db, sql, "SQL_MODE NAMES CHARSET CHARACTER COLLATION_CONNECTION") &&
+         !db_text_has(db, sql, "STATEMENT")))
+        db_outdate_statements(db);
+}
+
 /* After KILL QUERY the server may go on with the next statement of a text, so the statements are
  * sent one by one where their ends are certain. */
 static int
-script(struct skein_db *db, const char *sql)
+run_statements(struct skein_db *db, const char *sql)
 {
     struct mariadb *my = mariadb_of(db);
     my->write = NULL;
@@ -154,6 +184,8 @@ script(struct skein_db *db, const char *sql)
         my->in_script = *rest && !ends_at_semicolon(db, sql, end);
         if (my->in_script)
             rest = end = sql + strlen(sql);
+        for (const char *at = sql; at < end; at = db_text_end(db, at))
+            note_session_change(db, at);
         int rc = db_mysql_run(my, sql, (size_t)(end - sql), NULL, NULL);
         my->in_script = false;
         if (rc < 0 || (!*rest && !hides_interruption(db, sql)))
@@ -163,6 +195,22 @@ script(struct skein_db *db, const char *sql)
             return rc;
         sql = rest;
     }
+}
+
+/* Sends the parts of a text between its DELIMITER lines and the delimiters that they set. */
+static int
+script(struct skein_db *db, const char *sql)
+{
+    struct mariadb_parts parts = {.rest = sql};
+    if (!strcasestr(sql, "DELIMITER"))
+        return run_statements(db, sql);
+    int rc = 0;
+    for (char *part; rc == 0 && (part = db_mysql_next_part(db, &parts)); mem_free(part)) {
+        rc = db->interruption ? db->interruption : db_due(db);
+        if (rc == 0)
+            rc = run_statements(db, part);
+    }
+    return rc;
 }
 
 static int
@@ -177,9 +225,12 @@ prepare(struct skein_db *db, struct db_statement *base)
     char *sql = db_mysql_rewrite(db, statement);
     if (!sql)
         return db_fail(db, -SKEIN_EINVALID, "the statement has both $N and ? as parameters");
-    int failed;
-    CALL(my, mysql_stmt_prepare, &failed, statement->stmt, sql, strlen(sql));
+    int failed = 0, rc = check_packet(my, 1 + strlen(sql));
+    if (rc == 0)
+        CALL(my, mysql_stmt_prepare, &failed, statement->stmt, sql, strlen(sql));
     mem_free(sql);
+    if (rc < 0)
+        return rc;
     if (failed)
         return fail_statement(my, statement->stmt);
     if (mysql_stmt_param_count(statement->stmt) != statement->mark_count)
@@ -207,6 +258,10 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
 {
     struct mariadb *my = mariadb_of(db);
     MYSQL_STMT *stmt = statement_of(base)->stmt;
+    int rc = check_packet(my, db_mysql_execute_bytes(statement_of(base), params));
+    if (rc < 0)
+        return rc;
+    note_session_change(db, base->sql);
     MYSQL_BIND *binds = db_mysql_bind_params(statement_of(base), params);
     bool is_select = db_text_begins(db, base->sql, "SELECT WITH");
     my->write = is_select ? NULL : base;

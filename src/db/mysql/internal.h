@@ -17,6 +17,7 @@ struct mariadb_column {
     unsigned long capacity, bytes;
     my_bool is_null;
     bool is_unsigned;
+    bool is_bits, is_computed; /* of type BIT; from an expression instead of a table */
 };
 
 #define MARIADB_IDENTITY_BYTES 400
@@ -30,8 +31,9 @@ struct mariadb {
     bool kills;        /* it is the sender of a KILL, and tries only host_index */
     /* What tells this run of the server from all others; "": it would not say. */
     char identity[MARIADB_IDENTITY_BYTES];
-    const char *refusal; /* why our own check refused the server's certificate; static */
-    bool in_script;      /* the server is running a text that may hold several statements */
+    int64_t packet_bytes_max; /* the session's max_allowed_packet; 0: unknown */
+    const char *refusal;      /* why our own check refused the server's certificate; static */
+    bool in_script;           /* the server is running a text that may hold several statements */
     const struct db_statement *write; /* the latest statement, unless it only reads; or NULL */
     /* The columns of the running statement. */
     MYSQL_BIND *binds;
@@ -71,11 +73,20 @@ int db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row
 void db_mysql_disconnect(struct mariadb *my);
 
 /* server.c */
-/* db_mysql_identify - set `identity`, and learn whether the server refuses writes. */
+/* db_mysql_identify - set `identity` and `packet_bytes_max`, and learn if writes are refused. */
 int db_mysql_identify(struct mariadb *my, bool *out_read_only) SKEIN_MUST_CHECK;
 int db_mysql_cancel(struct skein_db *db);
 bool db_mysql_commits_wait(struct skein_db *db);
 bool db_mysql_keeps_changes(struct skein_db *db);
+
+/* delimiter.c */
+struct mariadb_parts {
+    const char *rest;       /* of the script */
+    const char *delimiter;  /* within the script */
+    size_t delimiter_bytes; /* 0: the semicolon */
+};
+/* db_mysql_next_part - **Returns** the next text for the server, for mem_free; NULL at the end. */
+char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 
 /* placeholders.c */
 /*
@@ -89,6 +100,9 @@ char *db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement)
 /* db_mysql_bind_params - **Returns** an array for mem_free, which borrows from @params. */
 MYSQL_BIND *db_mysql_bind_params(const struct mariadb_statement *statement,
                                  const struct skein_db_value *params);
+/* db_mysql_execute_bytes - the size of the packet that executes @statement with @params. */
+size_t db_mysql_execute_bytes(const struct mariadb_statement *statement,
+                              const struct skein_db_value *params);
 /* db_mysql_bind_columns - give the executed @stmt buffers for its rows. **Returns** success. */
 bool db_mysql_bind_columns(struct mariadb *my, MYSQL_STMT *stmt) SKEIN_MUST_CHECK;
 /* db_mysql_decode - put the fetched row into the connection's values. **Returns** success. */

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "db/mysql/internal.h"
+#include "db/number.h"
 
 /* A balancer may lead the sender of a KILL to each of the other servers first. */
 #define KILL_ATTEMPT_COUNT 16
@@ -21,7 +22,7 @@ is_on(const char *value)
 }
 
 struct description {
-    char *identity;
+    struct mariadb *my;
     bool *read_only;
 };
 
@@ -29,10 +30,12 @@ static void
 take_description(void *arg, MYSQL_ROW row, unsigned count)
 {
     const struct description *description = arg;
-    if (count < 2 || !row[0])
+    if (count < 3 || !row[0])
         return;
-    snprintf(description->identity, MARIADB_IDENTITY_BYTES, "%s", row[0]);
+    snprintf(description->my->identity, MARIADB_IDENTITY_BYTES, "%s", row[0]);
     *description->read_only = is_on(row[1]);
+    if (row[2])
+        (void)db_parse_int(row[2], strlen(row[2]), &description->my->packet_bytes_max);
 }
 
 /* The end of a UUID is chosen at random when the server starts, so it tells even clones and
@@ -41,10 +44,11 @@ int
 db_mysql_identify(struct mariadb *my, bool *out_read_only)
 {
     my->identity[0] = 0;
+    my->packet_bytes_max = 0;
     int rc = ask(my,
                  "SELECT CONCAT_WS(' ', SUBSTRING(UUID(), 20), @@server_id, @@port, @@hostname), "
-                 "@@read_only",
-                 take_description, &(struct description){my->identity, out_read_only});
+                 "@@read_only, GREATEST(@@max_allowed_packet, @@net_buffer_length)",
+                 take_description, &(struct description){my, out_read_only});
     return rc == -SKEIN_EREFUSED ? 0 : rc;
 }
 

@@ -30,6 +30,24 @@ db_mysql_bind_params(const struct mariadb_statement *statement, const struct ske
     return binds;
 }
 
+size_t
+db_mysql_execute_bytes(const struct mariadb_statement *statement,
+                       const struct skein_db_value *params)
+{
+    /* The header, and with parameters a bitmap of NULLs, a flag and their types. */
+    size_t count = statement->mark_count,
+           total = 10 + (count ? (count + 7) / 8 + 1 + 2 * count : 0);
+    for (size_t i = 0; i < count; i++) {
+        const struct skein_db_value *value = &params[statement->numbers[i]];
+        size_t bytes = value->bytes;
+        if (value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB)
+            total += bytes + (bytes < 251 ? 1 : bytes < 1u << 16 ? 3 : bytes < 1u << 24 ? 4 : 9);
+        else if (value->type != SKEIN_DB_NULL)
+            total += 8;
+    }
+    return total;
+}
+
 static enum skein_db_type
 type_of(const MYSQL_FIELD *field)
 {
@@ -87,6 +105,8 @@ db_mysql_bind_columns(struct mariadb *my, MYSQL_STMT *stmt)
         my->base.names[i] = fields[i].name;
         column->type = type_of(&fields[i]);
         column->is_unsigned = fields[i].flags & UNSIGNED_FLAG;
+        column->is_bits = fields[i].type == MYSQL_TYPE_BIT;
+        column->is_computed = fields[i].flags & BINARY_FLAG;
         column->capacity = BUFFER_BYTES_MIN;
         column->buffer = mem_alloc(BUFFER_BYTES_MIN + 1);
         *bind = (MYSQL_BIND){.buffer_type = MYSQL_TYPE_STRING,
@@ -117,11 +137,34 @@ fetch_truncated(struct mariadb *my, MYSQL_STMT *stmt, size_t index)
     return mysql_stmt_fetch_column(stmt, &my->binds[index], (unsigned)index, 0) == 0;
 }
 
+/* A BIT value comes as big-endian bytes from a table, and as decimal digits from an expression.
+ * A window function is marked as an expression, but sends bytes. */
+static struct skein_db_value
+value_of_bits(struct mariadb_column *column)
+{
+    column->buffer[column->bytes] = 0;
+    bool decimal = column->is_computed && strspn(column->buffer, "0123456789") == column->bytes;
+    uint64_t bits = 0;
+    for (size_t i = 0; i < column->bytes; i++) {
+        uint8_t byte = (uint8_t)column->buffer[i];
+        bits = decimal ? bits * 10 + (uint64_t)(byte - '0') : bits << 8 | byte;
+    }
+    if (bits > INT64_MAX) {
+        size_t bytes = decimal_put(column->buffer, bits);
+        column->buffer[bytes] = 0;
+        return skein_db_text_bytes(column->buffer, bytes);
+    }
+    /* Programs written for 0.2.0 read the server's bytes. */
+    return (struct skein_db_value){SKEIN_DB_INT, (int64_t)bits, 0, column->buffer, column->bytes};
+}
+
 static struct skein_db_value
 value_of(struct mariadb_column *column)
 {
     if (column->is_null)
         return skein_db_null();
+    if (column->is_bits)
+        return value_of_bits(column);
     if (column->type == SKEIN_DB_REAL)
         return skein_db_real(column->number.real);
     if (column->type == SKEIN_DB_INT && (!column->is_unsigned || column->number.integer >= 0))

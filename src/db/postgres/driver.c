@@ -57,9 +57,22 @@ note_outdated(struct skein_db *db, const PGresult *result, const char *state)
         db->running->outdated = true;
 }
 
+/* A transaction could not recover from using a statement that the server has dropped. */
+static void
+note_deallocation(struct postgres *pg, PGresult *result)
+{
+    const char *tag = PQcmdStatus(result);
+    if (!tag || (strcmp(tag, "DISCARD ALL") != 0 && strcmp(tag, "DEALLOCATE ALL") != 0))
+        return;
+    list_for_each (link, &pg->base.statements)
+        statement_of(LIST_ENTRY(link, struct db_statement, link))->exists = false;
+    db_outdate_statements(&pg->base);
+    pg->deallocates.count = 0;
+}
+
 /* **Returns** the error that @result stands for, or 0. */
 static int
-check_result(struct postgres *pg, const PGresult *result)
+check_result(struct postgres *pg, PGresult *result)
 {
     struct skein_db *db = &pg->base;
     ExecStatusType status = PQresultStatus(result);
@@ -69,6 +82,7 @@ check_result(struct postgres *pg, const PGresult *result)
         return db_fail(db, -SKEIN_EINVALID,
                        "COPY with STDIN or STDOUT is not supported; the connection was closed");
     }
+    note_deallocation(pg, result);
     bool doomed_commit = pg->doomed_commit;
     pg->doomed_commit = false;
     if (status != PGRES_FATAL_ERROR && status != PGRES_BAD_RESPONSE)
@@ -287,8 +301,8 @@ deallocate_evicted(struct postgres *pg)
     return rc;
 }
 
-/* The driver's own statements run between transactions, where their failure does no harm: DISCARD
- * ALL may have dropped the evicted statements already. */
+/* The driver's own statements run between transactions, where their failure does no harm: a
+ * function may have dropped the evicted statements already. */
 static int
 keep_house(struct postgres *pg)
 {

@@ -195,6 +195,13 @@ db_forget_statements(struct skein_db *db)
         forget(db, LIST_ENTRY(link, struct db_statement, link));
 }
 
+void
+db_outdate_statements(struct skein_db *db)
+{
+    list_for_each (link, &db->statements)
+        LIST_ENTRY(link, struct db_statement, link)->outdated = true;
+}
+
 int
 db_find_statement(struct skein_db *db, const char *sql, struct db_statement **out_statement)
 {

@@ -144,6 +144,8 @@ int db_connect(struct skein_db *db, struct skein_db_error *out_error,
 /* db_host_deadline - when to give up one host and try the next. A silent host leaves half the time
  * for the others of the @left_count. @timeout_s: the URL's connect_timeout, or 0. */
 uint64_t db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count);
+/* db_outdate_statements - have every cached statement prepared anew before its next use. */
+void db_outdate_statements(struct skein_db *db);
 /* db_set_columns - make room for a row of @count columns. */
 void db_set_columns(struct skein_db *db, size_t count);
 

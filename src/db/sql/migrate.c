@@ -191,11 +191,44 @@ has_rollback(struct skein_db *db, const char *text)
     for (; *text; text = db_text_end(db, text)) {
         if (db_text_begins(db, text, "ROLLBACK ABORT") && !db_text_has(db, text, "TO"))
             return true;
-        /* The record is committed by then, and on MySQL the rest may be a procedure's body. */
-        if (db->driver->kind == SKEIN_DB_MYSQL && db_text_begins(db, text, "CREATE ALTER BEGIN"))
+        /* On MySQL the rest may be a procedure's body. */
+        if (db->driver->kind == SKEIN_DB_MYSQL &&
+            db_text_begins(db, text, "CREATE ALTER BEGIN DELIMITER"))
             return false;
     }
     return false;
+}
+
+static size_t
+line_of(const char *text, const char *at)
+{
+    size_t line = 1;
+    for (; text < at; text++)
+        line += *text == '\n';
+    return line;
+}
+
+/* pg_dump writes for psql. Its \restrict lines only turn psql's other commands off, so they are
+ * blanked out. */
+static int
+adapt_dump(struct skein_db *db, char *text)
+{
+    for (const char *at = text; *(at = db_text_skip(db, at));) {
+        if (*at == '\\' && db_text_begins(db, at + 1, "RESTRICT UNRESTRICT"))
+            memset(text + (at - text), ' ', strcspn(at, "\n"));
+        else if (*at == '\\')
+            return db_fail(db, -SKEIN_EINVALID,
+                           "line %zu: %.*s is a command of psql, not SQL; remove it",
+                           line_of(text, at), (int)strcspn(at, " \t\n"), at);
+        else if (db_text_begins(db, at, "COPY") && db_text_has(db, at, "STDIN"))
+            return db_fail(db, -SKEIN_EINVALID,
+                           "line %zu: COPY FROM stdin is not supported; use INSERT, as pg_dump "
+                           "--inserts does",
+                           line_of(text, at));
+        else
+            at = db_text_end(db, at);
+    }
+    return 0;
 }
 
 static int
@@ -265,8 +298,8 @@ static int
 apply(struct run *run, const struct migration *file)
 {
     struct skein_db *db = run->db;
-    int rc = 0;
-    if (!is_bare(file) && has_rollback(db, file->text))
+    int rc = db->driver->kind == SKEIN_DB_POSTGRES ? adapt_dump(db, file->text) : 0;
+    if (rc == 0 && !is_bare(file) && has_rollback(db, file->text))
         rc = db_fail(db, -SKEIN_EINVALID,
                      "ROLLBACK would end the file's transaction; use a savepoint, or begin the "
                      "file with \"" NO_TRANSACTION "\"");

@@ -359,8 +359,10 @@ fetch(struct skein_db *db)
         return 1;
     }
     int rc = lite->status == SQLITE_DONE ? 0 : fail(lite, lite->status);
-    /* sqlite3_changes64 keeps its value over statements that change no rows. */
-    if (sqlite3_total_changes64(lite->conn) != lite->total_changes_before)
+    /* sqlite3_changes64 keeps its value over statements that change no rows, and counts what DDL
+     * does behind the scenes. */
+    if (sqlite3_total_changes64(lite->conn) != lite->total_changes_before &&
+        !db_text_begins(db, lite->statement->base.sql, "CREATE DROP ALTER"))
         db->changed_count = sqlite3_changes64(lite->conn);
     if (lite->statement->stmt) {
         sqlite3_reset(lite->statement->stmt);
