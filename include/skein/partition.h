@@ -243,7 +243,7 @@ int skein_partitions_set_policy(struct skein_partitions *node,
  * its voters. It continues from its replica on node @from, or empty on this node if @from is 0, and
  * the other replicas are replaced. **Acknowledged writes that the replica lacks are lost.** The
  * call first waits 2 s for the partition, and is refused if that answers. It is also refused if
- * @from does not answer or has none of the data, or is 0 while a node that answers has some. The
+ * @from does not answer or has none of the data, or is 0 while another replica has some. The
  * replaced replicas are kept as `partitions/ID-EPOCH.quarantined`.
  */
 int skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,

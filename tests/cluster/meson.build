@@ -49,7 +49,7 @@ if jansson.found() and have_quic
   foreach case, tier : {'best_replica': 'long', 'emptied_node': 'long', 'lagging_member': 'long',
       'lost_node': 'long', 'same_results': 'long', 'move_to_lost_node': 'long',
       'outdated_root': 'soak', 'new_members': 'soak', 'all_partitions_lost': 'soak',
-      'witness': 'soak'}
+      'witness': 'soak', 'empty_beside_old_copy': 'soak'}
     test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach

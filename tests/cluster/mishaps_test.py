@@ -134,6 +134,8 @@ def case_outdated_root():
         store.stop(1, signal.SIGTERM)
         for node in (4, 5):
             attach(store, node)
+        for _ in range(10):
+            store.ctl("rebalance", "--no-wait")
         newest = store.settled("all five have a replica", lambda now: len(now["partitions"][0]["voters"]) == 5)
         assert set(store.pipeline(2, [f"SET filler-{i} {i:0100}" for i in range(KEYS)])) == {"+OK"}
         for node in (2, 3, 4, 5):
@@ -142,17 +144,37 @@ def case_outdated_root():
         store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss")
         store.start(1)
         store.await_ready(1)
-        while store.map()["epoch"] <= newest["epoch"]:
-            store.ctl("rebalance", "--no-wait")
-        store.start(4, "--data-node")
-        store.await_exit(4)
         store.ctl("attach", f"4={store.peer(4)}")
         store.start(4, "--data-node")
+        now = until(lambda: (now := store.map())["nodes"][-1]["state"] == "active" and now, "node 4 is back")
+        assert now["epoch"] < newest["epoch"]
+        store.refused("has not taken the root's map", "recover-partition", now["partitions"][0]["id"], "--accept-loss")
+        while store.map()["epoch"] <= newest["epoch"]:
+            store.ctl("rebalance", "--no-wait")
         until(lambda: "unlisted" in states(store.map(), 4), "node 4 keeps its replica")
         assert directories(store, 4) == held
         shown = store.ctl("recover-partition", newest["partitions"][0]["id"], "--accept-loss").stdout
         assert "Node 4 has the best replica" in shown, shown
         store.check_filler(1, KEYS)
+
+
+def case_empty_beside_old_copy():
+    """A recovery without data neither uses an unlisted copy nor deletes it."""
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+        attach(store, 2)
+        store.fill(KEYS)
+        one = next(one for one in store.settled()["partitions"] if one["voters"] == [1])
+        name, = (name for name in directories(store, 1) if name.startswith(f"{one['id']}-"))
+        store.stop(1, signal.SIGTERM)
+        shutil.copytree(store.dir / "1" / "partitions" / name, store.dir / "copy")
+        store.start(1)
+        store.ctl("drain", 1)
+        until(lambda: not directories(store, 1), "the moved replicas are deleted")
+        store.stop(2)
+        (store.dir / "copy").rename(store.dir / "1" / "partitions" / name)
+        shown = store.ctl("recover-partition", one["id"], "empty", "--accept-loss").stdout
+        assert "unlisted" in shown and store.info(1)["keys"] == "0", shown
+        until(lambda: f"{name}.quarantined" in directories(store, 1), "the copy is set aside")
 
 
 def case_emptied_node():

@@ -332,7 +332,7 @@ cell_dir_recover(struct cell *cell)
 {
     struct rescue_report report = {0};
     char why[512] = "", quoted[600];
-    int rc = adopt_unlisted(cell);
+    int rc = cell_partition(cell, cell->shard->map)->starts_empty ? 0 : adopt_unlisted(cell);
     if (rc == 0)
         rc = rescue(cell, true, &report, why);
     rescue_report_deinit(&report);

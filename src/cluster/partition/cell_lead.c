@@ -86,7 +86,7 @@ edit_arrived(struct partition_map *map, void *arg)
         if (now->holders[i].role != PARTITION_LEAVING)
             now->holders[count++] = now->holders[i];
     now->holder_count = count;
-    now->moving = now->recovering = false;
+    now->moving = now->recovering = now->starts_empty = false;
     return 1;
 }
 

@@ -80,6 +80,7 @@ apply(struct partition_map *map, void *arg)
             return 0;
         edit->tried_generation = partition->generation;
         edit->objection = partition_plan_recover(map, partition, edit->source);
+        partition->starts_empty = change->node == 0;
     } else if (change->kind == PARTITION_MOVE) {
         if (edit->tried && partition_holder(partition, change->to))
             return 0;
@@ -115,14 +116,17 @@ choose_source(struct edit *edit, const struct holdings *holdings, uint32_t askin
 {
     uint32_t node = edit->change->node;
     const struct holding *best = holdings_best(holdings, 0), *named = NULL, *older = NULL;
+    bool has_listed_data = false;
     for (size_t i = 0; i < holdings->count; i++) {
         const struct holding *one = &holdings->list[i];
         named = one->node == node && holding_is_listed(one) ? one : named;
         older = one->is_older ? one : older;
+        has_listed_data |= holding_is_listed(one) && one->last_index > 0;
     }
     edit->source = node ? node : asking;
+    /* An unlisted directory is out of date, and is kept in any case. */
     if (node == 0)
-        return best ? refuse_source(edit, "the partition is not lost", best) : 0;
+        return has_listed_data ? refuse_source(edit, "the partition is not lost", best) : 0;
     if (named && named->is_older)
         return 0;
     if (node == PARTITION_BEST && older) {
@@ -141,6 +145,14 @@ choose_source(struct edit *edit, const struct holdings *holdings, uint32_t askin
                              : named->state == HOLDING_UNKNOWN ? "that node does not answer"
                                                                : "that node's replica is empty",
                              best);
+    if (chosen->has_other_map) {
+        snprintf(edit->text, sizeof edit->text,
+                 "node %u has not taken the root's map, whose epoch may be lower than its own; "
+                 "repeat skein cluster rebalance --no-wait until it has, or name another node",
+                 chosen->node);
+        edit->objection = edit->text;
+        return -SKEIN_EREFUSED;
+    }
     edit->source = chosen->node;
     return 0;
 }

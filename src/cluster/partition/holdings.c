@@ -267,9 +267,16 @@ gather(struct partition_shard *shard, struct partition_map *map, uint32_t partit
         for (uint32_t i = 0; i < one->holder_count && (all || one->id == partition); i++)
             expect(inquiry, one->id, one->holders[i].node, one->holders[i].since, out);
     }
-    for (size_t i = 0; i < inquiry->reported.count; i++)
-        if (!holding_is_listed(&inquiry->reported.list[i]))
-            *holdings_add(out, 0, 0) = inquiry->reported.list[i];
+    for (size_t i = 0; i < inquiry->reported.count; i++) {
+        struct holding *one = &inquiry->reported.list[i];
+        /* That is brief and harmless, unless the root was recovered from an outdated member. */
+        one->has_other_map =
+            !all && one->since && one->state != HOLDING_UNKNOWN && holding_is_listed(one);
+        if (one->has_other_map)
+            one->state = HOLDING_UNLISTED;
+        if (!holding_is_listed(one))
+            *holdings_add(out, 0, 0) = *one;
+    }
     sort(out);
     probe_older(inquiry, out);
     for (size_t first = 0, end; first < out->count; first = end) {

@@ -39,9 +39,10 @@ holding_state_name(enum holding_state state)
 struct holding {
     uint32_t partition, node, since;
     enum holding_state state;
-    bool is_root;     /* `partition` is a Raft group of the root */
-    bool is_older;    /* the node runs a version that reports no figures */
-    uint64_t lineage; /* from the Raft cluster's id, which a recovery changes; 0: unknown */
+    bool is_root;       /* `partition` is a Raft group of the root */
+    bool is_older;      /* the node runs a version that reports no figures */
+    bool has_other_map; /* it is unlisted, but its node's own map still lists it */
+    uint64_t lineage;   /* from the Raft cluster's id, which a recovery changes; 0: unknown */
     uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
     int64_t key_count;                                           /* -1: unknown */
     int64_t lag_entries;                                         /* -1: unknown */

@@ -47,6 +47,7 @@ struct partition {
     bool moving;         /* its Raft members are not yet the holders that are wanted */
     bool pruning;        /* it still has data outside its range */
     bool recovering;     /* it lost its majority, and restarts from its first holder; also moving */
+    bool starts_empty;   /* that recovery must not fall back on an unlisted directory */
     struct partition_bound start;
     uint8_t holder_count;                                   /* 0 for a group of the root */
     struct partition_holder holders[PARTITION_HOLDERS_MAX]; /* the first one should lead */

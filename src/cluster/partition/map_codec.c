@@ -81,8 +81,8 @@ put_partition(struct wire_writer *out, const struct partition *partition)
     wire_put_u32(out, partition->id);
     wire_put_u32(out, partition->generation);
     wire_put_u16(out, partition->lane);
-    wire_put_u8(
-        out, (uint8_t)(partition->moving | partition->pruning << 1 | partition->recovering << 2));
+    wire_put_u8(out, (uint8_t)(partition->moving | partition->pruning << 1 |
+                               partition->recovering << 2 | partition->starts_empty << 3));
     put_short(out, partition->start.data, partition->start.count);
     wire_put_u8(out, partition->holder_count);
     for (uint32_t i = 0; i < partition->holder_count; i++) {
@@ -102,6 +102,7 @@ get_partition(struct wire_reader *in, struct partition_map *map, struct partitio
     out->moving = flags & 1;
     out->pruning = flags & 2;
     out->recovering = flags & 4;
+    out->starts_empty = flags & 8;
     out->start.count = wire_get_u8(in);
     const uint8_t *start = wire_get_raw(in, out->start.count);
     uint8_t holder_count = wire_get_u8(in);

@@ -340,10 +340,27 @@ a_map_that_went_back_is_noticed(void **state)
     partition_map_unref(map);
 }
 
+static void
+an_empty_recovery_is_stored(void **state)
+{
+    struct partition_map *map = partition_map_create(1, SKEIN_PARTITION_SLOTS, 1);
+    struct wire_writer out = {0};
+    map->partitions[0].recovering = map->partitions[0].starts_empty = true;
+    partition_map_encode(&out, map);
+    partition_map_unref(map);
+    /* The flags, the start of 8 bytes with its length, and the number of holders. */
+    assert_int_equal(out.data[out.count - 11], 4 | 8);
+    map = partition_map_decode(bytes_borrow(out.data, out.count));
+    assert_true(map && map->partitions[0].starts_empty);
+    partition_map_unref(map);
+    wire_writer_deinit(&out);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_empty_recovery_is_stored),
         cmocka_unit_test(positions_never_change),
         cmocka_unit_test(the_root_keeps_the_slots_of_its_groups),
         cmocka_unit_test(a_cluster_grows_and_shrinks),
