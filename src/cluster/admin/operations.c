@@ -53,7 +53,7 @@ const struct admin_operation admin_operations[] = {
        .choices = "voter learner"}, FORCE}},
     {"remove-member", "DELETE", V1 "/members/{node}", MANAGER, 202, "Change", admin_remove_member,
      "Remove a member, which then exits.", 0, {NODE(true, "The member."), FORCE}},
-    {"can-stop", "GET", V1 "/members/{node}/can-stop", OBSERVER, 200, "CanStop", admin_can_stop,
+    {"can-stop", "GET", V1 "/can-stop/{node}", OBSERVER, 200, "CanStop", admin_can_stop,
      "Say whether every Raft group keeps a majority of current replicas without this node.", 0,
      {NODE(true, "A member or a data node.")}},
     {"change-members", "POST", V1 "/member-changes", MANAGER, 202, "Change", admin_change_members,
