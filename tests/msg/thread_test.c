@@ -136,6 +136,29 @@ replies_find_their_thread(void **state)
     }
 }
 
+/* The request is queued before the connection exists, and so before the two sides have agreed. */
+static void
+the_first_request_keeps_its_parts(void **state)
+{
+    for (int plain = 0; plain < 2; plain++) {
+        struct skein_msgt *rep = open_socket(SKEIN_MSG_REP), *req = open_socket(SKEIN_MSG_REQ);
+        struct skein_bytes part = skein_bytes_static("b", 1);
+        struct skein_msg message = skein_msg_of("a", 1), *request;
+        struct skein_msg_endpoint_options options = {.no_extensions = plain};
+        message.parts = &part;
+        message.part_count = 1;
+        assert_int_equal(skein_msgt_send(req, &message, 0), 0);
+        assert_true(skein_msgt_listen(rep, "inproc://parts", &options, NULL) >= 0);
+        assert_true(skein_msgt_connect(req, "inproc://parts", NULL, NULL) >= 0);
+        assert_int_equal(skein_msgt_recv(rep, &request, WAIT_MS), 0);
+        assert_int_equal(request->part_count, !plain);
+        assert_int_equal(request->body.count, 1 + plain);
+        skein_msgt_free(request);
+        skein_msgt_close(req);
+        skein_msgt_close(rep);
+    }
+}
+
 static void
 a_full_socket_pushes_back_and_reports(void **state)
 {
@@ -222,6 +245,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(senders_keep_their_order),
                                        cmocka_unit_test(replies_find_their_thread),
+                                       cmocka_unit_test(the_first_request_keeps_its_parts),
                                        cmocka_unit_test(a_full_socket_pushes_back_and_reports),
                                        cmocka_unit_test(hooks_name_the_peer)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -179,6 +179,20 @@ set_deadline(struct skein_msg_socket *socket, struct msg_request *request, uint6
 
 /* ---- sending ---- */
 
+/* Until a peer has answered the offer of extensions it might be msg-rs, for which parts are joined.
+ * So a request with parts waits for that answer, and others leave at once. */
+static inline struct msg_peer *
+next_replier(struct skein_msg_socket *socket, const struct msg_outgoing *out)
+{
+    for (size_t tried = 0; tried < socket->peers.count; tried++) {
+        struct msg_peer *peer = msg_next_peer(socket, out->queued_bytes);
+        if (!peer || out->message->part_count == 0 || !peer->control.offered || peer->extended ||
+            peer->control.offer_declined)
+            return peer;
+    }
+    return NULL;
+}
+
 static bool
 may_keep(const struct skein_msg_socket *socket, size_t bytes)
 {
@@ -215,7 +229,7 @@ start_request(struct skein_msg_socket *socket, struct msg_outgoing *out, struct 
     struct msg_peer *peer;
     bool keeps;
     for (;;) {
-        peer = list_is_empty(&requests->unsent) ? msg_next_peer(socket, out->queued_bytes) : NULL;
+        peer = list_is_empty(&requests->unsent) ? next_replier(socket, out) : NULL;
         keeps = !peer || socket->options.resend;
         if (may_open(socket) && (!keeps || may_keep(socket, out->queued_bytes)))
             break;
@@ -279,7 +293,7 @@ msg_requests_pump(struct skein_msg_socket *socket)
         struct msg_outgoing out;
         int rc = msg_outgoing_init(&out, socket, &entry->message);
         skein_assert(rc == 0 && request);
-        struct msg_peer *peer = msg_next_peer(socket, out.queued_bytes);
+        struct msg_peer *peer = next_replier(socket, &out);
         if (!peer)
             return;
         out.id = entry->id;

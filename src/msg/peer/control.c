@@ -258,6 +258,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
         return;
     msg_control_start_heartbeats(peer);
     msg_peer_wake_writer(peer);
+    msg_requests_pump(peer->socket);
 }
 
 /* ---- STATUS ---- */

@@ -51,13 +51,14 @@ struct msg_control {
     /* The dialer's previous connection, and how many messages it has read from that. */
     uint64_t previous_id, previous_read_count;
     bool offered, hello_sent, hello_received;
-    bool resends;      /* the peer repeats requests after a reconnect */
-    bool prefixes;     /* the peer's filters are prefixes */
-    bool takes_traces; /* the peer reads FRAME_FLAG_TRACE */
-    bool takes_shapes; /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
-    bool takes_busy;   /* the peer accepts silence after STATUS_BUSY */
-    bool is_busy;      /* this side has said that, and sends no heartbeats */
-    bool has_paused;   /* the reader, since the last heartbeat */
+    bool offer_declined; /* a replier has answered the offer as a health check */
+    bool resends;        /* the peer repeats requests after a reconnect */
+    bool prefixes;       /* the peer's filters are prefixes */
+    bool takes_traces;   /* the peer reads FRAME_FLAG_TRACE */
+    bool takes_shapes;   /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
+    bool takes_busy;     /* the peer accepts silence after STATUS_BUSY */
+    bool is_busy;        /* this side has said that, and sends no heartbeats */
+    bool has_paused;     /* the reader, since the last heartbeat */
     bool peer_is_busy;
     bool status_due;    /* the writer sends a status frame first */
     bool farewell_sent; /* the socket is closing and nothing more will be queued */

@@ -254,8 +254,10 @@ on_health_check(struct msg_peer *peer, const struct frame *frame, const uint8_t 
     if (peer->role != ROLE_ASK || frame->id != 0 || !equals(body, frame->body_bytes, "PONG"))
         return false;
     msg_control_on_pong(peer);
+    peer->control.offer_declined = !peer->extended;
     if (peer->state == PEER_HANDSHAKE)
         (void)!msg_peer_ready(peer);
+    msg_requests_pump(peer->socket);
     return true;
 }
 
