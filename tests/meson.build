@@ -79,6 +79,8 @@ if build_tests
       ['redis_follow', 'redis_follow.py', [], ['long', 'sanitized']],
       ['redis_follow_celery', 'redis_follow_celery.py', [], ['soak']],
       ['redis_discovery', 'redis_discovery.py', [], ['long', 'sanitized']],
+      ['redis_tracking', 'redis_tracking.py', [], ['long', 'sanitized']],
+      ['redis_tracking_partitions', 'redis_tracking.py', ['--partitions', '4'], ['long', 'sanitized']],
       ['redis_blocking', 'redis_blocking.py', [], ['long']],
       ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
       ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],

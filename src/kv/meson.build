@@ -24,12 +24,13 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn/conn
 kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
 kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
-kv_machine_sources += files('machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
+kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_face_sources += files('partition/cell.c', 'partition/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
   'partition/wait.c', 'partition/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c', 'server/face_edition.c',
-  'server/local/local_monitor.c', 'server/local/local_sentinel.c')
+  'server/local/local_monitor.c', 'server/local/local_sentinel.c',
+  'server/local/local_tracking.c', 'server/tracking.c', 'server/tracking_follow.c')
 kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',

@@ -295,6 +295,14 @@ static const struct kv_command internal_commands[] = {
     [KV_INTERNAL_EVICT] = INTERNAL("evict", -2, KV_WRITE, evict),
     [KV_INTERNAL_PRUNE] = INTERNAL("prune", 2, KV_WRITE, prune),
     [KV_INTERNAL_EDITION] = INTERNAL("edition", 1, KV_READ, edition),
+    [KV_INTERNAL_ORIGIN] = {.name = "origin",
+                            .arity = 2,
+                            .kind = KV_READ,
+                            .flags = "",
+                            .exec = kv_exec_cmd_origin,
+                            .edition = KV_EDITION_FIELDS,
+                            .internal = true},
+    [KV_INTERNAL_CHANGES] = INTERNAL("changes", 2, KV_READ, changes),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

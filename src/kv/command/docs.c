@@ -300,7 +300,7 @@ static const struct kv_doc transactions_docs[] = {
 
 static const struct kv_doc connection_docs[] = {
     {"auth", "[username] password", "Authenticate."},
-    {"client", "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|GETNAME|SETNAME|SETINFO> [arg]+",
+    {"client", "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> [arg]+",
      "Manage connections."},
     {"echo", "message", "Return the message."},
     {"hello", "[protocol [AUTH username password] [SETNAME name]]", "Choose the protocol version."},

@@ -165,6 +165,10 @@ enum {
     /* In a query: the edition in force in this Raft group, as an integer. Earlier releases reply
      * that the command is unknown. */
     KV_INTERNAL_EDITION,
+    /* u64: the rest of the batch comes from this client, for NOLOOP (kv/server/tracking.h). There
+     * is no reply. */
+    KV_INTERNAL_ORIGIN,
+    KV_INTERNAL_CHANGES, /* changes.h */
 };
 #define KV_PRUNE_BYTES 12u
 

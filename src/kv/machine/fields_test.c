@@ -281,6 +281,8 @@ write_sample(void)
     struct tape tape = {{tape_write}, {tape_read}};
     char line[64];
     kv_batch_begin(&batch, &bench.limits);
+    static const uint8_t name = KV_INTERNAL_ORIGIN;
+    kv_batch_add(&batch, (const struct kv_arg[]){{&name, 1}, word("a client")}, 2);
     for (unsigned i = 0; i < 60; i++) {
         snprintf(line, sizeof line, "hset h field-%u value-%u", i, i);
         bench_add_line(&batch, line);

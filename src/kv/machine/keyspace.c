@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/machine/changes.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
@@ -45,6 +46,7 @@ kv_keyspace_deinit(struct keyspace *keys)
         keys->table->ops->close(keys->table);
     mem_free(keys->scratch);
     mem_free(keys->usage);
+    kv_changes_close(keys);
     *keys = (struct keyspace){0};
 }
 
@@ -56,6 +58,7 @@ kv_keyspace_open_view(struct keyspace *view, const struct keyspace *keys)
     view->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
     view->listener = (struct keyspace_listener){0};
     view->usage = NULL;
+    view->changes = NULL;
 }
 
 struct keyspace *
@@ -130,13 +133,6 @@ kv_keyspace_event(struct keyspace *keys, char kind, const char *name, struct kv_
 {
     if (keys->listener.event)
         keys->listener.event(keys->listener.owner, kind, name, keys->db, key);
-}
-
-void
-kv_row_report_change(struct keyspace *keys, struct kv_arg key)
-{
-    if (keys->observer)
-        keys->observer->changed(keys->observer, keys->db, &key);
 }
 
 static void
@@ -328,7 +324,7 @@ replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
         kv_usage_touch(keys, key);
     if (added || was_expired)
         kv_keyspace_event(keys, 'n', "new", key);
-    kv_row_report_change(keys, key);
+    kv_changes_report(keys, &key);
 }
 
 void
@@ -351,7 +347,7 @@ kv_keyspace_update(struct keyspace *keys, struct kv_arg key, const struct keyspa
     write_row(keys, key, &value);
     move_in_field_index(keys, key, old->field_expiry_ms, field_ms);
     move_in_index(keys, key, old->expiry_ms, expiry_ms);
-    kv_row_report_change(keys, key);
+    kv_changes_report(keys, &key);
 }
 
 void
@@ -365,7 +361,7 @@ kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, struct keyspace
         kv_keyspace_entry_deinit(entry);
     } else if (kv_row_edit(keys, key, entry, value.count, expiry_ms)) {
         move_in_index(keys, key, old_ms, expiry_ms);
-        kv_row_report_change(keys, key);
+        kv_changes_report(keys, &key);
     }
 }
 
@@ -392,7 +388,7 @@ remove_rows(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms)
     kv_row_remove(keys, keys->scratch, make_key(keys, key));
     keys->dbs[keys->db].key_count--;
     move_in_index(keys, key, expiry_ms, 0);
-    kv_row_report_change(keys, key);
+    kv_changes_report(keys, &key);
 }
 
 void

@@ -65,6 +65,9 @@ struct keyspace_listener {
     /* Delivers @message to this node's subscribers, or if it is NULL only counts them. */
     uint64_t (*publish)(void *owner, bool sharded, struct kv_arg channel,
                         const struct kv_arg *message);
+    /* @key of some database was written or deleted. NULL: any key may have been. @origin: of the
+     * batch, or 0. */
+    void (*changed)(void *owner, const struct kv_arg *key, uint64_t origin);
     /* Replies to INFO, PUBSUB or WAIT for a script. False if there is no server to ask. */
     bool (*answer)(void *owner, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out);
 };
@@ -138,6 +141,8 @@ struct keyspace {
     int failure;             /* the table's first code that was none of the expected; 0: none */
     struct keyspace_listener listener;
     struct keyspace_observer *observer; /* may be NULL */
+    struct keyspace_changes *changes;   /* changes.h; NULL while nobody asks for them */
+    uint64_t origin;                    /* of the current batch (KV_INTERNAL_ORIGIN), or 0 */
     struct keyspace_usage *usage;       /* for eviction (evict.h); may be NULL */
 };
 

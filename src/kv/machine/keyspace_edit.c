@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Changing part of a string. A large one is changed where it lies, if the table allows that. */
+#include "kv/machine/changes.h"
 #include "kv/machine/rows.h"
 
 /* Below this, a copy costs no more than the further lookup. */
@@ -92,7 +93,7 @@ void
 kv_keyspace_commit(struct keyspace *keys, struct kv_arg key, const struct keyspace_edit *edit)
 {
     if (edit->head_bytes) {
-        kv_row_report_change(keys, key);
+        kv_changes_report(keys, &key);
         return;
     }
     kv_keyspace_put(keys, key, (struct kv_arg){edit->data, edit->count}, (struct kv_arg){0},

@@ -2,6 +2,7 @@
 /* Whole databases, the rows that outlive them, and the collection of garbage. */
 #include <string.h>
 
+#include "kv/machine/changes.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
 
@@ -65,13 +66,6 @@ kv_row_reset_dbs(struct keyspace *keys)
 }
 
 static void
-report_all_changed(struct keyspace *keys)
-{
-    if (keys->observer)
-        keys->observer->changed(keys->observer, 0, NULL);
-}
-
-static void
 keep_meta(void *owner, struct kv_arg name, struct kv_arg value)
 {
     wire_put_u32(owner, (uint32_t)name.count);
@@ -101,7 +95,7 @@ kv_keyspace_clear(struct keyspace *keys)
         kv_keyspace_meta_put(keys, name, take_kept(&in));
     }
     wire_writer_deinit(&kept);
-    report_all_changed(keys);
+    kv_changes_report(keys, NULL);
 }
 
 void
@@ -133,7 +127,7 @@ kv_keyspace_flush(struct keyspace *keys)
             kv_row_add_garbage(keys, prefix, sizeof(prefix));
         }
         *db = (struct keyspace_db){.space = keys->space_count++};
-        report_all_changed(keys);
+        kv_changes_report(keys, NULL);
     }
 }
 
@@ -143,7 +137,7 @@ kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b)
     struct keyspace_db first = keys->dbs[a];
     keys->dbs[a] = keys->dbs[b];
     keys->dbs[b] = first;
-    report_all_changed(keys);
+    kv_changes_report(keys, NULL);
 }
 
 /* Copies the key of the first row with @prefix, from @from on, to the scratch buffer; 0: there is

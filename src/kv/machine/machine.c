@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/edition.h"
+#include "kv/machine/changes.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/fields.h"
 #include "kv/machine/machine_internal.h"
@@ -141,6 +142,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
         machine->keys.command_count += may_write;
     }
     machine->keys.db = 0;
+    machine->keys.origin = 0;
     if (machine->argv_capacity > ARGV_KEPT_MAX) {
         mem_free(machine->argv);
         machine->argv = NULL;
@@ -310,8 +312,7 @@ kv_machine_snapshot_load(void *opaque, struct replica_source *source)
     machine->keys.loading = false;
     if (rc)
         kv_keyspace_reset(&machine->keys);
-    if (machine->keys.observer)
-        machine->keys.observer->changed(machine->keys.observer, 0, NULL);
+    kv_changes_report(&machine->keys, NULL);
     return rc;
 }
 

@@ -61,6 +61,7 @@ begin(void *opaque)
     keys->listener = (struct keyspace_listener){0};
     keys->observer = NULL;
     keys->usage = NULL;
+    keys->changes = NULL;
     fork->machine.argv = NULL;
     fork->machine.argv_capacity = 0;
     if (kv_overlay_open(&keys->table, machine->keys.table) < 0)

@@ -122,8 +122,6 @@ bool kv_row_is_reusable(const struct keyspace *keys, const struct keyspace_entry
  * head. This releases @entry. NULL: the keyspace has failed. */
 uint8_t *kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *entry,
                      size_t value_bytes, uint64_t expiry_ms);
-/* kv_row_report_change - to the observer. */
-void kv_row_report_change(struct keyspace *keys, struct kv_arg key);
 void kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms);
 /* kv_row_index_key - write an index entry's key to keys->scratch, and return its length. */
 size_t kv_row_index_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key);

@@ -107,6 +107,7 @@ struct kv_conn {
     struct wire_writer ahead;         /* received during one, and not yet moved to `in` */
     struct kv_conn_watch *watch;      /* NULL: no key is watched */
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
+    struct kv_tracker *tracker;       /* NULL: CLIENT TRACKING is off */
     uint8_t sending;                  /* kv_conn_push_pause */
     bool executing; /* pushes wait for the replies, unless the client is blocked */
     bool killed;

@@ -222,6 +222,7 @@ kv_face_create(const struct kv_face_options *options)
     list_init(&face->done);
     list_init(&face->slowlog.entries);
     draw_run_id(face);
+    kv_tracking_init(face);
     kv_face_metrics_open(face);
     return face;
 }

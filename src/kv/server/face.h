@@ -18,6 +18,7 @@
 #include "kv/server/sentinel.h"
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
+#include "kv/server/tracking.h"
 #include "kv/script/script_cache.h"
 #include "kv/layout.h"
 #include "kv/machine/machine.h"
@@ -179,6 +180,7 @@ struct kv_face {
     struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
     struct kv_pubsub pubsub;
     struct kv_sentinel sentinel;
+    struct kv_tracking tracking;
     struct kv_info_base *info_base; /* the counters at CONFIG RESETSTAT; may be NULL */
     /* A stack of small buffers for commands: the top is in the cache, whoever had it. */
     uint32_t spare_count;

@@ -74,6 +74,16 @@ void kv_local_sentinel(struct kv_local *local, const struct kv_arg *argv, uint32
 void kv_local_monitor(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 
+/* Subcommands of CLIENT (local_tracking.c). */
+void kv_local_tracking(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_caching(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_trackinginfo(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+/* kv_local_redirection - the id that invalidations go to; 0: the client's own; -1: tracking is off.
+ */
+int64_t kv_local_redirection(const struct kv_conn *conn);
+/* kv_local_find_client - of this node; NULL if there is none. */
+struct kv_conn *kv_local_find_client(struct kv_face *face, int64_t id);
+
 struct kv_subcommand {
     const char *name; /* lower case */
     int arity;        /* as a command's, with the command's name */

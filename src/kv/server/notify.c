@@ -91,6 +91,12 @@ on_publish(void *face, bool sharded, struct kv_arg channel, const struct kv_arg 
     return kv_pubsub_publish(&((struct kv_face *)face)->pubsub, sharded, channel, message);
 }
 
+static void
+on_change(void *face, const struct kv_arg *key, uint64_t origin)
+{
+    kv_tracking_invalidate(face, key, origin);
+}
+
 static bool
 on_question(void *face, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
@@ -108,9 +114,11 @@ set_listener(struct kv_face *face, struct keyspace_listener listener)
 void
 kv_notify_attach(struct kv_face *face)
 {
-    set_listener(
-        face, (struct keyspace_listener){
-                  .owner = face, .event = on_event, .publish = on_publish, .answer = on_question});
+    set_listener(face, (struct keyspace_listener){.owner = face,
+                                                  .event = on_event,
+                                                  .publish = on_publish,
+                                                  .changed = on_change,
+                                                  .answer = on_question});
 }
 
 void

@@ -47,6 +47,7 @@ struct kv_subscriber {
     struct skein_waitq wake, sent;
     struct skein_scope scope;
     bool dropped;
+    bool is_target; /* of another client's invalidations */
     bool monitors;
     struct kv_conn *next_monitor;
 };

@@ -11,15 +11,15 @@
 static const struct {
     const char *name;
     enum kv_rights rights;
-    const char *subcommands[11]; /* none: the whole command */
+    const char *subcommands[14]; /* none: the whole command */
 } local_rights[] = {
     {"acl", KV_RIGHTS_READ, {"cat", "genpass", "help", "whoami"}},
     {"asking", KV_RIGHTS_READ},
     {"auth", KV_RIGHTS_NONE},
     {"client",
      KV_RIGHTS_READ,
-     {"capa", "getname", "getredir", "help", "id", "info", "no-evict", "reply", "setinfo",
-      "setname"}},
+     {"caching", "capa", "getname", "getredir", "help", "id", "info", "no-evict", "reply",
+      "setinfo", "setname", "tracking", "trackinginfo"}},
     {"cluster", KV_RIGHTS_READ},
     {"command", KV_RIGHTS_READ},
     {"config", KV_RIGHTS_READ, {"get", "help"}},

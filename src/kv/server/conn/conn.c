@@ -157,6 +157,8 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         if (command->blocks && kv_conn_may_block(command, argv, argc))
             return kv_conn_block(conn, kv_route(command, argv, argc), command);
     }
+    if (conn->tracker)
+        kv_tracking_note(conn, command, argv, argc);
     bool saves_spare = conn->face->layout->epoch && changes_functions(command, argv);
     rc = saves_spare ? KV_TURN_SEVERAL : kv_turn_add(conn, turn, command, argv, argc);
     if (rc != KV_TURN_SEVERAL || (rc = kv_turn_end(conn, turn)) < 0)
@@ -257,6 +259,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     if (runs || rc != 0)
         return runs || rc < 0 ? rc : 0;
     rc = kv_turn_end(conn, turn);
+    if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
+        kv_tracking_catch_up(conn->face);
     kv_conn_push_flush(conn);
     size_t mark = conn_buffer_pending(conn);
     if (rc == 0 && !permitted)
@@ -322,6 +326,8 @@ handle_received(struct kv_conn *conn)
         if (parsed <= 0)
             break;
         rc = conn->loan ? handle_lent_command(conn, &turn) : handle_command(conn, &turn);
+        if (conn->tracker && !conn->multi.open && conn->last->local != kv_local_client)
+            conn->tracker->has_chosen = false;
         if (rc == 0 && conn->replies >= KV_REPLIES_SKIP_NEXT)
             rc = count_skipped(conn, &turn);
         if (rc < 0 || conn->is_parsed)
@@ -339,6 +345,11 @@ handle_received(struct kv_conn *conn)
     }
     if (rc == 0 && !conn->closing && (conn->guest_until_ns || conn->commands == 0))
         kv_conn_check_input(conn);
+    /* A client that has written must not find the old value in its cache afterwards. */
+    if (conn->tracker && conn->tracker->has_written) {
+        conn->tracker->has_written = false;
+        kv_tracking_catch_up(conn->face);
+    }
     conn->executing = false;
     kv_conn_push_flush(conn);
     return rc < 0 ? rc : send_pending(conn);
@@ -458,6 +469,7 @@ conn_main(void *arg)
         while (rc == 0 && kv_conn_may_lend(conn) && (rc = kv_conn_lend(conn)) == 0)
             rc = handle_received(conn);
     }
+    conn->closing = true;
     kv_conn_push_close(conn);
     if (rc == 0 && n > 0)
         linger(conn);

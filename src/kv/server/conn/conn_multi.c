@@ -127,6 +127,8 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     } else {
         if (multi->count++ == 0)
             begin(conn);
+        if (command->kind == KV_WRITE && !multi->write && !is_divisible)
+            kv_tracking_mark(conn, &multi->batch);
         kv_conn_batch_add(conn, &multi->batch, (struct kv_context){multi->db, conn->resp3}, command,
                           argv, argc);
         multi->write = multi->write || command->kind == KV_WRITE;
@@ -282,6 +284,8 @@ submit(struct kv_conn *conn, const struct locals *locals)
         batch = bytes_of(buf, bytes);
     }
     kv_conn_multi_reset(conn);
+    if (buf && conn->tracker)
+        kv_tracking_note_batch(conn, batch);
     int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
     if (buf && face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
         rc = kv_conn_submit(conn, slots, write, batch, &reply);

@@ -46,7 +46,7 @@ kv_multi_stays_divisible(const struct kv_conn *conn, const struct kv_command *co
                (strcmp(name, "expire") == 0 || strcmp(name, "expireat") == 0) &&
                kv_slots_cover(multi->slots, kv_slots_of(argv[1]));
     bool ok = strcmp(command->name, "mset") == 0 && argc % 2 == 1 && !conn->watch &&
-              multi->locals.count == 0;
+              !(conn->tracker && conn->tracker->mode.skips_own) && multi->locals.count == 0;
     for (uint32_t i = 1; ok && i < argc; i += 2)
         ok = argv[i].count <= limits->key_bytes_max && argv[i + 1].count <= limits->value_bytes_max;
     return ok;

@@ -60,7 +60,7 @@ push_main(void *arg)
         /* A pending reply may confirm the subscription that a message belongs to, and what a
          * command causes must follow its reply. */
         if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn) &&
-            (!conn->executing || conn->block))
+            (!conn->executing || conn->block) && !conn->is_lent)
             rc = send_outbox(conn);
         else
             rc = skein_wait(&subscriber->wake, SKEIN_NEVER);
@@ -92,6 +92,7 @@ kv_conn_push_close(struct kv_conn *conn)
         return;
     kv_pubsub_remove_all(conn);
     kv_monitor_stop(conn);
+    kv_tracking_close(conn);
     skein_scope_cancel(&subscriber->scope);
     skein_scope_join(&subscriber->scope);
     conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;

@@ -34,6 +34,8 @@ replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch)
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_ORIGIN)
+            continue;
         if (argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_GUARD) {
             kv_conn_assume_changed(conn);
             continue;
@@ -254,6 +256,8 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     }
     at = at ? at : open_batch(conn, turn, part);
     struct kv_open_batch *batch = &face->batches[at - 1];
+    if (conn->tracker && command->kind == KV_WRITE && !batch->writes)
+        kv_tracking_mark(conn, &batch->data);
     kv_conn_batch_add(conn, &batch->data, kv_conn_context(conn), command, argv, argc);
     batch->writes |= command->kind == KV_WRITE;
     if (command->kind == KV_READ)

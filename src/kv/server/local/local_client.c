@@ -24,6 +24,7 @@ flag_of(const struct kv_conn *conn)
            : conn->subscriber && conn->subscriber->monitors ? 'O'
            : conn->multi.open                               ? 'x'
            : kv_conn_subscriptions(conn)                    ? 'P'
+           : conn->tracker                                  ? 't'
                                                             : 'N';
 }
 
@@ -61,11 +62,11 @@ put_client(struct wire_writer *text, const struct kv_conn *conn, uint64_t now_ns
                     conn->in_capacity - conn->in_end, multi->batch.count, out_bytes, out_held,
                     held_bytes);
     kv_local_printf(text,
-                    " events=%s cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s"
+                    " events=%s cmd=%s user=%s redir=%" PRId64 " resp=%d lib-name=%s lib-ver=%s"
                     " tot-cmds=%" PRIu64 "\n",
                     conn->receiving ? "r" : "", conn->last ? conn->last->name : "NULL",
-                    conn->user.name, conn->resp3 ? 3 : 2, conn->lib_name, conn->lib_version,
-                    conn->commands);
+                    conn->user.name, kv_local_redirection(conn), conn->resp3 ? 3 : 2,
+                    conn->lib_name, conn->lib_version, conn->commands);
 }
 
 static bool
@@ -106,8 +107,8 @@ check_type(struct kv_local *local, const struct kv_arg *type)
     return false;
 }
 
-static struct kv_conn *
-find_client(struct kv_face *face, int64_t id)
+struct kv_conn *
+kv_local_find_client(struct kv_face *face, int64_t id)
 {
     list_for_each (link, &face->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
@@ -125,7 +126,7 @@ list_by_id(struct kv_local *local, const struct kv_arg *ids, uint32_t count)
     for (uint32_t i = 0; i < count && valid; i++) {
         int64_t id;
         valid = kv_resp_integer(ids[i].data, ids[i].count, &id);
-        const struct kv_conn *conn = valid ? find_client(local->face, id) : NULL;
+        const struct kv_conn *conn = valid ? kv_local_find_client(local->face, id) : NULL;
         if (conn)
             put_client(&text, conn, skein_now_ns());
     }
@@ -253,7 +254,7 @@ client_unblock(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     } else if (!kv_resp_integer(argv[2].data, argv[2].count, &id)) {
         kv_reply_error(local->out, "ERR value is not an integer or out of range");
     } else {
-        struct kv_conn *conn = find_client(local->face, id);
+        struct kv_conn *conn = kv_local_find_client(local->face, id);
         kv_reply_integer(local->out, conn && kv_conn_unblock(conn, error));
     }
 }
@@ -341,17 +342,19 @@ client_capa(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 client_getredir(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_reply_integer(local->out, -1);
+    kv_reply_integer(local->out, kv_local_redirection(local->conn));
 }
 
 void
 kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     static const struct kv_subcommand rows[] = {
+        {"caching", 3, kv_local_caching, "YES|NO",
+         "Choose whether the next command's keys are tracked."},
         {"capa", -3, client_capa, "REDIRECT",
          "Get MOVED or ASK for keys whose partition another node leads."},
         {"getname", 2, client_getname, "", "Return the name of this connection."},
-        {"getredir", 2, client_getredir, "", "Always -1, because keys are not tracked."},
+        {"getredir", 2, client_getredir, "", "Return the ID that invalidations are sent to."},
         {"id", 2, client_id, "", "Return the ID of this connection."},
         {"info", 2, client_info, "", "Describe this connection."},
         {"kill", -3, client_kill, "<ip:port> | [ID|ADDR|LADDR|USER|TYPE|MAXAGE|SKIPME <value> ...]",
@@ -362,6 +365,10 @@ kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         {"reply", 3, client_reply, "ON|OFF|SKIP", "Suppress the replies to this connection."},
         {"setinfo", 4, client_setinfo, "LIB-NAME|LIB-VER <value>", "Name the client's library."},
         {"setname", 3, client_setname, "<name>", "Name this connection."},
+        {"tracking", -3, kv_local_tracking,
+         "ON|OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN|OPTOUT] [NOLOOP]",
+         "Be told when keys change, for a cache in the client."},
+        {"trackinginfo", 2, kv_local_trackinginfo, "", "Describe this connection's tracking."},
         {"unblock", -3, client_unblock, "<id> [TIMEOUT|ERROR]",
          "End the blocking command of a connection."}};
     kv_local_dispatch(local, "CLIENT", rows, BASE_COUNT_OF(rows), argv, argc);

@@ -170,6 +170,7 @@ info_clients(struct wire_writer *text, const struct view *view)
                     "client_recent_max_input_buffer:%zu\r\nclient_recent_max_output_buffer:%zu\r\n"
                     "watching_clients:%u\r\n",
                     input_bytes, output_bytes, watching_count);
+    kv_local_printf(text, "tracking_clients:%u\r\n", view->face->tracking.tracker_count);
     kv_local_printf(text, "pubsub_clients:%u\r\n", view->face->pubsub.client_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",
                     view->face->query_bytes, view->face->reply_bytes);
@@ -248,6 +249,7 @@ info_stats(struct wire_writer *text, const struct view *view)
     uint64_t error_count = 0;
     for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
         error_count += view->commands->error_counts[i];
+    kv_local_printf(text, "tracking_total_items:%" PRIu64 "\r\n", face->tracking.key_count);
     kv_local_printf(text, "total_error_replies:%" PRIu64 "\r\n", error_count);
     kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
                     kv_face_commands_per_second(face, view->now_ns) +

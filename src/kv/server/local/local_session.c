@@ -123,6 +123,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_conn_unwatch(conn);
     kv_pubsub_remove_all(conn);
     kv_monitor_stop(conn);
+    kv_tracking_stop(conn);
     conn_buffer_set_replies(conn, KV_REPLIES_ON);
     conn_buffer_speak(conn, false);
     kv_conn_log_out(conn);

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_TRACKING_H
+#define KV_TRACKING_H
+
+#include "base/list.h"
+#include "kv/command/command.h"
+#include "skein/fiber.h"
+
+/*
+ * Client-side caching: CLIENT TRACKING (docs/design/0044-lua-and-pubsub.md). Each node tracks its
+ * own clients, and nothing of it is replicated.
+ *
+ *   tracking.c          who has read which key, and the invalidations
+ *   tracking_follow.c   the fiber that makes sure that this node hears of every change
+ *   local_tracking.c    the subcommands of CLIENT
+ *
+ * A key is remembered before it is read, and a connection's pushes wait for its replies. So the
+ * invalidation of a value never overtakes that value. When in doubt, a node invalidates too much.
+ */
+
+#define KV_TRACKING_PREFIXES_MAX 1024u                  /* of one client */
+#define KV_TRACKING_PREFIX_BYTES_MAX ((size_t)64 << 10) /* of all of those together */
+
+struct kv_conn;
+struct kv_face;
+
+struct kv_tracking_mode {
+    bool broadcasts, opts_in, opts_out, skips_own;
+    uint64_t redirect_id; /* 0: none */
+};
+
+/* The part of a connection with tracking on. */
+struct kv_tracker {
+    struct skein_list link;
+    struct kv_conn *conn;
+    struct kv_conn
+        *target; /* gets the invalidations; NULL once a redirection's target has closed */
+    uint64_t id; /* unique in the cluster: the origin of its writes */
+    struct kv_tracking_mode mode;
+    bool is_ready;               /* CLIENT TRACKING has been answered */
+    bool has_chosen;             /* CLIENT CACHING, for the next command or transaction */
+    bool has_written;            /* since its last replies */
+    struct wire_writer prefixes; /* each is u32 bytes | bytes */
+    uint32_t prefix_count;
+};
+
+struct kv_tracking {
+    /*   'k' u32(length) key id -> empty      'c' id -> the tracker      NULL without trackers */
+    struct store_table *table;
+    struct wire_writer row, message;
+    struct skein_list trackers; /* those that broadcast come first */
+    uint32_t tracker_count;
+    uint64_t last_id, key_count, bytes;
+
+    /* Rounds of the fiber, each of which learns of all writes that were acknowledged before it. */
+    bool is_following;
+    uint64_t begun_count, ended_count, wanted_count;
+    struct skein_waitq wanted, ended;
+};
+
+/* ---- tracking.c; nothing suspends ---- */
+
+void kv_tracking_init(struct kv_face *face);
+/* kv_tracking_start - give @conn a tracker, if it has none. False: there is no memory. */
+bool kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target);
+/* kv_tracking_stop - @conn may have no tracker. */
+void kv_tracking_stop(struct kv_conn *conn);
+/* kv_tracking_close - the same, and redirections to @conn are broken. */
+void kv_tracking_close(struct kv_conn *conn);
+
+/* kv_tracking_note - @conn, which has a tracker, is about to submit this command, or this batch. */
+void kv_tracking_note(struct kv_conn *conn, const struct kv_command *command,
+                      const struct kv_arg *argv, uint32_t argc);
+void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
+/* kv_tracking_mark - with NOLOOP, add the client's id to a batch that writes. */
+void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
+/* kv_tracking_invalidate - as keyspace_listener.changed. */
+void kv_tracking_invalidate(struct kv_face *face, const struct kv_arg *key, uint64_t origin);
+/* kv_tracker_next_prefix - false at the end of @in, which reads a tracker's prefixes. */
+bool kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix);
+
+/* ---- tracking_follow.c ---- */
+
+/* kv_tracking_follow - start the fiber, which ends with the last tracker. False: no memory. */
+bool kv_tracking_follow(struct kv_face *face);
+/* kv_tracking_catch_up - wait, for a second at most, until the invalidations of all acknowledged
+ * writes are queued. */
+void kv_tracking_catch_up(struct kv_face *face);
+
+#endif
