@@ -295,6 +295,7 @@ class BaseSocket:
             raise error_of(rc, why.value)
         weakref.finalize(self, resources.free).atexit = False
         self.pattern: Pattern = pattern
+        self._pid = os.getpid()
         self._resources, self._handle, self._raw = resources, resources.handle, raw
         self._endpoints: list[tuple[int, str, str]] = []  # the number, the URL as given and in use
         self._asked = threading.local()  # .request is the one that send() answers
@@ -309,6 +310,8 @@ class BaseSocket:
         if rc == -_abi.ETIMEDOUT:
             cause = self.last_error().encode()
             raise error_of(rc, b"timed out; " + cause if cause else b"timed out")
+        if rc == -_abi.ECLOSED and self._pid != os.getpid():
+            raise error_of(rc, b"the socket belongs to the parent process; open one after the fork")
         if rc < 0:
             raise error_of(rc)
         return rc
@@ -391,7 +394,8 @@ class BaseSocket:
         )
 
     def close_endpoint(self, url: str) -> None:
-        """Stop listening at `url` or connecting to it, and disconnect its peers."""
+        """Stop listening at `url` or connecting to it, and disconnect its peers once their queues
+        are written, or after the linger time."""
         entry = next((entry for entry in self._endpoints if url in entry[1:]), None)
         if entry is None:
             raise ValueError(f"the socket has no endpoint {url}")

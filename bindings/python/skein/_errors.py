@@ -35,6 +35,8 @@ class UnsentWarning(RuntimeWarning):
 
 _KINDS = {_abi.ETIMEDOUT: Timeout, _abi.ECLOSED: Closed, errno.EREMOTEIO: RemoteError}
 _TEXTS = {
+    _abi.ETOOBIG: b"larger than the limit: message_bytes_max (16 MiB by default), 1,024 parts, "
+    b"or a topic of 65,000 bytes",
     errno.EDEADLK: b"a callback must not wait for a socket; hand the work to another thread",
     errno.EOPNOTSUPP: b"this pattern of socket does not have the operation",
 }
