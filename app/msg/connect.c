@@ -307,8 +307,13 @@ close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
     report_count(stats->unmatched_count, "messages that had no receiver", "");
     report_count(report.unsent_count, "messages left unsent", "");
     report_count(tool->back ? report.unread_count : 0, "messages that were not forwarded", "");
-    report_count(pushes ? stats->unconfirmed_count : 0, "messages that may not have arrived", "");
-    if (status == 0 && (tool->refused || (report.unsent_count > 0 && !tool->interrupted)))
+    /* A PAIR or DEALER that has had no answer knows no more than a PUSH does. */
+    bool unanswered = stats->traffic.received_count == 0 && tool->mode->run == tool_run_both &&
+                      tool->mode->pattern != SKEIN_MSG_BUS;
+    uint64_t doubtful_count = pushes || unanswered ? stats->unconfirmed_count : 0;
+    report_count(doubtful_count, "messages that may not have arrived", "");
+    bool failed = report.unsent_count + doubtful_count > 0;
+    if (status == 0 && (tool->refused || (failed && !tool->interrupted)))
         return 1;
     return status;
 }

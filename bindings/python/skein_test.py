@@ -131,7 +131,7 @@ class SkeinTest(Fixture):
             url = inherited.listen("tcp://127.0.0.1:0")
             if (pid := os.fork()) == 0:
                 try:
-                    self.assertRaises(skein.Closed, inherited.recv)
+                    self.assertRaisesRegex(skein.Closed, "fork", inherited.recv)
                     with Socket("push", linger=WAIT) as socket:
                         socket.connect(url)
                         socket.send("from the child")
@@ -139,6 +139,19 @@ class SkeinTest(Fixture):
                     os._exit(0)
             self.assertEqual(inherited.recv(timeout=WAIT).body, b"from the child")
             os.waitpid(pid, 0)
+
+    def test_a_large_message_names_the_limit(self):
+        push = self.open("push", message_bytes_max=10)
+        self.assertRaisesRegex(skein.Error, "message_bytes_max", push.send, bytes(11))
+
+    def test_closing_an_endpoint_sends_its_queue(self):
+        pull, push = self.open("pull"), self.open("push", linger=WAIT)
+        push.connect(url := pull.listen(ANY), dialect="zmtp")
+        push.wait_peers(1, timeout=WAIT)
+        for number in range(500):
+            push.send_json(number)
+        push.close_endpoint(url)
+        self.assertEqual([pull.recv_json(timeout=WAIT) for _ in range(500)], list(range(500)))
 
     def test_bad_options(self):
         for options in [{"linger": -1}, {"heartbeat": math.nan}, {"peer_count_max": 2**32}]:

@@ -248,7 +248,7 @@ struct skein_msg_options {
     uint64_t reconnect_ns_max;     /* 5 s */
     uint64_t heartbeat_ns;         /* 5 s; SKEIN_NEVER: no heartbeats and no timeout */
     uint64_t heartbeat_timeout_ns; /* of a silent peer; 3 heartbeats */
-    uint64_t linger_ns;            /* the longest that skein_msg_close waits; 5 s */
+    uint64_t linger_ns;            /* of closing; 5 s, which start over with each write */
 
     /* In the msg dialect. Every algorithm is always accepted from peers. */
     enum skein_msg_compression compression;
@@ -399,7 +399,8 @@ int skein_msg_connect(struct skein_msg_socket *socket, const char *url,
 const char *skein_msg_endpoint_url(struct skein_msg_socket *socket, int endpoint);
 
 /* skein_msg_endpoint_close - stop listening or connecting, and disconnect the endpoint's peers.
- * Runs in a fiber and suspends. **Returns** 0; -SKEIN_ENOTFOUND if there is no such endpoint. */
+ * Their queues are written first, for at most linger_ns. Runs in a fiber and suspends.
+ * **Returns** 0; -SKEIN_ENOTFOUND if there is no such endpoint. */
 int skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint);
 
 /* skein_msg_disconnect - end one connection and count its queue as dropped. Does not suspend.
@@ -444,7 +445,9 @@ int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
 /*
  * skein_msg_send_batch - queue @count messages in order, waiting for room as needed.
  *
- * PUSH, PAIR and DEALER wait for a peer, so no first message is lost. PUB, BUS and SURVEYOR send to
+ * PUSH, PAIR and DEALER wait for a peer, so no first message is lost. Except for a PAIR that
+ * listens, they pass the unwritten messages of a broken connection on to the next peer.
+ * PUB, BUS and SURVEYOR send to
  * the peers of that moment, under the overflow policy. ROUTER sends to message.peer. REQ queues
  * requests even without a peer, and each has exactly one outcome that skein_msg_recv delivers with
  * its tag. A survey's responses and its end arrive in the same way.
@@ -560,7 +563,7 @@ enum skein_msg_drop {
     SKEIN_MSG_DROP_OLDEST,
     SKEIN_MSG_DROP_NEWEST,
     SKEIN_MSG_DROP_REPLACED,     /* by a later message; also by a receiver that conflates */
-    SKEIN_MSG_DROP_DISCONNECTED, /* still queued when the connection ended */
+    SKEIN_MSG_DROP_DISCONNECTED, /* queued for a connection that ended, and not passed on */
     SKEIN_MSG_DROP_LOST,         /* written, but the peer reported later that it never arrived */
     SKEIN_MSG_DROP_CLOSED,       /* still queued when skein_msg_close gave up */
     /* Counted by the side that refuses. */

@@ -36,7 +36,7 @@ dial_main(void *arg)
     struct skein_msg_socket *socket = endpoint->socket;
     const struct skein_msg_options *options = &socket->options;
     uint64_t backoff_ns = options->reconnect_ns_min;
-    while (!socket->closing || !list_is_empty(&socket->requests.unsent)) {
+    while (!socket->closing || msg_socket_needs_peer(socket)) {
         endpoint->was_useful = false;
         if (msg_peer_start(endpoint, NULL) < 0)
             socket->stats.dial_failure_count++;
@@ -286,11 +286,32 @@ endpoint_close(struct msg_endpoint *endpoint)
     endpoint_free(endpoint);
 }
 
-int
-skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
+bool
+msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number)
 {
-    OWNER_CHECK(socket->shard);
-    struct msg_endpoint *found = socket->closing ? NULL : find(socket, endpoint);
+    for (size_t i = 0; i < socket->peers.count; i++)
+        if (socket->peers.ready[i]->endpoint->number == number)
+            return true;
+    return false;
+}
+
+static bool
+is_writing(const struct skein_msg_socket *socket, int number)
+{
+    for (size_t i = 0; i < socket->peers.count; i++) {
+        const struct msg_peer *peer = socket->peers.ready[i];
+        if (peer->endpoint->number == number && peer->traffic.send_queue_bytes > 0)
+            return true;
+    }
+    return false;
+}
+
+int
+msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t deadline_ns)
+{
+    while (is_writing(socket, number) && msg_socket_wait(socket, &socket->room, deadline_ns) == 0)
+        continue;
+    struct msg_endpoint *found = socket->closing ? NULL : find(socket, number);
     if (!found)
         return -SKEIN_ENOTFOUND;
     list_remove(&found->link);
@@ -299,6 +320,13 @@ skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
     endpoint_close(found);
     msg_socket_leave(socket);
     return 0;
+}
+
+int
+skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
+{
+    OWNER_CHECK(socket->shard);
+    return msg_endpoint_close_by(socket, endpoint, skein_deadline_in(socket->options.linger_ns));
 }
 
 void

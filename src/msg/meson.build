@@ -18,6 +18,7 @@ msg_sources = files(
   'endpoint.c',
   'pattern/backlog.c',
   'pattern/conflate.c',
+  'pattern/leftover.c',
   'pattern/publish.c',
   'pattern/raw.c',
   'pattern/relay.c',
@@ -84,7 +85,7 @@ if build_tests
     dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
-  foreach t : ['pattern/router', 'proxy', 'transport/address']
+  foreach t : ['pattern/leftover', 'pattern/router', 'proxy', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach

@@ -10,6 +10,8 @@ static inline int
 send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
     struct msg_peer *peer;
+    if (MSG_UNLIKELY(socket->options.raw))
+        return msg_raw_deal(socket, out, deadline_ns);
     while (MSG_UNLIKELY(!(peer = msg_next_peer(socket, out->queued_bytes)))) {
         int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
         if (rc < 0)
@@ -20,6 +22,12 @@ send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
     return msg_peer_send(peer, out);
 }
 
+int
+msg_deal(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    return send_in_turn(socket, out, deadline_ns);
+}
+
 static inline int
 dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
@@ -27,8 +35,6 @@ dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t dea
     case SKEIN_MSG_PUSH:
     case SKEIN_MSG_PAIR:
     case SKEIN_MSG_DEALER:
-        if (MSG_UNLIKELY(socket->options.raw))
-            return msg_raw_deal(socket, out, deadline_ns);
         return send_in_turn(socket, out, deadline_ns);
     case SKEIN_MSG_PUB:
         return msg_publish(socket, out, deadline_ns);

@@ -15,6 +15,7 @@
 #define KIB ((size_t)1 << 10)
 #define MIB ((size_t)1 << 20)
 #define MESSAGE_BYTES_MAX (1024 * MIB)
+#define LINGER_CHECK_NS (100 * MSG_MS)
 #define REQUEST_COUNT_MAX (UINT32_C(1) << 28)
 
 static const struct {
@@ -226,6 +227,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     socket->shard = shard;
     adopt_options(socket, pattern, &filled);
     socket->heartbeat_chosen = options && (options->heartbeat_ns || options->heartbeat_timeout_ns);
+    socket->linger_chosen = options && options->linger_ns;
     socket->shared = shared_acquire(shard);
     socket->id = skein_random();
     socket->seed = skein_random();
@@ -243,6 +245,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     msg_store_init(&socket->prefixes, true, socket->seed);
     list_init(&socket->filters);
     list_init(&socket->endpoints);
+    list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
     msg_inbox_init(socket);
     skein_waitq_init(&socket->room);
@@ -334,19 +337,39 @@ dismiss_callers(struct skein_msg_socket *socket)
     skein_shield(false);
 }
 
+uint64_t
+msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
+                uint64_t deadline_ns)
+{
+    uint64_t now_ns = skein_now_ns(), count = socket->written_count;
+    if (linger->until_ns == 0 || (!socket->linger_chosen && count != linger->written_count))
+        *linger = (struct msg_linger){msg_after(now_ns, socket->options.linger_ns), count};
+    deadline_ns = msg_min(skein_deadline_nearest(deadline_ns), linger->until_ns);
+    return deadline_ns <= now_ns || skein_cancelled()
+               ? 0
+               : msg_min(deadline_ns, now_ns + LINGER_CHECK_NS);
+}
+
 /* Each peer's writer ends its connection once the other side has everything (peer/control.c). */
 static void
 linger(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {
-    if (deadline_ns == SKEIN_MSG_NOW)
-        return;
-    deadline_ns = msg_min(deadline_ns, skein_deadline_in(socket->options.linger_ns));
-    while (!list_is_empty(&socket->requests.unsent) && skein_wait(&socket->room, deadline_ns) == 0)
-        continue;
-    for (size_t i = socket->peers.count; i-- > 0;)
-        msg_peer_wake_writer(socket->peers.ready[i]);
-    while (socket->peers.count > 0 && skein_wait(&socket->changed, deadline_ns) == 0)
-        continue;
+    bool woken = false;
+    while (socket->peers.count > 0 || msg_socket_needs_peer(socket)) {
+        uint64_t until_ns = msg_linger_next(socket, &socket->linger, deadline_ns);
+        if (until_ns == 0)
+            return;
+        if (msg_socket_needs_peer(socket)) {
+            woken = false;
+            (void)!skein_wait(&socket->room, until_ns);
+        } else if (woken) {
+            (void)!skein_wait(&socket->changed, until_ns);
+        } else {
+            woken = true;
+            for (size_t i = socket->peers.count; i-- > 0;)
+                msg_peer_wake_writer(socket->peers.ready[i]);
+        }
+    }
 }
 
 int
@@ -364,6 +387,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     linger(socket, deadline_ns);
     msg_endpoints_close(socket);
     msg_requests_deinit(socket);
+    msg_leftovers_deinit(socket);
     msg_inbox_discard(socket);
     skein_msg_stats_read(socket, &socket->report.stats);
     if (out_report)

@@ -98,6 +98,18 @@ struct msg_requests {
     bool timer_is_armed;
 };
 
+/* The send queues of connections that have ended, oldest messages first (pattern/leftover.c). */
+struct msg_leftovers {
+    struct skein_list queues;
+    bool go_first; /* there are some, so new messages wait */
+};
+
+/* One period of lingering. Zeroed memory has not begun. */
+struct msg_linger {
+    uint64_t until_ns;
+    uint64_t written_count; /* of the socket, when until_ns was set */
+};
+
 /* What was written to and read from a connection that has ended, until both sides compare it. */
 struct msg_ledger {
     uint64_t connection_id;
@@ -110,6 +122,7 @@ struct skein_msg_socket {
     enum skein_msg_pattern pattern; /* PUB and SUB also stand for XPUB and XSUB */
     bool relays_filters;            /* it is an XPUB or an XSUB */
     bool heartbeat_chosen;          /* by the application, not by default */
+    bool linger_chosen;             /* likewise */
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
@@ -122,6 +135,8 @@ struct skein_msg_socket {
     struct msg_peers peers;
     struct msg_routes routes;
     struct msg_requests requests;
+    struct msg_leftovers leftovers;
+    struct msg_linger linger; /* of closing */
 
     struct topic_index topics; /* PUB: its peers' subscriptions. SUB: its own filters. */
     struct skein_list filters; /* SUB */
@@ -151,6 +166,7 @@ struct skein_msg_socket {
     struct skein_dns *own_dns;
     struct skein_histogram *latency;
     uint64_t retransmit_count;
+    uint64_t written_count; /* messages that a transport has taken */
     char name[64];
     uint8_t routing_id[SKEIN_MSG_ROUTING_ID_BYTES_MAX];
     char last_error[2 * SKEIN_MSG_WHY_BYTES];
@@ -185,6 +201,17 @@ int msg_explain(int error, char *out_why, const char *format, ...)
 int msg_socket_wait(struct skein_msg_socket *socket, struct skein_waitq *queue,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* msg_linger_next - until when to wait before asking again; 0 if it is time to give up. The default
+ * linger time starts over whenever a message has been written. */
+uint64_t msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
+                         uint64_t deadline_ns);
+
+/* msg_endpoint_is_connected - whether the endpoint with this number has a peer. */
+bool msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number);
+
+/* msg_endpoint_close_by - skein_msg_endpoint_close, lingering until @deadline_ns. */
+int msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t deadline_ns);
+
 /* msg_socket_yield - let the writers run, unless the deadline is SKEIN_MSG_NOW. */
 void msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns);
 
@@ -208,6 +235,13 @@ msg_socket_receives(const struct skein_msg_socket *socket)
 {
     return socket->pattern != SKEIN_MSG_PUSH &&
            (socket->pattern != SKEIN_MSG_PUB || socket->relays_filters);
+}
+
+/* msg_socket_needs_peer - whether it has messages that are in no peer's queue yet. */
+static inline bool
+msg_socket_needs_peer(const struct skein_msg_socket *socket)
+{
+    return !list_is_empty(&socket->requests.unsent) || !list_is_empty(&socket->leftovers.queues);
 }
 
 /* msg_stamp_us - the wall clock, read once in each turn of the shard. */

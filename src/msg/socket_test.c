@@ -140,15 +140,19 @@ broken_connections_are_settled(void *arg)
         disconnect(second);
         EVENTUALLY(msg_test_drops(push, SKEIN_MSG_DROP_LOST) > 0);
         struct skein_msg_stats stats = msg_test_stats(push);
-        uint64_t received_count = msg_test_stats(pull).traffic.received_count;
         MUST(stats.traffic.sent_count == count && stats.unconfirmed_count == 0);
-        MUST_BE(received_count + stats.traffic.drop_counts[SKEIN_MSG_DROP_LOST] +
-                    stats.traffic.drop_counts[SKEIN_MSG_DROP_DISCONNECTED],
-                count);
+        /* The queue is dropped only if the sender itself has disconnected. */
+        uint64_t dropped_count = stats.traffic.drop_counts[SKEIN_MSG_DROP_DISCONNECTED];
+        MUST_BE(dropped_count == 0, push_listens);
+        for (count -= dropped_count + stats.traffic.drop_counts[SKEIN_MSG_DROP_LOST];
+             count-- > 0;) {
+            struct skein_msg message = msg_test_recv(pull);
+            skein_msg_release(&message, 1);
+        }
         msg_test_close(push);
         struct skein_msg_close_report report;
         MUST_BE(skein_msg_close(pull, msg_test_soon(), &report), 0);
-        MUST_BE(report.unread_count, received_count);
+        MUST_BE(report.unread_count, 0);
     }
     return 0;
 }

@@ -342,6 +342,8 @@ open_and_close(void *arg)
         uint64_t slack_ns = check_memory(socket).peer_count > 0 ? 50 * MS : 5000 * MS;
         uint64_t start_ns = skein_now_ns();
         int rc = skein_msg_close(socket, SKEIN_NEVER, &report);
+        if (report.unsent_count > 0) /* it may have been dialing again for those */
+            slack_ns = 5000 * MS;
         EXPECT(skein_now_ns() - start_ns <= LINGER_NS + slack_ns);
         EXPECT(rc == 0 ? report.unsent_count + report.unconfirmed_count == 0
                        : rc == -SKEIN_ETIMEDOUT);

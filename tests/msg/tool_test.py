@@ -81,6 +81,25 @@ def stalled_subscriber_is_dropped(case):
     publisher.stop()
 
 
+def a_refused_message_fails(case, mode, protocol):
+    server = case.enter_context(socket.create_server(("127.0.0.1", 0)))
+    url = f"tcp://127.0.0.1:{server.getsockname()[1]}"
+    sender = case.skein(mode, "--connect", url, "--dialect", "sp", "--data", "job", *WAIT)
+    with server.accept()[0] as peer:
+        peer.sendall(struct.pack(">4sHH", b"\0SP\0", protocol, 0))
+        peer.recv(8, socket.MSG_WAITALL)
+        peer.recv(1)  # closing with the rest unread resets the connection
+    assert sender.finish(1) == [] and "may not have arrived: 1" in sender.errors, sender.errors
+
+
+def restarts_right_after_a_kill(case, transport):
+    url = case.url(transport)
+    for _ in range(3):
+        program, _ = case.listen("pull", url=url)
+        program.child.kill()
+        program.child.wait()
+
+
 def bench_requests(case):
     _, url = case.listen("bench", "rep")
     shape = ["--size", 100, "--outstanding", 300, "--count", 2000, "--json", *WAIT]
@@ -125,6 +144,10 @@ harness.run(
         (credentials, "--secret", "right", "wrong"),
         (credentials, "--plain", "ada:right", "ada:wrong"),
         (stalled_subscriber_is_dropped,),
+        (a_refused_message_fails, "push", 0x51),
+        (a_refused_message_fails, "pair", 0x11),
+        (restarts_right_after_a_kill, "tcp"),
+        (restarts_right_after_a_kill, "ipc"),
         (bench_requests,),
         (bench_one_way, "pub", "sub"),
         (bench_one_way, "push", "pull"),

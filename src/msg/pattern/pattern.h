@@ -99,6 +99,15 @@ void msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out);
 /* msg_backlog_refill - move a batch from the backlog to the send queue. */
 void msg_backlog_refill(struct msg_peer *peer);
 
+/* ---- leftover.c: what was still queued for a connection that has ended ---- */
+
+/* msg_leftovers_keep - take over the send queue of @peer, if another peer may have its messages. */
+void msg_leftovers_keep(struct msg_peer *peer);
+/* msg_leftovers_pump - send leftovers to the peers that have room. */
+void msg_leftovers_pump(struct skein_msg_socket *socket);
+/* msg_leftovers_deinit - drop the leftovers, and count them as unsent. */
+void msg_leftovers_deinit(struct skein_msg_socket *socket);
+
 /* ---- subscribe.c: SUB ---- */
 
 void msg_filters_deinit(struct skein_msg_socket *socket);
@@ -135,11 +144,17 @@ msg_subscriber_deliver(struct msg_peer *peer, struct skein_msg *message)
 
 /* ---- PUSH, PAIR, DEALER and REQ ---- */
 
+/* msg_deal - give a message of a PUSH, PAIR or DEALER to the next peer, waiting for one. */
+int msg_deal(struct skein_msg_socket *socket, struct msg_outgoing *out,
+             uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* msg_next_peer - the next peer in turn that has room for @bytes, or NULL. */
 static inline struct msg_peer *
 msg_next_peer(struct skein_msg_socket *socket, size_t bytes)
 {
     struct msg_peers *peers = &socket->peers;
+    if (MSG_UNLIKELY(socket->leftovers.go_first))
+        return NULL;
     for (size_t tried = 0; tried < peers->count; tried++) {
         if (peers->next >= peers->count)
             peers->next = 0;

@@ -85,7 +85,10 @@ void
 msg_control_on_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
-    const struct msg_control *control = &peer->control;
+    struct msg_control *control = &peer->control;
+    /* nng may reset a WebSocket that was closed in good order, so that tells nothing. */
+    if (peer->shut_down && peer->sp_websocket)
+        control->confirmed_count = control->written_count;
     bool confirms = peer->extended && !peer->shut_down;
     uint64_t open_count = !peer->extended && has_outcomes(peer)
                               ? peer->in_flight_count
@@ -277,7 +280,7 @@ may_say_farewell(const struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
     return socket->closing && peer->state == PEER_READY && !peer->control.farewell_sent &&
-           peer->backlog.count == 0 && list_is_empty(&socket->requests.unsent);
+           peer->backlog.count == 0 && !msg_socket_needs_peer(socket);
 }
 
 void

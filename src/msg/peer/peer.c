@@ -170,6 +170,7 @@ msg_peer_ready(struct msg_peer *peer)
     else if (peer->role == ROLE_PUBLISH && peer->dialect == SKEIN_MSG_DIALECT_SP)
         msg_publisher_on_filter(peer, true, TOPIC_PREFIX, "", 0); /* it filters by itself */
     msg_requests_pump(socket);
+    msg_leftovers_pump(socket);
     if (socket->closing)
         msg_peer_wake_writer(peer);
     return peer->error;
@@ -194,6 +195,8 @@ msg_peer_stop_sending(struct msg_peer *peer)
     skein_assert(peer->state == PEER_READY);
     peer->state = PEER_DRAINING;
     skein_timer_cancel(&peer->timer);
+    if (!peer->dismissed)
+        msg_leftovers_keep(peer);
     drop_queues(peer);
     table_remove(peer);
     skein_wake_all(&peer->resumed);
@@ -274,6 +277,7 @@ finish(struct msg_peer *peer)
     topic_remove_subscriber(&socket->topics, &peer->subscriber);
     msg_raw_on_peer_end(peer);
     msg_lane_leave(peer);
+    msg_leftovers_pump(socket);
     if (peer->id != 0)
         msg_requests_on_peer_end(peer);
     if (peer->id != 0 || peer->error != -SKEIN_ECLOSED)
@@ -350,6 +354,7 @@ skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer_id)
     struct msg_peer *peer = msg_peer_find(socket, peer_id);
     if (!peer)
         return -SKEIN_ENOTFOUND;
+    peer->dismissed = true;
     msg_peer_fail(peer, -ECONNABORTED, "the application disconnected the peer");
     return 0;
 }

@@ -95,6 +95,7 @@ struct msg_peer {
     enum skein_msg_dialect dialect;
     bool extended;
     bool writing, shut_down;
+    bool dismissed; /* by the application, which thereby drops its queue */
     bool paused;    /* the reader waits for a budget */
     bool throttled; /* it is not read from while its send queue is full */
     bool sp_ipc, sp_hops, sp_websocket;
@@ -156,7 +157,7 @@ int msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
 /* msg_peer_too_big - fail the peer because of a message that announces @bytes. */
 int msg_peer_too_big(struct msg_peer *peer, uint64_t bytes) __attribute__((cold));
 
-/* msg_peer_stop_sending - take a ready peer out of service and drop what is queued for it. */
+/* msg_peer_stop_sending - take a ready peer out of service, and keep or drop its queue. */
 void msg_peer_stop_sending(struct msg_peer *peer);
 
 /* msg_peer_find - the ready peer with this id, or NULL. */

@@ -62,15 +62,18 @@ write_batch(struct msg_peer *peer)
             msg_peer_stop_sending(peer);
         else
             msg_peer_fail(peer, rc, NULL);
+        msg_leftovers_pump(socket);
         return;
     }
     peer->control.last_write_count = peer->in_flight_count;
+    socket->written_count += peer->in_flight_count;
     peer->in_flight_count = 0;
     peer->wrote_ns = skein_coarse_now_ns();
     peer->traffic.sent_bytes += bytes;
     socket->stats.traffic.sent_bytes += bytes;
     if (!list_is_empty(&socket->requests.unsent))
         msg_requests_pump(socket);
+    msg_leftovers_pump(socket);
     msg_stats_sample(peer);
 }
 

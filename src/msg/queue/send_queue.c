@@ -80,13 +80,20 @@ msg_send_queue_take(struct msg_send_queue *queue, struct msg_piece *out_pieces, 
 }
 
 size_t
-msg_send_queue_clear(struct msg_send_queue *queue)
+msg_send_queue_message_count(const struct msg_send_queue *queue)
 {
     size_t message_count = queue->open_count;
-    for (size_t i = queue->first; i < queue->first + queue->count; i++) {
+    for (size_t i = queue->first; i < queue->first + queue->count; i++)
         message_count += queue->pieces[i].message_count;
+    return message_count;
+}
+
+size_t
+msg_send_queue_clear(struct msg_send_queue *queue)
+{
+    size_t message_count = msg_send_queue_message_count(queue);
+    for (size_t i = queue->first; i < queue->first + queue->count; i++)
         msg_unref(&queue->pieces[i].bytes);
-    }
     msg_unref(&queue->chunk);
     queue->mark = queue->at = queue->end = NULL;
     queue->first = queue->count = queue->bytes = queue->open_count = 0;

@@ -51,6 +51,9 @@ void msg_send_queue_attach(struct msg_send_queue *queue, struct skein_bytes byte
 size_t msg_send_queue_take(struct msg_send_queue *queue, struct msg_piece *out_pieces, size_t count,
                            size_t bytes_max);
 
+/* msg_send_queue_message_count - how many messages start in the queue. */
+size_t msg_send_queue_message_count(const struct msg_send_queue *queue);
+
 /* msg_send_queue_clear - drop everything and give all buffers back. **Returns** how many messages
  * were dropped. */
 size_t msg_send_queue_clear(struct msg_send_queue *queue);

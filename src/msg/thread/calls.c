@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "msg/socket.h"
 #include "msg/thread/socket.h"
 #include "skein/tls.h"
 
@@ -94,15 +95,20 @@ skein_msgt_endpoint_url(struct skein_msgt *socket, int endpoint, char out_url[SK
 }
 
 static int
-do_endpoint_close(struct skein_msg_socket *core, void *arg)
+do_endpoint_close(struct skein_msgt *socket, void *arg)
 {
-    return skein_msg_endpoint_close(core, *(int *)arg);
+    int endpoint = *(int *)arg;
+    uint64_t deadline_ns = skein_deadline_in(socket->core->options.linger_ns);
+    if (msg_endpoint_is_connected(socket->core, endpoint))
+        msgt_drain(socket, deadline_ns);
+    return socket->core ? msg_endpoint_close_by(socket->core, endpoint, deadline_ns)
+                        : -SKEIN_ECLOSED;
 }
 
 int
 skein_msgt_endpoint_close(struct skein_msgt *socket, int endpoint)
 {
-    return skein_msgt_call(socket, do_endpoint_close, &endpoint);
+    return msgt_run(socket, do_endpoint_close, &endpoint);
 }
 
 static int

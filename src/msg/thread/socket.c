@@ -97,7 +97,6 @@ open_on_shard(void *arg)
     if (rc < 0)
         return rc;
     socket->message_bytes_max = socket->core->options.message_bytes_max;
-    socket->linger_ns = socket->core->options.linger_ns;
     socket->raw = socket->core->options.raw;
     socket->window.conflates = socket->core->inbox.common.conflates;
     if ((rc = pumps_start(socket)) < 0) {
@@ -169,7 +168,11 @@ static int
 close_on_shard(struct skein_msgt *socket, void *arg)
 {
     struct skein_msg_close_report *report = &socket->close.report;
-    msgt_drain(socket, socket->close.deadline_ns);
+    struct skein_msg_socket *core = socket->core;
+    uint64_t until_ns;
+    while ((until_ns = msg_linger_next(core, &core->linger, socket->close.deadline_ns)) &&
+           msgt_drain(socket, until_ns) == -SKEIN_ETIMEDOUT)
+        continue;
     pumps_stop(socket);
 
     pthread_mutex_lock(&socket->lock);
@@ -177,7 +180,6 @@ close_on_shard(struct skein_msgt *socket, void *arg)
     size_t unread = handoff_deinit(&socket->in.queue) + handoff_deinit(&socket->in.in_hand);
     pthread_mutex_unlock(&socket->lock);
 
-    struct skein_msg_socket *core = socket->core;
     socket->core = NULL;
     skein_wake_all(&socket->drained);
     int rc = skein_msg_close(core, socket->close.deadline_ns, report);
@@ -192,8 +194,7 @@ static void
 closing_begin(struct skein_msgt *socket, uint64_t deadline_ns)
 {
     socket->closing = true;
-    socket->close.deadline_ns =
-        msg_min(deadline_ns, msg_after(condition_deadline(0), socket->linger_ns));
+    socket->close.deadline_ns = deadline_ns;
     condition_broadcast(&socket->out.changed);
     condition_broadcast(&socket->in.changed);
     msgt_lamps_update(socket);

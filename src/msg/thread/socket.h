@@ -73,7 +73,6 @@ struct skein_msgt {
     struct background *background;
     enum skein_msg_pattern pattern;
     size_t message_bytes_max;
-    uint64_t linger_ns;
     bool raw;
 
     pthread_mutex_t lock; /* of the fields down to `close` */

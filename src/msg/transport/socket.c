@@ -11,6 +11,7 @@
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "net/addr.h"
+#include "net/listen.h"
 #include "skein/dial.h"
 #include "skein/file.h"
 
@@ -61,6 +62,12 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
 {
     struct skein_net_options options = net_options_of(place);
     int handle = skein_net_listen(&local, &options);
+    /* A killed process gives its address back a moment after it is gone; see net_listen. The pauses
+     * grow, because a living ipc:// listener sees each attempt as a connection. */
+    for (uint64_t pause_ns = NET_LISTEN_PATIENCE_NS / 32;
+         handle == -EADDRINUSE && pause_ns < NET_LISTEN_PATIENCE_NS; pause_ns *= 2)
+        if ((handle = skein_sleep(skein_deadline_in(pause_ns))) == 0)
+            handle = skein_net_listen(&local, &options);
     if (handle < 0)
         return handle;
     int rc = local.is_unix ? 0 : skein_net_local(handle, &local);
