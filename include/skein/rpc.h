@@ -123,8 +123,8 @@ int skein_rpc_recv(struct skein_rpc_call *call, void **out_message) SKEIN_MUST_C
  * skein_rpc_add_metadata - add an entry to the request, or to the head of the response, before the
  * first message is sent. If @key ends in "-bin" the value may be any bytes, else printable ASCII.
  * **Returns** 0; -SKEIN_EINVALID for such a value, or a key that is reserved or not made of a-z,
- * 0-9,
- * '_', '-' and '.'; -SKEIN_ECLOSED if it is too late; -SKEIN_ENOMEM.
+ * 0-9, '_', '-' and '.'; -SKEIN_ECLOSED if it is too late; -SKEIN_ENOMEM; on a server,
+ * -SKEIN_ETOOBIG if the head would exceed 64 KiB, and the call goes on without the entry.
  */
 int skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void *value,
                            size_t count) SKEIN_MUST_CHECK;

@@ -14,6 +14,10 @@
 #define TEXT_BYTES_MAX 1024
 #define READ_STEP_BYTES ((size_t)64 << 10)
 #define METADATA_BYTES_MAX ((size_t)1 << 20)
+/* The largest header block that nghttp2 sends, and the part of it that Skein's own fields need. */
+#define BLOCK_BYTES_MAX ((size_t)64 << 10)
+#define BLOCK_OWN_BYTES 256
+#define FIELD_OVERHEAD_BYTES 32
 
 /* ---- status ---- */
 
@@ -94,10 +98,16 @@ rpc_end_with(struct skein_rpc_call *call, int rc, const char *text)
 int
 rpc_end_on(struct skein_rpc_call *call, int rc)
 {
-    return rpc_end_with(call, rc,
-                        rc == -SKEIN_EAGAIN
-                            ? "the server has refused the call without processing it"
-                            : skein_error_text(rc));
+    char text[64];
+    uint32_t reset_code = rc == -ECONNRESET && call->x ? skein_http_reset_code(call->x) : 0;
+    if (rc == -SKEIN_EAGAIN)
+        return rpc_end_with(call, rc, "the server has refused the call without processing it");
+    if (rc == -SKEIN_ETOOBIG)
+        return rpc_end_with(call, rc, "the metadata or the status exceeds the limit for headers");
+    if (reset_code == 0)
+        return rpc_end_with(call, rc, skein_error_text(rc));
+    snprintf(text, sizeof(text), "the stream was reset with HTTP/2 error code %u", reset_code);
+    return rpc_end_with(call, rc, text);
 }
 
 const char *
@@ -349,13 +359,26 @@ put_entry(struct wire_writer *out, const char *key, const uint8_t *value, size_t
     return 0;
 }
 
-static int
-add_field(struct skein_rpc_call *call,
-          int (*add)(struct skein_http_exchange *, const char *, const char *), const char *key,
-          const void *value, size_t count)
+bool
+rpc_block_has_room(const struct http_fields *block, size_t bytes)
 {
+    for (uint32_t i = 0; i < block->count; i++)
+        bytes += strlen(block->at[i].name) + strlen(block->at[i].value) + FIELD_OVERHEAD_BYTES;
+    return bytes <= BLOCK_BYTES_MAX - BLOCK_OWN_BYTES;
+}
+
+static int
+add_field(struct skein_rpc_call *call, bool trailer, const char *key, const void *value,
+          size_t count)
+{
+    const struct http_outgoing *out = &call->x->out;
+    int (*add)(struct skein_http_exchange *, const char *, const char *) =
+        trailer ? skein_http_add_trailer : skein_http_add_header;
     struct wire_writer entry = {0};
     int rc = put_entry(&entry, key, value, count);
+    /* A block that cannot be sent would take the status with it. */
+    if (rc == 0 && !rpc_block_has_room(trailer ? &out->trailers : &out->headers, entry.count))
+        rc = -SKEIN_ETOOBIG;
     if (rc == 0)
         rc = add(call->x, key, (const char *)entry.data + strlen(key) + 1);
     wire_writer_deinit(&entry);
@@ -370,7 +393,7 @@ skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void 
     if (call->channel)
         return call->x ? -SKEIN_ECLOSED : put_entry(&call->metadata, key, value, count);
     call->has_metadata = true;
-    return add_field(call, skein_http_add_header, key, value, count);
+    return add_field(call, false, key, value, count);
 }
 
 int
@@ -393,8 +416,7 @@ skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const void *
 {
     OWNER_CHECK(call->shard);
     call->has_metadata = true;
-    return call->channel ? -SKEIN_EINVALID
-                         : add_field(call, skein_http_add_trailer, key, value, count);
+    return call->channel ? -SKEIN_EINVALID : add_field(call, true, key, value, count);
 }
 
 const char *

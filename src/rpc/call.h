@@ -6,6 +6,7 @@
 #include "core/owner.h"
 #include "http/buffer.h"
 #include "http/client/resend.h"
+#include "http/exchange.h"
 #include "skein/rpc.h"
 #include "skein/sync.h"
 
@@ -88,6 +89,8 @@ int rpc_read(struct skein_rpc_call *call);
 int rpc_read_end(struct skein_rpc_call *call, bool strict);
 /* rpc_add_head - add the headers that both sides send. */
 int rpc_add_head(struct skein_rpc_call *call);
+/* rpc_block_has_room - whether a head or trailers can still be sent with @bytes more. */
+bool rpc_block_has_room(const struct http_fields *block, size_t bytes);
 /* rpc_release_message - free the last message that was received. */
 void rpc_release_message(struct skein_rpc_call *call);
 /* rpc_describe_span - name the span of the call's exchange, if it has one, and note @code. */

@@ -165,7 +165,10 @@ await_head(struct skein_rpc_call *call)
     if (skein_http_header(call->x, "grpc-status") ||
         (status == 200 && rpc_content_type_valid(skein_http_header(call->x, "content-type"))))
         return 0;
-    return rpc_end(call, code_of_status(status), "the answer is not gRPC: HTTP status %d", status);
+    return rpc_end(call, code_of_status(status), "%s: HTTP status %d",
+                   status == 431 ? "the metadata is too large for the server"
+                                 : "the answer is not gRPC",
+                   status);
 }
 
 int

@@ -67,6 +67,13 @@ echo(struct skein_rpc_call *call, void *request, void *arg)
     }
     if (is(request, "metadata only"))
         return skein_rpc_add_metadata(call, "early", "1", 1) < 0 ? 0 : SKEIN_RPC_NOT_FOUND;
+    if (is(request, "details")) {
+        static const char details[60000];
+        CHECK(&check, skein_rpc_add_metadata(call, "a-bin", details, 60000) == -SKEIN_ETOOBIG);
+        CHECK(&check, skein_rpc_add_trailer(call, "a-bin", details, 48800) == 0);
+        CHECK(&check, skein_rpc_add_trailer(call, "b-bin", details, 1000) == -SKEIN_ETOOBIG);
+        return skein_rpc_fail(call, SKEIN_RPC_ABORTED, "%1000s", "has no room either");
+    }
     if (is(request, "fail"))
         return skein_rpc_fail(call, SKEIN_RPC_ABORTED, " 100%%\r\nx: \xc3\xa9 ");
     return is(request, "mute") ? SKEIN_RPC_OK : skein_rpc_send(call, request);
@@ -194,6 +201,14 @@ metadata(void)
     call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
     CHECK(&check, skein_rpc_add_metadata(call, "token-bin", "!", 1) == 0);
     CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == SKEIN_RPC_UNAUTHENTICATED);
+    skein_rpc_close(call);
+    /* Too much metadata neither costs the status nor hides behind another error. */
+    static const char large[30000];
+    CHECK(&check, code_of(&echo_method, BYTES("details"), SECOND_NS) == SKEIN_RPC_ABORTED);
+    call = skein_rpc_open(s.channel, &echo_method, SKEIN_NEVER);
+    CHECK(&check, skein_rpc_add_metadata(call, "a-bin", large, sizeof(large)) == 0);
+    CHECK(&check, skein_rpc_unary(call, BYTES("x"), &response) == SKEIN_RPC_UNKNOWN);
+    CHECK(&check, strstr(skein_rpc_status_message(call), "metadata is too large"));
     skein_rpc_close(call);
 }
 

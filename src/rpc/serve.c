@@ -115,7 +115,8 @@ send_status(struct skein_rpc_call *call, int code)
                      : NULL;
     if (rc == 0 && text) {
         rpc_message_encode(call->text, text);
-        rc = add(call->x, "grpc-message", text);
+        if (rpc_block_has_room(&call->x->out.trailers, strlen(text)))
+            rc = add(call->x, "grpc-message", text);
     }
     return rc < 0 ? rc : rpc_write(call, true);
 }

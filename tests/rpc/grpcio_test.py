@@ -68,6 +68,8 @@ def call_our_server(channel):
 
 
 def their_say(note, context):
+    if note.text == "verbose":
+        context.abort(grpc.StatusCode.INVALID_ARGUMENT, "e" * 100000)
     if note.delay_ms:
         ended = threading.Event()
         if context.add_callback(ended.set):
@@ -105,5 +107,7 @@ theirs.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("example.E
 port = theirs.add_insecure_port("127.0.0.1:0")
 theirs.start()
 run_our_client(f"127.0.0.1:{port}")
+said = subprocess.run([CLIENT, f"127.0.0.1:{port}", "verbose"], capture_output=True, check=False).stdout
+assert said.startswith(b"Say: RESOURCE_EXHAUSTED the metadata or the status"), said[:200]
 theirs.stop(0).wait()
 print("grpcio works as client and as server")

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/list.h"
 #include "http/h2/session.h"
 #include "http/server/server.h"
 #include "skein/timer.h"
@@ -29,8 +30,10 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     int32_t id = frame->hd.stream_id;
     if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
         struct h2_stream *stream = stream_of(ng, id);
-        if (stream)
+        if (stream) {
             stream->head_bytes = 0;
+            stream->in_block = true;
+        }
         return 0;
     }
     /* Handlers can outlast their reset streams, which nghttp2 no longer counts. */
@@ -137,6 +140,7 @@ static void
 on_headers_end(struct h2_stream *stream)
 {
     struct skein_http_exchange *x = &stream->x;
+    stream->in_block = false;
     if (x->front && !stream->head_received) {
         stream->head_received = true;
         if (stream->refusal == 0)
@@ -297,9 +301,23 @@ before_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     return 0;
 }
 
+/* nghttp2 ends the connection at a field above 64 KiB. The stream that got it must not take that
+ * for a lost connection, or its request would be repeated. */
+static void
+blame_oversized_field(struct h2_session *session)
+{
+    list_for_each (link, &session->streams) {
+        struct h2_stream *stream = LIST_ENTRY(link, struct h2_stream, link);
+        if (stream->in_block && stream->failure == 0)
+            stream->failure = -SKEIN_ETOOBIG;
+    }
+}
+
 static int
 on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
+    if (frame->hd.type == NGHTTP2_GOAWAY && frame->goaway.error_code == NGHTTP2_COMPRESSION_ERROR)
+        blame_oversized_field(arg);
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
     struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);

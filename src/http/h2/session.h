@@ -77,6 +77,7 @@ struct h2_stream {
     bool open;  /* nghttp2 knows the stream */
     bool held, head_received, in_ended, out_ended, out_sent, deferred;
     bool head_left; /* a client's head has gone into a write, so the server may have it */
+    bool in_block;  /* a header block has begun to arrive, and is not complete */
     int refusal;    /* why a header block was not stored */
     int failure;
     int status; /* of the header block that a client is receiving */
