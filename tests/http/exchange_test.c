@@ -298,6 +298,7 @@ events(void)
     rig_start();
     struct skein_http_exchange *x = rig_fetch("GET", "/events", NULL, NULL);
     EXPECT_TEXT(skein_http_header(x, "content-type"), "text/event-stream");
+    EXPECT_TEXT(skein_http_header(x, "x-accel-buffering"), "no");
     EXPECT(skein_http_read(x, &first, 1, soon()) == 1 && first == 'e');
     rig.count = 1;
     FINISH(x, 200, "vent: tick\nid: 1\ndata: one\ndata: two\ndata: three\n\n:\n\n");

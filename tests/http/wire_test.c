@@ -277,11 +277,37 @@ stalled_frames(void)
     expect_end_after(stream, 60, 140, "");
 }
 
+static int
+send_half(struct skein_http_exchange *x, void *arg)
+{
+    int rc = skein_http_write(x, "half", 4, soon());
+    return rc == 0 && skein_http_query(x, "fail") ? -SKEIN_ECORRUPT : rc;
+}
+
+static void
+cut_body_without_framing(void)
+{
+    static const char *const requests[] = {"GET /half HTTP/1.0\r\n\r\n",
+                                           "GET /half?fail=1 HTTP/1.0\r\n\r\n"};
+    rig_route("GET", "/half", send_half);
+    rig_start();
+    for (size_t fails = 0; fails < BASE_COUNT_OF(requests); fails++) {
+        struct skein_stream *stream = rig_connect(requests[fails]);
+        char text[512];
+        ssize_t n;
+        while ((n = skein_stream_read(stream, text, sizeof(text), soon())) > 0)
+            continue;
+        EXPECT(n == (fails ? -ECONNRESET : 0));
+        skein_stream_close(stream);
+    }
+}
+
 int
 main(int argc, char **argv)
 {
     static const struct rig_case cases[] = {
         {"requests", requests, ONLY_H1},
+        {"cut_body_without_framing", cut_body_without_framing, ONLY_H1 | ON_KERNEL},
         {"sizes", sizes, ONLY_H1},
         {"byte_by_byte", byte_by_byte, ONLY_H1 | IN_SIMULATOR},
         {"continue_is_sent_on_demand", continue_is_sent_on_demand, ONLY_H1},

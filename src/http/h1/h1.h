@@ -33,6 +33,7 @@ struct h1_exchange {
     struct h1_chunks chunks; /* `left` also counts down a Content-Length */
     int read_failure;
     bool peer_closes, sends_chunks;
+    bool sends_until_close; /* only the end of the connection marks the end of the body */
     /* Unsent output. On a server it outlasts the exchange, to collect a pipeline's responses. */
     struct http_buffer output;
     struct skein_mutex output_lock; /* the reading fiber also flushes, and sends 100 Continue */

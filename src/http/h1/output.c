@@ -34,10 +34,11 @@ h1_put_headers(struct h1_exchange *h1, bool framed)
         HTTP_PUT_LITERAL(output, "\r\n");
     } else if (framed && http_sends_body(&h1->x)) {
         h1->sends_chunks = h1->x.version == 11;
+        h1->sends_until_close = !h1->sends_chunks;
         if (h1->sends_chunks)
             HTTP_PUT_LITERAL(output, "Transfer-Encoding: chunked\r\n");
         else
-            out->close = true; /* the end of the connection marks the end of the body */
+            out->close = true;
     }
     if (out->close)
         HTTP_PUT_LITERAL(output, "Connection: close\r\n");

@@ -117,6 +117,16 @@ put_head(struct h1_exchange *h1, bool last)
     return 0;
 }
 
+/* An HTTP/1.0 client, such as nginx by default, takes an orderly close for the end of the body. So
+ * until the body is complete, closing must reset the connection, also if the process dies. */
+static void
+reset_at_close(struct h1_exchange *h1, bool reset)
+{
+    int handle = h1->sends_until_close ? skein_stream_socket(h1->conn->stream) : -1;
+    if (handle >= 0)
+        (void)!skein_net_set(handle, SKEIN_SOCKET_LINGER_S, reset ? 0 : -1);
+}
+
 static int
 serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
            uint64_t deadline_ns)
@@ -127,11 +137,13 @@ serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool l
     int rc = lock ? skein_mutex_lock(&h1->output_lock, deadline_ns) : 0;
     if (rc < 0)
         return rc;
-    if (!x->out.head_sent)
-        rc = put_head(h1, last);
+    if (!x->out.head_sent && (rc = put_head(h1, last)) == 0)
+        reset_at_close(h1, true);
     bool pipelined = last && !lock && !x->out.close && h1->conn->begin < h1->conn->end;
     if (rc == 0)
         rc = h1_put_body(h1, data, count, last, pipelined, deadline_ns);
+    if (rc == 0 && last)
+        reset_at_close(h1, false);
     if (lock)
         skein_mutex_unlock(&h1->output_lock);
     return rc;

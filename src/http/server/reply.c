@@ -232,6 +232,9 @@ skein_http_send_event(struct skein_http_exchange *x, const char *event, const ch
     if (!x->out.head_sent) {
         skein_http_set_header(x, "Content-Type", "text/event-stream");
         skein_http_set_header(x, "Cache-Control", "no-cache");
+        /* Otherwise nginx holds the events back until its buffer is full. */
+        if (!http_fields_find(&x->out.headers, "x-accel-buffering"))
+            skein_http_add_header(x, "X-Accel-Buffering", "no");
     }
     struct http_buffer text = {0};
     int rc = put_event(x, &text, event, id, data);

@@ -295,12 +295,29 @@ tls_stream_free(struct tls_stream *s)
     mem_free(s);
 }
 
+/* Whoever makes the socket reset at its close does not want the data to look complete. */
+static bool
+resets_at_close(struct skein_stream *transport)
+{
+    int handle = skein_stream_socket(transport);
+    int64_t linger_s;
+    return handle >= 0 && skein_net_get(handle, SKEIN_SOCKET_LINGER_S, &linger_s) == 0 &&
+           linger_s == 0;
+}
+
 static void
 tls_close(struct skein_stream *stream)
 {
     struct tls_stream *s = tls_of(stream);
-    if (s->write_rc == 0 && s->read_rc == 0 && gnutls_bye(s->session.gnutls, GNUTLS_SHUT_WR) == 0)
-        tls_stream_flush_briefly(s);
+    if (s->write_rc == 0 && s->read_rc == 0) {
+        /* Without an alert, nginx takes even a reset for the end of the data. */
+        int rc =
+            resets_at_close(s->transport)
+                ? gnutls_alert_send(s->session.gnutls, GNUTLS_AL_FATAL, GNUTLS_A_INTERNAL_ERROR)
+                : gnutls_bye(s->session.gnutls, GNUTLS_SHUT_WR);
+        if (rc == 0)
+            tls_stream_flush_briefly(s);
+    }
     skein_stream_close(s->transport);
     tls_stream_free(s);
 }
