@@ -57,6 +57,11 @@ def at_once(action, items):
         list(pool.map(action, items))
 
 
+def await_no(store, node, why, at=None):
+    """An election or a slow node may give another reason at first."""
+    until(lambda: why in store.ctl("can-stop", node, at=at, check=False).stderr, f"can-stop says: {why}")
+
+
 def probe(port):
     connection = http.client.HTTPConnection("127.0.0.1", port, 10)
     try:
@@ -186,20 +191,21 @@ def case_emptied_node():
         store.ctl("can-stop", 2, "--wait")
         store.ctl("rebalance", "--bytes-per-second", "1K")
         empty(store, 1)
-        store.refused("node 1 does not answer", "can-stop", 2, at=store.connect([2]))
+        await_no(store, 2, "node 1 does not answer")
         store.start(1)
         now = until(lambda: (now := store.map())["partitions"][0]["state"] == "catching-up" and states(now, 1) == {"empty"} and
                     all(one["state"] == "current" for one in now["replicas"] if one["root"]) and now,
                     "only the partition lags")
         lagging = next(one for one in now["replicas"] if one["node"] == 1 and not one["root"])
         assert not now["settled"] and lagging["lag_entries"] > 0, now
-        assert "1:empty" in store.ctl("partitions").stdout
-        assert "node 1 has not caught up: 1 of its 2" in store.run("status", "--connect", store.connect()).stdout
+        until(lambda: "1:empty" in store.ctl("partitions").stdout, "the table says so")
+        until(lambda: "node 1 has not caught up: 1 of its 2" in
+              store.run("status", "--connect", store.connect()).stdout, "status says so")
         assert store.http(1, "GET", "/readyz").status == 503
         until(lambda: "replicas have caught up" in json.dumps(store.api(2, "GET", "cluster")), "the dashboard says so")
         for at in (None, store.url(3)):
-            store.refused("the replica on node 1 is empty", "can-stop", 2, at=at)
-            store.refused("has no node 9", "can-stop", 9, at=at)
+            await_no(store, 2, "the replica on node 1 is empty", at)
+            await_no(store, 9, "has no node 9", at)
             store.ctl("can-stop", 1, "--wait", at=at)
         store.refused("the replica on node 1 is empty", "remove", 2)
         store.ctl("rebalance", "--bytes-per-second", 0)
@@ -213,7 +219,7 @@ def case_lagging_member():
     with Store(SKEIN, 3, "--groups", "2", *SMALL, *NO_LOG, "--snapshot-bytes-per-second", "1K") as store:
         store.ctl("can-stop", 3, "--wait")
         store.stop(3, signal.SIGTERM)
-        until(lambda: "node 3 does not answer" in store.ctl("can-stop", 1, check=False).stderr, "node 1 is needed")
+        await_no(store, 1, "node 3 does not answer")
         store.ctl("can-stop", 3, "--wait")
         store.fill(10000)
         await_checkpoints(store, (1, 2), "*.skc")
@@ -221,7 +227,7 @@ def case_lagging_member():
             until(lambda node=node: int(store.info(node)["log_first"]) > 10, "the log is cut")
         store.start(3)
         store.await_ready(3)
-        until(lambda: "node 3 is behind" in store.ctl("can-stop", 1, check=False).stderr, "node 3 is behind")
+        await_no(store, 1, "node 3 is behind")
         assert store.http(3, "GET", "/readyz").status == 503
         row = until(lambda: (row := json.loads(store.run("status", "--json", "--connect", store.connect()).stdout)
                              ["nodes"][2]).get("replicas") and row, "status has the replicas")
@@ -237,7 +243,7 @@ def case_witness():
         for node in (1, 2, 3):
             store.ctl("can-stop", node, "--wait", at=store.connect([3, 2, 1]))
         store.stop(3)
-        until(lambda: "node 3 does not answer" in store.ctl("can-stop", 1, check=False).stderr, "node 1 is needed")
+        await_no(store, 1, "node 3 does not answer")
 
 
 def case_lost_node():
@@ -248,7 +254,7 @@ def case_lost_node():
         store.ctl("drain", 1)
         until(lambda: not directories(store, 1), "the moved replicas are deleted")
         until(lambda: probe(metrics) == 200, "the data node is ready")
-        store.refused("too few voters", "can-stop", 2)
+        await_no(store, 2, "too few voters")
         store.ctl("undrain", 1, "--no-wait")
         assert call(store, 1, "FUNCTION", "LOAD", LIBRARY) == "shop"
         assert store.pipeline(1, [f"SET key-{i} old" for i in range(40)]) == ["+OK"] * 40
