@@ -89,6 +89,8 @@ def test_curl(folder):
     with example("http_server", "0", folder / "server.pem", folder / "server.key") as (_, secure):
         try_server("TLS, HTTP/1.1", f"https://{secure}", "1.1", "--http1.1", "--cacert",
                    folder / "ca.pem")
+        expect(curl("--http1.0", "--cacert", folder / "ca.pem", f"https://{secure}/"),
+               b"hello 1.1 200", "TLS, HTTP/1.0")
         try_server("TLS, HTTP/2", f"https://{secure}", "2", "--cacert", folder / "ca.pem")
     with example("http_hello", "127.0.0.1:0") as (_, address):
         expect(curl(f"http://{address}/any"), b"hello 1.1 200", "hello world")

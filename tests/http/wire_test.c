@@ -302,12 +302,45 @@ cut_body_without_framing(void)
     }
 }
 
+static int
+upgrade_and_reset(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_stream *stream;
+    char byte;
+    skein_http_add_header(x, "Upgrade", "raw");
+    REQUIRE(skein_http_upgrade(x, &stream, soon()) == 0);
+    EXPECT(skein_stream_read(stream, &byte, 1, soon()) == 1);
+    EXPECT(skein_net_set(skein_stream_socket(stream), SKEIN_SOCKET_LINGER_S, 0) == 0);
+    skein_stream_close(stream);
+    return 0;
+}
+
+/* A cut body relies on this: no close_notify comes before the reset. */
+static void
+reset_under_tls(void)
+{
+    struct skein_stream *stream;
+    char byte;
+    rig_route("GET", "/raw", upgrade_and_reset);
+    rig_start();
+    if (rig.transport != TLS)
+        return;
+    struct skein_http_exchange *x = rig_fetch("GET", "/raw", HEADERS("Upgrade", "raw"), NULL);
+    REQUIRE(skein_http_upgrade(x, &stream, soon()) == 0);
+    skein_http_close(x);
+    EXPECT(skein_stream_write(stream, "x", 1, soon()) == 0);
+    ssize_t n = skein_stream_read(stream, &byte, 1, soon());
+    EXPECT(n < 0 && n != -SKEIN_ETIMEDOUT);
+    skein_stream_close(stream);
+}
+
 int
 main(int argc, char **argv)
 {
     static const struct rig_case cases[] = {
         {"requests", requests, ONLY_H1},
         {"cut_body_without_framing", cut_body_without_framing, ONLY_H1 | ON_KERNEL},
+        {"reset_under_tls", reset_under_tls, ONLY_H1 | ON_KERNEL | ALL_TRANSPORTS},
         {"sizes", sizes, ONLY_H1},
         {"byte_by_byte", byte_by_byte, ONLY_H1 | IN_SIMULATOR},
         {"continue_is_sent_on_demand", continue_is_sent_on_demand, ONLY_H1},

@@ -191,11 +191,11 @@ fault_of(const struct skein_http_server_options *options)
 static int
 open_tls(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
 {
-    static const char *const protocols[] = {"h2", "http/1.1"};
+    static const char *const protocols[] = {"h2", "http/1.1", "http/1.0"};
     struct skein_tls_options options = *server->options.tls;
     struct skein_tls_error error = {0};
     options.protocols = server->options.http2 ? protocols : protocols + 1;
-    options.protocol_count = server->options.http2 ? 2 : 1;
+    options.protocol_count = server->options.http2 ? 3 : 2;
     int rc = skein_tls_open(&server->tls, &options, &error);
     if (rc < 0)
         snprintf(out_why, SKEIN_WHY_BYTES, "%.255s", error.text);
