@@ -208,6 +208,12 @@ replica_has_leases(const struct replica *replica)
 }
 
 bool
+replica_leads(const struct replica *replica)
+{
+    return true;
+}
+
+bool
 replica_edition_comes(const struct replica *replica, uint32_t machine)
 {
     return false;

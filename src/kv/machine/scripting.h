@@ -24,6 +24,8 @@ enum kv_script_mode {
 /* What the scripts of a batch may take before the leader announces long work and starts again. */
 #define KV_SCRIPT_QUICK_STEPS UINT64_C(10000000)
 #define KV_SCRIPT_QUICK_NS UINT64_C(100000000)
+/* A long query ends before the default timeout of its command, so that the client learns why. */
+#define KV_SCRIPT_QUERY_NS UINT64_C(3000000000)
 #define KV_SCRIPT_STEPS_PER_US 100u
 /* The head of KV_INTERNAL_EFFECTS: u32 checksum of the original batch | u32 microseconds of work */
 #define KV_EFFECTS_HEAD_BYTES 8u

@@ -48,7 +48,9 @@ kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, boo
 static uint64_t
 time_limit_ns(const struct kv_scripting *scripting)
 {
-    return scripting->is_long ? KV_LUA_TIME_NS_MAX : KV_SCRIPT_QUICK_NS;
+    if (!scripting->is_long)
+        return KV_SCRIPT_QUICK_NS;
+    return scripting->mode == KV_SCRIPT_QUERY ? KV_SCRIPT_QUERY_NS : KV_LUA_TIME_NS_MAX;
 }
 
 uint64_t
