@@ -26,7 +26,7 @@ sim_lib = static_library('skein_sim', draw_page,
   'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'oracle/oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'partitions/partitions.c', 'partitions/partitions_clients.c', 'partitions/partitions_library.c', 'partitions/partitions_machine.c',
   'partitions/partitions_store.c', 'workload_bank.c', 'workload_call.c',
-  'workload_fields.c', 'workload_queue.c',
+  'workload_fields.c', 'workload_queue.c', 'workload_tracking.c',
   include_directories: inc)
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_world, sim_user, linear, partition, kv, replica, base])

@@ -388,6 +388,8 @@ work(struct sim_client *client)
             workload_queue_turn(client);
         else if (dice == 3 && !plain && skein_random() % 2)
             workload_fields_turn(client);
+        else if (dice == 4 && skein_random() % 8 == 0)
+            workload_tracking_turn(client);
         else
             recorded_turn(client);
         if (skein_sleep(skein_deadline_in(skein_random() % cluster->plan.think_ns_max)) < 0)

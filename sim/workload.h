@@ -88,6 +88,10 @@ bool workload_bank_audit(struct sim_client *client);
 /* workload_fields_turn - one write or audit of a hash with expiring fields. */
 void workload_fields_turn(struct sim_client *client);
 
+/* ---- workload_tracking.c ---- */
+/* workload_tracking_turn - one tracked read, and a write of its key. */
+void workload_tracking_turn(struct sim_client *client);
+
 /* ---- workload_queue.c ---- */
 /* workload_queue_turn - one push, blocking pop or audit on the client's connection. */
 void workload_queue_turn(struct sim_client *client);

@@ -24,22 +24,19 @@
 struct position {
     uint32_t part_id;
     uint64_t list_id, offset;
-    bool is_silent; /* it did not answer the last time */
 };
 
 struct follower {
     struct kv_face *face;
     struct position *positions;
     uint32_t count;
-    bool is_cut_off;
 };
 
 static void
 check_root(struct follower *follower)
 {
-    bool was_cut_off = follower->is_cut_off;
-    follower->is_cut_off = kv_face_catch_up(follower->face, ROUND_NS) < 0;
-    if (follower->is_cut_off && !was_cut_off && !skein_cancelled())
+    /* A node that lags still forwards reads, so each failure counts. */
+    if (kv_face_catch_up(follower->face, ROUND_NS) < 0 && !skein_cancelled())
         kv_tracking_invalidate(follower->face, NULL, 0);
 }
 
@@ -75,10 +72,9 @@ take_changes(struct kv_face *face, const struct replica_call *call, struct posit
     struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
     uint8_t kind = wire_get_u8(&in);
     uint64_t list_id = wire_get_u64(&in), offset = wire_get_u64(&in);
-    bool was_silent = position->is_silent, all = kind == KV_CHANGES_GAP;
-    position->is_silent = call->status < 0 || in.failed || (!all && kind != KV_CHANGES_COMPLETE);
-    if (position->is_silent)
-        return !was_silent;
+    bool all = kind == KV_CHANGES_GAP;
+    if (call->status < 0 || in.failed || (!all && kind != KV_CHANGES_COMPLETE))
+        return true;
     position->list_id = list_id;
     position->offset = offset;
     while (wire_left(&in) > 0 && !in.failed) {
