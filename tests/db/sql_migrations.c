@@ -65,6 +65,14 @@ migrations(void)
     refused(db, "5_late.sql", "SELECT 1", -SKEIN_EINVALID, "renumber");
     refused(db, "010_again.sql", "SELECT 1", -SKEIN_EINVALID, "same number");
     refused(db, "users.sql", "SELECT 1", -SKEIN_EINVALID, "001_users.sql");
+    static const char *const undo_marks[] = {"-- +goose Down", "-- +migrate Down notransaction",
+                                             "-- migrate:down", "-- //@UNDO",
+                                             "---- create above / drop below ----"};
+    for (size_t i = 0; i < BASE_COUNT_OF(undo_marks); i++)
+        refused(db, "11_both.sql",
+                text("SELECT '\n-- +goose Down';\n%s\nDELETE FROM m", undo_marks[i]),
+                -SKEIN_EINVALID, "line 3");
+    refused(db, "11_m.down.sql", "DELETE FROM m", -SKEIN_EINVALID, "undoes");
     refused(db, "11_bad.sql", "UPDATE m SET i = 0; UPDATE nowhere SET i = 0", -SKEIN_EREFUSED,
             "nowhere");
     EQUAL(number(db, "SELECT i FROM m"), 3);

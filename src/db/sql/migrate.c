@@ -208,6 +208,38 @@ line_of(const char *text, const char *at)
     return line;
 }
 
+/* Whether @comment is where another migration tool begins the undoing half of a file. */
+static bool
+marks_undo(const char *comment)
+{
+    static const char *const marks[] = {"+goosedown", "+migratedown", "migrate:down",
+                                        "//@undo",    "!downs",       "createabove/dropbelow"};
+    comment += strspn(comment, "-# \t");
+    for (size_t i = 0; i < BASE_COUNT_OF(marks); i++) {
+        const char *mark = marks[i], *at = comment;
+        for (; *mark && strncasecmp(at, mark, 1) == 0; mark++)
+            at += 1 + strspn(at + 1, " \t");
+        if (!*mark)
+            return true;
+    }
+    return false;
+}
+
+/* To the database such marks are comments, so it would run both halves, and drop the data. */
+static int
+refuse_undo(struct skein_db *db, const struct migration *file)
+{
+    if (strcasestr(file->name, ".down.") || strcasestr(file->name, ".undo."))
+        return db_fail(db, -SKEIN_EINVALID, "it undoes a migration; move it to another directory");
+    for (const char *at = file->text; *at; at += db_text_token(db, at))
+        if ((*at == '#' || strncmp(at, "--", 2) == 0) && marks_undo(at))
+            return db_fail(db, -SKEIN_EINVALID,
+                           "line %zu begins a section that undoes the migration, and it would run "
+                           "too; remove that section",
+                           line_of(file->text, at));
+    return 0;
+}
+
 /* pg_dump writes for psql. Its \restrict lines only turn psql's other commands off, so they are
  * blanked out. */
 static int
@@ -298,7 +330,9 @@ static int
 apply(struct run *run, const struct migration *file)
 {
     struct skein_db *db = run->db;
-    int rc = db->driver->kind == SKEIN_DB_POSTGRES ? adapt_dump(db, file->text) : 0;
+    int rc = refuse_undo(db, file);
+    if (rc == 0 && db->driver->kind == SKEIN_DB_POSTGRES)
+        rc = adapt_dump(db, file->text);
     if (rc == 0 && !is_bare(file) && has_rollback(db, file->text))
         rc = db_fail(db, -SKEIN_EINVALID,
                      "ROLLBACK would end the file's transaction; use a savepoint, or begin the "
