@@ -30,8 +30,8 @@ have_redis = get_option('redis').allowed()
 if have_redis
   db_sources += files('redis/dial.c')
   db_sources += files('redis/call.c', 'redis/commands.c', 'redis/link.c', 'redis/multi.c',
-    'redis/node.c', 'redis/open.c', 'redis/reply.c', 'redis/session.c', 'redis/subscriber.c',
-    'redis/wait.c', 'redis/wire.c')
+    'redis/node.c', 'redis/open.c', 'redis/reply.c', 'redis/scripts.c', 'redis/session.c',
+    'redis/subscriber.c', 'redis/wait.c', 'redis/wire.c')
 endif
 db_lib = static_library('skein_db', db_sources, c_args: db_args, include_directories: inc,
   dependencies: db_deps)

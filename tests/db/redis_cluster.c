@@ -64,6 +64,29 @@ move_a_slot(struct skein_redis *redis)
     MUST(DO(redis, "MGET", "a", "c") == -SKEIN_EREFUSED && strstr(last.data, "CROSSSLOT"));
 }
 
+/* The keys {a} and {b} are on different nodes. */
+static void
+scripts_reach_every_node(struct skein_redis *redis)
+{
+    char digest[48];
+    OK(DO(redis, "SCRIPT", "LOAD", "return redis.call('INCR', KEYS[1])"));
+    snprintf(digest, sizeof(digest), "%s", last.data);
+    for (int count = 1; count <= 2; count++) {
+        MUST(DO(redis, "EVALSHA", digest, "1", "{a}n") == 0 && last.integer == count);
+        MUST(DO(redis, "EVALSHA", digest, "1", "{b}n") == 0 && last.integer == count);
+        OK(DO(admins[0], "SCRIPT", "FLUSH"));
+        OK(DO(admins[1], "SCRIPT", "FLUSH"));
+    }
+    OK(DO(redis, "SCRIPT", "FLUSH"));
+    EQUAL(DO(redis, "EVALSHA", digest, "1", "{a}n"), -SKEIN_EREFUSED);
+
+    OK(DO(admins[0], "SCRIPT", "LOAD",
+          "redis.call('INCR', KEYS[1]) return {err = 'NOSCRIPT No matching script'}"));
+    snprintf(digest, sizeof(digest), "%s", last.data);
+    EQUAL(DO(admins[0], "EVALSHA", digest, "1", "{b}n"), -SKEIN_EREFUSED);
+    MUST(DO(redis, "GET", "{b}n") == 0 && strcmp(last.data, "3") == 0);
+}
+
 void
 test_redis_cluster(void)
 {
@@ -79,6 +102,7 @@ test_redis_cluster(void)
     MUST(DO(redis, "WAIT", "1", "10") == 0 && last.type == SKEIN_REDIS_INTEGER && !last.integer);
     for (size_t i = 0; i < 2; i++)
         MUST(DO(admins[i], "INFO", "commandstats") == 0 && strstr(last.data, "_wait:calls=1,"));
+    scripts_reach_every_node(redis);
     OK(DO(admins[0], "FLUSHALL"));
     move_a_slot(redis);
     skein_redis_close(redis);

@@ -232,23 +232,42 @@ redis_call_run(struct skein_redis *redis, struct redis_call *call, uint64_t dead
     return rc == -SKEIN_EUNKNOWN ? redis_unknown(&call->request.reply) : rc;
 }
 
+static int
+run_step(struct skein_redis *redis, const struct skein_redis_step *step,
+         struct skein_redis_reply *out_reply, uint64_t deadline_ns)
+{
+    struct redis_call call = {.request = {.steps = step, .step_count = 1}};
+    int rc = redis_check(step, &call.request.reply);
+    if (rc == REDIS_WAITS) {
+        rc = redis_wait(redis, step, &call.request.reply, deadline_ns);
+    } else if (rc >= 0) {
+        call.traits = (unsigned)rc;
+        call.slot = redis->owners ? redis_slot(step) : REDIS_NO_SLOT;
+        call.in_session = !(call.traits & ~REDIS_SCRIPT) && !redis->session.absent;
+        rc = redis_call_run(redis, &call, deadline_ns);
+    }
+    *out_reply = call.request.reply;
+    return rc;
+}
+
 int
 skein_redis_call(struct skein_redis *redis, const struct skein_redis_arg *argv, size_t argc,
                  struct skein_redis_reply *out_reply, uint64_t deadline_ns)
 {
     OWNER_CHECK(redis->shard);
     const struct skein_redis_step step = {argv, argc};
-    struct redis_call call = {.request = {.steps = &step, .step_count = 1}};
-    int rc = redis_check(&step, &call.request.reply);
-    if (rc == REDIS_WAITS) {
-        rc = redis_wait(redis, &step, &call.request.reply, deadline_ns);
-    } else if (rc >= 0) {
-        call.traits = (unsigned)rc;
-        call.slot = redis->owners ? redis_slot(&step) : REDIS_NO_SLOT;
-        call.in_session = !(call.traits & ~REDIS_SCRIPT) && !redis->session.absent;
-        rc = redis_call_run(redis, &call, deadline_ns);
+    struct skein_redis_reply reply;
+    int rc = run_step(redis, &step, &reply, deadline_ns);
+    if (rc == 0)
+        redis_scripts_note(redis, &step, &reply);
+    struct skein_redis_arg *eval =
+        rc == -SKEIN_EREFUSED ? redis_scripts_expand(redis, &step, &reply) : NULL;
+    if (eval) {
+        skein_redis_reply_deinit(&reply);
+        rc = run_step(redis, &(struct skein_redis_step){eval, argc}, &reply, deadline_ns);
+        mem_free(eval);
     }
-    return redis_deliver(rc, &call.request.reply, out_reply);
+    return redis_deliver(rc, &reply, out_reply);
 }
 
 int

@@ -93,8 +93,8 @@ find(struct skein_redis_arg word)
     return row ? row : &write;
 }
 
-static bool
-has_word(const struct skein_redis_step *step, size_t index, const char *word)
+bool
+redis_has_word(const struct skein_redis_step *step, size_t index, const char *word)
 {
     return index < step->argc && step->argv[index].bytes == strlen(word) &&
            strncasecmp(step->argv[index].data, word, strlen(word)) == 0;
@@ -104,7 +104,7 @@ static size_t
 index_of(const struct skein_redis_step *step, const char *word)
 {
     size_t index = 1;
-    while (index < step->argc && !has_word(step, index, word))
+    while (index < step->argc && !redis_has_word(step, index, word))
         index++;
     return index;
 }
@@ -116,8 +116,8 @@ traits_of(const struct skein_redis_step *step)
     if (row->key_index == AFTER_STREAMS && index_of(step, "block") < index_of(step, "streams"))
         return row->traits | REDIS_BLOCKS;
     if (row->traits == REDIS_LOCAL &&
-        ((has_word(step, 0, "client") && has_word(step, 1, "reply")) ||
-         (has_word(step, 0, "skein") && has_word(step, 1, "read"))))
+        ((redis_has_word(step, 0, "client") && redis_has_word(step, 1, "reply")) ||
+         (redis_has_word(step, 0, "skein") && redis_has_word(step, 1, "read"))))
         return REDIS_STATEFUL;
     return row->traits;
 }

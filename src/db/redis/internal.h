@@ -15,6 +15,7 @@
  * connection that fibers share. node.c: the servers and a cluster's slots. commands.c: what a
  * command needs. call.c: attempts and retries. session.c: Skein's sessions. multi.c: pipelines and
  * transactions. subscriber.c: publish and subscribe. wait.c: WAIT and WAITAOF.
+ * scripts.c: the texts behind EVALSHA.
  *
  * Internal functions take a `reply` that is valid or zeroed, and put their failures into it.
  */
@@ -65,6 +66,7 @@ struct skein_redis {
     uint16_t *owners;      /* by slot, an index into nodes + 1; NULL until the first redirect */
     uint64_t map_after_ns; /* when the slot map may be fetched again */
     struct redis_session session;
+    struct redis_script *scripts; /* newest first */
     struct skein_redis_stats stats;
     uint64_t user_count; /* calls, watches and subscribers */
 };
@@ -197,6 +199,21 @@ int redis_slot(const struct skein_redis_step *step);
 int redis_key_slot(struct skein_redis_arg key);
 /* redis_check - refuse an empty or stateful command. **Returns** its traits; -SKEIN_EINVALID. */
 int redis_check(const struct skein_redis_step *step, struct skein_redis_reply *reply);
+
+/* redis_has_word - whether the argument at @index is @word, in any case. */
+bool redis_has_word(const struct skein_redis_step *step, size_t index, const char *word);
+
+/* ---- scripts.c ---- */
+
+/* redis_scripts_note - learn from @step, which has succeeded, if it loads or flushes scripts. */
+void redis_scripts_note(struct skein_redis *redis, const struct skein_redis_step *step,
+                        const struct skein_redis_reply *reply);
+/* redis_scripts_expand - the arguments of an EVAL, for mem_free, if @step is an EVALSHA of a known
+ * script and @reply says that the server lacks it; otherwise NULL. */
+struct skein_redis_arg *redis_scripts_expand(const struct skein_redis *redis,
+                                             const struct skein_redis_step *step,
+                                             const struct skein_redis_reply *reply);
+void redis_scripts_forget(struct skein_redis *redis);
 
 /* ---- call.c ---- */
 

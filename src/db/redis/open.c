@@ -147,6 +147,7 @@ skein_redis_close(struct skein_redis *redis)
     owner_hold_release(&redis->hold);
     db_url_deinit(&redis->url);
     mem_free(redis->nodes);
+    redis_scripts_forget(redis);
     mem_free(redis->owners);
     mem_free(redis);
 }
