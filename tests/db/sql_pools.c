@@ -167,10 +167,32 @@ conflicts_are_retried(void)
     disconnect_db(db);
 }
 
+static void
+table_locks_are_released(void)
+{
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *other = fresh_table();
+    struct skein_db_pool *pool = open_pool(1);
+    run_sql(other, "SET lock_wait_timeout = 0");
+    for (int i = 0; i < 2; i++) {
+        struct skein_db *db = acquire(pool);
+        if (i == 0)
+            run_sql(db, "SELECT 1; LOCK TABLES t WRITE");
+        else
+            OK(skein_db_exec(db, "LOCK TABLES t READ", NULL, 0, patient()));
+        skein_db_release(db);
+        EQUAL(insert(other, i), 1);
+    }
+    skein_db_pool_close(pool);
+    disconnect_db(other);
+}
+
 void
 test_pools(void)
 {
     static const struct test_case cases[] = {CASE(never_returned_in_a_transaction),
-                                             CASE(health_checks), CASE(conflicts_are_retried)};
+                                             CASE(table_locks_are_released), CASE(health_checks),
+                                             CASE(conflicts_are_retried)};
     run_cases(cases, BASE_COUNT_OF(cases));
 }

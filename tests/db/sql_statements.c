@@ -57,6 +57,10 @@ urls(void)
     EQUAL(try_url(text("%s:%u/app?sslmode=maybe", login, port), "sslmode"), -SKEIN_EINVALID);
     EQUAL(try_url(text("%s:%u/nothing", login, port), "nothing"), -SKEIN_EREFUSED);
     EQUAL(try_url(text("%s:%u/app", login, port + 1), "onnect"), -SKEIN_ECLOSED);
+    static const char *const raw[] = {"a@secret", "secret/a", "a@secret/b", "12/secret"};
+    for (size_t i = 0; kind == SKEIN_DB_POSTGRES && i < BASE_COUNT_OF(raw); i++)
+        EQUAL(try_url(text("postgresql://app:%s@127.0.0.1:%u/app", raw[i], port), "%40"),
+              -SKEIN_EINVALID);
     if (kind == SKEIN_DB_POSTGRES)
         OK(try_url(text("postgresql://scram:word@127.0.0.1:%u/app", port), ""));
     if (!setting.has_certificates)
@@ -308,6 +312,23 @@ bit_columns(void)
 }
 
 static void
+upsert_counts(void)
+{
+    const char *sql = "INSERT INTO t VALUES (1, $1) ON DUPLICATE KEY UPDATE n = $1";
+    if (kind != SKEIN_DB_MYSQL)
+        return;
+    struct skein_db *db = fresh_table();
+    struct skein_db *exact =
+        connect_to(text("%s%crow_count=changed", url, strchr(url, '?') ? '&' : '?'));
+    EQUAL(skein_db_exec(exact, sql, PARAMS(skein_db_int(1)), patient()), 1);
+    EQUAL(skein_db_exec(exact, sql, PARAMS(skein_db_int(1)), patient()), 0);
+    EQUAL(skein_db_exec(db, sql, PARAMS(skein_db_int(1)), patient()), 1);
+    EQUAL(skein_db_exec(exact, sql, PARAMS(skein_db_int(2)), patient()), 2);
+    disconnect_db(exact);
+    disconnect_db(db);
+}
+
+static void
 oversized_packets(void)
 {
     struct skein_db_row row;
@@ -383,6 +404,7 @@ test_statements(void)
         CASE(statement_cache), CASE(transactions),
         CASE(batches),         CASE(session_changes),
         CASE(bit_columns),     CASE(oversized_packets),
+        CASE(upsert_counts),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

@@ -93,8 +93,9 @@ static int
 read_url(struct skein_db *db, struct db_url *url, int64_t *out_timeout_s)
 {
     static const char *const known[] = {
-        "socket", "sslmode",         "sslrootcert",          "sslcert",
-        "sslkey", "connect_timeout", "target_session_attrs", NULL};
+        "socket",  "row_count", "sslmode",         "sslrootcert",
+        "sslcert", "sslkey",    "connect_timeout", "target_session_attrs",
+        NULL};
     const char *why = db_url_parse(url, db->url);
     const char *timeout = db_url_param(url, "connect_timeout");
     const char *target = db_url_param(url, "target_session_attrs");
@@ -104,12 +105,15 @@ read_url(struct skein_db *db, struct db_url *url, int64_t *out_timeout_s)
         why = "connect_timeout is a number of seconds";
     if (!why && target && strcmp(target, "any") != 0 && strcmp(target, "read-write") != 0)
         why = "target_session_attrs is any or read-write";
+    const char *counted = db_url_param(url, "row_count");
+    if (!why && counted && strcmp(counted, "matched") != 0 && strcmp(counted, "changed") != 0)
+        why = "row_count is matched or changed";
     if (why)
         return db_fail(db, -SKEIN_EINVALID, "malformed MySQL URL: %s", why);
     if (db_url_unknown_param(url, known))
         return db_fail(db, -SKEIN_EINVALID,
                        "unknown URL parameter \"%s\"; there are socket, sslmode, sslrootcert, "
-                       "sslcert, sslkey, connect_timeout and target_session_attrs",
+                       "sslcert, sslkey, row_count, connect_timeout and target_session_attrs",
                        db_url_unknown_param(url, known));
     return 0;
 }
@@ -141,10 +145,12 @@ connect_step(void *arg)
     MYSQL *conn = attempt->my->conn;
     if (attempt->events)
         return mysql_real_connect_cont(&attempt->result, conn, attempt->events);
+    const char *counted = db_url_param(url, "row_count");
+    unsigned long found_rows = counted && strcmp(counted, "changed") == 0 ? 0 : CLIENT_FOUND_ROWS;
     return mysql_real_connect_start(
         &attempt->result, conn, url->host_count ? url->hosts[index].name : NULL, url->user,
         url->password, *url->path ? url->path : NULL, url->hosts[index].port,
-        db_url_param(url, "socket"), CLIENT_FOUND_ROWS | CLIENT_MULTI_STATEMENTS);
+        db_url_param(url, "socket"), found_rows | CLIENT_MULTI_STATEMENTS);
 }
 
 static void

@@ -159,10 +159,11 @@ hides_interruption(struct skein_db *db, const char *sql)
 }
 
 /* A prepared statement stays with the database, sql_mode and character set that it was parsed in.
- */
+ * Table locks outlast the transaction. */
 static void
 note_session_change(struct skein_db *db, const char *sql)
 {
+    db->locks_tables |= db_text_begins(db, sql, "LOCK FLUSH");
     if (db_text_begins(db, sql, "USE") ||
         (db_text_begins(db, sql, "SET") &&
          db_text_has(db, sql, "SQL_MODE NAMES CHARSET CHARACTER COLLATION_CONNECTION") &&

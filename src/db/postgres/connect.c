@@ -61,10 +61,31 @@ connect_step(void *arg)
     return PQstatus(pg->conn) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
 }
 
+/* libpq would take the rest of such a password for a host or a port, look it up and quote it. */
+static bool
+has_raw_password(const char *url)
+{
+    const char *login = strstr(url, "://");
+    if (!login)
+        return false;
+    login += 3;
+    const char *host = login + strcspn(login, "@/");
+    host = *host == '@' ? host + 1 : login;
+    const char *at = host + strcspn(host, "@?"), *path = host + strcspn(host, "/?");
+    /* The name of an abstract socket begins with @, and a database's name may hold one. */
+    if (*at != '@' || (at == host && !memchr(login, ':', (size_t)(host - login))))
+        return false;
+    return at < path || at[strcspn(at, ":/?")] == ':' || at[strcspn(at, "/?")] == '/';
+}
+
 /* libpq quotes the offending text, which may be the password or the whole URL. */
 static int
 check_url(struct skein_db *db)
 {
+    if (has_raw_password(db->url))
+        return db_fail(
+            db, -SKEIN_EINVALID,
+            "malformed PostgreSQL URL: in a name or password, write @ as %%40 and / as %%2F");
     char *why = NULL;
     PQconninfoOption *parsed = PQconninfoParse(db->url, &why);
     PQconninfoFree(parsed);

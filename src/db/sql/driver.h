@@ -74,6 +74,7 @@ struct skein_db {
     bool shares_sessions;
     /* The server has refused a write as read-only, as a former primary does after a failover. */
     bool demoted;
+    bool locks_tables; /* set by the driver: MySQL may hold table locks that no rollback frees */
     struct skein_db_error error;
 
     /* The call in progress. */

@@ -135,6 +135,21 @@ skein_db_depth(const struct skein_db *db)
     return db->depth;
 }
 
+/* UNLOCK TABLES commits, so it has to follow the rollback. */
+static void
+unlock_tables(struct skein_db *db)
+{
+    if (db->broken || !db->locks_tables)
+        return;
+    db->locks_tables = false;
+    skein_shield(true);
+    db_resume(db, skein_deadline_in(db->options.cleanup_ns));
+    if (db->driver->script(db, "UNLOCK TABLES") < 0)
+        db_break(db);
+    db_leave(db, 0);
+    skein_shield(false);
+}
+
 bool
 db_reset(struct skein_db *db)
 {
@@ -144,5 +159,6 @@ db_reset(struct skein_db *db)
     db->depth = 0;
     db->failed = db->read_only = false;
     abort_on_server(db);
+    unlock_tables(db);
     return !db->broken;
 }
