@@ -51,6 +51,16 @@ bytes_of_files(const char *dir, const char *pattern)
     return bytes;
 }
 
+/* Any other error than its absence is for writes to find out. */
+static bool
+has_folder(const char *dir, const char *name)
+{
+    char path[4200];
+    struct stat folder;
+    snprintf(path, sizeof path, "%.4000s/%s", dir, name);
+    return stat(path, &folder) == 0 || errno != ENOENT;
+}
+
 static int64_t
 measure_blocking(void *arg)
 {
@@ -61,20 +71,21 @@ measure_blocking(void *arg)
     uint64_t checkpoint_bytes =
         bytes_of_files(dir, "/*.skc.tmp") + bytes_of_files(dir, "/groups/*/*.skc.tmp");
     uint64_t log_bytes = bytes_of_files(dir, "/wal/*.free");
+    measurement->space.folders = (has_folder(dir, "wal") ? KV_FOLDER_LOG : 0) |
+                                 (has_folder(dir, "partitions") ? KV_FOLDER_PARTITIONS : 0);
     if (statvfs(dir, &disk) != 0)
         return -errno;
     if (disk.f_blocks == 0) /* a file system that does not count */
         return -EOPNOTSUPP;
-    measurement->space =
-        (struct kv_disk_space){.free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize + log_bytes,
-                               .checkpoint_bytes = checkpoint_bytes};
+    measurement->space.free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize + log_bytes;
+    measurement->space.checkpoint_bytes = checkpoint_bytes;
     return 0;
 }
 
 static int
 measure_disk(const char *data_dir, struct kv_disk_space *out_space)
 {
-    struct measurement measurement = {.data_dir = data_dir};
+    struct measurement measurement = {data_dir, *out_space};
     int rc = (int)skein_work(measure_blocking, &measurement);
     *out_space = measurement.space;
     return rc;

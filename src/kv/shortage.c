@@ -138,6 +138,8 @@ static uint64_t
 disk_room(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
     const struct store_disk_stats *table = &stats->disk;
+    if (shortage->has_lost_files)
+        return 0;
     if (shortage->disk_reserve_bytes == 0)
         return UINT64_MAX;
     if (stats->on_disk) {
@@ -166,7 +168,7 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
                 "used_bytes=%" PRIu64 " maxmemory=%" PRIu64
                 " fix=\"delete keys, or raise --maxmemory\"",
                 shortage->memory_bytes, shortage->maxmemory_bytes);
-    if (begun & KV_SHORT_OF_DISK)
+    if ((begun & KV_SHORT_OF_DISK) && !shortage->has_lost_files)
         obs_log(OBS_WARN, "kv", "disk space is short: refusing writes that add data",
                 "free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64
                 " fix=\"delete keys, or make room for the reserve and the next checkpoint\"",
@@ -205,6 +207,30 @@ judge(struct kv_shortage *shortage)
     return room;
 }
 
+/* Writes to deleted files succeed, and are gone at the next start. The node does not exit, because
+ * its memory may now be the last copy. */
+static void
+note_lost_files(struct kv_shortage *shortage)
+{
+    shortage->has_lost_files = true;
+    obs_log(OBS_ERROR, "kv", "the data directory was deleted: refusing writes that add data",
+            "node=%u fix=\"if other nodes have the data, stop this node, empty its directory and "
+            "start it; otherwise save a backup now, while it runs\"",
+            shortage->options->node);
+    if (shortage->shards && shortage->shards->host)
+        partition_host_note_lost_files(shortage->shards->host);
+}
+
+/* Those that were seen before, and the log as soon as it is in use. */
+static uint8_t
+expected_folders(const struct kv_shortage *shortage)
+{
+    struct replica_status status = {0};
+    if (shortage->replica && !(shortage->space.folders & KV_FOLDER_LOG))
+        replica_status(shortage->replica, &status);
+    return shortage->space.folders | (status.raft.last_index ? KV_FOLDER_LOG : 0);
+}
+
 static void
 measure_disk(struct kv_shortage *shortage)
 {
@@ -212,11 +238,14 @@ measure_disk(struct kv_shortage *shortage)
         (void)!skein_wait(&shortage->measured, SKEIN_NEVER);
         return;
     }
-    struct kv_disk_space space;
+    uint8_t expected = expected_folders(shortage);
+    struct kv_disk_space space = {.folders = expected};
     shortage->measuring = true;
     /* If the file system cannot say, writes find out. */
     if (shortage->resources.measure_disk(shortage->options->data_dir, &space) < 0)
-        space = (struct kv_disk_space){.free_bytes = UINT64_MAX / 2};
+        space = (struct kv_disk_space){.free_bytes = UINT64_MAX / 2, .folders = space.folders};
+    if ((expected & ~space.folders) && !shortage->has_lost_files)
+        note_lost_files(shortage);
     shortage->space = space;
     shortage->measuring = false;
     skein_wake_all(&shortage->measured);
@@ -281,7 +310,7 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     else
         due |= shortage->compacted_state == 0 ||
                stats->table.data_bytes < shortage->peak_data_bytes / 8 * 7;
-    if (!due || now_ns - shortage->compacted_ns < COMPACT_GAP_NS)
+    if (!due || shortage->has_lost_files || now_ns - shortage->compacted_ns < COMPACT_GAP_NS)
         return;
     shortage->compacted_state = state;
     shortage->compacted_kept_bytes = kept_bytes;

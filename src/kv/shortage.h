@@ -24,9 +24,12 @@ enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2 }; /* sent to peers */
 /* A limit that kv_resources_fit derives from the others. */
 #define KV_LIMIT_AUTO UINT64_MAX
 
+enum { KV_FOLDER_LOG = 1, KV_FOLDER_PARTITIONS = 2 };
+
 struct kv_disk_space {
     uint64_t free_bytes;       /* including log segments that wait to be recycled */
     uint64_t checkpoint_bytes; /* of files that the next checkpoints will be written into */
+    uint8_t folders;           /* KV_FOLDER_* that the data directory has */
 };
 
 struct kv_process {
@@ -43,7 +46,8 @@ struct kv_resources {
     uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
     uint64_t address_bytes;      /* free address space; 0: plenty */
     uint32_t descriptor_count;   /* that the process may open; 0: plenty */
-    /* Measures the data directory's file system. Suspends. NULL: nothing is watched. */
+    /* Measures the data directory's file system. Suspends. NULL: nothing is watched.
+     * It sets `folders` even if it fails, or else leaves that as it is. */
     int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
     void (*measure_process)(struct kv_process *out_process); /* for INFO; may be NULL */
@@ -74,6 +78,7 @@ struct kv_shortage {
     bool cells_want_checkpoint;
     const struct replica_options *options;
     struct kv_resources resources;
+    bool has_lost_files; /* a folder was deleted under the running node; only a restart ends it */
     struct kv_disk_space space;
     bool measuring;
     struct skein_waitq measured;

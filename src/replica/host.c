@@ -107,6 +107,7 @@ host_create(const struct replica_options *options)
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
                                                   .on_refused = members_on_refused,
+                                                  .on_key_refused = keys_on_refused,
                                                   .claim = rival_claim,
                                                   .on_claim = rival_on_unknown_peer,
                                                   .on_other_cluster = rival_on_refusal,

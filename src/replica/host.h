@@ -51,11 +51,12 @@ struct session {
 /* What is known of another node, beside genesis. */
 struct peer {
     uint32_t node;
-    bool gone;              /* is none any more; the slot may be used again */
-    uint64_t leaving_ns;    /* not in the roster any more: when it will be gone; 0: it stays */
-    uint64_t heard_ns;      /* its last message; 0: none */
-    uint64_t refused_ns;    /* it said last that it does not know this node; 0: never */
-    uint64_t busy_until_ns; /* it has announced long work (replica/peer/busy.h) */
+    bool gone;               /* is none any more; the slot may be used again */
+    uint64_t leaving_ns;     /* not in the roster any more: when it will be gone; 0: it stays */
+    uint64_t heard_ns;       /* its last message; 0: none */
+    uint64_t refused_ns;     /* it said last that it does not know this node; 0: never */
+    uint64_t key_refused_ns; /* it said last that it lists another key for this node; 0: never */
+    uint64_t busy_until_ns;  /* it has announced long work (replica/peer/busy.h) */
     bool lost;
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */

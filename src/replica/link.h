@@ -74,6 +74,8 @@ struct replica_link_handler {
     void (*on_lost)(void *owner, uint32_t node);
     /* @node was reached and answers that it does not know this node. NULL: nobody asks. */
     void (*on_refused)(void *owner, uint32_t node);
+    /* @node answers that it lists another key for this node. NULL: nobody asks. */
+    void (*on_key_refused)(void *owner, uint32_t node);
 
     /* A link may call these four unless they are NULL. None may suspend. */
     /* What this node says about its cluster in a hello. */

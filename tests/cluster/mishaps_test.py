@@ -368,6 +368,104 @@ def case_same_results():
         assert loaded.returncode and "the cluster has keys" in loaded.stderr, loaded
 
 
+def await_failure(store, node, why):
+    until(lambda: store.processes[node].poll() is not None, f"node {node} exits")
+    assert store.processes.pop(node).returncode == 1
+    assert why in store.log(node).splitlines()[-1], store.log(node)
+
+
+def case_deleted_directory():
+    """Its memory is the last copy, so the node refuses writes and stays up for a backup."""
+    for flags in ([], ["--partitions", "2"]):
+        with Store(SKEIN, 1, *flags, *SMALL, keyed=False) as store:
+            if flags:
+                store.settled()
+            store.fill(KEYS)
+            shutil.rmtree(store.dir / "1")
+            until(lambda store=store: "was deleted" in call(store, 1, "SET", "key", "value"), "a refusal")
+            assert "the data directory was deleted" in store.log(1)
+            assert {one["state"] for one in store.map()["replicas"]} == {"empty"}
+            (store.dir / "1").mkdir()
+            store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
+            empty(store, 1)
+            store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
+            store.start(1)
+            store.check_filler(1, KEYS)
+
+
+def case_other_key():
+    """A member exits with a key that the others do not list, and serves once they do."""
+    with Store(SKEIN, 3, *SMALL) as store:
+        store.fill(KEYS)
+        store.stop(3)
+        store.keyed = False
+        store.start(3)
+        await_failure(store, 3, "key for node 3")
+        store.keyed = True
+        del store.keys[3]
+        os.remove(store.key_file(3))
+        store.start(3)
+        await_failure(store, 3, "another key for node 3")
+        store.ctl("add", f"3={store.peer(3)}", "--wait")
+        store.start(3)
+        store.check_filler(3, KEYS)
+
+
+def case_data_node_yields():
+    """Node 1 has lost its disk and founded a second cluster while the others were down."""
+    with Store(SKEIN, 3, *SMALL, keyed=False) as store:
+        store.fill(KEYS)
+        until(lambda: all(store.info(node)["keys_expiring"] == str(KEYS) for node in (2, 3)), "copies")
+        store.stop(2)
+        store.stop(3)
+        empty(store, 1)
+        store.count = 1
+        store.start(1, "--replicas", "1")
+        store.await_ready(1)
+        attach(store, 5)
+        store.count = 3
+        store.start(2)
+        store.start(3)
+        await_failure(store, 1, "has met an older cluster")
+        await_failure(store, 5, "has met an older cluster")
+        store.start(5, "--data-node")
+        await_failure(store, 5, "delete the file yielded")
+        assert directories(store, 5)
+
+
+def case_data_node_copied_or_left_behind():
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
+        attach(store, 2)
+        store.fill(KEYS)
+        store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
+        store.stop(2, signal.SIGTERM)
+        shutil.copytree(store.dir / "2", store.dir / "3")
+        store.start(2, "--data-node")
+        store.check_filler(2, KEYS)
+        copy = store.run("serve", "--node", 2, "--data-node", "--data", store.dir / "3", *SMALL,
+                         "--key", store.key_file(2), "--listen", store.connect([3]), "--peers",
+                         f"1={store.peer(1)},2={store.key(2)}@127.0.0.1:{store.base + 103}", check=False)
+        assert copy.returncode == 1 and "is a copy" in copy.stderr, copy
+        held = directories(store, 2)
+        empty(store, 1)
+        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
+        store.flags = SMALL
+        store.start(1)
+        await_failure(store, 2, "leads another cluster")
+        store.start(2, "--data-node")
+        await_failure(store, 2, "leads another cluster")
+        assert held and directories(store, 2) == held
+        store.check_filler(1, KEYS)
+
+
+def case_withdrawn_add():
+    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+        store.ctl("add", f"2={store.peer(2)}")
+        until(lambda: store.ctl("remove", 2, "--wait", check=False).returncode == 0, "it is withdrawn")
+        assert "waits for node 2" not in store.ctl("members").stdout
+        store.refused("no member", "remove", 2)
+
+
 def case_upgrade():
     """Release 0.2.0 reports no replicas, and still counts when it has caught up."""
     with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--partitions", "2", *SMALL) as store:

@@ -105,6 +105,7 @@ watch_main(void *arg)
         if (epoch > (shard->map ? shard->map->epoch : 0) && fence_map(root, &stored))
             spread(host, stored);
         bytes_unref(&stored);
+        standing_spread_yield(host);
         controller_turn(host);
         bool idle = shard->map ? partition_map_is_settled(shard->map) : !host->options.creates_map;
         if (fence_map(root, NULL) == epoch)
@@ -133,8 +134,10 @@ take_reply(struct partition_host *host, struct bytes reply)
     const uint8_t *silent = wire_get_raw(&in, 2 * (size_t)count);
     if (in.failed || count > SKEIN_PARTITION_NODES_MAX)
         return false;
-    if (leads)
+    if (leads) {
         host->silent_count = count;
+        standing_on_root(host);
+    }
     for (size_t i = 0; leads && i < count; i++)
         host->silent[i] = (uint16_t)wire_load(silent + 2 * i, 2);
     spread(host, bytes_borrow(in.at, wire_left(&in)));

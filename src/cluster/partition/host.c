@@ -163,6 +163,12 @@ partition_host_failure(struct partition_host *host, char out_why[512])
     return rc;
 }
 
+void
+partition_host_note_lost_files(struct partition_host *host)
+{
+    atomic_store(&host->has_lost_files, true);
+}
+
 static int64_t
 open_shard(void *arg)
 {
@@ -193,12 +199,26 @@ refuse(void *owner, uint32_t node, const struct skein_public_key *key, struct by
 }
 
 static int
+check_saved_map(struct partition_host *host, char out_why[512])
+{
+    struct partition_map *map = NULL;
+    char why[512];
+    if (host->options.root || partition_saved_map(host->root_dir, &map, why) < 0)
+        return 0;
+    int rc = standing_check(host, map, out_why);
+    partition_map_unref(map);
+    return rc;
+}
+
+static int
 start(struct partition_host *host, char out_why[512])
 {
     struct replica_link *link = host->options.link;
     for (unsigned i = 0; i < host->shard_count; i++)
         partition_on_shard(i, open_shard, host);
     int rc = partition_host_failure(host, out_why);
+    if (rc == 0)
+        rc = check_saved_map(host, out_why);
     if (rc < 0)
         return rc;
     host->guest.on_connection = mesh_on_connection;

@@ -38,6 +38,9 @@ struct standing {
     bool has_old_map; /* it was read from the file, and the root has not answered since */
     bool is_stored;   /* the removal is recorded on disk */
     uint32_t refusal_count;
+    /* When another cluster first and last answered for a member, since the root last did. */
+    uint64_t foreign_since_ns, foreign_ns;
+    bool yields; /* a member has said that the cluster yields */
     struct skein_waitq refused;
 };
 
@@ -104,6 +107,7 @@ struct partition_host {
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
     struct standing standing;
+    atomic_bool has_lost_files;     /* the data directory was deleted under the running node */
     struct currency *root_currency; /* by Raft group */
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
@@ -136,6 +140,18 @@ int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes r
 void standing_load(struct partition_host *host);
 /* standing_on_refusal - a node whose map has @epoch does not list this one. */
 void standing_on_refusal(struct partition_shard *shard, uint32_t epoch);
+/* standing_on_foreign - the leader of another cluster has the address and key of @node. */
+void standing_on_foreign(struct partition_shard *shard, uint32_t node);
+/* standing_on_root - the root's leader has answered a poll. */
+void standing_on_root(struct partition_host *host);
+/* standing_spread_yield - on a member whose cluster yields, tell the data nodes. */
+void standing_spread_yield(struct partition_host *host);
+/* standing_on_yield - a MESH_YIELD of @node. */
+void standing_on_yield(struct partition_shard *shard, uint32_t node);
+/* standing_check - whether a data node may start with its saved @map, before it listens. Suspends.
+ * **Returns** 0; -SKEIN_EIDENTITY if its cluster has yielded or the node runs elsewhere. */
+int standing_check(struct partition_host *host, const struct partition_map *map,
+                   char out_why[512]) SKEIN_MUST_CHECK;
 /* standing_main, retire_main - fibers of the host (arg) on shard 0. */
 void standing_main(void *arg);
 void retire_main(void *arg);

@@ -132,6 +132,8 @@ describe(const struct visit *visit, const struct subject *subject)
                      : raft.last_index == 0    ? HOLDING_EMPTY
                      : has_leader(replica)     ? HOLDING_BEHIND
                                                : HOLDING_LEADERLESS;
+    if (atomic_load(&visit->host->has_lost_files))
+        holding->state = HOLDING_EMPTY;
     holding->lineage = wire_load(replica->host->identity.map.cluster, 8);
     holding->last_term = raft.last_term;
     holding->last_index = raft.last_index;

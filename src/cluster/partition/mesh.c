@@ -217,6 +217,8 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
         const struct partition_options *options = &shard->host->options;
         if (options->hooks->on_note && shard->index == 0)
             options->hooks->on_note(options->owner, head.from, message);
+    } else if (head.type == MESH_YIELD) {
+        standing_on_yield(shard, head.from);
     } else if (head.type == MESH_RAFT) {
         struct cell *cell = cell_find(shard, head.partition);
         if (cell && cell->peers)

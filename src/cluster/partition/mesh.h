@@ -27,9 +27,18 @@
 /* The acceptor's last byte in the handshake (mesh_dial.c). */
 #define MESH_ADMITTED 1
 #define MESH_UNLISTED 2
+#define MESH_FOREIGN 3
 
 /* A node ignores a type that it does not know. */
-enum mesh_type { MESH_RAFT, MESH_CALL, MESH_REPLY, MESH_NOTE, MESH_WORKING, MESH_TYPE_END };
+enum mesh_type {
+    MESH_RAFT,
+    MESH_CALL,
+    MESH_REPLY,
+    MESH_NOTE,
+    MESH_WORKING,
+    MESH_YIELD,
+    MESH_TYPE_END
+};
 
 struct mesh_head {
     enum mesh_type type;
@@ -90,6 +99,9 @@ void mesh_on_lost(struct partition_shard *shard, uint32_t node);
 /* ---- mesh_dial.c ---- */
 /* mesh_dial - the fiber of a queue for a node (arg). */
 void mesh_dial(void *arg);
+/* mesh_finds_twin - whether a process runs as this node of the map @map_id at @place. Suspends. */
+bool mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
+                     uint64_t map_id);
 /* mesh_listed - the address and key of @node, by the map, the root or the seeds; NULL if it is
  * unknown or removed. The key counts only if mesh_is_keyed. */
 const struct replica_peer *mesh_listed(struct partition_shard *shard, uint32_t node);

@@ -46,14 +46,25 @@ objection(const struct inbound *in)
 
 /* Version 0.2.0 takes any byte for an admission, and would dial again at once if this closed. */
 static void
-say_unlisted(const struct inbound *in, struct skein_stream *stream)
+say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)
 {
     uint64_t deadline_ns = skein_deadline_in(LINGER_NS);
-    uint8_t bytes[256] = {MESH_UNLISTED};
-    wire_store(bytes + 1, in->shard->map->epoch, 4);
+    uint8_t bytes[256] = {verdict};
+    wire_store(bytes + 1, epoch, 4);
     ssize_t n = skein_stream_write(stream, bytes, 5, deadline_ns) == 0;
     while (n > 0 && skein_now_ns() < deadline_ns)
         n = skein_stream_read(stream, bytes, sizeof bytes, deadline_ns);
+}
+
+/* Only a leader is sure that its cluster serves, and that it has no map. */
+static bool
+leads_other_cluster(const struct inbound *in)
+{
+    const struct partition_shard *shard = in->shard;
+    struct replica *root = shard->index == 0 ? shard->host->options.root : NULL;
+    if (!root || !in->map_id || !replica_leads(root))
+        return false;
+    return shard->map ? in->map_id != shard->map->id : fence_map(root, NULL) == 0;
 }
 
 static int
@@ -62,7 +73,12 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     struct mesh *mesh = &in->shard->mesh;
     uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
     struct skein_identity identity;
+    bool seeks_twin = in->node == in->shard->node;
+    if (seeks_twin && (!in->shard->map || in->map_id != in->shard->map->id))
+        return -SKEIN_EIDENTITY;
     int rc = skein_stream_write(*stream, "\1", 1, deadline_ns);
+    if (seeks_twin)
+        return -SKEIN_EIDENTITY;
     if (rc == 0 && in->keyed)
         rc = mesh->tls ? skein_tls_accept(mesh->tls, stream, NULL, deadline_ns) : -SKEIN_EIDENTITY;
     if (rc < 0)
@@ -70,14 +86,18 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     skein_stream_identity(*stream, &identity);
     if (identity.kind == SKEIN_IDENTITY_KEY)
         memcpy(in->key.bytes, identity.key, sizeof in->key.bytes);
-    const char *why = objection(in);
+    bool is_foreign = leads_other_cluster(in);
+    const char *why = is_foreign ? "it belongs to another cluster" : objection(in);
     if (!why)
         return skein_stream_write(*stream, &(uint8_t){MESH_ADMITTED}, 1, deadline_ns);
     /* Without a map, this node is the one that lags. */
-    obs_log(in->shard->map ? OBS_WARN : OBS_DEBUG, "partition", "connection refused",
+    obs_log(in->shard->map || is_foreign ? OBS_WARN : OBS_DEBUG, "partition", "connection refused",
             "node=%u from=%u why=\"%s\"", in->shard->node, in->node, why);
-    if (in->shard->map && in->map_id == in->shard->map->id && !mesh_listed(in->shard, in->node))
-        say_unlisted(in, *stream);
+    if (is_foreign)
+        say_refusal(*stream, MESH_FOREIGN, 0);
+    else if (in->shard->map && in->map_id == in->shard->map->id &&
+             !mesh_listed(in->shard, in->node))
+        say_refusal(*stream, MESH_UNLISTED, in->shard->map->epoch);
     return -SKEIN_EIDENTITY;
 }
 
@@ -165,8 +185,7 @@ mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame)
     in->keyed = wire_get_u8(&hello);
     in->map_id = wire_get_u64(&hello);
     bool fits = !hello.failed && version == MESH_VERSION && to == in->shard->node &&
-                in->node != to && in->node != 0 &&
-                wire_left(&hello) == strlen(host->cluster_name) &&
+                in->node != 0 && wire_left(&hello) == strlen(host->cluster_name) &&
                 memcmp(hello.at, host->cluster_name, wire_left(&hello)) == 0;
     if (!fits || skein_spawn(&host->shards[0]->mesh.fibers, "mesh-accept", hand_over, in,
                              SKEIN_STACK_SMALL) < 0)

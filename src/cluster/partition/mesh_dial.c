@@ -4,7 +4,10 @@
  *
  *   dialler: u64 magic | u8 version | u16 from | u16 to | u16 shard | u8 keyed | u64 map id | name
  *   acceptor: one byte;  then TLS with raw keys, if keyed
- *   acceptor: MESH_ADMITTED, or MESH_UNLISTED | u32 its map's epoch, or nothing
+ *   acceptor: MESH_ADMITTED, or MESH_UNLISTED | u32 its map's epoch, or MESH_FOREIGN, or nothing
+ *
+ * A hello with from = to asks whether that node runs. It gets the first byte only if the map id
+ * fits.
  */
 #include <string.h>
 
@@ -75,7 +78,7 @@ mesh_watch(int handle)
 }
 
 static int
-say_hello(struct mesh_queue *queue, bool keyed, uint64_t deadline_ns)
+say_hello(struct mesh_queue *queue, bool keyed, uint64_t map_id, uint64_t deadline_ns)
 {
     struct partition_shard *shard = queue->shard;
     struct wire_writer out = {0};
@@ -86,7 +89,7 @@ say_hello(struct mesh_queue *queue, bool keyed, uint64_t deadline_ns)
     wire_put_u16(&out, (uint16_t)queue->target);
     wire_put_u16(&out, (uint16_t)shard->index);
     wire_put_u8(&out, keyed);
-    wire_put_u64(&out, shard->map ? shard->map->id : 0);
+    wire_put_u64(&out, map_id);
     wire_put_raw(&out, shard->host->cluster_name, strlen(shard->host->cluster_name));
     link_frame_header(out.data, out.data + LINK_FRAME_HEADER_BYTES,
                       out.count - LINK_FRAME_HEADER_BYTES);
@@ -114,11 +117,43 @@ read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
 {
     uint8_t verdict, epoch[4];
     int rc = skein_stream_read_all(queue->stream, &verdict, 1, deadline_ns);
+    if (rc == 0 && verdict == MESH_FOREIGN) {
+        standing_on_foreign(queue->shard, queue->target);
+        return -SKEIN_EIDENTITY;
+    }
     if (rc < 0 || verdict != MESH_UNLISTED)
         return rc;
     if (skein_stream_read_all(queue->stream, epoch, sizeof epoch, deadline_ns) == 0)
         standing_on_refusal(queue->shard, (uint32_t)wire_load(epoch, sizeof epoch));
     return -SKEIN_EIDENTITY;
+}
+
+/* Up to the acceptor's first byte. */
+static int
+greet(struct mesh_queue *queue, const struct replica_peer *peer, bool keyed, uint64_t map_id,
+      uint64_t deadline_ns)
+{
+    struct skein_dns_addresses addresses;
+    uint8_t answer;
+    int rc = link_resolve(&queue->shard->mesh.dns, peer, &addresses, deadline_ns);
+    if (rc == 0)
+        rc = skein_dial_any(addresses.list, addresses.count, NULL, NULL,
+                            skein_deadline_in(CONNECT_NS));
+    if (rc < 0)
+        return rc;
+    queue->stream = skein_stream_from_socket(rc);
+    mesh_watch(rc);
+    rc = say_hello(queue, keyed, map_id, deadline_ns);
+    return rc < 0 ? rc : skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+}
+
+bool
+mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place, uint64_t map_id)
+{
+    struct mesh_queue queue = {.shard = shard, .target = shard->node};
+    int rc = greet(&queue, place, false, map_id, skein_deadline_in(2 * CONNECT_NS));
+    skein_stream_close(queue.stream);
+    return rc == 0;
 }
 
 static int
@@ -131,19 +166,7 @@ open_stream(struct mesh_queue *queue, bool as_seed)
     const struct replica_peer peer = as_seed ? place_of_seed(shard, *listed) : *listed;
     bool keyed = mesh_is_keyed(shard, &peer);
     uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
-    struct skein_dns_addresses addresses;
-    uint8_t answer;
-    int rc = link_resolve(&shard->mesh.dns, &peer, &addresses, deadline_ns);
-    if (rc == 0)
-        rc = skein_dial_any(addresses.list, addresses.count, NULL, NULL,
-                            skein_deadline_in(CONNECT_NS));
-    if (rc < 0)
-        return rc;
-    queue->stream = skein_stream_from_socket(rc);
-    mesh_watch(rc);
-    rc = say_hello(queue, keyed, deadline_ns);
-    if (rc == 0)
-        rc = skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+    int rc = greet(queue, &peer, keyed, shard->map ? shard->map->id : 0, deadline_ns);
     if (rc == 0 && keyed)
         rc = skein_tls_connect(shard->mesh.tls, &queue->stream,
                                &(struct skein_tls_peer){.key = &peer.key}, NULL, deadline_ns);

@@ -84,6 +84,8 @@ int partition_host_open(struct partition_host **out_host, const struct partition
 void partition_host_stop(struct partition_host *host, uint64_t deadline_ns);
 /* partition_host_failure - 0, or why one of its cells has failed. Runs on any shard. */
 int partition_host_failure(struct partition_host *host, char out_why[512]);
+/* partition_host_note_lost_files - report all replicas as empty, as a restart would find them. */
+void partition_host_note_lost_files(struct partition_host *host);
 
 /* partition_on_shard - run @fn there and wait for it, whatever happens to the caller meanwhile. */
 void partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);

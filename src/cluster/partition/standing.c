@@ -7,12 +7,17 @@
  *   a node with a newer map refuses it --> REMOVED --the root answers after all--> SERVING
  *
  * REMOVED is kept in a file, so that it also holds after a restart without a network.
+ *
+ * A data node has no Raft group that would meet another cluster (replica/peer/rival.h), so it also
+ * fails when its members say that they yield, and when another cluster has taken their place.
  */
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "replica/membership/roster.h"
+#include "replica/peer/rival.h"
 #include "skein/file.h"
 
 #define FILE_NAME "removed"
@@ -56,6 +61,107 @@ standing_on_refusal(struct partition_shard *shard, uint32_t epoch)
     skein_wake_all(&standing->refused);
 }
 
+/* ---- other clusters, and other processes as this node ---- */
+
+static bool
+is_member(const struct partition_shard *shard, uint32_t node)
+{
+    const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
+    return listed && (listed->flags & PARTITION_NODE_ROOT);
+}
+
+void
+standing_on_foreign(struct partition_shard *shard, uint32_t node)
+{
+    struct partition_host *host = shard->host;
+    struct standing *standing = &host->standing;
+    uint64_t now_ns = skein_now_ns();
+    char why[512];
+    if (shard->index != 0 || host->options.root || !is_member(shard, node))
+        return;
+    if (!standing->foreign_since_ns || now_ns - standing->foreign_ns > CONFIRM_NS)
+        standing->foreign_since_ns = now_ns;
+    standing->foreign_ns = now_ns;
+    /* Another cluster may merely have the address of a lost member, while the root lives on. */
+    if (now_ns - standing->foreign_since_ns < CONFIRM_NS)
+        return;
+    snprintf(why, sizeof why,
+             "node %u leads another cluster now, as after a restore, and this data node's own root "
+             "does not answer; its replicas are untouched. To join the new cluster, empty %.200s "
+             "and attach this node",
+             node, host->root_dir);
+    partition_fail(host, -SKEIN_EIDENTITY, why);
+}
+
+void
+standing_on_root(struct partition_host *host)
+{
+    host->standing.foreign_since_ns = 0;
+}
+
+void
+standing_spread_yield(struct partition_host *host)
+{
+    struct partition_shard *shard = host->shards[0];
+    struct mesh_head head = {MESH_YIELD, shard->node, 0, PARTITION_DIRECTORY};
+    if (!shard->map || !replica_yields(host->options.root))
+        return;
+    for (uint32_t i = 0; i < shard->map->node_count; i++)
+        if (!(shard->map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
+            (void)mesh_send(shard, shard->map->nodes[i].peer.node, &head, bytes_borrow("", 1),
+                            (struct bytes){0}, false);
+}
+
+void
+standing_on_yield(struct partition_shard *shard, uint32_t node)
+{
+    struct standing *standing = &shard->host->standing;
+    if (shard->index != 0 || shard->host->options.root || !is_member(shard, node))
+        return;
+    standing->yields = true;
+    atomic_store(&standing->state, PARTITION_UNCONFIRMED);
+    skein_wake_all(&standing->refused);
+}
+
+/* A data node knows its cluster only by the id of the map. */
+static void
+id_of(const struct partition_map *map, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    wire_store(out_id, map->id, 8);
+    wire_store(out_id + 8, 0, 8);
+}
+
+static void
+yield(struct partition_host *host)
+{
+    uint8_t id[CLUSTER_ID_BYTES];
+    char why[512];
+    atomic_store(&host->standing.state, PARTITION_UNCONFIRMED);
+    id_of(host->shards[0]->map, id);
+    rival_store_yield(host->root_dir, host->options.replica.node, id);
+    rival_explain_yield(host->root_dir, why);
+    partition_fail(host, -SKEIN_EIDENTITY, why);
+}
+
+int
+standing_check(struct partition_host *host, const struct partition_map *map, char out_why[512])
+{
+    const struct partition_node *self = partition_map_node(map, host->options.replica.node);
+    uint8_t id[CLUSTER_ID_BYTES];
+    id_of(map, id);
+    int rc = rival_check_yield(host->root_dir, id, out_why);
+    if (rc < 0 || !self || roster_same_place(&self->peer, &host->options.self.peer) ||
+        !mesh_finds_twin(host->shards[0], &self->peer, map->id))
+        return rc;
+    snprintf(out_why, 512,
+             "%.200s is a copy: node %u is running at its former address. Stop that process to "
+             "move the node; to add a node, give it another number and an empty directory",
+             host->root_dir, self->peer.node);
+    return -SKEIN_EIDENTITY;
+}
+
+/* ---- removal and confirmation ---- */
+
 /* A member ends when the root removes it, and may instead be waiting to be added again. */
 static void
 record_removal(struct partition_host *host)
@@ -90,7 +196,7 @@ confirm(struct partition_host *host, uint32_t refusal_count)
     if (standing->is_stored && skein_file_unlink(file_path(host, path), 0) == 0)
         (void)!skein_file_sync_directory(host->data_dir);
     standing->is_stored = standing->has_old_map = false;
-    if (standing->refusal_count == refusal_count)
+    if (standing->refusal_count == refusal_count && !standing->yields)
         atomic_store(&standing->state, PARTITION_SERVING);
 }
 
@@ -104,6 +210,10 @@ standing_main(void *arg)
     uint32_t refusal_count = 0;
     while (!skein_cancelled()) {
         struct partition_map *map = NULL;
+        if (standing->yields) {
+            yield(host);
+            return;
+        }
         if (standing->refusal_count != refusal_count) {
             refusal_count = standing->refusal_count;
             record_removal(host);
@@ -120,7 +230,8 @@ standing_main(void *arg)
             partition_map_unref(map);
             confirm(host, refusal_count);
         } else if (atomic_load(&standing->state) == PARTITION_UNCONFIRMED &&
-                   skein_now_ns() >= until_ns) {
+                   skein_now_ns() >= until_ns && !standing->yields &&
+                   (!standing->foreign_ns || skein_now_ns() - standing->foreign_ns > CONFIRM_NS)) {
             obs_log(OBS_WARN, "partition", "the root does not answer; serving by the saved map",
                     "node=%u epoch=%u", shard->node, shard->map->epoch);
             atomic_store(&standing->state, PARTITION_SERVING);

@@ -11,6 +11,8 @@
 
 /* Whoever began a membership change polls for its result, which the next change overwrites. */
 #define AFTER_CHANGE_NS UINT64_C(500000000)
+/* Peers that replay their logs list outdated keys for a moment. */
+#define REFUSED_NS UINT64_C(3000000000)
 
 void
 keys_init(struct host *host)
@@ -254,9 +256,42 @@ check_keyless(struct host *host)
 }
 
 void
+keys_on_refused(void *owner, uint32_t node)
+{
+    struct peer *peer = host_peer(owner, node);
+    if (peer)
+        peer->key_refused_ns = skein_now_ns();
+}
+
+/* The directory cannot judge the key, which may have been replaced while this node was down. */
+static void
+check_refusals(struct host *host, uint64_t now_ns)
+{
+    const struct replica *first = host->groups[0];
+    uint32_t other_count = 0, refused_count = 0;
+    if (!first->raft || host->rival.is_first_start || now_ns - host->started_ns < REFUSED_NS)
+        return;
+    for (const struct peer *peer = host->peers; peer < host->peers + host->peer_count; peer++) {
+        if (peer->heard_ns)
+            return;
+        other_count += !peer->gone;
+        refused_count +=
+            !peer->gone && peer->key_refused_ns + REFUSED_NS > now_ns && peer->key_refused_ns;
+    }
+    if (refused_count > other_count / 2)
+        host_fail(host, -SKEIN_EIDENTITY,
+                  "%.200s: the members list %s key for node %u. Start it with the key that skein "
+                  "cluster members shows (--key), or give that one as --previous-key. If it is "
+                  "lost, first run skein cluster add %u=NEWKEY@ADDR:PORT --wait",
+                  host->data_dir, host->keys.own ? "another" : "a", host->options.node,
+                  host->options.node);
+}
+
+void
 keys_tick(struct host *host, uint64_t now_ns)
 {
     const struct replica *first = host->groups[0];
+    check_refusals(host, now_ns);
     if (!host->keys.own) {
         check_keyless(host);
         return;

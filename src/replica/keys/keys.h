@@ -37,6 +37,8 @@ void keys_deinit(struct host *host);
 void keys_complete(struct host *host, struct roster *peers);
 /* keys_tick - on the leader, begin a change that is due. */
 void keys_tick(struct host *host, uint64_t now_ns);
+/* keys_on_refused - the link's on_key_refused; @owner is the host. */
+void keys_on_refused(void *owner, uint32_t node);
 /* keys_may_change - this node leads and no other membership change has run lately. */
 bool keys_may_change(const struct host *host);
 /* keys_on_roster - an ENVELOPE_ROSTER_AT. */

@@ -94,6 +94,9 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
         handler->on_ticket_refused(handler->owner, out->peer.node, answer.verdict);
     if (answer.verdict == LINK_WRONG_NODE && handler->on_refused)
         handler->on_refused(handler->owner, out->peer.node);
+    if ((answer.verdict == LINK_WRONG_KEY || answer.verdict == LINK_NEEDS_KEY) &&
+        handler->on_key_refused)
+        handler->on_key_refused(handler->owner, out->peer.node);
     if (answer.verdict == LINK_OTHER_CLUSTER && handler->on_other_cluster)
         handler->on_other_cluster(handler->owner, out->peer.node);
     return -SKEIN_EIDENTITY;

@@ -127,10 +127,19 @@ is_leaving(const struct replica *replica, uint32_t node)
     return false;
 }
 
+/* A change waits for @node, which is no member yet. The next change takes that one's place. */
+static bool
+is_awaited(const struct replica *replica, uint32_t node)
+{
+    return replica->change.status.state == REPLICA_CHANGE_RUNNING &&
+           roster_find(&replica->change.target, node);
+}
+
 static int
 want_removed(struct wanted *wanted, uint32_t node)
 {
-    if (!roster_find(&wanted->roster, node) && is_leaving(wanted->replica, node))
+    if (!roster_find(&wanted->roster, node) &&
+        (is_leaving(wanted->replica, node) || is_awaited(wanted->replica, node)))
         return 0;
     if (!roster_find(&wanted->roster, node))
         return complain(wanted, -SKEIN_ENOTFOUND, "node %u is no member", node);

@@ -88,34 +88,50 @@ rival_on_message(struct host *host, uint32_t from, const struct genesis_message 
 
 /* ---- yielding ---- */
 
-static void
-explain_yield(const struct host *host, char out_why[512])
+void
+rival_explain_yield(const char *dir, char out_why[512])
 {
     snprintf(out_why, 512,
              "%.120s: its cluster has met an older cluster of the same name, and serves no more. "
              "To join the older one, empty this directory. To keep this cluster, or to save a "
              "backup of it, stop the older one or cut it off, and delete the file " YIELDED_NAME
              " in each node's data directory",
-             host->data_dir);
+             dir);
 }
 
 int
-rival_open(struct host *host, char out_why[512])
+rival_check_yield(const char *dir, const uint8_t id[CLUSTER_ID_BYTES], char out_why[512])
 {
     struct bytes stored = {0};
-    host->rival.is_first_start = !host->identity.log_begun;
-    int rc = smallfile_read(host->data_dir, YIELDED_NAME, yielded_magic, YIELDED_VERSION, 256,
-                            &stored, out_why);
+    int rc =
+        smallfile_read(dir, YIELDED_NAME, yielded_magic, YIELDED_VERSION, 256, &stored, out_why);
     bool has_yielded = rc == 0 && stored.count == CLUSTER_ID_BYTES &&
-                       memcmp(stored.data, host->identity.map.cluster, CLUSTER_ID_BYTES) == 0;
+                       memcmp(stored.data, id, CLUSTER_ID_BYTES) == 0;
     bytes_unref(&stored);
     if (rc == -ENOENT)
         out_why[0] = '\0';
     /* A damaged file is no reason to quarantine the node's state, as -SKEIN_ECORRUPT would be. */
     if (!has_yielded && rc != -SKEIN_ECORRUPT)
         return rc == -ENOENT ? 0 : rc;
-    explain_yield(host, out_why);
+    rival_explain_yield(dir, out_why);
     return -SKEIN_EIDENTITY;
+}
+
+void
+rival_store_yield(const char *dir, uint32_t node, const uint8_t id[CLUSTER_ID_BYTES])
+{
+    int rc =
+        smallfile_write(dir, YIELDED_NAME, yielded_magic, YIELDED_VERSION, id, CLUSTER_ID_BYTES);
+    if (rc < 0)
+        obs_log(OBS_ERROR, "replica", "cannot write the file " YIELDED_NAME, "node=%u error=%s",
+                node, skein_error_name(rc));
+}
+
+int
+rival_open(struct host *host, char out_why[512])
+{
+    host->rival.is_first_start = !host->identity.log_begun;
+    return rival_check_yield(host->data_dir, host->identity.map.cluster, out_why);
 }
 
 static void
@@ -140,15 +156,11 @@ rival_turn(struct host *host, uint64_t now_ns)
     if (!watch->yield_is_stored) {
         /* Without the file, a supervisor's restart would serve until the next meeting. */
         watch->yield_is_stored = true;
-        int rc = smallfile_write(host->data_dir, YIELDED_NAME, yielded_magic, YIELDED_VERSION,
-                                 host->identity.map.cluster, CLUSTER_ID_BYTES);
-        if (rc < 0)
-            obs_log(OBS_ERROR, "replica", "cannot write the file " YIELDED_NAME, "node=%u error=%s",
-                    host->options.node, skein_error_name(rc));
+        rival_store_yield(host->data_dir, host->options.node, host->identity.map.cluster);
     }
     if (now_ns < watch->yield_ns)
         return;
-    explain_yield(host, why);
+    rival_explain_yield(host->data_dir, why);
     host_fail(host, -SKEIN_EIDENTITY, "%s", why);
 }
 
@@ -259,4 +271,10 @@ replica_rival_node(const struct replica *replica)
 {
     const struct rival_watch *watch = &replica->host->rival;
     return watch->met_ns && skein_now_ns() - watch->met_ns < REPORT_NS ? watch->met_node : 0;
+}
+
+bool
+replica_yields(const struct replica *replica)
+{
+    return replica->host->rival.yield_ns != 0;
 }

@@ -74,7 +74,10 @@ kv_conn_refuse_growth(struct kv_conn *conn)
                            ? "OOM command not allowed when used memory > 'maxmemory'."
                            : "NOSPACE command not allowed when the disk is nearly full; delete "
                              "keys or free disk space.";
-    if (shortage->own)
+    if (shortage->has_lost_files)
+        kv_reply_error(out, "NOSPACE this node's data directory was deleted; unless other nodes "
+                            "have the data, save a backup before you stop it.");
+    else if (shortage->own)
         kv_reply_error(out, text);
     else
         kv_reply_errorf(out, "%s Node %u has reached its limit.", text, shortage->peer_node);
