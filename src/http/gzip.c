@@ -12,6 +12,8 @@
 /* Compression costs a shard's time, and higher levels gain little. */
 #define LEVEL 4
 #define COMPRESS_BYTES_MIN 256
+/* Proxies sometimes compress again. Each layer costs memory, so their number is bounded. */
+#define LAYER_COUNT_MAX 4
 /* What zlib allocates, from its documentation. */
 #define DEFLATE_BYTES (264 << 10)
 #define INFLATE_BYTES (40 << 10)
@@ -21,6 +23,7 @@ const bool http_has_gzip = true;
 struct gzip {
     struct http_coding coding;
     z_stream z;
+    struct gzip *source; /* the decoder whose output this one decodes, or NULL */
     size_t charged_bytes;
     uint64_t bytes; /* decoded */
     bool active, inside;
@@ -68,9 +71,9 @@ gzip_close(struct skein_http_exchange *x, struct http_coding **coding, int (*end
 /* ---- decoding ---- */
 
 static ssize_t
-decoder_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+layer_read(struct skein_http_exchange *x, struct gzip *gzip, void *data, size_t count,
+           uint64_t deadline_ns)
 {
-    struct gzip *gzip = (struct gzip *)x->in.coding;
     z_stream *z = &gzip->z;
     count = http_min(count, HTTP_PIECE_BYTES);
     z->next_out = data;
@@ -94,7 +97,10 @@ decoder_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t d
         }
         if (z->avail_in > 0)
             continue;
-        ssize_t n = http_read_raw(x, gzip->buffer, sizeof(gzip->buffer), deadline_ns);
+        ssize_t n =
+            gzip->source
+                ? layer_read(x, gzip->source, gzip->buffer, sizeof(gzip->buffer), deadline_ns)
+                : http_read_raw(x, gzip->buffer, sizeof(gzip->buffer), deadline_ns);
         if (n <= 0)
             return n == 0 && gzip->inside ? -SKEIN_EPROTO : n;
         z->next_in = gzip->buffer;
@@ -103,27 +109,67 @@ decoder_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t d
     return -SKEIN_ETOOBIG;
 }
 
+static ssize_t
+decoder_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
+{
+    return layer_read(x, (struct gzip *)x->in.coding, data, count, deadline_ns);
+}
+
 static void
 decoder_close(struct skein_http_exchange *x)
 {
-    gzip_close(x, &x->in.coding, inflateEnd);
+    while (x->in.coding) {
+        struct gzip *source = ((struct gzip *)x->in.coding)->source;
+        gzip_close(x, &x->in.coding, inflateEnd);
+        x->in.coding = source ? &source->coding : NULL;
+    }
+}
+
+static bool
+is_coding(const char *at, size_t bytes, const char *name)
+{
+    return http_skip_prefix(at, name) == at + bytes;
+}
+
+/* Content-Encoding is a list, which may take several lines. Returns how often it names gzip, or
+ * -1 if it names a coding that cannot be decoded. */
+static int
+count_layers(const struct http_fields *headers)
+{
+    int count = 0;
+    for (uint32_t i = 0; i < headers->count; i++) {
+        if (!http_same(headers->at[i].name, "content-encoding"))
+            continue;
+        for (const char *at = headers->at[i].value; *at;) {
+            size_t bytes = strcspn(at, ", \t");
+            if (is_coding(at, bytes, "gzip") || is_coding(at, bytes, "x-gzip"))
+                count++;
+            else if (bytes > 0 && !is_coding(at, bytes, "identity"))
+                return -1;
+            at += bytes + strspn(at + bytes, ", \t");
+        }
+    }
+    return count;
 }
 
 int
 http_gzip_decode(struct skein_http_exchange *x)
 {
     static const struct http_coding decoder = {.read = decoder_read, .close = decoder_close};
-    const char *name = skein_http_header(x, "content-encoding");
-    if (!name || !(http_same(name, "gzip") || http_same(name, "x-gzip")) || x->in.coding)
+    int count = count_layers(&x->in.headers);
+    if (count <= 0 || count > LAYER_COUNT_MAX || x->in.coding)
         return 0;
-    struct gzip *gzip = gzip_open(x, &decoder, INFLATE_BYTES);
-    if (!gzip)
-        return -SKEIN_ENOMEM;
-    x->in.coding = &gzip->coding;
-    gzip->active = inflateInit2(&gzip->z, GZIP_WINDOW_BITS) == Z_OK;
-    if (!gzip->active) {
-        decoder_close(x);
-        return -SKEIN_ENOMEM;
+    for (int i = 0; i < count; i++) {
+        struct gzip *gzip = gzip_open(x, &decoder, INFLATE_BYTES);
+        if (gzip) {
+            gzip->source = (struct gzip *)x->in.coding;
+            x->in.coding = &gzip->coding;
+            gzip->active = inflateInit2(&gzip->z, GZIP_WINDOW_BITS) == Z_OK;
+        }
+        if (!gzip || !gzip->active) {
+            decoder_close(x);
+            return -SKEIN_ENOMEM;
+        }
     }
     http_fields_remove(&x->in.headers, "content-encoding");
     http_fields_remove(&x->in.headers, "content-length");

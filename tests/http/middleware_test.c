@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the router, the helpers, the middleware and static files do what their headers say. */
+#include <fcntl.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 #include "skein/file.h"
 #include "skein/log.h"
@@ -205,18 +207,72 @@ rate_limit(void)
 }
 
 #ifdef HAVE_ZLIB
-/* Returns the gzip of @count zero bytes. */
 static size_t
-compress_zeros(size_t count, Bytef *out, uInt out_bytes)
+pack(void *data, size_t count, Bytef *out, uInt out_bytes)
 {
-    z_stream z = {.next_in = mem_zalloc(count), .avail_in = (uInt)count};
-    void *zeros = z.next_in;
+    z_stream z = {.next_in = data, .avail_in = (uInt)count};
     z.next_out = out;
     z.avail_out = out_bytes;
     REQUIRE(deflateInit2(&z, 1, Z_DEFLATED, 31, 8, Z_RLE) == Z_OK);
     REQUIRE(deflate(&z, Z_FINISH) == Z_STREAM_END && deflateEnd(&z) == Z_OK);
-    mem_free(zeros);
     return z.total_out;
+}
+
+/* Returns the gzip of @count zero bytes. */
+static size_t
+compress_zeros(size_t count, Bytef *out, uInt out_bytes)
+{
+    void *zeros = mem_zalloc(count);
+    size_t bytes = pack(zeros, count, out, out_bytes);
+    mem_free(zeros);
+    return bytes;
+}
+
+/* Sends "hello", compressed rig.count times, under the lines of Content-Encoding in @codings. */
+static int
+send_layers(struct skein_http_exchange *x, void *codings)
+{
+    Bytef data[2][512] = {"hello"};
+    size_t bytes = 5;
+    for (unsigned i = 0; i < rig.count; i++)
+        bytes = pack(data[i % 2], bytes, data[(i + 1) % 2], sizeof(data[0]));
+    for (const char **line = codings; *line; line++)
+        skein_http_add_header(x, "Content-Encoding", *line);
+    return skein_http_end(x, data[rig.count % 2], bytes, soon());
+}
+
+static void
+coding_lists(void)
+{
+    static const struct {
+        const char *first, *second;
+        unsigned layer_count;
+        bool decoded;
+    } lists[] = {{"gzip, identity", NULL, 1, true},
+                 {"identity", "GZIP", 1, true},
+                 {"gzip,x-gzip", NULL, 2, true},
+                 {"gzip", "gzip", 2, true},
+                 {"gzip, gzip", "gzip,,gzip", 4, true},
+                 {"gzip,gzip,gzip", "gzip,gzip", 5, false},
+                 {"gzip", "br", 1, false},
+                 {"identity", "gzipped", 1, false}};
+    static const char *lines[3];
+    use("/echo", skein_http_gzip, NULL);
+    REQUIRE(skein_http_route(rig.router, "GET", "/layers", send_layers, lines) == 0);
+    rig.client_options.decompress = true;
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(lists); i++) {
+        bool decoded = lists[i].decoded;
+        lines[0] = lists[i].first;
+        lines[1] = lists[i].second;
+        rig.count = lists[i].layer_count;
+        struct skein_http_exchange *x = GET("/layers", NULL);
+        EXPECT_TEXT(skein_http_header(x, "content-encoding"), decoded ? NULL : lines[0]);
+        FINISH(x, 200, decoded ? "hello" : NULL);
+        x = rig_begin("POST", "/echo");
+        EXPECT(send_layers(x, lines) == 0);
+        FINISH(x, decoded ? 200 : 415, decoded ? "hello" : NULL);
+    }
 }
 
 static void
@@ -327,6 +383,32 @@ ranges_and_conditions(void)
 }
 
 static void
+store_at_fixed_time(const char *root, const char *text)
+{
+    char path[512];
+    store(root, "built", text);
+    snprintf(path, sizeof(path), "%s/built", root);
+    REQUIRE(utimensat(AT_FDCWD, path, (struct timespec[]){{1, 0}, {1, 0}}, 0) == 0);
+}
+
+static void
+same_size_and_time(const char *root)
+{
+    char tag[64];
+    store_at_fixed_time(root, "old old");
+    struct skein_http_exchange *x = GET("/s/built", NULL);
+    REQUIRE(x && skein_http_status(x) == 200);
+    snprintf(tag, sizeof(tag), "%s", skein_http_header(x, "etag"));
+    FINISH(x, 200, "old old");
+    store_at_fixed_time(root, "old old");
+    FINISH(GET("/s/built", HEADERS("If-None-Match", tag)), 304, "");
+    store_at_fixed_time(root, "new new");
+    FINISH(GET("/s/built", HEADERS("If-None-Match", tag)), 200, "new new");
+    FINISH(GET("/s/built", HEADERS("Range", "bytes=4-", "If-Range", tag)), 200, "new new");
+    FINISH(GET("/s/built", HEADERS("If-Match", tag)), 412, NULL);
+}
+
+static void
 files(void)
 {
     static char large[200001];
@@ -344,6 +426,7 @@ files(void)
     REQUIRE(skein_http_route(rig.router, "GET", "/s/*", skein_http_serve_files, &options) == 0);
     rig_start();
     ranges_and_conditions();
+    same_size_and_time(root);
     FINISH(GET("/s/large", NULL), 200, large);
     FINISH(GET("/s/empty", NULL), 200, "");
     FINISH(rig_fetch("HEAD", "/s/large", NULL, NULL), 200, "");
@@ -373,6 +456,7 @@ main(int argc, char **argv)
         {"rate_limit", rate_limit, IN_SIMULATOR},
 #ifdef HAVE_ZLIB
         {"gzip", gzip, 0},
+        {"coding_lists", coding_lists, 0},
 #endif
         {"log_and_metrics", log_and_metrics, ON_KERNEL},
         {"files", files, ON_KERNEL},

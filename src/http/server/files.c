@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/crc32c.h"
 #include "http/exchange.h"
 #include "skein/file.h"
 #include "skein/http_middleware.h"
@@ -12,7 +13,8 @@
 struct file {
     const char *path;
     struct skein_stat stat;
-    char tag[40], date[HTTP_DATE_BYTES + 1];
+    char tag[48], date[HTTP_DATE_BYTES + 1];
+    char *piece; /* room for the whole file, or for HTTP_PIECE_BYTES of it */
 };
 
 static const char *
@@ -141,12 +143,9 @@ choose_range(struct skein_http_exchange *x, const struct file *file, uint64_t *b
 }
 
 static int
-send_range(struct skein_http_exchange *x, int handle, uint64_t begin, uint64_t end)
+send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begin, uint64_t end)
 {
     size_t piece_bytes = http_min(end - begin, HTTP_PIECE_BYTES);
-    char *piece = skein_http_alloc(x, piece_bytes);
-    if (!piece)
-        return -SKEIN_ENOMEM;
     for (int rc = 0; begin < end;) {
         ssize_t n = skein_file_pread(handle, piece, http_min(end - begin, piece_bytes), begin);
         if (n <= 0)
@@ -157,6 +156,25 @@ send_range(struct skein_http_exchange *x, int handle, uint64_t begin, uint64_t e
         if (rc < 0)
             return rc;
     }
+    return 0;
+}
+
+/* Reproducible builds give every version of a file the same time, so the tag covers the content
+ * too, as far as one read goes. The inode or its change time would differ between replicas. */
+static int
+make_tag(struct skein_http_exchange *x, struct file *file, int handle)
+{
+    size_t bytes = http_min(file->stat.size_bytes, HTTP_PIECE_BYTES);
+    if (!(file->piece = skein_http_alloc(x, bytes)))
+        return -SKEIN_ENOMEM;
+    for (size_t done = 0; done < bytes;) {
+        ssize_t n = skein_file_pread(handle, file->piece + done, bytes - done, done);
+        if (n <= 0)
+            return n < 0 ? (int)n : -EIO; /* the file has shrunk */
+        done += (size_t)n;
+    }
+    snprintf(file->tag, sizeof(file->tag), "\"%" PRIx64 "-%" PRIx64 "-%" PRIx32 "\"",
+             file->stat.modified_ns, file->stat.size_bytes, crc32c(0, file->piece, bytes));
     return 0;
 }
 
@@ -191,7 +209,7 @@ answer(struct skein_http_exchange *x, const struct skein_http_files_options *opt
     skein_http_set_header(x, "X-Content-Type-Options", "nosniff");
     skein_http_set_header(x, "Accept-Ranges", "bytes");
     x->out.length = end - begin;
-    return x->is_head ? 0 : send_range(x, handle, begin, end);
+    return x->is_head ? 0 : send_range(x, file->piece, handle, begin, end);
 }
 
 int
@@ -221,8 +239,8 @@ skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
         return refuse(x, handle);
     /* The name may have been given to another file in between. */
     rc = skein_file_size(handle, &file.stat.size_bytes);
-    snprintf(file.tag, sizeof(file.tag), "\"%" PRIx64 "-%" PRIx64 "\"", file.stat.modified_ns,
-             file.stat.size_bytes);
+    if (rc == 0)
+        rc = make_tag(x, &file, handle);
     http_format_date(file.date, file.stat.modified_ns);
     if (rc == 0)
         rc = answer(x, options, &file, handle);

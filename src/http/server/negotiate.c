@@ -60,12 +60,21 @@ accepts_gzip(const char *list)
     return *weight >= '1' && *weight <= '9';
 }
 
+static bool
+is_encoded(const struct http_fields *headers)
+{
+    for (uint32_t i = 0; i < headers->count; i++)
+        if (http_same(headers->at[i].name, "content-encoding") &&
+            !http_same(headers->at[i].value, "identity"))
+            return true;
+    return false;
+}
+
 int
 skein_http_gzip(struct skein_http_exchange *x, void *unused)
 {
     int rc = http_gzip_decode(x);
-    const char *coding = skein_http_header(x, "content-encoding");
-    if (rc == 0 && coding && !http_same(coding, "identity")) {
+    if (rc == 0 && is_encoded(&x->in.headers)) {
         skein_http_set_header(x, "Accept-Encoding", http_has_gzip ? "gzip" : "identity");
         return skein_http_reply_error(x, 415);
     }
