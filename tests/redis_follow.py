@@ -90,6 +90,7 @@ class Writer(threading.Thread):
             commands = [
                 ("SELECT", draw.choice([0, 0, 3])), ("INCR", "count"), ("LPUSH", "queue", n), ("MULTI",),
                 ("APPEND", b"\0\xff\r\n", "x"), ("HINCRBY", "hash", n % 200, 1), ("EXEC",),
+                ("HINCRBYFLOAT", "hash", "half", 0.5),
                 ("SADD", "set", n, -n), ("SPOP", "set"), ("ZINCRBY", "zset", 0.1, n % 50),
                 ("XGROUP", "CREATE", "stream", "group", 0, "MKSTREAM"), ("XADD", "stream", "MAXLEN", "~", 150, "*", "n", n),
                 ("XREADGROUP", "GROUP", "group", n % 3, "STREAMS", "stream", ">"), ("SET", f"job:{n % 300}", n, "EX", 9000),
@@ -200,6 +201,24 @@ def cut_over(servers):
     run(servers, "--cut-over", status=1, says="--replace")
 
 
+def unsafe_cut_overs(servers):
+    redis = servers.client(REDIS)
+    source = f"redis://mover:secret@127.0.0.1:{servers.base + REDIS}"
+    rights = "~* +@read +select +psync +replconf +info +client|pause +client|unpause +pubsub|numsub".split()
+    redis.call("FLUSHALL"), redis.call("SET", "key", 1)
+    follow_and_stop(servers, "--replace")
+    for lacking, says in (("-select", "refuses SELECT"), ("-type", "refuses TYPE"), ("-pubsub", "allow PUBSUB")):
+        assert redis.call("ACL", "SETUSER", "mover", "reset", "on", ">secret", *rights, lacking) == OK
+        run(servers, "--cut-over", status=1, says=says, source=source)
+    redis.call("ACL", "SETUSER", "mover", *rights)
+    sentinel = Client(servers.base + REDIS)
+    sentinel.call("SUBSCRIBE", "__sentinel__:hello")
+    run(servers, "--cut-over", status=1, says="Sentinels watch the source", source=source)
+    assert redis.call("SET", "unpaused", 1) == OK
+    run(servers, "--cut-over", "--failover-stopped", says="equal: 2 comparisons", source=source)
+    assert redis.call("CLIENT", "UNPAUSE") == OK
+
+
 def restarted_source(servers):
     follow_and_stop(servers, "--replace")
     wanted = content(servers.client(1))
@@ -216,7 +235,7 @@ def restarted_source(servers):
 def main():
     with Servers(sys.argv[1], 3, ["--shards", "1", "--value-bytes-max", "1M", "--command-bytes-max", "2M"]) as servers:
         servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
-        for check in (refusals, exactly_once, lost_history, cut_over, restarted_source):
+        for check in (refusals, exactly_once, lost_history, cut_over, unsafe_cut_overs, restarted_source):
             try:
                 check(servers)
             except AssertionError:

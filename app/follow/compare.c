@@ -94,6 +94,7 @@ read_facts(struct follow *follow, struct page *page, bool of_source)
     int (*receive)(struct follow *, struct kv_reply *) =
         of_source ? follow_source_receive : follow_target_receive;
     struct kv_reply selected;
+    char quoted[256];
     follow_send_select(client, page->db);
     for (uint32_t i = 0; i < page->count; i++) {
         send_for_key(client, "TYPE", key_of(&page->entries[i]));
@@ -101,7 +102,8 @@ read_facts(struct follow *follow, struct page *page, bool of_source)
     }
     int rc = receive(follow, &selected);
     /* A source with fewer databases: MOVE and COPY make their keys suspects in all. */
-    bool exists = selected.type != KV_REPLY_ERROR;
+    int exists = rc == 0 ? follow_selected(follow, &selected) : rc;
+    rc = exists < 0 ? exists : 0;
     kv_reply_deinit(&selected);
     for (uint32_t i = 0; rc == 0 && i < page->count; i++) {
         struct facts *facts = of_source ? &page->entries[i].source : &page->entries[i].target;
@@ -109,6 +111,11 @@ read_facts(struct follow *follow, struct page *page, bool of_source)
         kv_reply_deinit(&facts->ttl);
         if ((rc = receive(follow, &facts->type)) == 0)
             rc = receive(follow, &facts->ttl);
+        const struct kv_reply *last =
+            facts->type.type == KV_REPLY_ERROR ? &facts->type : &facts->ttl;
+        if (rc == 0 && last->type == KV_REPLY_ERROR)
+            rc = follow_fail(follow, -SKEIN_EREFUSED, "the source refuses TYPE or PTTL: %s",
+                             follow_quote(follow_text_of(last), quoted));
     }
     page->count = exists ? page->count : 0;
     return rc;

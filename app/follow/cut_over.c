@@ -41,10 +41,12 @@ scan_page(struct follow *follow, void *arg)
     int rc = receive(follow, &selected);
     if (rc == 0)
         rc = receive(follow, &reply);
+    int exists = rc == 0 ? follow_selected(follow, &selected) : rc;
+    rc = exists < 0 ? exists : 0;
     if (rc == 0 && reply.element_count != 2)
         rc = follow_fail(follow, -SKEIN_EREFUSED, "the source refuses SCAN: %s",
                          follow_quote(follow_text_of(&reply), quoted));
-    if (rc == 0 && selected.type == KV_REPLY_ERROR) {
+    if (rc == 0 && !exists) {
         strcpy(scan->cursor, "0"); /* the source has fewer databases */
     } else if (rc == 0) {
         snprintf(scan->cursor, sizeof scan->cursor, "%.31s",
@@ -173,6 +175,8 @@ follow_cut_over(struct follow *follow)
     follow->keyspace_changed = true;
     for (int round = 0; rc == 0 && round < LIVE_ROUNDS; round++)
         rc = compare_round(follow, &tally);
+    if (rc == 0) /* again, because the comparison may have taken hours */
+        rc = follow_source_check_failover(follow);
     uint64_t paused_ns = skein_now_ns();
     if (rc == 0 && (rc = finish(follow, &tally)) < 0)
         resume_source(follow);

@@ -35,7 +35,7 @@ struct follow_options {
     struct nodes nodes;
     const char *source_url, *temporary_dir;
     uint64_t timeout_ns, buffer_bytes;
-    bool replace, cut_over, writers_stopped;
+    bool replace, cut_over, writers_stopped, failover_stopped;
 };
 
 /* A place in the source's replication stream. */
@@ -119,6 +119,11 @@ int follow_source_receive(struct follow *follow, struct kv_reply *out_reply) SKE
 /* follow_source_call - run the NULL-terminated @words. An error reply is a failure. */
 int follow_source_call(struct follow *follow, const char *const *words,
                        struct kv_reply *out_reply) SKEIN_MUST_CHECK;
+/* follow_selected - judge the @reply to SELECT, of either side.
+ * **Returns** 1; 0 if that side has fewer databases; an error for any other refusal. */
+int follow_selected(struct follow *follow, const struct kv_reply *reply) SKEIN_MUST_CHECK;
+/* follow_source_check_failover - fail if Sentinels could replace the source while it is paused. */
+int follow_source_check_failover(struct follow *follow) SKEIN_MUST_CHECK;
 /* follow_source_offset - how far the source has written the history that is being followed. */
 int follow_source_offset(struct follow *follow, uint64_t *out_offset) SKEIN_MUST_CHECK;
 

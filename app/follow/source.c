@@ -52,6 +52,44 @@ follow_source_call(struct follow *follow, const char *const *words, struct kv_re
 }
 
 int
+follow_selected(struct follow *follow, const struct kv_reply *reply)
+{
+    char quoted[256];
+    if (reply->type != KV_REPLY_ERROR)
+        return 1;
+    if (strstr(follow_quote(follow_text_of(reply), quoted), "out of range"))
+        return 0;
+    return follow_fail(follow, -SKEIN_EREFUSED,
+                       "the source refuses SELECT, which the comparison needs: %s", quoted);
+}
+
+/* A Sentinel publishes to its master, so a pause of writes blocks its connection. It takes the
+ * master for dead and promotes a replica, whose writes would never reach the cluster. */
+int
+follow_source_check_failover(struct follow *follow)
+{
+    const struct follow_options *options = follow->options;
+    struct kv_reply reply = {0};
+    if (!options->cut_over || options->writers_stopped || options->failover_stopped)
+        return 0;
+    int rc = follow_source_call(
+        follow, (const char *[]){"PUBSUB", "NUMSUB", "__sentinel__:hello", NULL}, &reply);
+    bool watched = rc == 0 && (reply.element_count != 2 || reply.elements[1].integer > 0);
+    kv_reply_deinit(&reply);
+    if (rc == -SKEIN_EREFUSED)
+        return follow_fail(follow, rc,
+                           "%s; allow PUBSUB NUMSUB, or add --failover-stopped if no Sentinel "
+                           "watches the source",
+                           follow->why);
+    if (watched)
+        return follow_fail(follow, -SKEIN_EREFUSED,
+                           "Sentinels watch the source, and would promote a replica during the "
+                           "pause; send each of them SENTINEL SET <name> down-after-milliseconds "
+                           "86400000, and add --failover-stopped");
+    return rc;
+}
+
+int
 follow_source_open(struct follow *follow)
 {
     struct skein_stream *stream;
@@ -77,7 +115,7 @@ follow_source_open(struct follow *follow)
                          "--source is a replica, and --cut-over must stop the writes; name its "
                          "master instead");
     kv_reply_deinit(&info);
-    return rc;
+    return rc < 0 ? rc : follow_source_check_failover(follow);
 }
 
 int
