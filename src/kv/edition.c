@@ -42,7 +42,8 @@ has_new_syntax(const struct kv_command *command, const struct kv_arg *argv, uint
     if (is(argv[0], "bitcount"))
         return argc == 3;
     if (is(argv[0], "restore") || is(argv[0], "restore-asking"))
-        return argv[3].count > 0 && rdb_has_expiring_fields(argv[3].data[0]);
+        return rdb_payload_is_recent(argv[3]) ||
+               (argv[3].count > 0 && rdb_has_expiring_fields(argv[3].data[0]));
     if (is(argv[0], "xread"))
         for (uint32_t i = kv_keys_streams(argv, argc).end; i > 0 && i < argc; i++)
             if (is(argv[i], "+"))
@@ -59,6 +60,9 @@ kv_edition_of(const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (command && command->revised && has_new_syntax(command, argv, argc))
+        return KV_EDITION_FIELDS;
+    if (argc > 2 && is(argv[0], "function") && is(argv[1], "restore") &&
+        rdb_payload_is_recent(argv[2]))
         return KV_EDITION_FIELDS;
     if (command && command->edition)
         return command->edition;

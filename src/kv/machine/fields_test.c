@@ -121,6 +121,43 @@ replies(void **state)
     bench_close(&bench);
 }
 
+static void
+values_with_expiries(void **state)
+{
+    static const struct bench_row rows[] = {
+        {"hsetex h fxx fields 1 a 1", ":0"},
+        {"hsetex h ex 0 fields 1 a 1", ":1"},
+        {"exists h", ":0"},
+        {"hsetex h ex 9 fnx fields 2 a 1 b 2", ":1"},
+        {"hsetex h fnx fields 2 c 3 b 3", ":0"},
+        {"hsetex h keepttl fields 2 a 4 c 5", ":1"},
+        {"hsetex h fxx fields 1 b 6", ":1"},
+        {"httl h fields 3 a b c", "*3\r\n:9\r\n:-1\r\n:-1\r\n"},
+        {"hgetex h px 7000 fields 2 b x", "*2\r\n$1\r\n6\r\n$-1\r\n"},
+        {"hgetex h persist fields 1 a", "*1\r\n$1\r\n4\r\n"},
+        {"hgetex h fields 1 b", "*1\r\n$1\r\n6\r\n"},
+        {"httl h fields 2 a b", "*2\r\n:-1\r\n:7\r\n"},
+        {"hsetex h fields 1 a 1 b",
+         "-ERR The `numfields` parameter must match the number of arguments"},
+        {"hsetex h fnx fxx fields 1 a 1", "-ERR Only one of FXX or FNX arguments can be specified"},
+        {"hgetex h persist ex 1 fields 1 a",
+         "-ERR Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified"},
+        {"hgetex h keepttl fields 1 a", "-ERR syntax error"},
+        {"hgetex h ex 1 fields",
+         "-ERR Mandatory argument FIELDS is missing or not at the right position"},
+        {"hgetex h pxat 1 fields 1 c", "*1\r\n$1\r\n5\r\n"},
+        {"hgetdel h fields 3 a a b", "*3\r\n$1\r\n4\r\n$-1\r\n$1\r\n6\r\n"},
+        {"exists h", ":0"},
+        {"hsetex h px 5 fields 1 a 1", ":1"},
+    };
+    struct bench bench = bench_open(NULL);
+    BENCH_CHECK_ROWS(&bench, rows);
+    reload(&bench);
+    bench.time_ms += 5;
+    assert_string_equal(call(&bench, false, "hgetex h persist fields 1 a"), "*1\r\n$-1\r\n");
+    bench_close(&bench);
+}
+
 /* An older node may have put these into the log, and the others must refuse them as it does. */
 static void
 earlier_editions_keep_their_rules(void **state)
@@ -329,13 +366,71 @@ the_stored_sample(void **state)
     bench_close(&loaded);
 }
 
+static const char *
+restore_in(struct bench *bench, uint8_t edition, const char *payload, size_t bytes)
+{
+    struct wire_writer batch = {0};
+    const struct kv_arg argv[] = {
+        word("restore"), word("s"), word("0"), {(const uint8_t *)payload, bytes}, word("replace")};
+    kv_batch_begin(&batch, &bench->limits);
+    kv_batch_add(&batch, argv, BASE_COUNT_OF(argv));
+    assert_int_equal(batch.data[0], KV_EDITION_FIELDS);
+    kv_batch_set_edition(&batch, edition);
+    bench_run(bench, &batch, false);
+    wire_writer_deinit(&batch);
+    return (const char *)bench->reply.data;
+}
+
+/* Streams from DUMP of Redis 8.8: with a pending entry, after its XNACK, and after XADD IDMP. */
+static void
+payloads_of_redis_8(void **state)
+{
+    static const char pending[] =
+        "\x1b\x01\x10\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x1c\x1c\x00"
+        "\x00\x00\x0a\x00\x01\x01\x00\x01\x01\x01\x81\x61\x02\x00\x01\x02\x01\x00\x01\x00\x01\x01"
+        "\x01\x04\x01\xff\x01\x01\x00\x01\x00\x00\x00\x01\x01\x01\x67\x01\x00\x01\x01\x00\x00\x00"
+        "\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\xbb\x27\x27\xb2\xa2\x01\x00\x00\x01"
+        "\x01\x01\x63\xbb\x27\x27\xb2\xa2\x01\x00\x00\xbb\x27\x27\xb2\xa2\x01\x00\x00\x01\x00\x00"
+        "\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x40\x64\x40\x64\x00\x00\x00"
+        "\x0e\x00\x50\x60\x1b\x69\x17\x88\xb3\xa2";
+    static const char released[] =
+        "\x1b\x01\x10\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x1c\x1c\x00"
+        "\x00\x00\x0a\x00\x01\x01\x00\x01\x01\x01\x81\x61\x02\x00\x01\x02\x01\x00\x01\x00\x01\x01"
+        "\x01\x04\x01\xff\x01\x01\x00\x01\x00\x00\x00\x01\x01\x01\x67\x01\x00\x01\x01\x00\x00\x00"
+        "\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01"
+        "\x01\x01\x63\xbb\x27\x27\xb2\xa2\x01\x00\x00\xbb\x27\x27\xb2\xa2\x01\x00\x00\x00\x01\x00"
+        "\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x40\x64\x40\x64\x00\x00\x00"
+        "\x0e\x00\x33\xcc\x62\x34\x59\x84\xbf\x7a";
+    static const char produced[] =
+        "\x1b\x01\x10\x00\x00\x01\xa2\xb2\x27\x27\xbb\x00\x00\x00\x00\x00\x00\x00\x00\x1c\x1c\x00"
+        "\x00\x00\x0a\x00\x01\x01\x00\x01\x01\x01\x81\x61\x02\x00\x01\x02\x01\x00\x01\x00\x01\x01"
+        "\x01\x04\x01\xff\x01\x81\x00\x00\x01\xa2\xb2\x27\x27\xbb\x00\x81\x00\x00\x01\xa2\xb2\x27"
+        "\x27\xbb\x00\x00\x00\x01\x00\x40\x64\x40\x64\x01\x01\x70\x01\x01\x69\x81\x00\x00\x01\xa2"
+        "\xb2\x27\x27\xbb\x00\x01\x00\x0e\x00\xc2\x02\xd6\xcb\x0c\xc2\xbe\xeb";
+    struct bench bench = bench_open(NULL);
+    assert_string_equal(restore_in(&bench, KV_EDITION_TYPES, pending, sizeof pending - 1),
+                        "-ERR DUMP payload version or checksum are wrong\r\n");
+    assert_string_equal(restore_in(&bench, KV_EDITION_FIELDS, pending, sizeof pending - 1),
+                        "+OK\r\n");
+    assert_non_null(
+        strstr(restore_in(&bench, KV_EDITION_FIELDS, released, sizeof released - 1), "XNACK"));
+    assert_non_null(
+        strstr(restore_in(&bench, KV_EDITION_FIELDS, produced, sizeof produced - 1), "IDMP"));
+    assert_string_equal(call(&bench, false, "xack s g 1-0"), ":1\r\n");
+    bench_close(&bench);
+}
+
 int
 main(int argc, char **argv)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(replies),           cmocka_unit_test(earlier_editions_keep_their_rules),
-        cmocka_unit_test(against_a_model),   cmocka_unit_test(the_index_follows_the_key),
-        cmocka_unit_test(payloads_of_redis), cmocka_unit_test(the_stored_sample)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(replies),
+                                       cmocka_unit_test(earlier_editions_keep_their_rules),
+                                       cmocka_unit_test(against_a_model),
+                                       cmocka_unit_test(the_index_follows_the_key),
+                                       cmocka_unit_test(payloads_of_redis),
+                                       cmocka_unit_test(the_stored_sample),
+                                       cmocka_unit_test(values_with_expiries),
+                                       cmocka_unit_test(payloads_of_redis_8)};
     if (argc < 2)
         return 2;
     sample_path = argv[1];

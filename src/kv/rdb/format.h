@@ -8,7 +8,9 @@
 
 /* The numbers and primitives of the RDB format, for the files that implement it. */
 
-#define RDB_REDIS_VERSION_MAX 12
+#define RDB_REDIS_VERSION_MAX 14
+/* What editions before KV_EDITION_FIELDS accept. */
+#define RDB_EARLY_VERSION_MAX 12
 #define RDB_VALKEY_VERSION 80
 
 enum rdb_type {
@@ -35,7 +37,9 @@ enum rdb_type {
     RDB_HASH_EXPIRING_EARLY = 22, /* Redis' release candidates; Valkey gives it another layout */
     RDB_HASH_EXPIRING_LISTPACK_EARLY = 23,
     RDB_HASH_EXPIRING = 24,
-    RDB_HASH_EXPIRING_LISTPACK = 25
+    RDB_HASH_EXPIRING_LISTPACK = 25,
+    RDB_STREAM_4 = 26, /* with idempotent producers */
+    RDB_STREAM_5 = 27  /* and with released entries */
 };
 
 static inline bool

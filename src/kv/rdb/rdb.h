@@ -23,7 +23,7 @@ struct rdb_reader {
     uint64_t key_bytes_max, value_bytes_max; /* the latter also of each element */
     uint64_t inflate_bytes_left;             /* that compressed strings may still expand to */
     bool is_valkey;
-    bool refuses_expiring_fields; /* as editions before KV_EDITION_FIELDS do */
+    bool is_early_edition; /* before KV_EDITION_FIELDS: it refuses what Redis 7.4 and 8 add */
     /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */
     int failure;
     size_t failure_offset;
@@ -54,6 +54,8 @@ struct rdb_target {
 /* rdb_read_file - read a whole file. Returns reader->failure; the target then holds a part. */
 int rdb_read_file(struct rdb_reader *reader, struct rdb_target *target) SKEIN_MUST_CHECK;
 
+/* rdb_payload_is_recent - whether a DUMP payload has a version that early editions refuse. */
+bool rdb_payload_is_recent(struct kv_arg payload);
 /* rdb_payload_open - check the version and checksum at the end of a DUMP payload, and remove them
  * from the reader's input. */
 bool rdb_payload_open(struct rdb_reader *reader);

@@ -176,6 +176,15 @@ rdb_read_file(struct rdb_reader *reader, struct rdb_target *target)
 }
 
 bool
+rdb_payload_is_recent(struct kv_arg payload)
+{
+    if (payload.count < PAYLOAD_END_BYTES)
+        return false;
+    uint64_t version = wire_load(payload.data + payload.count - PAYLOAD_END_BYTES, 2);
+    return version > RDB_EARLY_VERSION_MAX && version <= RDB_REDIS_VERSION_MAX;
+}
+
+bool
 rdb_payload_open(struct rdb_reader *reader)
 {
     size_t count = wire_left(&reader->in);
@@ -185,7 +194,8 @@ rdb_payload_open(struct rdb_reader *reader)
     uint64_t version = wire_load(end, 2);
     reader->in.end = end;
     reader->is_valkey = version == RDB_VALKEY_VERSION;
-    return (version <= RDB_REDIS_VERSION_MAX || version == RDB_VALKEY_VERSION) &&
+    uint64_t version_max = reader->is_early_edition ? RDB_EARLY_VERSION_MAX : RDB_REDIS_VERSION_MAX;
+    return (version <= version_max || version == RDB_VALKEY_VERSION) &&
            wire_load(end + 2, 8) == rdb_crc64(0, reader->in.at, count - 8);
 }
 

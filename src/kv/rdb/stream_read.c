@@ -207,7 +207,7 @@ read_consumer(struct loading *loading, const struct stream_group *group)
     struct rdb_reader *reader = loading->reader;
     struct stream_consumer consumer = {.name = rdb_get_string(reader, &loading->buffer)}, other;
     consumer.seen_ms = get_time(loading);
-    consumer.active_ms = loading->type == RDB_STREAM_3 ? get_time(loading) : consumer.seen_ms;
+    consumer.active_ms = loading->type >= RDB_STREAM_3 ? get_time(loading) : consumer.seen_ms;
     if (!rdb_fits(reader, consumer.name) ||
         !require(loading, !kv_stream_find_consumer(&loading->stream, group, consumer.name, &other),
                  "the same consumer twice"))
@@ -253,7 +253,22 @@ read_group(struct loading *loading)
     read_pending(loading);
     for (uint64_t left = rdb_get_length(reader); left > 0 && !reader->failure; left--)
         owned += read_consumer(loading, &group);
+    if (loading->type >= RDB_STREAM_5 && rdb_get_length(reader) > 0)
+        rdb_fail(reader, -SKEIN_EFORMAT,
+                 "entries that XNACK has released are not supported; claim or acknowledge them");
     require(loading, owned == loading->pending_count, "a pending entry without a consumer");
+}
+
+/* What XADD IDMP remembers: two settings, the producers, and two statistics. */
+static void
+read_producers(struct rdb_reader *reader)
+{
+    rdb_get_length(reader);
+    rdb_get_length(reader);
+    if (rdb_get_length(reader) > 0)
+        rdb_fail(reader, -SKEIN_EFORMAT, "streams with producers of XADD IDMP are not supported");
+    rdb_get_length(reader);
+    rdb_get_length(reader);
 }
 
 void
@@ -269,6 +284,8 @@ rdb_read_stream(struct rdb_reader *reader, uint8_t type, struct keyspace *keys, 
     read_counters(&loading);
     for (uint64_t left = rdb_get_length(reader); left > 0 && !reader->failure; left--)
         read_group(&loading);
+    if (type >= RDB_STREAM_4)
+        read_producers(reader);
     if (rdb_value_ends(reader, last))
         kv_stream_close(&loading.stream, NULL);
     else

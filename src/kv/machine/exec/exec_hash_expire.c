@@ -1,15 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* HEXPIRE, HTTL, HPERSIST and their relatives (kv/machine/fields.h). */
+/* HEXPIRE, HTTL, HPERSIST, HSETEX and their relatives (kv/machine/fields.h). */
 #include "kv/machine/collection.h"
+
+/* Around a string in a reply. */
+#define FRAMING_BYTES_MAX 16u
 
 /* What is replied for a field. */
 enum { NO_FIELD = -2, NO_EXPIRY = -1, UNCHANGED = 0, CHANGED = 1, DELETED = 2 };
 enum condition { ALWAYS, NX, XX, GT, LT };
 
-/* FIELDS count field ..., from argument @at to the end. */
+/* FIELDS count field ..., from argument @at to the end. Each field has @width arguments. */
 static bool
 fields_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t at,
-          const char *not_positive)
+          uint32_t width, const char *not_positive)
 {
     int64_t count;
     if (at + 1 >= argc || !kv_exec_is(argv[at], "fields")) {
@@ -19,7 +22,7 @@ fields_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32
     }
     if (!kv_exec_range_arg(exec, argv[at + 1], 1, INT64_MAX, not_positive, &count))
         return false;
-    if (count == argc - at - 2)
+    if ((argc - at - 2) % width == 0 && count == (argc - at - 2) / width)
         return true;
     kv_exec_error(exec, "ERR The `numfields` parameter must match the number of arguments");
     return false;
@@ -92,7 +95,7 @@ expire(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, int64_t u
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
     if (parse_when(exec, argv[2], unit_ms, is_absolute, &when_ms) &&
-        fields_ok(exec, argv, argc, at, "ERR Parameter `numFields` should be greater than 0")) {
+        fields_ok(exec, argv, argc, at, 1, "ERR Parameter `numFields` should be greater than 0")) {
         kv_exec_array(exec, argc - at - 2);
         for (uint32_t i = at + 2; i < argc; i++)
             kv_exec_integer(exec, expire_field(&hash, argv[i], condition, when_ms));
@@ -128,7 +131,8 @@ visit_fields(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uin
     struct kv_object hash;
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
-    bool valid = fields_ok(exec, argv, argc, 2, "ERR Number of fields must be a positive integer");
+    bool valid =
+        fields_ok(exec, argv, argc, 2, 1, "ERR Number of fields must be a positive integer");
     if (valid)
         kv_exec_array(exec, argc - 4);
     for (uint32_t i = 4; i < argc && valid; i++) {
@@ -170,4 +174,139 @@ KV_EXEC_COMMAND(hpexpiretime)
 KV_EXEC_COMMAND(hpersist)
 {
     visit_fields(exec, argv, argc, 0, 1);
+}
+
+/* ---- values together with their expiry ---- */
+
+struct field_options {
+    enum condition condition; /* NX: no field may exist; XX: all must */
+    enum { PLAIN, KEEP, PERSIST, EXPIRE } expiry;
+    uint64_t when_ms;
+    uint32_t first; /* the argument that names the first field */
+};
+
+/* Takes the option at *@at, and leaves *@at at its last argument. */
+static bool
+parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t *at, bool sets,
+             struct field_options *options)
+{
+    struct kv_arg word = argv[*at];
+    bool in_seconds = kv_exec_is(word, "ex") || kv_exec_is(word, "exat");
+    bool is_absolute = kv_exec_is(word, "exat") || kv_exec_is(word, "pxat");
+    bool has_time = in_seconds || is_absolute || kv_exec_is(word, "px");
+    if (sets && (kv_exec_is(word, "fnx") || kv_exec_is(word, "fxx"))) {
+        bool is_first = options->condition == ALWAYS;
+        if (!is_first)
+            kv_exec_error(exec, "ERR Only one of FXX or FNX arguments can be specified");
+        options->condition = kv_exec_is(word, "fnx") ? NX : XX;
+        return is_first;
+    }
+    if (!has_time && !kv_exec_is(word, sets ? "keepttl" : "persist")) {
+        kv_exec_syntax_error(exec);
+        return false;
+    }
+    if (options->expiry != PLAIN) {
+        kv_exec_errorf(exec, "ERR Only one of EX, PX, EXAT, PXAT or %s arguments can be specified",
+                       sets ? "KEEPTTL" : "PERSIST");
+        return false;
+    }
+    options->expiry = has_time ? EXPIRE : sets ? KEEP : PERSIST;
+    return !has_time ||
+           parse_when(exec, argv[++*at], in_seconds ? 1000 : 1, is_absolute, &options->when_ms);
+}
+
+static bool
+parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bool sets,
+              struct field_options *out)
+{
+    uint32_t at = 2;
+    *out = (struct field_options){0};
+    for (; at + 1 < argc && !kv_exec_is(argv[at], "fields"); at++)
+        if (!parse_option(exec, argv, &at, sets, out))
+            return false;
+    out->first = at + 2;
+    return fields_ok(exec, argv, argc, at, sets ? 2 : 1, "ERR invalid number of fields");
+}
+
+KV_EXEC_COMMAND(hsetex)
+{
+    struct field_options options;
+    struct kv_object hash;
+    if (!parse_options(exec, argv, argc, true, &options) ||
+        !kv_exec_elements_ok(exec, argv, options.first, argc) ||
+        !kv_exec_open(exec, &hash, argv[1], KV_HASH))
+        return;
+    bool allowed = true;
+    bool is_past = options.expiry == EXPIRE && options.when_ms <= exec->keys->time_ms;
+    for (uint32_t i = options.first; i < argc && allowed && options.condition != ALWAYS; i += 2)
+        allowed = kv_map_has(&hash, argv[i]) == (options.condition == XX);
+    for (uint32_t i = options.first; i < argc && allowed; i += 2) {
+        if (is_past) {
+            (void)kv_field_remove(&hash, argv[i]);
+            continue;
+        }
+        kv_field_reap(&hash, argv[i]);
+        (void)kv_map_put(&hash, argv[i], argv[i + 1]);
+        if (options.expiry != KEEP)
+            kv_field_set_expiry(&hash, argv[i], options.when_ms);
+    }
+    kv_object_close_with(&hash, 'h', is_past ? "hdel" : "hset");
+    if (allowed && !is_past && options.expiry == EXPIRE)
+        kv_keyspace_event(exec->keys, 'h', "hexpire", argv[1]);
+    kv_exec_integer(exec, allowed);
+}
+
+static bool
+values_fit(struct kv_exec *exec, struct kv_object *hash, const struct kv_arg *names, uint32_t count)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct tree_cursor cursor;
+        struct kv_arg value;
+        bytes +=
+            FRAMING_BYTES_MAX + (kv_map_find(&cursor, hash, names[i], &value) ? value.count : 0);
+        kv_tree_close(&cursor);
+    }
+    return kv_exec_return_fits(exec, bytes);
+}
+
+static void
+get_and_change(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+               const struct field_options *options)
+{
+    struct kv_object hash;
+    if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
+        return;
+    bool fits = values_fit(exec, &hash, argv + options->first, argc - options->first);
+    if (fits)
+        kv_exec_array(exec, argc - options->first);
+    for (uint32_t i = options->first; i < argc && fits; i++) {
+        struct tree_cursor cursor;
+        struct kv_arg value;
+        bool found = kv_map_find(&cursor, &hash, argv[i], &value);
+        if (found)
+            kv_exec_arg(exec, value);
+        else
+            kv_exec_null(exec);
+        kv_tree_close(&cursor);
+        if (found && options->expiry == PERSIST)
+            kv_field_set_expiry(&hash, argv[i], 0);
+        else if (found && options->expiry == EXPIRE)
+            (void)expire_field(&hash, argv[i], ALWAYS, options->when_ms);
+    }
+    const char *event = options->when_ms > exec->keys->time_ms ? "hexpire" : "hdel";
+    kv_object_close_with(&hash, 'h', options->expiry == PERSIST ? "hpersist" : event);
+}
+
+KV_EXEC_COMMAND(hgetex)
+{
+    struct field_options options;
+    if (parse_options(exec, argv, argc, false, &options))
+        get_and_change(exec, argv, argc, &options);
+}
+
+KV_EXEC_COMMAND(hgetdel)
+{
+    if (fields_ok(exec, argv, argc, 2, 1, "ERR Number of fields must be a positive integer"))
+        get_and_change(exec, argv, argc, &(struct field_options){.expiry = EXPIRE, .first = 4});
 }
