@@ -57,8 +57,9 @@ kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct
     skein_assert(out->count >= HEADER_BYTES);
     skein_assert(argc > 0 && argc <= KV_ARGC_MAX);
     skein_assert(context.db < KV_DB_COUNT);
-    uint8_t edition = context.db ? KV_EDITION_TYPES : kv_edition_of(argv, argc);
-    kv_batch_require(out, edition);
+    kv_batch_require(out, kv_edition_of(argv, argc));
+    if (context.db)
+        kv_batch_require(out, KV_EDITION_TYPES);
     /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
     bool resp3 = context.resp3 && out->data[0] >= KV_EDITION_TYPES;
     bool admin = context.admin && out->data[0] >= KV_EDITION_FIELDS;

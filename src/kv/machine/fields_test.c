@@ -158,6 +158,20 @@ values_with_expiries(void **state)
     bench_close(&bench);
 }
 
+static void
+in_another_database(void **state)
+{
+    const struct kv_arg argv[] = {word("httl"), word("h"), word("fields"), word("1"), word("a")};
+    struct bench bench = bench_open(NULL);
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &bench.limits);
+    kv_batch_add_in(&batch, (struct kv_context){.db = 3}, argv, BASE_COUNT_OF(argv));
+    bench_run(&bench, &batch, true);
+    assert_string_equal((const char *)bench.reply.data, "*1\r\n:-2\r\n");
+    wire_writer_deinit(&batch);
+    bench_close(&bench);
+}
+
 /* An older node may have put these into the log, and the others must refuse them as it does. */
 static void
 earlier_editions_keep_their_rules(void **state)
@@ -430,7 +444,8 @@ main(int argc, char **argv)
                                        cmocka_unit_test(payloads_of_redis),
                                        cmocka_unit_test(the_stored_sample),
                                        cmocka_unit_test(values_with_expiries),
-                                       cmocka_unit_test(payloads_of_redis_8)};
+                                       cmocka_unit_test(payloads_of_redis_8),
+                                       cmocka_unit_test(in_another_database)};
     if (argc < 2)
         return 2;
     sample_path = argv[1];
