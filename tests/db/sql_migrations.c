@@ -268,6 +268,27 @@ migration_moves_the_search_path(void)
     disconnect_db(db);
 }
 
+static void
+migration_with_begin_and_commit(void)
+{
+    struct skein_db *db = start_over("wrapped");
+    refused(db, "1_rows.sql",
+            "-- rows\nBEGIN;\nINSERT INTO t VALUES (1, 0);\nINSERT INTO t VALUES (1, 0);\nCOMMIT;",
+            -SKEIN_EEXIST, "1_rows.sql");
+    put_file("1_rows.sql", "BEGIN; INSERT INTO t VALUES (1, 0); COMMIT; -- done");
+    put_file("2_blocks.sql", "BEGIN; UPDATE t SET n = n + 1; COMMIT;"
+                             "BEGIN; UPDATE t SET n = n + 1; COMMIT");
+    put_file("3_other.sql", kind == SKEIN_DB_SQLITE
+                                ? "PRAGMA foreign_keys=OFF; BEGIN TRANSACTION;"
+                                  "UPDATE t SET n = n + 1; END; PRAGMA foreign_keys=ON"
+                                : "START TRANSACTION; UPDATE t SET n = n + 1; COMMIT WORK");
+    put_file("4_empty.sql", "BEGIN;\nCOMMIT;");
+    EQUAL(skein_db_migrate(db, directory, patient()), 4);
+    EQUAL(migrate_at(url), 0);
+    EQUAL(number(db, "SELECT sum(n) = 3 FROM t"), 1);
+    disconnect_db(db);
+}
+
 /* The pool has one server connection, so a lock that needed a second one would hang. */
 static void
 migration_in_a_narrow_pool(void)
@@ -290,6 +311,7 @@ test_migrations(void)
         CASE(migration_changes_its_session),
         CASE(migration_without_transaction),
         CASE(migration_from_a_dump),
+        CASE(migration_with_begin_and_commit),
         CASE(migration_rebuilds_a_table),
         CASE(migration_moves_the_search_path),
         CASE(migration_in_a_narrow_pool),

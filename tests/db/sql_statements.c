@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: values, rows, batches and transactions behave alike on every database. */
+#include <math.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -291,6 +292,48 @@ session_changes(void)
     disconnect_db(db);
 }
 
+/* A statement that was prepared for a column of another type must not respell a text. */
+static void
+texts_keep_their_spelling(void)
+{
+    static const char *const samples[][2] = {
+        {"int", "007"},     {"numeric", "1e3"},
+        {"boolean", "yes"}, {"uuid", "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"},
+        {"jsonb", "[1,2]"}, {"timestamptz", "2020-01-02T03:04:05Z"}};
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    struct skein_db *db = connect_db();
+    for (size_t i = 0; i < BASE_COUNT_OF(samples); i++) {
+        struct skein_db_value value = skein_db_text(samples[i][1]);
+        struct skein_db_row row;
+        char sql[64];
+        snprintf(sql, sizeof(sql), "INSERT INTO spelled VALUES ($1) -- %zu", i);
+        run_sql(db, text("CREATE TABLE spelled (x %s)", samples[i][0]));
+        EQUAL(skein_db_exec(db, sql, &value, 1, patient()), 1);
+        run_sql(db, "DROP TABLE spelled; CREATE TABLE spelled (x text)");
+        EQUAL(skein_db_exec(db, sql, &value, 1, patient()), 1);
+        EQUAL(skein_db_get(db, "SELECT x FROM spelled", NULL, 0, &row, patient()), 1);
+        MUST(strcmp(row.values[0].data, samples[i][1]) == 0);
+        run_sql(db, "DROP TABLE spelled");
+    }
+    disconnect_db(db);
+}
+
+static void
+nan_is_not_null(void)
+{
+    struct skein_db *db = connect_db();
+    run_sql(db, "CREATE TABLE reals (x DOUBLE PRECISION)");
+    int64_t rc =
+        skein_db_exec(db, "INSERT INTO reals VALUES ($1)", PARAMS(skein_db_real(NAN)), patient());
+    EQUAL(rc, kind == SKEIN_DB_POSTGRES ? 1
+              : kind == SKEIN_DB_MYSQL  ? -SKEIN_EREFUSED
+                                        : -SKEIN_EINVALID);
+    EQUAL(number(db, "SELECT count(*) FROM reals WHERE x IS NULL"), 0);
+    run_sql(db, "DROP TABLE reals");
+    disconnect_db(db);
+}
+
 static void
 bit_columns(void)
 {
@@ -399,12 +442,19 @@ void
 test_statements(void)
 {
     static const struct test_case cases[] = {
-        CASE(million_rows),    CASE(urls),
-        CASE(values),          CASE(placeholders),
-        CASE(statement_cache), CASE(transactions),
-        CASE(batches),         CASE(session_changes),
-        CASE(bit_columns),     CASE(oversized_packets),
+        CASE(million_rows),
+        CASE(urls),
+        CASE(values),
+        CASE(placeholders),
+        CASE(statement_cache),
+        CASE(transactions),
+        CASE(batches),
+        CASE(session_changes),
+        CASE(bit_columns),
+        CASE(oversized_packets),
         CASE(upsert_counts),
+        CASE(nan_is_not_null),
+        CASE(texts_keep_their_spelling),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

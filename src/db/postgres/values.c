@@ -10,12 +10,15 @@ enum {
     TYPE_INT8 = 20,
     TYPE_INT2 = 21,
     TYPE_INT4 = 23,
+    TYPE_TEXT = 25,
     TYPE_OID = 26,
     TYPE_FLOAT4 = 700,
     TYPE_FLOAT8 = 701,
+    TYPE_VARCHAR = 1043,
     TYPE_DATE = 1082,
     TYPE_TIME = 1083,
     TYPE_TIMESTAMP = 1114,
+    TYPE_UUID = 2950,
 };
 
 #define SCRATCH_BYTES_KEPT ((size_t)64 << 10)
@@ -40,22 +43,49 @@ postgres_check(struct postgres *pg, const struct postgres_statement *statement,
     return 0;
 }
 
-/* A prepared statement keeps its parameter types when a column is widened. **Returns** whether
- * @type takes @value as a wider type would. Some types silently drop digits, a time or a zone. */
+static bool
+is_canonical_uuid(const struct skein_db_value *value)
+{
+    if (value->bytes != 36)
+        return false;
+    for (size_t i = 0; i < value->bytes; i++) {
+        char c = value->data[i];
+        bool hex = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f');
+        if (i == 8 || i == 13 || i == 18 || i == 23 ? c != '-' : !hex)
+            return false;
+    }
+    return true;
+}
+
+static bool
+parse_canonical_int(const struct skein_db_value *value, int64_t *out_integer)
+{
+    char text[DB_NUMBER_BYTES];
+    return value->bytes && db_parse_int(value->data, value->bytes, out_integer) &&
+           db_format_int(text, *out_integer) == value->bytes &&
+           memcmp(text, value->data, value->bytes) == 0;
+}
+
+/* A prepared statement keeps its parameter types when a column changes its type, or search_path
+ * leads to another table. **Returns** whether @value passes through @type unchanged. Some types
+ * silently drop digits, a time or a zone, and most respell a text, such as "007" as "7". */
 static bool
 is_exact(Oid type, const struct skein_db_value *value)
 {
     int64_t integer = value->integer;
     if (value->type == SKEIN_DB_NULL)
         return true;
-    if (type != TYPE_INT2 && type != TYPE_INT4 && type != TYPE_INT8)
-        return type != TYPE_FLOAT4 && type != TYPE_DATE && type != TYPE_TIME &&
-               type != TYPE_TIMESTAMP;
-    if (value->type != SKEIN_DB_INT &&
-        !(has_bytes(value) && value->bytes && db_parse_int(value->data, value->bytes, &integer)))
-        return false;
-    return type == TYPE_INT8 ||
-           integer == (type == TYPE_INT4 ? (int32_t)integer : (int16_t)integer);
+    if (type == TYPE_INT2 || type == TYPE_INT4 || type == TYPE_INT8) {
+        if (value->type != SKEIN_DB_INT &&
+            !(has_bytes(value) && parse_canonical_int(value, &integer)))
+            return false;
+        return type == TYPE_INT8 ||
+               integer == (type == TYPE_INT4 ? (int32_t)integer : (int16_t)integer);
+    }
+    if (has_bytes(value))
+        return type == TYPE_TEXT || type == TYPE_VARCHAR || type == TYPE_BYTEA ||
+               (type == TYPE_UUID && is_canonical_uuid(value));
+    return type != TYPE_FLOAT4 && type != TYPE_DATE && type != TYPE_TIME && type != TYPE_TIMESTAMP;
 }
 
 /* Without its name, the statement is parsed again in the same round trip, and the server infers the

@@ -57,6 +57,52 @@ normalize(char *text)
     *to = 0;
 }
 
+static bool
+is_bare(const struct migration *file)
+{
+    return strncasecmp(file->text, NO_TRANSACTION, strlen(NO_TRANSACTION)) == 0;
+}
+
+/* Whether the statement at @at is one of @verbs, without options such as an isolation level. */
+static bool
+is_plain(struct skein_db *db, const char *at, const char *verbs)
+{
+    if (!db_text_begins(db, at, verbs))
+        return false;
+    do
+        at = db_text_next(db, at);
+    while (db_text_begins(db, at, "TRANSACTION WORK DEFERRED IMMEDIATE EXCLUSIVE"));
+    return *at == ';' || !*at;
+}
+
+static void
+blank_statement(struct skein_db *db, char *text, const char *at)
+{
+    for (const char *end = db_text_end(db, at); at < end; at++)
+        if (*at != '\n')
+            text[at - text] = ' ';
+}
+
+/* Other tools need BEGIN and COMMIT around a file. Here the file's own transaction stands in for
+ * them: SQLite would refuse the BEGIN, and on MySQL it would commit the unfinished record. */
+static void
+unwrap(struct skein_db *db, char *text)
+{
+    const char *at = db_text_skip(db, text), *commit = NULL;
+    while (db_text_begins(db, at, "PRAGMA"))
+        at = db_text_skip(db, db_text_end(db, at));
+    if (!is_plain(db, at, "BEGIN START"))
+        return;
+    blank_statement(db, text, at);
+    for (; *(at = db_text_skip(db, at)); at = db_text_end(db, at))
+        if (is_plain(db, at, db->driver->kind == SKEIN_DB_MYSQL ? "COMMIT" : "COMMIT END"))
+            commit = at;
+        else if (!db_text_begins(db, at, "PRAGMA"))
+            commit = NULL;
+    if (commit)
+        blank_statement(db, text, commit);
+}
+
 static int
 load(struct run *run, struct migration *file)
 {
@@ -82,6 +128,8 @@ load(struct run *run, struct migration *file)
     sha1(file->text, strlen(file->text), digest);
     for (size_t i = 0; i < SHA1_BYTES; i++)
         snprintf(file->checksum + 2 * i, 3, "%02x", digest[i]);
+    if (!is_bare(file))
+        unwrap(run->db, file->text);
     return 0;
 }
 
@@ -177,12 +225,6 @@ find_next(struct run *run, struct migration **out_file)
 }
 
 /* ---- applying a file ---- */
-
-static bool
-is_bare(const struct migration *file)
-{
-    return strncasecmp(file->text, NO_TRANSACTION, strlen(NO_TRANSACTION)) == 0;
-}
 
 /* It would undo the file's record, and let the statements after it commit without one. */
 static bool
@@ -290,7 +332,7 @@ run_text(struct run *run, const struct migration *file)
 {
     struct skein_db *db = run->db;
     int rc = is_bare(file) ? end_transaction(run) : 0;
-    if (rc < 0 || !*(const char *)file->text)
+    if (rc < 0 || !*db_text_skip(db, file->text))
         return rc;
     if (is_bare(file) && db->driver->kind == SKEIN_DB_POSTGRES)
         return run_one_by_one(run, file->text);

@@ -4,6 +4,7 @@
  * that finds the database locked returns to its fiber and sleeps there, so that waiting statements
  * cannot occupy the helper that the lock's holder needs.
  */
+#include <math.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -253,7 +254,13 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     if (is_forbidden_write(lite, stmt))
         return fail(lite, SQLITE_READONLY);
     for (int i = 1; i <= sqlite3_bind_parameter_count(stmt); i++) {
-        int status = bind(stmt, i, &params[param_number(stmt, i) - 1]);
+        const struct skein_db_value *value = &params[param_number(stmt, i) - 1];
+        if (value->type == SKEIN_DB_REAL && isnan(value->real))
+            return db_fail(db, -SKEIN_EINVALID,
+                           "parameter $%td is NaN, which SQLite would turn into NULL; pass "
+                           "skein_db_null() if that is meant",
+                           value - params + 1);
+        int status = bind(stmt, i, value);
         if (status != SQLITE_OK)
             return fail(lite, status);
     }
