@@ -8,6 +8,7 @@
 #include "app/serve_config.h"
 #include "base/utf8.h"
 #include "cluster/recovery/pilot.h"
+#include "cluster/partition/owner.h"
 #include "kv/directory.h"
 #include "net/addr.h"
 #include "replica/membership/member_change.h"
@@ -88,6 +89,9 @@ serve_cluster_open(struct serve_config *config, char out_why[512])
         .voter_count = cluster->expect_count,
         .wants_data = cluster->learner,
         .replace_after_ns = cluster->replace_after_ns};
+    struct partition_owner owner;
+    if (partition_owner_read(replica->data_dir, &owner, out_why) == 0)
+        options.kept_node = owner.node;
     int rc = kv_directory_check(&config->node, out_why);
     if (rc == 0)
         rc = read_secret(cluster->secret_path, &secret_file, &options.cluster, out_why);

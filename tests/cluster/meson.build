@@ -82,7 +82,8 @@ if jansson.found() and have_quic
   foreach case, tiers : {'backup_through_witness': [], 'emptied_founder': ['long'],
       'restored_beside': ['long'], 'scale_up': ['long'], 'gossip_meeting': ['long'],
       'emptied_plaintext_founder': ['soak'], 'unproven_claim': ['soak'],
-      'discovery_restored_twice': ['soak'], 'discovery_recovered': ['soak']}
+      'discovery_restored_twice': ['soak'], 'discovery_recovered': ['soak'],
+      'discovery_partitions_recovered': ['soak']}
     test('cluster/' + case, find_program('one_cluster_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach

@@ -6,6 +6,7 @@
 """
 import contextlib
 import os
+import shutil
 import signal
 import sys
 
@@ -185,6 +186,31 @@ def discovery_recovered():
         site.found()
         site.await_voters()
         site.expect(1, "key", "value")
+
+
+def discovery_partitions_recovered():
+    """A node that has kept only its partitions gets its number back, although that is not the next."""
+    with opened(lambda program: Discovery(program, partitioned=True)) as site:
+        site.found()
+        site.await_voters()
+        site.settled("there are three replicas", lambda now: len(now["partitions"]) > 1 and all(
+            len(one["voters"]) == 3 for one in now["partitions"]))
+        site.fill(50)
+        kept, lost, recovered = sorted((1, 2, 3), key=site.number)
+        site.kill_all()
+        site.empty(lost)
+        os.rename(site.data(kept) / "partitions", site.dir / "partitions")
+        shutil.rmtree(site.data(kept))
+        site.data(kept).mkdir()
+        os.rename(site.dir / "partitions", site.data(kept) / "partitions")
+        site.run("cluster", "recover", "--data", site.data(recovered), "--accept-loss")
+        site.start(recovered)
+        site.start(kept)
+        assert site.number(kept) == 1
+        site.check_filler(kept, 50)
+        site.start(lost)
+        site.await_voters()
+        site.check_filler(lost, 50)
 
 
 def backup_through_witness():

@@ -54,6 +54,8 @@ class Routine:
         self.site.replace(1)
 
     def replace_another(self):
+        """The last replacement may have its data and not yet its vote, so this asks first."""
+        self.site.ctl("can-stop", self.site.number(3), "--wait")
         self.site.replace(3)
 
     def grow(self):

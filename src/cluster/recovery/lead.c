@@ -159,7 +159,8 @@ offer_seat(struct pilot *pilot, const struct survey *survey, const struct replic
     struct seat seat = {.kind = SEAT_INVITED, .node = peer->node};
     struct wire_writer out = {0};
     struct profile profile;
-    if (!profile_find(pilot, &peer->key, &profile) || profile.node == peer->node ||
+    if (!profile_find(pilot, &peer->key, &profile) ||
+        (profile.node == peer->node && profile.stage != STAGE_STANDBY) ||
         profile.stage == STAGE_MEMBER || profile.member.state != SKEIN_CLUSTER_ALIVE)
         return;
     (void)roster_put(&seat.roster, peer);

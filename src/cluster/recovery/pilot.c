@@ -95,8 +95,10 @@ publish(struct pilot *pilot, enum stage stage)
     char tags[SKEIN_CLUSTER_TAGS_BYTES], id[CLUSTER_ID_TEXT_BYTES] = "";
     if (cluster_id_is_set(pilot->cluster_id))
         cluster_id_format(pilot->cluster_id, id);
+    /* The leader gives a standby the number in its tags, unless a member has it. */
     snprintf(tags, sizeof tags, "%s,port=%u,node=%u%s%s%s", stage_tags[stage],
-             pilot->options.peer_port, is_seated(pilot) ? pilot->seat.node : 0,
+             pilot->options.peer_port,
+             is_seated(pilot) ? pilot->seat.node : pilot->options.kept_node,
              pilot->options.wants_data ? ",learner" : "", id[0] ? CLUSTER_TAG : "", id);
     int rc = skein_cluster_set_tags(pilot->cluster, tags);
     skein_assert(rc == 0);
@@ -284,6 +286,8 @@ pilot_open(struct pilot **out_pilot, const struct pilot_options *options,
         pilot_close(pilot);
         return rc;
     }
+    if (pilot->seat.kind == SEAT_VACATED) /* its partitions went with the rest */
+        pilot->options.kept_node = 0;
     pilot->cluster->on_topic = on_topic;
     pilot->cluster->topic_arg = pilot;
     /* Until the replica is open, a node with a seat may be anything but a spare. */

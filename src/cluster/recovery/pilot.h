@@ -36,6 +36,7 @@ struct pilot_options {
     const char *data_dir;                 /* the replica's; borrowed */
     const struct replica_machine_ops *machine_ops;
     uint16_t peer_port;
+    uint32_t kept_node;        /* the number that its replicas of partitions need; 0: any */
     uint32_t voter_count;      /* 0: as many as there were founders */
     bool wants_data;           /* as a spare, become a learner */
     uint64_t replace_after_ns; /* 0: never */
