@@ -306,7 +306,10 @@ close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
     report_count(stats->traffic.gap_count, "messages that the publisher dropped", "");
     report_count(stats->unmatched_count, "messages that had no receiver", "");
     report_count(report.unsent_count, "messages left unsent", "");
-    report_count(tool->back ? report.unread_count : 0, "messages that were not forwarded", "");
+    if (tool->back)
+        report_count(report.unread_count, "messages that were not forwarded", "");
+    else if (tool->mode->pattern != SKEIN_MSG_SUB) /* which may stop listening at any time */
+        report_count(report.unread_count, "messages that arrived but were discarded unread", "");
     /* A PAIR or DEALER that has had no answer knows no more than a PUSH does. */
     bool unanswered = stats->traffic.received_count == 0 && tool->mode->run == tool_run_both &&
                       tool->mode->pattern != SKEIN_MSG_BUS;

@@ -15,6 +15,14 @@ parse_list(const struct flags_row *row, const char *text, void *field, char out_
     return 0;
 }
 
+/* Unlike other texts, a body may be empty. */
+static int
+parse_body(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    *(const char **)field = text;
+    return text[0] ? flags_parse_text(row, text, field, out_why) : 0;
+}
+
 /* The row's value lists the choices, "a|b|c", in the order of their enum. */
 static int
 parse_choice(const struct flags_row *row, const char *text, void *field, char out_why[256])
@@ -61,7 +69,7 @@ static const struct flags_row rows[] = {
     ROW("data", "TEXT", NULL,
         "The body to send. Without it, each line of standard input is sent, and rep and respond "
         "echo.",
-        flags_parse_text, data, .min = 1, .max = 1 << 30),
+        parse_body, data, .max = 1 << 30),
     ROW("topic", "TOPIC", NULL,
         "pub: the topic. sub: a filter such as prices.* or prices.>, which may be repeated; "
         "without one, everything.",
