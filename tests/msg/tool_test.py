@@ -100,6 +100,39 @@ def restarts_right_after_a_kill(case, transport):
         program.child.wait()
 
 
+def unread_jobs_are_reported(case):
+    receiver, url = case.listen("pull", "--count", 1)
+    host, port = url.removeprefix("tcp://").split(":")
+    with socket.create_connection((host, int(port))) as push:
+        push.sendall(b"\0SP\0\0\x50\0\0" + (struct.pack(">Q", 1) + b"x") * 4)
+        assert receiver.finish() == ["x"]
+    assert "discarded unread: 3" in receiver.errors, receiver.errors
+
+
+def data_may_be_empty(case):
+    server, url = case.listen("rep", "--data", "")
+    assert case.skein("req", "--connect", url, "--data", "", *WAIT).finish() == [""]
+    assert server.stop() == [""]
+
+
+def quic_restart_resets(case):
+    url = case.url("quic")
+    publish = ["pub", "--listen", url, "--interval-ms", 20, "--data"]
+    first = case.skein(*publish, "first")
+    if "listening on" not in (line := first.error_line()):
+        assert "build" in line or "not supported" in line, line
+        return
+    subscriber = case.skein("sub", "--connect", url, "--tls-insecure")
+    assert subscriber.line() == "first"
+    first.child.kill()
+    first.child.wait()
+    case.skein(*publish, "second")
+    while subscriber.line() != "second":
+        pass
+    subscriber.stop()
+    assert subscriber.errors == "", subscriber.errors  # a heartbeat's timeout would be reported
+
+
 def bench_requests(case):
     _, url = case.listen("bench", "rep")
     shape = ["--size", 100, "--outstanding", 300, "--count", 2000, "--json", *WAIT]
@@ -148,6 +181,9 @@ harness.run(
         (a_refused_message_fails, "pair", 0x11),
         (restarts_right_after_a_kill, "tcp"),
         (restarts_right_after_a_kill, "ipc"),
+        (unread_jobs_are_reported,),
+        (data_may_be_empty,),
+        (quic_restart_resets,),
         (bench_requests,),
         (bench_one_way, "pub", "sub"),
         (bench_one_way, "push", "pull"),

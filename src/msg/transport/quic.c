@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "msg/transport/builtin.h"
 #include "net/addr.h"
+#include "net/tls/secret.h"
 #include "skein/msg_quic.h"
 
 #define PROTOCOL "msg"
@@ -163,8 +164,17 @@ endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
     options.quic.stream_count_max = 1;
     *endpoint =
         (struct endpoint){.drain_ns = options.drain_ns ? options.drain_ns : DRAIN_NS_DEFAULT};
+    /* With a reset key, a restarted listener ends its former connections at once. A throwaway
+     * certificate has no secret that lasts, so its key is all zeros. Forging a reset then takes the
+     * connection's ID, which is seen only on the path, from where anybody can pose as it anyway. */
+    struct skein_key reset_key = {0};
+    _Static_assert(sizeof(reset_key.seed) == DIGEST_BYTES, "the secret is the seed");
+    if (rc == 0 && place->listens && !options.quic.reset_key &&
+        (own || tls_lasting_secret(options.quic.tls, reset_key.seed)))
+        options.quic.reset_key = &reset_key;
     if (rc == 0)
         rc = skein_quic_open(&endpoint->quic, local, &options.quic);
+    explicit_bzero(&reset_key, sizeof(reset_key));
     skein_tls_close(own);
     return rc;
 }

@@ -46,6 +46,7 @@ struct tls_credentials {
     size_t chain_count;
     gnutls_x509_trust_list_t authorities; /* NULL if none were given */
     gnutls_datum_t ticket_key;
+    uint8_t raw_key_secret[DIGEST_BYTES]; /* see tls_lasting_secret */
     struct tls_input *inputs; /* a copy for each source, so that a reload can keep some of them */
     size_t input_count;
     struct tls_period *authority_periods, crl_period;

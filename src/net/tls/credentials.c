@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
+#include "net/tls/secret.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
@@ -292,6 +293,27 @@ tls_credentials_load(const struct skein_tls *tls, const struct tls_credentials *
     return rc;
 }
 
+static void
+derive_secret(const void *key, size_t key_bytes, uint8_t out_secret[DIGEST_BYTES])
+{
+    static const char label[] = "skein tls lasting secret";
+    digest_hmac_sha256(key, key_bytes, label, sizeof(label) - 1, out_secret);
+}
+
+bool
+tls_lasting_secret(struct skein_tls *tls, uint8_t out_secret[DIGEST_BYTES])
+{
+    const size_t key = TLS_SOURCE_CHAINS + 1;
+    struct tls_credentials *c = tls_credentials_acquire(tls);
+    bool has_pem = c->input_count > key && c->inputs[key].data.size > 0;
+    if (tls->raw_keys)
+        memcpy(out_secret, c->raw_key_secret, DIGEST_BYTES);
+    else if (has_pem)
+        derive_secret(c->inputs[key].data.data, c->inputs[key].data.size, out_secret);
+    tls_credentials_release(c);
+    return tls->raw_keys || has_pem;
+}
+
 struct tls_credentials *
 tls_credentials_from_key(const struct skein_key *key)
 {
@@ -303,6 +325,7 @@ tls_credentials_from_key(const struct skein_key *key)
                                                   &(gnutls_datum_t){pkcs8, sizeof(pkcs8)},
                                                   GNUTLS_X509_FMT_DER, NULL, 0, NULL, 0, 0);
     explicit_bzero(pkcs8, sizeof(pkcs8));
+    derive_secret(key->seed, sizeof(key->seed), c->raw_key_secret);
     if (rc >= 0)
         return c;
     tls_credentials_release(c);
@@ -331,6 +354,7 @@ tls_credentials_release(struct tls_credentials *c)
     for (size_t i = 0; i < TLS_TICKET_COUNT; i++)
         forget(&c->tickets[i].data);
     forget(&c->ticket_key);
+    explicit_bzero(c->raw_key_secret, sizeof(c->raw_key_secret));
     if (c->authorities)
         gnutls_x509_trust_list_deinit(c->authorities, 1);
     gnutls_certificate_free_credentials(c->gnutls);

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "net/identity/digest.h"
 #include "net/tls/expiry.h"
+#include "net/tls/secret.h"
 #include "net/tls/transport.h"
 #include "skein/tls.h"
 
@@ -145,4 +146,10 @@ int
 tls_stream_take_input(struct skein_stream *stream, const void *data, size_t count)
 {
     skein_unreachable();
+}
+
+bool
+tls_lasting_secret(struct skein_tls *tls, uint8_t out_secret[DIGEST_BYTES])
+{
+    return false;
 }
