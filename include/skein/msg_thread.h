@@ -39,8 +39,8 @@ extern "C" {
  * returns -EDEADLK. Messages are copied to it and from it through queues of up to 256 KiB in each
  * direction, so a burst costs one wake-up and not one for each message. Close a socket before the
  * process exits, or what it has queued is lost. After fork, the child can open new sockets;
- * inherited ones return -SKEIN_ECLOSED, and keep their addresses in use until it ends or calls
- * exec.
+ * inherited ones return -SKEIN_ECLOSED, and their listeners are closed in the child. Connections
+ * and quic:// addresses stay open there until it ends or calls exec.
  */
 
 struct skein_msgt;

@@ -42,6 +42,7 @@ msg_sources = files(
   'stats.c', 'trace.c',
   'transport/address.c',
   'transport/builtin.c',
+  'transport/fork.c',
   'transport/inproc.c',
   'transport/inproc_link.c',
   'transport/quic.c',

@@ -94,8 +94,13 @@ msg_control_on_end(struct msg_peer *peer)
                               ? peer->in_flight_count
                               : control->written_count - control->confirmed_count;
     socket->stats.unconfirmed_count += open_count;
+    /* A request that was answered has arrived, so closing has no doubt about it. */
+    uint64_t doubtful_count = open_count;
+    if (socket->pattern == SKEIN_MSG_REQ)
+        doubtful_count =
+            msg_min(open_count, socket->stats.request_count + socket->stats.timeout_count);
     if (socket->closing)
-        socket->report.unconfirmed_count += open_count;
+        socket->report.unconfirmed_count += doubtful_count;
     if (!confirms || !control->hello_received)
         return;
     if (!socket->ledgers)

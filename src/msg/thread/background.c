@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "msg/transport/fork.h"
 #include "skein/fiber.h"
 
 /* Every thread that waits in background_call occupies one. */
@@ -33,17 +34,20 @@ static void
 before_fork(void)
 {
     pthread_mutex_lock(&lock);
+    msg_fork_before();
 }
 
 static void
 after_fork_in_parent(void)
 {
+    msg_fork_after_in_parent();
     pthread_mutex_unlock(&lock);
 }
 
 static void
 after_fork_in_child(void)
 {
+    msg_fork_after_in_child();
     if (current)
         current->inherited = true;
     current = NULL;
@@ -69,6 +73,7 @@ static int
 shard_main(void *arg)
 {
     struct background *background = arg;
+    msg_fork_watch_thread();
     skein_waitq_init(&background->stop);
     background->runtime = skein_runtime_self();
     announce_start(background);

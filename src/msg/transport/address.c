@@ -48,12 +48,32 @@ msg_address_is_literal(const char *host, uint16_t port, struct skein_addr *out_a
     char text[SKEIN_MSG_URL_BYTES + 8], why[128];
     bool ipv6 = strchr(host, ':') != NULL;
     bool any = host[0] == '\0' || strcmp(host, "*") == 0;
-    snprintf(text, sizeof(text), "%s%s%s:1", ipv6 ? "[" : "", any ? "0.0.0.0" : host,
-             ipv6 ? "]" : "");
+    const char *zone = ipv6 ? strchr(host, '%') : NULL;
+    unsigned scope = zone ? if_nametoindex(zone + 1) : 0;
+    if (scope != 0)
+        snprintf(text, sizeof(text), "[%.*s%%%u]:1", (int)(zone - host), host, scope);
+    else
+        snprintf(text, sizeof(text), "%s%s%s:1", ipv6 ? "[" : "", any ? "0.0.0.0" : host,
+                 ipv6 ? "]" : "");
     if (net_addr_parse(text, out_addr, why) < 0)
         return false;
     out_addr->port = port;
     return true;
+}
+
+int
+msg_address_check_ipv6(const char *host, char *out_why)
+{
+    struct skein_addr addr;
+    if (!strchr(host, ':'))
+        return 0;
+    if (!msg_address_is_literal(host, 0, &addr))
+        return msg_explain(-SKEIN_EINVALID, out_why, "the IPv6 address is malformed%s",
+                           strchr(host, '%') ? ", or its interface does not exist" : "");
+    if (addr.ip[0] == 0xfe && (addr.ip[1] & 0xc0) == 0x80 && addr.scope == 0)
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "a link-local address needs its interface, as in [fe80::1%%eth0]:7000");
+    return 0;
 }
 
 int
@@ -127,7 +147,7 @@ msg_address_resolve_in(const struct skein_msg_place *place, enum skein_dns_famil
     uint16_t port = 0;
     struct skein_addr *first = &out_found->list[0];
     int rc = skein_msg_address_split(place->address, host, &port, out_why);
-    if (rc < 0)
+    if (rc < 0 || (rc = msg_address_check_ipv6(host, out_why)) < 0)
         return rc;
     out_found->count = 1;
     bool known =

@@ -34,6 +34,11 @@ all_cases(void *arg)
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
         MUST_BE(skein_msg_connect(socket, bad[i], NULL, NULL), -SKEIN_EINVALID);
     bool has_ipv6 = skein_msg_listen(socket, "tcp://[::1]:0", NULL, NULL) >= 0;
+    char why[SKEIN_MSG_WHY_BYTES];
+    MUST_BE(skein_msg_listen(socket, "tcp://[fe80::1]:0", NULL, why), -SKEIN_EINVALID);
+    MUST(strstr(why, "needs its interface"));
+    MUST_BE(skein_msg_listen(socket, "tcp://[fe80::1%no-such]:0", NULL, why), -SKEIN_EINVALID);
+    MUST(strstr(why, "interface does not exist"));
     msg_test_close(socket);
 
     works("tcp://127.0.0.1:*", "tcp://127.0.0.1:", "tcp4://localhost:");
@@ -42,6 +47,8 @@ all_cases(void *arg)
     if (has_ipv6)
         works("tcp6://localhost:*", "tcp6://[::1]:", "tcp6://localhost:");
 #ifdef __linux__
+    if (has_ipv6)
+        works("tcp://[::1]:*", "tcp://[::1]:", "tcp://[::1%lo]:");
     works("tcp://lo:*", "tcp://127.0.0.1:", "tcp://127.0.0.1:");
     works("ipc://*", "ipc://@", "abstract://");
     char url[64];

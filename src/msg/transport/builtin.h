@@ -14,8 +14,13 @@ extern const struct skein_msg_transport msg_transport_quic;
 extern const struct skein_msg_transport msg_transport_tcp, msg_transport_tcp4, msg_transport_tcp6;
 extern const struct skein_msg_transport msg_transport_tls, msg_transport_tls_tcp;
 
-/* msg_address_is_literal - whether @host is an IP address, "localhost" or "*", and which one. */
+/* msg_address_is_literal - whether @host is an IP address, "localhost" or "*", and which one. The
+ * zone of an IPv6 address is the name or the number of an interface. */
 bool msg_address_is_literal(const char *host, uint16_t port, struct skein_addr *out_addr);
+
+/* msg_address_check_ipv6 - explain why @host is unusable, if it looks like an IPv6 address. This is
+ * for each attempt, because an interface may appear later. */
+int msg_address_check_ipv6(const char *host, char *out_why) SKEIN_MUST_CHECK;
 
 /* msg_address_literal_in - the same, where "localhost" and "*" are of @family if that is IPv6. */
 bool msg_address_literal_in(const char *host, uint16_t port, enum skein_dns_family family,

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
+#include "msg/transport/fork.h"
 #include "net/addr.h"
 #include "net/listen.h"
 #include "skein/dial.h"
@@ -22,6 +23,7 @@
 struct listener {
     struct skein_acceptor acceptor;
     struct skein_endpoint local;
+    struct msg_fork_entry fork_entry;
 };
 
 static struct skein_net_options
@@ -80,6 +82,7 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
     struct listener *listener = mem_zalloc(sizeof(*listener));
     listener->local = local;
     skein_acceptor_init(&listener->acceptor, handle, UINT32_MAX);
+    msg_fork_add(&listener->fork_entry, handle);
     *out_listener = listener;
     return 0;
 }
@@ -102,6 +105,7 @@ socket_close(void *arg)
     struct listener *listener = arg;
     if (listener->local.is_unix && listener->local.unix_addr.path[0] != '@')
         (void)!skein_file_unlink(listener->local.unix_addr.path, 0);
+    msg_fork_remove(&listener->fork_entry);
     skein_close(listener->acceptor.listener);
     mem_free(listener);
 }
@@ -164,7 +168,7 @@ tcp_connect(const struct skein_msg_place *place, struct skein_stream **out_strea
     char host[SKEIN_MSG_URL_BYTES] = "";
     uint16_t port = 0;
     int rc = skein_msg_address_split(place->address, host, &port, out_why);
-    if (rc < 0)
+    if (rc < 0 || (rc = msg_address_check_ipv6(host, out_why)) < 0)
         return rc;
     struct skein_endpoint remote = {0};
     struct skein_net_options options = net_options_of(place);
