@@ -140,6 +140,37 @@ class SkeinTest(Fixture):
             self.assertEqual(inherited.recv(timeout=WAIT).body, b"from the child")
             os.waitpid(pid, 0)
 
+    def test_a_fork_keeps_no_address_in_use(self):
+        for first_url in ANY, "ws://127.0.0.1:0/jobs", "ipc://*":
+            read_end, write_end = os.pipe()
+            with Socket("pull") as first:
+                url = first.listen(first_url)
+                if (pid := os.fork()) == 0:
+                    os.close(write_end)
+                    os.read(read_end, 1)
+                    os._exit(0)
+            try:
+                self.assertEqual(self.open("pull").listen(url), url)
+            finally:
+                os.close(read_end)
+                os.close(write_end)
+                os.waitpid(pid, 0)
+
+    def test_an_answered_request_is_not_unconfirmed(self):
+        code = (
+            "import skein; s = skein.Socket('rep'); print(s.listen('tcp://127.0.0.1:0'), flush=1)\n"
+            "for request in s: s.reply(request, 'yes')"
+        )
+        with subprocess.Popen([sys.executable, "-c", code], stdout=-1, cwd=HERE) as server:
+            try:
+                client = self.open("req")
+                client.connect(server.stdout.readline().decode().strip())
+                self.assertEqual(client.request("there?", timeout=WAIT).body, b"yes")
+                server.send_signal(signal.SIGSTOP)
+                self.assertEqual(client.close(timeout=0).unconfirmed, 0)
+            finally:
+                server.kill()
+
     def test_a_large_message_names_the_limit(self):
         push = self.open("push", message_bytes_max=10)
         self.assertRaisesRegex(skein.Error, "message_bytes_max", push.send, bytes(11))
@@ -362,6 +393,23 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         self.addAsyncCleanup(b.close, timeout=0, warn=False)
         b.connect(a.listen(ANY))
         return a, b
+
+    async def test_tasks_send_in_the_order_of_their_start(self):
+        for receiving, sending in ("pull", "push"), ("dealer", "router"):
+            receiver, sender = self.linked(receiving, sending)
+            peer, sends = 0, []
+            if sending == "router":
+                await receiver.send("hello")
+                peer = (await sender.recv(timeout=WAIT)).peer
+            for number in range(200):  # more than the queues hold
+                body = b"%-100000d" % number
+                sends.append(asyncio.create_task(sender.send(body, peer=peer)))
+                if number % 50 == 0:
+                    await asyncio.sleep(0)
+            sends.pop().cancel()
+            numbers = [int((await receiver.recv(timeout=WAIT)).body) for _ in sends]
+            self.assertEqual(numbers, list(range(199)))
+            await asyncio.gather(*sends)
 
     async def test_cancelled_calls_lose_and_repeat_nothing(self):
         pull, push = self.linked("pull", "push")

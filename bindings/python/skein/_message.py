@@ -31,6 +31,12 @@ class Outgoing:
             self.c.parts = (_abi.skein_bytes * len(parts))(*views[2:])
         self.request: Message | None = None  # what this answers
 
+    def addressee(self) -> int | bytes:
+        """The peer or routing id of a reply or a router's message; a raw one's is its body."""
+        if self.request is not None:
+            return self.request.peer
+        return int(self.c.peer) or self._data[1] or self._data[0]
+
 
 def to_json(value: Any) -> bytes:
     return json.dumps(value, separators=(",", ":")).encode()

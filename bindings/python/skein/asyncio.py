@@ -20,7 +20,8 @@ import errno
 import itertools
 import math
 import time
-from collections import deque
+import weakref
+from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from ctypes import byref
 from select import POLLIN, POLLOUT
@@ -91,6 +92,9 @@ class Socket(BaseSocket):
     def _prepare(self) -> None:
         self._watches = {POLLIN: _Watch(), POLLOUT: _Watch()}
         self._calls = itertools.count(1)
+        self._sender: weakref.ref[asyncio.Task[Any]] | None = None
+        self._streak = 0  # the sends of that task in a row
+        self._lines: dict[int | bytes, OrderedDict[Outgoing, asyncio.Future[None] | None]] = {}
         self._tags = itertools.count(_REQUEST_MARK << _MARK_SHIFT)
         self._requests: dict[int, asyncio.Future[Message | Error | None]] = {}
         self._collector: asyncio.Task[None] | None = None
@@ -131,12 +135,43 @@ class Socket(BaseSocket):
 
     async def _send(self, message: Outgoing, timeout: float | None) -> None:
         end = end_of(timeout)
-        await self._share_loop()
-        while (rc := self._offer(message, 0)) == -_abi.ETIMEDOUT:
-            if message.request or self.pattern == "router":  # one addressee may be full
-                return await self._poll(self._offer, end, message)
-            await self._ready(POLLOUT, end)
+        # Only a task that sends in a loop gives way. One that sends once would be overtaken.
+        task = asyncio.current_task()
+        if task and (not self._sender or self._sender() is not task):
+            self._sender, self._streak = weakref.ref(task), 0
+        self._streak += 1
+        if self._streak % _TURN_COUNT == 0:
+            await asyncio.sleep(0)
+        if self._lines or (rc := self._offer(message, 0)) == -_abi.ETIMEDOUT:
+            return await self._send_in_turn(message, end)
         self._check(rc)
+
+    async def _send_in_turn(self, message: Outgoing, end: float) -> None:
+        """Send after the calls that already wait. Each addressee has a line of its own, so that a
+        full one delays no other."""
+        addressed = message.request is not None or self.pattern == "router"
+        key = message.addressee() if addressed else 0
+        line = self._lines.setdefault(key, OrderedDict())
+        line[message] = None
+        try:
+            while next(iter(line)) is not message:
+                if time.monotonic() >= end:
+                    self._check(-_abi.ETIMEDOUT)
+                turn = line[message] = asyncio.get_running_loop().create_future()
+                await _until(turn, end)
+            if addressed:
+                return await self._poll(self._offer, end, message)
+            while (rc := self._offer(message, 0)) == -_abi.ETIMEDOUT:
+                await self._ready(POLLOUT, end)
+            self._check(rc)
+        finally:
+            del line[message]
+            if not line:
+                del self._lines[key]
+            # They wake in order, so many can send in one turn of the loop.
+            for waiter in itertools.islice(line.values(), _TURN_COUNT):
+                if waiter:
+                    _settle(waiter)
 
     async def send(
         self,
