@@ -11,9 +11,14 @@ from pathlib import Path
 from redis_peer import Error, Servers, until
 
 LARGE = "local s = ('1'):rep(30000000) "
+LOOP, BREAK = "while true do ", "do break end "  # Lua compiles this in quadratic time
 RUNAWAYS = (
     ("EVAL_RO", 'local i, s = 0 while true do i = i + 1 s = i / 7 .. "" end'),
     ("EVAL_RO", LARGE + "local t = s .. 'x' coroutine.wrap(function() while s < t do end end)()"),
+    ("EVAL_RO", "local f, a, b = table.foreach, {}, {} "
+                "for i = 1, 60 do a, b = {[a] = f, [b] = f}, {[a] = f, [b] = f} end f(a, f)"),
+    ("EVAL_RO", f"for i = 1, 1e9 do loadstring('{LOOP}' .. ('{BREAK}'):rep(75000) .. 'end') end"),
+    ("EVAL_RO", LARGE + "local t = {} for i = 1, 7000 do t[i] = s end return math.max(unpack(t))"),
     ("EVAL", LARGE + "while true do tonumber(s) end"),
     ("EVAL", "while true do redis.call('lcs', KEYS[1], KEYS[1], 'len') end"),
 )
@@ -44,6 +49,8 @@ def main():
             reply = client.call(name, script, 1, "text")
             assert isinstance(reply, Error) and "the script was stopped" in reply, reply
             assert terms(servers) == before, (name, script)
+
+        assert len(client.call("SCRIPT", "LOAD", LOOP + BREAK * 75000 + "end")) == 40
 
         # Each of these is quick enough to go unannounced.
         crowd = [servers.client(1) for _ in range(40)]

@@ -41,6 +41,7 @@ static int
 operate(lua_State *state)
 {
     enum operation operation = (enum operation)lua_tointeger(state, lua_upvalueindex(1));
+    vm_charge_arguments(state);
     uint32_t value = bits_at(state, 1);
     int last = operation >= LSHIFT ? 2 : operation >= BAND ? lua_gettop(state) : 1;
     for (int i = 2; i <= last; i++)

@@ -79,6 +79,7 @@ call(lua_State *state)
         push_error(state, why);
         return true;
     }
+    vm_charge_arguments(state);
     vm_charge(state, CALL_STEPS + 20 * (uint64_t)argc);
     struct kv_arg reply = vm->run->call(vm->run, vm->argv, argc, vm->calls_resp3);
     if (vm->run->aborted)

@@ -104,6 +104,7 @@ struct_pack(lua_State *state)
     const struct wire_writer *text = &vm_of(state)->text;
     size_t begin = text->count, count;
     int index = 2;
+    vm_charge_arguments(state);
     lua_pushnil(state);
     while (next_field(&format)) {
         for (size_t n = padding(&format, text->count - begin); n > 0; n--)

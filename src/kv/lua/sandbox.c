@@ -12,6 +12,7 @@
 
 /* A coroutine has its own hook counter, and may end before the hook is ever called. */
 #define COROUTINE_STEPS 200
+#define FOREACH_STEPS 20
 
 static int
 refuse_write(lua_State *state)
@@ -147,6 +148,22 @@ guard_sort(lua_State *state)
     /* The hook counts a comparison written in Lua. */
     if (lua_isnil(state, 2) || lua_iscfunction(state, 2))
         lua_pushcclosure(state, compare, 1);
+    return call_original(state);
+}
+
+/* With itself as the function, table.foreach can loop without any instruction of Lua. */
+static int
+guard_foreach(lua_State *state)
+{
+    vm_charge(state, FOREACH_STEPS);
+    vm_check_time(state);
+    return call_original(state);
+}
+
+static int
+guard_arguments(lua_State *state)
+{
+    vm_charge_arguments(state);
     return call_original(state);
 }
 
@@ -389,14 +406,20 @@ open_standard(lua_State *state)
     guard(state, "insert", guard_insert);
     guard(state, "remove", guard_remove);
     guard(state, "sort", guard_sort);
+    guard(state, "foreach", guard_foreach);
+    guard(state, "foreachi", guard_foreach);
     install(state, "table");
 
     open_stock(state, luaopen_math);
+    guard(state, "max", guard_arguments);
+    guard(state, "min", guard_arguments);
     guard(state, "random", safe_random);
     guard(state, "randomseed", safe_randomseed);
     install(state, "math");
 
     open_stock(state, luaopen_string);
+    guard(state, "char", guard_arguments);
+    guard(state, "format", guard_arguments);
     guard(state, "rep", safe_rep);
     lua_pushnil(state);
     lua_setfield(state, -2, "dump");

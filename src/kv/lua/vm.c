@@ -16,6 +16,8 @@
 /* The instructions between two hooks go through about this much memory at most. */
 #define HOOK_BYTES ((size_t)100 << 20)
 #define CLOCK_STEPS 4096u
+#define ARGUMENT_STEP_BYTES 4u
+#define SOURCE_PIECE_BYTES 1024u
 #define TEXT_BYTES_MAX ((size_t)128 << 20)
 #define CACHE_BYTES_MAX ((size_t)4 << 20)
 #define CACHE_ENTRY_BYTES 512
@@ -110,6 +112,15 @@ vm_charge(lua_State *state, uint64_t steps)
     lua_sethook(state, on_count, LUA_MASKCOUNT, 1);
     lua_pushboolean(state, false);
     lua_error(state);
+}
+
+void
+vm_charge_arguments(lua_State *state)
+{
+    uint64_t bytes = 0;
+    for (int i = lua_gettop(state); i > 0; i--)
+        bytes += lua_type(state, i) == LUA_TSTRING ? lua_objlen(state, i) : 0;
+    vm_charge(state, bytes / ARGUMENT_STEP_BYTES);
 }
 
 void
@@ -271,6 +282,19 @@ vm_fail(lua_State *state, const char *format, ...)
     return lua_error(state);
 }
 
+/* The parser takes quadratic time for some texts, so it gets them in pieces until the time is up.
+ */
+static const char *
+read_source(lua_State *state, void *owner, size_t *out_count)
+{
+    struct kv_arg *rest = owner, piece = *rest;
+    *out_count = piece.count < SOURCE_PIECE_BYTES ? piece.count : SOURCE_PIECE_BYTES;
+    if (piece.count == 0 || is_late(vm_of(state)))
+        return NULL;
+    *rest = (struct kv_arg){piece.data + *out_count, piece.count - *out_count};
+    return (const char *)piece.data;
+}
+
 int
 vm_load(lua_State *state, const char *text, size_t count, const char *name)
 {
@@ -286,8 +310,9 @@ vm_load(lua_State *state, const char *text, size_t count, const char *name)
     }
     /* The parser does not protect the name from the collector, so it stays on the stack. */
     lua_pushstring(state, name);
-    int rc = luaL_loadbuffer(state, text, count, name);
+    int rc = lua_load(state, read_source, &(struct kv_arg){(const uint8_t *)text, count}, name);
     lua_remove(state, -2);
+    vm_charge(state, 0); /* a text that was cut off must be neither run nor cached */
     return rc;
 }
 

@@ -59,6 +59,9 @@ struct kv_lua {
 struct kv_lua *vm_of(lua_State *state);
 /* vm_charge - account for @steps of work. Raises an error once the run has hit a limit. */
 void vm_charge(lua_State *state, uint64_t steps);
+/* vm_charge_arguments - for reading every string among the arguments, as a conversion to a number
+ * does. One long string can be given thousands of times. */
+void vm_charge_arguments(lua_State *state);
 /* vm_check_time - vm_charge, after work that no steps measure. */
 void vm_check_time(lua_State *state);
 /* vm_put - append to vm->text, and charge for it. vm_push_text pops everything from @begin on into

@@ -7,8 +7,11 @@
 #include "kv/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
+#include "skein/shard.h"
 
 #define COMPILE_STEPS_MAX 40000000
+/* Nobody waits for this node meanwhile. A text that takes longer is checked only when it is run. */
+#define COMPILE_NS_MAX UINT64_C(200000000)
 #define NOSCRIPT "NOSCRIPT No matching script. Please use EVAL."
 
 const struct kv_command *
@@ -75,12 +78,17 @@ static void
 script_load(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_face *face = local->face;
-    struct kv_lua_run run = {.out = local->out, .steps_max = COMPILE_STEPS_MAX};
+    struct kv_lua_run run = {.now_ns = skein_now_ns,
+                             .deadline_ns = skein_deadline_in(COMPILE_NS_MAX),
+                             .out = local->out,
+                             .steps_max = COMPILE_STEPS_MAX};
+    size_t mark = local->out->count;
     char digest[KV_SHA1_DIGITS + 1];
     if (!face->compiler)
         face->compiler = kv_lua_open();
-    if (!kv_lua_compile(face->compiler, &run, argv[2]))
+    if (!kv_lua_compile(face->compiler, &run, argv[2]) && !run.late)
         return;
+    local->out->count = mark;
     kv_scripts_add(&face->scripts, argv[2], digest);
     kv_reply_bulk(local->out, digest, KV_SHA1_DIGITS);
 }
