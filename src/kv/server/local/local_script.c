@@ -14,6 +14,16 @@
 #define COMPILE_NS_MAX UINT64_C(200000000)
 #define NOSCRIPT "NOSCRIPT No matching script. Please use EVAL."
 
+/* A queued SCRIPT LOAD runs after the transaction, but an EVALSHA behind it needs the text as soon
+ * as it is queued. The reply comes from the later run. */
+static void
+load_early(struct kv_conn *conn)
+{
+    struct wire_writer reply = {0};
+    kv_face_answer_script(conn->face, conn->parser.argv, conn->parser.argc, &reply);
+    wire_writer_deinit(&reply);
+}
+
 const struct kv_command *
 kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
 {
@@ -22,6 +32,8 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
     struct kv_scripts *scripts = &conn->face->scripts;
     struct kv_arg *argv = conn->parser.argv;
     char digest[KV_SHA1_DIGITS + 1];
+    if (conn->multi.open && command->local == kv_local_script && kv_local_is(&argv[1], "load"))
+        load_early(conn);
     if (command->name[0] != 'e' || strncmp(command->name, "eval", 4) != 0)
         return command;
     if (command->local != kv_local_evalsha) {

@@ -136,6 +136,8 @@ scripts_body(struct fake *fake)
                   "+OK\r\n+QUEUED\r\n*1\r\n:3\r\n");
     fake_exchange(fake, "script exists " SHA_1 " x\r\nscript flush\r\nevalsha " SHA_1 " 0\r\n",
                   "*2\r\n:1\r\n:0\r\n+OK\r\n" NOSCRIPT);
+    fake_exchange(fake, "multi\r\nscript load \"return 1\"\r\nevalsha " SHA_1 " 0\r\nexec\r\n",
+                  "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n$40\r\n" SHA_1 "\r\n:3\r\n");
 }
 
 static void
