@@ -182,6 +182,8 @@ command getkeys get a b
 command docs nosuch
 command list filterby pattern hstrle*
 command list filterby module x
+module list
+info modules
 acl whoami
 acl users
 acl getuser nobody

@@ -334,6 +334,7 @@ static const struct kv_doc server_docs[] = {
     {"flushdb", "[ASYNC|SYNC]", "Delete the keys of the database."},
     {"info", "[section]+", "Get this node's statistics."},
     {"memory", "USAGE key [SAMPLES count]", "Estimate the memory of a key."},
+    {"module", "LIST", "Report that there are no modules."},
     {"monitor", "", "Stream the commands of this node's clients."},
     {"replconf", "[option value]+", "Prepare a connection for SYNC."},
     {"role", "", "Report that this node takes writes."},

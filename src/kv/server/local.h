@@ -65,6 +65,7 @@ void kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t
 void kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_acl(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_module(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);

@@ -309,6 +309,12 @@ info_replication(struct wire_writer *text, const struct view *view)
                     config->count ? config->count - 1 : 0, view->status.raft.applied);
 }
 
+/* A line for each module, of which there are none. */
+static void
+info_modules(struct wire_writer *text, const struct view *view)
+{
+}
+
 static void
 info_cluster(struct wire_writer *text, const struct view *view)
 {
@@ -481,6 +487,7 @@ static const struct section {
     {"stats", "Stats", info_stats},
     {"replication", "Replication", info_replication},
     {"cpu", "CPU", info_cpu},
+    {"modules", "Modules", info_modules},
     {"errorstats", "Errorstats", info_errorstats},
     {"cluster", "Cluster", info_cluster},
     {"keyspace", "Keyspace", info_keyspace},

@@ -148,6 +148,21 @@ kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_reply_array(local->out, 0);
 }
 
+static void
+module_list(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_array(local->out, 0);
+}
+
+/* There are no modules, but tools ask for them when they connect. */
+void
+kv_local_module(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    static const struct kv_subcommand rows[] = {
+        {"list", 2, module_list, "", "Always empty, because modules cannot be loaded."}};
+    kv_local_dispatch(local, "MODULE", rows, BASE_COUNT_OF(rows), argv, argc);
+}
+
 void
 kv_local_quit(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
