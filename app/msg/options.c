@@ -70,6 +70,8 @@ static const struct flags_row rows[] = {
         "The body to send. Without it, each line of standard input is sent, and rep and respond "
         "echo.",
         parse_body, data, .max = 1 << 30),
+    ROW("whole", NULL, NULL, "Send all of standard input as one message, byte for byte.",
+        flags_parse_switch, whole),
     ROW("topic", "TOPIC", NULL,
         "pub: the topic. sub: a filter such as prices.* or prices.>, which may be repeated; "
         "without one, everything.",
@@ -198,6 +200,11 @@ conflict(const struct tool *tool)
         return "--prefix is only for sub";
     if (o->data && (pattern == SKEIN_MSG_SUB || pattern == SKEIN_MSG_PULL))
         return "sub and pull send nothing; remove --data";
+    if (o->whole && o->data)
+        return "give --whole or --data, not both";
+    if (o->whole && (proxy || tool->bench || tool->mode->run == tool_run_reply ||
+                     tool->mode->run == tool_run_receive))
+        return "--whole is only for modes that send standard input";
     if (o->token && o->secret)
         return "give --token or --secret, not both";
     if (o->plain && curve)

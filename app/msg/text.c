@@ -70,6 +70,22 @@ next_line(struct tool *tool, struct skein_bytes *out_line)
     return 1;
 }
 
+static int
+whole_input(struct tool *tool, struct skein_bytes *out_body)
+{
+    if (tool->next_count > 0)
+        return 0;
+    while (!tool->input_ended) {
+        int rc = read_more(tool);
+        if (rc < 0)
+            return rc;
+        if (tool->input.count > tool->options.message_bytes_max)
+            return -SKEIN_ETOOBIG;
+    }
+    *out_body = skein_bytes_static(tool->input.data, tool->input.count);
+    return 1;
+}
+
 int
 tool_next_body(struct tool *tool, struct skein_bytes *out_body)
 {
@@ -79,7 +95,7 @@ tool_next_body(struct tool *tool, struct skein_bytes *out_body)
     int rc = 1;
     if (o->data)
         *out_body = skein_bytes_static(o->data, strlen(o->data));
-    else if ((rc = next_line(tool, out_body)) <= 0)
+    else if ((rc = (o->whole ? whole_input : next_line)(tool, out_body)) <= 0)
         return rc;
     if (o->interval_ns > 0) {
         uint64_t now_ns = skein_now_ns();

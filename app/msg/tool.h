@@ -38,7 +38,7 @@ struct tool_options {
     unsigned dialect, compress, overflow, profile;
     uint64_t count, interval_ns, timeout_ns, peers, compress_above, message_bytes_max;
     uint64_t size, outstanding, warmup;
-    bool prefix, json, poll;
+    bool whole, prefix, json, poll;
 };
 
 struct tool;
@@ -123,7 +123,7 @@ const void *tool_transport_options(const struct tool *tool, const char *url);
 
 /* ---- text.c ---- */
 
-/* tool_next_body - wait for the next body to send: --data, or a line of standard input.
+/* tool_next_body - wait for the next body to send: --data, or a line or all of standard input.
  * **Returns** 1; 0 at the end; an error. */
 int tool_next_body(struct tool *tool, struct skein_bytes *out_body);
 

@@ -184,6 +184,20 @@ class SkeinTest(Fixture):
         push.close_endpoint(url)
         self.assertEqual([pull.recv_json(timeout=WAIT) for _ in range(500)], list(range(500)))
 
+    def test_closing_leaves_the_file_of_a_successor(self):
+        with tempfile.TemporaryDirectory() as folder:
+            old, new, path = self.open("pull"), self.open("pull"), f"{folder}/s"
+            old.listen(f"ipc://{path}")
+            made_ns = os.stat(path).st_mtime_ns
+            os.unlink(path)
+            while os.stat(folder).st_mtime_ns <= made_ns:  # file times are coarse
+                os.utime(folder)
+            new.listen(f"ipc://{path}")
+            old.close()
+            self.assertEqual(os.listdir(folder), ["s"])
+            new.close()
+            self.assertEqual(os.listdir(folder), [])
+
     def test_bad_options(self):
         for options in [{"linger": -1}, {"heartbeat": math.nan}, {"peer_count_max": 2**32}]:
             self.assertRaisesRegex(ValueError, next(iter(options)), Socket, "pull", **options)
@@ -193,6 +207,8 @@ class SkeinTest(Fixture):
             self.open("router").send_multipart([b"id", b"body"])
         with self.assertRaisesRegex(ValueError, "list"):
             self.open("push").send_multipart(b"body")
+        with self.assertRaisesRegex(ValueError, "list"):
+            self.open("push").send("body", parts="abc")
         with self.assertRaisesRegex(ValueError, "not be encrypted"):
             self.open("pull").listen(ANY, tls=skein.Tls(self_signed_name="x"))
 

@@ -386,7 +386,8 @@ int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
 
 /*
  * skein_msg_connect - keep a connection to @url. It connects in the background, also to a listener
- * that starts later, and reconnects until the endpoint is closed. Does not suspend.
+ * that starts later, and reconnects until the endpoint is closed. A PUB or SUB that repeats a URL
+ * and its options gets the same endpoint, and must close it as often. Does not suspend.
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option, which @out_why
  * explains; an error of skein_spawn.
  */

@@ -197,6 +197,40 @@ start_listening(struct msg_endpoint *endpoint, char *out_why)
     return rc;
 }
 
+static bool
+same_options(struct skein_msg_endpoint_options *a, struct skein_msg_endpoint_options *b)
+{
+    const char **a_texts[TEXT_COUNT], **b_texts[TEXT_COUNT];
+    list_texts(a, a_texts);
+    list_texts(b, b_texts);
+    for (size_t i = 0; i < TEXT_COUNT; i++) {
+        const char *x = *a_texts[i], *y = *b_texts[i];
+        if (x && y ? strcmp(x, y) != 0 : x != y)
+            return false;
+    }
+    return a->dialect == b->dialect && a->no_extensions == b->no_extensions &&
+           memcmp(&a->hook, &b->hook, sizeof(a->hook)) == 0 && a->transport == b->transport &&
+           a->transport_options == b->transport_options && a->zmtp.mechanism == b->zmtp.mechanism &&
+           a->zmtp.reverse_roles == b->zmtp.reverse_roles && a->zmtp.admit == b->zmtp.admit &&
+           a->zmtp.arg == b->zmtp.arg;
+}
+
+/* A second connection between a publisher and a subscriber would deliver everything twice. */
+static struct msg_endpoint *
+find_twin(struct msg_endpoint *dialer)
+{
+    struct skein_msg_socket *socket = dialer->socket;
+    if (socket->pattern != SKEIN_MSG_PUB && socket->pattern != SKEIN_MSG_SUB)
+        return NULL;
+    list_for_each (link, &socket->endpoints) {
+        struct msg_endpoint *other = LIST_ENTRY(link, struct msg_endpoint, link);
+        if (!other->place.listens && strcmp(other->url, dialer->url) == 0 &&
+            same_options(&other->options, &dialer->options))
+            return other;
+    }
+    return NULL;
+}
+
 static int
 endpoint_open(struct skein_msg_socket *socket, const char *url,
               const struct skein_msg_endpoint_options *options, bool listens, char *out_why)
@@ -212,6 +246,12 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
         rc = choose_dialects(endpoint, why);
     if (rc == 0 && endpoint->options.transport->check)
         rc = endpoint->options.transport->check(&endpoint->place, why);
+    struct msg_endpoint *twin = rc == 0 && !listens ? find_twin(endpoint) : NULL;
+    if (twin) {
+        endpoint_free(endpoint);
+        twin->repeat_count++;
+        return twin->number;
+    }
     if (rc == 0)
         rc = listens ? start_listening(endpoint, why)
                      : skein_spawn(&endpoint->scope, "msg-dial", dial_main, endpoint,
@@ -314,6 +354,10 @@ msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t dead
     struct msg_endpoint *found = socket->closing ? NULL : find(socket, number);
     if (!found)
         return -SKEIN_ENOTFOUND;
+    if (found->repeat_count > 0) {
+        found->repeat_count--;
+        return 0;
+    }
     list_remove(&found->link);
     fail_peers(socket, found);
     msg_socket_enter(socket);

@@ -185,6 +185,7 @@ struct msg_endpoint {
 
     /* A dialer's. */
     struct skein_waitq ended;
+    uint64_t repeat_count; /* further calls of connect that share this endpoint */
     bool was_connected;
     bool was_useful; /* the last connection worked, so the backoff starts over */
     bool sp_pair0;   /* the listener speaks version 0 of SP's pair protocol */

@@ -178,12 +178,16 @@ receive_until_closed(void *arg)
 static int
 close_returns_and_reports(void *arg)
 {
-    struct skein_msg_socket *stuck =
-        msg_test_open(SKEIN_MSG_PAIR, OPTIONS(.peer_recv_bytes_max = 1));
+    /* A heartbeat, or the notice that the receiver is busy, would confirm the one message that it
+     * has read. Without them the report covers every message, however long this takes. */
+    struct skein_msg_socket *stuck = msg_test_open(
+        SKEIN_MSG_PAIR, OPTIONS(.peer_recv_bytes_max = 1, .heartbeat_ns = SKEIN_NEVER));
     const char *url = msg_test_listen(stuck, "inproc://stuck", NULL);
     struct skein_msg_socket *pair =
         msg_test_dial(SKEIN_MSG_PAIR,
-                      OPTIONS(.peer_send_bytes_max = 65536, .linger_ns = MSG_TEST_MS), url, NATIVE);
+                      OPTIONS(.peer_send_bytes_max = 65536, .linger_ns = MSG_TEST_MS,
+                              .heartbeat_ns = SKEIN_NEVER),
+                      url, NATIVE);
     fill(pair);
     struct skein_msg_socket *third = msg_test_dial(SKEIN_MSG_PAIR, NULL, url, NATIVE);
     EVENTUALLY(msg_test_stats(stuck).refused_count > 0);
@@ -200,6 +204,31 @@ close_returns_and_reports(void *arg)
     MUST_BE(report.stats.traffic.drop_counts[SKEIN_MSG_DROP_CLOSED], report.unsent_count);
     MUST_BE(report.unsent_count + report.unconfirmed_count, report.stats.traffic.sent_count);
     msg_test_abort(stuck);
+    return 0;
+}
+
+static int
+repeated_connects_share_a_connection(void *arg)
+{
+    static const enum skein_msg_pattern dialers[] = {SKEIN_MSG_SUB, SKEIN_MSG_XSUB, SKEIN_MSG_PUB,
+                                                     SKEIN_MSG_XPUB};
+    const struct skein_msg_endpoint_options zmtp = {.dialect = SKEIN_MSG_DIALECT_ZMTP};
+    for (size_t i = 0; i < BASE_COUNT_OF(dialers); i++) {
+        struct skein_msg_socket *listener =
+            msg_test_open(i < 2 ? SKEIN_MSG_PUB : SKEIN_MSG_SUB, NULL);
+        struct skein_msg_socket *dialer = msg_test_open(dialers[i], NULL);
+        const char *url = msg_test_listen(listener, TCP, NULL);
+        MUST_BE(skein_msg_connect(dialer, url, NULL, NULL), 0);
+        MUST_BE(skein_msg_connect(dialer, url, NULL, NULL), 0);
+        MUST_BE(skein_msg_wait_peers(dialer, 1, msg_test_soon()), 0);
+        MUST_BE(skein_msg_endpoint_close(dialer, 0), 0);
+        MUST_BE(msg_test_stats(dialer).peer_count, 1);
+        MUST_BE(skein_msg_connect(dialer, url, &zmtp, NULL), 1);
+        MUST_BE(skein_msg_endpoint_close(dialer, 0), 0);
+        MUST_BE(skein_msg_endpoint_close(dialer, 0), -SKEIN_ENOTFOUND);
+        msg_test_abort(dialer);
+        msg_test_abort(listener);
+    }
     return 0;
 }
 
@@ -295,6 +324,7 @@ run_cases(void **state)
     net_test_run(resent_requests_run_once);
     net_test_run(broken_connections_are_settled);
     net_test_run(close_returns_and_reports);
+    net_test_run(repeated_connects_share_a_connection);
     net_test_run(subscriptions_survive_a_reconnect);
     net_test_run(statistics_are_exported);
     assert_int_equal(net_test_descriptor_count(), before_count);

@@ -31,6 +31,19 @@ def lines_are_requests(case, dialect):
     assert len(server.stop()) == 4
 
 
+def whole_input_is_one_message(case):
+    receiver, url = case.listen("pull", "--json", "--count", 2)
+    body = b"\xef\xbb\xbf" + b"\xff\0\r\n" * 5000
+    push = ["push", "--connect", url, "--whole", *WAIT]
+    too_big = case.skein(*push, "--max-message", 1000, stdin=body)
+    assert too_big.finish(1) == [] and "--max-message" in too_big.errors, too_big.errors
+    case.skein(*push, stdin=body).finish()
+    assert json.loads(receiver.line())["body_hex"] == body.hex()
+    refuses(case, "not both", *push, "--data", "x")
+    refuses(case, "--whole is only", "rep", "--connect", url, "--whole")
+    receiver.stop()
+
+
 def json_is_exact(case):
     receiver, url = case.listen("sub", "--topic", "x", "--topic", "a.>", "--json", "--count", 2)
     text = 'é "\\\x1b\n'.encode() + b"\xed\xa0\x80\n"
@@ -167,6 +180,7 @@ harness.run(
         (refuses, "last token", "sub", "--listen", "inproc://x", "--topic", "a.>.b"),
         *[(nobody_listens, mode) for mode in ["req", "push", "pub", "pair"]],
         *[(lines_are_requests, dialect) for dialect in ["msg", "sp", "zmtp"]],
+        (whole_input_is_one_message,),
         (json_is_exact,),
         (nothing_is_lost, "push", "pull"),
         (nothing_is_lost, "pub", "sub"),

@@ -21,6 +21,8 @@ class Outgoing:
     """A C message, and the objects that it points into."""
 
     def __init__(self, body: Data, topic: Data = b"", parts: Sequence[Data] = ()) -> None:
+        if parts and isinstance(parts, (str, bytes, bytearray, memoryview)):
+            raise ValueError("give the parts as a list, even if there is only one")
         self._data = [as_bytes(data) for data in (body, topic, *parts)]
         views = [
             _abi.skein_bytes(None, ctypes.cast(ctypes.c_char_p(data), ctypes.c_void_p), len(data))

@@ -24,7 +24,23 @@ struct listener {
     struct skein_acceptor acceptor;
     struct skein_endpoint local;
     struct msg_fork_entry fork_entry;
+    uint64_t file_made_ns; /* tells its socket file from a later one at that path; 0 if unknown */
 };
+
+static bool
+has_file(const struct skein_endpoint *local)
+{
+    return local->is_unix && local->unix_addr.path[0] != '@';
+}
+
+/* Traffic does not change the modification time of a socket file. */
+static uint64_t
+file_made_ns(const struct skein_endpoint *local)
+{
+    struct skein_stat stat;
+    return has_file(local) && skein_file_stat(local->unix_addr.path, &stat) == 0 ? stat.modified_ns
+                                                                                 : 0;
+}
 
 static struct skein_net_options
 net_options_of(const struct skein_msg_place *place)
@@ -83,6 +99,7 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
     listener->local = local;
     skein_acceptor_init(&listener->acceptor, handle, UINT32_MAX);
     msg_fork_add(&listener->fork_entry, handle);
+    listener->file_made_ns = file_made_ns(&local);
     *out_listener = listener;
     return 0;
 }
@@ -103,7 +120,9 @@ static void
 socket_close(void *arg)
 {
     struct listener *listener = arg;
-    if (listener->local.is_unix && listener->local.unix_addr.path[0] != '@')
+    /* Somebody may have removed the file, and a successor may listen there now. */
+    if (has_file(&listener->local) &&
+        (listener->file_made_ns == 0 || listener->file_made_ns == file_made_ns(&listener->local)))
         (void)!skein_file_unlink(listener->local.unix_addr.path, 0);
     msg_fork_remove(&listener->fork_entry);
     skein_close(listener->acceptor.listener);
