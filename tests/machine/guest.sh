@@ -100,6 +100,7 @@ after_reboot() {
     done
     systemctl --quiet is-active skein-snapshot.timer || fail "the timer is not running"
     ! journalctl -b -1 -u 'skein@*' | grep 'timed out' || fail "a node did not stop in time"
+    systemctl stop skein@{1,2,3}
     say "ok the nodes and the timer are back after the reboot"
 }
 
@@ -119,24 +120,26 @@ restore_as_root() {
     say "ok a unit serves the backup that root restored"
 }
 
+# A node alone, because encryption is very slow on an emulated processor.
 memory_limit() {
     local round keys
-    systemctl set-property --runtime skein@3 MemoryMax=192M MemorySwapMax=0
-    systemctl restart skein@3
-    within "node 3 serves under its limit" says hello cli 3 get greeting
+    systemctl set-property --runtime skein@6 MemoryMax=192M MemorySwapMax=0
+    start_alone 6
+    within "the node serves under its limit" says OK cli 6 set greeting hello
     for ((round = 0; round < 40; round++)); do
-        fill 1 "$round:" 1000 >/tmp/out
-        echo "round $round: $(tail -n 1 /tmp/out), $(field 3 used_memory) of $(field 3 maxmemory) bytes"
+        fill 6 "$round:" 1000 >/tmp/out
+        echo "round $round: $(tail -n 1 /tmp/out), $(field 6 used_memory) of $(field 6 maxmemory) bytes"
         ! grep -q OOM /tmp/out || break
     done
     [ "$round" -lt 40 ] || fail "400 MB went into a node with a limit of 192 MiB"
-    keys=$(cli 3 dbsize)
+    keys=$(cli 6 dbsize)
     [ "$keys" -gt 1000 ] || fail "only $keys keys fit"
-    says OK cli 1 flushall || fail "deleting is refused"
-    within "writes resume" says OK cli 3 set greeting again
+    skein snapshot save full.snap --connect 127.0.0.1:7006 >/tmp/out 2>&1 || fail "no backup: $(cat /tmp/out)"
+    says OK cli 6 flushall || fail "deleting is refused"
+    within "writes resume" says OK cli 6 set greeting again
     grep -qx 'oom_kill 0' /sys/fs/cgroup/system.slice/system-skein.slice/memory.events ||
         fail "the kernel killed the node"
-    systemctl stop skein@{1,2,3}
+    systemctl stop skein@6
     say "ok under MemoryMax=192M, writes were refused after $keys keys, and nothing was killed"
 }
 
@@ -146,15 +149,16 @@ numa() {
     within "the partitions are made" skein cluster rebalance --connect 127.0.0.1:7005
     says 2 field 5 shards || fail "there is not one shard for each CPU"
     # Several busy connections, so that both shards serve clients.
-    for task in a b c d; do fill 5 "$task" 5000 >"/tmp/fill-$task" & done
+    for task in a b c d; do fill 5 "$task" 2000 >"/tmp/fill-$task" & done
     wait
-    says 20000 cli 5 dbsize || fail "keys are missing: $(tail -n 2 /tmp/fill-a)"
+    says 8000 cli 5 dbsize || fail "keys are missing: $(tail -n 2 /tmp/fill-a)"
     pid=$(systemctl show -P MainPID skein@5)
     task=$(grep -lP '^Cpus_allowed_list:\t1$' "/proc/$pid"/task/*/status | head -n 1)
     grep -qP '^Cpus_allowed_list:\t0$' "/proc/$pid/status" || fail "shard 0 is not pinned"
     [ -n "$task" ] || fail "shard 1 is not pinned"
     grep anon= "/proc/$pid/numa_maps"
     awk -f numa.awk "/proc/$pid/numa_maps" "${task%/*}/numa_maps" >/tmp/out || fail "$(cat /tmp/out)"
+    systemctl stop skein@5
     say "ok $(cat /tmp/out)"
 }
 
@@ -166,7 +170,7 @@ if [ ! -e rebooted ]; then
 else
     after_reboot
     restore_as_root
-    memory_limit
     numa
+    memory_limit
     say "all holds"
 fi

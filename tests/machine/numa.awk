@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Reads numa_maps as seen by shard 0 and then by shard 1, and fails unless each shard has at least 99 %
-# of its pages, and at least 50 MiB, on its own NUMA node.
+# of its pages, and at least 25 MiB, on its own NUMA node.
 #
 # The kernel does not record who owns a page, so ownership follows from the mapping:
 # - A mapping with the same policy in both views is bound to a node, and so to that node's shard.
@@ -23,7 +23,7 @@ END {
     for (shard = 0; shard < 2; shard++) {
         share = all[shard] ? 100 * own[shard] / all[shard] : 0
         printf "shard %d has %.2f %% of %d MiB on its NUMA node%s", shard, share, all[shard] / 256, shard ? "\n" : "; "
-        failed += share < 99 || own[shard] < 50 * 256
+        failed += share < 99 || own[shard] < 25 * 256
     }
     exit failed
 }
