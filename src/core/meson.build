@@ -50,7 +50,7 @@ core = declare_dependency(link_with: core_lib, include_directories: inc,
 
 if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']
-  core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/splice'] : []
+  core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/uring_prepare', 'backend/splice'] : []
   core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers

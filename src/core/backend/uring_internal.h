@@ -58,6 +58,7 @@ struct uring_op {
     bool cancel_asked;
     bool closed;         /* its handle was closed: that is why it was cancelled */
     bool without_direct; /* open: O_DIRECT was refused */
+    uint8_t retry_count; /* after the kernel cancelled it unasked */
     socklen_t peer_bytes;
     /* From here on set where they are used. */
     struct msghdr message;

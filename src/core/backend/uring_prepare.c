@@ -187,6 +187,16 @@ uring_finish(struct backend_op *op, int result)
     struct uring_op *mine = uring_op_of(op);
     if (result == -EINTR && !mine->cancel_asked)
         return false;
+    /* The kernel cancels an operation, before it begins, if it cannot start a worker thread. On
+     * Linux 6.1 a pending signal is enough for that. A limit on threads lasts, so give up in time.
+     */
+    if (result == -ECANCELED && !mine->cancel_asked && !mine->closed) {
+        if (mine->retry_count < UINT8_MAX) {
+            mine->retry_count++;
+            return false;
+        }
+        result = -EAGAIN;
+    }
     if (op->kind == BACKEND_OPEN && result == -EINVAL && (op->flags & SKEIN_FILE_DIRECT) &&
         !mine->without_direct) {
         mine->without_direct = true;
