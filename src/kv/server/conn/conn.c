@@ -72,6 +72,21 @@ only_listens(const struct kv_conn *conn)
     return conn->subscriber && !conn->resp3 && kv_conn_subscriptions(conn);
 }
 
+/* MEMORY and OBJECT have only subcommands with a key, so those without one, such as MEMORY STATS,
+ * fail the check of the arity although no argument would mend them. */
+static void
+refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t argc)
+{
+    if (argc == 2 && strcmp(command->name, "memory") == 0)
+        kv_reply_error(out, "ERR unknown subcommand or missing key: only MEMORY USAGE key is "
+                            "supported; INFO memory has the totals");
+    else if (argc == 2 && strcmp(command->name, "object") == 0)
+        kv_reply_error(out, "ERR unknown subcommand or missing key: only OBJECT ENCODING key and "
+                            "OBJECT REFCOUNT key are supported");
+    else
+        kv_reply_wrong_arity(out, command);
+}
+
 /* Not part of a batch. Suspends. */
 static int
 carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
@@ -91,7 +106,7 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
     if (!command)
         kv_reply_unknown_command(local.out, argv, argc);
     else if (!arity_ok)
-        kv_reply_wrong_arity(local.out, command);
+        refuse_arity(local.out, command, argc);
     else if (kv_conn_is_snapshot(argv, argc))
         return kv_conn_send_snapshot(conn);
     else
