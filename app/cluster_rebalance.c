@@ -17,6 +17,7 @@
 struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count;
     uint32_t down_node;          /* one of the nodes that do not answer */
+    bool is_new;                 /* that one has never reported, so it may only be late */
     bool is_led;                 /* the partition that is recovered */
     struct cluster_host subject; /* the node that is drained */
 };
@@ -69,8 +70,10 @@ read_progress(const struct cluster *cluster, struct bytes text)
             progress.dropping_count += strcmp(partition.state, "dropping") == 0;
             progress.catching_up_count += strcmp(partition.state, "catching-up") == 0;
         } else if (cluster_host_parse(&line, &host)) {
-            if (!host.is_up && strcmp(host.state, "active") == 0)
+            if (!host.is_up && strcmp(host.state, "active") == 0) {
                 progress.down_node = host.node;
+                progress.is_new = !strchr(host.client, ':');
+            }
             if (is_action(cluster, "drain") && host.node == subject_of(cluster))
                 progress.subject = host;
         }
@@ -88,7 +91,8 @@ describe(const struct progress *progress, char out[256])
                  : snprintf(out, 256, "%u partition%s", progress->count,
                             progress->count == 1 ? "" : "s");
     if (progress->down_node)
-        at += snprintf(out + at, 256 - (size_t)at, ", node %u is down", progress->down_node);
+        at += snprintf(out + at, 256 - (size_t)at, ", node %u %s", progress->down_node,
+                       progress->is_new ? "has not reported yet" : "is down");
     snprintf(out + at, 256 - (size_t)at,
              ": %u splitting, %u moving, %u dropping keys, %u catching up",
              progress->splitting_count, progress->moving_count, progress->dropping_count,
