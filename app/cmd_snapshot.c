@@ -362,7 +362,9 @@ save_whole(const struct snapshot_options *options)
     struct kv_import import = {0};
     struct skein_addr addr = {0};
     char part[4096], why[512] = "";
-    if (snprintf(part, sizeof part, "%s.part", options->path) >= (int)sizeof part)
+    /* With one name, a second save could rewrite the file that the first has just verified. */
+    if (snprintf(part, sizeof part, "%s.%08x.part", options->path, (unsigned)skein_random()) >=
+        (int)sizeof part)
         return failed(-ENAMETOOLONG, why, "");
     if (!output_may_replace("snapshot", options->path))
         return 1;

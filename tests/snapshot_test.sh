@@ -39,7 +39,7 @@ until_is PONG redis-cli -p $((base + 1)) ping
 until_is OK redis-cli -p $((base + 1)) set greeting hello
 for n in $(seq 500); do echo "SET key:$n $n-$(printf '%0300d' "$n")"; done | redis-cli -p $((base + 2)) >/dev/null
 "$skein" snapshot save "$dir/backup" --connect "$nodes" >"$dir/out" 2>&1 || fault "save: $(cat "$dir/out")"
-[ -e "$dir/backup.part" ] && fault "a part is left"
+ls "$dir"/backup.*.part 2>/dev/null && fault "a part is left"
 # A node that ends in the middle of it, then one that says no more.
 python3 - "$dir/port" <<'END' &
 import os, socket, sys
@@ -62,7 +62,7 @@ grep -q "the node at 127.0.0.1:.* stopped sending.*save again" "$dir/err" || fau
 ls "$dir"/cut* 2>/dev/null && fault "a part of a backup is left"
 "$skein" snapshot save "$dir/cut" --connect "127.0.0.1:$(cat "$dir/port")" 2>"$dir/err" &
 save=$!
-for _ in $(seq 100); do [ -s "$dir/cut.part" ] && break; sleep 0.1; done
+for _ in $(seq 100); do [ -n "$(find "$dir" -name 'cut.*.part' -size +0)" ] && break; sleep 0.1; done
 kill -TERM $save
 wait $save
 [ $? -eq 143 ] || fault "a save that was ended: exit status"
