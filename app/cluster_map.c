@@ -79,13 +79,30 @@ cluster_fetch_map(struct cluster *cluster, struct bytes *out_text)
     return out_text->count ? 0 : rc;
 }
 
+/* The map also settles when nothing more can be done, which must not read as good health. */
+static const char *
+describe_state(struct bytes text)
+{
+    struct nodes_line line;
+    struct cluster_partition p;
+    struct cluster_host h;
+    if (!nodes_number(text, "settled"))
+        return "rebalancing";
+    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
+        if (cluster_partition_parse(&line, &p) && !p.leader)
+            return "settled, but a partition has no leader";
+        if (cluster_host_parse(&line, &h) && !h.is_up && h.replica_count)
+            return "settled, but a node is down";
+    }
+    return "settled";
+}
+
 static void
 print_policy(struct bytes text)
 {
     uint64_t replicas = nodes_number(text, "policy_replicas");
     uint64_t rate = nodes_number(text, "policy_bytes_per_second");
-    printf("epoch %" PRIu64 ", %s; replicas: ", nodes_number(text, "epoch"),
-           nodes_number(text, "settled") ? "settled" : "rebalancing");
+    printf("epoch %" PRIu64 ", %s; replicas: ", nodes_number(text, "epoch"), describe_state(text));
     if (replicas)
         printf("%" PRIu64, replicas);
     else
@@ -269,6 +286,8 @@ cluster_show_map(struct cluster *cluster)
         cluster_print_map_json(text);
     else if (nodes_number(text, "epoch"))
         print_tables(text);
+    else if (!nodes_number(text, "current"))
+        printf("This node has no partition map, and cannot tell whether the cluster has one.\n");
     else
         printf("The cluster is not partitioned: every node holds all keys.\n"
                "skein cluster rebalance partitions it.\n");

@@ -15,7 +15,8 @@
 #define ORDER_NS (15000 * UINT64_C(1000000))
 
 struct progress {
-    uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count;
+    uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count,
+        leaderless_count;
     uint32_t down_node;          /* one of the nodes that do not answer */
     bool is_new;                 /* that one has never reported, so it may only be late */
     bool is_led;                 /* the partition that is recovered */
@@ -62,6 +63,7 @@ read_progress(const struct cluster *cluster, struct bytes text)
     for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
         if (cluster_partition_parse(&line, &partition)) {
             progress.count++;
+            progress.leaderless_count += !partition.leader;
             progress.is_led |= is_action(cluster, "recover-partition") &&
                                partition.id == subject_of(cluster) && partition.leader &&
                                strcmp(partition.state, "recovering") != 0;
@@ -102,6 +104,9 @@ describe(const struct progress *progress, char out[256])
 static int
 conclude(struct cluster *cluster, const struct progress *now, const struct progress *before)
 {
+    char down[48] = "";
+    if (now->down_node)
+        snprintf(down, sizeof down, ", and node %u is down", now->down_node);
     if (is_action(cluster, "split") && now->count <= before->count)
         return finish_with(cluster, "failed", "a node failed, so the split was abandoned");
     if (is_action(cluster, "drain") && strcmp(now->subject.state, "active") == 0)
@@ -111,6 +116,12 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
                  "node %lu has no replicas; skein cluster %s %lu takes it out of the cluster",
                  subject_of(cluster), now->subject.is_member ? "remove" : "detach",
                  subject_of(cluster));
+    else if (now->leaderless_count)
+        snprintf(
+            cluster->note, sizeof(cluster->note),
+            "the map has settled with %u partition%s, but %u without a leader%s; skein cluster "
+            "partitions shows what their replicas hold",
+            now->count, now->count == 1 ? "" : "s", now->leaderless_count, down);
     else if (now->down_node)
         snprintf(cluster->note, sizeof(cluster->note),
                  "the map has settled with %u partition%s, but node %u is down", now->count,

@@ -132,6 +132,35 @@ def case_best_replica():
         store.check_filler(1, KEYS)
 
 
+def case_settled_means_voting():
+    """Each member is emptied as soon as the map has settled with all nodes up."""
+    with Store(SKEIN, 3, "--partitions", "2", *SMALL, keyed=False) as store:
+        store.settled()
+        store.fill(KEYS)
+        for node in (3, 1, 2):
+            empty(store, node)
+            store.start(node)
+            now = store.settled("all are up", lambda now: all(one["up"] for one in now["nodes"]))
+            assert states(now, node) == {"current"}, now
+        store.check_filler(2, KEYS)
+
+
+def case_overlapping_saves():
+    """Saves to one file do not disturb each other. A lost partition is not passed over in silence."""
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+        attach(store, 2)
+        store.fill(KEYS)
+        file = store.dir / "backup"
+        at_once(lambda _: store.run("snapshot", "save", file, "--connect", store.connect()), range(3))
+        store.run("snapshot", "verify", file)
+        assert not list(store.dir.glob("*.part"))
+        empty(store, 2)
+        store.start(2, "--data-node")
+        until(lambda: states(store.map(), 2) == {"empty"}, "node 2 is back")
+        assert "without a leader" in store.ctl("rebalance").stdout
+        until(lambda: "but a partition has no leader" in store.ctl("partitions").stdout, "it is shown")
+
+
 def case_outdated_root():
     """The root is recovered from a member that never heard of the nodes with the newest replicas."""
     with Store(SKEIN, 3, "--partitions", "1", *SMALL, keyed=False) as store:

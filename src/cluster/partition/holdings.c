@@ -303,6 +303,28 @@ holdings_of_holders(struct partition_shard *shard, struct partition_map *map, ui
 
 /* ---- decisions ---- */
 
+/* A node is listed twice while its new disk takes the place of the former one. */
+static uint32_t
+count_disks(const struct holding *holding, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < holding->member_count; i++)
+        count += holding->members[i].node == node;
+    return count;
+}
+
+bool
+holding_awaits_vote(const struct holding *holding, bool should_vote)
+{
+    bool awaits = holding->member_count > 0 && count_disks(holding, holding->node) != 1;
+    for (uint32_t i = 0; i < holding->member_count; i++) {
+        const struct holding_member *member = &holding->members[i];
+        awaits |= (member->roles & RAFT_OUTGOING) ||
+                  (should_vote && member->node == holding->node && !(member->roles & RAFT_VOTER));
+    }
+    return awaits;
+}
+
 bool
 holdings_better(const struct holding *a, const struct holding *b)
 {
@@ -383,6 +405,9 @@ explain_lack(const struct holding *list, size_t count, uint32_t node, uint32_t l
                  "node %u runs an older version, and has not shown that it has caught up", lacking);
     else if (state == HOLDING_UNKNOWN)
         snprintf(out_why + at, 512 - (size_t)at, "node %u does not answer", lacking);
+    else if (state == HOLDING_CURRENT)
+        snprintf(out_why + at, 512 - (size_t)at, "the replica on node %u does not vote yet",
+                 lacking);
     else
         snprintf(out_why + at, 512 - (size_t)at, "the replica on node %u is %s", lacking,
                  holding_state_name(state));
@@ -398,7 +423,8 @@ survives(const struct holding *list, size_t count, uint32_t node, uint8_t half, 
     for (uint32_t i = 0; i < reference.member_count; i++) {
         const struct holding_member *member = &reference.members[i];
         const struct holding *holding = listed_on(list, count, member->node);
-        bool is_current = holding && holding->state == HOLDING_CURRENT;
+        bool is_current = holding && holding->state == HOLDING_CURRENT &&
+                          count_disks(&reference, member->node) == 1;
         if (member->node != node && !is_current)
             lacking = member->node;
         if (!(member->roles & half))

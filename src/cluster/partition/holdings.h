@@ -78,6 +78,10 @@ void holdings_deinit(struct holdings *holdings);
 void holdings_gather(struct partition_shard *shard, struct partition_map *map, uint32_t partition,
                      struct holdings *out);
 
+/* holding_awaits_vote - whether, by its own report, the replica is being admitted: its node's
+ * former disk is still a member, the members are changing, or it @should_vote and does not yet. */
+bool holding_awaits_vote(const struct holding *holding, bool should_vote);
+
 /* holdings_better - whether a recovery should prefer @a to @b, which may be NULL. */
 bool holdings_better(const struct holding *a, const struct holding *b);
 /* holdings_best - the replica that a recovery would use on @node, or with 0 the best on any node.

@@ -123,6 +123,34 @@ a_node_can_stop_if_a_current_majority_remains(void **state)
     assert_false(can_stop("ccc", "1ww", 1));
 }
 
+static void
+a_new_disk_does_not_have_the_vote_of_the_former_one(void **state)
+{
+    struct holdings holdings = {0};
+    char why[512];
+    for (uint32_t node = 1; node <= 3; node++) {
+        add(&holdings, node, HOLDING_CURRENT, 5, 1, 1);
+        struct holding *one = &holdings.list[node - 1];
+        one->applied_index = 1;
+        for (uint16_t member = 1; member <= 3; member++)
+            one->members[one->member_count++] = (struct holding_member){member, RAFT_VOTER};
+        one->members[one->member_count++] = (struct holding_member){3, RAFT_LEARNER};
+    }
+    struct holding *third = &holdings.list[2];
+    assert_false(holdings_can_stop(&holdings, 1, why));
+    assert_non_null(strstr(why, "node 3 does not vote yet"));
+    assert_true(holdings_can_stop(&holdings, 3, why));
+    assert_true(holding_awaits_vote(third, false));
+    third->member_count = 3;
+    assert_false(holding_awaits_vote(third, true));
+    third->members[2].roles = RAFT_LEARNER;
+    assert_true(holding_awaits_vote(third, true));
+    assert_false(holding_awaits_vote(third, false));
+    third->members[0].roles = RAFT_VOTER | RAFT_OUTGOING;
+    assert_true(holding_awaits_vote(third, false));
+    holdings_deinit(&holdings);
+}
+
 int
 main(void)
 {
@@ -130,6 +158,7 @@ main(void)
         cmocka_unit_test(a_malformed_report_adds_nothing),
         cmocka_unit_test(the_stored_sample_is_read),
         cmocka_unit_test(the_best_replica_has_the_latest_log),
+        cmocka_unit_test(a_new_disk_does_not_have_the_vote_of_the_former_one),
         cmocka_unit_test(a_node_can_stop_if_a_current_majority_remains)};
     return cmocka_run_group_tests_name("holdings", tests, NULL, NULL);
 }

@@ -18,7 +18,8 @@ struct partition_summary {
     uint32_t id, first_slot, last_slot;
     uint32_t leader; /* 0 if it has not answered */
     /* stable, splitting, moving, recovering, dropping, root while the root has its keys, or
-     * catching-up while it has a leader and a replica that answers is not current */
+     * catching-up while it has a leader and a replica on a node that is up is not current, or
+     * does not vote yet */
     const char *state;
     uint32_t holder_count;
     struct partition_holder holders[PARTITION_HOLDERS_MAX];

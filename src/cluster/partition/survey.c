@@ -134,13 +134,56 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
     }
 }
 
-/* A node that is down, or a partition without a leader, shows by itself and may stay so. */
-static void
-note_catching_up(struct partition_survey *survey)
+/* A node that is down shows by itself and may stay so. One that has just restarted is still up. */
+static bool
+is_catching_up(struct partition_map *map, const struct partition_survey *survey,
+               const struct holding *holding)
 {
+    const struct partition_node *node = partition_map_node(map, holding->node);
+    if (!holding_is_listed(holding))
+        return false;
+    /* The map has yet to hear of a new member, which will get its share. */
+    if (!node)
+        return true;
+    if (holding->state == HOLDING_UNKNOWN)
+        return !holding->is_older && !(node->flags & PARTITION_NODE_GONE) &&
+               survey->nodes[node - map->nodes].is_up;
+    if (holding->state != HOLDING_CURRENT)
+        return true;
+    if (holding->is_root)
+        return holding_awaits_vote(holding, false) ||
+               !(node->client[0] || (node->flags & PARTITION_NODE_NO_DATA));
+    const struct partition_holder *holder =
+        partition_holder(partition_map_find(map, holding->partition), holding->node);
+    return holding_awaits_vote(holding, holder->role == PARTITION_VOTER);
+}
+
+/* The controller is about to give the partition a replica, as when a member was replaced. */
+static bool
+awaits_replica(struct partition_map *map, const struct partition_survey *survey,
+               const struct partition_summary *summary)
+{
+    uint32_t wanted =
+        map->policy.replica_count ? map->policy.replica_count : SKEIN_PARTITION_REPLICAS_MAX;
+    uint32_t held_count = 0, active_count = 0;
+    for (uint32_t i = 0; i < summary->holder_count; i++)
+        held_count +=
+            !(partition_map_node(map, summary->holders[i].node)->flags & PARTITION_NODE_GONE);
+    for (uint32_t i = 0; i < survey->node_count; i++)
+        active_count += survey->nodes[i].is_up && strcmp(survey->nodes[i].state, "active") == 0;
+    return !map->policy.manual && held_count < wanted && held_count < active_count;
+}
+
+/* A partition without a leader shows by itself and may stay so. */
+static void
+note_catching_up(struct partition_map *map, struct partition_survey *survey)
+{
+    for (uint32_t i = 0; survey->holdings.count && i < survey->count; i++)
+        if (survey->partitions[i].leader && awaits_replica(map, survey, &survey->partitions[i]))
+            survey->settled = false;
     for (size_t at = 0; at < survey->holdings.count; at++) {
         const struct holding *holding = &survey->holdings.list[at];
-        if (holding->state == HOLDING_UNKNOWN || holding->state >= HOLDING_CURRENT)
+        if (!is_catching_up(map, survey, holding))
             continue;
         survey->settled &= !(holding->is_root && survey->current);
         for (uint32_t i = 0; i < survey->count; i++) {
@@ -182,7 +225,7 @@ take_survey(struct partition_shard *shard, unsigned flags, uint32_t partition,
     if (flags & PARTITION_ASK_LEADERS)
         ask_leaders(shard, map, out);
     describe_nodes(shard, map, out);
-    note_catching_up(out);
+    note_catching_up(map, out);
     partition_map_unref(map);
 }
 
