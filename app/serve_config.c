@@ -276,6 +276,10 @@ static const struct flags_row rows[] = {
      "Close a client connection whose host has not answered TCP keepalive probes or data for this "
      "long. Idle clients are not affected. 0 disables it.",
      flags_parse_number, FIELD(node.keepalive_ns), 0, 3600000, MS, .live = true},
+    {"client-idle-seconds", "SECONDS", "0",
+     "Close a client connection that has sent nothing for this long, unless it is subscribed or "
+     "blocked. 0 disables it.",
+     flags_parse_number, FIELD(node.idle_ns), 0, INT32_MAX, 1000 * MS, .live = true},
     {"query-bytes-max", "BYTES", "32M",
      "The most unparsed input of one client; a client that exceeds it is disconnected.",
      flags_parse_bytes, FIELD(node.query_bytes_max), KIB, GIB},
@@ -295,6 +299,10 @@ static const struct flags_row rows[] = {
      parse_slowlog, FIELD(node.slowlog.threshold_ns), 0, 3600000000, 1000, .live = true},
     {"slowlog-entries", "N", "128", "How many entries SLOWLOG keeps.", flags_parse_number,
      FIELD(node.slowlog.entries_max), 0, 10000, .live = true},
+    {"latency-monitor-ms", "MS", "0",
+     "Record a sample for LATENCY if a command takes this long, measured as for SLOWLOG. 0 "
+     "disables it.",
+     flags_parse_number, FIELD(node.slowlog.latency_ns), 0, 3600000, MS, .live = true},
     SERVE_ADMIN_ROWS,
     {"io-properties", "FILE", NULL,
      "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "

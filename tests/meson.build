@@ -81,6 +81,7 @@ if build_tests
       ['redis_discovery', 'redis_discovery.py', [], ['long', 'sanitized']],
       ['redis_tracking', 'redis_tracking.py', [], ['long', 'sanitized']],
       ['redis_tracking_partitions', 'redis_tracking.py', ['--partitions', '4'], ['long', 'sanitized']],
+      ['redis_operators', 'redis_operators.py', [], ['long', 'sanitized']],
       ['redis_blocking', 'redis_blocking.py', [], ['long']],
       ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
       ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],

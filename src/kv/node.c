@@ -96,6 +96,7 @@ open_face(struct kv_node *node, char out_why[512])
                                    .command_timeout_ns = options->command_timeout_ns,
                                    .send_timeout_ns = 60 * SECOND_NS,
                                    .keepalive_ns = options->keepalive_ns,
+                                   .idle_ns = options->idle_ns,
                                    .client_count_max = options->client_count_max,
                                    .query_bytes_max = options->query_bytes_max,
                                    .command_bytes_max = options->replica.command_bytes_max,
@@ -309,6 +310,8 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     face->command_timeout_ns = options->command_timeout_ns;
     face->client_count_max = options->client_count_max;
     face->keepalive_ns = options->keepalive_ns;
+    face->idle_ns = options->idle_ns;
+    skein_wake_one(&node->face->reaper_q); /* it closes idle clients */
     face->slowlog = options->slowlog;
     kv_slowlog_trim(&node->face->slowlog, options->slowlog.entries_max);
     node->face->pubsub.event_mask = options->event_mask;

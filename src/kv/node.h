@@ -60,6 +60,7 @@ struct kv_node_options {
     struct kv_partition_options partitions;
     struct kv_guard *guard;          /* set by kv_admin_init; or NULL */
     struct kv_access_options access; /* TLS and passwords for clients */
+    uint64_t idle_ns; /* a client that sends nothing for so long is closed; 0: never */
     struct kv_slowlog_options slowlog;
     struct skein_config *config; /* where these options came from, to list and change; or NULL */
 };

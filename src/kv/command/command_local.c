@@ -23,6 +23,8 @@ const struct kv_command kv_local_commands[] = {
     ROW("exec", 1, "noscript loading stale skip_slowlog", kv_local_exec),
     ROW("hello", -1, "noscript loading stale fast no_auth no_multi allow_busy", kv_local_hello),
     ROW("info", -1, "loading stale", kv_local_info),
+    ROW("lastsave", 1, "loading stale fast", kv_local_lastsave),
+    ROW("latency", -2, "admin noscript loading stale", kv_local_latency),
     ROW("module", -2, "noscript loading stale", kv_local_module),
     ROW("monitor", 1, "admin noscript loading stale no_multi", kv_local_monitor),
     ROW("multi", 1, "noscript loading stale fast allow_busy", kv_local_multi),

@@ -307,7 +307,9 @@ static const struct kv_doc transactions_docs[] = {
 
 static const struct kv_doc connection_docs[] = {
     {"auth", "[username] password", "Authenticate."},
-    {"client", "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> [arg]+",
+    {"client",
+     "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|PAUSE|UNPAUSE|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> "
+     "[arg]+",
      "Manage connections."},
     {"echo", "message", "Return the message."},
     {"hello", "[protocol [AUTH username password] [SETNAME name]]", "Choose the protocol version."},
@@ -326,13 +328,15 @@ static const struct kv_doc cluster_docs[] = {
 };
 
 static const struct kv_doc server_docs[] = {
-    {"acl", "<WHOAMI|USERS|LIST|GETUSER|CAT|DRYRUN|GENPASS> [arg]+", "Describe the users."},
-    {"command", "[COUNT|DOCS|GETKEYS|INFO|LIST] [arg]+", "Describe the commands."},
+    {"acl", "<WHOAMI|USERS|LIST|GETUSER|CAT|DRYRUN|GENPASS|LOG> [arg]+", "Describe the users."},
+    {"command", "[COUNT|DOCS|GETKEYS|GETKEYSANDFLAGS|INFO|LIST] [arg]+", "Describe the commands."},
     {"config", "<GET|SET|RESETSTAT> [arg]+", "Read or change this node's settings."},
     {"dbsize", "", "Count the keys of the database."},
     {"flushall", "[ASYNC|SYNC]", "Delete the keys of all databases."},
     {"flushdb", "[ASYNC|SYNC]", "Delete the keys of the database."},
     {"info", "[section]+", "Get this node's statistics."},
+    {"lastsave", "", "Get the time up to which acknowledged writes are on disk."},
+    {"latency", "<LATEST|HISTORY|RESET> [event]+", "Read when commands were slow."},
     {"memory", "USAGE key [SAMPLES count]", "Estimate the memory of a key."},
     {"module", "LIST", "Report that there are no modules."},
     {"monitor", "", "Stream the commands of this node's clients."},

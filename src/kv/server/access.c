@@ -289,6 +289,8 @@ kv_access_open(struct kv_face *face, char out_why[512])
 void
 kv_access_close(struct kv_face *face)
 {
+    mem_free(face->access.log);
+    face->access.log = NULL;
     struct kv_access *access = &face->access;
     struct skein_metrics *metrics = skein_shard_metrics();
     skein_metrics_remove(metrics, access);

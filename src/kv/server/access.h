@@ -43,6 +43,7 @@ struct kv_access {
     bool has_seen_users;
     char password_failure[512], users_failure[512]; /* why that file is not in use, or "" */
     struct tls_watch tls_watch;
+    struct kv_acl_log *log; /* NULL until the first refusal; freed with mem_free */
 };
 
 struct kv_conn;
@@ -60,6 +61,9 @@ bool kv_access_drop_guest(struct kv_face *face);
 
 /* kv_access_rights_of - KV_RIGHTS_NONE if there is no such user (local_acl.c). */
 enum kv_rights kv_access_rights_of(const struct kv_access *access, struct kv_arg name);
+
+/* kv_acl_log_add - note for ACL LOG that @user was refused @command, or with NULL a login. */
+void kv_acl_log_add(struct kv_conn *conn, struct kv_arg user, const struct kv_command *command);
 
 /* kv_conn_log_out - give the connection the rights of a new one. */
 void kv_conn_log_out(struct kv_conn *conn);

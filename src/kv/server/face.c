@@ -87,10 +87,28 @@ tls_listener_main(void *face)
     accept_clients(face, true);
 }
 
+/* As in Redis, a client that waits for messages, a blocking command or a pause is not idle. */
+static void
+close_idle_conns(struct kv_face *face)
+{
+    uint64_t now_ns = skein_now_ns();
+    if (face->pause.held_count > 0)
+        return;
+    list_for_each (link, &face->conns) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        bool listens =
+            conn->subscriber && (conn->subscriber->monitors || kv_conn_subscriptions(conn));
+        if (conn->receiving && !conn->block && !listens &&
+            now_ns > conn->active_ns + face->options.idle_ns)
+            kv_conn_end(conn);
+    }
+}
+
 static void
 reaper_main(void *arg)
 {
     struct kv_face *face = arg;
+    uint64_t sweep_ns = 0;
     skein_shield(true);
     for (;;) {
         struct skein_list *link;
@@ -103,8 +121,12 @@ reaper_main(void *arg)
             skein_wake_all(&face->empty_q);
         if (face->reaper_ends)
             return;
-        int rc = skein_wait(&face->reaper_q, SKEIN_NEVER);
-        skein_assert(rc == 0);
+        if (face->options.idle_ns && skein_now_ns() >= sweep_ns) {
+            close_idle_conns(face);
+            sweep_ns = skein_deadline_in(SECOND_NS);
+        }
+        int rc = skein_wait(&face->reaper_q, face->options.idle_ns ? sweep_ns : SKEIN_NEVER);
+        skein_assert(rc == 0 || rc == -SKEIN_ETIMEDOUT);
     }
 }
 
@@ -218,6 +240,7 @@ kv_face_create(const struct kv_face_options *options)
     skein_waitq_init(&face->reaper_q);
     skein_waitq_init(&face->empty_q);
     skein_waitq_init(&face->evicted_q);
+    skein_waitq_init(&face->pause.ended);
     list_init(&face->conns);
     list_init(&face->done);
     list_init(&face->slowlog.entries);

@@ -15,6 +15,7 @@
 #include "kv/server/blocking.h"
 #include "kv/server/command_stats.h"
 #include "kv/server/face_metrics.h"
+#include "kv/server/pause.h"
 #include "kv/server/sentinel.h"
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
@@ -78,6 +79,7 @@ struct kv_face_options {
     uint64_t command_timeout_ns;
     uint64_t send_timeout_ns; /* a client that does not read its replies for so long is closed */
     uint64_t keepalive_ns;    /* a client whose host is silent for so long is closed; 0: never */
+    uint64_t idle_ns;         /* a client that sends nothing for so long is closed; 0: never */
     uint32_t client_count_max;
     uint32_t client_descriptors_max;  /* a further bound on connections; 0: none */
     struct kv_long_reads *long_reads; /* borrowed; NULL: the replica answers every read */
@@ -179,6 +181,7 @@ struct kv_face {
     struct kv_scripts scripts;
     struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
     struct kv_pubsub pubsub;
+    struct kv_pause pause;
     struct kv_sentinel sentinel;
     struct kv_tracking tracking;
     struct kv_info_base *info_base; /* the counters at CONFIG RESETSTAT; may be NULL */

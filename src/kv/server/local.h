@@ -62,6 +62,8 @@ void kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t a
 void kv_local_discard(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_lastsave(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_latency(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_acl(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
@@ -143,6 +145,8 @@ struct kv_places {
 /* kv_local_places - a data node knows only its own. */
 void kv_local_places(const struct kv_face *face, struct kv_places *out_places);
 
+/* kv_local_memory_stats - the figures of INFO memory, under the names of MEMORY STATS. */
+void kv_local_memory_stats(struct kv_local *local);
 /* kv_info_reset - INFO counts from here on. The metrics go on. */
 void kv_info_reset(struct kv_face *face);
 

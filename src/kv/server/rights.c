@@ -31,6 +31,7 @@ static const struct {
     {"function", KV_RIGHTS_READ, {"dump", "help", "list", "stats"}},
     {"hello", KV_RIGHTS_NONE},
     {"info", KV_RIGHTS_READ},
+    {"lastsave", KV_RIGHTS_READ},
     {"module", KV_RIGHTS_READ},
     {"multi", KV_RIGHTS_READ},
     {"ping", KV_RIGHTS_READ},

@@ -45,6 +45,7 @@ kv_slowlog_trim(struct kv_slowlog *slowlog, uint32_t count_max)
 void
 kv_slowlog_move(struct kv_slowlog *to, struct kv_slowlog *from)
 {
+    kv_latency_move(&to->latency, &from->latency);
     for (; from->count > 0; from->count--, to->count++) {
         struct entry *entry = LIST_ENTRY(from->entries.prev, struct entry, link);
         list_remove(&entry->link);
@@ -209,11 +210,15 @@ kv_measure_begin(struct kv_measure *measure, uint64_t now_ns)
 
 /* Returns how long it took. */
 static uint64_t
-stop(struct kv_measure *measure, uint64_t now_ns)
+stop(struct kv_measure *measure, struct kv_face *face, uint64_t now_ns)
 {
     uint64_t took_ns = now_ns > measure->begun_ns ? now_ns - measure->begun_ns : 0;
     trace_watch_stages(NULL);
-    return took_ns > measure->stages.total_ns ? took_ns : measure->stages.total_ns;
+    took_ns = took_ns > measure->stages.total_ns ? took_ns : measure->stages.total_ns;
+    if (face->options.slowlog.latency_ns && took_ns >= face->options.slowlog.latency_ns)
+        kv_latency_add(&face->slowlog.latency,
+                       (struct kv_latency_sample){skein_wall_ns() / 1000000000, took_ns / 1000000});
+    return took_ns;
 }
 
 static void
@@ -283,7 +288,7 @@ kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, struct by
 {
     if (!measure->begun_ns)
         return;
-    uint64_t took_ns = stop(measure, now_ns);
+    uint64_t took_ns = stop(measure, conn->face, now_ns);
     if (measure->span.record || is_slow(conn, took_ns))
         report_batch(measure, conn, batch, other_count, took_ns);
     if (measure->span.is_current)
@@ -295,7 +300,7 @@ kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn)
 {
     if (!measure->begun_ns)
         return;
-    uint64_t took_ns = stop(measure, skein_now_ns());
+    uint64_t took_ns = stop(measure, conn->face, skein_now_ns());
     if (measure->span.record || is_slow(conn, took_ns))
         report(measure, conn, &(struct subject){conn->parser.argv, conn->parser.argc}, took_ns);
     skein_span_end(&measure->span, 0);

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/list.h"
 #include "core/trace/trace.h"
+#include "kv/server/latency.h"
 
 /*
  * SLOWLOG, and the spans of clients' commands. Both measure the same thing: one batch of pipelined
@@ -14,12 +15,14 @@
 struct kv_slowlog_options {
     uint64_t threshold_ns; /* UINT64_MAX logs nothing */
     uint32_t entries_max;
+    uint64_t latency_ns; /* the threshold of LATENCY; 0 records nothing */
 };
 
 struct kv_slowlog {
     struct skein_list entries; /* newest first */
     uint32_t count;
     uint64_t next_id;
+    struct kv_latency latency;
 };
 
 /* A measurement in progress. One that begins within another does nothing. */

@@ -72,7 +72,7 @@ release_if_unused(struct kv_tracking *tracking)
         return;
     tracking->table->ops->close(tracking->table);
     tracking->table = NULL;
-    tracking->key_count = tracking->bytes = 0;
+    tracking->key_count = tracking->distinct_count = tracking->bytes = 0;
     wire_writer_deinit(&tracking->row);
     wire_writer_deinit(&tracking->message);
 }
@@ -212,6 +212,21 @@ seek(struct kv_tracking *tracking, size_t prefix_bytes)
     return found;
 }
 
+/* Whether any client has a row for the key in tracking->row. */
+static bool
+is_key_tracked(const struct kv_tracking *tracking)
+{
+    struct store_table *table = tracking->table;
+    const struct wire_writer *row = &tracking->row;
+    size_t prefix_bytes = row->count - ID_BYTES;
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, row->data, prefix_bytes);
+    struct bytes key, value;
+    bool found = table->ops->cursor_next(cursor, &key, &value) == 0 && key.count == row->count &&
+                 memcmp(key.data, row->data, prefix_bytes) == 0;
+    table->ops->cursor_close(cursor);
+    return found;
+}
+
 /* Invalidates the key in tracking->row for its client. A client's own write with NOLOOP leaves the
  * row, because a read in the same batch may have followed the write. */
 static void
@@ -224,6 +239,7 @@ fire_row(struct kv_tracking *tracking, uint64_t origin)
         return;
     remove_row(tracking, row->data, row->count);
     tracking->key_count--;
+    tracking->distinct_count -= !is_key_tracked(tracking);
     tracking->bytes -= row->count + ROW_BYTES;
     if (tracker)
         send_invalidation(tracker, &(struct kv_arg){row->data + KEY_HEAD_BYTES,
@@ -313,11 +329,13 @@ remember(struct kv_tracker *tracker, struct kv_arg key)
     bytes_unref(&value);
     if (is_known)
         return;
+    bool is_first = !is_key_tracked(tracking);
     if (table->ops->put(table, row->data, row->count, (struct bytes){0}) < 0) {
         send_invalidation(tracker, &key);
         return;
     }
     tracking->key_count++;
+    tracking->distinct_count += is_first;
     tracking->bytes += row->count + ROW_BYTES;
     while (tracking->bytes > bytes_max(tracker->conn->face))
         evict(tracking);

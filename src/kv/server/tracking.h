@@ -51,6 +51,7 @@ struct kv_tracking {
     struct skein_list trackers; /* those that broadcast come first */
     uint32_t tracker_count;
     uint64_t last_id, key_count, bytes;
+    uint64_t distinct_count; /* key_count counts a key once for each client */
 
     /* Rounds of the fiber, each of which learns of all writes that were acknowledged before it. */
     bool is_following;

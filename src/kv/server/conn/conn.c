@@ -87,6 +87,13 @@ refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t
         kv_reply_wrong_arity(out, command);
 }
 
+/* The table's row of MEMORY is the machine's, whose arity requires a key. */
+static bool
+is_memory_stats(const struct kv_arg *argv, uint32_t argc)
+{
+    return argc == 2 && kv_local_is(&argv[0], "memory") && kv_local_is(&argv[1], "stats");
+}
+
 /* Not part of a batch. Suspends. */
 static int
 carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
@@ -105,6 +112,8 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
     struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
     if (!command)
         kv_reply_unknown_command(local.out, argv, argc);
+    else if (is_memory_stats(argv, argc) && !only_listens(conn))
+        kv_local_memory_stats(&local);
     else if (!arity_ok)
         refuse_arity(local.out, command, argc);
     else if (kv_conn_is_snapshot(argv, argc))
@@ -262,6 +271,11 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         kv_monitor_feed(conn);
     if (arity_ok)
         command = kv_conn_script(conn, command);
+    if (conn->face->pause.until_ns && arity_ok && kv_conn_is_paused(conn, command)) {
+        int status = kv_turn_end(conn, turn);
+        if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)
+            return status;
+    }
     count_command(conn, command);
     if (!is_plain(command))
         conn->plain_count = 0;
@@ -388,6 +402,7 @@ receive(struct kv_conn *conn)
                        "ERR the memory of this node for unfinished commands is used up");
         return send_pending(conn) < 0 ? rc : 0;
     }
+    conn->active_ns = skein_coarse_now_ns(); /* the last command may have taken long */
     bool big = conn_buffer_is_big(conn);
     uint64_t deadline_ns = conn->guest_until_ns ? conn->guest_until_ns : SKEIN_NEVER;
     conn->receiving = true;

@@ -101,6 +101,7 @@ kv_conn_log_in(struct kv_conn *conn, struct kv_arg name, struct kv_arg password)
     }
     access_log_failed_login("resp", &conn->peer);
     access->auth_failure_count++;
+    kv_acl_log_add(conn, name, NULL);
     kv_reply_error(conn_buffer_out(conn),
                    "WRONGPASS invalid username-password pair or user is disabled.");
     count_refusal(conn);
@@ -163,6 +164,10 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
         count_refusal(conn);
         return;
     }
+    if (command)
+        kv_acl_log_add(conn,
+                       (struct kv_arg){(const uint8_t *)conn->user.name, strlen(conn->user.name)},
+                       command);
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);
     if (conn->user.token_id || !conn->face->access.has_passwords) {

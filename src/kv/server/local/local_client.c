@@ -362,6 +362,8 @@ kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         {"list", -2, client_list, "[TYPE <type> | ID <id> ...]",
          "Describe the connections to this node."},
         {"no-evict", 3, client_no_evict, "ON|OFF", "Accepted; clients are never evicted."},
+        {"pause", -3, kv_local_pause, "<ms> [WRITE|ALL]",
+         "Make the commands of this node's clients wait."},
         {"reply", 3, client_reply, "ON|OFF|SKIP", "Suppress the replies to this connection."},
         {"setinfo", 4, client_setinfo, "LIB-NAME|LIB-VER <value>", "Name the client's library."},
         {"setname", 3, client_setname, "<name>", "Name this connection."},
@@ -370,6 +372,7 @@ kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
          "Be told when keys change, for a cache in the client."},
         {"trackinginfo", 2, kv_local_trackinginfo, "", "Describe this connection's tracking."},
         {"unblock", -3, client_unblock, "<id> [TIMEOUT|ERROR]",
-         "End the blocking command of a connection."}};
+         "End the blocking command of a connection."},
+        {"unpause", 2, kv_local_unpause, "", "End a pause."}};
     kv_local_dispatch(local, "CLIENT", rows, BASE_COUNT_OF(rows), argv, argc);
 }

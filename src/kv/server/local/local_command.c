@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <ctype.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "kv/command/docs.h"
@@ -7,6 +9,7 @@
 
 /* Names asked about in one COMMAND INFO: each costs about twenty times its own bytes. */
 #define INFO_NAMES_MAX 1024
+#define PATTERN_BYTES_MAX 4096
 
 /* Flags stand in one string, separated by a space. */
 static uint64_t
@@ -32,7 +35,24 @@ put_flags(struct kv_local *local, const char *flags)
     }
 }
 
-/* The ten elements of Redis 7; tips, key specifications and subcommands are empty. */
+/* How a cluster client may divide a command. There is no tip for DBSIZE, KEYS and the like: every
+ * node answers them for the whole store, so a client that joined the replies would count twice. */
+static const char *
+tips_of(const struct kv_command *command)
+{
+    bool has_keys = command->first_key != 0;
+    if (command->spread == KV_SPREAD_OK && has_keys)
+        return "request_policy:multi_shard response_policy:all_succeeded";
+    if (command->spread == KV_SPREAD_SUM && has_keys)
+        return "request_policy:multi_shard response_policy:agg_sum";
+    if (command->spread == KV_SPREAD_GATHER)
+        return "request_policy:multi_shard";
+    return strncmp(command->name, "flush", 5) == 0
+               ? "request_policy:all_shards response_policy:all_succeeded"
+               : "";
+}
+
+/* The ten elements of Redis 7; key specifications and subcommands are empty. */
 static void
 put_command(struct kv_local *local, const struct kv_command *command)
 {
@@ -49,7 +69,8 @@ put_command(struct kv_local *local, const struct kv_command *command)
     for (size_t i = 0; i < KV_CATEGORY_COUNT; i++)
         if (categories >> i & 1)
             kv_reply_simplef(out, "@%s", kv_category_names[i]);
-    for (int i = 0; i < 3; i++)
+    put_flags(local, tips_of(command));
+    for (int i = 0; i < 2; i++)
         kv_local_set(local, 0);
 }
 
@@ -83,6 +104,20 @@ kv_local_command_names(struct kv_local *local, uint32_t categories, const struct
             kv_local_bulk(local, command->name);
 }
 
+/* Names match in any case, and are stored in lower case. */
+static void
+list_by_pattern(struct kv_local *local, struct kv_arg pattern)
+{
+    uint8_t lower[PATTERN_BYTES_MAX];
+    if (pattern.count > sizeof(lower)) {
+        kv_reply_errorf(local->out, "ERR the pattern has more than %d bytes", PATTERN_BYTES_MAX);
+        return;
+    }
+    for (size_t i = 0; i < pattern.count; i++)
+        lower[i] = (uint8_t)tolower(pattern.data[i]);
+    kv_local_command_names(local, UINT32_MAX, &(struct kv_arg){lower, pattern.count});
+}
+
 static void
 command_list(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -91,7 +126,7 @@ command_list(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     if (argc == 2)
         kv_local_command_names(local, UINT32_MAX, NULL);
     else if (filtered && kv_local_is(&argv[3], "pattern"))
-        kv_local_command_names(local, UINT32_MAX, &argv[4]);
+        list_by_pattern(local, argv[4]);
     else if (filtered && kv_local_is(&argv[3], "aclcat"))
         kv_local_command_names(local, category < 0 ? 0 : UINT32_C(1) << category, NULL);
     else if (filtered && kv_local_is(&argv[3], "module"))
@@ -145,10 +180,65 @@ command_docs(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     wire_writer_deinit(&docs);
 }
 
+/* What commands do with their first key and with the others, in Redis' terms. Each name stands
+ * between spaces. */
+static const struct {
+    const char *first, *others, *names;
+} key_uses[] = {
+    {"RO", "RO",
+     " exists hexists hlen hstrlen llen memory object scard sismember strlen touch type watch "
+     "xlen zcard "},
+    {"RW insert", "RW insert", " append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd "},
+    {"RW update", "RW update",
+     " expire expireat geoadd hexpire hexpireat hmset hpersist hpexpire hpexpireat hset lset "
+     "persist pexpire pexpireat setrange xack xadd xclaim xsetid zadd "},
+    {"RW delete", "RW delete",
+     " hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank "
+     "zremrangebyscore "},
+    {"RW access delete", "RW access delete",
+     " blmpop blpop brpop bzmpop bzpopmax bzpopmin getdel lmpop lpop rpop spop zmpop zpopmax "
+     "zpopmin "},
+    {"OW insert", "OW insert", " msetnx setnx "},
+    {"OW update", "OW update", " mset psetex restore restore-asking set setex "},
+    {"RM delete", "RM delete", " del unlink "},
+    {"OW update", "RO access",
+     " bitop geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore "
+     "zrangestore zunionstore "},
+    {"RO access", "OW update", " copy georadius georadiusbymember sort "},
+    {"RW access delete", "RW insert", " blmove brpoplpush lmove rpoplpush smove "},
+    {"RW access delete", "OW update", " rename "},
+    {"RW access delete", "OW insert", " renamenx "},
+    {"RW access insert", "RO access", " pfmerge "},
+    {"not_key", "not_key", " spublish ssubscribe sunsubscribe "},
+};
+
+static bool
+is_set_with_get(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 3; i < argc && kv_local_is(&argv[0], "set"); i++)
+        if (kv_local_is(&argv[i], "get"))
+            return true;
+    return false;
+}
+
+/* A command that is not listed reads its keys, and updates them if it is a write. */
+static const char *
+key_flags(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc, bool first)
+{
+    char name[40];
+    snprintf(name, sizeof(name), " %s ", command->name);
+    for (size_t i = 0; i < BASE_COUNT_OF(key_uses); i++)
+        if (strstr(key_uses[i].names, name) && !is_set_with_get(argv, argc))
+            return first ? key_uses[i].first : key_uses[i].others;
+    return strstr(command->flags, "readonly") ? "RO access" : "RW access update";
+}
+
+/* GETKEYS and GETKEYSANDFLAGS. */
 static void
 command_getkeys(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(argv[2]);
+    bool with_flags = kv_local_is(&argv[1], "getkeysandflags");
     argv += 2;
     argc -= 2;
     if (!command) {
@@ -164,17 +254,19 @@ command_getkeys(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         return;
     }
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
-    struct wire_writer names = {0};
-    uint32_t count = 0;
-    for (; count < kv_key_count(keys); count++)
-        kv_reply_bulk(&names, argv[kv_key_at(keys, count)].data,
-                      argv[kv_key_at(keys, count)].count);
+    uint32_t count = kv_key_count(keys);
     if (count || strstr(command->flags, "no_mandatory_keys"))
         kv_reply_array(local->out, count);
     else
         kv_reply_error(local->out, "ERR Invalid arguments specified for command");
-    wire_put_raw(local->out, names.data, names.count);
-    wire_writer_deinit(&names);
+    for (uint32_t n = 0; n < count; n++) {
+        const struct kv_arg *key = &argv[kv_key_at(keys, n)];
+        if (with_flags)
+            kv_reply_array(local->out, 2);
+        kv_reply_bulk(local->out, key->data, key->count);
+        if (with_flags)
+            put_flags(local, key_flags(command, argv, argc, n == 0));
+    }
 }
 
 static void
@@ -190,6 +282,8 @@ kv_local_command(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
         {"count", 2, command_total, "", "Count the commands."},
         {"docs", -2, command_docs, "[<command> ...]", "Return the syntax of commands, or of all."},
         {"getkeys", -3, command_getkeys, "<command> [<arg> ...]", "Return the keys in a command."},
+        {"getkeysandflags", -3, command_getkeys, "<command> [<arg> ...]",
+         "Return the keys in a command, and what it does with each."},
         {"info", -2, command_info, "[<command> ...]", "Return details about commands, or all."},
         {"list", -2, command_list, "[FILTERBY ACLCAT <category> | FILTERBY PATTERN <pattern>]",
          "List the names of the commands."}};

@@ -249,6 +249,7 @@ info_stats(struct wire_writer *text, const struct view *view)
     uint64_t error_count = 0;
     for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
         error_count += view->commands->error_counts[i];
+    kv_local_printf(text, "tracking_total_keys:%" PRIu64 "\r\n", face->tracking.distinct_count);
     kv_local_printf(text, "tracking_total_items:%" PRIu64 "\r\n", face->tracking.key_count);
     kv_local_printf(text, "total_error_replies:%" PRIu64 "\r\n", error_count);
     kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
@@ -558,6 +559,56 @@ look(struct view *view)
         shortage->highest_memory_bytes = view->machine.table.memory_bytes;
     if (shortage->resources.measure_process)
         shortage->resources.measure_process(&view->process);
+}
+
+static void
+put_ratio(struct kv_local *local, const char *name, double part, uint64_t whole)
+{
+    char text[48];
+    int bytes = snprintf(text, sizeof(text), "%.2f", whole ? part / (double)whole : 0.0);
+    kv_local_bulk(local, name);
+    if (local->conn->resp3)
+        kv_local_printf(local->out, ",%s\r\n", text);
+    else
+        kv_reply_bulk(local->out, text, (size_t)bytes);
+}
+
+void
+kv_local_memory_stats(struct kv_local *local)
+{
+    struct view view = {.face = local->face};
+    look(&view);
+    const struct kv_shortage *shortage = local->face->options.shortage;
+    uint64_t used = view.machine.table.memory_bytes, data = view.machine.table.data_bytes;
+    uint64_t peak = shortage ? shortage->highest_memory_bytes : used;
+    uint64_t key_count = view.machine.key_count;
+    const struct {
+        const char *name;
+        uint64_t value;
+    } counts[] = {{"peak.allocated", peak},
+                  {"total.allocated", used},
+                  {"lua.caches", local->face->scripts.bytes},
+                  {"overhead.total", used > data ? used - data : 0},
+                  {"keys.count", key_count},
+                  {"keys.bytes-per-key", key_count ? used / key_count : 0},
+                  {"dataset.bytes", data}};
+    kv_local_map(local, BASE_COUNT_OF(counts) + 3);
+    for (size_t i = 0; i < BASE_COUNT_OF(counts); i++) {
+        kv_local_bulk(local, counts[i].name);
+        kv_reply_integer(local->out, (int64_t)counts[i].value);
+    }
+    put_ratio(local, "dataset.percentage", 100.0 * (double)data, used);
+    put_ratio(local, "peak.percentage", 100.0 * (double)used, peak);
+    put_ratio(local, "fragmentation", (double)view.process.resident_bytes, used);
+    partition_survey_deinit(&view.survey);
+    mem_free(view.commands);
+}
+
+/* As rdb_last_save_time: every write that has been acknowledged by now is on disk. */
+void
+kv_local_lastsave(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_integer(local->out, (int64_t)(skein_wall_ns() / SECOND_NS));
 }
 
 void

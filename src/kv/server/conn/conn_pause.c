@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <string.h>
+
+#include "kv/server/local.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+#define PAUSE_MS_MAX (INT64_MAX / (int64_t)MS_NS)
+
+static bool
+is_in_force(struct kv_pause *pause)
+{
+    if (pause->until_ns && skein_now_ns() >= pause->until_ns)
+        pause->until_ns = 0;
+    return pause->until_ns != 0;
+}
+
+static bool
+may_write(const struct kv_conn *conn, const struct kv_command *command)
+{
+    if (conn->multi.open)
+        return command->local == kv_local_exec && conn->multi.write;
+    return command->kind == KV_WRITE || kv_conn_is_session(conn->parser.argv, conn->parser.argc);
+}
+
+/* An operator must be able to connect, log in and end a pause that was made too long. */
+static bool
+leads_to_unpause(const struct kv_conn *conn, const struct kv_command *command)
+{
+    return strstr(command->flags, "no_auth") ||
+           (command->local == kv_local_client && kv_local_is(&conn->parser.argv[1], "unpause"));
+}
+
+bool
+kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_pause *pause = &conn->face->pause;
+    return is_in_force(pause) &&
+           (pause->holds_reads ? !leads_to_unpause(conn, command) : may_write(conn, command));
+}
+
+int
+kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_face *face = conn->face;
+    skein_assert(!conn->loan);
+    /* Messages and invalidations still reach the client, as between two commands. */
+    conn->executing = false;
+    kv_conn_push_flush(conn);
+    int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
+    conn->receiving = true;
+    face->pause.held_count++;
+    while (rc == 0 && kv_conn_is_paused(conn, command)) {
+        bool ends = conn->closing || face->stopping;
+        rc = ends ? -SKEIN_ECANCELED : skein_wait(&face->pause.ended, face->pause.until_ns);
+        rc = rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+    }
+    face->pause.held_count--;
+    conn->receiving = false;
+    conn->executing = true;
+    return rc;
+}
+
+/* As in Redis, a second pause never shortens or weakens the first. */
+void
+kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_pause *pause = &local->face->pause;
+    bool all = argc == 3 || kv_local_is(&argv[3], "all");
+    int64_t ms;
+    if (argc > 4) {
+        kv_reply_error(local->out, "ERR syntax error");
+    } else if (!all && !kv_local_is(&argv[3], "write")) {
+        kv_reply_error(local->out, "ERR CLIENT PAUSE mode must be WRITE or ALL");
+    } else if (!kv_resp_integer(argv[2].data, argv[2].count, &ms) || ms > PAUSE_MS_MAX) {
+        kv_reply_error(local->out, "ERR timeout is not an integer or out of range");
+    } else if (ms < 0) {
+        kv_reply_error(local->out, "ERR timeout is negative");
+    } else {
+        uint64_t until_ns = skein_deadline_in((uint64_t)ms * MS_NS);
+        pause->holds_reads = (is_in_force(pause) && pause->holds_reads) || all;
+        pause->until_ns = until_ns > pause->until_ns ? until_ns : pause->until_ns;
+        kv_face_recall(local->face); /* only shard 0 knows of the pause */
+        kv_reply_simple(local->out, "OK");
+    }
+}
+
+void
+kv_local_unpause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    local->face->pause.until_ns = 0;
+    skein_wake_all(&local->face->pause.ended);
+    kv_reply_simple(local->out, "OK");
+}

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_PAUSE_H
+#define KV_PAUSE_H
+
+#include "kv/command/command.h"
+#include "skein/fiber.h"
+
+/*
+ * CLIENT PAUSE: the commands of this node's clients wait before they start (conn/conn_pause.c).
+ * Commands in flight, expiry and the clients of other nodes go on.
+ */
+
+struct kv_conn;
+
+struct kv_pause {
+    uint64_t until_ns; /* 0: there is no pause */
+    bool holds_reads;
+    uint32_t held_count;
+    struct skein_waitq ended;
+};
+
+/* kv_conn_is_paused - whether the command just parsed must wait. */
+bool kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_await_unpause - send the earlier replies, and wait until that command may run. The turn
+ * has been ended. Suspends. Negative: the connection is to be closed. */
+int kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command) SKEIN_MUST_CHECK;
+
+void kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_unpause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+
+#endif
