@@ -90,6 +90,10 @@ if build_tests
     ]
     test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 600)
   endforeach
+  foreach library : ['redis-py', 'go-redis']
+    test('redis_suites_' + library, find_program('redis_suites.py'), args: [skein_exe, library],
+      suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
+  endforeach
   test('redis_tools', find_program('redis_tools.py'), args: [skein_exe], suite: 'program', timeout: 300)
   test('redis_nodes', find_program('redis_nodes.py'), args: [skein_exe], suite: ['program', 'long'], timeout: 300)
   test('redis_random', find_program('redis_random.py'), args: [skein_exe, '1', '3000'],
