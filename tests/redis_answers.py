@@ -137,6 +137,16 @@ def monitors(servers):
     assert monitor.call("ECHO", "quiet") == b"quiet"
 
 
+def large_floats(servers):
+    client = servers.client(2)
+    assert client.call("INCRBYFLOAT", "huge", "1e308") == b"1e+308"
+    assert "NaN or Infinity" in client.call("INCRBYFLOAT", "huge", "1e308")
+    assert "not a valid float" in client.call("INCRBYFLOAT", "huge", "x")
+    assert client.call("EVAL", "return redis.call('incrbyfloat', KEYS[1], '-1e308')", 1, "huge") == b"0"
+    assert client.call("HINCRBYFLOAT", "sums", "f", "9e20") == b"900000000000000000000"
+    assert client.call("HINCRBYFLOAT", "sums", "f", "9e20") == b"1.8e+21"
+
+
 def statistics(servers):
     client = servers.client(1)
     client.call("SET", "large", b"x" * 1_000_000)
@@ -160,7 +170,7 @@ def statistics(servers):
 def main():
     with Servers(sys.argv[1], 3) as servers:
         for check in (durations, short_lives, empty_transactions, cursors, names_in_order, own_messages,
-                      expiring_fields, scripts_and_the_server, monitors, statistics):
+                      expiring_fields, scripts_and_the_server, monitors, large_floats, statistics):
             check(servers)
             print("ok", check.__name__, flush=True)
 

@@ -3,9 +3,12 @@
  * INCRBYFLOAT, in decimal fixed point: 21 digits before the point and 17 behind it, which is what
  * Redis prints. A floating-point sum would hang on the processor (long double has 64 bits of
  * mantissa on x86-64 and 113 on aarch64), and members would differ. Sums here are exact.
+ * From KV_EDITION_FIELDS on, larger numbers are added as doubles, which are the same everywhere.
  */
+#include <math.h>
 #include <string.h>
 
+#include "kv/edition.h"
 #include "kv/machine/exec.h"
 
 #define FRACTION_DIGITS 17
@@ -18,6 +21,7 @@
 /* Sign, digits, point. */
 #define FORMAT_BYTES (WHOLE_DIGITS + FRACTION_DIGITS + 2)
 _Static_assert(FORMAT_BYTES == KV_DECIMAL_BYTES_MAX, "callers provide the room");
+_Static_assert(KV_DOUBLE_BYTES_MAX <= KV_DECIMAL_BYTES_MAX, "a double fits there too");
 
 /* In units of 10^-FRACTION_DIGITS; below 10^(WHOLE_DIGITS + FRACTION_DIGITS). */
 typedef __int128 fixed;
@@ -142,14 +146,17 @@ format(fixed value, uint8_t text[FORMAT_BYTES])
 }
 
 static bool
-float_arg(struct kv_exec *exec, struct kv_arg arg, const char *invalid, fixed *out_value)
+add_doubles(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
+            uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
 {
-    enum parsed parsed = parse(arg, out_value);
-    if (parsed == NOT_A_NUMBER)
-        kv_exec_error(exec, invalid);
-    else if (parsed == TOO_LARGE)
-        kv_exec_error(exec, "ERR value has more than 21 digits before the point");
-    return parsed == PARSED;
+    double value = 0, step;
+    if ((old && !kv_exec_parse_double(*old, &value)) || !kv_exec_parse_double(by, &step) ||
+        !isfinite(value + step)) {
+        kv_exec_error(exec, "ERR increment would produce NaN or Infinity");
+        return false;
+    }
+    *out_sum = (struct kv_arg){text, kv_exec_format_double(value + step, (char *)text)};
+    return true;
 }
 
 bool
@@ -157,17 +164,23 @@ kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_ar
                     const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
 {
     fixed value = 0, step = 0;
-    if ((old && !float_arg(exec, *old, invalid, &value)) ||
-        !float_arg(exec, by, NOT_A_FLOAT, &step))
-        return false;
-    /* Two values near the limit do not fit in 128 bits together. */
-    if (__builtin_add_overflow(value, step, &value) || value >= fixed_limit() ||
-        value <= -fixed_limit()) {
-        kv_exec_error(exec, "ERR value has more than 21 digits before the point");
+    bool has_doubles = exec->edition >= KV_EDITION_FIELDS;
+    enum parsed first = old ? parse(*old, &value) : PARSED, second = parse(by, &step);
+    /* Earlier editions report the first operand that is wrong. */
+    if (first == NOT_A_NUMBER || (second == NOT_A_NUMBER && (first == PARSED || has_doubles))) {
+        kv_exec_error(exec, first == NOT_A_NUMBER ? invalid : NOT_A_FLOAT);
         return false;
     }
-    *out_sum = format(value, text);
-    return true;
+    /* Two values near the limit do not fit in 128 bits together. */
+    if (first == PARSED && second == PARSED && !__builtin_add_overflow(value, step, &value) &&
+        value < fixed_limit() && value > -fixed_limit()) {
+        *out_sum = format(value, text);
+        return true;
+    }
+    if (has_doubles)
+        return add_doubles(exec, old, by, text, out_sum);
+    kv_exec_error(exec, "ERR value has more than 21 digits before the point");
+    return false;
 }
 
 void
