@@ -137,6 +137,16 @@ def monitors(servers):
     assert monitor.call("ECHO", "quiet") == b"quiet"
 
 
+def last_messages(servers):
+    follower = servers.leader() % 3 + 1
+    subscriber, publisher = servers.client(follower), servers.client(follower)
+    for i in range(20):
+        subscriber.call("SUBSCRIBE", "last")
+        assert publisher.call("PUBLISH", "last", i) == 1
+        assert subscriber.call("UNSUBSCRIBE") == [b"message", b"last", b"%d" % i]
+        assert subscriber.reply() == [b"unsubscribe", b"last", 0]
+
+
 def large_floats(servers):
     client = servers.client(2)
     assert client.call("INCRBYFLOAT", "huge", "1e308") == b"1e+308"
@@ -170,7 +180,7 @@ def statistics(servers):
 def main():
     with Servers(sys.argv[1], 3) as servers:
         for check in (durations, short_lives, empty_transactions, cursors, names_in_order, own_messages,
-                      expiring_fields, scripts_and_the_server, monitors, large_floats, statistics):
+                      expiring_fields, scripts_and_the_server, monitors, last_messages, large_floats, statistics):
             check(servers)
             print("ok", check.__name__, flush=True)
 

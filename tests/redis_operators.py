@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the commands with which operators manage and watch a node's clients do what they say: CLIENT
-PAUSE, the idle timeout, LATENCY, LASTSAVE, MEMORY STATS, ACL LOG, the flags of keys and tips of commands,
-and the count of tracked keys.
+PAUSE, the idle timeout, LATENCY, SAVE, LASTSAVE, MEMORY STATS, ACL LOG, the flags of keys,
+the tips of commands, and the count of tracked keys.
 
     tests/redis_operators.py SKEIN
 """
@@ -144,6 +144,18 @@ def refusals(skein):
             assert admin.call("ACL", "LOG", "RESET") == OK and admin.call("ACL", "LOG") == []
 
 
+def saving(skein):
+    for store in ("memory", "lmdb"):
+        with Servers(skein, 1, ["--store", store]) as servers:
+            client = servers.client()
+            for _ in range(2):
+                client.call("INCR", "n")
+                applied = int(client.info("master_repl_offset"))
+                assert store == "lmdb" or int(client.info("checkpoint")) < applied
+                assert client.call("SAVE") == OK
+                assert int(client.info("checkpoint")) >= applied
+
+
 def memory(servers):
     client = servers.client(resp3=True)
     assert client.call("SET", "large", "x" * 1_000_000) == OK
@@ -164,6 +176,7 @@ def a_pause_does_not_delay_a_stop(servers):
 
 def main():
     refusals(sys.argv[1])
+    saving(sys.argv[1])
     with Servers(sys.argv[1]) as servers:
         for check in (paused_writes, paused_reads, idle_clients, latency, tracked_keys, descriptions, tips,
                       memory, a_pause_does_not_delay_a_stop):

@@ -429,7 +429,7 @@ def check_docs(ours):
     assert b"get" in ours.call("ACL", "CAT", "string")
     for name in ("ACL", "CLIENT", "COMMAND", "CONFIG", "FUNCTION", "PUBSUB", "SCRIPT"):
         assert len(ours.call(name, "HELP")) > 4
-    for name, other, known in (("MEMORY", "STATS", "USAGE"), ("OBJECT", "HELP", "ENCODING")):
+    for name, other, known in (("MEMORY", "PURGE", "USAGE"), ("OBJECT", "HELP", "ENCODING")):
         assert f"only {name} {known} key" in str(ours.call(name, other))
 
 

@@ -38,6 +38,7 @@ const struct kv_command kv_local_commands[] = {
     ROW("replconf", -1, "admin noscript loading stale", kv_local_replconf),
     ROW("reset", 1, "noscript loading stale fast no_auth allow_busy", kv_local_reset),
     ROW("role", 1, "noscript loading stale fast", kv_local_role),
+    ROW("save", 1, "admin noscript no_multi", kv_local_save),
     ROW("script", -2, "noscript", kv_local_script),
     ROW("select", 2, "loading stale fast", kv_local_select),
     ROW("sentinel", -2, "noscript loading stale", kv_local_sentinel),

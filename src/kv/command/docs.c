@@ -342,6 +342,7 @@ static const struct kv_doc server_docs[] = {
     {"monitor", "", "Stream the commands of this node's clients."},
     {"replconf", "[option value]+", "Prepare a connection for SYNC."},
     {"role", "", "Report that this node takes writes."},
+    {"save", "", "Write a checkpoint of this node, and wait for it."},
     {"sentinel", "subcommand [arg]+", "Tell clients of Redis Sentinel where to connect."},
     {"skein", "subcommand [arg]+", "Manage the cluster, sessions and read levels."},
     {"slowlog", "<GET|LEN|RESET> [count]", "Read the slowest recent commands."},

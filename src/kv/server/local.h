@@ -62,6 +62,7 @@ void kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t a
 void kv_local_discard(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+void kv_local_save(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_lastsave(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_latency(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 void kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
@@ -147,6 +148,10 @@ void kv_local_places(const struct kv_face *face, struct kv_places *out_places);
 
 /* kv_local_memory_stats - the figures of INFO memory, under the names of MEMORY STATS. */
 void kv_local_memory_stats(struct kv_local *local);
+/* kv_conn_await_messages - wait, for a second at most, until the messages of every acknowledged
+ * PUBLISH are in the outbox of @conn, if it is subscribed. A follower applies them late. */
+void kv_conn_await_messages(struct kv_conn *conn);
+
 /* kv_info_reset - INFO counts from here on. The metrics go on. */
 void kv_info_reset(struct kv_face *face);
 

@@ -72,14 +72,14 @@ only_listens(const struct kv_conn *conn)
     return conn->subscriber && !conn->resp3 && kv_conn_subscriptions(conn);
 }
 
-/* MEMORY and OBJECT have only subcommands with a key, so those without one, such as MEMORY STATS,
+/* MEMORY and OBJECT have only subcommands with a key, so those without one, such as MEMORY PURGE,
  * fail the check of the arity although no argument would mend them. */
 static void
 refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t argc)
 {
     if (argc == 2 && strcmp(command->name, "memory") == 0)
-        kv_reply_error(out, "ERR unknown subcommand or missing key: only MEMORY USAGE key is "
-                            "supported; INFO memory has the totals");
+        kv_reply_error(out, "ERR unknown subcommand or missing key: only MEMORY USAGE key and "
+                            "MEMORY STATS are supported; INFO memory has more totals");
     else if (argc == 2 && strcmp(command->name, "object") == 0)
         kv_reply_error(out, "ERR unknown subcommand or missing key: only OBJECT ENCODING key and "
                             "OBJECT REFCOUNT key are supported");
@@ -290,6 +290,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     rc = kv_turn_end(conn, turn);
     if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
         kv_tracking_catch_up(conn->face);
+    if (arity_ok && command->local == kv_local_unsubscribe && !conn->multi.open)
+        kv_conn_await_messages(conn);
     kv_conn_push_flush(conn);
     size_t mark = conn_buffer_pending(conn);
     if (rc == 0 && !permitted)

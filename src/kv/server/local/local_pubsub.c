@@ -61,6 +61,13 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
 }
 
 void
+kv_conn_await_messages(struct kv_conn *conn)
+{
+    if (conn->subscriber && kv_conn_subscriptions(conn))
+        (void)!kv_face_catch_up(conn->face, CATCH_UP_NS);
+}
+
+void
 kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(argv[0]);

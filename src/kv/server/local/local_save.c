@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* SAVE: a checkpoint of this node, on request. */
+#include "kv/server/local.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define SAVE_NS UINT64_C(600000000000)
+#define POLL_NS UINT64_C(10000000)
+
+/* Returns once a checkpoint has all that the group has applied. Suspends. */
+static int
+checkpoint_group(struct kv_face *face, uint32_t group, uint64_t deadline_ns)
+{
+    struct replica *replica = kv_face_group(face, group);
+    struct replica_status status;
+    replica_status(replica, &status);
+    uint64_t applied = status.raft.applied;
+    int rc = 0;
+    if (status.checkpoint_index < applied)
+        replica_want_checkpoint(replica);
+    while (rc == 0 && status.checkpoint_index < applied) {
+        if (face->stopping || status.phase == REPLICA_FAILED)
+            return -SKEIN_ECANCELED;
+        if (skein_now_ns() >= deadline_ns)
+            return -SKEIN_ETIMEDOUT;
+        uint64_t index = status.checkpoint_index;
+        rc = skein_sleep(skein_deadline_in(POLL_NS));
+        replica_status(replica, &status);
+        /* A checkpoint that had begun earlier has ended. */
+        if (status.checkpoint_index != index && status.checkpoint_index < applied)
+            replica_want_checkpoint(replica);
+    }
+    return rc;
+}
+
+void
+kv_local_save(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_face *face = local->face;
+    uint64_t deadline_ns = skein_deadline_in(SAVE_NS);
+    if (kv_local_is_partitioned(face)) {
+        kv_reply_error(local->out, "ERR a partitioned cluster has no SAVE; for a backup use skein "
+                                   "snapshot save");
+        return;
+    }
+    int rc = kv_face_catch_up(face, face->options.command_timeout_ns);
+    for (uint32_t i = 0; i < face->group_count && rc == 0; i++)
+        rc = checkpoint_group(face, i, deadline_ns);
+    if (rc < 0)
+        kv_reply_errorf(local->out, "ERR no checkpoint was completed: %s; see this node's log",
+                        skein_error_text(rc));
+    else
+        kv_reply_simple(local->out, "OK");
+}
