@@ -356,7 +356,7 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     *out_status = (struct replica_status){.phase = REPLICA_RUNNING, .node = 3, .leader_node = 2};
     out_status->raft.id = (UINT64_C(3) << 48) + 5;
     out_status->raft.hard_state.term = 7;
-    out_status->raft.applied = 11;
+    out_status->checkpoint_index = out_status->raft.applied = 11;
 }
 
 uint32_t
@@ -678,4 +678,10 @@ bool
 kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *limits)
 {
     return true;
+}
+
+/* Its status always has a current checkpoint. */
+void
+replica_want_checkpoint(struct replica *replica)
+{
 }
