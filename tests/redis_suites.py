@@ -151,7 +151,7 @@ def compare(library, baseline, results):
     assert counted, "no test passed on Redis"
     share = 1 - len(failed) / len(counted)
     print(f"{library}: {len(counted) - len(failed)} of the {len(counted)} tests that pass on Redis {REDIS} "
-          f"pass ({share:.1%}); {len(passing) - len(counted)} more are of modules or replication")
+          f"pass ({share:.2%}); {len(passing) - len(counted)} more are of modules or replication")
     return share >= SHARE_MIN
 
 
