@@ -130,3 +130,34 @@ log_check_map(const char *dir, struct wal_inspect *log, char out_why[512])
         rc = partition_owner_read(dir, &owner, out_why);
     return judge(log, rc, WAL_INSPECT_REPAIRABLE, out_why);
 }
+
+static bool
+has_replica(const struct skein_names *replicas, uint32_t id)
+{
+    for (size_t i = 0; i < replicas->count; i++)
+        if (strtoul(replicas->names[i], NULL, 10) == id)
+            return true;
+    return false;
+}
+
+void
+log_check_holdings(const char *dir, const struct skein_names *replicas, struct wal_inspect *log)
+{
+    struct partition_owner owner = {0};
+    struct partition_map *map = NULL;
+    char why[512];
+    if (partition_owner_read(dir, &owner, why) < 0 || partition_saved_map(dir, &map, why) < 0)
+        return;
+    for (uint32_t i = 0; i < map->count; i++) {
+        struct partition *partition = &map->partitions[i];
+        const struct partition_holder *holder = partition_holder(partition, owner.node);
+        /* A replica that is on its way need not have a directory yet. */
+        if (!holder || holder->role != PARTITION_VOTER || partition->moving ||
+            has_replica(replicas, partition->id))
+            continue;
+        snprintf(why, sizeof why, "%.400s/" PARTITION_FOLDER "/%u-%u: the replica is gone", dir,
+                 partition->id, holder->since);
+        judge(log, -SKEIN_ECORRUPT, WAL_INSPECT_DAMAGED, why);
+    }
+    partition_map_unref(map);
+}

@@ -105,6 +105,7 @@ def verify_covers_partitions(store):
     state = "table/data.mdb" if KIND == "lmdb" else "checkpoint-*.skc"
     damages = [(3, state, lambda path: flip(path, b"filler-")), (3, "**/*.[sm][kd][cb]", os.unlink),
                (3, "identity", os.unlink), (3, "wal", shutil.rmtree),
+               (3, "wal", lambda path: shutil.rmtree(path.parent)),
                (2, "../map", lambda path: flip(path, b"127.0.0.1"))]
     for status, pattern, damage in damages:
         copy = store.dir / "copy"
