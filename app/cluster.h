@@ -99,6 +99,8 @@ struct cluster_host {
 /* cluster_partition_parse, cluster_host_parse - false if @line is of another kind. */
 bool cluster_partition_parse(const struct nodes_line *line, struct cluster_partition *out);
 bool cluster_host_parse(const struct nodes_line *line, struct cluster_host *out);
+/* cluster_map_lacks_voters - whether a partition in @text has fewer voters than --replicas. */
+bool cluster_map_lacks_voters(struct bytes text);
 /* cluster_fetch_map - SKEIN PARTITIONS, if possible from a node that reaches the root.
  * @out_text: **Ownership**: bytes_unref. **Returns** 0; with cluster->note, -SKEIN_EREFUSED or as
  * kv_client_call. */

@@ -79,6 +79,24 @@ cluster_fetch_map(struct cluster *cluster, struct bytes *out_text)
     return out_text->count ? 0 : rc;
 }
 
+bool
+cluster_map_lacks_voters(struct bytes text)
+{
+    uint64_t wanted = nodes_number(text, "policy_replicas");
+    struct nodes_line line;
+    struct cluster_partition p;
+    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
+        if (!cluster_partition_parse(&line, &p))
+            continue;
+        uint64_t count = 1;
+        for (const char *c = p.voters; *c; c++)
+            count += *c == ',';
+        if (count < wanted)
+            return true;
+    }
+    return false;
+}
+
 /* The map also settles when nothing more can be done, which must not read as good health. */
 static const char *
 describe_state(struct bytes text)
@@ -94,7 +112,7 @@ describe_state(struct bytes text)
         if (cluster_host_parse(&line, &h) && !h.is_up && h.replica_count)
             return "settled, but a node is down";
     }
-    return "settled";
+    return cluster_map_lacks_voters(text) ? "settled, but with too few replicas" : "settled";
 }
 
 static void

@@ -20,6 +20,7 @@ struct progress {
     uint32_t down_node;          /* one of the nodes that do not answer */
     bool is_new;                 /* that one has never reported, so it may only be late */
     bool is_led;                 /* the partition that is recovered */
+    bool lacks_voters;           /* some partition has fewer than --replicas */
     struct cluster_host subject; /* the node that is drained */
 };
 
@@ -56,7 +57,7 @@ finish_with(struct cluster *cluster, const char *result, const char *note)
 static struct progress
 read_progress(const struct cluster *cluster, struct bytes text)
 {
-    struct progress progress = {0};
+    struct progress progress = {.lacks_voters = cluster_map_lacks_voters(text)};
     struct nodes_line line;
     struct cluster_partition partition;
     struct cluster_host host;
@@ -126,6 +127,11 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
         snprintf(cluster->note, sizeof(cluster->note),
                  "the map has settled with %u partition%s, but node %u is down", now->count,
                  now->count == 1 ? "" : "s", now->down_node);
+    else if (now->lacks_voters)
+        snprintf(cluster->note, sizeof(cluster->note),
+                 "the map has settled with %u partition%s, but with fewer copies than --replicas; "
+                 "add nodes",
+                 now->count, now->count == 1 ? "" : "s");
     else
         snprintf(cluster->note, sizeof(cluster->note), "the map has settled with %u partition%s",
                  now->count, now->count == 1 ? "" : "s");
@@ -136,6 +142,7 @@ static int
 await(struct cluster *cluster, const struct progress *before)
 {
     char note[256] = "no node has answered";
+    uint32_t down_node = 0;
     do {
         struct bytes text;
         int rc = cluster_fetch_map(cluster, &text);
@@ -156,10 +163,16 @@ await(struct cluster *cluster, const struct progress *before)
             !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);
         describe(&now, note);
+        down_node = now.moving_count ? now.down_node : 0;
         if (!cluster->options.json && tell_is_due(&cluster->tell, note, skein_now_ns()))
             fprintf(stderr, "skein cluster: %s\n", note);
     } while (skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&
              skein_now_ns() < cluster->deadline_ns);
+    if (down_node && !cluster->options.json)
+        fprintf(stderr,
+                "skein cluster: a move may be waiting for node %u; start it, or run skein "
+                "cluster drain %u\n",
+                down_node, down_node);
     snprintf(cluster->note, sizeof(cluster->note),
              "not finished within --timeout-ms (%.120s); the cluster goes on, and skein cluster "
              "partitions shows how far it is",

@@ -161,6 +161,17 @@ def case_overlapping_saves():
         until(lambda: "but a partition has no leader" in store.ctl("partitions").stdout, "it is shown")
 
 
+def case_too_few_nodes():
+    """A map that has settled with fewer copies than were asked for says so."""
+    with Store(SKEIN, 1, "--replicas", "2", "--partitions", "1", *SMALL, keyed=False) as store:
+        store.settled()
+        assert "fewer copies than --replicas" in store.ctl("rebalance").stdout
+        until(lambda: "too few replicas" in store.ctl("partitions").stdout, "it is shown")
+        attach(store, 2)
+        until(lambda: "fewer copies" not in store.ctl("rebalance").stdout, "there are two copies")
+        until(lambda: "settled;" in store.ctl("partitions").stdout, "nothing is lacking")
+
+
 def case_outdated_root():
     """The root is recovered from a member that never heard of the nodes with the newest replicas."""
     with Store(SKEIN, 3, "--partitions", "1", *SMALL, keyed=False) as store:
