@@ -208,6 +208,7 @@ another_value(const struct flags_row *row)
                    {"backend", "poll"},
                    {"peer-transport", "tls"},
                    {"store", "lmdb"},
+                   {"redis-mode", "standalone"},
                    {"notify-keyspace-events", "KEA"},
                    {"maxmemory-policy", "allkeys-lru"},
                    {"snapshot-sends-max", "3"},

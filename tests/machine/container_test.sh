@@ -19,14 +19,16 @@ archive=$("$top/tools/debian-root") && container=$("${buildah[@]}" from scratch)
     -f "$top/deploy/Containerfile" -t localhost/skein "$top" >"$dir/log" 2>&1 ||
     { tail -n 30 "$dir/log"; exit 1; }
 
-container=$("${buildah[@]}" from --pull-never localhost/skein) || exit 1
-read -r entrypoint < <("${buildah[@]}" inspect --format '{{index .OCIv1.Config.Entrypoint 0}}' "$container")
+for name in 1 2 3 client; do
+    "${buildah[@]}" from --quiet --pull-never --name "skein-$name" localhost/skein || exit 1
+done
+read -r entrypoint < <("${buildah[@]}" inspect --format '{{index .OCIv1.Config.Entrypoint 0}}' skein-1)
 serve() {
-    "${buildah[@]}" run --volume "$dir/$1:/data" "$container" -- "$entrypoint" serve --node "$1" \
+    "${buildah[@]}" run --volume "$dir/$1:/data" "skein-$1" -- "$entrypoint" serve --node "$1" \
         --peers "$(peers_of 1 2 3)" --listen "$(client_of "$1")" --data /data --shards 1 2>>"$dir/$1.log" &
     runners+=($!)
 }
-client() { "${buildah[@]}" run "$container" -- "$entrypoint" "${@:2}" --connect "$(client_of "$1")"; }
+client() { "${buildah[@]}" run skein-client -- "$entrypoint" "${@:2}" --connect "$(client_of "$1")"; }
 start_all() {
     runners=()
     for node in 1 2 3; do serve "$node"; done
