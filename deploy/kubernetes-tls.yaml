@@ -154,6 +154,7 @@ spec:
             - --replace-after-ms=300000
             - --tls-listen=0.0.0.0:7001
             - --tls-only
+            - --redis-mode=standalone
             - --tls-cert=/run/secrets/skein-tls/tls.crt
             - --tls-key=/run/secrets/skein-tls/tls.key
             - --requirepass-file=/run/secrets/skein/password
