@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "base/mem.h"
+#include "core/smp/placement.h"
 #include "skein/shard.h"
 #include "skein/error.h"
 #include "skein/runtime.h"
@@ -44,6 +46,16 @@ world_run_on(const char *command, struct skein_backend_options wanted,
     return rc;
 }
 
+static bool
+spans_numa_nodes(void)
+{
+    char why[SKEIN_WHY_BYTES];
+    struct placement *placement = mem_alloc(sizeof *placement);
+    bool spans = placement_read(placement, "", NULL, why) == 0 && placement->node_count > 1;
+    mem_free(placement);
+    return spans;
+}
+
 int
 world_run_shards(const char *command, unsigned shard_count, struct skein_backend_options wanted,
                  struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg)
@@ -55,8 +67,10 @@ world_run_shards(const char *command, unsigned shard_count, struct skein_backend
     if (shard_count == 1 || skein_backend_open(&backend, &wanted, out_choice) < 0)
         return world_run_on(command, wanted, out_choice, main_fn, arg);
     skein_backend_close(backend);
-    /* Not pinned, because other programs may share the cores. */
+    /* Pinning hurts when other programs share the cores. It is worth that only on a NUMA machine,
+     * where it keeps each shard beside its memory, and only if the node has all cores. */
     struct skein_runtime_options options = {.shard_count = shard_count,
+                                            .pin = shard_count == 0 && spans_numa_nodes(),
                                             .backend = wanted.kind,
                                             .gather_ns = wanted.gather_ns,
                                             .helper_count = HELPER_COUNT};
