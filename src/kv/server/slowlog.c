@@ -215,7 +215,8 @@ stop(struct kv_measure *measure, struct kv_face *face, uint64_t now_ns)
     uint64_t took_ns = now_ns > measure->begun_ns ? now_ns - measure->begun_ns : 0;
     trace_watch_stages(NULL);
     took_ns = took_ns > measure->stages.total_ns ? took_ns : measure->stages.total_ns;
-    if (face->options.slowlog.latency_ns && took_ns >= face->options.slowlog.latency_ns)
+    const struct kv_slowlog_options *options = &face->options.slowlog;
+    if (options->latency_ns && took_ns >= options->latency_ns)
         kv_latency_add(&face->slowlog.latency,
                        (struct kv_latency_sample){skein_wall_ns() / 1000000000, took_ns / 1000000});
     return took_ns;

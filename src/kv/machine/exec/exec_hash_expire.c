@@ -178,9 +178,11 @@ KV_EXEC_COMMAND(hpersist)
 
 /* ---- values together with their expiry ---- */
 
+enum field_expiry { PLAIN, KEEP, PERSIST, EXPIRE };
+
 struct field_options {
     enum condition condition; /* NX: no field may exist; XX: all must */
-    enum { PLAIN, KEEP, PERSIST, EXPIRE } expiry;
+    enum field_expiry expiry;
     uint64_t when_ms;
     uint32_t first; /* the argument that names the first field */
 };
