@@ -206,7 +206,12 @@ skein_file_punch(int handle, uint64_t offset, uint64_t bytes)
 int
 skein_file_zero(int handle, uint64_t offset, uint64_t bytes)
 {
-    return allocate(handle, offset, bytes, SKEIN_FILE_ZERO);
+    int rc = allocate(handle, offset, bytes, SKEIN_FILE_ZERO);
+    if (rc != -EOPNOTSUPP)
+        return rc;
+    /* tmpfs, which is Debian 13's /tmp, has only these two. */
+    rc = skein_file_punch(handle, offset, bytes);
+    return rc < 0 ? rc : skein_file_allocate(handle, offset, bytes);
 }
 
 int
