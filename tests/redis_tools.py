@@ -182,8 +182,6 @@ command getkeys get a b
 command docs nosuch
 command list filterby pattern hstrle*
 command list filterby module x
-module list
-info modules
 acl whoami
 acl users
 acl getuser nobody
@@ -427,6 +425,8 @@ def check_docs(ours):
     docs = ours.call("COMMAND", "DOCS")
     assert sorted(docs[::2]) == sorted(names), set(names) - set(docs[::2])
     assert b"get" in ours.call("ACL", "CAT", "string")
+    # Not compared, because Redis 8 has a module built in.
+    assert ours.call("MODULE", "LIST") == [] and ours.call("INFO", "modules") == b"# Modules\r\n"
     for name in ("ACL", "CLIENT", "COMMAND", "CONFIG", "FUNCTION", "PUBSUB", "SCRIPT"):
         assert len(ours.call(name, "HELP")) > 4
     for name, other, known in (("MEMORY", "PURGE", "USAGE"), ("OBJECT", "HELP", "ENCODING")):
