@@ -60,6 +60,9 @@ mem_exhausted(const char *text)
 
 /* What has been advised of the C library's main heap; 0 without mem_prefer_huge_pages. */
 static __thread uintptr_t heap_begin, heap_end;
+#if HAVE_HUGE_PAGES && HAVE_MALLOPT
+static bool prefers_huge_pages; /* set before other threads start */
+#endif
 
 void
 mem_prefer_huge_pages(void)
@@ -70,6 +73,7 @@ mem_prefer_huge_pages(void)
     if (mallopt(M_TOP_PAD, HEAP_STEP_BYTES) && mallopt(M_MMAP_THRESHOLD, HEAP_STEP_BYTES) &&
         mallopt(M_TRIM_THRESHOLD, 2 * HEAP_STEP_BYTES))
         heap_begin = ((uintptr_t)sbrk(0) | (HUGE_PAGE_BYTES - 1)) + 1;
+    prefers_huge_pages = heap_begin != 0;
 #endif
 }
 
@@ -131,12 +135,32 @@ mem_zalloc(size_t bytes)
     return memset(mem_alloc(bytes), 0, bytes);
 }
 
+/* realloc grows a block within the heap that it came from. If another thread did that to a block of
+ * the main heap, such as the buffer of a lent connection, it would be the first to touch the new
+ * huge pages, and the main thread's data would later lie on that thread's NUMA node. */
+static void *
+resize_in_own_heap(void *p, size_t bytes)
+{
+#if HAVE_HUGE_PAGES && HAVE_MALLOPT
+    if (p && !heap_begin && prefers_huge_pages && (uintptr_t)p < (uintptr_t)sbrk(0)) {
+        size_t had = malloc_usable_size(p);
+        void *moved = malloc(bytes);
+        if (moved) {
+            memcpy(moved, p, had < bytes ? had : bytes);
+            free(p);
+        }
+        return moved;
+    }
+#endif
+    return realloc(p, bytes);
+}
+
 static void *
 retake(void *p, size_t bytes)
 {
     struct mem_arena *owner = p ? arena_owner(p) : current_arena;
     if (!owner)
-        return realloc(p, bytes ? bytes : 1);
+        return resize_in_own_heap(p, bytes ? bytes : 1);
     void *grown = arena_alloc(owner, 16, bytes);
     if (!grown || !p)
         return grown;

@@ -149,9 +149,9 @@ numa() {
     within "the partitions are made" skein cluster rebalance --connect 127.0.0.1:7005
     says 2 field 5 shards || fail "there is not one shard for each CPU"
     # Several busy connections, so that both shards serve clients.
-    for task in a b c d; do fill 5 "$task" 2000 >"/tmp/fill-$task" & done
+    for task in a b c d; do fill 5 "$task" 4000 >"/tmp/fill-$task" & done
     wait
-    says 8000 cli 5 dbsize || fail "keys are missing: $(tail -n 2 /tmp/fill-a)"
+    says 16000 cli 5 dbsize || fail "keys are missing: $(tail -n 2 /tmp/fill-a)"
     pid=$(systemctl show -P MainPID skein@5)
     task=$(grep -lP '^Cpus_allowed_list:\t1$' "/proc/$pid"/task/*/status | head -n 1)
     grep -qP '^Cpus_allowed_list:\t0$' "/proc/$pid/status" || fail "shard 0 is not pinned"
