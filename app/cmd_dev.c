@@ -12,7 +12,6 @@
 #include "app/serve_config.h"
 #include "app/flags.h"
 #include "app/nodes.h"
-#include "app/serve_config.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/partition.h"
