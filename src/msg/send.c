@@ -6,7 +6,8 @@
 #include "msg/pattern/pattern.h"
 #include "msg/trace.h"
 
-static inline int
+/* With two callers, the compiler would make this a call, which costs a tenth of a small send. */
+static inline __attribute__((always_inline)) int
 send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
     struct msg_peer *peer;
