@@ -2,18 +2,22 @@
 # The program. The executable itself is made in the root, so that it lands in build/skein.
 app_flag_sources = files('flags.c', 'serve_access.c', 'serve_admin.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
 app_flag_sources += files('serve_cluster_check.c')
-app_sources = app_flag_sources + files(
-  'cmd_check_history.c',
-  'cluster_init.c',
-  'cluster_invite.c',
-  'cluster_recover.c', 'cluster_replicas.c', 'cluster_show.c', 'cluster_transfer.c', 'cmd_client.c', 'cmd_cluster.c', 'cmd_dev.c', 'cmd_iotune.c', 'cmd_log.c', 'cmd_metrics.c', 'cmd_serve.c', 'cmd_sim.c', 'cmd_snapshot.c', 'snapshot_load.c', 'snapshot_rdb.c', 'cmd_status.c', 'cmd_version.c', 'dev_log.c', 'json.c',
-  'dev_node.c', 'dev_screen.c', 'dev_status.c', 'main.c', 'notify.c', 'nodes.c', 'output.c', 'tell.c', 'world.c')
-app_sources += files('cmd_key.c', 'nodes_access.c')
-app_sources += files('cluster_map.c', 'cluster_rebalance.c')
-app_sources += files('cmd_relay.c', 'snapshot_fit.c')
-app_sources += files('log_check.c')
-app_sources += files('serve_resources.c')
-app_sources += files('cmd_completion.c', 'cmd_config.c')
+app_sources = app_flag_sources + files('cmd_serve.c', 'notify.c', 'serve_resources.c')
+
+app_sources += files('json.c', 'main.c', 'output.c', 'world.c')
+app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
+  'client/nodes_access.c')
+app_sources += files('cluster/cmd_cluster.c', 'cluster/cmd_status.c', 'cluster/init.c',
+  'cluster/invite.c', 'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c',
+  'cluster/replicas.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c')
+app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
+app_sources += files('log/check.c', 'log/cmd_log.c')
+app_sources += files('relay/cmd_relay.c')
+app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_iotune.c',
+  'setup/cmd_key.c', 'setup/cmd_version.c')
+app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c')
+app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/fit.c', 'snapshot/load.c',
+  'snapshot/rdb.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
@@ -59,6 +63,6 @@ if build_tests
     dependencies: [kv, replica, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('app/serve_names', executable('app_serve_names_test', 'serve_names.c', 'serve_names_test.c',
     dependencies: [kv, replica, cmocka]), suite: 'unit', protocol: 'exitcode')
-  test('app/tell', executable('app_tell_test', 'tell.c', 'tell_test.c',
+  test('app/tell', executable('app_tell_test', 'cluster/tell.c', 'cluster/tell_test.c',
     include_directories: inc, dependencies: cmocka), suite: 'unit', protocol: 'exitcode')
 endif

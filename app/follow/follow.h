@@ -2,8 +2,8 @@
 #ifndef APP_FOLLOW_FOLLOW_H
 #define APP_FOLLOW_FOLLOW_H
 
-#include "app/nodes.h"
-#include "app/tell.h"
+#include "app/client/nodes.h"
+#include "app/cluster/tell.h"
 #include "resp/resp.h"
 #include "store/table.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "app/kit/chaos.h"
-#include "app/nodes.h"
+#include "app/client/nodes.h"
 #include "base/mem.h"
 #include "skein/key.h"
 

@@ -2,7 +2,7 @@
 #ifndef APP_MANAGE_H
 #define APP_MANAGE_H
 
-#include "app/nodes.h"
+#include "app/client/nodes.h"
 #include "skein/tls.h"
 
 /*

@@ -1,0 +1,328 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Connecting to nodes with TLS and a password. A process runs one command, so the settings that
+ * nodes_run has prepared are static. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "app/manage/manage.h"
+#include "app/client/nodes.h"
+#include "app/world.h"
+#include "net/addr.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+#include "skein/shard.h"
+#include "skein/tls.h"
+
+#define LOOKUP_NS UINT64_C(5000000000)
+#define PASSWORD_FILE_BYTES_MAX 65536
+
+static struct {
+    const char *command;
+    struct nodes *nodes; /* NULL outside nodes_run */
+    int (*main_fn)(void *arg);
+    struct skein_tls *tls;
+    char password[KV_PASSWORD_BYTES_MAX + 1];
+    bool denied;
+} run;
+
+static int
+fail(const char *what, const char *why)
+{
+    fprintf(stderr, "skein %s: %s: %s\n", run.command, what, why);
+    return -EACCES;
+}
+
+/* Only the first refusal is shown: the other nodes and later attempts would repeat it. */
+int
+nodes_deny(const struct skein_addr *addr, const char *why)
+{
+    char text[NET_ADDR_TEXT_BYTES];
+    if (run.nodes && !run.denied)
+        fail(addr ? net_addr_format(addr, text) : "refused", why);
+    run.denied = true;
+    return -EACCES;
+}
+
+int
+nodes_refuse_path(void)
+{
+    return nodes_deny(NULL, "this command needs the nodes' RESP ports in --connect");
+}
+
+bool
+nodes_denied(void)
+{
+    return run.denied;
+}
+
+int
+nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply)
+{
+    if (reply->type != KV_REPLY_ERROR)
+        return 0;
+    if (reply->text.count >= 6 && memcmp(reply->text.data, "NOAUTH", 6) == 0)
+        return nodes_deny(addr, "the node requires a password; give --password-file or --password");
+    if (reply->text.count >= 5 && memcmp(reply->text.data, "NOTLS", 5) == 0)
+        return nodes_deny(addr, "this port requires TLS; give --tls");
+    return 0;
+}
+
+/* Sends a command and reads its reply of one line, without reading beyond it. */
+static int
+exchange_line(struct skein_stream *stream, const char *request, char *line, size_t bytes_max,
+              uint64_t deadline_ns)
+{
+    /* A server that has refused our certificate makes the write fail; its reason can be read. */
+    int sent = skein_stream_write(stream, request, strlen(request), deadline_ns);
+    for (size_t have = 0; have + 1 < bytes_max; have++) {
+        int rc = skein_stream_read_all(stream, line + have, 1, deadline_ns);
+        if (rc < 0)
+            return rc;
+        if (line[have] == '\n') {
+            line[have] = '\0';
+            line[strcspn(line, "\r\033")] = '\0';
+            return sent;
+        }
+    }
+    return -SKEIN_EPROTO;
+}
+
+/* Without a password this sends PING, to learn whether the server has accepted our certificate. */
+static int
+greet(struct skein_stream *stream, const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    const char *user = run.nodes->access.user ? run.nodes->access.user : KV_USER_DEFAULT;
+    char request[KV_USER_NAME_BYTES_MAX + KV_PASSWORD_BYTES_MAX + 64] = "PING\r\n", line[256];
+    struct skein_tls_info info;
+    if (run.password[0])
+        snprintf(request, sizeof(request), "*3\r\n$4\r\nAUTH\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n",
+                 strlen(user), user, strlen(run.password), run.password);
+    int rc = exchange_line(stream, request, line, sizeof(line), deadline_ns);
+    if (rc == -SKEIN_EIDENTITY && skein_tls_info(stream, &info) == 0)
+        return nodes_deny(addr, info.error->text);
+    if (rc < 0 || line[0] == '+')
+        return rc;
+    if (strncmp(line, "-WRONGPASS", 10) == 0)
+        return nodes_deny(addr, line + 1);
+    struct kv_reply reply = {.type = KV_REPLY_ERROR};
+    reply.text = (struct bytes){.data = (uint8_t *)line + 1, .count = strlen(line + 1)};
+    rc = line[0] == '-' ? nodes_check_reply(addr, &reply) : -SKEIN_EPROTO;
+    return rc < 0 ? rc : -SKEIN_EBUSY; /* such as too many clients */
+}
+
+static const char *
+name_of(const struct skein_addr *addr)
+{
+    const struct nodes *nodes = run.nodes;
+    if (nodes->access.tls_name)
+        return nodes->access.tls_name;
+    for (uint32_t i = 0; i < nodes->count; i++)
+        if (nodes->list[i].port == addr->port && !memcmp(nodes->list[i].ip, addr->ip, 16))
+            return nodes->hosts[i];
+    return NULL;
+}
+
+int
+nodes_prepare(struct skein_stream **stream, const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    if (run.tls) {
+        struct skein_tls_error error;
+        struct skein_tls_peer peer = {.name = name_of(addr)};
+        int rc = skein_tls_connect(run.tls, stream, &peer, &error, deadline_ns);
+        if (rc < 0)
+            return error.failure == SKEIN_TLS_TRANSPORT || error.failure == SKEIN_TLS_TIMEOUT
+                       ? rc
+                       : nodes_deny(addr, error.text);
+    }
+    return run.tls || run.password[0] ? greet(*stream, addr, deadline_ns) : 0;
+}
+
+int
+nodes_open_stream(struct skein_stream **out_stream, const struct skein_addr *addr,
+                  uint64_t deadline_ns)
+{
+    if (run.nodes && run.nodes->path != NODES_RESP)
+        return nodes_refuse_path();
+    int handle = skein_socket_connect(addr, deadline_ns);
+    if (handle < 0)
+        return handle;
+    *out_stream = skein_stream_from_socket(handle);
+    int rc = nodes_prepare(out_stream, addr, deadline_ns);
+    if (rc < 0)
+        skein_stream_close(*out_stream);
+    return rc;
+}
+
+int
+nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *argv,
+           struct kv_reply *out_reply, uint64_t deadline_ns)
+{
+    struct skein_stream *stream;
+    if (run.nodes && run.nodes->path != NODES_RESP)
+        return manage_translate(addr, argc, argv, out_reply, deadline_ns);
+    int rc = nodes_open_stream(&stream, addr, deadline_ns);
+    if (rc < 0)
+        return rc;
+    struct kv_client *client = kv_client_open(stream);
+    rc = kv_client_call(client, out_reply, deadline_ns, argc, argv);
+    kv_client_close(client);
+    if (rc == 0 && (rc = nodes_check_reply(addr, out_reply)) < 0) {
+        kv_reply_deinit(out_reply);
+        *out_reply = (struct kv_reply){.type = KV_REPLY_NULL};
+    }
+    return rc;
+}
+
+static int
+read_password(const char *path)
+{
+    void *data;
+    struct kv_arg text, password;
+    char why[256];
+    int rc = skein_file_load(path, PASSWORD_FILE_BYTES_MAX, &data, &text.count);
+    if (rc < 0)
+        return fail(path, skein_error_text(rc));
+    text.data = data;
+    rc = kv_password_parse(text, &password, why);
+    if (rc == 0)
+        memcpy(run.password, password.data, password.count);
+    skein_free(data);
+    return rc < 0 ? fail(path, why) : 0;
+}
+
+static int
+open_tls(const struct nodes_access *access)
+{
+    struct skein_tls_error error;
+    struct skein_tls_options options = {
+        .certificate = {.chain_file = access->tls_certificate_file,
+                        .key_file = access->tls_key_file},
+        .ca_file = access->tls_ca_file,
+        .allow_tls12 = true, /* a proxy in front of the nodes may have nothing newer */
+    };
+    return skein_tls_open(&run.tls, &options, &error) < 0 ? fail("TLS", error.text) : 0;
+}
+
+/* IPv4 if there is one, as for the names of peers. */
+static const struct skein_addr *
+choose(const struct skein_dns_addresses *addresses)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    for (uint32_t i = 0; i < addresses->count; i++)
+        if (memcmp(addresses->list[i].ip, mapped, sizeof(mapped)) == 0)
+            return &addresses->list[i];
+    return &addresses->list[0];
+}
+
+/* A name that does not resolve is left out, like a node that is down, unless none is left. */
+static int
+resolve(struct nodes *nodes)
+{
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns *dns = NULL;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        struct skein_dns_addresses found = {0};
+        int rc = nodes->unresolved[i] && !dns ? skein_dns_open(&dns, &options) : 0;
+        if (rc == 0 && nodes->unresolved[i])
+            rc = skein_dns_lookup(dns, nodes->hosts[i], SKEIN_DNS_ANY, &found,
+                                  skein_deadline_in(LOOKUP_NS));
+        if (rc < 0) {
+            fprintf(stderr, "skein %s: cannot resolve %s: %s\n", run.command, nodes->hosts[i],
+                    skein_dns_error_text(rc));
+            continue;
+        }
+        if (nodes->unresolved[i])
+            memcpy(nodes->list[i].ip, choose(&found)->ip, sizeof(nodes->list[i].ip));
+        memmove(nodes->hosts[kept], nodes->hosts[i], sizeof(nodes->hosts[i]));
+        nodes->keys[kept] = nodes->keys[i];
+        nodes->list[kept++] = nodes->list[i];
+    }
+    if (dns)
+        skein_dns_close(dns);
+    nodes->count = kept;
+    return kept > 0 ? 0 : -SKEIN_ENOTFOUND;
+}
+
+void
+nodes_extend(struct nodes *nodes, const char *list)
+{
+    struct nodes more = {.count = 0};
+    char why[256];
+    if (nodes_parse(NULL, list, &more, why) < 0 || resolve(&more) < 0)
+        return;
+    for (uint32_t i = 0; i < more.count && nodes->count < NODES_MAX; i++) {
+        bool is_known = false;
+        for (uint32_t k = 0; k < nodes->count; k++)
+            is_known |= nodes->list[k].port == more.list[i].port &&
+                        memcmp(nodes->list[k].ip, more.list[i].ip, sizeof(more.list[i].ip)) == 0;
+        if (is_known)
+            continue;
+        memcpy(nodes->hosts[nodes->count], more.hosts[i], sizeof(more.hosts[i]));
+        nodes->list[nodes->count++] = more.list[i];
+    }
+}
+
+static int
+prepare_and_run(void *arg)
+{
+    const struct nodes_access *access = &run.nodes->access;
+    int rc = access->password_file ? read_password(access->password_file) : 0;
+    if (access->password)
+        snprintf(run.password, sizeof(run.password), "%s", access->password);
+    if (rc == 0 && access->tls)
+        rc = open_tls(access);
+    if (rc == 0)
+        rc = resolve(run.nodes);
+    if (rc == 0 && run.nodes->path != NODES_RESP)
+        rc = manage_open(run.command, run.nodes, run.password, run.tls);
+    int status = rc < 0 ? 1 : run.main_fn(arg);
+    manage_close();
+    skein_tls_close(run.tls);
+    return status;
+}
+
+/* Completes the flags from the URLs in --connect. Returns what contradicts itself, or NULL. */
+static const char *
+settle(struct nodes *nodes)
+{
+    struct nodes_access *a = &nodes->access;
+    if (nodes->url_user[0])
+        a->user = nodes->url_user;
+    if (nodes->url_password[0]) {
+        a->password = nodes->url_password;
+        a->password_file = NULL;
+    }
+    a->tls = a->tls || nodes->url_tls || a->tls_ca_file || a->tls_certificate_file || a->tls_name;
+    /* A token is sent in the place of a password. */
+    if (a->token && a->token_file)
+        return "give only one of --token and --token-file";
+    if (a->token || a->token_file) {
+        a->password = a->token;
+        a->password_file = a->token_file;
+    }
+    if (a->password && a->password_file)
+        return "give only one of --password and --password-file";
+    if (a->user && !a->password && !a->password_file)
+        return "--user needs --password-file or --password";
+    if (!a->tls_certificate_file != !a->tls_key_file)
+        return "give both --tls-cert and --tls-key, or neither";
+    return NULL;
+}
+
+int
+nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg)
+{
+    const char *why = settle(nodes);
+    if (why) {
+        fprintf(stderr, "skein %s: %s\n", command, why);
+        return FLAGS_EXIT_USAGE;
+    }
+    run.command = command;
+    run.nodes = nodes;
+    run.main_fn = main_fn;
+    int status = world_run(command, prepare_and_run, arg);
+    explicit_bzero(&run, sizeof(run));
+    return status;
+}

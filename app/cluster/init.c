@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein cluster init: found a cluster by a command that is run once. Every node can then have
+ * --join, with which no start on an empty directory founds another. */
+#include <stdio.h>
+
+#include "app/cluster/cluster.h"
+#include "replica/snapshot/backup.h"
+
+int
+cluster_init(const struct cluster *cluster)
+{
+    const struct cluster_options *options = &cluster->options;
+    const struct backup_restore target = {.data_dir = options->data_dir,
+                                          .cluster_name = options->cluster_name,
+                                          .node = options->node};
+    char why[512] = "";
+    if (backup_found_empty(&target, options->group_count, why) < 0) {
+        fprintf(stderr, "skein cluster: %s\n", why);
+        return 1;
+    }
+    if (options->json) {
+        printf("{\"node\": %u, \"groups\": %u, \"cluster_name\": ", options->node,
+               options->group_count);
+        cluster_print_string(options->cluster_name);
+        printf("}\n");
+        return 0;
+    }
+    printf("%s is node %u of the new cluster \"%s\"; start it, and every other node, with: skein "
+           "serve --join ...\n",
+           options->data_dir, options->node, options->cluster_name);
+    return 0;
+}

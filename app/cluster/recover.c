@@ -1,0 +1,244 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein cluster recover: on the directory of a node that is stopped, without any other node. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "app/cluster/cluster.h"
+#include "app/log/check.h"
+#include "cluster/partition/owner.h"
+#include "kv/machine/machine.h"
+#include "replica/replica.h"
+#include "replica/recovery/quorum_rescue.h"
+#include "skein/error.h"
+#include "skein/file.h"
+
+static void
+format_id(const uint8_t id[16], char out[33])
+{
+    for (int i = 0; i < 16; i++)
+        snprintf(out + 2 * i, 3, "%02x", id[i]);
+}
+
+static void
+print_voters(const struct raft_config *config, const char *between)
+{
+    const char *before = "";
+    for (uint32_t i = 0; i < config->count; i++) {
+        if (!(config->roles[i] & (RAFT_VOTER | RAFT_OUTGOING)))
+            continue;
+        printf("%s%u", before, replica_raft_node(config->ids[i]));
+        before = between;
+    }
+}
+
+static void
+print_holding(const struct rescue_report *report)
+{
+    char cluster[33];
+    format_id(report->cluster, cluster);
+    printf("node %u of cluster \"%s\" (%s); its voters: nodes ", report->node, report->cluster_name,
+           cluster);
+    print_voters(&report->config, ", ");
+    printf("\n\n%-6s %8s %12s %10s %16s %12s\n", "GROUP", "TERM", "LAST INDEX", "LAST TERM",
+           "KNOWN COMMITTED", "CHECKPOINT");
+    for (uint32_t i = 0; i < report->group_count; i++) {
+        const struct rescue_group *group = &report->groups[i];
+        printf("%-6u %8" PRIu64 " %12" PRIu64 " %10" PRIu64 " %16" PRIu64 " %12" PRIu64 "\n", i,
+               group->term, group->last_index, group->last_term, group->commit_index,
+               group->checkpoint_index);
+        if (group->promised_index)
+            printf("       ITS LOG WAS DAMAGED: it had acknowledged entries up to %" PRIu64 "\n",
+                   group->promised_index);
+    }
+    if (report->damage[0])
+        printf("\nTHE LOG IS DAMAGED: %s\n", report->damage);
+}
+
+static void
+print_warning(const struct cluster *cluster)
+{
+    printf("\nNothing was changed. A recovery makes this node the only voter of a new cluster that "
+           "begins with\nwhat is listed above. WRITES THAT WERE ACKNOWLEDGED MAY BE LOST: those "
+           "that only nodes hold which are\nlost, and one disk cannot tell which they are. So:\n"
+           "  - Recover only when a majority of the voters is lost for ever. If it can come back, "
+           "wait for it.\n"
+           "  - Look at every node that is left, and recover the one with the highest LAST TERM, "
+           "among those with\n    the highest LAST INDEX. Empty the others' directories.\n"
+           "  - Never start a lost node with its old directory again.\n"
+           "To do it: skein cluster recover --data %s --accept-loss\n",
+           cluster->options.data_dir);
+}
+
+static void
+print_done(const struct cluster *cluster, const struct rescue_report *report)
+{
+    char cluster_id[33];
+    format_id(report->new_cluster, cluster_id);
+    printf("\n%s: node %u is the only voter of cluster %s now; acknowledged writes that it did not "
+           "hold are lost.\n"
+           "Start it as before, and add the others, with emptied directories and --join: skein "
+           "cluster add\n"
+           "The former state is in %s/%s; remove it when nothing of it is missed.\n",
+           report->finished ? "finished what an earlier recovery had begun" : "recovered",
+           report->node, cluster_id, cluster->options.data_dir, report->former_dir);
+}
+
+/* The general advice to empty the other directories would destroy the partitions' replicas. */
+static void
+print_partitions(const struct rescue_report *report)
+{
+    printf(
+        "\nTHE CLUSTER IS PARTITIONED. This recovers only the partition map, as of epoch %u.\n"
+        "  - When you empty another member's directory, KEEP ITS FOLDER \"partitions\", which has "
+        "the keys.\n"
+        "  - Data nodes need no change. If a node that is left shows a higher partition_epoch in "
+        "INFO,\n    this map may be outdated. If that node then exits, restore a backup.\n"
+        "  - Once the others are added again, see skein cluster partitions. For each partition "
+        "that still\n    has no leader: skein cluster recover-partition\n",
+        report->map_epoch);
+}
+
+static void
+print_replica(const char *name, const struct wal_inspect *log, bool is_intact, bool json)
+{
+    const struct wal_group_recovery *group = log->log.group_count ? log->log.groups : NULL;
+    uint64_t index = group ? group->start_index : 0, term = group ? group->start_term : 0;
+    if (group && group->entry_count > 0) {
+        index = group->entries[group->entry_count - 1].index;
+        term = group->entries[group->entry_count - 1].term;
+    }
+    printf(json ? "{\"partition\": %lu, \"last_index\": %" PRIu64 ", \"last_term\": %" PRIu64
+                  ", \"state\": \"%s\"}"
+                : "%-9lu %12" PRIu64 " %10" PRIu64 "  %s\n",
+           strtoul(name, NULL, 10), index, term, is_intact ? "intact" : "damaged");
+}
+
+/* A recovery leaves these alone, but they tell what else this disk is needed for. */
+static void
+print_replicas(const char *data_dir, bool json)
+{
+    struct skein_names names;
+    if (partition_list_replicas(data_dir, &names) == 0 && names.count > 0 && !json)
+        printf("\n%-9s %12s %10s  %s\n", "PARTITION", "LAST INDEX", "LAST TERM", "REPLICA HERE");
+    for (size_t i = 0; i < names.count; i++) {
+        struct wal_inspect log;
+        char dir[4200], why[512];
+        snprintf(dir, sizeof dir, "%.4000s/" PARTITION_FOLDER "/%.64s", data_dir, names.names[i]);
+        bool is_intact = log_check_replica(dir, &log, why) == 0 && log.verdict <= WAL_INSPECT_TORN;
+        printf("%s", json && i > 0 ? ", " : "");
+        print_replica(names.names[i], &log, is_intact, json);
+        wal_inspect_deinit(&log);
+    }
+    skein_names_deinit(&names);
+}
+
+static void
+print_json(const char *data_dir, const struct rescue_report *report, bool recovered)
+{
+    char id[33];
+    printf("{\"recovered\": %s, \"finished_earlier\": %s, \"node\": %u, \"cluster_name\": ",
+           recovered ? "true" : "false", report->finished ? "true" : "false", report->node);
+    cluster_print_string(report->cluster_name);
+    if (recovered) {
+        format_id(report->new_cluster, id);
+        printf(", \"new_cluster\": \"%s\", \"former_dir\": ", id);
+        cluster_print_string(report->former_dir);
+    }
+    if (!report->finished) {
+        format_id(report->cluster, id);
+        printf(", \"cluster\": \"%s\", \"voters\": [", id);
+        print_voters(&report->config, ", ");
+        printf("], \"partition_epoch\": %u, \"damage\": ", report->map_epoch);
+        cluster_print_string(report->damage);
+        printf(", \"groups\": [");
+        for (uint32_t i = 0; i < report->group_count; i++) {
+            const struct rescue_group *group = &report->groups[i];
+            printf("%s\n  {\"group\": %u, \"term\": %" PRIu64 ", \"vote\": %" PRIu64
+                   ", \"last_index\": %" PRIu64 ", \"last_term\": %" PRIu64
+                   ", \"known_committed\": %" PRIu64 ", \"checkpoint\": %" PRIu64
+                   ", \"promised\": %" PRIu64 "}",
+                   i ? "," : "", i, group->term, group->vote_node, group->last_index,
+                   group->last_term, group->commit_index, group->checkpoint_index,
+                   group->promised_index);
+        }
+        printf("\n]");
+    }
+    printf(", \"replicas\": [");
+    print_replicas(data_dir, true);
+    printf("]}\n");
+}
+
+static bool
+has_table(const char *data_dir)
+{
+    char path[4200];
+    struct skein_stat stat;
+    snprintf(path, sizeof(path), "%.4000s/" KV_TABLE_DIR, data_dir);
+    return skein_file_stat(path, &stat) == 0;
+}
+
+/* This command recovers a root. The replica of a partition must follow the map instead. */
+static bool
+refuses_directory(const char *data_dir)
+{
+    struct partition_owner owner;
+    struct identity identity;
+    char why[512], parent[4200];
+    snprintf(parent, sizeof parent, "%.4000s/../..", data_dir);
+    const char *what = NULL;
+    if (identity_read(data_dir, &identity, why) == 0) {
+        (void)!partition_owner_read(parent, &owner, why);
+        if (owner.node == identity.node && strncmp(identity.name, "partition-", 10) == 0)
+            what = "the replica of one partition";
+    } else if (partition_owner_read(data_dir, &owner, why) == 0 &&
+               owner.kind == PARTITION_OWNER_DATA_NODE) {
+        what = "the directory of a data node";
+    }
+    if (what)
+        fprintf(stderr,
+                "skein cluster: %s is %s; give a member's data directory, or use skein cluster "
+                "recover-partition\n",
+                data_dir, what);
+    return what != NULL;
+}
+
+int
+cluster_recover(const struct cluster *cluster)
+{
+    char why[512] = "";
+    const char *data_dir = cluster->options.data_dir;
+    if (refuses_directory(data_dir)) {
+        if (!cluster->options.json)
+            print_replicas(data_dir, false);
+        return 1;
+    }
+    bool on_disk = has_table(data_dir);
+    struct kv_machine_config machine = {
+        .store = on_disk ? KV_STORE_LMDB : KV_STORE_MEMORY, .data_dir = data_dir, .out_why = why};
+    const struct rescue_options options = {.data_dir = data_dir,
+                                           .machine_ops =
+                                               on_disk ? &kv_machine_disk_ops : &kv_machine_ops,
+                                           .machine_config = &machine,
+                                           .confirmed = cluster->options.accept_loss};
+    struct rescue_report report;
+    int rc = rescue_run(&options, &report, why);
+    if (rc < 0)
+        fprintf(stderr, "skein cluster: %s\n", why);
+    else if (cluster->options.json)
+        print_json(data_dir, &report, options.confirmed);
+    if (rc == 0 && !cluster->options.json) {
+        if (!report.finished)
+            print_holding(&report);
+        print_replicas(data_dir, false);
+        if (options.confirmed)
+            print_done(cluster, &report);
+        else
+            print_warning(cluster);
+        if (report.map_epoch)
+            print_partitions(&report);
+    }
+    rescue_report_deinit(&report);
+    return rc < 0 ? 1 : 0;
+}

@@ -1,0 +1,580 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "app/commands.h"
+#include "app/flags.h"
+#include "app/manage/manage.h"
+#include "app/output.h"
+#include "app/snapshot/rdb.h"
+#include "app/world.h"
+#include "base/mem.h"
+#include "disk/explain.h"
+#include "kv/backup/format.h"
+#include "net/addr.h"
+#include "replica/membership/witness.h"
+#include "replica/snapshot/backup.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+#include "skein/file.h"
+#include "skein/process.h"
+#include "skein/shard.h"
+#include "kv/machine/machine.h"
+#include "kv/route.h"
+#include "skein/socket.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+#define SECOND_NS UINT64_C(1000000000)
+/* Between two lines of a log. */
+#define PROGRESS_NS (10 * SECOND_NS)
+/* A cluster that has a majority has a leader again by then. */
+#define ELECTION_NS (10 * SECOND_NS)
+
+struct snapshot_options {
+    struct skein_signals *signals; /* save: NULL for the others */
+    struct nodes nodes;
+    uint64_t timeout_ns;
+    const char *data_dir, *cluster_name;
+    uint32_t node, group_count;
+    bool json, reset_clock, without_keys, replace;
+    const char *path;
+    int (*action)(const struct snapshot_options *options);
+};
+
+static const struct flags_row rows[] = {
+    {"connect", "LIST", NODES_DEFAULT,
+     "save, load: client addresses of the nodes, separated by commas.", nodes_parse,
+     FLAGS_FIELD(struct snapshot_options, nodes)},
+    {"timeout-ms", "MS", "60000", "save, load: give up after this long without progress.",
+     flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
+    {"data", "DIR", NULL,
+     "restore: the new node's data directory, which must hold no node's state.", flags_parse_text,
+     FLAGS_FIELD(struct snapshot_options, data_dir)},
+    {"node", "N", "1", "restore: the new node's number.", flags_parse_number,
+     FLAGS_FIELD(struct snapshot_options, node), 1, 65535},
+    {"cluster", "NAME", "skein", "restore: the new cluster's name, as in skein serve --cluster.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
+    {"groups", "N", "1",
+     "restore: the number of Raft groups for an RDB file. A backup keeps its own.",
+     flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
+    {"reset-clock", NULL, NULL,
+     "restore: if a wrong clock has left the backup's log time in the future, set it back to now.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reset_clock)},
+    {"without-keys", NULL, NULL,
+     "restore: take only roles, tokens and functions from the backup of a partitioned cluster.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, without_keys)},
+    {"replace", NULL, NULL,
+     "load: accept a cluster that has keys, and overwrite those in the file.", flags_parse_switch,
+     FLAGS_FIELD(struct snapshot_options, replace)},
+    {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
+     FLAGS_FIELD(struct snapshot_options, json)},
+    NODES_API_ROWS(struct snapshot_options),
+    NODES_ACCESS_ROWS(struct snapshot_options),
+};
+
+static const struct flags_command snapshot_command = {
+    .name = "snapshot",
+    .usage = "save|verify|restore|load FILE [OPTION...]",
+    .summary = "save, verify, restore or load a backup",
+    .details = "save writes the cluster's state to FILE atomically. verify reads and checks all\n"
+               "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
+               "that node with skein serve, then start the other nodes on empty directories;\n"
+               "they join by themselves. load writes a backup's keys and functions to a running\n"
+               "cluster of any kind. verify, restore and load also take an RDB file of Redis or\n"
+               "Valkey.\n"
+               "\n"
+               "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
+    .rows = rows,
+    .row_count = BASE_COUNT_OF(rows),
+    .argument_min = 2,
+    .argument_max = 2,
+};
+
+/* ---- how far it is, on standard error ---- */
+
+/* On a terminal one line that changes; elsewhere (a log) a line of its own now and then. */
+struct progress {
+    bool on_terminal, shown;
+    uint64_t next_ns;
+};
+
+static void
+show_progress(void *owner, const char *what, uint64_t done_bytes, uint64_t all_bytes)
+{
+    struct progress *progress = owner;
+    uint64_t now_ns = skein_now_ns();
+    if (now_ns < progress->next_ns)
+        return;
+    progress->next_ns = now_ns + (progress->on_terminal ? SECOND_NS / 10 : PROGRESS_NS);
+    progress->shown = true;
+    char all[32] = "";
+    if (all_bytes) /* 0: not known */
+        snprintf(all, sizeof all, " of %" PRIu64, all_bytes >> 20);
+    fprintf(stderr, progress->on_terminal ? "\r%s %" PRIu64 "%s MiB" : "%s %" PRIu64 "%s MiB\n",
+            what, done_bytes >> 20, all);
+}
+
+static struct progress
+progress_begin(void)
+{
+    bool on_terminal = isatty(STDERR_FILENO);
+    uint64_t quiet_ns = on_terminal ? SECOND_NS / 2 : PROGRESS_NS;
+    return (struct progress){.on_terminal = on_terminal, .next_ns = skein_deadline_in(quiet_ns)};
+}
+
+static void
+progress_end(const struct progress *progress)
+{
+    if (progress->shown && progress->on_terminal)
+        fprintf(stderr, "\n");
+}
+
+/* ---- save ---- */
+
+/* Any node with data can send a backup, because it catches up first. The leader has to wait for
+ * nobody, so it is preferred, and a witness can only name it. */
+enum source_rank { SOURCE_NONE, SOURCE_NAMED, SOURCE_FOLLOWER, SOURCE_BEST };
+
+static enum source_rank
+rank_source(struct bytes info, struct skein_addr *addr)
+{
+    char text[NET_ADDR_TEXT_BYTES], why[128];
+    /* In a partitioned cluster any node collects the partitions. */
+    if (strcmp(nodes_text(info, "role", text, sizeof text), "leader") == 0 ||
+        nodes_number(info, "partition_epoch") > 0)
+        return SOURCE_BEST;
+    if (nodes_number(info, "leader") == 0)
+        return SOURCE_NONE;
+    if (!witness_is(strtoull(nodes_text(info, "raft_id", text, sizeof text), NULL, 16)))
+        return SOURCE_FOLLOWER;
+    return net_addr_parse(nodes_text(info, "leader_addr", text, sizeof text), addr, why) == 0
+               ? SOURCE_NAMED
+               : SOURCE_NONE;
+}
+
+/* One round: 0, -SKEIN_ENOLEADER when one answers and none has a leader, else why none answers. */
+static int
+choose_source(const struct nodes *nodes, struct skein_addr *out_addr)
+{
+    enum source_rank best = SOURCE_NONE;
+    int rc = 0;
+    bool reached = false;
+    for (uint32_t i = 0; i < nodes->count && best != SOURCE_BEST; i++) {
+        struct bytes text = {0};
+        struct skein_addr addr = nodes->list[i];
+        int asked = nodes_info(&addr, &text, skein_deadline_in(2 * SECOND_NS));
+        if (asked < 0) {
+            rc = asked;
+            continue;
+        }
+        reached = true;
+        enum source_rank rank = rank_source(text, &addr);
+        bytes_unref(&text);
+        if (rank > best) {
+            best = rank;
+            *out_addr = addr;
+        }
+    }
+    return best != SOURCE_NONE ? 0 : reached ? -SKEIN_ENOLEADER : rc;
+}
+
+static int
+find_source(const struct snapshot_options *options, struct skein_addr *out_addr, char why[512])
+{
+    bool brief = options->timeout_ns < ELECTION_NS;
+    uint64_t until_ns = skein_deadline_in(brief ? options->timeout_ns : ELECTION_NS);
+    int rc;
+    do
+        rc = choose_source(&options->nodes, out_addr);
+    while (rc == -SKEIN_ENOLEADER && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(SECOND_NS / 10)) == 0);
+    if (rc == -SKEIN_ENOLEADER)
+        snprintf(why, 512,
+                 "no node that was asked leads or knows a leader; name others with --connect");
+    else if (rc < 0)
+        snprintf(why, 512, "no node answers at --connect (%s); start one, or name others",
+                 skein_error_text(rc));
+    return rc;
+}
+
+#define LINE_BYTES 400
+
+struct download {
+    const struct snapshot_options *options;
+    struct skein_stream *stream;
+    struct progress progress;
+    int file;
+    uint64_t bytes; /* received so far */
+    uint8_t *piece;
+    char line[LINE_BYTES];
+};
+
+static int
+read_line(struct download *download)
+{
+    uint64_t deadline_ns = skein_deadline_in(download->options->timeout_ns);
+    char *line = download->line;
+    size_t have = 0;
+    while (have < LINE_BYTES - 1) {
+        ssize_t n = skein_stream_read(download->stream, line + have, 1, deadline_ns);
+        if (n <= 0)
+            return n < 0 ? (int)n : -SKEIN_EEOF;
+        if (line[have++] == '\n')
+            break;
+    }
+    line[have] = '\0';
+    line[strcspn(line, "\r\n")] = '\0';
+    return 0;
+}
+
+/* The current line is "$123", or what the node says instead. @is_all: no other string follows. */
+static int
+receive_string(struct download *download, bool is_all, char why[512])
+{
+    if (download->line[0] != '$') {
+        snprintf(why, 512, "the node answers: %s", download->line);
+        return -SKEIN_EPROTO;
+    }
+    uint64_t left = strtoull(download->line + 1, NULL, 10), all_bytes = is_all ? left : 0;
+    while (left > 0) {
+        ssize_t n = skein_stream_read(download->stream, download->piece,
+                                      left < PIECE_BYTES ? (size_t)left : PIECE_BYTES,
+                                      skein_deadline_in(download->options->timeout_ns));
+        if (n <= 0)
+            return n < 0 ? (int)n : -SKEIN_EEOF;
+        int rc = skein_file_pwrite(download->file, download->piece, (size_t)n, download->bytes, 0);
+        if (rc < 0)
+            return disk_explain(rc, "cannot write", download->options->path, why);
+        download->bytes += (uint64_t)n;
+        left -= (uint64_t)n;
+        show_progress(&download->progress, "received", download->bytes, all_bytes);
+    }
+    return 0;
+}
+
+/* A partitioned cluster announces its backup, sends it in many strings, and ends with OK. */
+static int
+receive(struct download *download, char why[512])
+{
+    static const char announcement[] = "+" KV_BACKUP_ANNOUNCEMENT;
+    if (strncmp(download->line, announcement, strlen(announcement)) != 0)
+        return receive_string(download, true, why);
+    int rc;
+    while ((rc = read_line(download)) == 0 && strcmp(download->line, "+OK") != 0)
+        if ((rc = receive_string(download, false, why)) < 0 || (rc = read_line(download)) < 0)
+            break;
+    return rc;
+}
+
+static int
+fetch(const struct snapshot_options *options, const struct skein_addr *addr, const char *part,
+      char why[512])
+{
+    static const char command[] = "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
+    uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
+    struct download download = {.options = options, .file = -1, .progress = progress_begin()};
+    int rc = nodes_open_stream(&download.stream, addr, deadline_ns);
+    if (rc < 0)
+        return rc;
+    download.piece = mem_alloc(PIECE_BYTES);
+    rc = skein_stream_write(download.stream, command, sizeof command - 1, deadline_ns);
+    if (rc == 0)
+        rc = read_line(&download);
+    if (rc == 0)
+        download.file =
+            skein_file_open(part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (rc == 0 && download.file < 0)
+        rc = disk_explain(download.file, "cannot create", part, why);
+    if (rc == 0)
+        rc = receive(&download, why);
+    if (rc == 0)
+        rc = skein_file_sync(download.file, 0);
+    progress_end(&download.progress);
+    if (download.file >= 0)
+        skein_close(download.file);
+    skein_stream_close(download.stream);
+    mem_free(download.piece);
+    return rc;
+}
+
+static void
+print_info(const struct snapshot_options *options, const struct checkpoint_info *info,
+           uint32_t group_count)
+{
+    struct skein_stat stat = {0};
+    char cluster[33];
+    for (int i = 0; i < 16; i++)
+        snprintf(cluster + 2 * i, 3, "%02x", info->cluster[i]);
+    (void)!skein_file_stat(options->path, &stat);
+    printf(options->json ? "{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"time_ms\":%" PRIu64
+                           ",\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"groups\":%" PRIu32 "}\n"
+                         : "index %" PRIu64 ", term %" PRIu64 ", log time %" PRIu64 " ms, %" PRIu64
+                           " bytes, cluster %s, groups %" PRIu32 "\n",
+           info->snapshot.index, info->snapshot.term, info->time_ms, stat.size_bytes, cluster,
+           group_count);
+}
+
+static const char remedy_of_backup[] =
+    "this backup cannot be restored: use another one, or make one (skein snapshot save)";
+
+/* @remedy: what to do about a damaged file. */
+static int
+failed(int rc, const char *why, const char *remedy)
+{
+    bool damaged = rc == -SKEIN_ECORRUPT;
+    fprintf(stderr, "skein snapshot: %s%s%s\n", why[0] ? why : skein_error_text(rc),
+            damaged ? "; " : "", damaged ? remedy : "");
+    return damaged ? 2 : 1;
+}
+
+static int
+check_file(const char *path, struct checkpoint_info *out_info, uint32_t *out_group_count,
+           char why[512])
+{
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    int rc = backup_verify(path, &report, out_info, out_group_count, why);
+    progress_end(&progress);
+    return rc < 0 ? rc : backup_check_unpartitioned(path, why);
+}
+
+static int
+check_rdb(const char *path, struct kv_import *import, char why[512])
+{
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    int rc = snapshot_check_rdb(path, 1, &report, import, why);
+    progress_end(&progress);
+    kv_import_close(import); /* the counts remain */
+    return rc;
+}
+
+static int
+save_whole(const struct snapshot_options *options)
+{
+    struct checkpoint_info info = {0};
+    uint32_t group_count = 0;
+    struct kv_import import = {0};
+    struct skein_addr addr = {0};
+    char part[4096], why[512] = "";
+    /* With one name, a second save could rewrite the file that the first has just verified. */
+    if (snprintf(part, sizeof part, "%s.%08x.part", options->path, (unsigned)skein_random()) >=
+        (int)sizeof part)
+        return failed(-ENAMETOOLONG, why, "");
+    if (!output_may_replace("snapshot", options->path))
+        return 1;
+    bool by_api = options->nodes.path != NODES_RESP;
+    int rc = by_api ? 0 : find_source(options, &addr, why);
+    if (rc < 0)
+        return failed(rc, why, "");
+    rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
+                : fetch(options, &addr, part, why);
+    if (rc == -SKEIN_ECANCELED) {
+        snprintf(why, sizeof why, "interrupted: nothing was saved");
+    } else if (rc < 0 && !why[0]) {
+        char from[NET_ADDR_TEXT_BYTES];
+        snprintf(why, sizeof why,
+                 "the node at %s stopped sending (%s); nothing was saved: save again",
+                 net_addr_format(&addr, from), skein_error_text(rc));
+    }
+    bool is_rdb = rc == 0 && snapshot_is_rdb(part);
+    if (rc == 0)
+        rc = is_rdb ? check_rdb(part, &import, why) : check_file(part, &info, &group_count, why);
+    if (rc == 0) {
+        rc = skein_file_rename_durable(part, options->path);
+        if (rc < 0)
+            disk_explain(rc, "cannot rename to", options->path, why);
+    }
+    if (rc < 0) {
+        skein_shield(true);
+        (void)!skein_file_unlink(part, 0);
+        skein_shield(false);
+        return failed(rc, why, "nothing was saved; save again");
+    }
+    if (is_rdb)
+        snapshot_print_rdb(&import, options->json);
+    else
+        print_info(options, &info, group_count);
+    return 0;
+}
+
+/* A save that a signal may end, without leaving a part of the file. */
+struct saving {
+    const struct snapshot_options *options;
+    struct skein_scope work;
+    int status, signal;
+};
+
+static void
+save_fiber(void *arg)
+{
+    struct saving *saving = arg;
+    saving->status = save_whole(saving->options);
+}
+
+static void
+watch_signals(void *arg)
+{
+    struct saving *saving = arg;
+    struct skein_signal signal;
+    if (skein_signals_next(saving->options->signals, &signal, SKEIN_NEVER) < 0)
+        return;
+    saving->signal = signal.number;
+    skein_scope_cancel(&saving->work);
+}
+
+static int
+save(const struct snapshot_options *options)
+{
+    struct saving saving = {.options = options};
+    struct skein_scope watch;
+    skein_scope_init(&saving.work);
+    skein_scope_init(&watch);
+    int rc = skein_spawn(&watch, "signals", watch_signals, &saving, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn(&saving.work, "save", save_fiber, &saving, SKEIN_STACK_LARGE);
+    skein_scope_join(&saving.work);
+    skein_scope_cancel(&watch);
+    skein_scope_join(&watch);
+    if (rc < 0)
+        return failed(rc, "", "");
+    return saving.status && saving.signal ? 128 + saving.signal : saving.status;
+}
+
+static int
+verify(const struct snapshot_options *options)
+{
+    struct checkpoint_info info;
+    uint32_t group_count = 0;
+    char why[512] = "";
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    struct backup_restore target = {.path = options->path, .progress = &report};
+    if (snapshot_is_rdb(options->path))
+        return snapshot_import_rdb(&target, 1, false, options->json);
+    int rc = check_file(options->path, &info, &group_count, why);
+    if (rc < 0)
+        return failed(rc, why, remedy_of_backup);
+    print_info(options, &info, group_count);
+    return 0;
+}
+
+/* @what needs an RDB file, and the file is none. */
+static int
+refuse_checkpoint(const struct snapshot_options *options, const char *what)
+{
+    struct checkpoint_set set;
+    char why[512] = "";
+    int rc = checkpoint_set_open(options->path, &set, why);
+    if (rc == 0)
+        snprintf(
+            why, sizeof why,
+            "%s needs the backup of a partitioned cluster or an RDB file, and %.300s is neither; "
+            "use a plain restore",
+            what, options->path);
+    return failed(rc, why, remedy_of_backup);
+}
+
+static int
+restore(const struct snapshot_options *options)
+{
+    struct checkpoint_info info = {0};
+    uint32_t group_count = 0;
+    char why[512] = "";
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    char groups[32] = "";
+    struct backup_restore target = {options->path,
+                                    options->data_dir,
+                                    options->cluster_name,
+                                    options->node,
+                                    &report,
+                                    options->reset_clock ? kv_machine_set_snapshot_time : NULL};
+    if (snapshot_is_rdb(options->path))
+        return snapshot_import_rdb(&target, options->group_count, options->without_keys,
+                                   options->json);
+    if (options->without_keys)
+        return refuse_checkpoint(options, "--without-keys");
+    int rc = backup_check_unpartitioned(options->path, why);
+    if (rc == 0)
+        rc = backup_restore(&target, &info, &group_count, why);
+    progress_end(&progress);
+    if (rc < 0)
+        return failed(rc, why, remedy_of_backup);
+    if (group_count > 1)
+        snprintf(groups, sizeof groups, " --groups %" PRIu32, group_count);
+    if (options->json)
+        print_info(options, &info, group_count);
+    else
+        printf("restored index %" PRIu64
+               " to %s; start it with: skein serve --node %u --cluster %s "
+               "--data %s%s --peers ...\n" SNAPSHOT_DISCOVER_HINT,
+               info.snapshot.index, options->data_dir, options->node, options->cluster_name,
+               options->data_dir, groups);
+    return 0;
+}
+
+static int
+load(const struct snapshot_options *options)
+{
+    struct kv_import import = {0};
+    struct progress progress = progress_begin();
+    struct backup_progress report = {show_progress, &progress};
+    const struct snapshot_load job = {options->path, &options->nodes, options->timeout_ns,
+                                      options->replace, &report};
+    char why[512] = "";
+    int rc = snapshot_load(&job, &import, why);
+    progress_end(&progress);
+    if (rc == 0)
+        snapshot_print_rdb(&import, options->json);
+    kv_import_close(&import);
+    return rc < 0 ? failed(rc, why, "nothing was loaded") : 0;
+}
+
+static int
+snapshot_main(void *arg)
+{
+    const struct snapshot_options *options = arg;
+    return options->action(options);
+}
+
+int
+cmd_snapshot(int argc, char **argv)
+{
+    static const struct {
+        const char *name;
+        int (*action)(const struct snapshot_options *options);
+    } actions[] = {{"save", save}, {"verify", verify}, {"restore", restore}, {"load", load}};
+    struct snapshot_options options = {0};
+    char **arguments;
+    int count;
+    enum flags_outcome outcome =
+        flags_parse(&snapshot_command, argc - 1, argv + 1, &options, &arguments, &count);
+    if (outcome != FLAGS_RUN)
+        return flags_exit(outcome);
+    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++)
+        if (strcmp(arguments[0], actions[i].name) == 0)
+            options.action = actions[i].action;
+    options.path = arguments[1];
+    if (!options.action || (options.action == restore && !options.data_dir)) {
+        fprintf(stderr, "skein snapshot: %s\n",
+                options.action ? "restore needs --data DIR" : "save, verify, restore or load FILE");
+        return FLAGS_EXIT_USAGE;
+    }
+    static const int signals[] = {SIGTERM, SIGINT};
+    if (options.action == save) {
+        int rc = skein_signals_open(&options.signals, signals, BASE_COUNT_OF(signals));
+        if (rc < 0)
+            return failed(rc, "", "");
+    }
+    int status = options.action == save || options.action == load
+                     ? nodes_run("snapshot", &options.nodes, snapshot_main, &options)
+                     : world_run("snapshot", snapshot_main, &options);
+    skein_signals_close(options.signals);
+    return status;
+}

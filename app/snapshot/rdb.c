@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "app/snapshot/rdb.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "kv/machine/machine.h"
+#include "kv/rdb/rdb.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+
+#define HEAD_BYTES 64
+/* A long check lets a signal be noticed this often. */
+#define YIELD_BYTES ((size_t)4 << 20)
+
+static size_t
+read_head(const char *path, char head[HEAD_BYTES])
+{
+    int file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (file < 0)
+        return 0;
+    ssize_t count = pread(file, head, HEAD_BYTES, 0);
+    close(file);
+    return count > 0 ? (size_t)count : 0;
+}
+
+bool
+snapshot_is_rdb(const char *path)
+{
+    char head[HEAD_BYTES];
+    return rdb_is_file(head, read_head(path, head));
+}
+
+static bool
+is_backup(const char *path)
+{
+    char head[HEAD_BYTES];
+    return kv_import_is_backup(head, read_head(path, head));
+}
+
+int
+snapshot_read_rdb(const char *path, uint32_t group_count, struct kv_import_visitor *visitor,
+                  struct kv_import *import, char out_why[512])
+{
+    struct stat status = {0};
+    char why[256];
+    int file = open(path, O_RDONLY | O_CLOEXEC);
+    void *data = file >= 0 && fstat(file, &status) == 0
+                     ? mmap(NULL, (size_t)status.st_size, PROT_READ, MAP_PRIVATE, file, 0)
+                     : MAP_FAILED;
+    int rc = data == MAP_FAILED ? -errno : 0;
+    if (file >= 0)
+        close(file);
+    if (data == MAP_FAILED) {
+        snprintf(out_why, 512, "%.300s: %s", path, skein_error_text(rc));
+        return rc;
+    }
+    (void)madvise(data, (size_t)status.st_size, MADV_SEQUENTIAL);
+    rc = kv_import_scan(import, data, (size_t)status.st_size, group_count,
+                        skein_wall_ns() / 1000000, visitor, why);
+    munmap(data, (size_t)status.st_size);
+    if (rc < 0)
+        snprintf(out_why, 512, "%.250s: %s", path, why);
+    return rc;
+}
+
+struct checking {
+    struct kv_import_visitor visitor;
+    const struct backup_progress *progress;
+    uint64_t file_bytes, yield_offset;
+};
+
+static bool
+note_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key, size_t offset)
+{
+    struct checking *checking = BASE_CONTAINER_OF(visitor, struct checking, visitor);
+    if (offset < checking->yield_offset)
+        return true;
+    checking->yield_offset = offset + YIELD_BYTES;
+    checking->progress->report(checking->progress->owner, "verified", offset, checking->file_bytes);
+    skein_yield();
+    return !skein_cancelled();
+}
+
+int
+snapshot_check_rdb(const char *path, uint32_t group_count, const struct backup_progress *progress,
+                   struct kv_import *import, char out_why[512])
+{
+    struct stat status = {0};
+    (void)stat(path, &status);
+    struct checking checking = {{note_key}, progress, (uint64_t)status.st_size};
+    return snapshot_read_rdb(path, group_count, &checking.visitor, import, out_why);
+}
+
+void
+snapshot_print_rdb(const struct kv_import *import, bool json)
+{
+    if (import->partition_count)
+        printf(json ? "{\"format\":\"partitions\",\"partitions\":%" PRIu32 ","
+                    : "backup of a partitioned cluster: partitions %" PRIu32 ", ",
+               import->partition_count);
+    else if (import->is_checkpoint)
+        fputs(json ? "{\"format\":\"checkpoint\"," : "backup: ", stdout);
+    else
+        fputs(json ? "{\"format\":\"rdb\"," : "RDB file: ", stdout);
+    printf(json ? "\"keys\":%" PRIu64 ",\"expired\":%" PRIu64 ",\"libraries\":%" PRIu64 "}\n"
+                : "keys %" PRIu64 ", expired and left out %" PRIu64
+                  ", libraries of functions %" PRIu64 "\n",
+           import->key_count, import->expired_count, import->library_count);
+}
+
+static void
+print_next_step(const struct backup_restore *target, const struct kv_import *import,
+                bool without_keys)
+{
+    char groups[32] = "";
+    if (import->group_count > 1)
+        snprintf(groups, sizeof groups, " --groups %" PRIu32, import->group_count);
+    printf("restored to %s%s; start it with: skein serve --node %u --cluster %s --data %s%s "
+           "--peers ...\n" SNAPSHOT_DISCOVER_HINT,
+           target->data_dir, without_keys ? " without the keys" : "", target->node,
+           target->cluster_name, target->data_dir, groups);
+    if (import->partition_count)
+        printf("the new cluster is unpartitioned until you give --partitions or run skein cluster "
+               "rebalance\n");
+}
+
+int
+snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, bool without_keys,
+                    bool json)
+{
+    struct kv_import import = {0};
+    char why[512] = "";
+    /* A file from elsewhere is verified in memory, which also finds a key that appears twice. */
+    bool keeps_keys = target->data_dir ? !without_keys : !is_backup(target->path);
+    int rc = keeps_keys
+                 ? snapshot_read_rdb(target->path, group_count, NULL, &import, why)
+                 : snapshot_check_rdb(target->path, group_count, target->progress, &import, why);
+    const struct backup_state state = {.ops = &kv_machine_ops,
+                                       .machines = import.machines,
+                                       .group_count = group_count,
+                                       .edition = kv_import_edition(&import),
+                                       .time_ms = skein_wall_ns() / 1000000,
+                                       .registry = import.registry};
+    if (rc < 0)
+        fprintf(stderr, "skein snapshot: %s%s\n", why,
+                target->data_dir ? "; nothing was imported" : "");
+    else if (target->data_dir && (rc = backup_create(target, &state, why)) < 0)
+        fprintf(stderr, "skein snapshot: %s\n", why);
+    else
+        snapshot_print_rdb(&import, json);
+    if (rc == 0 && target->data_dir && !json)
+        print_next_step(target, &import, without_keys);
+    kv_import_close(&import);
+    return rc == 0 ? 0 : rc == -SKEIN_ECORRUPT ? 2 : 1;
+}

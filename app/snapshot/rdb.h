@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_SNAPSHOT_RDB_H
+#define APP_SNAPSHOT_RDB_H
+
+#include "app/client/nodes.h"
+#include "kv/rdb/import.h"
+#include "replica/snapshot/backup.h"
+
+/* skein snapshot for RDB files: those of Redis and Valkey, and backups of partitioned clusters. */
+
+#define SNAPSHOT_DISCOVER_HINT "or with --discover in place of --node and --peers\n"
+
+bool snapshot_is_rdb(const char *path);
+
+/* snapshot_read_rdb - read @path as kv_import_scan does, or with a NULL @visitor as kv_import_open.
+ * @out_why names the file. Close @import in either case. */
+int snapshot_read_rdb(const char *path, uint32_t group_count, struct kv_import_visitor *visitor,
+                      struct kv_import *import, char out_why[512]) SKEIN_MUST_CHECK;
+/* snapshot_check_rdb - read all of @path, with memory for one key. It may suspend. */
+int snapshot_check_rdb(const char *path, uint32_t group_count,
+                       const struct backup_progress *progress, struct kv_import *import,
+                       char out_why[512]) SKEIN_MUST_CHECK;
+void snapshot_print_rdb(const struct kv_import *import, bool json);
+
+/* snapshot_import_rdb - check the file target->path, and unless target->data_dir is NULL create a
+ * cluster from it, with no keys if @without_keys. Prints the outcome and returns the exit status.
+ */
+int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count,
+                        bool without_keys, bool json);
+
+struct snapshot_load {
+    const char *path;
+    const struct nodes *nodes;
+    uint64_t timeout_ns;
+    bool replace; /* otherwise the cluster must have no keys */
+    const struct backup_progress *progress;
+};
+/* snapshot_check_fit - compare each key of the file with the nodes' limits (snapshot_fit.c).
+ * **Returns** 0; -SKEIN_ETOOBIG, with the key and the flag in @out_why; as snapshot_read_rdb. */
+int snapshot_check_fit(const struct snapshot_load *load, char out_why[512]) SKEIN_MUST_CHECK;
+/* snapshot_load - check any backup, then write its content to a running cluster (snapshot_load.c).
+ * Runs under nodes_run. Close @import in either case. */
+int snapshot_load(const struct snapshot_load *load, struct kv_import *import,
+                  char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif
