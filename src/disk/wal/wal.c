@@ -87,6 +87,8 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
     if (rc < 0) {
         if (wal->handle >= 0)
             (void)skein_close(wal->handle);
+        if (wal->newest_handle >= 0)
+            (void)skein_close(wal->newest_handle);
         if (wal->spare_handle >= 0)
             (void)skein_close(wal->spare_handle);
         wal->writer_done = wal->keeper_done = true;
@@ -131,6 +133,7 @@ wal_new(const struct wal_options *options)
     wal->dir = mem_strdup(options->dir);
     wal->options.dir = wal->dir;
     wal->handle = -1;
+    wal->newest_handle = -1;
     wal->spare_handle = -1;
     wal->buffer_blocks = (uint32_t)(options->segment_bytes / WAL_BLOCK_BYTES);
     if (wal->buffer_blocks > WAL_BATCH_BLOCKS_MAX)
@@ -291,7 +294,9 @@ log_resume(struct wal *wal, struct wal_scan *scan, const struct wal_found *found
     wal->generation_next = scan->generation_max + 1;
     wal->segments = segments_of(scan, found->first_number);
     groups_take(wal, scan);
-    int rc = tail_sync(wal);
+    int rc = wal_newest_open(wal);
+    if (rc == 0)
+        rc = tail_sync(wal);
     if (rc == 0)
         rc = files_drop(wal, end.segment + 1, found->last_number);
     if (rc == 0)

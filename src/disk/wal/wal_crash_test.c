@@ -475,7 +475,8 @@ test_every_point(void **state)
 static bool
 is_segment(const char *name)
 {
-    return strcmp(strchr(name, '.'), ".wal") == 0;
+    const char *suffix = strchr(name, '.');
+    return suffix && strcmp(suffix, ".wal") == 0;
 }
 
 /* A segment, as likely as not the last; what is none (yet, or any more) does not matter. */

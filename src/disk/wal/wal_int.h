@@ -51,6 +51,7 @@ struct wal {
     /* Segments and the place of the next batch. */
     struct wal_segments segments;
     int handle;
+    int newest_handle;
     uint32_t segment; /* the active one; 0: none yet */
     uint64_t segment_generation;
     uint32_t segment_blocks;
@@ -149,6 +150,21 @@ int wal_segments_list(struct wal *wal, struct wal_found *out_found,
 /* wal_recover - read every segment into @scan. Says why in @out_why when it fails. */
 int wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
                 char out_why[512]) SKEIN_MUST_CHECK;
+
+/* ---- the file that names the segment being written (wal_newest.c) ---- */
+/* wal_newest_read - @out_number is 0 if the file is absent or unreadable. **Returns** 0 or -errno.
+ */
+int wal_newest_read(const struct wal *wal, uint32_t *out_number,
+                    char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_newest_explain - **Returns** -SKEIN_ECORRUPT, and says that the log ends too early. */
+int wal_newest_explain(const struct wal *wal, uint32_t newest, char out_why[512]);
+/* wal_newest_open - creates it if necessary; the caller syncs the directory. It stays open, so that
+ * starting a segment needs neither a descriptor nor disk space. */
+int wal_newest_open(struct wal *wal) SKEIN_MUST_CHECK;
+/* wal_newest_write - durably name the active segment, before its first batch is written. */
+int wal_newest_write(struct wal *wal) SKEIN_MUST_CHECK;
+/* wal_newest_remove - durably, before segments are removed from the end. */
+int wal_newest_remove(const struct wal *wal) SKEIN_MUST_CHECK;
 
 /* wal_free_note - <@number>.wal.free is there: it is used again, or deleted when it does not fit or
  * there are enough. **Returns** 0 or -errno. */

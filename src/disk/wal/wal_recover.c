@@ -28,7 +28,10 @@ wal_path(const struct wal *wal, uint32_t number, const char *suffix, char out_pa
 int
 wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found, char out_why[512])
 {
+    uint32_t newest = 0;
     int rc = wal_segments_list(wal, out_found, out_why);
+    if (rc == 0)
+        rc = wal_newest_read(wal, &newest, out_why);
     if (rc < 0)
         return rc;
     uint32_t first = out_found->first_number;
@@ -45,6 +48,12 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
     mem_free(chunk);
     if (rc == 0 && wal_scan_finish(scan) < 0)
         rc = explain_suspect(wal, scan, out_why);
+    /* The newest segment itself may be blank, since a crash can precede its first batch. */
+    bool is_cut = newest > out_found->last_number || (rc == 0 && newest > scan->end.segment + 1);
+    if (is_cut && (rc == 0 || rc == -SKEIN_ECORRUPT)) {
+        scan->suspect = WAL_SUSPECT_NONE; /* what remains cannot tell what was promised */
+        return wal_newest_explain(wal, newest, out_why);
+    }
     if (rc == 0 && out_found->last_number == UINT32_MAX) {
         rc = -SKEIN_ECORRUPT;
         snprintf(out_why, 512, "the log in %.300s has used up its segment numbers", wal->dir);

@@ -200,8 +200,10 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
     if (!scan->frames.carried)
         scan_reset(scan);
     uint32_t keep = scan->end.segment;
-    rc = set_aside(wal, keep < found->first_number ? found->first_number : keep + 1,
-                   found->last_number);
+    rc = wal_newest_remove(wal);
+    if (rc == 0)
+        rc = set_aside(wal, keep < found->first_number ? found->first_number : keep + 1,
+                       found->last_number);
     if (rc < 0)
         return disk_explain(rc, "cannot set the damaged part aside in", wal->dir, out_why);
     if (scan->generation_max < survey.generation_max)

@@ -196,7 +196,7 @@ wal_segment_advance(struct wal *wal)
     wal->spare_handle = -1;
     wal_segments_add(&wal->segments, wal->segment);
     skein_wake_all(&wal->keeper_q);
-    return 0;
+    return wal_newest_write(wal);
 }
 
 static bool

@@ -102,6 +102,59 @@ missing_main(void *arg)
 }
 
 static void
+rename_segment(uint32_t number, const char *from_suffix, const char *to_suffix)
+{
+    char from[512], to[512];
+    snprintf(from, sizeof(from), "%s/%08u.wal%s", dir, number, from_suffix);
+    snprintf(to, sizeof(to), "%s/%08u.wal%s", dir, number, to_suffix);
+    assert_true(rename(from, to) == 0 || errno == ENOENT);
+}
+
+/* Any number of last segments is missed, but not the blank one that was prepared in advance. */
+static int
+missing_end_main(void *arg)
+{
+    char path[512];
+    struct test_log log = {0};
+    struct wal_stats stats;
+    (void)arg;
+    test_log_open(&log, dir, 1 << 16);
+    for (uint64_t i = 1; i <= 40; i++)
+        test_log_append(&log, 1, i, 1, 8000);
+    wal_stats(log.wal, &stats);
+    test_log_close(&log);
+    uint32_t newest = (uint32_t)stats.segment_count;
+    rename_segment(newest + 1, "", ".away");
+    for (uint32_t number = newest; number > 0; number--) {
+        rename_segment(number, "", ".away");
+        assert_int_equal(test_log_try_open(&log, dir, 1 << 16), -SKEIN_ECORRUPT);
+        assert_non_null(strstr(log.why, "its last segments are missing"));
+    }
+    for (uint32_t number = 1; number <= newest; number++)
+        rename_segment(number, ".away", "");
+    test_log_open(&log, dir, 1 << 16);
+    test_log_check(&log);
+    test_log_close(&log);
+
+    for (uint32_t number = newest + 2; number >= newest; number--)
+        rename_segment(number, "", ".away");
+    assert_int_equal(test_log_try_open(&log, dir, 1 << 16), -SKEIN_ECORRUPT);
+    snprintf(path, sizeof(path), "%s/newest", dir);
+    assert_int_equal(remove(path), 0);
+    test_log_open(&log, dir, 1 << 16);
+    assert_in_range(log.recovery.entry_count, 1, 39);
+    test_log_close(&log);
+    return 0;
+}
+
+static void
+test_missing_end(void **state)
+{
+    (void)state;
+    disk_test_run(missing_end_main, NULL);
+}
+
+static void
 test_missing_segment(void **state)
 {
     (void)state;
@@ -666,6 +719,7 @@ main(void)
         TEST(test_queue_bound),     TEST(test_compact),      TEST(test_latch),
         TEST(test_scrub),           TEST(test_half_write),   TEST(test_full_disk),
         TEST(test_full_once),       TEST(test_carry_first),  TEST(test_stuck_segment),
+        TEST(test_missing_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

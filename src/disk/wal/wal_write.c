@@ -47,7 +47,8 @@ wal_writer(void *arg)
     }
     if (wal->handle >= 0)
         (void)skein_close(wal->handle);
-    wal->handle = -1;
+    (void)skein_close(wal->newest_handle);
+    wal->handle = wal->newest_handle = -1;
     wal->writer_done = true;
     skein_wake_all(&wal->keeper_q);
     skein_shield(false);
