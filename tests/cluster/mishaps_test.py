@@ -29,6 +29,10 @@ def attach(store, node, *flags):
     until(lambda: store.map()["partitioned"], "there is a map")
     store.start(node, "--data-node", *flags)
     store.ctl("attach", f"{node}={store.peer(node)}")
+    await_active(store, node)
+
+
+def await_active(store, node):
     store.settled(f"node {node} is active", lambda now: any(
         one["node"] == node and one["state"] == "active" and one["up"] for one in now["nodes"]))
 
@@ -317,7 +321,10 @@ def case_lost_node():
         assert replies.startswith("-NOLEADER") and probe(metrics) == 503, replies
         store.start(1)
         store.await_exit(2)
-        attach(store, 2)
+        # A removed node ends at the first refusal, so it is attached before it starts.
+        store.ctl("attach", f"2={store.peer(2)}", "--no-wait")
+        store.start(2, "--data-node")
+        await_active(store, 2)
         assert "shop" in until(lambda: call(store, 2, "FUNCTION", "LIST"), "it serves again")
 
 
