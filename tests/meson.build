@@ -73,6 +73,8 @@ if build_tests
       ['redis_types', 'redis_types.py', ['1', '1000'], []],
       ['redis_types_resp3_lmdb', 'redis_types.py', ['6', '3000'], ['long']],
       ['redis_answers', 'redis_answers.py', [], []],
+      ['redis_script_kill', 'redis_script_kill.py', [], ['long', 'sanitized']],
+      ['redis_script_kill_partitions', 'redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['long']],
       ['redis_long_work', 'redis_long_work.py', [], ['long', 'unsanitized']],
       ['redis_long_work_partitions', 'redis_long_work.py', ['--partitions', '4'], ['soak']],
       ['redis_limits', 'redis_limits.py', [], ['long', 'sanitized']],

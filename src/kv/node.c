@@ -84,6 +84,7 @@ open_face(struct kv_node *node, char out_why[512])
                                    .sentinel_names = options->sentinel_names,
                                    .deferred = node->shards != NULL,
                                    .gather_cells = node->shards ? kv_shards_gather : NULL,
+                                   .interrupt_cells = node->shards ? kv_cells_interrupt : NULL,
                                    .on_close = node->shards ? kv_shards_forget_face : NULL,
                                    .owner = node->shards,
                                    .config = options->config,

@@ -252,7 +252,10 @@ query(struct replica *replica, struct request *request, uint64_t now_ms)
                                       .now_ms = now_ms,
                                       .edition = replica->edition.machine,
                                       .is_long = request->resolve_need == RESOLVE_LONG};
+    command.pause = command.is_long ? pause_work : NULL;
+    command.pause_owner = replica->host;
     ops->query(replica->machine, &command, &replica->host->reply);
+    pause_end(replica->host);
     if (command.is_long || !ops->resolver || !ops->resolver->gave_up(replica->machine))
         return true;
     request->resolve_need = RESOLVE_LONG;

@@ -96,6 +96,7 @@ host_create(const struct replica_options *options)
     struct host *host = mem_zalloc(sizeof *host);
     host->magic = REPLICA_MAGIC;
     list_init(&host->busy.ring);
+    skein_waitq_init(&host->pause.ended);
     host->options = *options;
     host->link = options->link;
     host->data_dir = mem_strdup(options->data_dir);

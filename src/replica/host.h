@@ -13,6 +13,7 @@
 #include "replica/snapshot/throttle.h"
 #include "replica/request/window.h"
 #include "replica/peer/busy.h"
+#include "replica/peer/pause.h"
 #include "replica/peer/rival.h"
 #include "replica/peer/trusted_time.h"
 #include "replica/driver.h"
@@ -57,6 +58,7 @@ struct peer {
     uint64_t refused_ns;     /* it said last that it does not know this node; 0: never */
     uint64_t key_refused_ns; /* it said last that it lists another key for this node; 0: never */
     uint64_t busy_until_ns;  /* it has announced long work (replica/peer/busy.h) */
+    bool pauses;             /* and that work can be interrupted (replica/peer/pause.h) */
     bool lost;
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
@@ -131,6 +133,7 @@ struct host {
     struct host_card card;
     struct host_balance balance;
     struct busy busy;
+    struct pause pause;
     struct rival_watch rival;
     struct steady_clock steady_clock;
 

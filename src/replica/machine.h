@@ -41,6 +41,10 @@ struct replica_command {
     uint64_t now_ms;  /* the log time that an entry would get now */
     uint16_t edition; /* of the machine's commands, in force */
     bool is_long;     /* a query that was given up runs again, and the peers wait for long_ms */
+    /* NULL, or to be called every few milliseconds of long work: other fibers run, but nothing is
+     * applied. True if the work is to be given up (replica/peer/pause.h). */
+    bool (*pause)(void *owner);
+    void *pause_owner;
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */

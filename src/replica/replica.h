@@ -306,6 +306,9 @@ bool replica_machine_is_whole(const struct replica *replica);
 /* replica_expect_work - the caller will hold the shard for about @ms, and peers should wait for it
  * (replica/peer/busy.h). May suspend briefly. */
 void replica_expect_work(struct replica *replica, uint64_t ms);
+/* replica_interrupt - end the long work that this node or a peer has paused in
+ * (replica/peer/pause.h). False if there is none. */
+bool replica_interrupt(struct replica *replica);
 /* replica_share_shard - @replica, which has just been opened, runs on the shard of @other. Until it
  * is stopped, the long work of either is announced to the peers of both. */
 void replica_share_shard(struct replica *replica, struct replica *other);

@@ -25,7 +25,22 @@
 #define IDLE_HEAP_BYTES ((size_t)32 << 20)
 #define IDLE_TEXT_BYTES ((size_t)1 << 20)
 
+#define PAUSE_NS UINT64_C(10000000)
+#define PAUSE_STEPS UINT64_C(5000000)
+
 #define OUT_OF_MEMORY "it used too much memory"
+
+static const char killed[] = "Script killed by user with SCRIPT KILL...";
+
+/* A run on Lua's own stack. */
+struct vm_entry {
+    struct context caller, own;
+    struct kv_lua *vm;
+    struct kv_lua_run *run;
+    lua_CFunction body;
+    void *arg;
+    bool is_done, ok;
+};
 
 const char *const kv_lua_flag_names[KV_LUA_FLAG_COUNT] = {"no-writes", "allow-oom", "allow-stale",
                                                           "no-cluster", "allow-cross-slot-keys"};
@@ -45,10 +60,15 @@ is_late(struct kv_lua *vm)
 {
     struct kv_lua_run *run = vm->run;
     vm->clock_steps = run->steps + CLOCK_STEPS;
-    if (!vm->abort_reason && (run->late || (run->now_ns && run->now_ns() > run->deadline_ns))) {
+    uint64_t now_ns = run->now_ns ? run->now_ns() : 0;
+    if (!vm->abort_reason && (run->late || now_ns > run->deadline_ns)) {
         vm->abort_reason = "it ran for too long";
         run->late = true;
     }
+    /* A fiber can suspend only on its own stack, so vm_enter makes the pause. */
+    if (run->pause && !vm->abort_reason &&
+        (now_ns >= vm->pause_ns || run->steps >= vm->pause_steps))
+        context_switch(&vm->entry->own, &vm->entry->caller, false);
     return run->late;
 }
 
@@ -218,6 +238,8 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
     vm->run = run;
     vm->abort_reason = NULL;
     vm->begun_ns = run->now_ns ? run->now_ns() : 0;
+    vm->pause_ns = vm->begun_ns + PAUSE_NS;
+    vm->pause_steps = run->steps + PAUSE_STEPS;
     vm->clock_steps = vm->largest_bytes = vm->text.count = 0;
     vm->calls_resp3 = vm->loading = false;
     vm->name = (struct kv_arg){0};
@@ -229,7 +251,9 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
     run->aborted |= vm->abort_reason != NULL;
     if (failed || vm->abort_reason)
         run->out->count = begin;
-    if (vm->abort_reason) {
+    if (vm->abort_reason == killed) {
+        kv_reply_errorf(run->out, "ERR %s It has written nothing", killed);
+    } else if (vm->abort_reason) {
         kv_reply_errorf(run->out, "ERR the script was stopped and has written nothing: %s",
                         vm->abort_reason);
     } else if (failed) {
@@ -242,31 +266,33 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
     return !failed && !vm->abort_reason;
 }
 
-struct entry {
-    struct context caller, own;
-    struct kv_lua *vm;
-    struct kv_lua_run *run;
-    lua_CFunction body;
-    void *arg;
-    bool ok;
-};
-
 static void
 on_own_stack(void *arg)
 {
-    struct entry *entry = arg;
+    struct vm_entry *entry = arg;
     context_entered(&entry->caller);
     entry->ok = run_protected(entry->vm, entry->run, entry->body, entry->arg);
+    entry->is_done = true;
     context_switch(&entry->own, &entry->caller, true);
 }
 
 bool
 vm_enter(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, void *arg)
 {
-    struct entry entry = {.vm = vm, .run = run, .body = body, .arg = arg};
+    struct vm_entry entry = {.vm = vm, .run = run, .body = body, .arg = arg};
     context_init_self(&entry.caller);
     context_init(&entry.own, vm->stack, VM_STACK_BYTES, on_own_stack, &entry);
+    skein_assert(!vm->entry);
+    vm->entry = &entry;
     context_switch(&entry.caller, &entry.own, false);
+    while (!entry.is_done) {
+        if (run->pause(run))
+            vm->abort_reason = killed;
+        vm->pause_ns = (run->now_ns ? run->now_ns() : 0) + PAUSE_NS;
+        vm->pause_steps = run->steps + PAUSE_STEPS;
+        context_switch(&entry.caller, &entry.own, false);
+    }
+    vm->entry = NULL;
     context_deinit(&entry.own);
     context_forget_stack(vm->stack + VM_STACK_BYTES - STACK_ENTRY_BYTES, STACK_ENTRY_BYTES);
     return entry.ok;

@@ -13,7 +13,7 @@
  * (docs/design/0044-lua-and-pubsub.md). It knows nothing of keys or replication: redis.call asks
  * the caller, and the result is a RESP reply.
  *
- * No function here suspends.
+ * A function here suspends only in the run's `pause`.
  */
 
 #define KV_LUA_TEXT_BYTES_MAX ((size_t)1 << 20)
@@ -43,6 +43,9 @@ struct kv_lua_run {
                           bool resp3);
     /* For redis.acl_check_cmd: 1 if call would execute the command, 0 if not, -1 if unknown. */
     int (*permits)(struct kv_lua_run *run, struct kv_arg name);
+    /* NULL, or called every few milliseconds on the caller's stack. It may suspend, and may move
+     * the deadline. True stops the script. */
+    bool (*pause)(struct kv_lua_run *run);
     uint64_t (*now_ns)(void); /* NULL: only steps are limited */
     uint64_t deadline_ns;
     const struct kv_arg *keys, *args;

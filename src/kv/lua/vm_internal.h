@@ -44,8 +44,10 @@ struct kv_lua {
     /* The current run. */
     struct kv_lua_run *run;
     const char *abort_reason;
+    struct vm_entry *entry;
     uint64_t begun_ns;
-    uint64_t clock_steps; /* the clock is read again at this step */
+    uint64_t pause_ns, pause_steps; /* the next pause is due at either */
+    uint64_t clock_steps;           /* the clock is read again at this step */
     size_t largest_bytes; /* of one string or table, which bounds the work of one instruction */
     bool calls_resp3;     /* redis.setresp(3) */
     bool loading;         /* a library's top level is running */

@@ -177,13 +177,12 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
 }
 
 /* A query changes nothing: what cannot be read is found on the way. */
-void
-kv_machine_query(void *opaque, const struct replica_command *command, struct wire_writer *reply)
+static void
+query(struct machine *machine, const struct replica_command *command, struct wire_writer *reply)
 {
-    struct machine *machine = kv_machine_of(opaque);
     size_t start = reply ? reply->count : 0;
     if (machine->scripting)
-        kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command->is_long);
+        kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command, command->is_long);
     machine->keys.query_ms = command->now_ms;
     int rc = run_batch(machine, command, reply, false);
     machine->keys.query_ms = 0;
@@ -194,6 +193,28 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
     if (reply)
         reply->count = start;
     reply_unreadable(reply);
+}
+
+void
+kv_machine_query(void *opaque, const struct replica_command *command, struct wire_writer *reply)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    if (!command->pause) {
+        query(machine, command, reply);
+        return;
+    }
+    /* During a pause, other fibers parse batches with the machine's own arguments and database. */
+    struct machine *copy = mem_alloc(sizeof *copy);
+    *copy = *machine;
+    copy->keys.usage = NULL;
+    copy->argv = NULL;
+    copy->argv_capacity = 0;
+    query(copy, command, reply);
+    machine->keys.drawn = copy->keys.drawn;
+    if (!machine->keys.failure)
+        machine->keys.failure = copy->keys.failure;
+    mem_free(copy->argv);
+    mem_free(copy);
 }
 
 static int

@@ -171,7 +171,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     uint64_t expected_ms = kv_machine_expected_ms(&fork->machine, &batch, 1);
     if (!is_long && expected_ms > KV_SCRIPT_QUICK_NS / 1000000)
         return REPLICA_RESOLVED_TOO_LONG;
-    kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, is_long);
+    kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, command, is_long);
     kv_machine_apply(&fork->machine, command, NULL);
     if (scripting->ran_out && !is_long)
         return REPLICA_RESOLVED_TOO_LONG;

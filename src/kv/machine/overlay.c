@@ -339,6 +339,12 @@ overlay_cursor_close(struct store_cursor *cursor)
     mem_free(merge);
 }
 
+bool
+kv_overlay_has_edited_base(struct store_table *table)
+{
+    return overlay_of(table)->of_base.count > 0;
+}
+
 void
 kv_overlay_mark(struct store_table *table)
 {

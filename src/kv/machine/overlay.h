@@ -12,9 +12,11 @@
  * where it lies, and the overlay takes that back when it is closed.
  */
 
-/* kv_overlay_open - @base is borrowed, and must not be used until the overlay is closed.
+/* kv_overlay_open - @base is borrowed. Until the overlay is closed it must not change, and may be
+ * read only while kv_overlay_has_edited_base is false.
  * **Returns** 0 or -SKEIN_ENOMEM. */
 int kv_overlay_open(struct store_table **out_table, struct store_table *base) SKEIN_MUST_CHECK;
+bool kv_overlay_has_edited_base(struct store_table *overlay);
 
 /* kv_overlay_mark - from now on, record how to undo the changes. kv_overlay_keep ends that, and
  * kv_overlay_undo ends it and goes back to the mark. */

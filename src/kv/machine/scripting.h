@@ -30,6 +30,8 @@ enum kv_script_mode {
 /* The head of KV_INTERNAL_EFFECTS: u32 checksum of the original batch | u32 microseconds of work */
 #define KV_EFFECTS_HEAD_BYTES 8u
 
+struct replica_command;
+
 /* A machine's state for scripts. None of it is replicated. */
 struct kv_scripting {
     struct kv_lua *vm; /* NULL until the first script */
@@ -44,8 +46,9 @@ struct kv_scripting {
     /* The current batch. */
     enum kv_script_mode mode;
     uint64_t steps, steps_max, deadline_ns;
-    bool is_long; /* it has the full limits, and the peers wait */
-    bool ran_out; /* of steps or time */
+    const struct replica_command *command; /* for its pause; NULL if only libraries are loaded */
+    bool is_long;                          /* it has the full limits, and the peers wait */
+    bool ran_out;                          /* of steps or time */
 
     /* The current script, while resolving. */
     size_t room_bytes;         /* for its writes and its reply together */
@@ -72,7 +75,8 @@ uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
 
 void kv_scripting_deinit(struct kv_scripting *scripting);
 /* kv_scripting_begin - before a batch that may run scripts. */
-void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, bool is_long);
+void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
+                        const struct replica_command *command, bool is_long);
 /* kv_scripting_cost - the steps of that batch so far, or its time in steps if that is more. */
 uint64_t kv_scripting_cost(const struct kv_scripting *scripting);
 
@@ -80,8 +84,8 @@ uint64_t kv_scripting_cost(const struct kv_scripting *scripting);
  * makes host->result the command's reply. */
 bool kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec);
 void kv_script_host_close(struct kv_script_host *host);
-/* kv_script_host_keys - take the keys and arguments of EVAL or FCALL. False: the error is in
- * host->result. */
+/* kv_script_host_keys - take the keys and arguments of EVAL or FCALL, which may then pause. False:
+ * the error is in host->result. */
 bool kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc,
                          const char *not_a_number);
 /* kv_script_host_write - execute a write, and record it for the other nodes. */

@@ -237,3 +237,26 @@ kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey)
     for (unsigned i = 0; partitions && partition_shard_map(partitions) && i < shards->count; i++)
         partition_on_shard(i, survey_shard, &(struct visit){shards, survey});
 }
+
+struct interruption {
+    struct kv_shards *shards;
+    bool found;
+};
+
+static int64_t
+interrupt_shard(void *arg)
+{
+    struct interruption *interruption = arg;
+    list_for_each (link, &kv_shard_here(interruption->shards)->cells)
+        interruption->found |= replica_interrupt(LIST_ENTRY(link, struct kv_cell, link)->replica);
+    return 0;
+}
+
+bool
+kv_cells_interrupt(void *shards)
+{
+    struct interruption interruption = {.shards = shards};
+    for (unsigned i = 0; i < interruption.shards->count; i++)
+        partition_on_shard(i, interrupt_shard, &interruption);
+    return interruption.found;
+}

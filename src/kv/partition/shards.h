@@ -98,6 +98,8 @@ struct kv_survey {
 };
 /* kv_cells_survey - on shard 0. Suspends. */
 void kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey);
+/* kv_cells_interrupt - for kv_face_options. */
+bool kv_cells_interrupt(void *shards);
 void kv_cells_adopt_root(struct kv_shard *shard, struct replica *root);
 void kv_cells_release_root(struct kv_shard *shard);
 /* The hooks of the same names. */

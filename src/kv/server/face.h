@@ -69,6 +69,8 @@ struct kv_face_options {
     bool deferred;                             /* nobody is accepted before kv_face_accept */
     /* Sums the statistics of this node's cells. Suspends. It may be NULL. */
     void (*gather_cells)(void *owner, struct kv_machine_stats *out_stats);
+    /* As replica_interrupt, for all cells. Suspends. It may be NULL. */
+    bool (*interrupt_cells)(void *owner);
     void (*on_close)(void *owner); /* on the face's shard, also for each worker; may be NULL */
     void *owner;
     /* 0, 1: all keys are @replica's; up to KV_GROUPS_MAX: they belong to so many groups of its

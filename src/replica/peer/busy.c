@@ -60,6 +60,15 @@ note_work(struct host *first, uint64_t now_ns)
     }
 }
 
+static bool
+any_is_paused(struct host *first)
+{
+    for (struct host *host = first; host; host = next_host(host, first))
+        if (host->pause.is_active)
+            return true;
+    return false;
+}
+
 void
 replica_share_shard(struct replica *replica, struct replica *other)
 {
@@ -102,7 +111,7 @@ busy_end_round(struct host *host)
     uint64_t now_ns = skein_now_ns(), tick_ns = host->options.tick_ns;
     if (has_worked)
         note_work(host, now_ns);
-    if (now_ns < busy->until_ns && now_ns - busy->worked_ns < 2 * tick_ns)
+    if (now_ns < busy->until_ns && (now_ns - busy->worked_ns < 2 * tick_ns || any_is_paused(host)))
         return;
     if (now_ns < busy->until_ns)
         announce(host, 0);

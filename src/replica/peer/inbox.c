@@ -25,6 +25,7 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
         return;
     if (message.data[0] == ENVELOPE_BEAT) {
         busy_on_beat(host, from, message);
+        pause_on_beat(host, from, message);
         beat_heard(host, from); /* which is all: the driver sleeps on */
         return;
     }
@@ -49,6 +50,7 @@ inbox_on_lost(void *owner, uint32_t node)
         return;
     peer->lost = true;
     peer->busy_until_ns = 0;
+    peer->pauses = false;
     peer->takes_timing = false;
     peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
     for (uint32_t g = 0; g < host->group_count; g++)

@@ -217,6 +217,17 @@ end_timing(struct request *request, int status)
         *slowest = stages;
 }
 
+/* A paused driver may be using the request, or its place in a list. */
+static void
+await_pause(struct request *request)
+{
+    struct pause *pause = &request->replica->host->pause;
+    skein_shield(true);
+    while (request->state != REQUEST_DONE && pause->is_active)
+        (void)!skein_wait(&pause->ended, SKEIN_NEVER);
+    skein_shield(false);
+}
+
 /* What became of @request, which begin has queued. @rc: 0, or why it is not waited for. */
 static int
 await(struct request *request, int rc, struct bytes *out_reply)
@@ -224,6 +235,8 @@ await(struct request *request, int rc, struct bytes *out_reply)
     struct host *host = request->replica->host;
     while (request->state != REQUEST_DONE && rc == 0)
         rc = skein_wait(&request->done, request->deadline_ns);
+    if (rc < 0)
+        await_pause(request);
     int status =
         request->state == REQUEST_DONE ? request->status : abandon(request->replica, request, rc);
     end_timing(request, status);

@@ -75,8 +75,11 @@ execute(struct replica *replica, struct part *part, struct replica_command *comm
         wire_put_raw(out, request->command.data, SESSIONS_HEAD_BYTES);
     /* The long work was announced in the round before, and this round must count as busy. */
     replica->host->busy.round_ms += is_long;
+    command->pause = is_long ? pause_work : NULL;
+    command->pause_owner = replica->host;
     enum replica_resolved resolved = replica->host->options.machine_ops->resolver->resolve(
         replica->machine, command, flags, out);
+    pause_end(replica->host);
     part->bytes = out->count - part->begin;
     /* A retry in a session is skipped when it is applied, so the state behind it is unknown. */
     return resolved == REPLICA_RESOLVED && request->in_session ? REPLICA_RESOLVED_LAST : resolved;

@@ -22,7 +22,8 @@ uint32_t resolve_count(struct replica *replica, uint32_t count);
 /*
  * resolve_build - make an entry of the first *@count queued writes, of which the first
  * @resolved_count are executed now. It may lower *@count. The result is empty if the writes must
- * wait; the replica is signalled when they can go on. Only then may it have suspended.
+ * wait; the replica is signalled when they can go on. It suspends only then, and to pause
+ * in long work (replica/peer/pause.h).
  * **Ownership**: bytes_unref.
  */
 struct bytes resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count);

@@ -464,7 +464,7 @@ kv_function_import(struct keyspace *keys, struct kv_scripting *scripting, struct
                            .scripting = scripting};
     struct kv_script_host host;
     struct kv_arg name;
-    kv_scripting_begin(scripting, KV_SCRIPT_QUERY, false);
+    kv_scripting_begin(scripting, KV_SCRIPT_QUERY, NULL, false);
     if (!kv_script_host_open(&host, &exec))
         return false;
     bool ok = add_library(&host, code, false, exists_on_restore, &name);

@@ -8,8 +8,10 @@
 #include "kv/command/publish.h"
 #include "kv/edition.h"
 #include "kv/machine/long_work.h"
+#include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
 #include "kv/route.h"
+#include "replica/machine.h"
 
 /* Each script of a batch gets so many steps after an earlier one has used up the batch's, until
  * these too add up to half of the limit. */
@@ -36,8 +38,10 @@ kv_scripting_deinit(struct kv_scripting *scripting)
 }
 
 void
-kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode, bool is_long)
+kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
+                   const struct replica_command *command, bool is_long)
 {
+    scripting->command = command;
     scripting->mode = mode;
     scripting->steps = scripting->deadline_ns = 0;
     scripting->steps_max = is_long ? KV_LUA_STEPS_MAX : KV_SCRIPT_QUICK_STEPS;
@@ -245,6 +249,22 @@ on_permits(struct kv_lua_run *run, struct kv_arg name)
     return is_callable(host_of(run), command) && !(command->kind == KV_WRITE && run->read_only);
 }
 
+/* The time that other fibers take does not count against the script. */
+static bool
+on_pause(struct kv_lua_run *run)
+{
+    struct kv_scripting *scripting = host_of(run)->scripting;
+    /* A checkpoint or a long read would see a change that is in no log entry. */
+    if (scripting->mode == KV_SCRIPT_RESOLVE &&
+        kv_overlay_has_edited_base(host_of(run)->exec->keys->table))
+        return false;
+    uint64_t begun_ns = run->now_ns ? run->now_ns() : 0;
+    bool is_killed = scripting->command->pause(scripting->command->pause_owner);
+    if (run->now_ns)
+        run->deadline_ns = scripting->deadline_ns += run->now_ns() - begun_ns;
+    return is_killed;
+}
+
 bool
 kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
 {
@@ -307,6 +327,7 @@ kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv, uint
     }
     if (host->scripting->find_slots)
         host->scripting->slots = host->scripting->find_slots(host->scripting->owner);
+    host->run.pause = host->scripting->command->pause ? on_pause : NULL;
     host->run.keys = argv + 3;
     host->run.key_count = (uint32_t)count;
     host->run.args = argv + 3 + count;

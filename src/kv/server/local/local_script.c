@@ -34,6 +34,12 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
     char digest[KV_SHA1_DIGITS + 1];
     if (conn->multi.open && command->local == kv_local_script && kv_local_is(&argv[1], "load"))
         load_early(conn);
+    /* FUNCTION goes through the log, where it would wait for the function that it is to stop. */
+    if (command->script && !conn->multi.open && conn->parser.argc == 2 &&
+        strcmp(command->name, "function") == 0 && kv_local_is(&argv[1], "kill")) {
+        argv[0] = (struct kv_arg){(const uint8_t *)"script", 6};
+        return kv_command_find(argv[0]);
+    }
     if (command->name[0] != 'e' || strncmp(command->name, "eval", 4) != 0)
         return command;
     if (command->local != kv_local_evalsha) {
@@ -128,11 +134,20 @@ script_flush(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_reply_simple(local->out, "OK");
 }
 
-/* A node answers no command while it runs a script, which ends by itself at its limits. */
 static void
 script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_reply_error(local->out, "NOTBUSY No scripts in execution right now.");
+    const struct kv_face *face = local->face;
+    bool found = false;
+    /* Without a connection the command comes from a transaction's batch, and cannot suspend. */
+    if (local->conn && face->layout->epoch)
+        found = face->options.interrupt_cells(face->options.owner);
+    else if (local->conn && face->options.replica)
+        found = replica_interrupt(face->options.replica);
+    if (found)
+        kv_reply_simple(local->out, "OK");
+    else
+        kv_reply_error(local->out, "NOTBUSY No scripts in execution right now.");
 }
 
 void
@@ -142,7 +157,7 @@ kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         {"exists", -3, script_exists, "<sha1> [<sha1> ...]",
          "Report which of the scripts this node has."},
         {"flush", -2, script_flush, "[ASYNC|SYNC]", "Forget the scripts of this node's clients."},
-        {"kill", 2, script_kill, "", "Always NOTBUSY, because scripts stop at their limits."},
+        {"kill", 2, script_kill, "", "Stop the scripts and functions that are running long."},
         {"load", 3, script_load, "<script>", "Check a script and keep it for EVALSHA."}};
     kv_local_dispatch(local, "SCRIPT", rows, BASE_COUNT_OF(rows), argv, argc);
 }
