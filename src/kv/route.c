@@ -3,38 +3,12 @@
 
 #include <string.h>
 
-/* CRC-16/XMODEM. The polynomial x^16 + x^12 + x^5 + 1 is so sparse that shifts do a whole byte. */
-static uint16_t
-crc16(const uint8_t *data, size_t count)
-{
-    uint16_t crc = 0;
-    for (size_t i = 0; i < count; i++) {
-        unsigned top = (unsigned)(crc >> 8) ^ data[i];
-        top ^= top >> 4;
-        crc = (uint16_t)((unsigned)crc << 8 ^ top << 12 ^ top << 5 ^ top);
-    }
-    return crc;
-}
-
-/* What stands between the first brace and the next closing one, unless that is nothing. */
-static struct kv_arg
-hashed_part(struct kv_arg key)
-{
-    const uint8_t *open = key.count ? memchr(key.data, '{', key.count) : NULL;
-    if (!open)
-        return key;
-    size_t left = (size_t)(key.data + key.count - open) - 1;
-    const uint8_t *close = left ? memchr(open + 1, '}', left) : NULL;
-    if (!close || close == open + 1)
-        return key;
-    return (struct kv_arg){.data = open + 1, .count = (size_t)(close - open) - 1};
-}
+#include "base/hash_slot.h"
 
 uint32_t
 kv_slot(struct kv_arg key)
 {
-    struct kv_arg part = hashed_part(key);
-    return crc16(part.data, part.count) % KV_SLOT_COUNT;
+    return hash_slot(key.data, key.count);
 }
 
 uint32_t
@@ -53,7 +27,7 @@ route_patterns(const struct kv_arg *argv, uint32_t argc)
     struct kv_slots slots = KV_SLOTS_NONE;
     for (uint32_t i = 3; i < argc; i++) {
         const uint8_t *star = argv[i].count ? memchr(argv[i].data, '*', argv[i].count) : NULL;
-        struct kv_arg tag = hashed_part(argv[i]);
+        struct bytes tag = hash_slot_tag(argv[i].data, argv[i].count);
         if (star && tag.data + tag.count > star)
             return KV_SLOTS_ALL;
         if (star)

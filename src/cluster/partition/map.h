@@ -93,7 +93,6 @@ struct partition_map {
 };
 
 /* ---- scheme.c ---- */
-uint32_t partition_slot(const void *key, size_t count);
 struct partition_bound partition_position(enum skein_partition_scheme scheme, const void *key,
                                           size_t count);
 struct partition_bound partition_bound_of_number(uint64_t number);

@@ -3,38 +3,10 @@
 #include <endian.h>
 #include <string.h>
 
+#include "base/hash_slot.h"
 #include "cluster/partition/map.h"
 
-/* CRC-16/XMODEM. The polynomial x^16 + x^12 + x^5 + 1 is so sparse that shifts do a whole byte. */
-static uint16_t
-crc16(const uint8_t *data, size_t count)
-{
-    uint16_t crc = 0;
-    for (size_t i = 0; i < count; i++) {
-        unsigned top = (unsigned)(crc >> 8) ^ data[i];
-        top ^= top >> 4;
-        crc = (uint16_t)((unsigned)crc << 8 ^ top << 12 ^ top << 5 ^ top);
-    }
-    return crc;
-}
-
-/* The text between the first brace and the next closing one, unless that is empty. */
-static struct bytes
-hashed_part(const uint8_t *key, size_t count)
-{
-    const uint8_t *open = count ? memchr(key, '{', count) : NULL;
-    size_t left = open ? (size_t)(key + count - open) - 1 : 0;
-    const uint8_t *close = left ? memchr(open + 1, '}', left) : NULL;
-    return close && close > open + 1 ? bytes_borrow(open + 1, (size_t)(close - open) - 1)
-                                     : bytes_borrow(key, count);
-}
-
-uint32_t
-partition_slot(const void *key, size_t count)
-{
-    struct bytes part = hashed_part(key, count);
-    return crc16(part.data, part.count) % SKEIN_PARTITION_SLOT_COUNT;
-}
+_Static_assert(SKEIN_PARTITION_SLOT_COUNT == HASH_SLOT_COUNT, "the slots are those of Redis");
 
 /* FNV-1a, with a finalizer because the high bits decide and FNV mixes those poorly. */
 static uint64_t
@@ -66,10 +38,9 @@ struct partition_bound
 partition_position(enum skein_partition_scheme scheme, const void *key, size_t count)
 {
     if (scheme == SKEIN_PARTITION_SLOTS)
-        return partition_bound_of_number((uint64_t)partition_slot(key, count)
-                                         << PARTITION_SLOT_SHIFT);
+        return partition_bound_of_number((uint64_t)hash_slot(key, count) << PARTITION_SLOT_SHIFT);
     if (scheme == SKEIN_PARTITION_RING)
-        return partition_bound_of_number(ring_position(hashed_part(key, count)));
+        return partition_bound_of_number(ring_position(hash_slot_tag(key, count)));
     /* No bound is longer, so the rest of the key cannot change a comparison's outcome. */
     struct partition_bound bound = {.count = sizeof bound.data};
     if (count < sizeof bound.data)
@@ -97,5 +68,5 @@ skein_partition_contains(const struct skein_partition_range *range, const void *
 uint32_t
 skein_partition_slot(const void *key, size_t count)
 {
-    return partition_slot(key, count);
+    return hash_slot(key, count);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/hash_slot.h"
 #include "db/redis/internal.h"
 
 #define AFTER_STREAMS UINT8_MAX
@@ -136,24 +137,10 @@ redis_check(const struct skein_redis_step *step, struct skein_redis_reply *reply
     return (int)traits;
 }
 
-/* CRC-16/XMODEM of the key, or of its {tag}. */
 int
 redis_key_slot(struct skein_redis_arg key)
 {
-    const uint8_t *data = key.data;
-    const uint8_t *open = key.bytes ? memchr(data, '{', key.bytes) : NULL;
-    const uint8_t *close = open ? memchr(open, '}', key.bytes - (size_t)(open - data)) : NULL;
-    if (close && close > open + 1) {
-        data = open + 1;
-        key.bytes = (size_t)(close - data);
-    }
-    unsigned crc = 0;
-    for (size_t i = 0; i < key.bytes; i++) {
-        unsigned x = ((crc >> 8) ^ data[i]) & 0xff;
-        x ^= x >> 4;
-        crc = ((crc << 8) ^ (x << 12) ^ (x << 5) ^ x) & 0xffff;
-    }
-    return (int)(crc % REDIS_SLOT_COUNT);
+    return (int)hash_slot(key.data, key.bytes);
 }
 
 int
