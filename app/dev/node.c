@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "app/dev/dev.h"
+#include "core/backoff.h"
 #include "skein/shard.h"
 #include "skein/error.h"
 
@@ -186,8 +187,7 @@ back_off(struct dev_node *node)
     uint64_t deadline_ns = skein_deadline_in(node->backoff_ms * MS_NS);
     while (!node->dev->stopping && skein_wait(&node->changed, deadline_ns) == 0)
         ;
-    node->backoff_ms =
-        node->backoff_ms * 2 > BACKOFF_MS_MAX ? BACKOFF_MS_MAX : node->backoff_ms * 2;
+    node->backoff_ms = (uint32_t)backoff_doubled(node->backoff_ms, 1, BACKOFF_MS_MAX);
     node->restarts++;
 }
 

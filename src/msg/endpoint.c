@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "core/backoff.h"
 #include "msg/wire/dialect.h"
 
 #define ACCEPT_PAUSE_NS (100 * MSG_MS)
@@ -35,7 +36,7 @@ dial_main(void *arg)
     struct msg_endpoint *endpoint = arg;
     struct skein_msg_socket *socket = endpoint->socket;
     const struct skein_msg_options *options = &socket->options;
-    uint64_t backoff_ns = options->reconnect_ns_min;
+    struct backoff backoff = backoff_of(options->reconnect_ns_min, options->reconnect_ns_max);
     while (!socket->closing || msg_socket_needs_peer(socket)) {
         endpoint->was_useful = false;
         if (msg_peer_start(endpoint, NULL) < 0)
@@ -43,11 +44,11 @@ dial_main(void *arg)
         else if (skein_wait(&endpoint->ended, SKEIN_NEVER) < 0)
             return;
         if (endpoint->was_useful)
-            backoff_ns = options->reconnect_ns_min;
+            backoff_reset(&backoff);
+        uint64_t pause_ns = backoff_next(&backoff);
         /* The jitter keeps the clients of a restarted server from all returning at once. */
-        if (skein_sleep(skein_deadline_in(prng_range(&socket->prng, backoff_ns / 2, backoff_ns))))
+        if (skein_sleep(skein_deadline_in(prng_range(&socket->prng, pause_ns / 2, pause_ns))))
             return;
-        backoff_ns = msg_min(msg_after(backoff_ns, backoff_ns), options->reconnect_ns_max);
     }
 }
 

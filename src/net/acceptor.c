@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "core/backoff.h"
 #include "obs/log.h"
 #include "skein/net.h"
 
@@ -32,13 +33,10 @@ is_of_the_peer(int rc)
 }
 
 static int
-pause_for(struct skein_acceptor *acceptor, uint64_t *pause_ns, uint64_t deadline_ns)
+pause_for(struct skein_acceptor *acceptor, struct backoff *backoff, uint64_t deadline_ns)
 {
-    uint64_t until_ns = skein_deadline_in(*pause_ns);
+    uint64_t until_ns = backoff_until(backoff, deadline_ns);
     acceptor->pause_count++;
-    *pause_ns = *pause_ns * 2 < PAUSE_NS_MAX ? *pause_ns * 2 : PAUSE_NS_MAX;
-    if (until_ns > deadline_ns)
-        until_ns = deadline_ns;
     int rc = skein_wait(&acceptor->released, until_ns);
     return rc == -SKEIN_ETIMEDOUT && until_ns < deadline_ns ? 0 : rc;
 }
@@ -46,7 +44,7 @@ pause_for(struct skein_acceptor *acceptor, uint64_t *pause_ns, uint64_t deadline
 static int
 accept_one(struct skein_acceptor *acceptor, struct skein_addr *out_peer, uint64_t deadline_ns)
 {
-    uint64_t pause_ns = PAUSE_NS_MIN;
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
     deadline_ns = skein_deadline_nearest(deadline_ns);
     for (;;) {
         int rc;
@@ -65,12 +63,12 @@ accept_one(struct skein_acceptor *acceptor, struct skein_addr *out_peer, uint64_
             return rc;
         if (is_of_the_peer(rc))
             continue;
-        if (is_final(rc) || pause_ns == PAUSE_NS_MIN)
+        if (is_final(rc) || backoff.pause_ns == PAUSE_NS_MIN)
             obs_log(is_final(rc) ? OBS_ERROR : OBS_WARN, "net",
                     is_final(rc) ? "accepts no more" : "cannot accept", "error=%s connections=%u",
                     skein_error_name(rc), acceptor->live_count);
         if (!is_final(rc))
-            rc = pause_for(acceptor, &pause_ns, deadline_ns);
+            rc = pause_for(acceptor, &backoff, deadline_ns);
         if (rc < 0)
             return rc;
     }

@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "core/backoff.h"
 #include "core/io/await.h"
 #include "skein/net.h"
 
@@ -38,30 +39,18 @@ skein_net_listen(const struct skein_endpoint *endpoint, const struct skein_net_o
     return (int)await_op(&op, SKEIN_NEVER);
 }
 
-/* Sleep, longer each time, but not beyond the deadline. **Returns** 0; -SKEIN_ETIMEDOUT: it had
- * passed; -SKEIN_ECANCELED. */
-static int
-pause_for(uint64_t *pause_ns, uint64_t deadline_ns)
-{
-    if (skein_now_ns() >= deadline_ns)
-        return -SKEIN_ETIMEDOUT;
-    uint64_t until_ns = skein_deadline_in(*pause_ns);
-    *pause_ns = 2 * *pause_ns < PAUSE_NS_MAX ? 2 * *pause_ns : PAUSE_NS_MAX;
-    return skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns);
-}
-
 /* A Unix listener whose backlog is full answers -EAGAIN on some backends, and there is nothing that
  * could be waited for: ask again, ever more slowly. */
 static int
 connect_patiently(const struct backend_op *first, uint64_t deadline_ns)
 {
-    uint64_t pause_ns = PAUSE_NS_MIN;
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
     for (;;) {
         struct backend_op op = *first;
         int rc = (int)await_op(&op, deadline_ns);
         if (rc != -EAGAIN)
             return rc;
-        rc = pause_for(&pause_ns, deadline_ns);
+        rc = skein_now_ns() < deadline_ns ? backoff_sleep(&backoff, deadline_ns) : -SKEIN_ETIMEDOUT;
         if (rc < 0)
             return rc;
     }
@@ -182,7 +171,7 @@ static int
 transfer(enum backend_op_kind kind, uint32_t what, int handle, struct skein_datagram *messages,
          int message_count, uint64_t deadline_ns)
 {
-    uint64_t pause_ns = PAUSE_NS_MIN;
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
     if (message_count < 1 || message_count > SKEIN_MESSAGES_MAX)
         return -SKEIN_EINVALID;
     bool sends = kind == BACKEND_SEND_MESSAGES;
@@ -192,7 +181,9 @@ transfer(enum backend_op_kind kind, uint32_t what, int handle, struct skein_data
         int rc = (int)await_op(&op, SKEIN_NEVER);
         if (rc != -EAGAIN)
             return rc;
-        rc = waited ? pause_for(&pause_ns, deadline_ns) : skein_net_wait(handle, what, deadline_ns);
+        rc = waited ? skein_now_ns() < deadline_ns ? backoff_sleep(&backoff, deadline_ns)
+                                                   : -SKEIN_ETIMEDOUT
+                    : skein_net_wait(handle, what, deadline_ns);
         if (rc < 0)
             return rc;
     }

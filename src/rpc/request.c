@@ -2,6 +2,7 @@
 /* Getting a client's request to a server: connecting, and moving to another connection. */
 #include <stdio.h>
 
+#include "core/backoff.h"
 #include "rpc/client.h"
 #include "rpc/gzip.h"
 #include "rpc/text.h"
@@ -44,15 +45,14 @@ find_connection(struct skein_rpc_call *call, const struct skein_http_request *re
     struct skein_deadline deadline;
     skein_deadline_push(&deadline, http_min(call->deadline_ns, SKEIN_NEVER - 1));
     call->connector = skein_fiber_self();
-    uint64_t pause_ns = READY_PAUSE_NS_MIN;
+    struct backoff backoff = backoff_of(READY_PAUSE_NS_MIN, READY_PAUSE_NS_MAX);
     int rc;
     while ((rc = delay_ns > 0 ? skein_sleep(skein_deadline_in(delay_ns)) : 0) == 0) {
         rc = skein_http_begin(call->channel->http, request, out_x, call->deadline_ns);
         if (rc == 0 || !call->wait_for_ready || rc == -SKEIN_EINVALID || rc == -SKEIN_ECANCELED ||
             call->code != RPC_UNDECIDED)
             break;
-        delay_ns = pause_ns / 2 + skein_random() % (pause_ns / 2);
-        pause_ns = http_min(2 * pause_ns, READY_PAUSE_NS_MAX);
+        delay_ns = backoff_jitter(backoff_next(&backoff));
     }
     call->connector = NULL;
     skein_deadline_pop(&deadline);

@@ -2,6 +2,7 @@
 /* One OTLP request over HTTP or gRPC, with the retries that the specification asks for. */
 #include <stdlib.h>
 
+#include "core/backoff.h"
 #include "skein/fiber.h"
 #include "skein/log.h"
 #include "skein/shard.h"
@@ -13,8 +14,8 @@
 #endif
 
 #define SECOND_NS UINT64_C(1000000000)
-#define BACKOFF_NS_MIN (SECOND_NS / 4)
-#define BACKOFF_NS_MAX (8 * SECOND_NS)
+#define BACKOFF_NS_MIN (SECOND_NS / 2)
+#define BACKOFF_NS_MAX (16 * SECOND_NS)
 #define RESPONSE_BYTES_MAX (64u << 10)
 #define GRPC_PREFIX_BYTES 5
 
@@ -154,7 +155,7 @@ otlp_send(struct otlp_target *target, const struct wire_writer *message, uint64_
     uint64_t own_ns = skein_deadline_in(target->timeout_ns);
     deadline_ns = own_ns < deadline_ns ? own_ns : deadline_ns;
     int rc = -SKEIN_EBUSY;
-    for (uint64_t backoff_ns = BACKOFF_NS_MIN;; backoff_ns *= backoff_ns < BACKOFF_NS_MAX ? 2 : 1) {
+    for (struct backoff backoff = backoff_of(BACKOFF_NS_MIN, BACKOFF_NS_MAX);;) {
         uint64_t resume_ns = target->resume_ns;
         if (resume_ns > skein_now_ns() &&
             (skein_sleep(resume_ns < deadline_ns ? resume_ns : deadline_ns) < 0 ||
@@ -163,7 +164,7 @@ otlp_send(struct otlp_target *target, const struct wire_writer *message, uint64_
         rc = attempt(target, &request, deadline_ns);
         if (rc == 0 || rc == -SKEIN_EREFUSED || rc == -SKEIN_EINVALID || rc == -SKEIN_ECANCELED)
             break;
-        resume_ns = skein_deadline_in(backoff_ns + skein_random() % backoff_ns);
+        resume_ns = skein_deadline_in(backoff_jitter(backoff_next(&backoff)));
         if (resume_ns > target->resume_ns)
             target->resume_ns = resume_ns;
     }

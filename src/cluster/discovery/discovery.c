@@ -4,6 +4,7 @@
 #include "cluster/discovery/mdns.h"
 #include "cluster/discovery/source.h"
 #include "cluster/node/node.h"
+#include "core/backoff.h"
 #include "net/addr.h"
 #include "obs/log.h"
 
@@ -295,8 +296,8 @@ discovery_run(void *arg)
         if (skein_now_ns() >= round_ns) {
             run_round(discovery);
             bool eager = is_alone(cluster) || (cluster->self.expect_count && !cluster->self.formed);
-            pause_ns = eager ? EAGER_NS : 2 * pause_ns < CALM_NS ? 2 * pause_ns : CALM_NS;
-            round_ns = skein_deadline_in(pause_ns / 2 + skein_random() % (pause_ns / 2));
+            pause_ns = eager ? EAGER_NS : backoff_doubled(pause_ns, 1, CALM_NS);
+            round_ns = skein_deadline_in(backoff_jitter(pause_ns));
         }
         if (!discovery->wanted.port)
             (void)!skein_wait(&discovery->wake, round_ns);

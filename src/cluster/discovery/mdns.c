@@ -8,6 +8,7 @@
 
 #include "cluster/discovery/mdns_wire.h"
 #include "cluster/node/node.h"
+#include "core/backoff.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/file.h"
@@ -253,8 +254,9 @@ mdns_find(struct mdns *mdns, struct skein_cluster_found *out_found)
     scan_interfaces(mdns);
     /* Every node hears every answer, so the queries can become rare (RFC 6762, section 5.2). */
     if (mdns->interface_count && skein_now_ns() >= mdns->next_query_ns) {
-        uint64_t pause_ns = mdns->query_pause_ns ? 2 * mdns->query_pause_ns : CLUSTER_SECOND_NS;
-        mdns->query_pause_ns = pause_ns < REMEMBER_NS / 2 ? pause_ns : REMEMBER_NS / 2;
+        mdns->query_pause_ns = mdns->query_pause_ns
+                                   ? backoff_doubled(mdns->query_pause_ns, 1, REMEMBER_NS / 2)
+                                   : CLUSTER_SECOND_NS;
         mdns->next_query_ns = skein_deadline_in(mdns->query_pause_ns);
         for (uint32_t i = 0; i < mdns->interface_count; i++) {
             struct wire_writer out = {0};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
 #include "cluster/partition/internal.h"
+#include "core/backoff.h"
 #include "replica/state.h"
 #include "skein/timer.h"
 
@@ -451,12 +452,10 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         attempts[i] = (struct attempt){.call = &calls[i]};
         skein_waitq_init(&attempts[i].answered);
     }
-    for (uint64_t pause_ns = PAUSE_NS_MIN; run_round(shard, attempts, count, &deadline_ns);) {
-        uint64_t until_ns = skein_deadline_in(pause_ns);
-        if (skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns) < 0)
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    while (run_round(shard, attempts, count, &deadline_ns))
+        if (backoff_sleep(&backoff, deadline_ns) < 0)
             break;
-        pause_ns = 2 * pause_ns < PAUSE_NS_MAX ? 2 * pause_ns : PAUSE_NS_MAX;
-    }
     for (uint32_t i = 0; i < count; i++)
         unlink_attempt(&attempts[i]);
     if (attempts != on_stack)

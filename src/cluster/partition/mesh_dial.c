@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "core/backoff.h"
 #include "obs/log.h"
 #include "replica/state.h"
 #include "skein/dial.h"
@@ -243,9 +244,7 @@ mesh_dial(void *arg)
         skein_stream_close(queue->stream);
         queue->stream = NULL;
         wire_writer_deinit(&queue->frames);
-        backoff_ns = rc == 0 ? BACKOFF_NS_MIN : 2 * backoff_ns;
-        if (backoff_ns > BACKOFF_NS_MAX)
-            backoff_ns = BACKOFF_NS_MAX;
+        backoff_ns = rc == 0 ? BACKOFF_NS_MIN : backoff_doubled(backoff_ns, 1, BACKOFF_NS_MAX);
     } while (skein_sleep(skein_deadline_in(backoff_ns)) == 0 &&
              skein_now_ns() - queue->wanted_ns < UNWANTED_NS);
     queue->running = false;

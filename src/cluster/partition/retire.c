@@ -8,6 +8,7 @@
  *   they were recovered from another  quarantined, since it may have writes that they lack
  */
 #include "cluster/partition/internal.h"
+#include "core/backoff.h"
 #include "obs/log.h"
 
 #define RETRY_NS_MIN (100 * PARTITION_MS)
@@ -119,9 +120,7 @@ retire_main(void *arg)
             obs_log(OBS_WARN, "partition",
                     "keeping unlisted replicas until other nodes show that they have the data",
                     "node=%u count=%u", shard->node, left_count);
-        retry_ns = !left_count                   ? RETRY_NS_MIN
-                   : 2 * retry_ns < RETRY_NS_MAX ? 2 * retry_ns
-                                                 : RETRY_NS_MAX;
+        retry_ns = left_count ? backoff_doubled(retry_ns, 1, RETRY_NS_MAX) : RETRY_NS_MIN;
         if ((shard->map ? shard->map->epoch : 0) == epoch)
             (void)!skein_wait(&shard->map_changed,
                               left_count ? skein_deadline_in(retry_ns) : SKEIN_NEVER);

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "core/backoff.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/timer.h"
@@ -199,7 +200,8 @@ attempt(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns
 static int
 keep_attempting(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns)
 {
-    uint64_t pause_ns = PAUSE_NS_MIN, give_up_ns = 0;
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    uint64_t give_up_ns = 0;
     if (deadline_ns != SKEIN_NEVER && skein_coarse_now_ns() >= deadline_ns)
         return redis_fail(&call->request.reply, -SKEIN_ETIMEDOUT, "the deadline had passed");
     for (unsigned hurried_count = 0;;) {
@@ -210,13 +212,12 @@ keep_attempting(struct skein_redis *redis, struct redis_call *call, uint64_t dea
             continue;
         if (!give_up_ns)
             give_up_ns = redis_soon(deadline_ns, redis->options.retry_ns);
-        rc = skein_sleep(redis_soon(give_up_ns, pause_ns / 2 + skein_random() % (pause_ns / 2)));
+        rc = skein_sleep(redis_soon(give_up_ns, backoff_jitter(backoff_next(&backoff))));
         if (rc == -SKEIN_ECANCELED)
             return rc;
         if (skein_now_ns() >= give_up_ns)
             return call->doubtful ? -SKEIN_EUNKNOWN : -SKEIN_ETIMEDOUT;
         redis->stats.retry_count++;
-        pause_ns = pause_ns * 2 < PAUSE_NS_MAX ? pause_ns * 2 : PAUSE_NS_MAX;
     }
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publish and subscribe. The caller's fiber reads the connection itself, so a slow consumer pushes
  * back on the server instead of filling a queue here. */
+#include "core/backoff.h"
 #include "db/redis/internal.h"
 
 #define PAUSE_NS_MIN UINT64_C(10000000)
@@ -121,15 +122,15 @@ connect_once(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
 static int
 ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns)
 {
-    for (uint64_t pause_ns = PAUSE_NS_MIN; !subscriber->wire.stream;) {
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    while (!subscriber->wire.stream) {
         int rc = connect_once(subscriber, deadline_ns);
         if (rc == 0 || rc == -SKEIN_ECANCELED || rc == -SKEIN_EIDENTITY || rc == -SKEIN_EREFUSED)
             return rc;
         redis_node_failed(subscriber->redis, subscriber->node);
-        rc = skein_sleep(redis_soon(deadline_ns, pause_ns));
+        rc = backoff_sleep(&backoff, deadline_ns);
         if (rc < 0 || skein_now_ns() >= deadline_ns)
             return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
-        pause_ns = pause_ns * 2 < PAUSE_NS_MAX ? pause_ns * 2 : PAUSE_NS_MAX;
     }
     return 0;
 }

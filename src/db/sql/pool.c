@@ -2,13 +2,14 @@
 /* Pools of database connections, on skein_pool. */
 #include <poll.h>
 
+#include "core/backoff.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
 #include "net/pool/pool_internal.h"
 #include "skein/metrics.h"
 
 #define ATTEMPT_COUNT_MAX 10
-#define BACKOFF_NS UINT64_C(4000000)
+#define BACKOFF_NS UINT64_C(8000000)
 
 struct skein_db_pool {
     struct skein_pool *pool;
@@ -245,8 +246,7 @@ skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
         int rc = transact_once(pool, flags, fn, arg, &error, deadline_ns);
         if (rc >= 0)
             return rc;
-        uint64_t half_ns = BACKOFF_NS << attempt;
-        uint64_t again_ns = skein_deadline_in(half_ns + skein_random() % half_ns);
+        uint64_t again_ns = skein_deadline_in(backoff_jitter(BACKOFF_NS << attempt));
         /* A full queue is backpressure, which a retry here would defeat. */
         if (!error.retry_safe || rc == -SKEIN_EAGAIN || attempt + 1 == ATTEMPT_COUNT_MAX ||
             again_ns >= deadline_ns || skein_sleep(again_ns) < 0) {

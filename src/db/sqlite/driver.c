@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
+#include "core/backoff.h"
 #include "core/io/work.h"
 #include "db/number.h"
 #include "db/sql/driver.h"
@@ -17,7 +18,7 @@
 
 #define CHUNK_BYTES ((size_t)64 << 10)
 #define PAUSE_NS_MIN UINT64_C(250000)
-#define PAUSE_NS_MAX UINT64_C(20000000)
+#define PAUSE_NS_MAX UINT64_C(32000000)
 #define INSTRUCTIONS_PER_CHECK 1000
 
 struct sqlite_statement {
@@ -87,7 +88,7 @@ static int
 run(struct sqlite *lite, int64_t (*work)(void *arg))
 {
     struct skein_db *db = &lite->base;
-    for (uint64_t pause_ns = PAUSE_NS_MIN;; pause_ns += pause_ns < PAUSE_NS_MAX ? pause_ns : 0) {
+    for (struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);;) {
         int reason;
         lite->may_wait = false;
         int status = (int)work_until(work, ask_to_stop, lite, &reason, db->deadline_ns);
@@ -95,7 +96,7 @@ run(struct sqlite *lite, int64_t (*work)(void *arg))
         bool blocked =
             status > 0 && (status & 0xff) == SQLITE_BUSY && (lite->may_wait || !in_transaction(db));
         if (blocked && !reason)
-            reason = skein_sleep(skein_deadline_in(pause_ns));
+            reason = backoff_sleep(&backoff, SKEIN_NEVER);
         if (blocked && !reason)
             reason = db_due(db);
         if (reason)

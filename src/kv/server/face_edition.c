@@ -5,6 +5,7 @@
  * with a partition map asks them all, until all have the newest edition. Editions never decrease,
  * and a new partition inherits its parent's.
  */
+#include "core/backoff.h"
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/face.h"
@@ -81,9 +82,8 @@ static void
 asker_main(void *arg)
 {
     struct kv_face *face = arg;
-    for (uint64_t pause_ns = PAUSE_NS_MIN;
-         face->edition.known < KV_EDITION && skein_sleep(skein_deadline_in(pause_ns)) == 0;
-         pause_ns = pause_ns < PAUSE_NS_MAX / 2 ? 2 * pause_ns : PAUSE_NS_MAX)
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    while (face->edition.known < KV_EDITION && backoff_sleep(&backoff, SKEIN_NEVER) == 0)
         ask_partitions(face);
 }
 

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/backoff.h"
 #include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "msg/transport/fork.h"
@@ -82,9 +83,9 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
     int handle = skein_net_listen(&local, &options);
     /* A killed process gives its address back a moment after it is gone; see net_listen. The pauses
      * grow, because a living ipc:// listener sees each attempt as a connection. */
-    for (uint64_t pause_ns = NET_LISTEN_PATIENCE_NS / 32;
-         handle == -EADDRINUSE && pause_ns < NET_LISTEN_PATIENCE_NS; pause_ns *= 2)
-        if ((handle = skein_sleep(skein_deadline_in(pause_ns))) == 0)
+    struct backoff backoff = backoff_of(NET_LISTEN_PATIENCE_NS / 32, NET_LISTEN_PATIENCE_NS);
+    while (handle == -EADDRINUSE && backoff.pause_ns < backoff.max_ns)
+        if ((handle = backoff_sleep(&backoff, SKEIN_NEVER)) == 0)
             handle = skein_net_listen(&local, &options);
     if (handle < 0)
         return handle;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/backoff.h"
 #include "net/dns/dns_internal.h"
 #include "skein/file.h"
 #include "skein/net.h"
@@ -176,7 +177,7 @@ dns_ask(struct skein_dns *dns, const char *name, enum dns_type type, struct dns_
             dns->stats.timeout_count += rc == -SKEIN_ETIMEDOUT;
             failure = weightier(failure, rc);
         }
-        timeout_ns = timeout_ns < UINT64_MAX / 2 ? 2 * timeout_ns : timeout_ns;
+        timeout_ns = backoff_doubled(timeout_ns, 1, SKEIN_NEVER);
     }
     return failure;
 }

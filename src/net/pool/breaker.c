@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "core/backoff.h"
 
 #define BUCKETS SKEIN_BREAKER_BUCKET_COUNT
 
@@ -50,11 +51,10 @@ static void
 open_for_a_while(struct skein_breaker *breaker, uint64_t now_ns)
 {
     uint64_t open_ns = breaker->next_open_ns;
-    uint64_t max_ns = breaker->options.open_ns_max;
     breaker->opened_count++;
     enter(breaker, SKEIN_BREAKER_OPEN, now_ns);
     breaker->until_ns = now_ns > UINT64_MAX - open_ns ? UINT64_MAX : now_ns + open_ns;
-    breaker->next_open_ns = open_ns > max_ns / 2 ? max_ns : open_ns * 2;
+    breaker->next_open_ns = backoff_doubled(open_ns, 1, breaker->options.open_ns_max);
 }
 
 int

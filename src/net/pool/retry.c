@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "core/backoff.h"
 #include "skein/breaker.h"
 
 /* Fewer calls than these say nothing about the next one. */
@@ -115,9 +116,7 @@ skein_retry_take(struct skein_retry_budget *budget, uint32_t attempt_index, uint
     if (attempt_index + 1ull >= options->attempt_count_max || budget->saved_milli < 1000)
         return -SKEIN_EBUSY;
     budget->saved_milli -= 1000;
-    uint64_t cap_ns = options->delay_ns_max;
-    if (attempt_index < 63 && options->delay_ns <= cap_ns >> attempt_index)
-        cap_ns = options->delay_ns << attempt_index;
+    uint64_t cap_ns = backoff_doubled(options->delay_ns, attempt_index, options->delay_ns_max);
     /* The high half of a 128-bit product: uniform in [0, cap_ns]. */
     *out_delay_ns = (uint64_t)(((unsigned __int128)random * (cap_ns + 1ull)) >> 64);
     return 0;

@@ -9,6 +9,7 @@
  *       PATH_CHALLENGE, opening its own NAT --------------->
  *       <-------------------------------------------------- PATH_RESPONSE
  */
+#include "core/backoff.h"
 #include "net/quic/internal.h"
 #include "net/quic/relay_wire.h"
 
@@ -188,7 +189,7 @@ stay_registered(void *arg)
         skein_quic_conn_close(relay->conn);
         relay->conn = NULL;
         bool lasted = skein_now_ns() - begun_ns > RECONNECT_NS_MAX;
-        pause_ns = lasted ? RECONNECT_NS_MIN : MIN(2 * pause_ns, RECONNECT_NS_MAX);
+        pause_ns = lasted ? RECONNECT_NS_MIN : backoff_doubled(pause_ns, 1, RECONNECT_NS_MAX);
     } while (skein_sleep(skein_deadline_in(pause_ns / 2 + skein_random() % pause_ns)) == 0);
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The sending half: one fiber a peer that dials, says hello and writes what is queued. */
+#include "core/backoff.h"
 #include "replica/link/link_tcp_internal.h"
 
 #include <stdio.h>
@@ -314,7 +315,7 @@ choose_place(struct link_tcp_outbound *out)
 static void
 dial_again_and_again(struct link_tcp_outbound *out)
 {
-    uint64_t backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
+    struct backoff backoff = backoff_of(LINK_TCP_BACKOFF_MIN_NS, LINK_TCP_BACKOFF_MAX_NS);
     uint32_t attempt = 0;
     while (!skein_cancelled() && wait_for_control(out) == 0) {
         const struct replica_peer peer = choose_place(out); /* set_peer may change it meanwhile */
@@ -328,7 +329,7 @@ dial_again_and_again(struct link_tcp_outbound *out)
                 !skein_public_key_equal(&peer.key, &out->peer.key))
                 rc = -SKEIN_EAGAIN;
             if (rc == 0) {
-                backoff_ns = LINK_TCP_BACKOFF_MIN_NS;
+                backoff_reset(&backoff);
                 attempt = 0;
                 rc = serve(out, stream, &peer.key);
                 if (rc != -SKEIN_ECANCELED || !skein_cancelled())
@@ -342,11 +343,8 @@ dial_again_and_again(struct link_tcp_outbound *out)
         if (rc == -SKEIN_EFORMAT && out->knows_no_ranges)
             continue;
         report(out, rc, "cannot connect");
-        uint64_t jitter_ns = skein_random() % (backoff_ns / 2 + 1);
-        if (skein_sleep(skein_deadline_in(backoff_ns / 2 + jitter_ns)) < 0)
+        if (skein_sleep(skein_deadline_in(backoff_jitter(backoff_next(&backoff)))) < 0)
             return;
-        backoff_ns =
-            backoff_ns * 2 < LINK_TCP_BACKOFF_MAX_NS ? backoff_ns * 2 : LINK_TCP_BACKOFF_MAX_NS;
     }
 }
 

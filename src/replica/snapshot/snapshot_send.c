@@ -6,6 +6,7 @@
  * than the questions. The core's own message follows when the file is durable over there.
  */
 #include "base/mem.h"
+#include "core/backoff.h"
 #include "obs/log.h"
 #include "raft/codec.h"
 #include "replica/state.h"
@@ -224,7 +225,7 @@ wait_for_ack(struct snapshot_send *send, uint64_t *wait_ns)
     if (send->acked > send->told)
         send->acked = send->told;
     send->sent = send->acked;
-    *wait_ns = *wait_ns * 2 < ACK_NS_MAX ? *wait_ns * 2 : ACK_NS_MAX;
+    *wait_ns = backoff_doubled(*wait_ns, 1, ACK_NS_MAX);
     return skein_now_ns() - send->heard_ns < SILENCE_NS ? 0 : -SKEIN_ETIMEDOUT;
 }
 
@@ -324,10 +325,9 @@ note_outcome(const struct snapshot_send *send, int rc)
     if (!view || (rc < 0 && send->state != ENVELOPE_ACK_FAILED))
         return;
     view->send_refusals = rc == 0 ? 0 : view->send_refusals + 1;
-    uint64_t wait_ns = rc == 0 ? 0 : REFUSED_NS_MIN;
-    for (uint32_t i = 1; i < view->send_refusals && wait_ns < REFUSED_NS_MAX; i++)
-        wait_ns *= 2;
-    view->send_after_ns = skein_now_ns() + (wait_ns < REFUSED_NS_MAX ? wait_ns : REFUSED_NS_MAX);
+    uint64_t wait_ns =
+        rc == 0 ? 0 : backoff_doubled(REFUSED_NS_MIN, view->send_refusals - 1, REFUSED_NS_MAX);
+    view->send_after_ns = skein_now_ns() + wait_ns;
 }
 
 /* Its memory has what follows the snapshot, and will for a while. */
