@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/escape.h"
 #include "base/mem.h"
 #include "sim/link.h"
 
@@ -162,17 +163,7 @@ take_line(struct drawing *drawing, const char *line)
 static void
 put_text(FILE *page, const char *text)
 {
-    fputc('"', page);
-    for (; *text; text++) {
-        unsigned char c = (unsigned char)*text;
-        if (c == '"' || c == '\\')
-            fprintf(page, "\\%c", c);
-        else if (c < 0x20 || c == '<' || c >= 0x7f)
-            fprintf(page, "\\u%04x", c);
-        else
-            fputc(c, page);
-    }
-    fputc('"', page);
+    escape_json_to_file(page, text, strlen(text), ESCAPE_JSON_LATIN1 | ESCAPE_JSON_SCRIPT);
 }
 
 static void

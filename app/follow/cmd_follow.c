@@ -6,6 +6,7 @@
 
 #include "app/commands.h"
 #include "app/follow/follow.h"
+#include "base/escape.h"
 #include "skein/shard.h"
 
 #define FIELD(member) FLAGS_FIELD(struct follow_options, member)
@@ -74,14 +75,7 @@ follow_say(struct follow *follow, const char *format, ...)
 const char *
 follow_quote(struct kv_arg text, char out[256])
 {
-    size_t at = 0, i = 0;
-    for (; i < text.count && at < 240; i++) {
-        uint8_t byte = text.data[i];
-        bool plain = byte >= ' ' && byte < 127 && byte != '\\';
-        at += (size_t)snprintf(out + at, 5, plain ? "%c" : "\\x%02x", byte);
-    }
-    snprintf(out + at, 4, "%s", i < text.count ? "..." : "");
-    return out;
+    return escape_name(text.data, text.count, out, 256);
 }
 
 bool

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "app/msg/tool.h"
+#include "base/escape.h"
 #include "base/utf8.h"
 #include "skein/file.h"
 
@@ -131,17 +132,13 @@ put_member(struct wire_writer *out, const char *name, struct skein_bytes value)
 {
     bool is_text = utf8_valid(value.data, value.count);
     put_text(out, name);
-    put_text(out, is_text ? "\":\"" : "_hex\":\"");
-    for (size_t i = 0; i < value.count; i++) {
-        uint8_t byte = value.data[i];
-        if (!is_text || byte < 0x20 || byte == 0x7f) {
-            put_hex(out, is_text ? "\\u00" : "", byte);
-            continue;
-        }
-        if (byte == '"' || byte == '\\')
-            wire_put_u8(out, '\\');
-        wire_put_u8(out, byte);
+    put_text(out, is_text ? "\":" : "_hex\":\"");
+    if (is_text) {
+        escape_json_to_wire(out, value.data, value.count, 0);
+        return;
     }
+    for (size_t i = 0; i < value.count; i++)
+        put_hex(out, "", value.data[i]);
     wire_put_u8(out, '"');
 }
 

@@ -7,6 +7,7 @@
 
 #include "app/commands.h"
 #include "app/flags.h"
+#include "base/escape.h"
 #include "base/mem.h"
 #include "skein/linear.h"
 
@@ -125,13 +126,9 @@ no_history(const struct check_flags *flags, const char *path, int rc, const char
 {
     bool undecided = rc == -SKEIN_ENOMEM;
     if (flags->json) {
-        printf("{\"verdict\":\"%s\",\"why\":\"", undecided ? "undecided" : "unreadable");
-        for (const char *c = why; *c; c++)
-            if (*c == '"' || *c == '\\')
-                printf("\\%c", *c);
-            else
-                putchar((unsigned char)*c < 0x20 || (unsigned char)*c >= 0x7f ? '?' : *c);
-        printf("\"}\n");
+        printf("{\"verdict\":\"%s\",\"why\":", undecided ? "undecided" : "unreadable");
+        escape_json_to_file(stdout, why, strlen(why), ESCAPE_JSON_LATIN1);
+        printf("}\n");
     }
     fprintf(stderr, "skein check-history: %s: %s\n", path, why);
     return undecided ? CHECK_EXIT_UNDECIDED : CHECK_EXIT_UNREADABLE;

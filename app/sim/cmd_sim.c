@@ -10,6 +10,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/serve_config.h"
+#include "base/escape.h"
 #include "base/mutation.h"
 #include "sim/draw.h"
 #include "sim/faults.h"
@@ -265,24 +266,18 @@ static void
 print_json(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed,
            const struct sim_run_result *result)
 {
-    char reason[2 * sizeof(result->reason)];
-    size_t at = 0;
-    for (const char *c = result->reason; *c && at + 2 < sizeof(reason); c++) {
-        if (*c == '"' || *c == '\\')
-            reason[at++] = '\\';
-        reason[at++] = (unsigned char)*c < 32 ? ' ' : *c;
-    }
-    reason[at] = '\0';
-    printf("{\"seed\":%" PRIu64 ",\"verdict\":\"%s\",\"reason\":\"%s\",\"checked\":%" PRIu64
-           ",\"failed\":%" PRIu64 ",\"unknown\":%" PRIu64 ",\"simulated_ns\":%" PRIu64
-           ",\"events\":%" PRIu64 ",\"trace_hash\":\"%016" PRIx64 "\",\"crashes\":%" PRIu64
-           ",\"elections\":%" PRIu64 ",\"joins\":%" PRIu64 ",\"member_changes\":%" PRIu64
-           ",\"write_gap_ns\":%" PRIu64 ",\"groups\":%" PRIu32 ",\"slept\":%" PRIu64
-           ",\"replay\":\"",
-           seed, verdict_name(result->verdict), reason, result->checked_ops, result->failed_ops,
-           result->unknown_ops, result->simulated_ns, result->event_count, result->trace_hash,
-           result->crashes, result->elections, result->joins, result->member_changes,
-           result->write_gap_ns_max, result->group_count, result->slept);
+    printf("{\"seed\":%" PRIu64 ",\"verdict\":\"%s\",\"reason\":", seed,
+           verdict_name(result->verdict));
+    escape_json_to_file(stdout, result->reason, strlen(result->reason), 0);
+    printf(",\"checked\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"unknown\":%" PRIu64
+           ",\"simulated_ns\":%" PRIu64 ",\"events\":%" PRIu64 ",\"trace_hash\":\"%016" PRIx64
+           "\",\"crashes\":%" PRIu64 ",\"elections\":%" PRIu64 ",\"joins\":%" PRIu64
+           ",\"member_changes\":%" PRIu64 ",\"write_gap_ns\":%" PRIu64 ",\"groups\":%" PRIu32
+           ",\"slept\":%" PRIu64 ",\"replay\":\"",
+           result->checked_ops, result->failed_ops, result->unknown_ops, result->simulated_ns,
+           result->event_count, result->trace_hash, result->crashes, result->elections,
+           result->joins, result->member_changes, result->write_gap_ns_max, result->group_count,
+           result->slept);
     print_command(flags, run, seed);
     printf("\"}\n");
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "app/snapshot/rdb.h"
+#include "base/escape.h"
 #include "kv/backup/checkpoint_scan.h"
 #include "kv/backup/commands.h"
 #include "kv/machine/tree.h"
@@ -130,17 +131,12 @@ static bool
 refuse(struct fitting *fitting, const struct keyspace *keys, struct kv_arg key, const char *problem,
        uint64_t bytes, const char *flag, uint64_t limit)
 {
-    char name[4 * SHOWN_BYTES_MAX + 1] = "";
-    size_t at = 0;
-    for (size_t i = 0; i < key.count && i < SHOWN_BYTES_MAX; i++) {
-        uint8_t byte = key.data[i];
-        bool is_plain = byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\';
-        at += (size_t)snprintf(name + at, sizeof name - at, is_plain ? "%c" : "\\x%02x", byte);
-    }
+    char name[SHOWN_BYTES_MAX + sizeof("\\xNN...") - 1];
     snprintf(fitting->why, sizeof fitting->why,
-             "the key \"%s%s\" in database %u %s %" PRIu64 " bytes, and the cluster allows %" PRIu64
+             "the key \"%s\" in database %u %s %" PRIu64 " bytes, and the cluster allows %" PRIu64
              "; raise %s of skein serve on every node; nothing was loaded",
-             name, key.count > SHOWN_BYTES_MAX ? "..." : "", keys->db, problem, bytes, limit, flag);
+             escape_name(key.data, key.count, name, sizeof name), keys->db, problem, bytes, limit,
+             flag);
     return false;
 }
 

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/escape.h"
 #include "sim/linear/internal.h"
 
 /* The functions of the skein format, by kind. */
@@ -28,21 +29,10 @@ void
 linear_put_value(FILE *file, const char *absent, const struct value_set *values, uint32_t id)
 {
     const struct value *value = &values->values[id];
-    if (id == VALUE_ABSENT) {
+    if (id == VALUE_ABSENT)
         fputs(absent, file);
-        return;
-    }
-    fputc('"', file);
-    for (size_t i = 0; i < value->count; i++) {
-        uint8_t c = value->data[i];
-        if (c == '"' || c == '\\')
-            fprintf(file, "\\%c", c);
-        else if (c < 0x20 || c >= 0x7f)
-            fprintf(file, "\\u%04x", c);
-        else
-            fputc(c, file);
-    }
-    fputc('"', file);
+    else
+        escape_json_to_file(file, value->data, value->count, ESCAPE_JSON_LATIN1);
 }
 
 static void

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: base64 and UTF-8 validation agree with their RFCs, and refuse malformed text. */
+/* Goal: base64, UTF-8, escapes and URLs agree with their RFCs, and refuse malformed text. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/base64.h"
+#include "base/escape.h"
 #include "base/utf8.h"
 
 static void
@@ -43,9 +44,36 @@ utf8(void **state)
     }
 }
 
+static void
+escapes(void **state)
+{
+    static const char text[] = "a\"\\\n\b/<\x7f\xc2\x85\0\xc2";
+    static const struct {
+        unsigned style;
+        const char *json;
+    } cases[] = {
+        {0, "\"a\\\"\\\\\\u000a\\u0008/<\\u007f\xc2\x85\\u0000\xc2\""},
+        {ESCAPE_JSON_CJSON, "\"a\\\"\\\\\\n\\b\\/<\\u007f\xc2\x85\\u0000\xc2\""},
+        {ESCAPE_JSON_NAMED | ESCAPE_JSON_C1, "\"a\\\"\\\\\\n\\u0008/<\\u007f\\u0085\\u0000\xc2\""},
+        {ESCAPE_JSON_LATIN1 | ESCAPE_JSON_SCRIPT,
+         "\"a\\\"\\\\\\u000a\\u0008/\\u003c\\u007f\\u00c2\\u0085\\u0000\\u00c2\""},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct wire_writer out = {0};
+        escape_json_to_wire(&out, text, sizeof(text) - 1, cases[i].style);
+        wire_put_u8(&out, 0);
+        assert_string_equal((const char *)out.data, cases[i].json);
+        wire_writer_deinit(&out);
+    }
+    char name[16];
+    assert_string_equal(escape_name("a\"\x1b", 3, name, sizeof(name)), "a\\x22\\x1b");
+    assert_string_equal(escape_name("\n\n\n\n", 4, name, sizeof(name)), "\\x0a\\x0a\\x0a...");
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(utf8)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(utf8),
+                                       cmocka_unit_test(escapes)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/escape.h"
 #include "config/document.h"
 
 static void
@@ -23,23 +24,7 @@ new_line(struct wire_writer *out, size_t indent)
 void
 document_write_string(struct document_text text, struct wire_writer *out)
 {
-    static const char bytes[] = "\"\\\n\r\t", names[] = "\"\\nrt";
-    put(out, "\"");
-    for (size_t i = 0; i < text.count; i++) {
-        unsigned char c = (unsigned char)text.data[i];
-        const char *named = c ? strchr(bytes, c) : NULL;
-        /* U+0080 to U+009F are control characters too, which YAML does not allow unescaped. */
-        bool is_high_control = c == 0xc2 && (unsigned char)text.data[i + 1] < 0xa0 &&
-                               (unsigned char)text.data[i + 1] >= 0x80;
-        char escape[8] = {(char)c};
-        if (named)
-            snprintf(escape, sizeof(escape), "\\%c", names[named - bytes]);
-        else if (c < 0x20 || c == 0x7f || is_high_control)
-            snprintf(escape, sizeof(escape), "\\u%04x",
-                     (unsigned char)text.data[i += is_high_control]);
-        put(out, escape);
-    }
-    put(out, "\"");
+    escape_json_to_wire(out, text.data, text.count, ESCAPE_JSON_NAMED | ESCAPE_JSON_C1);
 }
 
 static bool

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/escape.h"
 #include "obs/metric.h"
 
 static const char *const kinds[] = {"counter", "gauge", "histogram", "summary"};
@@ -39,22 +40,15 @@ is_plain(const struct skein_metric *row)
 /* ---- JSON (RFC 8259) ---- */
 
 static void
+put_piece(void *text, const char *piece, size_t count)
+{
+    metric_put_bytes(text, piece, count);
+}
+
+static void
 put_json_string(struct metric_text *text, const char *from)
 {
-    static const char hex[] = "0123456789abcdef";
-    metric_put(text, "\"");
-    for (; *from; from++) {
-        unsigned char byte = (unsigned char)*from;
-        if (byte == '"' || byte == '\\') {
-            metric_put_bytes(text, (const char[]){'\\', *from}, 2);
-        } else if (byte < 0x20) {
-            metric_put(text, "\\u00");
-            metric_put_bytes(text, (const char[]){hex[byte >> 4], hex[byte & 15]}, 2);
-        } else {
-            metric_put_bytes(text, from, 1);
-        }
-    }
-    metric_put(text, "\"");
+    escape_json(from, strlen(from), 0, put_piece, text);
 }
 
 static void

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/escape.h"
 #include "kv/lua/vm_internal.h"
 
 #define DEPTH_MAX 1000
@@ -30,21 +31,14 @@ refuse(lua_State *state, int index, const char *why)
 static void
 encode_string(lua_State *state, int index)
 {
-    static const char special[] = "\"\\/\b\f\n\r\t", letters[] = "\"\\/bfnrt";
     size_t count, copied = 0;
     const char *text = lua_tolstring(state, index, &count);
     vm_charge(state, count / 4);
     vm_put_byte(state, '"');
     for (size_t i = 0; i < count; i++) {
-        uint8_t byte = (uint8_t)text[i];
-        if (byte >= ' ' && byte != '"' && byte != '\\' && byte != '/' && byte != 0x7f)
+        char escape[ESCAPE_JSON_BYTES];
+        if (!escape_json_next(text + i, count - i, ESCAPE_JSON_CJSON, escape))
             continue;
-        const char *known = byte ? strchr(special, byte) : NULL;
-        char escape[8];
-        if (known)
-            snprintf(escape, sizeof(escape), "\\%c", letters[known - special]);
-        else
-            snprintf(escape, sizeof(escape), "\\u%04x", byte);
         vm_charge(state, 10);
         vm_put(state, text + copied, i - copied);
         put_text(state, escape);
