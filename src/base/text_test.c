@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/base64.h"
 #include "base/escape.h"
+#include "base/url.h"
 #include "base/utf8.h"
 
 static void
@@ -70,10 +71,47 @@ escapes(void **state)
     assert_string_equal(escape_name("\n\n\n\n", 4, name, sizeof(name)), "\\x0a\\x0a\\x0a...");
 }
 
+static void
+assert_span(struct url_span span, const char *text)
+{
+    assert_int_equal(span.data != NULL, text != NULL);
+    assert_int_equal(span.count, text ? strlen(text) : 0);
+    if (text && span.data)
+        assert_int_equal(strncmp(span.data, text, span.count), 0);
+}
+
+static void
+urls(void **state)
+{
+    static const char *const bad[] = {"",     ":1",   "a:",     "a:0",         "a:65536",
+                                      "a:1x", "[::1", "[::1]1", "a:4294967297"};
+    struct url_span name;
+    uint16_t port;
+    for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
+        assert_non_null(url_split_host((struct url_span){bad[i], strlen(bad[i])}, &name, &port));
+    struct url url = url_split("HTTP://u:p@ss@[::1]:8/a@b?c#d", URL_WEB);
+    assert_true(url_has_scheme(&url, "http"));
+    assert_span(url.password, "p@ss");
+    assert_span(url.target, "/a@b?c");
+    assert_null(url_split_host(url.hosts, &name, &port));
+    assert_span(name, "::1");
+    assert_int_equal(port, 8);
+    assert_span(url_split("redis://:a#b@h/0#1", URL_DATABASE).password, "a#b");
+    url = url_split("u/1@h", URL_RAW_LOGIN);
+    assert_span(url.scheme, NULL);
+    assert_span(url.user, "u/1");
+    assert_span(url.password, NULL);
+    char text[] = "a%2Fb%zz%4";
+    assert_false(url_is_encoded((struct url_span){text, strlen(text)}));
+    assert_false(url_is_encoded((struct url_span){"%00", 3}));
+    text[url_decode((struct url_span){text, strlen(text)}, text)] = 0;
+    assert_string_equal(text, "a/b%zz%4");
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(base64), cmocka_unit_test(utf8),
-                                       cmocka_unit_test(escapes)};
+                                       cmocka_unit_test(escapes), cmocka_unit_test(urls)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

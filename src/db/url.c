@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "db/number.h"
+#include "base/url.h"
 
 #define WHITE_SPACE " \t\r\n"
 #define BAD_ESCAPE "a % must be followed by two hexadecimal digits other than 00; write % as %25"
@@ -21,111 +21,50 @@ db_url_trim(const char *text)
     return copy;
 }
 
-static int
-hex_digit(char c)
+/* Decodes a part of the URL's own text in place, and ends it with a NUL in place of the separator
+ * that follows it. **Returns** NULL if it is absent. */
+static const char *
+take(struct db_url *url, struct url_span part)
 {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
-/* Decodes in place. @text may be NULL. */
-static bool
-decode(char *text)
-{
-    if (!text)
-        return true;
-    char *to = text;
-    for (; *text; text++) {
-        if (*text != '%') {
-            *to++ = *text;
-            continue;
-        }
-        int high = hex_digit(text[1]);
-        int low = high < 0 ? -1 : hex_digit(text[2]);
-        if (low < 0 || high + low == 0)
-            return false;
-        *to++ = (char)(high * 16 + low);
-        text += 2;
-    }
-    *to = 0;
-    return true;
-}
-
-/* Ends @text at the first @separator. **Returns** what follows it, or NULL. */
-static char *
-cut(char *text, char separator)
-{
-    char *at = strchr(text, separator);
-    if (!at)
+    if (!part.data)
         return NULL;
-    *at = 0;
-    return at + 1;
+    char *text = url->text + (part.data - url->text);
+    text[url_decode(part, text)] = 0;
+    return text;
 }
 
 static const char *
-parse_host(struct db_url *url, char *name)
+parse_hosts(struct db_url *url, struct url_span host)
 {
-    char *port;
-    if (*name == '[') {
-        char *after = cut(++name, ']');
-        if (!after || (*after && *after != ':'))
-            return "an IPv6 address is written [::1]:PORT";
-        port = cut(after, ':');
-    } else {
-        port = cut(name, ':');
-    }
-    int64_t number = 0;
-    if (port && (!db_parse_int(port, strlen(port), &number) || number < 1 || number > UINT16_MAX))
-        return "a port is a number from 1 to 65535; in a password, write / as %2F and ? as %3F";
-    if (!*name)
-        return "a host name is empty";
-    if (url->host_count == DB_URL_HOSTS_MAX)
-        return "there are more than 32 hosts";
-    url->hosts[url->host_count].name = name;
-    url->hosts[url->host_count++].port = (uint16_t)number;
-    return decode(name) ? NULL : BAD_ESCAPE;
-}
-
-static const char *
-parse_authority(struct db_url *url, char *hosts)
-{
-    char *at = strrchr(hosts, '@');
-    if (at) {
-        *at = 0;
-        char *password = cut(hosts, ':');
-        if (!decode(hosts) || !decode(password))
-            return BAD_ESCAPE;
-        url->user = *hosts ? hosts : NULL;
-        url->password = password;
-        hosts = at + 1;
-    }
-    for (char *next; hosts && *hosts; hosts = next) {
-        next = cut(hosts, ',');
-        const char *why = parse_host(url, hosts);
+    for (struct url_span next, name; host.count > 0; host = next) {
+        uint16_t port;
+        next = url_cut(&host, ',');
+        const char *why = url_split_host(host, &name, &port);
         if (why)
             return why;
+        if (url->host_count == DB_URL_HOSTS_MAX)
+            return "there are more than 32 hosts";
+        url->hosts[url->host_count].name = take(url, name);
+        url->hosts[url->host_count++].port = port;
     }
     return NULL;
 }
 
 static const char *
-parse_query(struct db_url *url, char *name)
+parse_query(struct db_url *url, struct url_span param)
 {
-    for (char *next; name && *name; name = next) {
-        next = cut(name, '&');
-        char *value = cut(name, '=');
-        if (!value)
+    for (struct url_span next; param.count > 0; param = next) {
+        next = url_cut(&param, '&');
+        struct url_span value = url_cut(&param, '=');
+        if (!value.data)
             return "a parameter is written name=value";
-        if (!decode(name) || !decode(value))
-            return BAD_ESCAPE;
+        const char *name = take(url, param);
         if (db_url_param(url, name))
             return "a parameter is given twice";
         if (url->param_count == DB_URL_PARAMS_MAX)
             return "there are more than 16 parameters";
         url->params[url->param_count].name = name;
-        url->params[url->param_count++].value = value;
+        url->params[url->param_count++].value = take(url, value);
     }
     return NULL;
 }
@@ -135,23 +74,22 @@ db_url_parse(struct db_url *out_url, const char *text)
 {
     char *copy = db_url_trim(text);
     *out_url = (struct db_url){.text = copy, .scheme = copy, .path = ""};
-    char *rest = cut(copy, ':');
-    if (!rest || strncmp(rest, "//", 2) != 0)
+    struct url parts = url_split(copy, URL_DATABASE);
+    if (!parts.scheme.data)
         return "it must begin with SCHEME://";
+    if (!url_is_encoded((struct url_span){copy, strlen(copy)}))
+        return BAD_ESCAPE;
+    struct url_span query = url_cut(&parts.target, '?'), path = url_cut(&parts.target, '/');
+    copy[parts.scheme.count] = 0;
     for (char *c = copy; *c; c++)
         if (*c >= 'A' && *c <= 'Z')
             *c |= 0x20;
-    rest += 2;
-    char *query = cut(rest, '?');
-    char *path = cut(rest, '/');
-    const char *why = parse_authority(out_url, rest);
-    if (why)
-        return why;
-    if (!decode(path))
-        return BAD_ESCAPE;
-    if (path)
-        out_url->path = path;
-    return parse_query(out_url, query);
+    out_url->user = parts.user.count > 0 ? take(out_url, parts.user) : NULL;
+    out_url->password = take(out_url, parts.password);
+    if (path.data)
+        out_url->path = take(out_url, path);
+    const char *why = parse_hosts(out_url, parts.hosts);
+    return why ? why : parse_query(out_url, query);
 }
 
 void

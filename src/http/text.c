@@ -5,6 +5,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/hex.h"
+
 const char http_token_chars[256] = {
     ['!'] = '!', ['#'] = '#', ['$'] = '$', ['%'] = '%', ['&'] = '&', ['\''] = '\'', ['*'] = '*',
     ['+'] = '+', ['-'] = '-', ['.'] = '.', ['^'] = '^', ['_'] = '_', ['`'] = '`',   ['|'] = '|',
@@ -88,9 +90,7 @@ http_list_find(const char *list, const char *token)
 int
 http_hex(char c)
 {
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    return lower(c) >= 'a' && lower(c) <= 'f' ? lower(c) - 'a' + 10 : -1;
+    return hex_digit(c);
 }
 
 const char *

@@ -7,15 +7,6 @@
 #include "base/mem.h"
 #include "http/text.h"
 
-/* The byte that "%XX" at @at stands for, or -1. */
-static int
-unescape(const char *at)
-{
-    int high = http_hex(at[1]);
-    int low = high < 0 ? -1 : http_hex(at[2]);
-    return low < 0 ? -1 : high * 16 + low;
-}
-
 static bool
 decode_path(const char *target, char encoded_slash, char *out)
 {
@@ -25,7 +16,7 @@ decode_path(const char *target, char encoded_slash, char *out)
         bool end = c == '\0' || c == '?';
         bool encoded = c == '%';
         if (encoded) {
-            c = unescape(at);
+            c = url_escaped_byte(at, SIZE_MAX);
             at += c < 0 ? 0 : 2;
         }
         if (!end && (c < 0x20 || c == 0x7f))
@@ -66,7 +57,7 @@ http_path_decode_for_routing(const char *target, char *out)
 static char
 form_char(const char **at)
 {
-    int c = **at == '%' ? unescape(*at) : -1;
+    int c = url_escaped_byte(*at, SIZE_MAX);
     if (c > 0) {
         *at += 3;
         return (char)c;
@@ -103,43 +94,33 @@ http_form_decode(const char *value, size_t bytes, char *out)
     *out = '\0';
 }
 
-static bool
-split_authority(struct http_url *url)
+bool
+http_url_of(const struct url *parts, uint16_t default_port, struct http_url *out_url)
 {
-    const char *host = url->authority;
-    bool bracketed = *host == '[';
-    host += bracketed;
-    size_t bytes = strcspn(host, bracketed ? "]" : ":");
-    if (bytes == 0 || bytes >= sizeof(url->host) || (bracketed && host[bytes] != ']'))
+    struct url_span host;
+    if (parts->hosts.count >= sizeof(out_url->authority) ||
+        url_split_host(parts->hosts, &host, &out_url->port) || host.count >= sizeof(out_url->host))
         return false;
-    memcpy(url->host, host, bytes);
-    url->host[bytes] = '\0';
-    const char *rest = host + bytes + bracketed;
-    uint64_t port = url->secure ? 443 : 80;
-    if (*rest && (*rest != ':' || !http_parse_length(rest + 1, &port)))
-        return false;
-    url->port = (uint16_t)port;
-    return port >= 1 && port <= UINT16_MAX;
+    snprintf(out_url->authority, sizeof(out_url->authority), "%.*s", (int)parts->hosts.count,
+             parts->hosts.data);
+    snprintf(out_url->host, sizeof(out_url->host), "%.*s", (int)host.count, host.data);
+    out_url->port = out_url->port ? out_url->port : default_port;
+    out_url->secure = url_has_scheme(parts, "https");
+    out_url->target = parts->target.data;
+    out_url->target_bytes = parts->target.count;
+    for (size_t i = 0; i < out_url->target_bytes; i++)
+        if ((uint8_t)out_url->target[i] <= ' ' || out_url->target[i] == 0x7f)
+            return false;
+    return http_is_authority(out_url->authority);
 }
 
 bool
 http_url_parse(const char *text, struct http_url *out_url)
 {
-    const char *at = http_skip_prefix(text, "https://");
-    out_url->secure = at != NULL;
-    if (!at && !(at = http_skip_prefix(text, "http://")))
-        return false;
-    size_t bytes = strcspn(at, "/?#");
-    if (bytes >= sizeof(out_url->authority))
-        return false;
-    memcpy(out_url->authority, at, bytes);
-    out_url->authority[bytes] = '\0';
-    out_url->target = at + bytes;
-    out_url->target_bytes = strcspn(out_url->target, "#");
-    for (size_t i = 0; i < out_url->target_bytes; i++)
-        if ((uint8_t)out_url->target[i] <= ' ' || out_url->target[i] == 0x7f)
-            return false;
-    return http_is_authority(out_url->authority) && split_authority(out_url);
+    struct url parts = url_split(text, URL_WEB);
+    bool secure = url_has_scheme(&parts, "https");
+    return (secure || url_has_scheme(&parts, "http")) && !parts.user.data &&
+           http_url_of(&parts, secure ? 443 : 80, out_url);
 }
 
 /* RFC 3986, section 5.2.4, in place. @path begins with a slash. */

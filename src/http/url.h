@@ -6,6 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/url.h"
+
 /* Paths, query strings and URLs (RFC 3986). */
 
 #define HTTP_HOST_BYTES 256
@@ -37,6 +39,8 @@ struct http_url {
 
 /* http_url_parse - accepts only http and https, and no user name. */
 bool http_url_parse(const char *text, struct http_url *out_url);
+/* http_url_of - the same for a URL that is split already, whatever its scheme and login. */
+bool http_url_of(const struct url *parts, uint16_t default_port, struct http_url *out_url);
 /* http_url_resolve - the URL that @reference means in a response from @base, with spaces and
  * non-ASCII bytes percent-encoded. Free it with mem_free. */
 char *http_url_resolve(const struct http_url *base, const char *reference);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/hex.h"
 #include "resp/resp.h"
 
 #include "skein/error.h"
@@ -19,18 +20,6 @@ static bool
 is_blank(uint8_t c)
 {
     return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
-static int
-hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F')
-        return c - 'A' + 10;
-    return -1;
 }
 
 static uint8_t

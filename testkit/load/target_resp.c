@@ -104,46 +104,33 @@ encode_batch(struct resp_target *target, const struct skein_load_request *reques
 
 /* Appends a part of a URL as a bulk string. Unlike in a form, a plus sign is itself. */
 static void
-put_decoded(struct wire_writer *out, const char *text, const char *end)
+put_decoded(struct wire_writer *out, struct url_span text)
 {
-    struct wire_writer decoded = {0};
-    for (; text < end; text++) {
-        unsigned byte = (unsigned char)*text;
-        if (byte == '%' && end - text > 2 && strspn(text + 1, "0123456789abcdefABCDEF") >= 2 &&
-            sscanf(text + 1, "%2x", &byte) == 1)
-            text += 2;
-        wire_put_u8(&decoded, (uint8_t)byte);
-    }
-    put_header(out, '$', decoded.count);
-    wire_put_raw(out, decoded.data, decoded.count);
+    char *decoded = mem_alloc(text.count + 1);
+    size_t count = url_decode(text, decoded);
+    put_header(out, '$', count);
+    wire_put_raw(out, decoded, count);
     wire_put_raw(out, "\r\n", 2);
-    wire_writer_deinit(&decoded);
+    mem_free(decoded);
 }
 
 static int
-parse_url(struct resp_target *target, const char *url, char out_why[WHY_BYTES])
+parse_url(struct resp_target *target, const char *text, char out_why[WHY_BYTES])
 {
-    const char *rest = url + strlen("redis://"), *at_sign = strrchr(rest, '@');
-    if (at_sign) {
-        const char *colon = memchr(rest, ':', (size_t)(at_sign - rest));
-        bool has_user = colon && colon > rest;
+    struct url url = url_split(text, URL_RAW_LOGIN);
+    if (url.user.data) {
+        bool has_user = url.password.data && url.user.count > 0;
         put_header(&target->login, '*', 2u + has_user);
         wire_put_raw(&target->login, "$4\r\nAUTH\r\n", 10);
         if (has_user)
-            put_decoded(&target->login, rest, colon);
-        put_decoded(&target->login, colon ? colon + 1 : rest, at_sign);
-        rest = at_sign + 1;
+            put_decoded(&target->login, url.user);
+        put_decoded(&target->login, url.password.data ? url.password : url.user);
     }
-    char as_http[HTTP_AUTHORITY_BYTES + 16];
     struct http_url *address = &target->address;
-    snprintf(as_http, sizeof(as_http), "http://%s", rest);
-    if (!http_url_parse(as_http, address) ||
+    if (!http_url_of(&url, 6379, address) ||
         (address->target_bytes > 1 && strcmp(address->target, "/0") != 0))
         return FAIL_WITH(-SKEIN_EINVALID, out_why,
                          "the URL must be redis://[[USER]:PASSWORD@]HOST[:PORT]");
-    const char *bracket = strchr(rest, ']');
-    if (!strchr(bracket ? bracket : rest, ':'))
-        address->port = 6379;
     address->target = NULL;
     return 0;
 }

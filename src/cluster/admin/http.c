@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "base/url.h"
 #include "cluster/admin/assets.h"
 #include "cluster/admin/internal.h"
 #include "http/server/server.h"
@@ -81,11 +82,10 @@ decode(struct skein_http_exchange *x, const char *text, size_t count, bool is_qu
             *out++ = (char)(is_query && text[i] == '+' ? ' ' : text[i]);
             continue;
         }
-        int high = i + 2 < count ? http_hex(text[i + 1]) : -1;
-        int low = high < 0 ? -1 : http_hex(text[i + 2]);
-        if (low < 0 || (high | low) == 0)
+        int byte = url_escaped_byte(text + i, count - i);
+        if (byte <= 0)
             return NULL;
-        *out++ = (char)(high << 4 | low);
+        *out++ = (char)byte;
         i += 2;
     }
     if (decoded)

@@ -23,21 +23,13 @@ variable(const char *lower_name, const char *upper_name)
     return value;
 }
 
-/* @text is "USER:PASSWORD" or "USER", percent-encoded. */
 static char *
-basic_credentials(const char *text, size_t bytes)
+basic_credentials(const struct url *url)
 {
-    char *plain = mem_alloc(bytes + 1);
-    size_t count = 0;
-    for (size_t i = 0; i < bytes; i++) {
-        bool escape = text[i] == '%' && i + 2 < bytes && http_hex(text[i + 1]) >= 0 &&
-                      http_hex(text[i + 2]) >= 0;
-        plain[count++] =
-            (char)(escape ? http_hex(text[i + 1]) * 16 + http_hex(text[i + 2]) : text[i]);
-        i += escape ? 2 : 0;
-    }
-    if (!memchr(text, ':', bytes))
-        plain[count++] = ':';
+    char *plain = mem_alloc(url->user.count + 1 + url->password.count);
+    size_t count = url_decode(url->user, plain);
+    plain[count++] = ':';
+    count += url_decode(url->password, plain + count);
     char *value = mem_alloc(sizeof("Basic ") + BASE64_TEXT_BYTES(count));
     base64_encode(plain, count, stpcpy(value, "Basic "));
     explicit_bzero(plain, count);
@@ -48,14 +40,10 @@ basic_credentials(const char *text, size_t bytes)
 static int
 proxy_init(struct http_proxy *proxy, const char *text, const char *source)
 {
-    char url[HTTP_AUTHORITY_BYTES + 16];
     if (!text || !text[0])
         return 0;
-    const char *rest = http_skip_prefix(text, "http://");
-    rest = rest ? rest : text;
-    const char *at = strrchr(rest, '@');
-    int length = snprintf(url, sizeof(url), "http://%s", at ? at + 1 : rest);
-    if (strstr(rest, "://") || length >= (int)sizeof(url) || !http_url_parse(url, &proxy->url) ||
+    struct url url = url_split(text, URL_RAW_LOGIN);
+    if ((url.scheme.data && !url_has_scheme(&url, "http")) || !http_url_of(&url, 80, &proxy->url) ||
         proxy->url.target_bytes > 1) {
         /* The text is not logged, because it may hold a password. */
         skein_log(SKEIN_LOG_ERROR, "http", "the proxy is malformed",
@@ -64,8 +52,8 @@ proxy_init(struct http_proxy *proxy, const char *text, const char *source)
     }
     proxy->url.target = "";
     proxy->url.target_bytes = 0;
-    if (at)
-        proxy->authorization = basic_credentials(rest, (size_t)(at - rest));
+    if (url.user.data)
+        proxy->authorization = basic_credentials(&url);
     return 0;
 }
 

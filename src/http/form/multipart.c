@@ -2,6 +2,7 @@
 /* Reading multipart/form-data (RFC 7578, RFC 2046 section 5.1.1) through a window of fixed size. */
 #include <stdio.h>
 
+#include "base/url.h"
 #include "http/exchange.h"
 #include "skein/http_form.h"
 
@@ -98,9 +99,9 @@ decode_extended(char *text)
     char *start = strchr(text, '\''), *to = text;
     start = start ? strchr(start + 1, '\'') : NULL;
     for (const char *from = start ? start + 1 : text; *from; from++) {
-        int high = *from == '%' ? http_hex(from[1]) : -1, low = high < 0 ? -1 : http_hex(from[2]);
-        bool is_escape = low >= 0 && high >= 2; /* control characters stay encoded */
-        *to++ = (char)(is_escape ? high * 16 + low : *from);
+        int byte = url_escaped_byte(from, SIZE_MAX);
+        bool is_escape = byte >= ' '; /* control characters stay encoded */
+        *to++ = (char)(is_escape ? byte : *from);
         from += is_escape ? 2 : 0;
     }
     *to = '\0';

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/hex.h"
 #include "net/identity/digest.h"
 #include "net/identity/key_der.h"
 
@@ -85,16 +86,6 @@ skein_public_key_format(const struct skein_public_key *key,
     return out_text;
 }
 
-static int
-digit_value(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
-
 static bool
 is_space(char c)
 {
@@ -112,7 +103,7 @@ skein_public_key_parse(struct skein_public_key *out_key, const char *text, size_
     if (count != 2 * sizeof(key.bytes))
         return -SKEIN_EINVALID;
     for (size_t i = 0; i < sizeof(key.bytes); i++) {
-        int high = digit_value(text[2 * i]), low = digit_value(text[2 * i + 1]);
+        int high = hex_digit(text[2 * i]), low = hex_digit(text[2 * i + 1]);
         if (high < 0 || low < 0)
             return -SKEIN_EINVALID;
         key.bytes[i] = (uint8_t)(high << 4 | low);

@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/url.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "base/hex.h"
+
+struct url_span
+url_cut(struct url_span *span, char separator)
+{
+    const char *at = span->count ? memchr(span->data, separator, span->count) : NULL;
+    if (!at)
+        return (struct url_span){0};
+    struct url_span rest = {at + 1, span->count - (size_t)(at + 1 - span->data)};
+    span->count -= rest.count + 1;
+    return rest;
+}
+
+struct url
+url_split(const char *text, enum url_dialect dialect)
+{
+    struct url url = {0};
+    size_t count = strcspn(text, ":");
+    if (strncmp(text + count, "://", 3) == 0) {
+        url.scheme = (struct url_span){text, count};
+        text += count + 3;
+    }
+    const char *ends = dialect == URL_DATABASE ? "/?" : "/?#";
+    count = dialect == URL_RAW_LOGIN ? strlen(text) : strcspn(text, ends);
+    while (count > 0 && text[count - 1] != '@')
+        count--;
+    if (count > 0) {
+        url.user = (struct url_span){text, count - 1};
+        url.password = url_cut(&url.user, ':');
+        text += count;
+    }
+    url.hosts = (struct url_span){text, strcspn(text, ends)};
+    text += url.hosts.count;
+    url.target = (struct url_span){text, strcspn(text, dialect == URL_DATABASE ? "" : "#")};
+    return url;
+}
+
+bool
+url_has_scheme(const struct url *url, const char *name)
+{
+    return url->scheme.data && url->scheme.count == strlen(name) &&
+           strncasecmp(url->scheme.data, name, url->scheme.count) == 0;
+}
+
+const char *
+url_split_host(struct url_span host, struct url_span *out_name, uint16_t *out_port)
+{
+    struct url_span port;
+    if (host.count > 0 && host.data[0] == '[') {
+        host = (struct url_span){host.data + 1, host.count - 1};
+        struct url_span after = url_cut(&host, ']');
+        port = url_cut(&after, ':');
+        if (!after.data || after.count > 0)
+            return "an IPv6 address is written [::1]:PORT";
+    } else {
+        port = url_cut(&host, ':');
+    }
+    uint32_t number = 0;
+    for (size_t i = 0; i < port.count && number <= UINT16_MAX; i++) {
+        bool is_digit = port.data[i] >= '0' && port.data[i] <= '9';
+        number = is_digit ? number * 10 + (uint32_t)(port.data[i] - '0') : UINT32_MAX;
+    }
+    if (port.data && (number < 1 || number > UINT16_MAX))
+        return "a port is a number from 1 to 65535; in a password, write / as %2F and ? as %3F";
+    *out_name = host;
+    *out_port = (uint16_t)number;
+    return host.count > 0 ? NULL : "a host name is empty";
+}
+
+int
+url_escaped_byte(const char *at, size_t count)
+{
+    int high = count >= 3 && at[0] == '%' ? hex_digit(at[1]) : -1;
+    int low = high < 0 ? -1 : hex_digit(at[2]);
+    return low < 0 ? -1 : high * 16 + low;
+}
+
+size_t
+url_decode(struct url_span text, char *out)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < text.count; count++) {
+        int byte = url_escaped_byte(text.data + i, text.count - i);
+        out[count] = (char)(byte < 0 ? text.data[i] : byte);
+        i += byte < 0 ? 1 : 3;
+    }
+    return count;
+}
+
+bool
+url_is_encoded(struct url_span text)
+{
+    for (size_t i = 0; i < text.count; i++)
+        if (text.data[i] == '%' && url_escaped_byte(text.data + i, text.count - i) <= 0)
+            return false;
+    return true;
+}
