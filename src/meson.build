@@ -9,6 +9,7 @@ subdir('net')
 subdir('config')
 subdir('store')
 subdir('resp')
+subdir('compress')
 subdir('http')
 subdir('msg')
 if not libraries_only

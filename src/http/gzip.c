@@ -1,46 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The gzip content coding, streamed in both directions. */
+#include "base/mem.h"
+#include "compress/flate.h"
 #include "http/exchange.h"
 
-#ifdef HAVE_ZLIB
-#define ZLIB_CONST
-#include <zlib.h>
-
-#include "base/mem.h"
-
-#define GZIP_WINDOW_BITS (15 + 16)
 /* Compression costs a shard's time, and higher levels gain little. */
 #define LEVEL 4
 #define COMPRESS_BYTES_MIN 256
 /* Proxies sometimes compress again. Each layer costs memory, so their number is bounded. */
 #define LAYER_COUNT_MAX 4
-/* What zlib allocates, from its documentation. */
-#define DEFLATE_BYTES (264 << 10)
-#define INFLATE_BYTES (40 << 10)
 
+#ifdef HAVE_ZLIB
 const bool http_has_gzip = true;
+#else
+const bool http_has_gzip = false;
+#endif
 
 struct gzip {
     struct http_coding coding;
-    z_stream z;
+    struct flate z;
     struct gzip *source; /* the decoder whose output this one decodes, or NULL */
     size_t charged_bytes;
     uint64_t bytes; /* decoded */
-    bool active, inside;
-    Bytef buffer[16384];
+    bool inside;
+    uint8_t buffer[16384];
 };
-
-static void *
-z_alloc(void *arg, uInt count, uInt bytes)
-{
-    return mem_try_alloc((size_t)count * bytes);
-}
-
-static void
-z_free(void *arg, void *data)
-{
-    mem_free(data);
-}
 
 static struct gzip *
 gzip_open(struct skein_http_exchange *x, const struct http_coding *coding, size_t zlib_bytes)
@@ -51,18 +35,15 @@ gzip_open(struct skein_http_exchange *x, const struct http_coding *coding, size_
     struct gzip *gzip = mem_alloc(sizeof(*gzip));
     memset(gzip, 0, offsetof(struct gzip, buffer));
     gzip->coding = *coding;
-    gzip->z.zalloc = z_alloc;
-    gzip->z.zfree = z_free;
     gzip->charged_bytes = bytes;
     return gzip;
 }
 
 static void
-gzip_close(struct skein_http_exchange *x, struct http_coding **coding, int (*end)(z_stream *z))
+gzip_close(struct skein_http_exchange *x, struct http_coding **coding)
 {
     struct gzip *gzip = (struct gzip *)*coding;
-    if (gzip->active)
-        end(&gzip->z);
+    flate_deinit(&gzip->z);
     skein_budget_give(x->budget, gzip->charged_bytes);
     mem_free(gzip);
     *coding = NULL;
@@ -74,20 +55,20 @@ static ssize_t
 layer_read(struct skein_http_exchange *x, struct gzip *gzip, void *data, size_t count,
            uint64_t deadline_ns)
 {
-    z_stream *z = &gzip->z;
+    struct flate *z = &gzip->z;
     count = http_min(count, HTTP_PIECE_BYTES);
-    z->next_out = data;
-    z->avail_out = (uInt)count;
+    z->out = data;
+    z->out_bytes = count;
     while (gzip->bytes <= x->in.bytes_max) {
-        gzip->inside |= z->avail_in > 0;
-        int rc = gzip->inside ? inflate(z, Z_NO_FLUSH) : Z_OK;
-        if (rc == Z_STREAM_END) {
+        gzip->inside |= z->in_bytes > 0;
+        int rc = gzip->inside ? flate_step(z, FLATE_MORE) : 0;
+        if (rc < 0)
+            return rc == -SKEIN_ENOMEM ? rc : -SKEIN_EPROTO;
+        if (rc == FLATE_END) {
             gzip->inside = false;
-            rc = inflateReset(z); /* another member may follow */
+            flate_restart(z, false); /* another member may follow */
         }
-        if (rc != Z_OK && rc != Z_BUF_ERROR)
-            return rc == Z_MEM_ERROR ? -SKEIN_ENOMEM : -SKEIN_EPROTO;
-        size_t made = count - z->avail_out;
+        size_t made = count - z->out_bytes;
         if (made > 0) {
             /* A bomb yields megabytes without ever waiting for input. */
             if ((gzip->bytes + made) / HTTP_PIECE_BYTES != gzip->bytes / HTTP_PIECE_BYTES)
@@ -95,7 +76,7 @@ layer_read(struct skein_http_exchange *x, struct gzip *gzip, void *data, size_t 
             gzip->bytes += made;
             return gzip->bytes > x->in.bytes_max ? -SKEIN_ETOOBIG : (ssize_t)made;
         }
-        if (z->avail_in > 0)
+        if (z->in_bytes > 0)
             continue;
         ssize_t n =
             gzip->source
@@ -103,8 +84,8 @@ layer_read(struct skein_http_exchange *x, struct gzip *gzip, void *data, size_t 
                 : http_read_raw(x, gzip->buffer, sizeof(gzip->buffer), deadline_ns);
         if (n <= 0)
             return n == 0 && gzip->inside ? -SKEIN_EPROTO : n;
-        z->next_in = gzip->buffer;
-        z->avail_in = (uInt)n;
+        z->in = gzip->buffer;
+        z->in_bytes = (size_t)n;
     }
     return -SKEIN_ETOOBIG;
 }
@@ -120,7 +101,7 @@ decoder_close(struct skein_http_exchange *x)
 {
     while (x->in.coding) {
         struct gzip *source = ((struct gzip *)x->in.coding)->source;
-        gzip_close(x, &x->in.coding, inflateEnd);
+        gzip_close(x, &x->in.coding);
         x->in.coding = source ? &source->coding : NULL;
     }
 }
@@ -157,16 +138,15 @@ http_gzip_decode(struct skein_http_exchange *x)
 {
     static const struct http_coding decoder = {.read = decoder_read, .close = decoder_close};
     int count = count_layers(&x->in.headers);
-    if (count <= 0 || count > LAYER_COUNT_MAX || x->in.coding)
+    if (!http_has_gzip || count <= 0 || count > LAYER_COUNT_MAX || x->in.coding)
         return 0;
     for (int i = 0; i < count; i++) {
-        struct gzip *gzip = gzip_open(x, &decoder, INFLATE_BYTES);
+        struct gzip *gzip = gzip_open(x, &decoder, FLATE_DECODER_BYTES);
         if (gzip) {
             gzip->source = (struct gzip *)x->in.coding;
             x->in.coding = &gzip->coding;
-            gzip->active = inflateInit2(&gzip->z, GZIP_WINDOW_BITS) == Z_OK;
         }
-        if (!gzip || !gzip->active) {
+        if (!gzip || flate_decoder_init(&gzip->z, FLATE_GZIP) < 0) {
             decoder_close(x);
             return -SKEIN_ENOMEM;
         }
@@ -183,19 +163,19 @@ encoder_send(struct skein_http_exchange *x, const void *data, size_t count, bool
              uint64_t deadline_ns)
 {
     struct gzip *gzip = (struct gzip *)x->out.coding;
-    z_stream *z = &gzip->z;
-    z->next_in = data;
+    struct flate *z = &gzip->z;
+    z->in = data;
     for (;;) {
-        if (z->avail_in == 0) {
-            z->avail_in = (uInt)http_min(count, HTTP_PIECE_BYTES);
-            count -= z->avail_in;
+        if (z->in_bytes == 0) {
+            z->in_bytes = http_min(count, HTTP_PIECE_BYTES);
+            count -= z->in_bytes;
         }
-        z->next_out = gzip->buffer;
-        z->avail_out = sizeof(gzip->buffer);
+        z->out = gzip->buffer;
+        z->out_bytes = sizeof(gzip->buffer);
         /* Each write is flushed, because the client may be waiting for it. */
-        int rc = deflate(z, count > 0 ? Z_NO_FLUSH : last ? Z_FINISH : Z_SYNC_FLUSH);
-        size_t made = sizeof(gzip->buffer) - z->avail_out;
-        bool done = last ? rc == Z_STREAM_END : count == 0 && z->avail_out > 0;
+        int rc = flate_step(z, count > 0 ? FLATE_MORE : last ? FLATE_FINISH : FLATE_SYNC);
+        size_t made = sizeof(gzip->buffer) - z->out_bytes;
+        bool done = last ? rc == FLATE_END : count == 0 && z->out_bytes > 0;
         rc = made > 0 || done ? http_send_raw(x, gzip->buffer, made, last && done, deadline_ns) : 0;
         if (rc < 0)
             return x->out.failure = rc;
@@ -208,7 +188,7 @@ encoder_send(struct skein_http_exchange *x, const void *data, size_t count, bool
 static void
 encoder_close(struct skein_http_exchange *x)
 {
-    gzip_close(x, &x->out.coding, deflateEnd);
+    gzip_close(x, &x->out.coding);
 }
 
 static bool
@@ -255,14 +235,10 @@ undecided_send(struct skein_http_exchange *x, const void *data, size_t count, bo
                uint64_t deadline_ns)
 {
     static const struct http_coding encoder = {.send = encoder_send, .close = encoder_close};
-    struct gzip *gzip = gains(x, count, last) ? gzip_open(x, &encoder, DEFLATE_BYTES) : NULL;
+    struct gzip *gzip = gains(x, count, last) ? gzip_open(x, &encoder, FLATE_ENCODER_BYTES) : NULL;
     x->out.coding = gzip ? &gzip->coding : NULL;
-    if (gzip) {
-        gzip->active = deflateInit2(&gzip->z, LEVEL, Z_DEFLATED, GZIP_WINDOW_BITS, 8,
-                                    Z_DEFAULT_STRATEGY) == Z_OK;
-        if (!gzip->active)
-            encoder_close(x);
-    }
+    if (gzip && flate_encoder_init(&gzip->z, FLATE_GZIP, LEVEL, FLATE_WINDOW_BITS_MAX) < 0)
+        encoder_close(x);
     if (!x->out.coding)
         return http_send_raw(x, data, count, last, deadline_ns);
     describe_encoded(x);
@@ -279,28 +255,10 @@ undecided_close(struct skein_http_exchange *x)
 int
 http_gzip_encode(struct skein_http_exchange *x)
 {
-    if (x->out.coding || x->out.head_sent)
+    if (!http_has_gzip || x->out.coding || x->out.head_sent)
         return 0;
     if (!(x->out.coding = skein_http_alloc(x, sizeof(*x->out.coding))))
         return -SKEIN_ENOMEM;
     *x->out.coding = (struct http_coding){.send = undecided_send, .close = undecided_close};
     return 0;
 }
-
-#else
-
-const bool http_has_gzip = false;
-
-int
-http_gzip_decode(struct skein_http_exchange *x)
-{
-    return 0;
-}
-
-int
-http_gzip_encode(struct skein_http_exchange *x)
-{
-    return 0;
-}
-
-#endif

@@ -36,6 +36,6 @@ http_deps = [nghttp2, jansson, http_zlib]
 http_lib = static_library('skein_http', http_sources, c_args: http_args, include_directories: inc,
   dependencies: http_deps)
 http = declare_dependency(link_with: http_lib, include_directories: inc,
-  dependencies: [tls, net, core, obs] + http_deps)
+  dependencies: [tls, net, core, obs, compress] + http_deps)
 libskein_parts += http_lib
 libskein_deps += http_deps

@@ -232,7 +232,7 @@ decompress(struct skein_rpc_call *call)
     const char *encoding = skein_http_header(call->x, "grpc-encoding");
     if (!encoding || strcmp(encoding, "identity") == 0)
         return rpc_end(call, SKEIN_RPC_INTERNAL, "a compressed message came without grpc-encoding");
-    if (!rpc_has_gzip || (strcmp(encoding, "gzip") != 0 && strcmp(encoding, "deflate") != 0))
+    if (!http_has_gzip || (strcmp(encoding, "gzip") != 0 && strcmp(encoding, "deflate") != 0))
         return rpc_end(call, call->channel ? SKEIN_RPC_INTERNAL : SKEIN_RPC_UNIMPLEMENTED,
                        "the compression \"%.32s\" is not supported", encoding);
     struct http_buffer plain = {0};

@@ -83,7 +83,7 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
                                     .message_bytes_max = options->message_bytes_max,
                                     .code = RPC_UNDECIDED,
                                     .out.budget = &channel->memory,
-                                    .compresses = options->compress && rpc_has_gzip,
+                                    .compresses = options->compress && http_has_gzip,
                                     .channel = channel,
                                     .wait_for_ready = options->wait_for_ready};
     skein_mutex_init(&call->sending);

@@ -3,10 +3,9 @@
 #define RPC_GZIP_H
 
 #include "http/buffer.h"
+#include "http/exchange.h"
 
-/* Compression of one message. In a build without zlib none is offered, sent or accepted. */
-
-extern const bool rpc_has_gzip;
+/* Compression of one message. Without http_has_gzip, none is offered, sent or accepted. */
 
 /* rpc_gzip - compress into @out, which has room for @count bytes. Returns the compressed size, or 0
  * if the message should be sent as it is. */

@@ -21,7 +21,7 @@ add_headers(struct skein_rpc_call *call)
     int rc = now_ns < call->deadline_ns ? rpc_add_head(call) : -SKEIN_ETIMEDOUT;
     if (rc == 0)
         rc = skein_http_add_header(call->x, "te", "trailers");
-    if (rc == 0 && rpc_has_gzip)
+    if (rc == 0 && http_has_gzip)
         rc = skein_http_add_header(call->x, "grpc-accept-encoding", "gzip");
     if (rc == 0 && call->deadline_ns != SKEIN_NEVER) {
         rpc_timeout_format(call->deadline_ns - now_ns, timeout);

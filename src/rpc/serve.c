@@ -137,7 +137,7 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
                                   .code = RPC_UNDECIDED,
                                   .out.budget = x->budget,
                                   .compresses =
-                                      server->options.compress && rpc_has_gzip &&
+                                      server->options.compress && http_has_gzip &&
                                       skein_http_header_has(x, "grpc-accept-encoding", "gzip"),
                                   .server = server,
                                   .route = rpc_route_find(server, skein_http_path(x))};
@@ -150,7 +150,7 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
     int rc = rpc_add_head(&call);
     if (rc == 0 && skein_http_header(x, "grpc-encoding"))
         rc = skein_http_add_header(x, "grpc-accept-encoding",
-                                   rpc_has_gzip ? "gzip,deflate,identity" : "identity");
+                                   http_has_gzip ? "gzip,deflate,identity" : "identity");
     if (rc == 0) {
         int code = run(&call);
         rpc_describe_span(&call, code);

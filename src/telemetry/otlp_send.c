@@ -2,16 +2,13 @@
 /* One OTLP request over HTTP or gRPC, with the retries that the specification asks for. */
 #include <stdlib.h>
 
+#include "compress/flate.h"
 #include "core/backoff.h"
+#include "http/exchange.h"
 #include "skein/fiber.h"
 #include "skein/log.h"
 #include "skein/shard.h"
 #include "telemetry/otlp.h"
-
-#ifdef HAVE_ZLIB
-#define ZLIB_CONST
-#include <zlib.h>
-#endif
 
 #define SECOND_NS UINT64_C(1000000000)
 #define BACKOFF_NS_MIN (SECOND_NS / 2)
@@ -34,26 +31,24 @@ otlp_target_connect(struct otlp_target *target, const struct skein_tls_options *
 static bool
 put_gzip(struct wire_writer *out, const struct wire_writer *message)
 {
-#ifdef HAVE_ZLIB
     const size_t piece_bytes = 16 << 10;
-    z_stream stream = {.next_in = message->data};
-    if (deflateInit2(&stream, Z_BEST_SPEED, Z_DEFLATED, 15 + 16, 8, Z_DEFAULT_STRATEGY) != Z_OK)
+    struct flate z;
+    if (!http_has_gzip ||
+        flate_encoder_init(&z, FLATE_GZIP, FLATE_FASTEST, FLATE_WINDOW_BITS_MAX) < 0)
         return false;
-    int rc = Z_OK;
-    while (rc == Z_OK) {
-        size_t left = message->count - stream.total_in;
-        stream.avail_in = (uInt)(left < piece_bytes ? left : piece_bytes);
-        stream.next_out = wire_put_space(out, piece_bytes);
-        stream.avail_out = (uInt)piece_bytes;
-        rc = deflate(&stream, left <= piece_bytes ? Z_FINISH : Z_NO_FLUSH);
-        out->count -= stream.avail_out;
-        skein_yield();
+    z.in = message->data;
+    int rc = 0;
+    for (size_t left = message->count; rc == 0; skein_yield()) {
+        size_t given = left < piece_bytes ? left : piece_bytes;
+        z.in_bytes = given;
+        z.out = wire_put_space(out, piece_bytes);
+        z.out_bytes = piece_bytes;
+        rc = flate_step(&z, given == left ? FLATE_FINISH : FLATE_MORE);
+        left -= given - z.in_bytes;
+        out->count -= z.out_bytes;
     }
-    deflateEnd(&stream);
-    return rc == Z_STREAM_END;
-#else
-    return false;
-#endif
+    flate_deinit(&z);
+    return rc == FLATE_END;
 }
 
 /* Returns whether the body is compressed. */

@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "msg/wire/compress.h"
 
-#define ZLIB_CONST
 #include <lz4.h>
 #include <snappy-c.h>
 #include <sys/types.h>
-#include <zlib.h>
 #include <zstd.h>
 #include <zstd_errors.h>
 
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "base/wire.h"
+#include "compress/flate.h"
 
-#define GZIP_WINDOW_BITS (15 + 16) /* zlib selects the gzip wrapper by the added 16 */
 #define LZ4_HEADER_BYTES 4
 /* The libraries count in int. */
 #define PAYLOAD_BYTES_MAX ((size_t)LZ4_MAX_INPUT_SIZE)
@@ -25,31 +23,24 @@
 static ssize_t
 gzip_encode(int level, const void *data, size_t count, uint8_t *to, size_t room)
 {
-    z_stream z = {
-        .next_in = data, .avail_in = (uInt)count, .next_out = to, .avail_out = (uInt)room};
     level = level < 1 ? 1 : level > 9 ? 9 : level;
-    if (deflateInit2(&z, level, Z_DEFLATED, GZIP_WINDOW_BITS, 8, Z_DEFAULT_STRATEGY) != Z_OK)
-        return -SKEIN_ENOMEM;
-    int rc = deflate(&z, Z_FINISH);
-    deflateEnd(&z);
-    return rc == Z_STREAM_END ? (ssize_t)z.total_out : -SKEIN_ETOOBIG;
+    return flate_encode(FLATE_GZIP, level, FLATE_WINDOW_BITS_MAX, FLATE_FINISH, data, count, to,
+                        room);
 }
 
 static ssize_t
 gzip_decode(const void *data, size_t count, uint8_t *to, size_t room)
 {
-    z_stream z = {
-        .next_in = data, .avail_in = (uInt)count, .next_out = to, .avail_out = (uInt)room};
-    if (inflateInit2(&z, GZIP_WINDOW_BITS) != Z_OK)
+    struct flate z;
+    if (flate_decoder_init(&z, FLATE_GZIP) < 0)
         return -SKEIN_ENOMEM;
-    int rc = inflate(&z, Z_FINISH);
-    inflateEnd(&z);
-    if (rc == Z_STREAM_END)
-        return (ssize_t)z.total_out;
-    if (rc == Z_MEM_ERROR)
-        return -SKEIN_ENOMEM;
+    z = (struct flate){data, to, count, room, z.state};
+    int rc = flate_step(&z, FLATE_FINISH);
+    flate_deinit(&z);
+    if (rc != 0)
+        return rc < 0 ? rc : (ssize_t)(room - z.out_bytes);
     /* A member ends with a trailer, so input remains whenever the output was too small. */
-    return rc == Z_BUF_ERROR && z.avail_in > 0 ? -SKEIN_ETOOBIG : -SKEIN_ECORRUPT;
+    return z.in_bytes > 0 ? -SKEIN_ETOOBIG : -SKEIN_ECORRUPT;
 }
 
 static ssize_t
