@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "node/process.h"
 
 static void (*help_visitor)(const struct flags_command *command);
 
@@ -21,12 +22,9 @@ flags_schema(const struct flags_command *command)
 void
 flags_print_problems(const char *name, const struct skein_config *config)
 {
-    for (size_t i = 0; skein_config_problem(config, i); i++) {
-        const char *problem = skein_config_problem(config, i);
-        bool wants_hint = !skein_config_problem(config, i + 1) && !strstr(problem, "; ");
-        fprintf(stderr, "skein %s: %s%s%s%s\n", name, problem, wants_hint ? "; see: skein " : "",
-                wants_hint ? name : "", wants_hint ? " --help" : "");
-    }
+    char program[64];
+    snprintf(program, sizeof program, "skein %s", name);
+    node_print_problems(program, config);
 }
 
 /* Options point into their configuration, so it lives as long as the process. */

@@ -14,7 +14,7 @@
 
 #include <cmocka.h>
 
-#include "app/serve_config.h"
+#include "app/serve/serve.h"
 #include "config/internal.h"
 
 struct options {
@@ -185,11 +185,10 @@ the_environment_lies_between(void **state)
 #define SERVE_LEAST "--node 1 --peers 1=127.0.0.1:7101,2=127.0.0.1:7102 --data d"
 
 static void
-serve_defaults(struct serve_config *config)
+serve_defaults(struct kv_settings *config)
 {
     /* Padding and pointers are compared too: begin from the same bytes. */
     memset(config, 0, sizeof(*config));
-    kv_node_options_init(&config->node);
 }
 
 /* A value that is permitted and not the default, for each row. */
@@ -229,9 +228,11 @@ another_value(const struct flags_row *row)
 static void
 every_row_of_serve_is_read(void **state)
 {
-    for (size_t i = 0; i < serve_command.row_count; i++) {
-        const struct flags_row *row = &serve_command.rows[i];
-        struct serve_config plain, by_env;
+    struct flags_command unchecked = *serve_command();
+    unchecked.schema.check = NULL;
+    for (size_t i = 0; i < serve_command()->row_count; i++) {
+        const struct flags_row *row = &serve_command()->rows[i];
+        struct kv_settings plain, by_env;
         char line[512] = "", env_name[CONFIG_NAME_BYTES], *argv[8];
         static const char *const least[][2] = {
             {"node", "--node=1"},
@@ -241,12 +242,12 @@ every_row_of_serve_is_read(void **state)
         int count, argc = 0;
         serve_defaults(&plain);
         serve_defaults(&by_env);
-        assert_int_equal(parse(&serve_command, SERVE_LEAST, &plain, NULL), FLAGS_RUN);
+        assert_int_equal(parse(&unchecked, SERVE_LEAST, &plain, NULL), FLAGS_RUN);
         setenv(config_env_name("SKEIN_", row, env_name), another_value(row), 1);
         for (size_t k = 0; k < BASE_COUNT_OF(least); k++)
             if (strcmp(least[k][0], row->name) != 0)
                 argv[argc++] = (char *)least[k][1];
-        assert_int_equal(flags_parse(&serve_command, argc, argv, &by_env, &arguments, &count),
+        assert_int_equal(flags_parse(&unchecked, argc, argv, &by_env, &arguments, &count),
                          FLAGS_RUN);
         unsetenv(env_name);
         snprintf(line, sizeof(line), "row %s", row->name);
@@ -257,44 +258,39 @@ every_row_of_serve_is_read(void **state)
 }
 
 static void
-serves_defaults_are_the_layers(void **state)
+limits_follow_each_other(void **state)
 {
     struct kv_node_options layers;
-    struct serve_config config;
+    struct kv_settings config;
     serve_defaults(&config);
     kv_node_options_init(&layers);
-    assert_int_equal(parse(&serve_command, SERVE_LEAST, &config, NULL), FLAGS_RUN);
-    char why[256];
-    assert_int_equal(serve_config_check(&config, why), 0);
-    const struct kv_node_options *node = &config.node;
-    assert_int_equal(node->replica.tick_ns, layers.replica.tick_ns);
-    assert_int_equal(node->replica.election_ticks, layers.replica.election_ticks);
-    assert_int_equal(node->replica.segment_bytes, layers.replica.segment_bytes);
-    assert_int_equal(node->replica.checkpoint_log_bytes, layers.replica.checkpoint_log_bytes);
-    assert_int_equal(node->replica.keep_log_bytes, layers.replica.keep_log_bytes);
-    assert_int_equal(node->replica.checkpoint_entries, layers.replica.checkpoint_entries);
-    assert_int_equal(node->replica.checkpoint_interval_ns, layers.replica.checkpoint_interval_ns);
-    assert_int_equal(node->replica.checkpoints_kept, layers.replica.checkpoints_kept);
-    assert_int_equal(node->replica.catchup_log_bytes, layers.replica.catchup_log_bytes);
-    assert_int_equal(node->replica.snapshot_bytes_per_second,
-                     layers.replica.snapshot_bytes_per_second);
-    assert_int_equal(node->replica.scrub_period_ns, layers.replica.scrub_period_ns);
-    assert_int_equal(node->replica.snapshot_sends_max, layers.replica.snapshot_sends_max);
-    assert_int_equal(node->replica.pending_bytes_max, layers.replica.pending_bytes_max);
+    assert_int_equal(parse(serve_command(), SERVE_LEAST, &config, NULL), FLAGS_RUN);
+    const struct kv_face_options *server = &config.store.server;
     /* It is raised to hold the largest key and value. */
     uint64_t set_bytes =
-        node->limits.value_bytes_max < 62 << 20 ? node->limits.value_bytes_max : 62 << 20;
-    assert_int_equal(node->replica.command_bytes_max,
-                     layers.limits.key_bytes_max + set_bytes + 1024);
-    assert_int_equal(node->limits.key_bytes_max, layers.limits.key_bytes_max);
+        server->limits.value_bytes_max < 62 << 20 ? server->limits.value_bytes_max : 62 << 20;
+    assert_int_equal(config.node.replica.command_bytes_max,
+                     layers.server.limits.key_bytes_max + set_bytes + 1024);
     /* The program knows its memory, and so can allow more. */
-    assert_in_range(node->limits.value_bytes_max, layers.limits.value_bytes_max, 511 << 20);
-    assert_int_equal(node->limits.reply_bytes_max, layers.limits.reply_bytes_max);
-    assert_int_equal(node->command_timeout_ns, layers.command_timeout_ns);
-    assert_int_equal(node->client_count_max, layers.client_count_max);
-    assert_true(node->query_bytes_max >= layers.query_bytes_max);
-    assert_int_equal(node->shutdown_timeout_ns, layers.shutdown_timeout_ns);
-    assert_string_equal(node->replica.cluster_name, layers.replica.cluster_name);
+    assert_in_range(server->limits.value_bytes_max, 16 << 20, 511 << 20);
+    assert_true(server->query_bytes_max >= config.node.replica.command_bytes_max);
+}
+
+static void
+rows_give_defaults_and_live_changes(void **state)
+{
+    struct kv_node_options options, changed;
+    kv_node_options_init(&options);
+    assert_int_equal(options.replica.tick_ns, 50000000);
+    assert_int_equal(options.server.client_count_max, 10000);
+    assert_int_equal(options.resources.maxmemory_bytes, KV_LIMIT_AUTO);
+    assert_string_equal(options.replica.cluster_name, "skein");
+    changed = options;
+    changed.server.client_count_max = 7;
+    changed.server.query_bytes_max = 7;
+    kv_settings_copy_live(&options.server, &changed.server);
+    assert_int_equal(options.server.client_count_max, 7);
+    assert_int_equal(options.server.query_bytes_max, 32 << 20);
 }
 
 static void
@@ -320,11 +316,11 @@ serve_refuses_wrong_peers(void **state)
         "12=127.0.0.1:12,13=127.0.0.1:13,14=127.0.0.1:14,15=127.0.0.1:15,16=127.0.0.1:16",
     };
     for (size_t i = 0; i < BASE_COUNT_OF(lists); i++) {
-        struct serve_config config;
+        struct kv_settings config;
         char line[1024];
         serve_defaults(&config);
         snprintf(line, sizeof(line), "--node 1 --data d --peers %s", lists[i]);
-        if (parse(&serve_command, line, &config, NULL) != FLAGS_USAGE)
+        if (parse(serve_command(), line, &config, NULL) != FLAGS_USAGE)
             fail_msg("accepted: %s", lists[i]);
     }
 }
@@ -373,14 +369,11 @@ serve_refuses_what_does_not_fit_together(void **state)
         {SERVE_LEAST " --query-bytes-max 1M", false},
     };
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
-        struct serve_config config;
-        char why[256] = "";
+        struct kv_settings config;
         serve_defaults(&config);
-        assert_int_equal(parse(&serve_command, cases[i].line, &config, NULL), FLAGS_RUN);
-        int rc = serve_config_check(&config, why);
-        if ((rc == 0) != cases[i].good)
-            fail_msg("%s: %d %s", cases[i].line, rc, why);
-        assert_true(rc == 0 || strstr(why, "--"));
+        if (parse(serve_command(), cases[i].line, &config, NULL) !=
+            (cases[i].good ? FLAGS_RUN : FLAGS_USAGE))
+            fail_msg("%s", cases[i].line);
     }
 }
 
@@ -390,21 +383,21 @@ leaders_are_named_and_ranked(void **state)
     static const char *const bad[] = {" --advertise 0.0.0.0:7001", " --advertise [::]:7001",
                                       " --advertise 10.0.0.1:0", " --advertise nowhere",
                                       " --priority 5"};
-    struct serve_config config;
+    struct kv_settings config;
     char line[256];
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++) {
         serve_defaults(&config);
         snprintf(line, sizeof(line), SERVE_LEAST "%s", bad[i]);
-        assert_int_equal(parse(&serve_command, line, &config, NULL), FLAGS_USAGE);
+        assert_int_equal(parse(serve_command(), line, &config, NULL), FLAGS_USAGE);
     }
-    assert_int_equal(parse(&serve_command, SERVE_LEAST, &config, NULL), FLAGS_RUN);
+    assert_int_equal(parse(serve_command(), SERVE_LEAST, &config, NULL), FLAGS_RUN);
     assert_int_equal(config.node.replica.election_rank, 0);
-    assert_int_equal(config.node.advertise.port, 0);
-    assert_int_equal(
-        parse(&serve_command, SERVE_LEAST " --priority 0 --advertise 10.0.0.1:7001", &config, NULL),
-        FLAGS_RUN);
+    assert_int_equal(config.node.advertise.addr.port, 0);
+    assert_int_equal(parse(serve_command(), SERVE_LEAST " --priority 0 --advertise 10.0.0.1:7001",
+                           &config, NULL),
+                     FLAGS_RUN);
     assert_int_equal(config.node.replica.election_rank, REPLICA_RANK_MAX);
-    assert_int_equal(config.node.advertise.port, 7001);
+    assert_int_equal(config.node.advertise.addr.port, 7001);
 }
 
 int
@@ -417,7 +410,8 @@ main(void)
         cmocka_unit_test(the_environment_lies_between),
         cmocka_unit_test(every_row_of_serve_is_read),
         cmocka_unit_test(leaders_are_named_and_ranked),
-        cmocka_unit_test(serves_defaults_are_the_layers),
+        cmocka_unit_test(limits_follow_each_other),
+        cmocka_unit_test(rows_give_defaults_and_live_changes),
         cmocka_unit_test(serve_refuses_wrong_peers),
         cmocka_unit_test(serve_refuses_what_does_not_fit_together),
     };

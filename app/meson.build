@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program. The executable itself is made in the root, so that it lands in build/skein.
-app_flag_sources = files('flags.c', 'serve_access.c', 'serve_admin.c', 'serve_config.c', 'serve_keys.c', 'serve_names.c')
-app_flag_sources += files('serve_cluster_check.c')
-app_sources = app_flag_sources + files('cmd_serve.c', 'notify.c', 'serve_resources.c')
+app_flag_sources = files('flags.c', 'serve/command.c')
+app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/resources.c')
 
 app_sources += files('json.c', 'main.c', 'output.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
@@ -36,7 +35,6 @@ if jansson.found()
 else
   app_sources += files('manage/off.c')
 endif
-app_sources += files('serve_cluster.c')
 if have_cluster
   app_args += '-DSKEIN_HAVE_CLUSTER'
   app_dependencies += recovery
@@ -60,8 +58,6 @@ endif
 # kv_node_options_init lies beside the whole node, so the test links what the program links.
 if build_tests
   test('app/flags', executable('app_flags_test', app_flag_sources, 'flags_test.c',
-    dependencies: [kv, replica, cmocka]), suite: 'unit', protocol: 'exitcode')
-  test('app/serve_names', executable('app_serve_names_test', 'serve_names.c', 'serve_names_test.c',
     dependencies: [kv, replica, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('app/tell', executable('app_tell_test', 'cluster/tell.c', 'cluster/tell_test.c',
     include_directories: inc, dependencies: cmocka), suite: 'unit', protocol: 'exitcode')

@@ -15,15 +15,6 @@
  * no backend or no memory.
  */
 int world_run(const char *command, int (*main_fn)(void *arg), void *arg);
-/* world_run_on - the same on a backend as @wanted. @out_choice: filled in before @main_fn runs. */
-int world_run_on(const char *command, struct skein_backend_options wanted,
-                 struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg);
-
-/* world_run_shards - the same on @shard_count shards. 0 means one for each core, or a single one if
- * there are no resources for more. */
-int world_run_shards(const char *command, unsigned shard_count, struct skein_backend_options wanted,
-                     struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg);
-
 /* world_sink - log lines of @levels to standard error, with the system's clock, at most 100 a
  * second of one event. */
 struct obs_sink world_sink(const struct skein_log_levels *levels);

@@ -26,11 +26,11 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
     struct kv_face_options face = {
         .replica = replica_group(replica, group),
         .listen = sim_group_addr(options->replica.node, group),
-        .limits = options->limits,
+        .limits = options->server.limits,
         .command_timeout_ns = options->command_timeout_ns,
         .send_timeout_ns = SEND_TIMEOUT_NS,
-        .client_count_max = options->client_count_max,
-        .query_bytes_max = options->query_bytes_max,
+        .client_count_max = options->server.client_count_max,
+        .query_bytes_max = options->server.query_bytes_max,
         .allow_plaintext = options->allow_plaintext,
     };
     int rc = kv_face_open(&groups->faces[group], &face, out_why);
@@ -40,7 +40,7 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
     groups->expirers[group] =
         (struct kv_expirer){.replica = face.replica,
                             .group_count = 1,
-                            .limits = options->limits,
+                            .limits = options->server.limits,
                             .command_timeout_ns = options->command_timeout_ns};
     return kv_expirer_start(&groups->expirers[group], &groups->scope);
 }

@@ -20,5 +20,6 @@ subdir('db')
 subdir('replica')
 if not libraries_only
   subdir('cluster')
+  subdir('node')
   subdir('kv')
 endif

@@ -9,7 +9,7 @@
 
 #include "app/commands.h"
 #include "app/dev/dev.h"
-#include "app/serve_config.h"
+#include "app/serve/serve.h"
 #include "app/flags.h"
 #include "app/client/nodes.h"
 #include "skein/fiber.h"
@@ -26,7 +26,7 @@ static int
 parse_redis_mode(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
     enum kv_redis_mode mode;
-    int rc = serve_parse_redis_mode(row, text, &mode, out_why);
+    int rc = kv_parse_redis_mode(row, text, &mode, out_why);
     return rc < 0 ? rc : flags_parse_text(row, text, field, out_why);
 }
 
@@ -42,7 +42,7 @@ static const struct flags_row rows[] = {
      "ports are 100 higher, and HTTP ports (dashboard, API, metrics) 200 higher.",
      flags_parse_number, FLAGS_FIELD(struct dev_options, base_port), 1, 65000},
     {"store", "NAME", "memory",
-     "memory or lmdb: where the nodes keep their keys (see skein serve --help).", serve_parse_store,
+     "memory or lmdb: where the nodes keep their keys (see skein serve --help).", kv_parse_store,
      FLAGS_FIELD(struct dev_options, store)},
     {"groups", "N", "1", "The number of Raft groups (see skein serve --help).", flags_parse_number,
      FLAGS_FIELD(struct dev_options, groups), 1, KV_GROUPS_MAX},
@@ -216,11 +216,11 @@ dev_main(void *arg)
 static int
 run(struct dev *dev)
 {
-    struct serve_config inherited;
-    const struct kv_access_options *access = &inherited.node.access;
+    struct kv_settings inherited;
+    const struct kv_access_options *access = &inherited.store.server.access;
     struct nodes nodes = {.count = 1};
     /* Without the nodes' flags this has problems. Any real ones the nodes will report. */
-    (void)!serve_config_load(&inherited, 0, NULL);
+    (void)!serve_load(&inherited, 0, NULL);
     if (access->password) {
         nodes.access.password = access->password;
     } else if (access->password_file) {

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "app/commands.h"
-#include "app/serve_config.h"
+#include "app/serve/serve.h"
 #include "app/world.h"
 #include "kv/directory.h"
 #include "config/document.h"
@@ -150,7 +150,7 @@ report(const struct skein_config *config, bool with_notes)
     size_t count = 0;
     for (size_t i = 0; skein_config_problem(config, i); i++) {
         const char *problem = skein_config_problem(config, i);
-        const char *required = strstr(problem, " is required; see:");
+        const char *required = strstr(problem, " is required");
         if (required && problem[0] == '-') {
             if (with_notes)
                 fprintf(stderr, "skein config: note: skein serve also needs %.*s\n",
@@ -167,9 +167,10 @@ report(const struct skein_config *config, bool with_notes)
 static int
 check_directory(void *arg)
 {
-    const struct serve_config *settings = arg;
+    struct kv_node_options options;
     char why[512];
-    if (kv_directory_check(&settings->node, why) != -SKEIN_EIDENTITY)
+    kv_settings_options(arg, &options);
+    if (kv_directory_check(&options, why) != -SKEIN_EIDENTITY)
         return 0;
     fprintf(stderr, "skein config: %s\n", why);
     return EXIT_INVALID;
@@ -181,7 +182,7 @@ inspect(int argc, char **argv)
 {
     static char file_flag[] = "--config";
     bool shows = strcmp(argv[0], "show") == 0, json = false;
-    struct serve_config settings;
+    struct kv_settings settings;
     int count = 0;
     for (int i = 1; i < argc; i++) {
         if (shows && strcmp(argv[i], "--json") == 0)
@@ -191,17 +192,17 @@ inspect(int argc, char **argv)
     }
     bool has_file = count > 0 && strncmp(argv[1], "--", 2) != 0;
     argv[0] = file_flag;
-    (void)!serve_config_load(&settings, count + has_file, argv + !has_file);
+    (void)!serve_load(&settings, count + has_file, argv + !has_file);
     struct skein_config *config = settings.node.config;
     int status = report(config, !shows) > 0 ? EXIT_INVALID : 0;
     /* A ticket, which is not read here, brings a name and a number of its own. */
     if (status == 0 && !shows && settings.node.replica.data_dir &&
-        !serve_keys_has_ticket(&settings.keys))
+        !node_keys_has_ticket(&settings.node.keys))
         status = world_run("config", check_directory, &settings);
     if (status == 0 && shows)
         (json ? show_json : show_table)(config);
-    else if (status == 0 && settings.file)
-        printf("%s is valid\n", settings.file);
+    else if (status == 0 && settings.node.file)
+        printf("%s is valid\n", settings.node.file);
     else if (status == 0)
         status = usage("check needs a file");
     skein_config_close(config);

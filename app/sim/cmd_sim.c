@@ -9,7 +9,7 @@
 
 #include "app/commands.h"
 #include "app/flags.h"
-#include "app/serve_config.h"
+#include "app/serve/serve.h"
 #include "base/escape.h"
 #include "base/mutation.h"
 #include "sim/draw.h"
@@ -72,7 +72,7 @@ static const struct flags_row rows[] = {
      .value = "NAME",
      .fallback = "memory",
      .help = "Only memory is supported, because faults cannot be injected into LMDB's own I/O.",
-     .parse = serve_parse_store,
+     .parse = kv_parse_store,
      FLAGS_FIELD(struct sim_flags, store)},
     {.name = "seconds",
      .value = "N",

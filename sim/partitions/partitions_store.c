@@ -135,7 +135,7 @@ open_node(struct process *process, uint32_t number, const struct replica_peer *p
     options.command_timeout_ns = 2 * SIM_SECOND;
     options.shutdown_timeout_ns = SIM_SECOND;
     options.allow_plaintext = true;
-    options.partitions = (struct kv_partition_options){true, !is_member, .zone = zone};
+    options.partitions = (struct node_partition_options){true, !is_member, .zone = zone};
     if (!ledger->partitioned_ns)
         options.partitions.policy = ledger->policy;
     struct link_tcp_options link = {.cluster_name = options.replica.cluster_name,

@@ -5,7 +5,6 @@
 
 #include "cluster/partition/owner.h"
 #include "kv/machine/machine.h"
-#include "replica/recovery/quorum_rescue.h"
 
 /* A node with the wrong store would fail at its old replicas, but could create new ones first. */
 static int
@@ -28,14 +27,6 @@ int
 kv_directory_check(const struct kv_node_options *options, char out_why[512])
 {
     const struct replica_options *replica = &options->replica;
-    bool is_member = !options->partitions.is_data_node;
-    struct partition_owner wanted = partition_owner_of(replica, is_member);
-    struct identity identity;
-    char why[512];
-    int rc = rescue_check(replica->data_dir, out_why);
-    if (rc == 0 && is_member && identity_read(replica->data_dir, &identity, why) == 0)
-        rc = identity_check(&identity, replica, out_why);
-    if (rc == 0)
-        rc = partition_owner_check(replica->data_dir, &wanted, out_why);
+    int rc = node_directory_check(replica, options->partitions.is_data_node, out_why);
     return rc < 0 ? rc : check_stores(replica->data_dir, options->store, out_why);
 }

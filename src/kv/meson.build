@@ -20,7 +20,7 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn/conn
   'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_spread.c', 'server/conn/conn_watch.c',
   'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
   'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'audit.c', 'directory.c', 'node.c', 'node_metrics.c',
-  'route.c', 'server/scrape.c', 'script/script_cache.c')
+  'route.c', 'settings.c', 'script/script_cache.c')
 kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
 kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/rights.c', 'server/users.c')
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
@@ -50,7 +50,7 @@ lzf = dependency('liblzf', include_type: 'system')
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc,
   c_args: '-ffp-contract=off', dependencies: [lua, lzf])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, partition, lua, lzf, cc.find_library('m'), tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
 
 if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']
@@ -73,8 +73,6 @@ if build_tests
       dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
       protocol: 'exitcode')
   endforeach
-  test('kv/scrape', executable('kv_scrape_test', 'server/scrape_test.c', metric_check,
-    dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('kv/node', executable('kv_node_test', 'node_test.c', metric_check, dependencies: [kv, cmocka]),
     suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)
 endif

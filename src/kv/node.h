@@ -11,6 +11,7 @@
 #include "kv/server/face.h"
 #include "kv/shortage.h"
 #include "kv/server/slowlog.h"
+#include "node/replicas.h"
 #include "obs/log.h"
 #include "replica/replica.h"
 #include "skein/admin.h"
@@ -21,50 +22,26 @@
  * this same function.
  */
 
-struct kv_partition_options {
-    bool enabled;      /* the node can follow a partition map, and uses all shards */
-    bool is_data_node; /* it is no member of the root, whose members are the other peers */
-    /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
-    struct skein_partition_policy policy;
-    const char *zone;            /* may be NULL */
-    const struct skein_key *key; /* the link's; NULL for plaintext */
-    bool redirects;              /* every client gets MOVED and ASK */
-};
-
 struct kv_node_options {
     struct replica_options
         replica; /* link, peers, data_dir ...; machine_* are filled in by the node */
     /* Keys belong to all of replica.group_count groups, at most KV_GROUPS_MAX, by their slots
      * (kv/route.h). False: the port serves group 0 alone. */
     bool route_keys;
-    enum kv_store store;      /* where the keys are; of the data directory, for good */
-    struct skein_addr listen; /* clients; port 0 picks a free one */
-    /* Where they are told to connect when this node leads. Port 0: at listen, unless that is every
-     * address of the machine. */
-    struct skein_addr advertise;
-    char advertise_host[REPLICA_HOST_BYTES]; /* replaces the address of advertise; or empty */
-    struct kv_limits limits;     /* of the commands that come in by this node, on every member */
-    uint64_t command_timeout_ns; /* 5 s: how long a client's command may wait for a leader and its
-                                    outcome */
-    uint32_t client_count_max;   /* 10000: more connections are refused with an error */
-    uint64_t query_bytes_max;    /* 32 MiB: of one client's unparsed command */
-    enum kv_redis_mode redis_mode;
-    const char *sentinel_names;   /* borrowed; may be NULL */
-    uint64_t keepalive_ns;        /* 60 s: a client whose host is silent for so long is closed */
-    uint32_t event_mask;          /* of keyspace notifications (kv/server/pubsub.h) */
+    enum kv_store store;           /* where the keys are; of the data directory, for good */
+    struct skein_addr listen;      /* clients; port 0 picks a free one */
+    struct replica_peer advertise; /* as for node_replicas_advertise */
+    /* 5 s: how long a client's command may wait for a leader and its outcome */
+    uint64_t command_timeout_ns;
     uint64_t shutdown_timeout_ns; /* 5 s */
     bool allow_plaintext;         /* peers that are not on loopback may be added */
-    bool metrics;                 /* serve them over HTTP (kv/server/scrape.h) on ... */
-    struct skein_addr metrics_listen;
     struct kv_resources resources;
-    struct kv_partition_options partitions;
-    struct kv_guard *guard;          /* set by kv_admin_init; or NULL */
-    struct kv_access_options access; /* TLS and passwords for clients */
-    uint64_t idle_ns; /* a client that sends nothing for so long is closed; 0: never */
-    struct kv_slowlog_options slowlog;
-    struct skein_config *config; /* where these options came from, to list and change; or NULL */
+    struct node_partition_options partitions;
+    struct kv_guard *guard; /* set by kv_admin_init; or NULL */
+    /* What the rows of kv/settings.c fill. The node sets the server's other options. */
+    struct kv_face_options server;
 };
-/* kv_node_options_init - the defaults. */
+/* kv_node_options_init - the defaults of `skein serve`, from the rows of its flags. */
 void kv_node_options_init(struct kv_node_options *options);
 
 struct kv_node;
@@ -89,8 +66,8 @@ struct partition_shard *kv_node_partitions(struct kv_node *node);
 struct skein_addr kv_node_addr(const struct kv_node *node);
 /* kv_node_tls_addr - where clients connect with TLS; all zeros if there is no such port. */
 struct skein_addr kv_node_tls_addr(const struct kv_node *node);
-/* kv_node_metrics_addr - where metrics are served; all zeros: nowhere. */
-struct skein_addr kv_node_metrics_addr(const struct kv_node *node);
+/* kv_node_replicas - valid until kv_node_close. */
+struct node_replicas *kv_node_replicas(struct kv_node *node);
 /* kv_node_wait - park until the replica failed (its code; why in @out_why) or the fiber is
  * cancelled. */
 int kv_node_wait(struct kv_node *node, char out_why[512]);
@@ -104,8 +81,6 @@ void kv_node_stop_accepting(struct kv_node *node);
 int kv_node_drain(struct kv_node *node, uint64_t deadline_ns);
 /* kv_node_stop_timers - keys expire no more by this node's doing. Suspends. */
 void kv_node_stop_timers(struct kv_node *node);
-/* kv_node_stop_metrics - they are not served any more. Suspends. */
-void kv_node_stop_metrics(struct kv_node *node);
 /* kv_node_stop_replica - hand leadership over, stop it, close the log. Suspends. */
 void kv_node_stop_replica(struct kv_node *node, uint64_t deadline_ns);
 /* kv_node_close - free what is left. Suspends. */

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "config/rows.h"
 #include "replica/membership/peers.h"
 #include "replica/state.h"
 #include "skein/replica.h"
@@ -21,17 +22,24 @@ replica_parse_segment(const struct skein_option *option, const char *text, void 
     return -SKEIN_EINVALID;
 }
 
+static const struct skein_option tuning_rows[] = {REPLICA_OPTION_ROWS(struct replica_options, )};
+
 void
 replica_options_default(struct replica_options *options)
 {
-    static const struct skein_option rows[] = {REPLICA_OPTION_ROWS(struct replica_options, )};
+    option_fill_defaults(tuning_rows, BASE_COUNT_OF(tuning_rows), options);
+}
+
+void
+replica_options_tune(struct replica_options *options, const struct skein_replica_options *given)
+{
+    static const struct skein_option rows[] = {REPLICA_OPTION_ROWS(struct skein_replica_options, )};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        char *field = (char *)options + rows[i].field_offset, why[256];
-        if (wire_load(field, rows[i].field_bytes) != 0)
-            continue;
-        int rc = rows[i].parse(&rows[i], rows[i].fallback, field, why);
-        skein_assert(rc == 0);
+        skein_assert(rows[i].field_bytes == tuning_rows[i].field_bytes);
+        memcpy((char *)options + tuning_rows[i].field_offset,
+               (const char *)given + rows[i].field_offset, rows[i].field_bytes);
     }
+    replica_options_default(options);
 }
 
 void
@@ -40,12 +48,8 @@ replica_update(struct replica *replica, const struct replica_options *options)
     struct host *host = replica->host;
     if (host->options.snapshot_bytes_per_second != options->snapshot_bytes_per_second)
         throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
-    host->options.snapshot_bytes_per_second = options->snapshot_bytes_per_second;
-    host->options.snapshot_sends_max = options->snapshot_sends_max;
-    host->options.checkpoint_entries = options->checkpoint_entries;
-    host->options.checkpoint_interval_ns = options->checkpoint_interval_ns;
-    host->options.checkpoints_kept = options->checkpoints_kept;
-    host->options.catchup_log_bytes = options->catchup_log_bytes;
+    option_copy_live(tuning_rows, BASE_COUNT_OF(tuning_rows), 0, &host->options, options,
+                     sizeof *options);
     host->options.keep_log_bytes = options->keep_log_bytes / host->group_count;
     skein_wake_one(&host->checkpoints.wake); /* it may be waiting out the old interval */
 }

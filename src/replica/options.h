@@ -93,6 +93,11 @@ skein_option_parse_fn replica_parse_segment;
 /* replica_options_default - give each of those options that is 0 the default of its row. */
 void replica_options_default(struct replica_options *options);
 
+/* replica_options_tune - take those options from @given, with their defaults. */
+struct skein_replica_options;
+void replica_options_tune(struct replica_options *options,
+                          const struct skein_replica_options *given);
+
 /* replica_update - apply the `live` ones of @options to a running replica. It does not suspend. */
 void replica_update(struct replica *replica, const struct replica_options *options);
 

@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "kv/server/scrape.h"
+#include "node/scrape.h"
 #include "tests/support/metric_check.h"
 #include "sim/world/disk.h"
 #include "sim/world/world.h"
@@ -94,17 +94,17 @@ static int
 host_main(void *arg)
 {
     struct run *run = arg;
-    struct kv_scrape *scrape = NULL;
+    struct node_scrape *scrape = NULL;
     char why[512];
     struct skein_addr addr = {.ip = {[10] = 255, [11] = 255, [12] = 10, [15] = 1}, .port = 7201};
     int rc = work();
     if (rc == 0)
-        rc = kv_scrape_open(&scrape, &addr, why);
+        rc = node_scrape_open(&scrape, &addr, why);
     if (rc < 0)
         return rc;
-    addr = kv_scrape_addr(scrape);
+    addr = node_scrape_addr(scrape);
     rc = fetch(run, &addr);
-    kv_scrape_stop(scrape);
+    node_scrape_stop(scrape);
     return rc;
 }
 

@@ -118,7 +118,7 @@ kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
         kv_blocking_open(kv_machine_keys(replica_machine(replica)), (uint32_t)skein_random());
     cell->expirer = (struct kv_expirer){.replica = replica,
                                         .group_count = 1,
-                                        .limits = shards->options.limits,
+                                        .limits = shards->options.server.limits,
                                         .command_timeout_ns = shards->options.command_timeout_ns};
     kv_relay_attach(cell);
     kv_node_metrics_open(replica);
@@ -169,7 +169,7 @@ kv_cell_prune(void *owner, struct replica *replica, uint32_t generation,
     wire_store(what, slots.first, 2);
     wire_store(what + 2, slots.last, 2);
     wire_store(what + 4, cursor->count ? wire_load(cursor->data, 8) : 0, 8);
-    kv_batch_begin(&out, &shards->options.limits);
+    kv_batch_begin(&out, &shards->options.server.limits);
     kv_batch_add(&out, (const struct kv_arg[]){{&name, 1}, {what, sizeof(what)}}, 2);
     struct replica_call call = {.replica = replica,
                                 .kind = REPLICA_WRITE,

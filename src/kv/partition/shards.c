@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "kv/partition/functions.h"
-#include "obs/log.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
@@ -24,7 +23,7 @@ keep_spare_functions(void *arg)
     bool saved = false;
     while (skein_sleep(skein_deadline_in(SPARE_NS)) == 0)
         saved = replica_leads(root) &&
-                (saved || kv_functions_save_spare(partitions, &shards->options.limits));
+                (saved || kv_functions_save_spare(partitions, &shards->options.server.limits));
 }
 
 static void
@@ -57,7 +56,7 @@ replenish(void *owner, struct replica *replica, uint64_t deadline_ns)
 {
     const struct kv_shards *shards = owner;
     return kv_functions_replenish(kv_shard_here(shards)->partitions, replica,
-                                  &shards->options.limits, deadline_ns);
+                                  &shards->options.server.limits, deadline_ns);
 }
 
 static uint64_t
@@ -96,13 +95,6 @@ kv_shards_forget_face(void *shards)
 
 /* ---- once a second ---- */
 
-static int64_t
-set_levels(void *levels)
-{
-    (void)!skein_log_set_levels(levels); /* a shard without a sink logs nothing */
-    return 0;
-}
-
 static void
 fetch_role(struct kv_shards *shards)
 {
@@ -116,20 +108,11 @@ fetch_role(struct kv_shards *shards)
 }
 
 static void
-follow_settings(void *arg)
+follow_role(void *shards)
 {
-    struct kv_shards *shards = arg;
-    struct skein_log_levels levels, known = {0};
-    do {
-        if (shards->count > 1 && skein_log_get_levels(&levels) &&
-            memcmp(&levels, &known, sizeof(levels)) != 0) {
-            memcpy(&known, &levels, sizeof(levels));
-            for (unsigned i = 1; i < shards->count; i++)
-                partition_on_shard(i, set_levels, &known);
-        }
-        if (shards->options.partitions.is_data_node)
-            fetch_role(shards);
-    } while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
+    do
+        fetch_role(shards);
+    while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
 }
 
 /* ---- opening and closing ---- */
@@ -154,7 +137,7 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     shards->machine = *machine;
     shards->count = skein_shard_count();
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
-    atomic_store(&shards->event_mask, options->event_mask);
+    atomic_store(&shards->event_mask, options->server.event_mask);
     skein_scope_init(&shards->scope);
     for (unsigned i = 0; i < shards->count; i++)
         partition_on_shard(i, open_shard, shards);
@@ -170,67 +153,36 @@ connect_shard(void *arg)
     return 0;
 }
 
-static void
-describe(const struct kv_shards *shards, const char *client, struct partition_options *out_options)
-{
-    const struct kv_partition_options *given = &shards->options.partitions;
-    const struct replica_options *replica = &shards->options.replica;
-    *out_options = (struct partition_options){
-        .link = replica->link,
-        .replica = *replica,
-        .self.flags = replica->witness ? PARTITION_NODE_NO_DATA : 0,
-        .key = given->key,
-        .creates_map = given->policy.replica_count || given->policy.partition_count ||
-                       given->policy.read_replica_count,
-        .scheme = SKEIN_PARTITION_SLOTS,
-        .policy = given->policy,
-        .hooks = &hooks};
-    snprintf(out_options->self.zone, sizeof(out_options->self.zone), "%s",
-             given->zone ? given->zone : "");
-    snprintf(out_options->self.client, sizeof(out_options->self.client), "%s", client);
-    for (uint32_t i = 0; i < replica->peer_count; i++) {
-        if (replica->peers[i].node == replica->node)
-            out_options->self.peer = replica->peers[i];
-        else
-            out_options->seeds.list[out_options->seeds.count++] = replica->peers[i];
-    }
-    if (given->key)
-        out_options->self.peer.key = given->key->public_key;
-}
-
 int
-kv_shards_start(struct kv_shards *shards, struct kv_face *face, const char *client,
+kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_replicas *replicas,
                 char out_why[512])
 {
-    struct partition_options options;
-    describe(shards, client, &options);
-    options.root = face->options.replica;
-    options.owner = shards;
     for (unsigned i = 0; i < shards->count; i++)
         shards->of[i]->face = i ? face->workers[i - 1] : face;
-    if (options.root)
-        kv_cells_adopt_root(shards->of[0], options.root);
-    int rc = partition_host_open(&shards->host, &options, out_why);
+    if (replicas->root)
+        kv_cells_adopt_root(shards->of[0], replicas->root);
+    int rc = node_replicas_open_partitions(replicas, &shards->options.partitions, &hooks, shards,
+                                           out_why);
     if (rc < 0)
         return rc;
+    shards->host = replicas->host;
     for (unsigned i = 0; i < shards->count; i++)
         partition_on_shard(i, connect_shard, shards);
-    if (shards->count > 1 || !options.root)
-        rc = skein_spawn(&shards->scope, "settings", follow_settings, shards, SKEIN_STACK_SMALL);
+    if (!replicas->root)
+        rc = skein_spawn(&shards->scope, "role", follow_role, shards, SKEIN_STACK_SMALL);
     if (rc < 0)
         snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
     return rc;
 }
 
 void
-kv_shards_close(struct kv_shards *shards, uint64_t deadline_ns)
+kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64_t deadline_ns)
 {
     if (!shards)
         return;
     skein_scope_cancel(&shards->scope);
     skein_scope_join(&shards->scope);
-    if (shards->host)
-        partition_host_stop(shards->host, deadline_ns);
+    node_replicas_stop_partitions(replicas, deadline_ns);
     kv_cells_release_root(shards->of[0]);
     for (unsigned i = 0; i < shards->count; i++)
         mem_free(shards->of[i]);

@@ -77,12 +77,12 @@ kv_shard_here(const struct kv_shards *shards)
 /* kv_shards_create - nothing runs yet. @options are copied. */
 struct kv_shards *kv_shards_create(const struct kv_node_options *options,
                                    const struct kv_machine_config *machine);
-/* kv_shards_start - open this node's partitions for @face and its workers. @client: where clients
- * connect. **Ownership**: without a root it takes the link, also on failure. */
-int kv_shards_start(struct kv_shards *shards, struct kv_face *face, const char *client,
+/* kv_shards_start - open this node's partitions for @face and its workers. */
+int kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_replicas *replicas,
                     char out_why[512]) SKEIN_MUST_CHECK;
 /* kv_shards_close - after the faces, and before the root. @shards may be NULL. */
-void kv_shards_close(struct kv_shards *shards, uint64_t deadline_ns);
+void kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas,
+                     uint64_t deadline_ns);
 /* For kv_face_options. */
 void kv_shards_gather(void *shards, struct kv_machine_stats *out_stats);
 void kv_shards_forget_face(void *shards);

@@ -242,24 +242,10 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
                                     .quiesce_ticks = options->quiesce_ticks,
                                     .machine_ops = &replica->inner_ops,
                                     .machine_config = replica,
-                                    .tick_ns = options->tick_ns,
-                                    .election_ticks = options->election_ticks,
                                     .election_rank = options->election_rank,
                                     .join = options->join,
-                                    .segment_bytes = options->segment_bytes,
-                                    .scrub_period_ns = UINT64_C(86400000000000), /* a day */
-                                    .checkpoint_log_bytes = options->checkpoint_log_bytes,
-                                    .checkpoint_entries = options->checkpoint_entries,
-                                    .checkpoint_interval_ns = options->checkpoint_interval_ns,
-                                    .checkpoints_kept = options->checkpoints_kept,
-                                    .catchup_log_bytes = options->catchup_log_bytes,
-                                    .snapshot_bytes_per_second = options->snapshot_bytes_per_second,
-                                    .snapshot_sends_max = options->snapshot_sends_max,
-                                    .keep_log_bytes = options->keep_log_bytes,
-                                    .pending_bytes_max = options->pending_bytes_max,
-                                    .command_bytes_max = options->command_bytes_max,
-                                    .lease_drift_ppm = options->lease_drift_ppm};
-    replica_options_default(&inner);
+                                    .scrub_period_ns = UINT64_C(86400000000000)}; /* a day */
+    replica_options_tune(&inner, options);
     struct replica_peer listen = {0};
     char reason[128];
     if (options->peer_listen && replica_place_parse(options->peer_listen, &listen, reason) < 0) {

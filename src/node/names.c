@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/serve_names.h"
+#include "node/names.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -49,7 +49,7 @@ take_name(const char *entry, char out_name[SKEIN_DNS_NAME_BYTES], const char **o
 }
 
 static int
-put_names(const struct serve_names *names, struct replica_peers *peers, char out_why[256])
+put_names(const struct node_names *names, struct replica_peers *peers, char out_why[256])
 {
     for (uint32_t i = 0; i < peers->count; i++) {
         struct replica_peer *peer = &peers->list[i];
@@ -70,11 +70,11 @@ put_names(const struct serve_names *names, struct replica_peers *peers, char out
 
 /* For parsing, each name is replaced by a loopback address of its own: 127.1.0.1 and up. */
 int
-serve_names_parse(const char *text, struct replica_peers *out_peers, struct serve_names *out_names,
-                  char out_why[256])
+node_names_parse(const char *text, struct replica_peers *out_peers, struct node_names *out_names,
+                 char out_why[256])
 {
     char list[REPLICA_NODES_MAX * ENTRY_BYTES_MAX] = "";
-    struct serve_names names = {.count = 0};
+    struct node_names names = {.count = 0};
     size_t used = 0;
     int plain = replica_peers_parse(text, out_peers, out_why);
     for (uint32_t i = 0; i < REPLICA_NODES_MAX; i++) {
@@ -119,8 +119,8 @@ choose(const struct skein_dns_addresses *addresses)
 }
 
 int
-serve_names_lookup(struct skein_dns *dns, const struct serve_names *names, uint32_t own_node,
-                   struct replica_peers *peers, char out_why[256])
+node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_t own_node,
+                  struct replica_peers *peers, char out_why[256])
 {
     struct replica_peers found = *peers;
     uint64_t optional_deadline_ns = skein_deadline_in(OPTIONAL_NS);

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/serve_cluster.h"
+#include "node/discovery.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "app/serve_config.h"
+#include "node/node.h"
 #include "base/utf8.h"
 #include "cluster/recovery/pilot.h"
 #include "cluster/partition/owner.h"
-#include "kv/directory.h"
 #include "net/addr.h"
+#include "obs/log.h"
 #include "replica/membership/member_change.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -50,49 +50,50 @@ read_secret(const char *path, void **out_file, struct skein_cluster_options *opt
 }
 
 static void
-fill_defaults(struct serve_config *config)
+fill_defaults(struct node_settings *settings)
 {
-    struct skein_addr *gossip = &config->cluster.gossip;
-    if (!config->node.replica.data_dir)
-        config->node.replica.data_dir = "skein-node";
+    struct skein_addr *gossip = &settings->discovery.gossip;
+    if (!settings->replica.data_dir)
+        settings->replica.data_dir = "skein-node";
     /* The others dial Raft at the address that they know from gossip. */
     if (!gossip->port) {
-        *gossip = config->peer_listen.port ? config->peer_listen
-                                           : (struct skein_addr){.ip = {[10] = 0xff, 0xff}};
+        *gossip = settings->peer_listen.port ? settings->peer_listen
+                                             : (struct skein_addr){.ip = {[10] = 0xff, 0xff}};
         gossip->port = SKEIN_CLUSTER_PORT;
     }
-    if (!config->peer_listen.port) {
-        config->peer_listen = *gossip;
-        config->peer_listen.port -= PEER_PORT_BELOW;
+    if (!settings->peer_listen.port) {
+        settings->peer_listen = *gossip;
+        settings->peer_listen.port -= PEER_PORT_BELOW;
     }
 }
 
 int
-serve_cluster_open(struct serve_config *config, char out_why[512])
+node_discovery_open(struct node *node, char out_why[512])
 {
-    struct serve_cluster *cluster = &config->cluster;
-    const struct replica_options *replica = &config->node.replica;
+    struct node_settings *settings = node->settings;
+    struct node_discovery *cluster = &settings->discovery;
+    const struct replica_options *replica = &settings->replica;
     char listen[NET_ADDR_TEXT_BYTES];
     void *secret_file = NULL;
-    fill_defaults(config);
+    fill_defaults(settings);
     struct pilot_options options = {
         .cluster = {.cluster_name = replica->cluster_name,
-                    .key = config->keys.key_path ? &config->keys.key : NULL,
+                    .key = settings->keys.key_path ? &settings->keys.key : NULL,
                     .listen = net_addr_format(&cluster->gossip, listen),
                     .discover = cluster->discover,
-                    .zone = cluster->zone,
+                    .zone = settings->partitions.zone,
                     .expect_count = replica->join ? 0 : cluster->expect_count,
                     .witness = replica->witness},
         .data_dir = replica->data_dir,
-        .machine_ops = &kv_machine_disk_ops, /* for the names of its files, if it has any */
-        .peer_port = config->peer_listen.port,
+        .machine_ops = node->service->files,
+        .peer_port = settings->peer_listen.port,
         .voter_count = cluster->expect_count,
         .wants_data = cluster->learner,
         .replace_after_ns = cluster->replace_after_ns};
     struct partition_owner owner;
     if (partition_owner_read(replica->data_dir, &owner, out_why) == 0)
         options.kept_node = owner.node;
-    int rc = kv_directory_check(&config->node, out_why);
+    int rc = node->service->check_directory(node, out_why);
     if (rc == 0)
         rc = read_secret(cluster->secret_path, &secret_file, &options.cluster, out_why);
     if (rc == 0)
@@ -104,48 +105,49 @@ serve_cluster_open(struct serve_config *config, char out_why[512])
 }
 
 int
-serve_cluster_take_seat(struct serve_config *config, char out_why[512])
+node_discovery_take_seat(struct node_settings *settings, char out_why[512])
 {
     struct seat seat;
     char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
-    int rc = pilot_take_seat(config->cluster.pilot, &seat, out_why);
+    int rc = pilot_take_seat(settings->discovery.pilot, &seat, out_why);
     if (rc < 0)
         return rc;
-    config->keys.key = *pilot_key(config->cluster.pilot);
+    settings->keys.key = *pilot_key(settings->discovery.pilot);
     if (!skein_public_key_equal(&roster_find(&seat.roster, seat.node)->key,
-                                &config->keys.key.public_key)) {
+                                &settings->keys.key.public_key)) {
         snprintf(out_why, 512,
                  "%.300s belongs to a node with another key; give the --key of its first start, or "
                  "an empty directory",
-                 config->node.replica.data_dir);
+                 settings->replica.data_dir);
         return -SKEIN_EIDENTITY;
     }
-    config->node.replica.node = seat.node;
-    config->node.replica.join = seat.kind == SEAT_INVITED;
-    config->peers.count = seat.roster.count;
-    memcpy(config->peers.list, seat.roster.peers, sizeof config->peers.list);
+    settings->replica.node = seat.node;
+    settings->replica.join = seat.kind == SEAT_INVITED;
+    settings->peers.count = seat.roster.count;
+    memcpy(settings->peers.list, seat.roster.peers, sizeof settings->peers.list);
     obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", seat.node,
-            skein_public_key_format(&config->keys.key.public_key, text),
-            config->node.replica.data_dir);
-    return serve_config_check(config, out_why);
+            skein_public_key_format(&settings->keys.key.public_key, text),
+            settings->replica.data_dir);
+    return node_settings_check(settings, out_why);
 }
 
 void
-serve_cluster_apply(struct serve_cluster *cluster, struct link_tcp_options *link)
+node_discovery_apply(struct node_discovery *cluster, struct link_tcp_options *link)
 {
     link->locate = cluster->pilot ? pilot_locate : NULL;
     link->locate_arg = cluster->pilot;
 }
 
 int
-serve_cluster_run(struct serve_config *config, struct kv_node *node, char out_why[512])
+node_discovery_run(struct node *node, char out_why[512])
 {
-    struct serve_cluster *cluster = &config->cluster;
-    struct skein_addr clients = kv_node_addr(node);
+    struct node_settings *settings = node->settings;
+    struct node_discovery *cluster = &settings->discovery;
+    struct skein_addr clients = node->addr;
     if (!net_addr_is_unspecified(&clients) || clients.port == 0)
-        clients = kv_node_tls_addr(node);
-    bool is_unknown = net_addr_is_unspecified(&clients) && config->node.advertise.port == 0;
-    int rc = pilot_run(cluster->pilot, kv_node_replica(node), is_unknown ? clients.port : 0);
+        clients = node->tls_addr;
+    bool is_unknown = net_addr_is_unspecified(&clients) && settings->advertise.addr.port == 0;
+    int rc = pilot_run(cluster->pilot, node->replicas->root, is_unknown ? clients.port : 0);
     cluster->must_retire = rc < 0;
     if (rc < 0)
         snprintf(out_why, 512, "the leader has given this node's number to another node");
@@ -153,10 +155,10 @@ serve_cluster_run(struct serve_config *config, struct kv_node *node, char out_wh
 }
 
 int
-serve_cluster_on_end(struct serve_config *config, struct replica *replica, int failure,
-                     char why[512])
+node_discovery_on_end(struct node_settings *settings, struct replica *replica, int failure,
+                      char why[512])
 {
-    struct serve_cluster *cluster = &config->cluster;
+    struct node_discovery *cluster = &settings->discovery;
     struct replica_member members[RAFT_MEMBERS_MAX];
     if (failure != -SKEIN_EREMOVED || !cluster->pilot ||
         !(cluster->replace_after_ns || cluster->must_retire) || pilot_retire(cluster->pilot) < 0)
@@ -165,16 +167,16 @@ serve_cluster_on_end(struct serve_config *config, struct replica *replica, int f
      * with a failure, after which a supervisor starts it again. */
     bool was_away = false;
     for (uint32_t i = replica_members(replica, members); i-- > 0;)
-        was_away |= members[i].node == config->node.replica.node;
+        was_away |= members[i].node == settings->replica.node;
     snprintf(why, 512,
              "node %u is no member any more; at its next start it moves its data to %.300s/removed "
              "and becomes a spare",
-             config->node.replica.node, config->node.replica.data_dir);
+             settings->replica.node, settings->replica.data_dir);
     return was_away ? -SKEIN_EAGAIN : failure;
 }
 
 void
-serve_cluster_close(struct serve_cluster *cluster)
+node_discovery_close(struct node_discovery *cluster)
 {
     pilot_close(cluster->pilot);
     cluster->pilot = NULL;
@@ -183,38 +185,38 @@ serve_cluster_close(struct serve_cluster *cluster)
 #else /* Opening fails, so there is never anything to do. */
 
 int
-serve_cluster_open(struct serve_config *config, char out_why[512])
+node_discovery_open(struct node *node, char out_why[512])
 {
     snprintf(out_why, 512, "--discover needs a build with the features msg and tls");
     return -EOPNOTSUPP;
 }
 
 int
-serve_cluster_take_seat(struct serve_config *config, char out_why[512])
+node_discovery_take_seat(struct node_settings *settings, char out_why[512])
 {
     return -EOPNOTSUPP;
 }
 
 int
-serve_cluster_run(struct serve_config *config, struct kv_node *node, char out_why[512])
+node_discovery_run(struct node *node, char out_why[512])
 {
     return -EOPNOTSUPP;
 }
 
 void
-serve_cluster_apply(struct serve_cluster *cluster, struct link_tcp_options *link)
+node_discovery_apply(struct node_discovery *cluster, struct link_tcp_options *link)
 {
 }
 
 int
-serve_cluster_on_end(struct serve_config *config, struct replica *replica, int failure,
-                     char why[512])
+node_discovery_on_end(struct node_settings *settings, struct replica *replica, int failure,
+                      char why[512])
 {
     return failure;
 }
 
 void
-serve_cluster_close(struct serve_cluster *cluster)
+node_discovery_close(struct node_discovery *cluster)
 {
 }
 

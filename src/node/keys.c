@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/serve_keys.h"
+#include "node/keys.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "app/serve_config.h"
-#include "kv/directory.h"
+#include "node/node.h"
 #include "obs/log.h"
 #include "replica/keys/join.h"
 #include "replica/membership/identity.h"
@@ -15,78 +14,10 @@
 
 #define TICKET_FILE_BYTES_MAX (4 * TICKET_TEXT_BYTES)
 
-int
-serve_parse_transport(const struct flags_row *row, const char *text, void *field, char out_why[256])
-{
-    bool tls = strcmp(text, "tls") == 0;
-    *(enum skein_peer_transport *)field = tls ? SKEIN_PEER_TLS : SKEIN_PEER_QUIC;
-    if (tls || strcmp(text, "quic") == 0)
-        return 0;
-    snprintf(out_why, 256, "one of quic, tls");
-    return -SKEIN_EINVALID;
-}
-
-int
-serve_parse_listen(const struct flags_row *row, const char *text, void *field, char out_why[256])
-{
-    BASE_CONTAINER_OF(field, struct serve_config, node.listen)->keys.listen_given =
-        text != row->fallback;
-    return flags_parse_address(row, text, field, out_why);
-}
-
 bool
-serve_keys_has_ticket(const struct serve_keys *keys)
+node_keys_has_ticket(const struct node_keys *keys)
 {
     return keys->ticket_text || keys->ticket_path;
-}
-
-static const char *
-object(const struct serve_config *config)
-{
-    const struct serve_keys *keys = &config->keys;
-    const struct replica_options *replica = &config->node.replica;
-    if (keys->ticket_text && keys->ticket_path)
-        return "give --ticket or --ticket-file, not both";
-    if (serve_keys_has_ticket(keys))
-        return replica->node || config->peers.count
-                   ? "a ticket names the node and its peers: leave out --node and --peers"
-                   : NULL;
-    if (!replica->node)
-        return "--node N is required; see: skein serve --help";
-    if (!config->peers.count)
-        return "--peers LIST is required; see: skein serve --help";
-    if (!replica->data_dir)
-        return "--data DIR is required; see: skein serve --help";
-    if (!keys->key_path && (keys->previous_path || keys->transport || keys->migrate))
-        return "--previous-key, --peer-transport and --migrate-to-keys need --key FILE";
-    return NULL;
-}
-
-int
-serve_keys_check(const struct serve_config *config, char out_why[256])
-{
-    const struct serve_keys *keys = &config->keys;
-    struct replica_peers peers = config->peers;
-    char why[256];
-    if (keys->ticket.count || config->cluster.discover)
-        return 0; /* the rest is from the ticket, or from the other nodes */
-    const char *objection = object(config);
-    if (objection) {
-        snprintf(out_why, 256, "%s", objection);
-        return -SKEIN_EINVALID;
-    }
-    for (uint32_t i = 0; keys->key_path && i < peers.count; i++) {
-        if (strlen(config->names.of[i]) >= REPLICA_HOST_BYTES) {
-            snprintf(out_why, 256, "--peers: with keys, a host name has at most %d bytes",
-                     REPLICA_HOST_BYTES - 1);
-            return -SKEIN_EINVALID;
-        }
-    }
-    int rc = replica_peers_check_keys(&peers, config->node.replica.node, keys->key_path != NULL,
-                                      keys->migrate, why);
-    if (rc < 0)
-        snprintf(out_why, 256, "--peers: %.200s%s", why, keys->key_path ? "" : " (--key FILE)");
-    return rc;
 }
 
 static int
@@ -119,7 +50,7 @@ load_or_make_key(const char *dir, struct skein_key *out_key, char out_why[512])
 }
 
 static int
-read_ticket(struct serve_keys *keys, struct ticket *out_ticket, char out_why[512])
+read_ticket(struct node_keys *keys, struct ticket *out_ticket, char out_why[512])
 {
     void *text;
     size_t bytes;
@@ -154,14 +85,15 @@ check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
 }
 
 static int
-follow_ticket(struct serve_config *config, char out_why[512])
+follow_ticket(struct node *node, char out_why[512])
 {
-    struct serve_keys *keys = &config->keys;
-    struct replica_options *replica = &config->node.replica;
+    struct node_settings *settings = node->settings;
+    struct node_keys *keys = &settings->keys;
+    struct replica_options *replica = &settings->replica;
     struct ticket ticket;
     int rc = read_ticket(keys, &ticket, out_why);
     if (rc == 0)
-        rc = join_peers(&ticket, &config->peers, out_why);
+        rc = join_peers(&ticket, &settings->peers, out_why);
     if (rc < 0)
         return rc;
     memcpy(keys->cluster_name, ticket.name, sizeof keys->cluster_name);
@@ -176,12 +108,12 @@ follow_ticket(struct serve_config *config, char out_why[512])
     if (keys->transport == SKEIN_PEER_DEFAULT && ticket.over_tcp)
         keys->transport = SKEIN_PEER_TLS;
     /* As in skein dev, so that it works beside other nodes: node 4 serves on port 7004. */
-    if (!keys->listen_given && replica->node - 1 <= UINT16_MAX - (uint32_t)config->node.listen.port)
-        config->node.listen.port += (uint16_t)(replica->node - 1);
+    if (!keys->listen_given && replica->node - 1 <= UINT16_MAX - (uint32_t)settings->listen.port)
+        settings->listen.port += (uint16_t)(replica->node - 1);
     /* Before a key is made in the directory. */
-    rc = serve_config_check(config, out_why);
+    rc = node_settings_check(settings, out_why);
     if (rc == 0)
-        rc = kv_directory_check(&config->node, out_why);
+        rc = node->service->check_directory(node, out_why);
     return rc < 0 ? rc : check_cluster(replica->data_dir, &ticket, out_why);
 }
 
@@ -202,31 +134,32 @@ check_not_discovered(const char *dir, char out_why[512])
 }
 
 int
-serve_keys_load(struct serve_config *config, char out_why[512])
+node_keys_load(struct node *node, char out_why[512])
 {
-    struct serve_keys *keys = &config->keys;
+    struct node_settings *settings = node->settings;
+    struct node_keys *keys = &settings->keys;
     char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
-    if (!keys->key_path && !serve_keys_has_ticket(keys))
-        return config->cluster.discover
+    if (!keys->key_path && !node_keys_has_ticket(keys))
+        return settings->discovery.discover
                    ? 0
-                   : check_not_discovered(config->node.replica.data_dir, out_why);
-    int rc = serve_keys_has_ticket(keys) ? follow_ticket(config, out_why) : 0;
+                   : check_not_discovered(settings->replica.data_dir, out_why);
+    int rc = node_keys_has_ticket(keys) ? follow_ticket(node, out_why) : 0;
     if (rc == 0)
         rc = keys->key_path ? load_key("--key", keys->key_path, &keys->key, out_why)
-                            : load_or_make_key(config->node.replica.data_dir, &keys->key, out_why);
+                            : load_or_make_key(settings->replica.data_dir, &keys->key, out_why);
     if (rc == 0 && keys->previous_path)
         rc = load_key("--previous-key", keys->previous_path, &keys->previous, out_why);
-    if (rc < 0 || config->cluster.discover)
+    if (rc < 0 || settings->discovery.discover)
         return rc;
-    obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", config->node.replica.node,
-            skein_public_key_format(&keys->key.public_key, text), config->node.replica.data_dir);
+    obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", settings->replica.node,
+            skein_public_key_format(&keys->key.public_key, text), settings->replica.data_dir);
     return 0;
 }
 
 void
-serve_keys_apply(struct serve_config *config, struct link_tcp_options *link)
+node_keys_apply(struct node_settings *settings, struct link_tcp_options *link)
 {
-    struct serve_keys *keys = &config->keys;
+    struct node_keys *keys = &settings->keys;
     if (!replica_key_is_set(&keys->key.public_key))
         return;
     link->key = &keys->key;
@@ -234,8 +167,8 @@ serve_keys_apply(struct serve_config *config, struct link_tcp_options *link)
     link->migrating = keys->migrate;
     link->over_tcp = keys->transport == SKEIN_PEER_TLS;
     /* A migration keeps the addresses, because the member list may be from before names. */
-    for (uint32_t i = 0; i < config->peers.count && !keys->migrate && !keys->ticket.count; i++) {
-        struct replica_peer *peer = &config->peers.list[i];
+    for (uint32_t i = 0; i < settings->peers.count && !keys->migrate && !keys->ticket.count; i++) {
+        struct replica_peer *peer = &settings->peers.list[i];
         if (peer->node == link->node && !link->listen) {
             keys->listen = peer->addr;
             link->listen = &keys->listen;
@@ -246,7 +179,7 @@ serve_keys_apply(struct serve_config *config, struct link_tcp_options *link)
 }
 
 void
-serve_keys_deinit(struct serve_keys *keys)
+node_keys_deinit(struct node_keys *keys)
 {
     skein_key_wipe(&keys->key);
     skein_key_wipe(&keys->previous);

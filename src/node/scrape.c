@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/server/scrape.h"
+#include "node/scrape.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -22,7 +22,7 @@
 #define SEND_NS (10 * SECOND_NS)
 #define STATUS_VALUES_MAX 16
 
-struct kv_scrape {
+struct node_scrape {
     struct skein_addr addr;
     struct skein_http_server *server;
     struct skein_acceptor acceptor; /* who is too many is closed */
@@ -35,19 +35,19 @@ struct kv_scrape {
 };
 
 struct conn {
-    struct kv_scrape *scrape;
+    struct node_scrape *scrape;
     int handle;
 };
 
 static const struct skein_metric refused_row = {
     "skein_scrape_refused_total", "Connections for metrics refused: too many at once.",
-    SKEIN_COUNTER, SKEIN_FIELD(struct kv_scrape, refused)};
+    SKEIN_COUNTER, SKEIN_FIELD(struct node_scrape, refused)};
 static const struct skein_metric responses_row = {
     "skein_scrape_responses_total", "Answers to requests for metrics, by status.", SKEIN_COUNTER};
 
 /* Every response is counted, and ends its connection. */
 static void
-begin_response(struct kv_scrape *scrape, struct skein_http_exchange *x, int status)
+begin_response(struct node_scrape *scrape, struct skein_http_exchange *x, int status)
 {
     char text[12];
     snprintf(text, sizeof(text), "%d", status);
@@ -73,7 +73,7 @@ refuse(struct skein_http_exchange *x, int status, void *arg)
 }
 
 static int
-answer_probe(struct kv_scrape *scrape, struct skein_http_exchange *x)
+answer_probe(struct node_scrape *scrape, struct skein_http_exchange *x)
 {
     bool ready = scrape->is_ready(scrape->ready_arg);
     begin_response(scrape, x, ready ? 200 : 503);
@@ -88,7 +88,7 @@ answer(struct skein_http_exchange *x, void *arg)
     /* An authority that is not the Host header comes from a URL, and such requests are for proxies.
      */
     bool for_proxy = authority[0] && authority != skein_http_header(x, "host");
-    struct kv_scrape *scrape = arg;
+    struct node_scrape *scrape = arg;
     bool probes = scrape->is_ready && strcmp(skein_http_path(x), "/readyz") == 0;
     if (for_proxy || (!probes && strcmp(skein_http_path(x), "/metrics") != 0))
         return skein_http_reply_error(x, 404);
@@ -103,7 +103,7 @@ answer(struct skein_http_exchange *x, void *arg)
 }
 
 static int
-start_server(struct kv_scrape *scrape)
+start_server(struct node_scrape *scrape)
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     options.name = "metrics";
@@ -112,7 +112,7 @@ start_server(struct kv_scrape *scrape)
     options.arg = scrape;
     options.all_shards = options.http2 = false;
     options.lenient = true;
-    options.head_bytes_max = KV_SCRAPE_REQUEST_BYTES;
+    options.head_bytes_max = NODE_SCRAPE_REQUEST_BYTES;
     options.head_ns = READ_NS;
     options.write_ns = SEND_NS;
     return skein_http_server_start(&scrape->server, &options, NULL);
@@ -129,9 +129,9 @@ conn_main(void *arg)
 }
 
 static void
-welcome(struct kv_scrape *scrape, int handle)
+welcome(struct node_scrape *scrape, int handle)
 {
-    if (scrape->conn_count < KV_SCRAPE_CONNS) {
+    if (scrape->conn_count < NODE_SCRAPE_CONNS) {
         struct conn *conn = mem_zalloc(sizeof(*conn));
         *conn = (struct conn){scrape, handle};
         if (skein_spawn(&scrape->scope, "scrape", conn_main, conn, SKEIN_STACK_SMALL) == 0) {
@@ -148,14 +148,14 @@ welcome(struct kv_scrape *scrape, int handle)
 static void
 listener_main(void *arg)
 {
-    struct kv_scrape *scrape = arg;
+    struct node_scrape *scrape = arg;
     int handle;
     while ((handle = skein_acceptor_accept(&scrape->acceptor, NULL, SKEIN_NEVER)) >= 0)
         welcome(scrape, handle);
 }
 
 static void
-metrics_open(struct kv_scrape *scrape)
+metrics_open(struct node_scrape *scrape)
 {
     struct skein_metrics *metrics = skein_shard_metrics();
     /* A registry that is full has counted it. */
@@ -165,7 +165,8 @@ metrics_open(struct kv_scrape *scrape)
 }
 
 int
-kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *listen, char out_why[512])
+node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *listen,
+                 char out_why[512])
 {
     char text[NET_ADDR_TEXT_BYTES];
     int handle = net_listen(listen, BACKLOG);
@@ -177,7 +178,7 @@ kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *listen, c
                      : "");
         return handle;
     }
-    struct kv_scrape *scrape = mem_zalloc(sizeof(*scrape));
+    struct node_scrape *scrape = mem_zalloc(sizeof(*scrape));
     skein_acceptor_init(&scrape->acceptor, handle, UINT32_MAX);
     skein_scope_init(&scrape->scope);
     metrics_open(scrape);
@@ -189,7 +190,7 @@ kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *listen, c
                             SKEIN_STACK_SMALL);
     if (rc < 0) {
         snprintf(out_why, 512, "cannot serve metrics: %s", skein_error_text(rc));
-        kv_scrape_stop(scrape);
+        node_scrape_stop(scrape);
         return rc;
     }
     *out_scrape = scrape;
@@ -197,20 +198,20 @@ kv_scrape_open(struct kv_scrape **out_scrape, const struct skein_addr *listen, c
 }
 
 void
-kv_scrape_serve_readiness(struct kv_scrape *scrape, bool (*is_ready)(void *arg), void *arg)
+node_scrape_serve_readiness(struct node_scrape *scrape, bool (*is_ready)(void *arg), void *arg)
 {
     scrape->is_ready = is_ready;
     scrape->ready_arg = arg;
 }
 
 struct skein_addr
-kv_scrape_addr(const struct kv_scrape *scrape)
+node_scrape_addr(const struct node_scrape *scrape)
 {
     return scrape->addr;
 }
 
 void
-kv_scrape_stop(struct kv_scrape *scrape)
+node_scrape_stop(struct node_scrape *scrape)
 {
     if (!scrape)
         return;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/serve_resources.h"
+#include "app/serve/resources.h"
 
 #include <errno.h>
 #include <glob.h>
@@ -157,7 +157,7 @@ serve_resources_find(struct kv_node_options *options)
     if (options->store == KV_STORE_LMDB)
         resources->address_bytes = limits_address_space(groups * ADDRESS_BYTES_PER_GROUP);
     uint32_t clients = kv_resources_clients_max(resources, groups);
-    if (clients < options->client_count_max)
+    if (clients < options->server.client_count_max)
         obs_log(OBS_WARN, "serve", "fewer descriptors than clients permitted",
                 "descriptors=%" PRIu32 " clients_max=%" PRIu32 " fix=\"raise ulimit -n\"",
                 resources->descriptor_count, clients);

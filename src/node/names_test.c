@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-#include "app/serve_names.h"
+#include "node/names.h"
 #include "net/addr.h"
 #include "skein/error.h"
 #include "skein/runtime.h"
@@ -20,13 +20,12 @@ test_parse(void **state)
 {
     (void)state;
     struct replica_peers peers;
-    struct serve_names names;
+    struct node_names names;
     char why[256];
-    assert_int_equal(serve_names_parse("1=127.0.0.1:7101,2=localhost:7102", &peers, &names, why),
-                     0);
+    assert_int_equal(node_names_parse("1=127.0.0.1:7101,2=localhost:7102", &peers, &names, why), 0);
     assert_int_equal(names.count, 0);
-    assert_int_equal(serve_names_parse("1=db-1:7101,2=10.0.0.2:7101,3=DB_3.example.org.:7101",
-                                       &peers, &names, why),
+    assert_int_equal(node_names_parse("1=db-1:7101,2=10.0.0.2:7101,3=DB_3.example.org.:7101",
+                                      &peers, &names, why),
                      0);
     assert_int_equal(names.count, 2);
     assert_int_equal(peers.count, 3);
@@ -45,13 +44,13 @@ test_parse(void **state)
                                         "1=db-1:7101,2=db-1:7101",
                                         "db-1:7101"};
     for (size_t i = 0; i < BASE_COUNT_OF(wrong); i++)
-        if (serve_names_parse(wrong[i], &peers, &names, why) == 0)
+        if (node_names_parse(wrong[i], &peers, &names, why) == 0)
             fail_msg("accepted: %s", wrong[i]);
     /* Whatever stands before the names. */
     char text[REPLICA_NODES_MAX * 220] = "";
     for (uint32_t i = 0; i < REPLICA_NODES_MAX; i++)
         sprintf(text + strlen(text), "%s%0200u=db-%u:7101", i ? "," : "", i + 1, i);
-    assert_int_equal(serve_names_parse(text, &peers, &names, why), -SKEIN_EINVALID);
+    assert_int_equal(node_names_parse(text, &peers, &names, why), -SKEIN_EINVALID);
 }
 
 /* No server is asked: there is a table alone. */
@@ -60,7 +59,7 @@ look_up(void *arg)
 {
     (void)arg;
     struct replica_peers peers;
-    struct serve_names names;
+    struct node_names names;
     struct skein_dns *dns;
     char why[256] = "", text[NET_ADDR_TEXT_BYTES];
     const struct skein_dns_entry entries[] = {
@@ -73,27 +72,27 @@ look_up(void *arg)
     options.entry_count = BASE_COUNT_OF(entries);
     int rc = skein_dns_open(&dns, &options);
     skein_assert(rc == 0);
-    rc = serve_names_parse("1=db-1:7101,2=127.0.0.9:7101,3=db-2:7101", &peers, &names, why);
+    rc = node_names_parse("1=db-1:7101,2=127.0.0.9:7101,3=db-2:7101", &peers, &names, why);
     skein_assert(rc == 0);
-    rc = serve_names_lookup(dns, &names, 2, &peers, why);
+    rc = node_names_lookup(dns, &names, 2, &peers, why);
     skein_assert(rc == 0);
     skein_assert(strcmp(net_addr_format(&peers.list[0].addr, text), "10.0.0.1:7101") == 0);
     skein_assert(strcmp(net_addr_format(&peers.list[1].addr, text), "127.0.0.9:7101") == 0);
     skein_assert(strcmp(net_addr_format(&peers.list[2].addr, text), "10.0.0.2:7101") == 0);
-    rc = serve_names_parse("1=db-1:7101,2=later:7101", &peers, &names, why);
+    rc = node_names_parse("1=db-1:7101,2=later:7101", &peers, &names, why);
     skein_assert(rc == 0);
     struct skein_addr before = peers.list[0].addr;
-    rc = serve_names_lookup(dns, &names, 2, &peers, why);
+    rc = node_names_lookup(dns, &names, 2, &peers, why);
     skein_assert(rc < 0 && rc != -SKEIN_EINVALID);
     skein_assert(strstr(why, "later"));
     skein_assert(memcmp(&before, &peers.list[0].addr, sizeof(before)) == 0);
-    rc = serve_names_lookup(dns, &names, 1, &peers, why);
+    rc = node_names_lookup(dns, &names, 1, &peers, why);
     skein_assert(rc == 0 && strcmp(peers.list[1].host, "later") == 0);
     skein_assert(net_addr_is_unspecified(&peers.list[1].addr));
     /* A stale cache may give two nodes one address for a while. */
-    rc = serve_names_parse("1=db-1:7101,2=same:7101", &peers, &names, why);
+    rc = node_names_parse("1=db-1:7101,2=same:7101", &peers, &names, why);
     skein_assert(rc == 0);
-    rc = serve_names_lookup(dns, &names, 2, &peers, why);
+    rc = node_names_lookup(dns, &names, 2, &peers, why);
     skein_assert(rc == 0);
     skein_dns_close(dns);
     return 0;

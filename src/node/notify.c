@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/notify.h"
+#include "node/notify.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -17,7 +17,7 @@
 #include "base/wire.h"
 #include "tests/support/check.h"
 #include "core/backend/uring.h"
-#include "kv/server/scrape.h"
+#include "node/scrape.h"
 #include "tests/support/metric_check.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -27,7 +27,7 @@
 
 struct fixture {
     struct check check;
-    struct kv_scrape *scrape;
+    struct node_scrape *scrape;
     struct skein_addr addr;
     uint64_t sample; /* a metric of our own */
     void (*body)(struct fixture *f);
@@ -43,13 +43,13 @@ fixture_main(void *arg)
     struct skein_label label = {"l", "a\"b\n"};
     f->sample = 77;
     CHECK(&f->check, skein_metrics_add(skein_shard_metrics(), &f->sample, &row, 1, &label, 1) == 0);
-    CHECK(&f->check, kv_scrape_open(&f->scrape, &loopback, why) == 0);
-    f->addr = kv_scrape_addr(f->scrape);
-    struct kv_scrape *second = NULL;
-    CHECK(&f->check, kv_scrape_open(&second, &f->addr, why) == -EADDRINUSE);
+    CHECK(&f->check, node_scrape_open(&f->scrape, &loopback, why) == 0);
+    f->addr = node_scrape_addr(f->scrape);
+    struct node_scrape *second = NULL;
+    CHECK(&f->check, node_scrape_open(&second, &f->addr, why) == -EADDRINUSE);
     CHECK(&f->check, strstr(why, "--metrics") != NULL);
     f->body(f);
-    kv_scrape_stop(f->scrape);
+    node_scrape_stop(f->scrape);
     skein_metrics_remove(skein_shard_metrics(), &f->sample);
     return 0;
 }
@@ -203,7 +203,7 @@ refuse_strangers(struct fixture *f)
     CHECK(&f->check, strncmp(answer, "HTTP/1.1 200", 12) == 0);
     CHECK(&f->check, bytes > 4 && memcmp(answer + bytes - 4, "\r\n\r\n", 4) == 0);
     mem_free(answer);
-    char big[3 * KV_SCRAPE_REQUEST_BYTES];
+    char big[3 * NODE_SCRAPE_REQUEST_BYTES];
     memset(big, 'x', sizeof(big));
     answer = exchange(f, big, sizeof(big), &bytes);
     CHECK(&f->check, strncmp(answer, "HTTP/1.1 431", 12) == 0);
@@ -214,14 +214,14 @@ refuse_strangers(struct fixture *f)
 static void
 crowd(struct fixture *f)
 {
-    int handles[KV_SCRAPE_CONNS + 1];
+    int handles[NODE_SCRAPE_CONNS + 1];
     uint64_t deadline_ns = skein_deadline_in(10 * SECOND_NS);
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
         handles[i] = skein_socket_connect(&f->addr, deadline_ns);
         CHECK(&f->check, handles[i] >= 0);
     }
     char byte;
-    CHECK(&f->check, skein_socket_recv(handles[KV_SCRAPE_CONNS], &byte, 1, deadline_ns) <= 0);
+    CHECK(&f->check, skein_socket_recv(handles[NODE_SCRAPE_CONNS], &byte, 1, deadline_ns) <= 0);
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
         skein_close(handles[i]);
     size_t bytes = 0;

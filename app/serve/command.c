@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <string.h>
+
+#include "app/serve/serve.h"
+
+const struct flags_command *
+serve_command(void)
+{
+    static struct skein_option rows[KV_ROW_COUNT_MAX];
+    static struct flags_command command = {
+        .name = "serve",
+        .usage = "--node N --peers LIST --data DIR [OPTION...]",
+        .summary = "run one node of a cluster",
+        .details =
+            "On SIGTERM or SIGINT the node finishes the commands in flight, transfers\n"
+            "leadership and exits with 0; a second signal ends it at once. A node that is\n"
+            "removed from its cluster also exits with 0. After a failure it prints the cause\n"
+            "and the fix, and exits with 1.\n"
+            "\n"
+            "One node:     skein serve --node 1 --peers 1=127.0.0.1:7101 --data DIR\n"
+            "Three nodes:  skein dev\n"
+            "Any machine:  skein serve --discover dns:NAME --expect 3 --secret-file FILE",
+        .rows = rows};
+    if (command.row_count == 0) {
+        command.schema = kv_settings_schema(rows);
+        command.row_count = command.schema.option_count;
+    }
+    return &command;
+}
+
+int
+serve_load(struct kv_settings *out_settings, int argc, char **argv)
+{
+    struct skein_config_schema schema = flags_schema(serve_command());
+    memset(out_settings, 0, sizeof(*out_settings));
+    out_settings->node.config = skein_config_open(&schema);
+    return skein_config_load(out_settings->node.config, argc, argv, out_settings, NULL);
+}

@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What no row of the table can see alone. Nothing here needs a running node. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/discovery/source.h"
+#include "net/addr.h"
+#include "node/settings.h"
+
+static const char *
+object_to_discovery(const struct node_settings *settings)
+{
+    const struct node_discovery *cluster = &settings->discovery;
+    const struct replica_options *replica = &settings->replica;
+    if (replica->witness && !replica->join && settings->peers.count == 1)
+        return "--witness: a witness cannot lead, so --peers needs data nodes too";
+    if (!cluster->discover)
+        return cluster->expect_count || cluster->secret_path || cluster->gossip.port ||
+                       cluster->learner || cluster->replace_after_ns
+                   ? "--expect, --secret-file, --gossip, --spare-learner and "
+                     "--replace-after-ms need --discover"
+                   : NULL;
+    if (cluster->pilot)
+        return NULL; /* the number and the peers are from its seat */
+    if (replica->node || settings->peers.count || node_keys_has_ticket(&settings->keys))
+        return "--discover finds the node's number and peers: leave out --node, --peers and "
+               "--ticket";
+    if (settings->keys.previous_path || settings->keys.migrate)
+        return "--discover cannot be combined with --previous-key or --migrate-to-keys";
+    if (!cluster->secret_path)
+        return "--discover needs --secret-file FILE; make one with: openssl rand -hex 32";
+    if (!cluster->expect_count && !replica->join)
+        return "--discover needs --expect N, the number of voters, or --join";
+    if (replica->witness && cluster->learner)
+        return "a witness holds no data: leave out --witness or --spare-learner";
+    if (replica->witness && cluster->expect_count && cluster->expect_count < 3)
+        return "--witness needs --expect 3 or more, because witnesses must be a minority";
+    if (cluster->gossip.port && cluster->gossip.port <= 200 && !settings->peer_listen.port)
+        return "--gossip with a port up to 200 needs --peer-listen";
+    return NULL;
+}
+
+static int
+check_discovery(const struct node_settings *settings, char out_why[256])
+{
+    const char *objection = object_to_discovery(settings);
+#ifdef SKEIN_HAVE_CLUSTER
+    struct sources sources;
+    char why[SKEIN_CLUSTER_WHY_BYTES];
+    if (!objection && settings->discovery.discover &&
+        sources_parse(settings->discovery.discover, &sources, why) < 0) {
+        snprintf(out_why, 256, "--%.250s", why);
+        return -SKEIN_EINVALID;
+    }
+#endif
+    if (objection)
+        snprintf(out_why, 256, "%s", objection);
+    return objection ? -SKEIN_EINVALID : 0;
+}
+
+static const char *
+object_to_keys(const struct node_settings *settings)
+{
+    const struct node_keys *keys = &settings->keys;
+    const struct replica_options *replica = &settings->replica;
+    if (keys->ticket_text && keys->ticket_path)
+        return "give --ticket or --ticket-file, not both";
+    if (node_keys_has_ticket(keys))
+        return replica->node || settings->peers.count
+                   ? "a ticket names the node and its peers: leave out --node and --peers"
+                   : NULL;
+    if (!replica->node)
+        return "--node N is required";
+    if (!settings->peers.count)
+        return "--peers LIST is required";
+    if (!replica->data_dir)
+        return "--data DIR is required";
+    if (!keys->key_path && (keys->previous_path || keys->transport || keys->migrate))
+        return "--previous-key, --peer-transport and --migrate-to-keys need --key FILE";
+    return NULL;
+}
+
+static int
+check_keys(const struct node_settings *settings, char out_why[256])
+{
+    const struct node_keys *keys = &settings->keys;
+    struct replica_peers peers = settings->peers;
+    char why[256];
+    if (keys->ticket.count || settings->discovery.discover)
+        return 0; /* the rest is from the ticket, or from the other nodes */
+    const char *objection = object_to_keys(settings);
+    if (objection) {
+        snprintf(out_why, 256, "%s", objection);
+        return -SKEIN_EINVALID;
+    }
+    for (uint32_t i = 0; keys->key_path && i < peers.count; i++) {
+        if (strlen(settings->names.of[i]) >= REPLICA_HOST_BYTES) {
+            snprintf(out_why, 256, "--peers: with keys, a host name has at most %d bytes",
+                     REPLICA_HOST_BYTES - 1);
+            return -SKEIN_EINVALID;
+        }
+    }
+    int rc = replica_peers_check_keys(&peers, settings->replica.node, keys->key_path != NULL,
+                                      keys->migrate, why);
+    if (rc < 0)
+        snprintf(out_why, 256, "--peers: %.200s%s", why, keys->key_path ? "" : " (--key FILE)");
+    return rc;
+}
+
+static int
+check_self(const struct node_settings *settings, char out_why[256])
+{
+    uint32_t node = settings->replica.node;
+    bool listed = node == 0 || settings->peers.count == 0;
+    for (uint32_t i = 0; i < settings->peers.count; i++)
+        listed |= settings->peers.list[i].node == node;
+    if (listed)
+        return 0;
+    snprintf(out_why, 256, "--node %" PRIu32 " does not stand in --peers", node);
+    return -SKEIN_EINVALID;
+}
+
+static int
+check_lease(const struct node_settings *settings, char out_why[256])
+{
+    if (!settings->replica.lease_drift_ppm || settings->replica.election_ticks >= 3)
+        return 0;
+    snprintf(out_why, 256, "--lease-drift-ppm needs --election-ticks of at least 3");
+    return -SKEIN_EINVALID;
+}
+
+static int
+check_admin(const struct node_settings *settings, char out_why[256])
+{
+    const struct node_admin *admin = &settings->admin;
+    if (!admin->tls_certificate_file != !admin->tls_key_file)
+        snprintf(out_why, 256, "give both --http-tls-cert and --http-tls-key, or neither");
+    else if (admin->tls_certificate_file && !admin->has_http)
+        snprintf(out_why, 256, "--http-tls-cert needs --http ADDR:PORT");
+    else
+        return 0;
+    return -SKEIN_EINVALID;
+}
+
+static int
+check_plaintext(const struct node_settings *settings, char out_why[256])
+{
+    char text[NET_ADDR_TEXT_BYTES];
+    const struct skein_addr *open_addr = NULL;
+    bool keyed =
+        (settings->keys.key_path || settings->keys.ticket.count) && !settings->keys.migrate;
+    if (settings->allow_plaintext || keyed || settings->discovery.discover)
+        return 0;
+    for (uint32_t i = 0; i < settings->peers.count && !open_addr; i++) {
+        const struct replica_peer *peer = &settings->peers.list[i];
+        /* The link checks a name whenever it resolves it. */
+        bool unresolved = peer->host[0] && net_addr_is_unspecified(&peer->addr);
+        if (!unresolved && !net_addr_is_loopback(&peer->addr))
+            open_addr = &peer->addr;
+    }
+    bool is_listen =
+        !open_addr && settings->peer_listen.port && !net_addr_is_loopback(&settings->peer_listen);
+    if (is_listen)
+        open_addr = &settings->peer_listen;
+    if (!open_addr)
+        return 0;
+    snprintf(out_why, 256,
+             "%s: %s is not loopback, and nothing is encrypted or authenticated; on a network that "
+             "you trust give --allow-plaintext, or use keys (--key)",
+             is_listen ? "--peer-listen" : "--peers", net_addr_format(open_addr, text));
+    return -SKEIN_EINVALID;
+}
+
+static int
+check_partitions(const struct node_settings *settings, char out_why[256])
+{
+    const char *why = NULL;
+    if (settings->partitions.zone && strpbrk(settings->partitions.zone, " \t\r\n") &&
+        !settings->discovery.discover)
+        why = "--zone: a name without spaces";
+    else if (!settings->partitions.is_data_node)
+        return 0;
+    else if (settings->discovery.discover || node_keys_has_ticket(&settings->keys) ||
+             settings->replica.witness || settings->replica.join || settings->admin.has_http)
+        why = "--data-node: --discover, --ticket, --witness, --join and --http are for members";
+    else if (settings->peers.count == 1)
+        why = "--data-node: --peers needs this node and at least one member";
+    if (why)
+        snprintf(out_why, 256, "%s", why);
+    return why ? -SKEIN_EINVALID : 0;
+}
+
+int
+node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
+                      char out_why[256])
+{
+    char text[NET_ADDR_TEXT_BYTES];
+    snprintf(out_why, 256,
+             "%s: %s is not loopback and is open to anybody; %son a network that you trust give "
+             "--allow-unauthenticated or --allow-plaintext",
+             flag, net_addr_format(addr, text), fix);
+    return -SKEIN_EINVALID;
+}
+
+static int
+check_metrics(const struct node_settings *settings, char out_why[256])
+{
+    if (!settings->metrics.on || node_trusts_network(settings) ||
+        net_addr_is_loopback(&settings->metrics.addr))
+        return 0;
+    return node_refuse_open_port("--metrics", &settings->metrics.addr, "", out_why);
+}
+
+/* These are independent of each other, so that all their problems can be reported at once. A node
+ * with a ticket has no peers yet, and is checked again when the ticket has been read. */
+static int (*const checks[])(const struct node_settings *settings, char out_why[256]) = {
+    check_discovery, check_keys,  check_self,      check_lease,
+    check_metrics,   check_admin, check_plaintext, check_partitions,
+};
+
+static void
+derive(struct node_settings *settings)
+{
+    settings->replica.peers = settings->peers.list;
+    settings->replica.peer_count = settings->peers.count;
+}
+
+int
+node_settings_check(struct node_settings *settings, char out_why[256])
+{
+    int rc = 0;
+    derive(settings);
+    for (size_t i = 0; i < BASE_COUNT_OF(checks) && rc == 0; i++)
+        rc = checks[i](settings, out_why);
+    return rc;
+}
+
+void
+node_settings_complain(struct skein_config *config, void *settings)
+{
+    char why[256];
+    derive(settings);
+    for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)
+        if (checks[i](settings, why) < 0)
+            skein_config_complain(config, "%s", why);
+}

@@ -1,0 +1,14 @@
+# SPDX-License-Identifier: Apache-2.0
+node_lib = static_library('skein_node', 'checks.c', 'discovery.c', 'keys.c', 'names.c', 'node.c',
+  'notify.c', 'process.c', 'replicas.c', 'runtime.c', 'scrape.c', 'settings.c',
+  c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
+node = declare_dependency(link_with: node_lib,
+  dependencies: [admin, partition, telemetry, config] + (have_cluster ? [recovery] : []))
+libskein_parts += node_lib
+
+if build_tests
+  test('node/names', executable('node_names_test', 'names_test.c', dependencies: [node, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
+  test('node/scrape', executable('node_scrape_test', 'scrape_test.c', metric_check,
+    dependencies: [node, cmocka]), suite: 'unit', protocol: 'exitcode')
+endif

@@ -1,0 +1,335 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/node.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/partition/holdings.h"
+#include "config/rows.h"
+#include "net/addr.h"
+#include "node/scrape.h"
+#include "obs/log.h"
+#include "skein/shard.h"
+#include "skein/tls.h"
+
+/* Between two looks for names that do not resolve yet, and for a seat. */
+#define NAMES_NS UINT64_C(1000000000)
+#define SEAT_NS UINT64_C(100000000)
+
+void
+node_init(struct node *node)
+{
+    skein_scope_init(&node->watch);
+    skein_waitq_init(&node->ended);
+}
+
+void
+node_interrupt(struct node *node)
+{
+    node->is_interrupted = true;
+    skein_wake_all(&node->ended);
+}
+
+/* ---- finding the node's place ---- */
+
+static int
+pause_for(struct node *node, uint64_t ns, char out_why[512])
+{
+    if (node->is_interrupted || skein_wait(&node->ended, skein_deadline_in(ns)) != -SKEIN_ECANCELED)
+        return 0;
+    snprintf(out_why, 512, "cancelled before the node had found its cluster");
+    return -SKEIN_ECANCELED;
+}
+
+/* Until this node knows the address to listen on. */
+static int
+await_names(struct node *node, char out_why[512])
+{
+    struct node_settings *settings = node->settings;
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns *dns;
+    char why[256] = "", before[256] = "", quoted[600];
+    uint32_t own_node = settings->peer_listen.port ? 0 : settings->replica.node;
+    options.negative_ns_max = NAMES_NS;
+    int rc = skein_dns_open(&dns, &options);
+    if (rc < 0)
+        return rc;
+    while (!node->is_interrupted &&
+           (rc = node_names_lookup(dns, &settings->names, own_node, &settings->peers, why)) < 0 &&
+           rc != -SKEIN_EINVALID) {
+        if (strcmp(why, before) != 0)
+            obs_log(OBS_WARN, "serve", "waits for a name in --peers", "why=%s",
+                    obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+        memcpy(before, why, sizeof(before));
+        if ((rc = pause_for(node, NAMES_NS, out_why)) < 0)
+            break;
+    }
+    skein_dns_close(dns);
+    if (node->is_interrupted)
+        return 0;
+    if (rc == 0)
+        rc = node_settings_check(settings, why);
+    if (rc < 0)
+        snprintf(out_why, 512, "%s", why);
+    return rc;
+}
+
+/* Until this node is a founder or is invited. A standby stays here. */
+static int
+await_seat(struct node *node, void (*on_standby)(void), char out_why[512])
+{
+    int rc = node_discovery_open(node, out_why);
+    for (bool said = false; rc == 0 && !node->is_interrupted; said = true) {
+        if ((rc = node_discovery_take_seat(node->settings, out_why)) != -SKEIN_EAGAIN)
+            return rc;
+        if (!said && on_standby)
+            on_standby();
+        rc = pause_for(node, SEAT_NS, out_why);
+    }
+    return rc;
+}
+
+int
+node_find_place(struct node *node, void (*on_standby)(void), char out_why[512])
+{
+    int rc = node_keys_load(node, out_why);
+    if (rc == 0 && node->settings->names.count > 0)
+        rc = await_names(node, out_why);
+    if (rc == 0 && node->settings->discovery.discover)
+        rc = await_seat(node, on_standby, out_why);
+    return rc;
+}
+
+/* ---- starting ---- */
+
+static int
+open_link(struct node_settings *settings, char out_why[512])
+{
+    struct replica_options *replica = &settings->replica;
+    struct link_tcp_options link = {.cluster_name = replica->cluster_name,
+                                    .node = replica->node,
+                                    .peers = replica->peers,
+                                    .peer_count = replica->peer_count,
+                                    .queue_bytes_max = replica->pending_bytes_max};
+    link.listen = settings->peer_listen.port ? &settings->peer_listen : NULL;
+    link.awaits_members = !settings->discovery.discover; /* gossip has looked already */
+    link.loopback_only = !settings->allow_plaintext;
+    node_keys_apply(settings, &link);
+    node_discovery_apply(&settings->discovery, &link);
+    for (uint32_t i = 0; settings->partitions.is_data_node && i < link.peer_count; i++) {
+        if (link.peers[i].node == link.node) { /* its link is there only for the port */
+            link.peers += i;
+            link.peer_count = 1;
+        }
+    }
+    settings->partitions.enabled = true;
+    settings->partitions.key = link.key;
+    int rc = link_tcp_open(&replica->link, &link);
+    if (rc < 0)
+        snprintf(out_why, 512, "the list of peers cannot be used: %s", skein_error_text(rc));
+    return rc;
+}
+
+static void
+apply_change(void *owner, const void *changed)
+{
+    struct node *node = owner;
+    struct skein_config_entry entry;
+    struct skein_log_levels before;
+    memcpy(&before, &node->settings->log_levels, sizeof before);
+    for (size_t i = 0; skein_config_at(node->settings->config, i, &entry); i++)
+        option_copy_live(entry.option, 1, 0, node->settings, changed, SIZE_MAX);
+    /* A program that has opened the node keeps its own levels until it is given others. */
+    if (memcmp(&before, &node->settings->log_levels, sizeof before) != 0)
+        (void)!skein_log_set_levels(&node->settings->log_levels);
+    if (!node->is_stopping)
+        node->service->update(node);
+}
+
+/* The port for metrics closes before the partitions do. */
+static bool
+is_ready(void *arg)
+{
+    struct node *node = arg;
+    char why[256];
+    return !node->is_stopping &&
+           partition_is_ready(partition_host_shard(node->replicas->host), why);
+}
+
+static int
+open_metrics(struct node *node, char out_why[512])
+{
+    const struct node_settings *settings = node->settings;
+    const struct skein_addr *http = &settings->admin.http, *addr = &settings->metrics.addr;
+    bool http_serves_them = settings->admin.has_http && http->port != 0 &&
+                            http->port == addr->port &&
+                            memcmp(http->ip, addr->ip, sizeof(http->ip)) == 0;
+    if (!settings->metrics.on || http_serves_them)
+        return 0;
+    int rc = node_scrape_open(&node->scrape, addr, out_why);
+    if (rc == 0 && settings->partitions.is_data_node)
+        node_scrape_serve_readiness(node->scrape, is_ready, node);
+    return rc;
+}
+
+static int
+open_admin(struct node *node, char out_why[512])
+{
+    const struct node_settings *settings = node->settings;
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
+    const struct skein_tls_options tls = {
+        .certificate = {.chain_file = settings->admin.tls_certificate_file,
+                        .key_file = settings->admin.tls_key_file},
+        .allow_tls12 = settings->allow_tls12};
+    char listen[NET_ADDR_TEXT_BYTES];
+    if (settings->admin.has_http)
+        options.http_listen = net_addr_format(&settings->admin.http, listen);
+    options.http_tls = tls.certificate.chain_file ? &tls : NULL;
+    options.trust_network = node_trusts_network(settings);
+    options.loopback_peers_only = !settings->allow_plaintext;
+    options.backup_dir = settings->admin.backup_dir;
+    options.timeout_ns = settings->command_timeout_ns;
+    options.config = settings->config;
+    int rc = node->service->manage(node, &options, out_why);
+    if (rc == 0 && options.http_listen)
+        obs_log(OBS_INFO, "serve", "dashboard", "url=%s", skein_admin_url(node->admin));
+    return rc;
+}
+
+/* The first failure counts. */
+static void
+end_with(struct node *node, int rc, const char why[512])
+{
+    if (rc == 0 || rc == -SKEIN_ECANCELED || node->failure)
+        return;
+    node->failure = rc;
+    memcpy(node->why, why, sizeof node->why);
+    skein_wake_all(&node->ended);
+}
+
+static void
+watch_replicas(void *arg)
+{
+    struct node *node = arg;
+    char why[512] = "";
+    end_with(node, node_replicas_wait(node->replicas, why), why);
+}
+
+static void
+watch_cluster(void *arg)
+{
+    char why[512] = "";
+    end_with(arg, node_discovery_run(arg, why), why);
+}
+
+int
+node_start(struct node *node, char out_why[512])
+{
+    int rc = open_link(node->settings, out_why);
+    if (rc < 0 || (rc = node->service->open(node, out_why)) < 0)
+        return rc;
+    node->is_open = true;
+    skein_config_on_change(node->settings->config, apply_change, node);
+    if ((rc = open_metrics(node, out_why)) < 0 || (rc = open_admin(node, out_why)) < 0)
+        return rc;
+    rc = skein_spawn(&node->watch, "node", watch_replicas, node, SKEIN_STACK_SMALL);
+    if (rc == 0 && node->settings->discovery.discover)
+        rc = skein_spawn(&node->watch, "cluster", watch_cluster, node, SKEIN_STACK_LARGE);
+    if (rc < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc;
+}
+
+/* ---- the end ---- */
+
+static void
+stop_watching(struct node *node)
+{
+    skein_scope_cancel(&node->watch);
+    skein_scope_join(&node->watch);
+}
+
+int
+node_wait(struct node *node, char out_why[512])
+{
+    int rc = 0;
+    while (rc == 0 && !node->is_interrupted && !node->failure)
+        rc = skein_wait(&node->ended, SKEIN_NEVER);
+    if (!node->failure)
+        return rc;
+    stop_watching(node);
+    node->failure =
+        node_discovery_on_end(node->settings, node->replicas->root, node->failure, node->why);
+    memcpy(out_why, node->why, sizeof node->why);
+    return node->failure;
+}
+
+static int
+stop_metrics(void *arg, uint64_t deadline_ns)
+{
+    struct node *node = arg;
+    struct node_scrape *scrape = node->scrape;
+    node->scrape = NULL;
+    node_scrape_stop(scrape);
+    return 0;
+}
+
+static void
+log_shutdown(const struct skein_shutdown *shutdown)
+{
+    struct skein_shutdown_entry entry;
+    for (size_t i = 0; skein_shutdown_entry(shutdown, i, &entry); i++) {
+        bool done = entry.outcome == SKEIN_SHUTDOWN_DONE;
+        obs_log(done ? OBS_DEBUG : OBS_WARN, "serve", "shutdown",
+                "phase=\"%s\" what=\"%s\" outcome=\"%s\" result=%s ms=%" PRIu64,
+                skein_shutdown_phase_name(entry.phase), entry.name,
+                skein_shutdown_outcome_name(entry.outcome),
+                entry.result < 0 ? skein_error_name(entry.result) : "0", entry.took_ns / 1000000);
+    }
+}
+
+static void
+add_step(struct skein_shutdown *shutdown, const struct node *node, const struct node_stop *step,
+         void *arg)
+{
+    uint64_t timeout_ns = node->settings->shutdown_timeout_ns, ns = NODE_STOP_NS;
+    if (step->phase == SKEIN_SHUTDOWN_DRAIN ||
+        (step->phase == SKEIN_SHUTDOWN_SHARDS && timeout_ns > ns))
+        ns = timeout_ns;
+    else if (step->phase == SKEIN_SHUTDOWN_METRICS && arg == node)
+        ns = 2 * NODE_STOP_NS; /* the management API drains its requests and its audit records */
+    int rc = skein_shutdown_add(shutdown, step->phase, step->name, ns, step->stop, arg);
+    skein_assert(rc == 0);
+}
+
+static int
+stop_service(struct node *node, const struct node_stop *extra, void *extra_arg)
+{
+    static const struct node_stop metrics = {SKEIN_SHUTDOWN_METRICS, "metrics", stop_metrics};
+    struct skein_shutdown *shutdown = skein_shutdown_open();
+    add_step(shutdown, node, &metrics, node);
+    for (size_t i = 0; i < node->service->stop_count; i++)
+        add_step(shutdown, node, &node->service->stops[i], node);
+    if (extra)
+        add_step(shutdown, node, extra, extra_arg);
+    int rc = skein_shutdown_run(shutdown);
+    log_shutdown(shutdown);
+    if (rc == -SKEIN_EBUSY)
+        return rc;
+    skein_shutdown_close(shutdown);
+    return 0;
+}
+
+int
+node_stop(struct node *node, const struct node_stop *extra, void *extra_arg)
+{
+    node->is_stopping = true;
+    stop_watching(node);
+    if (node->is_open && stop_service(node, extra, extra_arg) < 0)
+        return -SKEIN_EBUSY;
+    node->is_open = false;
+    node_discovery_close(&node->settings->discovery);
+    node_keys_deinit(&node->settings->keys);
+    return 0;
+}

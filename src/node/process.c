@@ -1,0 +1,323 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A process that runs one node: signals, logs, telemetry, the service manager and the exit status.
+ */
+#include "node/process.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cluster/partition/node.h"
+#include "net/addr.h"
+#include "node/notify.h"
+#include "node/runtime.h"
+#include "node/scrape.h"
+#include "obs/log.h"
+#include "skein/call.h"
+#include "skein/file.h"
+#include "skein/io.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
+#include "skein/telemetry.h"
+#include "skein/version.h"
+
+#define LEVELS_NS UINT64_C(1000000000)
+
+struct process {
+    const char *program;
+    struct node *node;
+    struct skein_backend_choice backend;
+    struct skein_waitq reload;
+    bool reload_wanted;
+    struct skein_signals *signals;
+    struct obs_sink sink;
+    struct skein_host_metrics *host_metrics;
+    struct skein_telemetry *telemetry;
+    int signal; /* the one that came first; 0: none */
+    char why[512];
+};
+
+static void
+watch_signals(void *arg)
+{
+    struct process *process = arg;
+    struct skein_signal signal;
+    while (skein_signals_next(process->signals, &signal, SKEIN_NEVER) == 0) {
+        if (signal.number == SIGHUP) {
+            process->reload_wanted = true;
+            skein_wake_all(&process->reload);
+            continue;
+        }
+        if (process->signal) {
+            /* Crash-safe: what is acknowledged is on disk. */
+            obs_log(OBS_WARN, "serve", "second signal, ending at once", "signal=%d", signal.number);
+            _exit(1);
+        }
+        process->signal = signal.number;
+        obs_log(OBS_INFO, "serve", "stopping", "signal=%d from=%d", signal.number,
+                (int)signal.sender);
+        node_interrupt(process->node);
+    }
+}
+
+static void
+reload(struct skein_config *config)
+{
+    char quoted[1100];
+    int rc = skein_config_reload(config);
+    for (size_t i = 0; rc == -SKEIN_EINVALID && skein_config_problem(config, i); i++) {
+        const char *why = skein_config_problem(config, i);
+        obs_log(OBS_ERROR, "config", "not reloaded", "why=%s",
+                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+    }
+    if (rc == -SKEIN_ENOTFOUND)
+        obs_log(OBS_INFO, "serve", "ignoring SIGHUP", "why=\"there is no --config file\"");
+    else if (rc >= 0)
+        obs_log(OBS_INFO, "config", "reloaded", "changed=%d", rc);
+}
+
+/* A SIGHUP that came during startup or during a reload is served afterwards. */
+static void
+watch_reloads(void *arg)
+{
+    struct process *process = arg;
+    while (process->reload_wanted || skein_wait(&process->reload, SKEIN_NEVER) == 0) {
+        process->reload_wanted = false;
+        reload(process->node->settings->config);
+    }
+}
+
+static int64_t
+set_levels(void *levels)
+{
+    (void)!skein_log_set_levels(levels); /* a shard without a sink logs nothing */
+    return 0;
+}
+
+/* Every shard has its own copy of the levels, and changes are made on this one. */
+static void
+spread_levels(void *arg)
+{
+    struct skein_log_levels levels, known = {0};
+    do {
+        if (!skein_log_get_levels(&levels) || memcmp(&levels, &known, sizeof(levels)) == 0)
+            continue;
+        memcpy(&known, &levels, sizeof(levels));
+        for (unsigned i = 1; i < skein_shard_count(); i++)
+            partition_on_shard(i, set_levels, &known);
+    } while (skein_sleep(skein_deadline_in(LEVELS_NS)) == 0);
+}
+
+static void
+log_backend(const struct skein_backend_choice *choice)
+{
+    obs_log(choice->refusal ? OBS_WARN : OBS_INFO, "serve", "backend",
+            "name=%s why=\"%s\" shards=%u", skein_backend_kind_name(choice->kind), choice->why,
+            skein_shard_count());
+}
+
+static int
+fail(struct process *process, int rc)
+{
+    char quoted[600];
+    if (process->why[0] == '\0')
+        snprintf(process->why, sizeof(process->why), "%s", skein_error_text(rc));
+    obs_log(OBS_ERROR, "serve", "failed", "code=%s why=%s", skein_error_name(rc),
+            obs_quote(quoted, sizeof(quoted), process->why, strlen(process->why)));
+    fprintf(stderr, "%s: %s\n", process->program, process->why);
+    /* A node that was removed is done: nothing should start it again. */
+    return rc == -SKEIN_EREMOVED ? 0 : 1;
+}
+
+static void
+count_log_lines(struct obs_sink *sink)
+{
+    static const struct skein_metric lines = {"skein_log_lines_total", "Lines logged, by level.",
+                                              SKEIN_COUNTER, 0, sizeof(uint64_t)};
+    static const struct skein_metric suppressed = {
+        "skein_log_suppressed_total", "Lines not logged: too many of one event in a second.",
+        SKEIN_COUNTER, 0, sizeof(uint64_t)};
+    struct skein_metrics *metrics = skein_shard_metrics();
+    /* A registry that is full has counted it. */
+    for (int level = 0; level < SKEIN_LOG_OFF; level++) {
+        struct skein_label label = {"level", skein_log_level_name((enum skein_log_level)level)};
+        (void)!skein_metrics_add(metrics, &sink->counts.lines[level], &lines, 1, &label, 1);
+    }
+    (void)!skein_metrics_add(metrics, &sink->counts.suppressed, &suppressed, 1, NULL, 0);
+}
+
+/* Before the node is opened: its first reads count, too. */
+static int
+limit_disk(struct process *process)
+{
+    const char *path = process->node->settings->io_properties;
+    char text[SKEIN_IO_TEXT_BYTES_MAX + 1], why[256];
+    struct skein_io_properties properties;
+    if (!path)
+        return 0;
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    ssize_t n = handle < 0 ? handle : skein_file_pread(handle, text, sizeof(text), 0);
+    if (handle >= 0)
+        skein_close(handle);
+    if (n < 0) {
+        snprintf(process->why, sizeof(process->why), "--io-properties %.300s: %s", path,
+                 skein_error_text((int)n));
+        return (int)n;
+    }
+    int rc = skein_io_properties_parse(text, (size_t)n, &properties, why);
+    if (rc < 0) {
+        snprintf(process->why, sizeof(process->why), "--io-properties %.200s: %s", path, why);
+        return rc;
+    }
+    obs_log(OBS_INFO, "serve", "disk limited",
+            "read_iops=%" PRIu64 " write_iops=%" PRIu64 " read_bytes_per_second=%" PRIu64
+            " write_bytes_per_second=%" PRIu64,
+            properties.read_iops, properties.write_iops, properties.read_bytes_per_second,
+            properties.write_bytes_per_second);
+    return skein_io_limit(&properties);
+}
+
+/* OTEL_* variables are often set for a whole machine, so bad ones do not stop the node. */
+static void
+open_telemetry(struct process *process)
+{
+    const struct replica_options *replica = &process->node->settings->replica;
+    char instance[96], why[512], quoted[600];
+    snprintf(instance, sizeof(instance), "%s-%" PRIu32, replica->cluster_name, replica->node);
+    const struct skein_label resource[] = {{"service.version", SKEIN_VERSION_STRING},
+                                           {"service.instance.id", instance},
+                                           {"skein.cluster", replica->cluster_name}};
+    if (skein_telemetry_open_otlp(&process->telemetry, process->node->service->name, resource,
+                                  BASE_COUNT_OF(resource), why) < 0)
+        obs_log(OBS_ERROR, "telemetry", "nothing is exported", "why=%s",
+                obs_quote(quoted, sizeof(quoted), why, strlen(why)));
+    else if (process->telemetry)
+        obs_log(OBS_INFO, "telemetry", "exporting by OTLP", NULL);
+}
+
+/* While the replica's metrics still exist. A dead collector delays this by half of the time. */
+static int
+stop_telemetry(void *arg, uint64_t deadline_ns)
+{
+    struct process *process = arg;
+    skein_telemetry_close(process->telemetry, deadline_ns - NODE_STOP_NS / 2);
+    process->telemetry = NULL;
+    return 0;
+}
+
+static void
+log_ports(const struct node *node)
+{
+    char text[NET_ADDR_TEXT_BYTES];
+    obs_log(OBS_INFO, "serve", "listening", "node=%" PRIu32 " addr=%s pid=%d",
+            node->settings->replica.node, net_addr_format(&node->addr, text), (int)getpid());
+    if (node->tls_addr.port)
+        obs_log(OBS_INFO, "serve", "TLS port", "addr=%s", net_addr_format(&node->tls_addr, text));
+    if (node->scrape) {
+        struct skein_addr addr = node_scrape_addr(node->scrape);
+        obs_log(OBS_INFO, "serve", "metrics", "addr=%s", net_addr_format(&addr, text));
+    }
+}
+
+/* Not only once there is a leader: a cluster's first node must be able to start alone. */
+static void
+report_ready(void)
+{
+    notify_manager("READY=1");
+}
+
+/* From the start of the node until a signal or a failure. */
+static int
+run_node(struct process *process)
+{
+    struct node *node = process->node;
+    struct skein_scope watch;
+    open_telemetry(process);
+    int rc = node_start(node, process->why);
+    if (rc < 0)
+        return rc;
+    log_ports(node);
+    report_ready();
+    skein_scope_init(&watch);
+    rc = skein_host_metrics_open(&process->host_metrics, node->settings->replica.data_dir);
+    if (rc == 0)
+        rc = skein_spawn(&watch, "reload", watch_reloads, process, SKEIN_STACK_LARGE);
+    if (rc == 0 && skein_shard_count() > 1)
+        rc = skein_spawn(&watch, "settings", spread_levels, NULL, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = node_wait(node, process->why);
+    skein_scope_cancel(&watch);
+    skein_scope_join(&watch);
+    notify_manager("STOPPING=1");
+    return rc;
+}
+
+static int
+process_main(void *arg)
+{
+    struct process *process = arg;
+    struct node *node = process->node;
+    struct skein_scope scope;
+    int status = 0;
+    skein_scope_init(&scope);
+    skein_waitq_init(&process->reload);
+    node_init(node);
+    log_backend(&process->backend);
+    count_log_lines(&process->sink);
+    int rc = skein_spawn(&scope, "signals", watch_signals, process, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = limit_disk(process);
+    if (rc == 0)
+        rc = node_find_place(node, report_ready, process->why);
+    if (rc == 0 && !process->signal)
+        rc = run_node(process);
+    const struct node_stop telemetry = {SKEIN_SHUTDOWN_METRICS, "telemetry", stop_telemetry};
+    if (node_stop(node, &telemetry, process) == -SKEIN_EBUSY) {
+        obs_log(OBS_ERROR, "serve", "something does not end, ending at once", NULL);
+        _exit(1);
+    }
+    skein_telemetry_close(process->telemetry, 0);
+    skein_host_metrics_close(process->host_metrics);
+    if (rc < 0)
+        status = fail(process, rc);
+    else
+        obs_log(OBS_INFO, "serve", "stopped", NULL);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    return status;
+}
+
+int
+node_process_run(struct node *node, const char *program)
+{
+    static const int signals[] = {SIGTERM, SIGINT, SIGHUP};
+    const struct node_settings *settings = node->settings;
+    struct process process = {.program = program, .node = node};
+    /* Before any thread is started, so that none of them takes the signals. */
+    int rc = skein_signals_open(&process.signals, signals, BASE_COUNT_OF(signals));
+    if (rc < 0) {
+        fprintf(stderr, "%s: signals: %s\n", program, skein_error_text(rc));
+        return 1;
+    }
+    process.sink = skein_log_stderr(SKEIN_LOG_DEBUG);
+    process.sink.levels = settings->log_levels;
+    obs_set_sink(&process.sink);
+    int status = node_run_shards(program, settings->shard_count, settings->backend,
+                                 &process.backend, process_main, &process);
+    obs_set_sink(NULL);
+    skein_signals_close(process.signals);
+    return status;
+}
+
+void
+node_print_problems(const char *program, const struct skein_config *config)
+{
+    for (size_t i = 0; skein_config_problem(config, i); i++) {
+        const char *problem = skein_config_problem(config, i);
+        bool wants_hint = !skein_config_problem(config, i + 1) && !strstr(problem, "; ");
+        fprintf(stderr, "%s: %s%s%s%s\n", program, problem, wants_hint ? "; see: " : "",
+                wants_hint ? program : "", wants_hint ? " --help" : "");
+    }
+}

@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/replicas.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/partition/node.h"
+#include "cluster/partition/owner.h"
+#include "net/addr.h"
+#include "skein/shard.h"
+
+/* replica.h has no call to wait for a failure; the failed replica serves nothing meanwhile. */
+#define FAILURE_CHECK_NS UINT64_C(200000000)
+
+int
+node_directory_check(const struct replica_options *options, bool is_data_node, char out_why[512])
+{
+    struct partition_owner wanted = partition_owner_of(options, !is_data_node);
+    struct identity identity;
+    char why[512];
+    int rc = rescue_check(options->data_dir, out_why);
+    if (rc == 0 && !is_data_node && identity_read(options->data_dir, &identity, why) == 0)
+        rc = identity_check(&identity, options, out_why);
+    return rc < 0 ? rc : partition_owner_check(options->data_dir, &wanted, out_why);
+}
+
+int
+node_replicas_open(struct node_replicas *replicas, const struct replica_options *options,
+                   bool is_data_node, char out_why[512])
+{
+    *replicas = (struct node_replicas){.options = options, .lock = -1};
+    if (!is_data_node)
+        return replica_open(&replicas->root, options, out_why);
+    replicas->link = options->link;
+    replicas->lock = partition_lock_directory(options, out_why);
+    return replicas->lock < 0 ? replicas->lock : 0;
+}
+
+void
+node_replicas_advertise(struct node_replicas *replicas, const struct replica_peer *given,
+                        const struct skein_addr *bound)
+{
+    const struct replica_options *options = replicas->options;
+    struct replica_peer place = *given;
+    if (place.addr.port == 0)
+        place.addr = *bound;
+    if (place.host[0]) /* nodes of the first release report only addresses */
+        memcpy(place.addr.ip, bound->ip, sizeof place.addr.ip);
+    bool is_known = place.host[0] || !net_addr_is_unspecified(&place.addr);
+    if (replicas->root && place.host[0])
+        replica_advertise_host(replicas->root, place.host);
+    if (replicas->root && is_known)
+        replica_advertise(replicas->root, &place.addr);
+    /* A node that listens on every address is most likely reached where its peers reach it. */
+    uint16_t port = place.addr.port;
+    for (uint32_t i = 0; i < options->peer_count && !is_known; i++)
+        if (options->peers[i].node == options->node)
+            place = options->peers[i];
+    place.addr.port = port;
+    replica_place_format(&place, replicas->client);
+}
+
+int
+node_replicas_open_partitions(struct node_replicas *replicas,
+                              const struct node_partition_options *options,
+                              const struct partition_hooks *hooks, void *owner, char out_why[512])
+{
+    const struct replica_options *replica = replicas->options;
+    const struct skein_partition_policy *policy = &options->policy;
+    struct partition_options host = {.root = replicas->root,
+                                     .link = replica->link,
+                                     .replica = *replica,
+                                     .self.flags = replica->witness ? PARTITION_NODE_NO_DATA : 0,
+                                     .key = options->key,
+                                     .creates_map = policy->replica_count ||
+                                                    policy->partition_count ||
+                                                    policy->read_replica_count,
+                                     .scheme = SKEIN_PARTITION_SLOTS,
+                                     .policy = *policy,
+                                     .hooks = hooks,
+                                     .owner = owner};
+    snprintf(host.self.zone, sizeof(host.self.zone), "%s", options->zone ? options->zone : "");
+    snprintf(host.self.client, sizeof(host.self.client), "%s", replicas->client);
+    for (uint32_t i = 0; i < replica->peer_count; i++) {
+        if (replica->peers[i].node == replica->node)
+            host.self.peer = replica->peers[i];
+        else
+            host.seeds.list[host.seeds.count++] = replica->peers[i];
+    }
+    if (options->key)
+        host.self.peer.key = options->key->public_key;
+    replicas->link = NULL;
+    return partition_host_open(&replicas->host, &host, out_why);
+}
+
+int
+node_replicas_wait(struct node_replicas *replicas, char out_why[512])
+{
+    int rc = 0;
+    while (rc == 0) {
+        rc = replicas->root ? replica_failure(replicas->root, out_why) : 0;
+        if (rc == 0 && replicas->host)
+            rc = partition_host_failure(replicas->host, out_why);
+        if (rc == 0)
+            rc = skein_sleep(skein_deadline_in(FAILURE_CHECK_NS));
+    }
+    return rc;
+}
+
+void
+node_replicas_stop_partitions(struct node_replicas *replicas, uint64_t deadline_ns)
+{
+    struct partition_host *host = replicas->host;
+    replicas->host = NULL;
+    if (host)
+        partition_host_stop(host, deadline_ns);
+}
+
+void
+node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns)
+{
+    node_replicas_stop_partitions(replicas, deadline_ns);
+    if (replicas->root)
+        replica_stop(replicas->root, deadline_ns);
+    if (replicas->link)
+        replicas->link->ops->stop(replicas->link);
+    if (replicas->lock >= 0)
+        skein_close(replicas->lock);
+    *replicas = (struct node_replicas){.lock = -1};
+}

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_REPLICAS_H
+#define NODE_REPLICAS_H
+
+#include "replica/membership/peers.h"
+#include "replica/replica.h"
+#include "skein/partition.h"
+
+/*
+ * The replicas of one node: its member of the root, and its partitions on all shards. A service
+ * calls these functions in their order here, on shard 0, and does its own work between them.
+ */
+
+struct partition_hooks;
+struct partition_host;
+
+struct node_partition_options {
+    bool enabled;      /* the node can follow a partition map, and uses all shards */
+    bool is_data_node; /* it is no member of the root, whose members are the other peers */
+    /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
+    struct skein_partition_policy policy;
+    const char *zone;            /* may be NULL */
+    const struct skein_key *key; /* the link's; NULL for plaintext */
+};
+
+struct node_replicas {
+    struct replica *root;        /* NULL on a data node */
+    struct partition_host *host; /* NULL until the partitions are open */
+    const struct replica_options *options;
+    struct replica_link *link; /* a data node's, until the host takes it */
+    int lock;                  /* of a data node's directory; else -1 */
+    char client[REPLICA_PLACE_BYTES];
+};
+
+/* node_directory_check - whether the data directory is this node's, or nobody's. It changes
+ * nothing. Suspends. **Returns** 0; with @out_why, -SKEIN_EIDENTITY, -SKEIN_EFORMAT or -errno. */
+int node_directory_check(const struct replica_options *options, bool is_data_node,
+                         char out_why[512]) SKEIN_MUST_CHECK;
+
+/* node_replicas_open - open the root, or lock a data node's directory. It takes the link, and
+ * borrows
+ * @options until node_replicas_stop, which must follow a failure too. **Returns** as replica_open.
+ */
+int node_replicas_open(struct node_replicas *replicas, const struct replica_options *options,
+                       bool is_data_node, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* node_replicas_advertise - tell the cluster where clients reach this node: at @given if that has a
+ * port, else at @bound, unless that is every address of the machine. */
+void node_replicas_advertise(struct node_replicas *replicas, const struct replica_peer *given,
+                             const struct skein_addr *bound);
+
+/* node_replicas_open_partitions - **Returns** as partition_host_open. */
+int node_replicas_open_partitions(struct node_replicas *replicas,
+                                  const struct node_partition_options *options,
+                                  const struct partition_hooks *hooks, void *owner,
+                                  char out_why[512]) SKEIN_MUST_CHECK;
+
+/* node_replicas_wait - suspend until a replica has failed. **Returns** its error, with @out_why;
+ * -SKEIN_ECANCELED. */
+int node_replicas_wait(struct node_replicas *replicas, char out_why[512]);
+
+/* node_replicas_stop_partitions - for a service that has work to do before the root stops. */
+void node_replicas_stop_partitions(struct node_replicas *replicas, uint64_t deadline_ns);
+/* node_replicas_stop - transfer leadership, and close all that is open. */
+void node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns);
+
+#endif

@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_SETTINGS_H
+#define NODE_SETTINGS_H
+
+#include "node/discovery.h"
+#include "node/keys.h"
+#include "node/names.h"
+#include "node/replicas.h"
+#include "skein/backend.h"
+#include "skein/config.h"
+#include "skein/log.h"
+
+/*
+ * The options that every node has, whatever its state machine. An option is a field here and a row
+ * in settings.c, which gives its flag, variable, key, default, help and manual. A service's own
+ * settings begin with this struct.
+ */
+
+/* Where metrics are served, if anywhere. */
+struct node_metrics {
+    bool on;
+    struct skein_addr addr;
+};
+
+struct node_admin {
+    bool has_http;
+    struct skein_addr http;
+    const char *tls_certificate_file, *tls_key_file, *backup_dir;
+};
+
+struct node_settings {
+    const char *file, *preset;
+    struct replica_options replica;
+    struct node_partition_options partitions;
+    struct replica_peers peers;
+    struct node_names names;       /* of peers that were given by name */
+    struct skein_addr peer_listen; /* port 0: at this node's entry in peers */
+    struct node_keys keys;
+    struct node_discovery discovery;
+    struct skein_addr listen;      /* for the service's clients */
+    struct replica_peer advertise; /* port 0: not given */
+    uint64_t command_timeout_ns, shutdown_timeout_ns;
+    bool allow_plaintext, allow_unauthenticated, allow_tls12;
+    struct node_metrics metrics;
+    struct node_admin admin;
+    struct skein_log_levels log_levels;
+    /* NODE_ROWS_PROCESS */
+    const char *io_properties; /* a file of skein iotune; NULL: none */
+    struct skein_backend_options backend;
+    uint32_t shard_count; /* 0: one for each core */
+
+    struct skein_config *config; /* that filled these settings */
+};
+
+/* The rows that only some nodes have. */
+enum { NODE_ROWS_PARTITIONS = 1, NODE_ROWS_PROCESS = 2 };
+#define NODE_ROW_COUNT_MAX 80
+
+/*
+ * node_schema - a node's rows, followed by a service's, whose fields are moved by @own_offset. The
+ * caller sets settings_bytes and env_prefix.
+ * @out_rows: has room for NODE_ROW_COUNT_MAX + @own_count rows, and must outlive the schema.
+ */
+struct skein_config_schema node_schema(struct skein_option *out_rows, unsigned sets,
+                                       const struct skein_option *own_rows, size_t own_count,
+                                       size_t own_offset);
+
+/* node_settings_complain - a schema's `check`: the node is among its peers, the options fit each
+ * other, and plaintext stays on loopback. */
+void node_settings_complain(struct skein_config *config, void *settings);
+/* node_settings_check - the same, after a ticket or a seat has changed the settings.
+ * **Returns** 0; -SKEIN_EINVALID with the first problem in @out_why. */
+int node_settings_check(struct node_settings *settings, char out_why[256]) SKEIN_MUST_CHECK;
+
+/* node_trusts_network - whether a port without authentication may face the network. */
+static inline bool
+node_trusts_network(const struct node_settings *settings)
+{
+    return settings->allow_plaintext || settings->allow_unauthenticated;
+}
+
+/* node_refuse_open_port - say that @flag's port may not. @fix: another way out, or "".
+ * **Returns** -SKEIN_EINVALID. */
+int node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
+                          char out_why[256]);
+
+#endif
