@@ -21,11 +21,9 @@ static const struct command commands[] = {
     {"del", cmd_del, "delete keys"},
     {"cluster", cmd_cluster, "list or change the members and the leader"},
     {"status", cmd_status, "show the state of each node"},
-#ifdef SKEIN_HAVE_ADMIN
     {"top", cmd_top, "watch the nodes, throughput, latency and events"},
     {"events", cmd_events, "follow elections, members, snapshots and other events"},
     {"api", cmd_api, "call the management API: tokens, roles, backups, the log and more"},
-#endif
     {"key", cmd_key, "make or show the key that identifies a node"},
     {"relay", cmd_relay, "forward encrypted packets between nodes behind NATs"},
     {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},

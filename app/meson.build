@@ -6,11 +6,14 @@ app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/resources.c')
 app_sources += files('json.c', 'main.c', 'output.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
   'client/nodes_access.c')
-app_sources += files('cluster/cmd_cluster.c', 'cluster/cmd_status.c', 'cluster/init.c',
-  'cluster/invite.c', 'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c',
+app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',
+  'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
+  'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c',
   'cluster/replicas.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
+app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
+  'manage/data.c', 'manage/resp.c')
 app_sources += files('relay/cmd_relay.c')
 app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_iotune.c',
   'setup/cmd_key.c', 'setup/cmd_version.c')
@@ -28,13 +31,6 @@ app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/c
   'kit/chaos_history.c', 'kit/chaos_repair.c', 'kit/kit.c', 'kit/netem.c', 'kit/netem_control.c')
 app_dependencies += testkit
 
-if jansson.found()
-  app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c',
-    'manage/cmd_top.c', 'manage/translate.c')
-  app_args += '-DSKEIN_HAVE_ADMIN'
-else
-  app_sources += files('manage/off.c')
-endif
 if have_cluster
   app_args += '-DSKEIN_HAVE_CLUSTER'
   app_dependencies += recovery

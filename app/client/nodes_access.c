@@ -159,8 +159,6 @@ nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *argv
            struct kv_reply *out_reply, uint64_t deadline_ns)
 {
     struct skein_stream *stream;
-    if (run.nodes && run.nodes->path != NODES_RESP)
-        return manage_translate(addr, argc, argv, out_reply, deadline_ns);
     int rc = nodes_open_stream(&stream, addr, deadline_ns);
     if (rc < 0)
         return rc;
@@ -275,7 +273,7 @@ prepare_and_run(void *arg)
         rc = open_tls(access);
     if (rc == 0)
         rc = resolve(run.nodes);
-    if (rc == 0 && run.nodes->path != NODES_RESP)
+    if (rc == 0)
         rc = manage_open(run.command, run.nodes, run.password, run.tls);
     int status = rc < 0 ? 1 : run.main_fn(arg);
     manage_close();

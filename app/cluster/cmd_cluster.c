@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <errno.h>
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,18 +7,12 @@
 
 #include "app/cluster/cluster.h"
 #include "app/commands.h"
+#include "cluster/admin/command.h"
 #include "cluster/partition/operator.h"
 #include "kv/route.h"
-#include "kv/server/local.h"
-#include "net/addr.h"
 #include "replica/keys/admission.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-
-/* How long between two looks at a change under way, and two rounds for a leader. */
-#define PAUSE_NS (50 * UINT64_C(1000000))
-/* A leader that is to leave has handed over by then, or tries no more. */
-#define HAND_OVER_NS (1000 * UINT64_C(1000000))
 
 /* 0 is a valid value, so a flag that was given is stored plus one. */
 static int
@@ -50,8 +44,9 @@ static const struct flags_row rows[] = {
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
     {"connect", "LIST", NODES_DEFAULT,
-     "Client addresses of the nodes to ask for the leader, separated by commas.", nodes_parse,
-     FLAGS_FIELD(struct cluster_options, nodes)},
+     "The nodes to ask, separated by commas: client addresses, or http://, https:// or quic:// "
+     "addresses of the management API.",
+     nodes_parse, FLAGS_FIELD(struct cluster_options, nodes)},
     {"data", "DIR", NULL, "recover and init: the data directory of a stopped node.",
      flags_parse_text, FLAGS_FIELD(struct cluster_options, data_dir)},
     {"node", "N", "1", "init: the first node's number.", flags_parse_number,
@@ -138,269 +133,58 @@ static const struct flags_command cluster_command = {
     .argument_max = 1 + REPLICA_NODES_MAX,
 };
 
-/* ---- asking ---- */
+/*
+ * Any verb of the table of operations is an action. These rows are for actions that have another
+ * name, need no node, or word their usage differently.
+ */
+static const struct action {
+    const char *name, *verb;
+    cluster_action_fn *run; /* NULL: as the operation's result implies */
+    const char *usage;
+    int min, max; /* of the arguments, if there is a usage */
+} actions[] = {
+    {"init", NULL, cluster_init, "no node"},
+    {"recover", NULL, cluster_recover, "no node"},
+    {"members", "members", NULL, "no node"},
+    {"partitions", "partitions", NULL, "no argument"},
+    {"rebalance", "rebalance", NULL, "only flags"},
+    {"replace", "replace", NULL, "two nodes", 2, 2},
+    {"invite", "invite", NULL, "at most one node", 0, 1},
+    {"transfer", "transfer", NULL, "one node", 1, 1},
+    {"stepdown", "transfer", NULL, "at most one node", 0, 1},
+    {"attach", "attach", NULL, "NODE=[KEY@]ADDR:PORT", 1, 1},
+    {"move", "move", NULL, "PARTITION NODE NODE", 3, 3},
+    {"recover-partition", "recover", NULL, "PARTITION [NODE|empty]", 1, 2},
+};
 
-bool
-cluster_text_begins(struct bytes text, const char *word)
-{
-    size_t bytes = strlen(word);
-    return text.count >= bytes && memcmp(text.data, word, bytes) == 0;
-}
-
-int
-cluster_ask_within(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
-                   struct kv_reply *out_reply, uint64_t timeout_ns)
-{
-    uint64_t deadline_ns = skein_deadline_in(timeout_ns);
-    if (deadline_ns > cluster->deadline_ns)
-        deadline_ns = cluster->deadline_ns;
-    int rc = nodes_call(&cluster->options.nodes.list[at], argc, argv, out_reply, deadline_ns);
-    /* A data node names the root's members, which are then asked as well. */
-    if (rc == 0 && out_reply->type == KV_REPLY_ERROR &&
-        cluster_text_begins(out_reply->text, KV_DATA_NODE_ERROR)) {
-        size_t skipped = strlen(KV_DATA_NODE_ERROR);
-        char list[1024];
-        snprintf(list, sizeof(list), "%.*s", (int)(out_reply->text.count - skipped),
-                 (const char *)out_reply->text.data + skipped);
-        nodes_extend(&cluster->options.nodes, list);
-    }
-    return rc;
-}
-
-int
-cluster_ask(struct cluster *cluster, uint32_t at, uint32_t argc, const char *const *argv,
-            struct kv_reply *out_reply)
-{
-    return cluster_ask_within(cluster, at, argc, argv, out_reply, 2000 * UINT64_C(1000000));
-}
-
-/* The leader's answer: each node is asked, again and again, until one leads. */
-int
-cluster_ask_leader(struct cluster *cluster, uint32_t argc, const char *const *argv,
-                   struct kv_reply *out_reply)
-{
-    int rc = -SKEIN_ENOLEADER;
-    for (;;) {
-        for (uint32_t i = 0; i < cluster->options.nodes.count; i++) {
-            struct kv_reply reply = {.type = KV_REPLY_NULL};
-            int asked = cluster_ask(cluster, i, argc, argv, &reply);
-            bool other = asked == 0 && reply.type == KV_REPLY_ERROR &&
-                         (cluster_text_begins(reply.text, "NOTLEADER") ||
-                          (cluster->options.wait && cluster_text_begins(reply.text, "BUSY")));
-            if (asked == 0 && !other) {
-                cluster->leader_at = i;
-                *out_reply = reply;
-                return 0;
-            }
-            rc = asked < 0 ? asked : -SKEIN_ENOLEADER;
-            cluster->reached |= asked == 0;
-            kv_reply_deinit(&reply);
-        }
-        if (nodes_denied() && !cluster->reached)
-            return -EACCES;
-        if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 || skein_now_ns() >= cluster->deadline_ns)
-            return cluster->reached ? -SKEIN_ENOLEADER : rc;
-    }
-}
-
-int
-cluster_members(struct cluster *cluster, uint32_t at, struct bytes *out_text)
-{
-    static const char *const argv[] = {"SKEIN", "MEMBERS"};
-    struct kv_reply reply = {.type = KV_REPLY_NULL};
-    int rc = cluster_ask(cluster, at, BASE_COUNT_OF(argv), argv, &reply);
-    if (rc == 0 && reply.type == KV_REPLY_BULK)
-        *out_text = bytes_ref(reply.text);
-    else if (rc == 0)
-        rc = -SKEIN_EPROTO;
-    kv_reply_deinit(&reply);
-    return rc;
-}
-
-/* ---- a change ---- */
-
+/* An operation whose result has no layout of its own. */
 static int
-finish(struct cluster *cluster, const char *result, const char *note, int status)
+run_plainly(struct cluster *cluster)
 {
-    cluster_print_result(cluster, result, note);
-    return status;
+    struct manage_result result;
+    json_t *answer = cluster_ask_leader(cluster, &result);
+    if (!answer)
+        return result.status < 0 ? 1 : cluster_refused(cluster, &result);
+    cluster_print_json(answer);
+    json_decref(answer);
+    return 0;
 }
 
-/* With --discover, the leader begins to promote a spare as soon as a removal is complete, and that
- * change hides the outcome of ours. The member list in @text still tells. */
-static bool
-has_removed(const struct cluster *cluster, struct bytes text)
+static cluster_action_fn *
+runner_of(const struct admin_operation *operation)
 {
-    bool removed = strcmp(cluster->argv[1], "REMOVE") == 0;
-    for (uint32_t i = 2u + cluster->options.force; removed && i < cluster->argc; i++) {
-        char line[32];
-        int count =
-            snprintf(line, sizeof(line), "\nmember:%lu ", strtoul(cluster->argv[i], NULL, 10));
-        removed = text.count > 0 && !memmem(text.data, text.count, line, (size_t)count);
-    }
-    return removed;
-}
-
-enum waited { WAITED_DONE, WAITED_FAILED, WAITED_AGAIN };
-
-static enum waited
-await(struct cluster *cluster, const char *id)
-{
-    while (skein_now_ns() < cluster->deadline_ns) {
-        struct bytes text = {0};
-        char value[32], failure[32], note[256];
-        if (cluster_members(cluster, cluster->leader_at, &text) < 0)
-            return WAITED_AGAIN; /* it may be gone, and with it the change: the next leader knows */
-        nodes_text(text, "change", value, sizeof(value));
-        nodes_text(text, "change_failure", failure, sizeof(failure));
-        nodes_text(text, "change_note", note, sizeof(note));
-        char now_id[32];
-        bool same = strcmp(nodes_text(text, "change_id", now_id, sizeof(now_id)), id) == 0;
-        bool removed = !same && has_removed(cluster, text);
-        bytes_unref(&text);
-        if (removed) {
-            snprintf(cluster->note, sizeof(cluster->note), "the members are as wanted");
-            return WAITED_DONE;
-        }
-        if (!same && strcmp(value, "running") == 0) {
-            snprintf(cluster->note, sizeof(cluster->note), "another change took its place");
-            return WAITED_FAILED;
-        }
-        if (!same || (strcmp(value, "failed") == 0 && strcmp(failure, "ENOTLEADER") == 0))
-            return WAITED_AGAIN;
-        if (!cluster->options.json && tell_is_due(&cluster->tell, note, skein_now_ns()))
-            fprintf(stderr, "skein cluster: %s\n", note);
-        snprintf(cluster->note, sizeof(cluster->note), "%s", note);
-        if (strcmp(value, "running") != 0)
-            return strcmp(value, "done") == 0 ? WAITED_DONE : WAITED_FAILED;
-        if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
-            break;
-    }
-    snprintf(cluster->note, sizeof(cluster->note),
-             "it is not carried out yet; the cluster goes on with it");
-    return WAITED_FAILED;
-}
-
-/* A leader that is to go hands over first, and the change is lost with its office: true when that
- * has happened to the one just begun, and the next leader has to be asked. */
-static bool
-left_behind(struct cluster *cluster, const char *id)
-{
-    uint64_t until_ns = skein_deadline_in(HAND_OVER_NS);
-    while (strcmp(cluster->argv[1], "ADD") != 0 && strcmp(cluster->argv[1], "LEARNER") != 0) {
-        struct bytes text = {0};
-        char value[32], failure[32], now_id[32];
-        if (cluster_members(cluster, cluster->leader_at, &text) < 0)
-            return true;
-        bool same = strcmp(nodes_text(text, "change_id", now_id, sizeof(now_id)), id) == 0;
-        nodes_text(text, "change", value, sizeof(value));
-        nodes_text(text, "change_failure", failure, sizeof(failure));
-        bytes_unref(&text);
-        if (!same || strcmp(value, "running") != 0)
-            return same && strcmp(failure, "ENOTLEADER") == 0;
-        if (skein_now_ns() >= until_ns || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
-            break;
-    }
-    return false;
-}
-
-int
-cluster_refused(struct cluster *cluster, const struct kv_reply *reply)
-{
-    char text[512];
-    snprintf(text, sizeof(text), "%.*s", (int)reply->text.count, (const char *)reply->text.data);
-    bool can_force = cluster_text_begins(reply->text, "REFUSED");
-    const char *why = strchr(text, ' ');
-    fprintf(stderr, "skein cluster: %s%s%s\n", can_force ? "refused: " : "", why ? why + 1 : text,
-            can_force ? " (--force)" : "");
-    return finish(cluster, "refused", why ? why + 1 : text, 1);
-}
-
-/* True: the leader has begun it, and said so in @reply; else the command ends with @status. */
-static bool
-ask_to_begin(struct cluster *cluster, bool again, struct kv_reply *reply, int *status)
-{
-    int rc = cluster_ask_leader(cluster, cluster->argc, cluster->argv, reply);
-    if (rc < 0) {
-        fprintf(stderr, "skein cluster: no leader answers at --connect (%s)\n",
-                skein_error_text(rc));
-        *status = finish(cluster, "failed", skein_error_text(rc), 1);
-        return false;
-    }
-    if (reply->type == KV_REPLY_SIMPLE)
-        return true;
-    /* Begun by an earlier leader, which carried it out. */
-    if (again && cluster_text_begins(reply->text, "NOMEMBER") &&
-        strcmp(cluster->argv[1], "REMOVE") == 0)
-        *status = finish(cluster, "done", "the members are as wanted", 0);
-    else
-        *status = cluster_refused(cluster, reply);
-    kv_reply_deinit(reply);
-    return false;
-}
-
-static int
-change_main(struct cluster *cluster)
-{
-    for (bool again = false;; again = true) {
-        struct kv_reply reply = {.type = KV_REPLY_NULL};
-        char id[32] = "";
-        int status;
-        if (!ask_to_begin(cluster, again, &reply, &status))
-            return status;
-        if (reply.text.count > 8 && reply.text.count < 8 + sizeof(id))
-            memcpy(id, reply.text.data + 8, reply.text.count - 8);
-        kv_reply_deinit(&reply);
-        if (!cluster->options.wait && left_behind(cluster, id)) {
-            cluster->options.wait = true;
-            continue;
-        }
-        if (!cluster->options.wait)
-            return finish(
-                cluster, "begun",
-                "skein cluster members shows how it comes on; when its leader goes, it is "
-                "lost with what is left to do, and members says so (--wait goes on)",
-                0);
-        switch (await(cluster, id)) {
-        case WAITED_DONE:
-            return finish(cluster, "done", cluster->note, 0);
-        case WAITED_FAILED:
-            fprintf(stderr, "skein cluster: failed: %s\n", cluster->note);
-            return finish(cluster, "failed", cluster->note, 1);
-        case WAITED_AGAIN:
-            break;
-        }
-    }
-}
-
-static int
-cluster_main(void *arg)
-{
-    struct cluster *cluster = arg;
-    cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
-    if (strcmp(cluster->action, "recover") == 0)
-        return cluster_recover(cluster);
-    if (strcmp(cluster->action, "init") == 0)
-        return cluster_init(cluster);
-    if (strcmp(cluster->action, "invite") == 0)
-        return cluster_invite(cluster);
-    if (strcmp(cluster->action, "partitions") == 0)
-        return cluster_show_map(cluster);
-    if (strcmp(cluster->action, "can-stop") == 0)
-        return cluster_can_stop(cluster);
-    if (strcmp(cluster->action, "recover-partition") == 0 && !cluster->options.accept_loss) {
-        cluster_show_partition(cluster);
-        fprintf(stderr,
-                "skein cluster: recover-partition loses every write that the chosen replica lacks; "
-                "if the other replicas cannot return, confirm with --accept-loss\n");
-        return FLAGS_EXIT_USAGE;
-    }
-    if (cluster->changes_map)
-        return cluster_change_map(cluster);
-    if (cluster->argc == 0)
-        return cluster_show(cluster);
-    return strcmp(cluster->argv[1], "TRANSFER") == 0 ? cluster_transfer(cluster)
-                                                     : change_main(cluster);
+    static const struct {
+        const char *result, *method;
+        cluster_action_fn *run;
+    } runners[] = {{"Members", "GET", cluster_show},     {"Change", "POST", cluster_change_members},
+                   {"Ticket", "POST", cluster_invite},   {"Transfer", "POST", cluster_transfer},
+                   {"CanStop", "GET", cluster_can_stop}, {"Map", "GET", cluster_show_map},
+                   {"Map", "POST", cluster_change_map}};
+    for (size_t i = 0; operation->result && i < BASE_COUNT_OF(runners); i++)
+        if (strcmp(runners[i].result, operation->result) == 0 &&
+            strcmp(runners[i].method, operation->method) == 0)
+            return runners[i].run;
+    return run_plainly;
 }
 
 static bool
@@ -415,128 +199,147 @@ is_node(const char *action, const char *text)
     return false;
 }
 
-static bool
-translate_map_action(struct cluster *cluster, char **arguments, int count)
+/* "SPLIT <partition> [<slot>]" takes PARTITION [SLOT]. */
+static const char *
+usage_of(const struct admin_operation *operation, char out[128])
 {
-    static const struct {
-        const char *action, *command, *usage;
-        int min, max;
-    } actions[] = {{"partitions", NULL, "no argument", 0, 0},
-                   {"can-stop", "CAN-STOP", "NODE", 1, 1},
-                   {"rebalance", "REBALANCE", "only flags", 0, 0},
-                   {"drain", "DRAIN", "NODE", 1, 1},
-                   {"undrain", "UNDRAIN", "NODE", 1, 1},
-                   {"split", "SPLIT", "PARTITION [SLOT]", 1, 2},
-                   {"move", "MOVE", "PARTITION NODE NODE", 3, 3},
-                   {"attach", "ATTACH", "NODE=[KEY@]ADDR:PORT", 1, 1},
-                   {"detach", "DETACH", "NODE", 1, 1},
-                   {"recover-partition", "RECOVER", "PARTITION [NODE|empty]", 1, 2}};
-    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
-        if (strcmp(arguments[0], actions[i].action) != 0)
-            continue;
-        if (count - 1 < actions[i].min || count - 1 > actions[i].max) {
-            fprintf(stderr, "skein cluster: %s takes %s; see: skein cluster --help\n", arguments[0],
-                    actions[i].usage);
-            return false;
-        }
-        cluster->action = actions[i].action;
-        cluster->changes_map = actions[i].command != NULL;
-        cluster->argv[cluster->argc++] = "SKEIN";
-        cluster->argv[cluster->argc++] = actions[i].command;
-        for (int a = 1; a < count; a++)
-            cluster->argv[cluster->argc++] = arguments[a];
-        if (strcmp(cluster->action, "can-stop") == 0)
-            return is_node(arguments[0], arguments[1]);
-        if (strcmp(cluster->action, "recover-partition") != 0 || count == 2)
-            return true;
-        if (strcmp(arguments[2], "empty") != 0)
-            return is_node(arguments[0], arguments[2]);
-        cluster->argv[3] = "0";
-        return true;
-    }
-    fprintf(stderr, "skein cluster: no such action: \"%.40s\"; skein cluster --help lists them\n",
-            arguments[0]);
-    return false;
+    size_t count = 0;
+    const char *syntax = operation->syntax.words;
+    if (strstr(syntax, "<peer>..."))
+        return "at least one node";
+    for (const char *c = syntax + strcspn(syntax, " "); *c && count + 1 < 128; c++)
+        if (!strchr("<>", *c) && (count > 0 || *c != ' '))
+            out[count++] = (char)toupper((unsigned char)*c);
+    out[count] = '\0';
+    return count ? out : "no argument";
 }
 
-/* The words of the command line become those of the SKEIN command. */
-static bool
-translate(struct cluster *cluster, char **arguments, int count)
+/* Sets the action and its operation. **Returns** NULL after printing a mistake. */
+static cluster_action_fn *
+find_action(struct cluster *cluster, const char *name, int count)
 {
-    static const struct {
-        const char *action, *command;
-        int min, max;
-    } actions[] = {{"members", NULL, 0, 0},
-                   {"add", "ADD", 1, REPLICA_NODES_MAX},
-                   {"learner", "LEARNER", 1, REPLICA_NODES_MAX},
-                   {"remove", "REMOVE", 1, REPLICA_NODES_MAX},
-                   {"promote", "PROMOTE", 1, REPLICA_NODES_MAX},
-                   {"demote", "DEMOTE", 1, REPLICA_NODES_MAX},
-                   {"replace", "REPLACE", 2, 2},
-                   {"set", "SET", 1, REPLICA_NODES_MAX},
-                   {"invite", "INVITE", 0, 1},
-                   {"transfer", "TRANSFER", 1, 1},
-                   {"stepdown", "TRANSFER", 0, 1},
-                   {"init", NULL, 0, 0},
-                   {"recover", NULL, 0, 0}};
-    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++) {
-        if (strcmp(arguments[0], actions[i].action) != 0)
-            continue;
-        if (count - 1 < actions[i].min || count - 1 > actions[i].max) {
-            fprintf(stderr, "skein cluster: %s takes %s, not %d; see: skein cluster --help\n",
-                    arguments[0],
-                    actions[i].max == 0   ? "no node"
-                    : actions[i].min == 0 ? "at most one node"
-                    : actions[i].max == 1 ? "one node"
-                    : actions[i].max == 2 ? "two nodes"
-                                          : "at least one node",
-                    count - 1);
+    struct action action = {name, name};
+    char usage[128], given[24] = "";
+    for (size_t i = 0; i < BASE_COUNT_OF(actions); i++)
+        if (strcmp(name, actions[i].name) == 0)
+            action = actions[i];
+    /* The verb of stepdown means transfer if it has an argument. */
+    uint32_t word_count = strcmp(name, "stepdown") == 0 ? 0 : (uint32_t)count;
+    bool is_lower_case = !name[strspn(name, "abcdefghijklmnopqrstuvwxyz-")];
+    cluster->action = name;
+    if (action.verb && is_lower_case)
+        cluster->operation = admin_command_find(action.verb, word_count);
+    if (!action.run && !cluster->operation) {
+        fprintf(stderr,
+                "skein cluster: no such action: \"%.40s\"; skein cluster --help lists them\n",
+                name);
+        return NULL;
+    }
+    if (action.usage ? count >= action.min && count <= action.max
+                     : admin_command_takes(cluster->operation, word_count))
+        return action.run ? action.run : runner_of(cluster->operation);
+    const char *takes = action.usage ? action.usage : usage_of(cluster->operation, usage);
+    if (strstr(takes, " node"))
+        snprintf(given, sizeof(given), ", not %d", count);
+    fprintf(stderr, "skein cluster: %s takes %s%s; see: skein cluster --help\n", name, takes,
+            given);
+    return NULL;
+}
+
+/* Turns the words and flags into the operation's arguments. **Returns** 0, or the exit status. */
+static int
+read_arguments(struct cluster *cluster, char **arguments, int count)
+{
+    const struct admin_operation *operation = cluster->operation;
+    const char *words[2 + REPLICA_NODES_MAX] = {cluster->action};
+    struct manage_result result = {.status = 400};
+    uint32_t word_count = 1;
+    char seconds[24];
+    if (!operation)
+        return 0;
+    if (runner_of(operation) == cluster_transfer || runner_of(operation) == cluster_can_stop) {
+        if (count > 0 && !is_node(cluster->action, arguments[0]))
+            return FLAGS_EXIT_USAGE;
+        if (count > 0)
+            json_object_set_new(cluster->args, "node",
+                                json_integer(strtol(arguments[0], NULL, 10)));
+        return 0;
+    }
+    snprintf(seconds, sizeof(seconds), "%" PRIu64, cluster->options.valid_s);
+    if (runner_of(operation) == cluster_invite)
+        words[word_count++] = seconds;
+    for (int i = 0; i < count; i++)
+        words[word_count++] = arguments[i];
+    if (strcmp(cluster->action, "recover-partition") == 0 && count == 2) {
+        if (strcmp(arguments[1], "empty") == 0)
+            words[2] = "0";
+        else if (!is_node(cluster->action, arguments[1]))
+            return FLAGS_EXIT_USAGE;
+    }
+    if (cluster->options.force && admin_param_find(operation, "force"))
+        json_object_set_new(cluster->args, "force", json_true());
+    if (cluster->options.learner && admin_param_find(operation, "learner"))
+        json_object_set_new(cluster->args, "learner", json_true());
+    return admin_command_read(operation, words, word_count, cluster->args, result.why)
+               ? 0
+               : cluster_refused(cluster, &result);
+}
+
+static bool
+flags_fit(const struct cluster *cluster)
+{
+    bool recovers = strcmp(cluster->action, "recover") == 0;
+    /* The environment may name a directory for skein serve, which is no mistake. */
+    bool needs_data = !cluster->operation;
+    bool has_data = cluster->options.data_dir && (needs_data || !getenv("SKEIN_DATA"));
+    bool recovers_partition = strcmp(cluster->action, "recover-partition") == 0;
+    if (needs_data != has_data ||
+        (cluster->options.accept_loss && !recovers && !recovers_partition)) {
+        fprintf(stderr,
+                "skein cluster: recover needs --data DIR, as init does, and nothing else has it\n");
+        return false;
+    }
+    for (size_t i = 0; i < CLUSTER_POLICY_COUNT; i++) {
+        if (cluster->options.policy[i] && strcmp(cluster->action, "rebalance") != 0) {
+            fprintf(stderr, "skein cluster: only rebalance takes --partitions, --replicas, "
+                            "--read-replicas, --bytes-per-second and --moves\n");
             return false;
         }
-        cluster->action = actions[i].action;
-        if (!actions[i].command)
-            return true;
-        cluster->argv[cluster->argc++] = "SKEIN";
-        cluster->argv[cluster->argc++] = actions[i].command;
-        if (cluster->options.force && strcmp(actions[i].command, "TRANSFER") != 0)
-            cluster->argv[cluster->argc++] = "FORCE";
-        for (int a = 1; a < count; a++)
-            cluster->argv[cluster->argc++] = arguments[a];
-        return strcmp(actions[i].command, "TRANSFER") != 0 || count == 1 ||
-               is_node(arguments[0], arguments[1]);
     }
-    return translate_map_action(cluster, arguments, count);
+    return true;
+}
+
+struct job {
+    struct cluster cluster;
+    cluster_action_fn *run;
+};
+
+static int
+cluster_main(void *arg)
+{
+    struct job *job = arg;
+    job->cluster.deadline_ns = skein_deadline_in(job->cluster.options.timeout_ns);
+    return job->run(&job->cluster);
 }
 
 int
 cmd_cluster(int argc, char **argv)
 {
-    struct cluster cluster = {.argc = 0};
+    struct job job = {.run = NULL};
+    struct cluster *cluster = &job.cluster;
     char **arguments;
     int count;
     enum flags_outcome outcome =
-        flags_parse(&cluster_command, argc - 1, argv + 1, &cluster.options, &arguments, &count);
+        flags_parse(&cluster_command, argc - 1, argv + 1, &cluster->options, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    if (!translate(&cluster, arguments, count))
+    job.run = find_action(cluster, arguments[0], count - 1);
+    if (!job.run || !flags_fit(cluster))
         return FLAGS_EXIT_USAGE;
-    bool recovers = strcmp(cluster.action, "recover") == 0;
-    /* The environment may name a directory for skein serve, which is no mistake. */
-    bool needs_data = recovers || strcmp(cluster.action, "init") == 0;
-    bool has_data = cluster.options.data_dir && (needs_data || !getenv("SKEIN_DATA"));
-    bool recovers_partition = strcmp(cluster.action, "recover-partition") == 0;
-    if (needs_data != has_data ||
-        (cluster.options.accept_loss && !recovers && !recovers_partition)) {
-        fprintf(stderr,
-                "skein cluster: recover needs --data DIR, as init does, and nothing else has it\n");
-        return FLAGS_EXIT_USAGE;
-    }
-    for (size_t i = 0; i < CLUSTER_POLICY_COUNT; i++) {
-        if (cluster.options.policy[i] && strcmp(cluster.action, "rebalance") != 0) {
-            fprintf(stderr, "skein cluster: only rebalance takes --partitions, --replicas, "
-                            "--read-replicas, --bytes-per-second and --moves\n");
-            return FLAGS_EXIT_USAGE;
-        }
-    }
-    return nodes_run("cluster", &cluster.options.nodes, cluster_main, &cluster);
+    cluster->args = json_object();
+    int status = read_arguments(cluster, arguments + 1, count - 1);
+    if (status == 0)
+        status = nodes_run("cluster", &cluster->options.nodes, cluster_main, &job);
+    json_decref(cluster->args);
+    return status;
 }

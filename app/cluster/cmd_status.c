@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "app/cluster/cluster.h"
 #include "app/commands.h"
-#include "app/json.h"
-#include "app/client/nodes.h"
 #include "skein/shard.h"
 #include "net/addr.h"
 #include "skein/error.h"
@@ -19,16 +18,17 @@ struct status_options {
 
 struct status {
     struct status_options options;
-    bool first;
     bool has_leader;
     char cluster[40], cluster_addr[NET_ADDR_TEXT_BYTES]; /* of the first node that has one */
     bool split;
-    char waiting[192];     /* what a node says it waits for */
-    struct bytes replicas; /* one node's reply to SKEIN PARTITIONS; may be empty */
+    char waiting[192]; /* what a node says it waits for */
+    json_t *map;       /* one node's result of list-partitions; may be NULL */
 };
 
 static const struct flags_row rows[] = {
-    {"connect", "LIST", NODES_DEFAULT, "Client addresses of the nodes, separated by commas.",
+    {"connect", "LIST", NODES_DEFAULT,
+     "The nodes, separated by commas: client addresses, or http://, https:// or quic:// addresses "
+     "of the management API.",
      nodes_parse, FLAGS_FIELD(struct status_options, nodes)},
     {"timeout-ms", "MS", "2000", "How long to wait for each node.", flags_parse_number,
      FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
@@ -62,81 +62,142 @@ is_number(const struct nodes_line *line)
            (digits == 1 || line->value[0] != '0');
 }
 
-static struct cluster_tally
-tally_of(const struct status *status, struct bytes info)
+/* The fields of INFO skein. */
+static int
+ask_info(const struct skein_addr *addr, json_t *node, uint64_t deadline_ns)
 {
-    return cluster_tally_replicas(status->replicas, (unsigned)nodes_number(info, "node"));
-}
-
-static void
-print_json(struct status *status, const char *addr, int rc, struct bytes text)
-{
+    struct bytes text = {0};
     struct nodes_line line;
-    size_t at = 0;
-    printf("%s\n  {\"address\": \"%s\", \"reachable\": %s", status->first ? "" : ",", addr,
-           rc == 0 ? "true" : "false");
-    if (rc < 0)
-        printf(", \"error\": \"%s\"", skein_error_name(rc));
-    while (rc == 0 && nodes_next(text, "skein", &at, &line)) {
-        printf(", ");
-        json_print(line.key, line.key_bytes);
-        printf(": ");
-        if (is_number(&line))
-            printf("%.*s", (int)line.value_bytes, line.value);
-        else
-            json_print(line.value, line.value_bytes);
-    }
-    struct cluster_tally tally = tally_of(status, text);
-    if (tally.count > tally.unknown_count)
-        printf(", \"replicas\": %u, \"replicas_current\": %u, \"replicas_quarantined\": %u, "
-               "\"lag_entries\": %" PRIu64,
-               tally.count, tally.current_count, tally.quarantined_count, tally.lag_entries);
-    printf("}");
+    int rc = nodes_info(addr, &text, deadline_ns);
+    for (size_t at = 0; nodes_next(text, "skein", &at, &line);)
+        json_object_setn_new(node, line.key, line.key_bytes,
+                             is_number(&line) ? json_integer(strtoll(line.value, NULL, 10))
+                                              : admin_json_bytes(line.value, line.value_bytes));
+    bytes_unref(&text);
+    return rc;
+}
+
+/* Those of them that any service has. */
+static int
+ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
+{
+    struct manage_result result;
+    json_t *cluster = manage_ask(at, "get-cluster", NULL, &result, deadline_ns);
+    json_int_t number = admin_integer(cluster, "node"), leader = admin_integer(cluster, "leader");
+    json_int_t keys = 0;
+    if (!cluster)
+        return result.status < 0 ? result.status : -SKEIN_EPROTO;
+    cluster_for_each (member, cluster, "members")
+        if (admin_integer(member, "node") == number)
+            keys = admin_integer(member, "keys");
+    json_object_update_new(node,
+                           json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:s}", "node", number,
+                                     "phase", admin_text(cluster, "phase"), "role",
+                                     leader == number ? "leader" : "follower", "leader", leader,
+                                     "term", (json_int_t)admin_integer(cluster, "term"), "commit",
+                                     (json_int_t)admin_integer(cluster, "commit_index"), "applied",
+                                     (json_int_t)admin_integer(cluster, "applied_index"), "keys",
+                                     keys, "cluster_id", admin_text(cluster, "id")));
+    json_decref(cluster);
+    return 0;
+}
+
+/* **Returns** the node's element of the JSON output. */
+static json_t *
+ask_node(const struct status *status, uint32_t at, int *out_rc)
+{
+    const struct nodes *nodes = &status->options.nodes;
+    uint64_t deadline_ns = skein_deadline_in(status->options.timeout_ns);
+    char addr[NET_ADDR_TEXT_BYTES];
+    json_t *node = json_pack("{s:s,s:b}", "address", net_addr_format(&nodes->list[at], addr),
+                             "reachable", true);
+    *out_rc = nodes->path == NODES_RESP ? ask_info(&nodes->list[at], node, deadline_ns)
+                                        : ask_api(at, node, deadline_ns);
+    if (*out_rc < 0)
+        json_object_update_new(
+            node, json_pack("{s:b,s:s}", "reachable", false, "error", skein_error_name(*out_rc)));
+    return node;
+}
+
+static struct cluster_tally
+tally_of(const struct status *status, const json_t *node)
+{
+    return cluster_tally_replicas(status->map, admin_integer(node, "node"));
 }
 
 static void
-print_row(struct status *status, const char *addr, int rc, struct bytes text)
+print_json(const struct status *status, json_t *nodes)
 {
-    char phase[24], role[24], current[24] = "-", lag[24] = "-";
-    struct cluster_tally tally = tally_of(status, text);
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        struct cluster_tally tally = tally_of(status, json_array_get(nodes, i));
+        if (tally.count > tally.unknown_count)
+            json_object_update_new(json_array_get(nodes, i),
+                                   json_pack("{s:i,s:i,s:i,s:I}", "replicas", (int)tally.count,
+                                             "replicas_current", (int)tally.current_count,
+                                             "replicas_quarantined", (int)tally.quarantined_count,
+                                             "lag_entries", (json_int_t)tally.lag_entries));
+    }
+    json_t *all = json_pack("{s:O}", "nodes", nodes);
+    cluster_print_json(all);
+    json_decref(all);
+}
+
+static void
+print_row(const struct status *status, const json_t *node, int rc)
+{
+    char current[24] = "-", lag[24] = "-";
+    struct cluster_tally tally = tally_of(status, node);
     if (tally.count > tally.unknown_count) {
         snprintf(current, sizeof(current), "%u/%u", tally.current_count, tally.count);
         snprintf(lag, sizeof(lag), "%" PRIu64, tally.lag_entries);
     }
-    if (status->first)
-        printf("%-15s %-4s %-8s %-10s %-6s %-5s %-9s %-9s %-9s %-7s %s\n", "ADDRESS", "NODE",
-               "PHASE", "ROLE", "LEADER", "TERM", "COMMIT", "APPLIED", "KEYS", "CURRENT", "LAG");
     if (rc < 0) {
-        printf("%-15s %-4s %s\n", addr, "-", skein_error_text(rc));
+        printf("%-15s %-4s %s\n", admin_text(node, "address"), "-", skein_error_text(rc));
         return;
     }
-    printf("%-15s %-4" PRIu64 " %-8s %-10s %-6" PRIu64 " %-5" PRIu64 " %-9" PRIu64 " %-9" PRIu64
-           " %-9" PRIu64 " %-7s %s\n",
-           addr, nodes_number(text, "node"), nodes_text(text, "phase", phase, sizeof(phase)),
-           nodes_text(text, "role", role, sizeof(role)), nodes_number(text, "leader"),
-           nodes_number(text, "term"), nodes_number(text, "commit"), nodes_number(text, "applied"),
-           nodes_number(text, "keys"), current, lag);
+    printf("%-15s %-4" PRId64 " %-8s %-10s %-6" PRId64 " %-5" PRId64 " %-9" PRId64 " %-9" PRId64
+           " %-9" PRId64 " %-7s %s\n",
+           admin_text(node, "address"), admin_integer(node, "node"), admin_text(node, "phase"),
+           admin_text(node, "role"), admin_integer(node, "leader"), admin_integer(node, "term"),
+           admin_integer(node, "commit"), admin_integer(node, "applied"),
+           admin_integer(node, "keys"), current, lag);
 }
 
 static void
-note_waiting(struct status *status, struct bytes text)
+print_replica_notes(const struct status *status, const json_t *node)
 {
-    char waiting_for[128];
-    nodes_text(text, "waiting_for", waiting_for, sizeof(waiting_for));
-    if (waiting_for[0])
-        snprintf(status->waiting, sizeof(status->waiting), "node %" PRIu64 " waits for %s",
-                 nodes_number(text, "node"), waiting_for);
+    struct cluster_tally tally = tally_of(status, node);
+    int64_t number = admin_integer(node, "node");
+    if (tally.current_count + tally.unknown_count < tally.count)
+        printf("\nnode %" PRId64 " has not caught up: %u of its %u replicas are current\n", number,
+               tally.current_count, tally.count);
+    if (tally.quarantined_count)
+        printf("\nnode %" PRId64 " has quarantined %u of its replicas; see skein cluster "
+               "partitions\n",
+               number, tally.quarantined_count);
 }
 
 static void
-note_cluster(struct status *status, const char *addr, struct bytes text)
+print_table(const struct status *status, const json_t *nodes, const int *results)
 {
-    char id[sizeof(status->cluster)];
-    nodes_text(text, "cluster_id", id, sizeof(id));
+    printf("%-15s %-4s %-8s %-10s %-6s %-5s %-9s %-9s %-9s %-7s %s\n", "ADDRESS", "NODE", "PHASE",
+           "ROLE", "LEADER", "TERM", "COMMIT", "APPLIED", "KEYS", "CURRENT", "LAG");
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        print_row(status, json_array_get(nodes, i), results[i]);
+    if (status->waiting[0])
+        printf("\n%s\n", status->waiting);
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        print_replica_notes(status, json_array_get(nodes, i));
+}
+
+static void
+note_cluster(struct status *status, const json_t *node)
+{
+    const char *id = admin_text(node, "cluster_id"), *addr = admin_text(node, "address");
     if (id[strspn(id, "0")] == '\0') /* unreachable, or not yet a member */
         return;
     if (!status->cluster[0]) {
-        memcpy(status->cluster, id, sizeof(id));
+        snprintf(status->cluster, sizeof(status->cluster), "%s", id);
         snprintf(status->cluster_addr, sizeof(status->cluster_addr), "%s", addr);
     } else if (strcmp(id, status->cluster) != 0) {
         status->split = true;
@@ -147,71 +208,36 @@ note_cluster(struct status *status, const char *addr, struct bytes text)
     }
 }
 
-static void
-print_replica_notes(const struct status *status, struct bytes info)
-{
-    struct cluster_tally tally = tally_of(status, info);
-    uint64_t node = nodes_number(info, "node");
-    if (tally.current_count + tally.unknown_count < tally.count)
-        printf("\nnode %" PRIu64 " has not caught up: %u of its %u replicas are current\n", node,
-               tally.current_count, tally.count);
-    if (tally.quarantined_count)
-        printf("\nnode %" PRIu64 " has quarantined %u of its replicas; see skein cluster "
-               "partitions\n",
-               node, tally.quarantined_count);
-}
-
-static void
-ask_replicas(struct status *status, const struct skein_addr *addr)
-{
-    static const char *const argv[] = {"SKEIN", "PARTITIONS"};
-    struct kv_reply reply = {.type = KV_REPLY_NULL};
-    if (nodes_call(addr, BASE_COUNT_OF(argv), argv, &reply,
-                   skein_deadline_in(status->options.timeout_ns)) == 0 &&
-        reply.type == KV_REPLY_BULK)
-        status->replicas = bytes_ref(reply.text);
-    kv_reply_deinit(&reply);
-}
-
 static int
 status_main(void *arg)
 {
     struct status *status = arg;
-    const struct nodes *nodes = &status->options.nodes;
-    struct bytes texts[BASE_COUNT_OF(nodes->list)] = {0};
-    int results[BASE_COUNT_OF(nodes->list)] = {0};
-    const struct skein_addr *informant = NULL;
-    char addr[NET_ADDR_TEXT_BYTES], role[24];
-    for (uint32_t i = 0; i < nodes->count; i++) {
-        results[i] =
-            nodes_info(&nodes->list[i], &texts[i], skein_deadline_in(status->options.timeout_ns));
-        note_waiting(status, texts[i]);
-        note_cluster(status, net_addr_format(&nodes->list[i], addr), texts[i]);
-        bool leads = strcmp(nodes_text(texts[i], "role", role, sizeof(role)), "leader") == 0;
+    int results[NODES_MAX] = {0};
+    uint32_t informant = NODES_MAX;
+    struct manage_result result;
+    json_t *nodes = json_array();
+    for (uint32_t i = 0; i < status->options.nodes.count; i++) {
+        json_t *node = ask_node(status, i, &results[i]);
+        json_array_append_new(nodes, node);
+        if (admin_text(node, "waiting_for")[0])
+            snprintf(status->waiting, sizeof(status->waiting), "node %" PRId64 " waits for %.127s",
+                     admin_integer(node, "node"), admin_text(node, "waiting_for"));
+        note_cluster(status, node);
+        bool leads = cluster_field_is(node, "role", "leader");
+        bool knows = admin_integer(node, "leader") || cluster_field_is(node, "role", "data");
         status->has_leader |= leads;
-        if (leads ||
-            (!informant && (nodes_number(texts[i], "leader") || strcmp(role, "data") == 0)))
-            informant = &nodes->list[i];
+        if (leads || (informant == NODES_MAX && knows))
+            informant = i;
     }
-    if (informant && !status->split)
-        ask_replicas(status, informant);
+    if (informant < NODES_MAX && !status->split)
+        status->map = manage_ask(informant, "list-partitions", NULL, &result,
+                                 skein_deadline_in(status->options.timeout_ns));
     if (status->options.json)
-        printf("{\"nodes\": [");
-    for (uint32_t i = 0; i < nodes->count; i++) {
-        status->first = i == 0;
-        (status->options.json ? print_json : print_row)(
-            status, net_addr_format(&nodes->list[i], addr), results[i], texts[i]);
-    }
-    if (status->options.json)
-        printf("\n]}\n");
-    else if (status->waiting[0])
-        printf("\n%s\n", status->waiting);
-    for (uint32_t i = 0; i < nodes->count; i++) {
-        if (!status->options.json)
-            print_replica_notes(status, texts[i]);
-        bytes_unref(&texts[i]);
-    }
-    bytes_unref(&status->replicas);
+        print_json(status, nodes);
+    else
+        print_table(status, nodes, results);
+    json_decref(nodes);
+    json_decref(status->map);
     return status->has_leader && !status->split ? 0 : 1;
 }
 

@@ -7,7 +7,7 @@
 #include "replica/snapshot/backup.h"
 
 int
-cluster_init(const struct cluster *cluster)
+cluster_init(struct cluster *cluster)
 {
     const struct cluster_options *options = &cluster->options;
     const struct backup_restore target = {.data_dir = options->data_dir,

@@ -9,12 +9,12 @@
 #include "skein/error.h"
 
 static int
-print_ticket(const struct cluster *cluster, struct bytes reply)
+print_ticket(const struct cluster *cluster, const char *answer)
 {
     struct ticket ticket;
     struct bytes data;
     char why[256], text[TICKET_TEXT_BYTES];
-    if (ticket_parse((const char *)reply.data, reply.count, &ticket, &data, why) < 0) {
+    if (ticket_parse(answer, strlen(answer), &ticket, &data, why) < 0) {
         fprintf(stderr, "skein cluster: the leader's answer: %s\n", why);
         return 1;
     }
@@ -36,23 +36,11 @@ print_ticket(const struct cluster *cluster, struct bytes reply)
 int
 cluster_invite(struct cluster *cluster)
 {
-    struct kv_reply reply = {.type = KV_REPLY_NULL};
-    char seconds[24];
-    const char *argv[5] = {"SKEIN", "INVITE", seconds};
-    uint32_t argc = 3;
-    snprintf(seconds, sizeof seconds, "%" PRIu64, cluster->options.valid_s);
-    if (cluster->options.learner)
-        argv[argc++] = "LEARNER";
-    if (cluster->argc > 2u + cluster->options.force)
-        argv[argc++] = cluster->argv[cluster->argc - 1];
-    int rc = cluster_ask_leader(cluster, argc, argv, &reply);
-    if (rc < 0) {
-        fprintf(stderr, "skein cluster: no leader answers at --connect (%s)\n",
-                skein_error_text(rc));
-        return 1;
-    }
-    int status = reply.type == KV_REPLY_BULK ? print_ticket(cluster, reply.text)
-                                             : cluster_refused(cluster, &reply);
-    kv_reply_deinit(&reply);
+    struct manage_result result;
+    json_t *answer = cluster_ask_leader(cluster, &result);
+    int status = answer              ? print_ticket(cluster, admin_text(answer, "ticket"))
+                 : result.status > 0 ? cluster_refused(cluster, &result)
+                                     : 1;
+    json_decref(answer);
     return status;
 }

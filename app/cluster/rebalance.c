@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "app/cluster/cluster.h"
@@ -17,11 +16,15 @@
 struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count,
         leaderless_count;
-    uint32_t down_node;          /* one of the nodes that do not answer */
-    bool is_new;                 /* that one has never reported, so it may only be late */
-    bool is_led;                 /* the partition that is recovered */
-    bool lacks_voters;           /* some partition has fewer than --replicas */
-    struct cluster_host subject; /* the node that is drained */
+    uint32_t down_node; /* one of the nodes that do not answer */
+    bool is_new;        /* that one has never reported, so it may only be late */
+    bool is_led;        /* the partition that is recovered */
+    bool lacks_voters;  /* some partition has fewer than --replicas */
+    /* The node that is drained. */
+    struct {
+        unsigned node, replica_count;
+        bool is_member, is_active, is_draining;
+    } subject;
 };
 
 static bool
@@ -34,7 +37,7 @@ is_action(const struct cluster *cluster, const char *action)
 static unsigned long
 subject_of(const struct cluster *cluster)
 {
-    return cluster->argc > 2 ? strtoul(cluster->argv[2], NULL, 10) : 0;
+    return (unsigned long)admin_integer(cluster->args, cluster->operation->params[0].name);
 }
 
 static int
@@ -55,31 +58,35 @@ finish_with(struct cluster *cluster, const char *result, const char *note)
 }
 
 static struct progress
-read_progress(const struct cluster *cluster, struct bytes text)
+read_progress(const struct cluster *cluster, const json_t *map)
 {
-    struct progress progress = {.lacks_voters = cluster_map_lacks_voters(text)};
-    struct nodes_line line;
-    struct cluster_partition partition;
-    struct cluster_host host;
-    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
-        if (cluster_partition_parse(&line, &partition)) {
-            progress.count++;
-            progress.leaderless_count += !partition.leader;
-            progress.is_led |= is_action(cluster, "recover-partition") &&
-                               partition.id == subject_of(cluster) && partition.leader &&
-                               strcmp(partition.state, "recovering") != 0;
-            progress.splitting_count += strcmp(partition.state, "splitting") == 0;
-            progress.moving_count += strcmp(partition.state, "moving") == 0;
-            progress.dropping_count += strcmp(partition.state, "dropping") == 0;
-            progress.catching_up_count += strcmp(partition.state, "catching-up") == 0;
-        } else if (cluster_host_parse(&line, &host)) {
-            if (!host.is_up && strcmp(host.state, "active") == 0) {
-                progress.down_node = host.node;
-                progress.is_new = !strchr(host.client, ':');
-            }
-            if (is_action(cluster, "drain") && host.node == subject_of(cluster))
-                progress.subject = host;
+    struct progress progress = {.lacks_voters = cluster_map_lacks_voters(map)};
+    cluster_for_each (partition, map, "partitions") {
+        bool has_leader = admin_integer(partition, "leader") != 0;
+        progress.count++;
+        progress.leaderless_count += !has_leader;
+        progress.is_led |= is_action(cluster, "recover-partition") && has_leader &&
+                           (unsigned long)admin_integer(partition, "id") == subject_of(cluster) &&
+                           !cluster_field_is(partition, "state", "recovering");
+        progress.splitting_count += cluster_field_is(partition, "state", "splitting");
+        progress.moving_count += cluster_field_is(partition, "state", "moving");
+        progress.dropping_count += cluster_field_is(partition, "state", "dropping");
+        progress.catching_up_count += cluster_field_is(partition, "state", "catching-up");
+    }
+    cluster_for_each (host, map, "nodes") {
+        uint32_t node = (uint32_t)admin_integer(host, "node");
+        bool is_active = cluster_field_is(host, "state", "active");
+        if (!admin_is_true(host, "up") && is_active) {
+            progress.down_node = node;
+            progress.is_new = !admin_text(host, "client")[0];
         }
+        if (!is_action(cluster, "drain") || node != subject_of(cluster))
+            continue;
+        progress.subject.node = node;
+        progress.subject.replica_count = (unsigned)admin_integer(host, "replicas");
+        progress.subject.is_member = admin_is_true(host, "member");
+        progress.subject.is_active = is_active;
+        progress.subject.is_draining = cluster_field_is(host, "state", "draining");
     }
     return progress;
 }
@@ -110,7 +117,7 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
         snprintf(down, sizeof down, ", and node %u is down", now->down_node);
     if (is_action(cluster, "split") && now->count <= before->count)
         return finish_with(cluster, "failed", "a node failed, so the split was abandoned");
-    if (is_action(cluster, "drain") && strcmp(now->subject.state, "active") == 0)
+    if (is_action(cluster, "drain") && now->subject.is_active)
         return finish_with(cluster, "failed", "somebody has undrained the node");
     if (is_action(cluster, "drain"))
         snprintf(cluster->note, sizeof(cluster->note),
@@ -144,13 +151,13 @@ await(struct cluster *cluster, const struct progress *before)
     char note[256] = "no node has answered";
     uint32_t down_node = 0;
     do {
-        struct bytes text;
-        int rc = cluster_fetch_map(cluster, &text);
+        json_t *map;
+        int rc = cluster_fetch_map(cluster, &map);
         if (rc == -SKEIN_EREFUSED || (rc < 0 && nodes_denied()))
             return finish(cluster, "failed");
-        bool current = nodes_number(text, "current"), settled = nodes_number(text, "settled");
-        struct progress now = read_progress(cluster, text);
-        bytes_unref(&text);
+        bool current = admin_is_true(map, "current"), settled = admin_is_true(map, "settled");
+        struct progress now = read_progress(cluster, map);
+        json_decref(map);
         if (!current)
             continue;
         /* Other partitions may need recovery too, and keep the map from settling. */
@@ -159,8 +166,7 @@ await(struct cluster *cluster, const struct progress *before)
                                "the partition serves again, and its other replicas are "
                                "quarantined; drain the nodes that are lost");
         /* The map also settles when a replica has nowhere to go, until a node returns. */
-        if (settled && strcmp(now.subject.state, "draining") != 0 &&
-            !is_action(cluster, "recover-partition"))
+        if (settled && !now.subject.is_draining && !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);
         describe(&now, note);
         down_node = now.moving_count ? now.down_node : 0;
@@ -188,23 +194,21 @@ give_order(struct cluster *cluster)
     bool repeatable = !is_action(cluster, "split") && !is_action(cluster, "move") &&
                       !is_action(cluster, "recover-partition");
     for (uint32_t at = cluster->leader_at;; at = (at + 1) % cluster->options.nodes.count) {
-        struct kv_reply reply = {.type = KV_REPLY_NULL};
-        int rc = cluster_ask_within(cluster, at, cluster->argc, cluster->argv, &reply, ORDER_NS);
-        bool accepted = rc == 0 && reply.type == KV_REPLY_SIMPLE;
-        bool elsewhere = rc == -ECONNREFUSED || cluster_text_begins(reply.text, "NOTLEADER");
-        bool unknown = !elsewhere && (rc < 0 || cluster_text_begins(reply.text, "UNKNOWN"));
-        const char *text = (const char *)reply.text.data;
-        const char *why = rc == 0 && text ? memchr(text, ' ', reply.text.count) : NULL;
-        if (why)
-            snprintf(cluster->note, sizeof(cluster->note), "%.*s",
-                     (int)(text + reply.text.count - why - 1), why + 1);
+        struct manage_result result;
+        json_t *map =
+            cluster_ask(cluster, at, cluster->operation->name, cluster->args, &result, ORDER_NS);
+        json_decref(map);
+        if (result.status > 0 && result.status < 300)
+            return 0;
+        bool elsewhere = result.status == -ECONNREFUSED ||
+                         (result.status == 503 && strcmp(result.code, "not_yet") != 0);
+        bool unknown = !elsewhere && (result.status < 0 || result.status == 504);
+        if (result.status > 0)
+            snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
         else
             snprintf(cluster->note, sizeof(cluster->note),
                      "no reply (%s); skein cluster partitions shows whether the map has changed",
-                     skein_error_text(rc));
-        kv_reply_deinit(&reply);
-        if (accepted)
-            return 0;
+                     skein_error_text(result.status));
         if (!elsewhere && !unknown)
             return finish(cluster, "refused");
         if ((unknown && !repeatable) || nodes_denied() ||
@@ -214,21 +218,18 @@ give_order(struct cluster *cluster)
 }
 
 static void
-add_policy(struct cluster *cluster, char numbers[CLUSTER_POLICY_COUNT][24])
+add_policy(struct cluster *cluster)
 {
     static const char *const names[CLUSTER_POLICY_COUNT] = {
-        [CLUSTER_PARTITIONS] = "PARTITIONS",
-        [CLUSTER_REPLICAS] = "REPLICAS",
-        [CLUSTER_READ_REPLICAS] = "READ-REPLICAS",
-        [CLUSTER_BYTES_PER_SECOND] = "BYTES-PER-SECOND",
-        [CLUSTER_MOVES] = "MOVES"};
-    for (size_t i = 0; i < CLUSTER_POLICY_COUNT; i++) {
-        if (!cluster->options.policy[i])
-            continue;
-        snprintf(numbers[i], 24, "%" PRIu64, cluster->options.policy[i] - 1);
-        cluster->argv[cluster->argc++] = names[i];
-        cluster->argv[cluster->argc++] = numbers[i];
-    }
+        [CLUSTER_PARTITIONS] = "partitions",
+        [CLUSTER_REPLICAS] = "replicas",
+        [CLUSTER_READ_REPLICAS] = "read_replicas",
+        [CLUSTER_BYTES_PER_SECOND] = "bytes_per_second",
+        [CLUSTER_MOVES] = "moves"};
+    for (size_t i = 0; i < CLUSTER_POLICY_COUNT; i++)
+        if (cluster->options.policy[i])
+            json_object_set_new(cluster->args, names[i],
+                                json_integer((json_int_t)cluster->options.policy[i] - 1));
 }
 
 static void
@@ -250,18 +251,24 @@ warn(const struct cluster *cluster, bool partitioned, uint32_t count)
 int
 cluster_change_map(struct cluster *cluster)
 {
-    char numbers[CLUSTER_POLICY_COUNT][24];
-    struct bytes text;
+    json_t *map;
     int rc;
+    if (is_action(cluster, "recover-partition") && !cluster->options.accept_loss) {
+        cluster_show_partition(cluster);
+        fprintf(stderr,
+                "skein cluster: recover-partition loses every write that the chosen replica lacks; "
+                "if the other replicas cannot return, confirm with --accept-loss\n");
+        return FLAGS_EXIT_USAGE;
+    }
     /* Like the other actions, wait for a cluster that is starting or electing. */
-    while (((rc = cluster_fetch_map(cluster, &text)) < 0 || !nodes_number(text, "current")) &&
+    while (((rc = cluster_fetch_map(cluster, &map)) < 0 || !admin_is_true(map, "current")) &&
            rc != -SKEIN_EREFUSED && !nodes_denied() &&
            skein_deadline_in(2 * PAUSE_NS) < cluster->deadline_ns &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
-        bytes_unref(&text);
-    struct progress before = read_progress(cluster, text);
-    bool partitioned = nodes_number(text, "epoch"), current = nodes_number(text, "current");
-    bytes_unref(&text);
+        json_decref(map);
+    struct progress before = read_progress(cluster, map);
+    bool partitioned = admin_is_true(map, "partitioned"), current = admin_is_true(map, "current");
+    json_decref(map);
     if (rc < 0)
         return finish(cluster, rc == -SKEIN_EREFUSED ? "refused" : "failed");
     if (!current)
@@ -269,7 +276,7 @@ cluster_change_map(struct cluster *cluster)
                            "the root has no leader; check that a majority of the members is up");
     if (is_action(cluster, "rebalance")) {
         warn(cluster, partitioned, before.count);
-        add_policy(cluster, numbers);
+        add_policy(cluster);
     }
     if (is_action(cluster, "recover-partition") && !cluster->options.json)
         cluster_show_partition(cluster);

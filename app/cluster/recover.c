@@ -205,7 +205,7 @@ refuses_directory(const char *data_dir)
 }
 
 int
-cluster_recover(const struct cluster *cluster)
+cluster_recover(struct cluster *cluster)
 {
     char why[512] = "";
     const char *data_dir = cluster->options.data_dir;

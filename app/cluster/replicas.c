@@ -2,7 +2,6 @@
 /* What the replicas hold: for a recovery, and for skein cluster can-stop. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "app/cluster/cluster.h"
@@ -14,41 +13,26 @@
 #define PAUSE_NS (200 * UINT64_C(1000000))
 
 bool
-cluster_replica_parse(const struct nodes_line *line, struct cluster_replica *out)
+cluster_replica_is_listed(const json_t *replica)
 {
-    char text[256];
-    if (line->key_bytes != 7 || memcmp(line->key, "replica", 7) != 0)
-        return false;
-    snprintf(text, sizeof(text), "%.*s", (int)line->value_bytes, line->value);
-    return sscanf(text,
-                  "%u node=%u root=%d state=%15s lag=%" SCNd64 " keys=%" SCNd64 " term=%" SCNu64
-                  " index=%" SCNu64,
-                  &out->partition, &out->node, &out->is_root, out->state, &out->lag_entries,
-                  &out->key_count, &out->last_term, &out->last_index) == 8;
-}
-
-bool
-cluster_replica_is_listed(const struct cluster_replica *replica)
-{
-    return strcmp(replica->state, "unlisted") != 0 && strcmp(replica->state, "quarantined") != 0;
+    return !cluster_field_is(replica, "state", "unlisted") &&
+           !cluster_field_is(replica, "state", "quarantined");
 }
 
 struct cluster_tally
-cluster_tally_replicas(struct bytes text, unsigned node)
+cluster_tally_replicas(const json_t *map, int64_t node)
 {
     struct cluster_tally tally = {0};
-    struct cluster_replica r;
-    struct nodes_line line;
-    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
-        if (!cluster_replica_parse(&line, &r) || r.node != node)
+    cluster_for_each (replica, map, "replicas") {
+        if (admin_integer(replica, "node") != node)
             continue;
-        tally.quarantined_count += strcmp(r.state, "quarantined") == 0;
-        if (!cluster_replica_is_listed(&r))
+        tally.quarantined_count += cluster_field_is(replica, "state", "quarantined");
+        if (!cluster_replica_is_listed(replica))
             continue;
         tally.count++;
-        tally.current_count += strcmp(r.state, "current") == 0;
-        tally.unknown_count += strcmp(r.state, "unknown") == 0;
-        tally.lag_entries += r.lag_entries > 0 ? (uint64_t)r.lag_entries : 0;
+        tally.current_count += cluster_field_is(replica, "state", "current");
+        tally.unknown_count += cluster_field_is(replica, "state", "unknown");
+        tally.lag_entries += (uint64_t)admin_integer(replica, "lag_entries");
     }
     return tally;
 }
@@ -61,46 +45,47 @@ figure(int64_t value, char out[24])
 }
 
 void
-cluster_print_replicas(struct bytes text, bool all)
+cluster_print_replicas(const json_t *map, bool all)
 {
-    uint64_t best = nodes_number(text, "best_replica");
-    struct cluster_replica r;
-    struct nodes_line line;
     bool is_first = true;
-    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
-        char lag[24], keys[24], term[24], index[24], name[24];
-        if (!cluster_replica_parse(&line, &r) || (!all && strcmp(r.state, "current") == 0))
+    cluster_for_each (replica, map, "replicas") {
+        char lag[24], keys[24], term[24], index[24], name[32];
+        int64_t last_index = admin_integer(replica, "last_index");
+        if (!all && cluster_field_is(replica, "state", "current"))
             continue;
         if (is_first)
             printf("%s%-10s %-5s %-12s %-10s %-10s %-10s %s\n", all ? "" : "\n", "PARTITION",
                    "NODE", "REPLICA", "LAG", "KEYS", "LAST TERM", "LAST INDEX");
         is_first = false;
-        snprintf(name, sizeof(name), r.is_root ? "%u (root)" : "%u", r.partition);
-        printf("%-10s %-5u %-12s %-10s %-10s %-10s %s\n", name, r.node, r.state,
-               figure(r.lag_entries, lag), figure(r.key_count, keys),
-               figure(r.last_index ? (int64_t)r.last_term : -1, term),
-               figure(r.last_index ? (int64_t)r.last_index : -1, index));
+        snprintf(name, sizeof(name), "%" PRId64 "%s", admin_integer(replica, "partition"),
+                 admin_is_true(replica, "root") ? " (root)" : "");
+        printf("%-10s %-5" PRId64 " %-12s %-10s %-10s %-10s %s\n", name,
+               admin_integer(replica, "node"), admin_text(replica, "state"),
+               figure(admin_integer_or(replica, "lag_entries", -1), lag),
+               figure(admin_integer_or(replica, "keys", -1), keys),
+               figure(last_index ? admin_integer(replica, "last_term") : -1, term),
+               figure(last_index ? last_index : -1, index));
     }
-    if (best)
-        printf("\nNode %" PRIu64 " has the best replica.\n", best);
+    if (admin_integer(map, "best_replica"))
+        printf("\nNode %" PRId64 " has the best replica.\n", admin_integer(map, "best_replica"));
 }
 
 void
 cluster_show_partition(struct cluster *cluster)
 {
-    const char *const argv[] = {"SKEIN", "PARTITIONS", cluster->argv[2]};
-    bool shown = false;
-    for (uint32_t i = 0; i < cluster->options.nodes.count && !shown && !nodes_denied(); i++) {
-        struct kv_reply reply = {.type = KV_REPLY_NULL};
+    json_t *args = json_pack("{s:O}", "partition", json_object_get(cluster->args, "partition"));
+    json_t *map = NULL;
+    for (uint32_t i = 0; i < cluster->options.nodes.count && !map && !nodes_denied(); i++) {
+        struct manage_result result;
         uint32_t at = (cluster->leader_at + i) % cluster->options.nodes.count;
-        shown = cluster_ask_within(cluster, at, BASE_COUNT_OF(argv), argv, &reply, ASK_NS) == 0 &&
-                reply.type == KV_REPLY_BULK;
-        if (shown && cluster->options.json)
-            cluster_print_map_json(reply.text);
-        else if (shown)
-            cluster_print_replicas(reply.text, true);
-        kv_reply_deinit(&reply);
+        map = cluster_ask(cluster, at, "list-partitions", args, &result, ASK_NS);
     }
+    if (map && cluster->options.json)
+        cluster_print_json(map);
+    else if (map)
+        cluster_print_replicas(map, true);
+    json_decref(map);
+    json_decref(args);
     fflush(stdout);
 }
 
@@ -109,28 +94,26 @@ cluster_show_partition(struct cluster *cluster)
 static int
 ask_can_stop(struct cluster *cluster)
 {
+    char *note = cluster->note;
     for (uint32_t at = 0; at < cluster->options.nodes.count && !nodes_denied(); at++) {
-        struct kv_reply reply = {.type = KV_REPLY_NULL};
-        int rc = cluster_ask_within(cluster, at, cluster->argc, cluster->argv, &reply, ASK_NS);
-        const char *text = (const char *)reply.text.data;
-        const char *why = rc == 0 && text ? memchr(text, ' ', reply.text.count) : NULL;
-        bool is_older = cluster_text_begins(reply.text, "ERR unknown subcommand");
-        bool elsewhere = rc < 0 || is_older || cluster_text_begins(reply.text, "NOTLEADER");
-        if (is_older)
-            snprintf(cluster->note, sizeof(cluster->note),
-                     "the node runs an older version; give --connect an upgraded one");
-        else if (why)
-            snprintf(cluster->note, sizeof(cluster->note), "%.*s",
-                     (int)(text + reply.text.count - why - 1), why + 1);
-        else if (rc < 0 && !cluster->note[0])
-            snprintf(cluster->note, sizeof(cluster->note), "no node answers at --connect (%s)",
-                     skein_error_text(rc));
-        rc = reply.type == KV_REPLY_SIMPLE                ? 0
-             : cluster_text_begins(reply.text, "REFUSED") ? -SKEIN_EAGAIN
-                                                          : -SKEIN_EREFUSED;
-        kv_reply_deinit(&reply);
-        if (!elsewhere)
-            return rc;
+        struct manage_result result;
+        json_t *answer = cluster_ask(cluster, at, "can-stop", cluster->args, &result, ASK_NS);
+        if (answer) {
+            bool can_stop = admin_is_true(answer, "can_stop");
+            snprintf(note, sizeof(cluster->note), "%s", admin_text(answer, "reason"));
+            json_decref(answer);
+            return can_stop ? 0 : -SKEIN_EAGAIN;
+        }
+        bool is_older = manage_lacks_operation(&result);
+        if (result.status > 0)
+            snprintf(note, sizeof(cluster->note), "%.383s",
+                     is_older ? "the node runs an older version; give --connect an upgraded one"
+                              : result.why);
+        else if (!note[0])
+            snprintf(note, sizeof(cluster->note), "no node answers at --connect (%s)",
+                     skein_error_text(result.status));
+        if (result.status > 0 && result.status < 500 && !is_older)
+            return -SKEIN_EREFUSED;
     }
     return nodes_denied() ? -SKEIN_EREFUSED : -SKEIN_EAGAIN;
 }
@@ -147,8 +130,8 @@ cluster_can_stop(struct cluster *cluster)
             break;
     }
     if (rc == 0)
-        snprintf(cluster->note, sizeof(cluster->note), "node %s can be stopped now",
-                 cluster->argv[2]);
+        snprintf(cluster->note, sizeof(cluster->note), "node %" PRId64 " can be stopped now",
+                 admin_integer(cluster->args, "node"));
     if (cluster->options.json)
         cluster_print_result(cluster, rc == 0 ? "yes" : "no", cluster->note);
     else if (rc == 0)

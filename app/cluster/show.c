@@ -2,7 +2,6 @@
 /* What skein cluster prints. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "app/cluster/cluster.h"
@@ -28,107 +27,108 @@ cluster_print_result(const struct cluster *cluster, const char *result, const ch
     printf("}\n");
 }
 
-bool
-cluster_member_parse(const struct nodes_line *line, struct cluster_member *out)
+void
+cluster_print_json(const json_t *object)
 {
-    char text[512];
-    size_t count = line->value_bytes < sizeof(text) ? line->value_bytes : sizeof(text) - 1;
-    if (line->key_bytes != 6 || memcmp(line->key, "member", 6) != 0)
-        return false;
-    memcpy(text, line->value, count);
-    text[count] = '\0';
-    out->key[0] = '\0';
-    return sscanf(text,
-                  "%u %23s %135s %23s leads=%u answers=%d match=%" SCNu64 " state=%15s key=%64s",
-                  &out->node, out->role, out->addr, out->id, &out->leads, &out->answers,
-                  &out->match, out->state, out->key) >= 8;
+    const char *name, *between = "{";
+    json_t *value;
+    json_object_foreach((json_t *)object, name, value)
+    {
+        printf("%s\"%s\": ", between, name);
+        between = ", ";
+        if (!json_is_array(value)) {
+            json_dumpf(value, stdout, JSON_ENCODE_ANY);
+            continue;
+        }
+        putchar('[');
+        for (size_t i = 0; i < json_array_size(value); i++) {
+            printf("%s\n  ", i ? "," : "");
+            json_dumpf(json_array_get(value, i), stdout, JSON_ENCODE_ANY);
+        }
+        printf("\n]");
+    }
+    printf("}\n");
 }
 
 static void
-print_table(struct bytes text, bool from_leader)
+print_table(const json_t *view, bool from_leader)
 {
-    struct nodes_line line;
-    struct cluster_member m;
-    char state[16], note[256], leads[32];
-    uint64_t groups = nodes_number(text, "groups");
+    const json_t *change = json_object_get(view, "change");
+    int64_t groups = admin_integer(view, "groups");
+    bool has_keys = false;
+    cluster_for_each (member, view, "members")
+        has_keys |= admin_text(member, "key")[0] != '\0';
     printf("%-5s %-12s %-22s %-6s %-7s %-10s %s\n", "NODE", "ROLE", "ADDRESS", "LEADS", "ANSWERS",
-           "MATCH", memmem(text.data, text.count, " key=", 5) ? "STATE     KEY" : "STATE");
-    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
-        if (!cluster_member_parse(&line, &m))
-            continue;
+           "MATCH", has_keys ? "STATE     KEY" : "STATE");
+    cluster_for_each (member, view, "members") {
+        const char *key = admin_text(member, "key");
+        const char *answers = admin_is_true(member, "answers") ? "yes" : "no";
+        int64_t led = admin_integer(member, "groups_led");
+        char leads[48];
         if (groups > 1)
-            snprintf(leads, sizeof(leads), "%u/%" PRIu64, m.leads, groups);
+            snprintf(leads, sizeof(leads), "%" PRId64 "/%" PRId64, led, groups);
         else
-            snprintf(leads, sizeof(leads), "%s", m.leads ? "yes" : "no");
-        printf("%-5u %-12s %-22s %-6s %-7s %-10" PRIu64 " %-*s%s\n", m.node, m.role, m.addr, leads,
-               !from_leader ? "?"
-               : m.answers  ? "yes"
-                            : "no",
-               m.match, m.key[0] ? 10 : 0, from_leader ? m.state : "?", m.key);
+            snprintf(leads, sizeof(leads), "%s", led ? "yes" : "no");
+        printf("%-5" PRId64 " %-12s %-22s %-6s %-7s %-10" PRId64 " %-*s%s\n",
+               admin_integer(member, "node"), admin_text(member, "role"),
+               admin_text(member, "address"), leads, from_leader ? answers : "?",
+               admin_integer(member, "match_index"), key[0] ? 10 : 0,
+               from_leader ? admin_text(member, "progress") : "?", key);
     }
-    if (strcmp(nodes_text(text, "change", state, sizeof(state)), "none") != 0)
-        printf("\nlast change: %s: %s\n", state,
-               nodes_text(text, "change_note", note, sizeof(note)));
+    if (!cluster_field_is(change, "state", "none"))
+        printf("\nlast change: %s: %s\n", admin_text(change, "state"), admin_text(change, "note"));
 }
 
+/* The names differ from those of the API, and scripts depend on them. */
 static void
-print_json(struct bytes text, bool from_leader)
+print_json(const json_t *view, bool from_leader)
 {
-    struct nodes_line line;
-    struct cluster_member m;
-    char value[256];
-    const char *between = "";
-    uint64_t leader = nodes_number(text, "leader");
-    printf("{\"leader\": %" PRIu64 ", \"asked\": %" PRIu64 ", \"groups\": %" PRIu64
-           ", \"commit\": %" PRIu64 ", \"change\": \"%s\", \"change_note\": ",
-           leader, nodes_number(text, "node"), nodes_number(text, "groups"),
-           nodes_number(text, "commit"), nodes_text(text, "change", value, sizeof(value)));
-    cluster_print_string(nodes_text(text, "change_note", value, sizeof(value)));
-    printf(", \"members\": [");
-    for (size_t at = 0; nodes_next(text, NULL, &at, &line);) {
-        if (!cluster_member_parse(&line, &m))
-            continue;
-        printf("%s\n  {\"node\": %u, \"role\": \"%s\", \"address\": \"%s\", \"raft_id\": \"%s\", "
-               "\"leads\": %s, \"groups_led\": %u",
-               between, m.node, m.role, m.addr, m.id, m.node == leader ? "true" : "false", m.leads);
-        if (m.key[0])
-            printf(", \"key\": \"%s\"", m.key);
+    const json_t *change = json_object_get(view, "change");
+    json_int_t leader = admin_integer(view, "leader");
+    json_t *members = json_array();
+    cluster_for_each (member, view, "members") {
+        json_int_t node = admin_integer(member, "node");
+        json_t *shown = json_pack(
+            "{s:I,s:s,s:s,s:s,s:b,s:I,s:s*}", "node", node, "role", admin_text(member, "role"),
+            "address", admin_text(member, "address"), "raft_id", admin_text(member, "raft_id"),
+            "leads", node == leader, "groups_led", (json_int_t)admin_integer(member, "groups_led"),
+            "key", json_string_value(json_object_get(member, "key")));
         if (from_leader)
-            printf(", \"answers\": %s, \"match\": %" PRIu64 ", \"state\": \"%s\"",
-                   m.answers ? "true" : "false", m.match, m.state);
-        printf("}");
-        between = ",";
+            json_object_update_new(
+                shown, json_pack("{s:b,s:I,s:s}", "answers", admin_is_true(member, "answers"),
+                                 "match", (json_int_t)admin_integer(member, "match_index"), "state",
+                                 admin_text(member, "progress")));
+        json_array_append_new(members, shown);
     }
-    printf("\n]}\n");
+    json_t *all = json_pack("{s:I,s:I,s:I,s:I,s:s,s:s,s:o}", "leader", leader, "asked",
+                            (json_int_t)admin_integer(view, "node"), "groups",
+                            (json_int_t)admin_integer(view, "groups"), "commit",
+                            (json_int_t)admin_integer(view, "commit_index"), "change",
+                            admin_text(change, "state"), "change_note", admin_text(change, "note"),
+                            "members", members);
+    cluster_print_json(all);
+    json_decref(all);
 }
 
+/* The leader's view if it answers, and otherwise anybody's. */
 int
 cluster_show(struct cluster *cluster)
 {
-    struct bytes best = {0};
+    struct manage_result result = {.status = -SKEIN_ENOTFOUND};
+    json_t *best = NULL;
     bool from_leader = false;
-    int rc = -SKEIN_ENOTFOUND;
     for (uint32_t i = 0; i < cluster->options.nodes.count && !from_leader; i++) {
-        struct bytes text = {0};
-        int asked = cluster_members(cluster, i, &text);
-        rc = asked < 0 && best.count == 0 ? asked : 0;
-        uint64_t node = asked < 0 ? 0 : nodes_number(text, "node");
-        from_leader = node && node == nodes_number(text, "leader");
-        if (from_leader || !best.count) {
-            bytes_unref(&best);
-            best = text;
-        } else {
-            bytes_unref(&text);
-        }
+        json_t *view = cluster_ask(cluster, i, "list-members", NULL, &result, 0);
+        from_leader = view && admin_integer(view, "node") == admin_integer(view, "leader");
+        json_decref(from_leader || !best ? best : view);
+        best = from_leader || !best ? view : best;
     }
-    if (!best.count) {
-        fprintf(stderr, "skein cluster: no node answers at --connect (%s)\n", skein_error_text(rc));
+    if (!best) {
+        fprintf(stderr, "skein cluster: no node answers at --connect (%s)\n",
+                result.status < 0 ? skein_error_text(result.status) : result.why);
         return 1;
     }
-    if (cluster->options.json)
-        print_json(best, from_leader);
-    else
-        print_table(best, from_leader);
-    bytes_unref(&best);
+    (cluster->options.json ? print_json : print_table)(best, from_leader);
+    json_decref(best);
     return 0;
 }

@@ -2,7 +2,6 @@
 /* Who leads. With several groups each has a leader of its own, and all of them are handed over. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "app/cluster/cluster.h"
@@ -32,22 +31,21 @@ struct view {
 
 /* One node's answer. */
 static void
-look_at(struct bytes text, uint32_t at, const struct wish *wish, struct view *view)
+look_at(const json_t *members, uint32_t at, const struct wish *wish, struct view *view)
 {
-    struct cluster_member member;
-    struct nodes_line line;
-    uint64_t node = nodes_number(text, "node"), own = 0, led = 0, wished = 0;
-    for (size_t i = 0; nodes_next(text, NULL, &i, &line);) {
-        if (!cluster_member_parse(&line, &member))
-            continue;
-        led += member.leads;
-        own += member.node == node ? member.leads : 0;
-        wished += member.node == wish->node ? member.leads : 0;
+    uint64_t node = (uint64_t)admin_integer(members, "node"), own = 0, led = 0, wished = 0;
+    cluster_for_each (member, members, "members") {
+        uint64_t number = (uint64_t)admin_integer(member, "node");
+        uint64_t leads = (uint64_t)admin_integer(member, "groups_led");
+        led += leads;
+        own += number == node ? leads : 0;
+        wished += number == wish->node ? leads : 0;
     }
     /* A node from before there were groups does not say how many. */
-    view->groups = nodes_number(text, "groups") ? nodes_number(text, "groups") : 1;
+    view->groups = (uint64_t)admin_integer(members, "groups");
+    view->groups += view->groups == 0;
     view->reached = true;
-    if (node && node == nodes_number(text, "leader"))
+    if (node && node == (uint64_t)admin_integer(members, "leader"))
         view->leader = node;
     bool fulfilled = wish->all ? wished == view->groups : wished == 0 && led == view->groups;
     view->fulfilled |= fulfilled;
@@ -61,16 +59,16 @@ look(struct cluster *cluster, const struct wish *wish)
 {
     struct view view = {0};
     for (uint32_t i = 0; i < cluster->options.nodes.count; i++) {
-        struct bytes text = {0};
-        if (cluster_members(cluster, i, &text) < 0)
+        json_t *members = cluster_members(cluster, i);
+        if (!members)
             continue;
-        look_at(text, i, wish, &view);
+        look_at(members, i, wish, &view);
         /* The management API finds the leaders itself, through any one node. */
         if (cluster->options.nodes.path != NODES_RESP) {
             view.leading[0] = i;
             view.leading_count = 1;
         }
-        bytes_unref(&text);
+        json_decref(members);
     }
     view.fulfilled = view.fulfilled && !view.denied;
     return view;
@@ -80,25 +78,20 @@ look(struct cluster *cluster, const struct wish *wish)
 static int
 begin(struct cluster *cluster, const struct wish *wish, const struct view *view)
 {
-    char node[24];
-    bool steps_down = !wish->all && cluster->options.nodes.path != NODES_RESP;
-    const char *const argv[] = {"SKEIN", steps_down ? "STEPDOWN" : "TRANSFER", node};
+    json_t *args = json_pack("{s:I}", "node", (json_int_t)wish->node);
     int begun = 0;
-    snprintf(node, sizeof(node), "%" PRIu64, wish->node);
-    for (uint32_t i = 0; i < view->leading_count; i++) {
-        struct kv_reply reply = {.type = KV_REPLY_NULL};
-        if (cluster_ask(cluster, view->leading[i], wish->all || steps_down ? 3 : 2, argv, &reply) <
-            0)
-            continue;
-        bool refused =
-            reply.type == KV_REPLY_ERROR && !cluster_text_begins(reply.text, "NOTLEADER");
-        begun += reply.type == KV_REPLY_SIMPLE;
-        if (refused)
-            cluster_refused(cluster, &reply);
-        kv_reply_deinit(&reply);
-        if (refused)
-            return -SKEIN_EREFUSED;
+    for (uint32_t i = 0; i < view->leading_count && begun >= 0; i++) {
+        struct manage_result result;
+        json_t *answer =
+            cluster_ask(cluster, view->leading[i], cluster->operation->name, args, &result, 0);
+        begun += answer != NULL;
+        json_decref(answer);
+        if (result.status >= 400 && result.status < 500) {
+            cluster_refused(cluster, &result);
+            begun = -SKEIN_EREFUSED;
+        }
     }
+    json_decref(args);
     return begun;
 }
 
@@ -139,8 +132,7 @@ cluster_transfer(struct cluster *cluster)
     struct wish wish = {.all = strcmp(cluster->action, "transfer") == 0};
     struct view view;
     uint64_t again_ns = 0;
-    if (cluster->argc > 2)
-        wish.node = strtoull(cluster->argv[2], NULL, 10);
+    wish.node = (uint64_t)admin_integer(cluster->args, "node");
     do {
         view = look(cluster, &wish);
         if (wish.node == 0) {

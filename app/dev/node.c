@@ -72,10 +72,8 @@ arguments_init(struct arguments *a, const struct dev_node *node)
         "--key",        node->key_path, NULL};
     size_t count = BASE_COUNT_OF(argv) - (options->plaintext ? 3 : 1);
     memcpy(a->argv, argv, sizeof(argv));
-#ifdef SKEIN_HAVE_ADMIN
     a->argv[count++] = "--http";
     a->argv[count++] = a->metrics;
-#endif
     a->argv[count++] = "--redis-mode";
     a->argv[count++] = options->redis_mode;
     a->argv[count] = NULL;

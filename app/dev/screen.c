@@ -115,10 +115,8 @@ dev_greet(struct dev *dev)
                options->base_port, other);
     printf("  %s set%s k v\n  %s get%s k\n  %s status%s\n\n", name, connect, name, connect, name,
            connect);
-#ifdef SKEIN_HAVE_ADMIN
     printf("Dashboard: http://127.0.0.1:%" PRIu32 "/\n",
            options->base_port + DEV_METRICS_PORT_OFFSET);
-#endif
     printf("Kill one (kill -9 %d) and go on. Ctrl-C ends the cluster and keeps the data.\n",
            (int)dev->nodes[dev->leader - 1].pid);
     if (!in_path("redis-cli"))

@@ -18,7 +18,7 @@
 
 static struct {
     const char *command;
-    const struct nodes *nodes;
+    struct nodes *nodes;
     struct admin_client *client;
     struct skein_tls *quic_tls;
     uint32_t last;
@@ -29,11 +29,7 @@ manage_parse_nodes(const struct flags_row *row, const char *text, void *field, c
 {
     struct nodes *nodes = field;
     int rc = nodes_parse(row, text, field, out_why);
-    if (rc == 0 && nodes->path == NODES_RESP && strstr(text, "://")) {
-        snprintf(out_why, 256, "a list of http://, https:// or quic:// addresses");
-        return -SKEIN_EINVALID;
-    }
-    if (rc == 0 && nodes->path == NODES_RESP)
+    if (rc == 0 && nodes->path == NODES_RESP && !strstr(text, "://"))
         nodes->path = NODES_HTTP;
     return rc;
 }
@@ -58,13 +54,14 @@ open_quic_tls(const char *path)
 }
 
 int
-manage_open(const char *command, const struct nodes *nodes, const char *secret,
-            struct skein_tls *tls)
+manage_open(const char *command, struct nodes *nodes, const char *secret, struct skein_tls *tls)
 {
     bool is_token = strncmp(secret, ACCESS_TOKEN_PREFIX, strlen(ACCESS_TOKEN_PREFIX)) == 0;
     bool quic = nodes->path == NODES_QUIC;
     run.command = command;
     run.nodes = nodes;
+    if (nodes->path == NODES_RESP)
+        return 0;
     if (quic && secret[0] && !is_token) {
         fprintf(stderr, "skein %s: QUIC takes --token or --client-key, not a password\n", command);
         return -SKEIN_EINVALID;
@@ -89,12 +86,6 @@ manage_close(void)
     memset(&run, 0, sizeof(run));
 }
 
-const struct nodes *
-manage_nodes(void)
-{
-    return run.nodes;
-}
-
 bool
 manage_send_to(uint32_t node, const struct admin_request *request, struct manage_result *out_result,
                uint64_t deadline_ns)
@@ -107,7 +98,9 @@ manage_send_to(uint32_t node, const struct admin_request *request, struct manage
     char why[512];
     *result = (struct manage_result){.node = node};
     result->status =
-        admin_client_send(run.client, &target, request, &result->response, why, deadline_ns);
+        run.nodes->path == NODES_RESP
+            ? manage_send_resp(run.nodes, node, request, &result->response, why, deadline_ns)
+            : admin_client_send(run.client, &target, request, &result->response, why, deadline_ns);
     const char *doubt = result->status != -SKEIN_EUNKNOWN ? ""
                         : strcmp(request->operation->method, "GET") == 0
                             ? "; check the scheme and the port in --connect"
@@ -190,6 +183,35 @@ manage_get(const char *operation, json_t *args, struct manage_result *out_result
     return manage_take_json(out_result, deadline_ns);
 }
 
+json_t *
+manage_ask(uint32_t node, const char *operation, json_t *args, struct manage_result *out_result,
+           uint64_t deadline_ns)
+{
+    const struct admin_request request = {admin_operation_find(operation), args, .own_syntax = true,
+                                          .connect_ns = CONNECT_NS};
+    struct manage_result *result = out_result;
+    manage_send_to(node, &request, result, deadline_ns);
+    json_t *answer = manage_take_json(result, deadline_ns);
+    bool is_denied = result->status == 401 || result->status == 403 ||
+                     result->status == -SKEIN_EIDENTITY ||
+                     (result->status >= 400 && !result->code[0]);
+    /* The RESP port has checked our credentials on connecting, and now only refuses a command. */
+    if (is_denied && run.nodes->path != NODES_RESP)
+        result->status = nodes_deny(result->code[0] ? &run.nodes->list[node] : NULL, result->why);
+    else if (result->status == -SKEIN_EUNKNOWN)
+        result->status = -SKEIN_ETIMEDOUT;
+    return answer;
+}
+
+/* HTTP and QUIC have only the code not_found, which a missing node or key has too. */
+bool
+manage_lacks_operation(const struct manage_result *result)
+{
+    return strcmp(result->code, "older_version") == 0 ||
+           (result->status == 404 &&
+            (strstr(result->why, "no such operation") || strstr(result->why, "no such path")));
+}
+
 void
 manage_result_deinit(struct manage_result *result)
 {
@@ -216,10 +238,14 @@ manage_copy_body(struct manage_result *result, uint64_t timeout_ns)
 int
 manage_complain(const struct manage_result *result)
 {
+    bool is_http = run.nodes->path == NODES_HTTP;
+    if (result->status == -EACCES && nodes_denied())
+        return 1;
     fprintf(stderr, "skein %s: %s%s\n", run.command, result->why,
-            result->status == -ECONNREFUSED ? "; does a node serve --http there (skein dev)?"
-            : result->status == 401         ? " (--token, --token-file)"
-                                            : "");
+            result->status == -ECONNREFUSED && is_http
+                ? "; does a node serve --http there (skein dev)?"
+            : result->status == 401 ? " (--token, --token-file)"
+                                    : "");
     return 1;
 }
 

@@ -5,13 +5,13 @@
 #include "app/manage/manage.h"
 #include "cluster/admin/client.h"
 
-/* The rows of a command that speaks only the management API. Elsewhere SKEIN_CONNECT names RESP
- * ports. */
+/* The rows of a command that speaks HTTP by default. Elsewhere SKEIN_CONNECT names RESP ports. */
 /* clang-format off */
 #define MANAGE_ROWS(type) \
     {"connect", "LIST", "http://127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203", \
         "The nodes to try in order, separated by commas: http://HOST:PORT or https://HOST:PORT " \
-        "for --http, or quic://KEY@HOST:PORT for a peer address.", \
+        "for --http, quic://KEY@HOST:PORT for a peer address, or redis://HOST:PORT for a " \
+        "client address.", \
         manage_parse_nodes, FLAGS_FIELD(type, nodes), .env = "api"}, \
     {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number, \
         FLAGS_FIELD(type, timeout_ns), 1, 86400000, 1000000}, \
@@ -42,6 +42,16 @@ json_t *manage_take_json(struct manage_result *result, uint64_t deadline_ns);
 /* manage_get - manage_send, then manage_take_json. **Ownership**: takes @args. */
 json_t *manage_get(const char *operation, json_t *args, struct manage_result *out_result,
                    uint64_t deadline_ns);
+/* manage_ask - the result of @operation at one node, or NULL. Over RESP it prefers the command that
+ * every release knows. A refusal of our credentials is printed once, and becomes -EACCES. */
+json_t *manage_ask(uint32_t node, const char *operation, json_t *args,
+                   struct manage_result *out_result, uint64_t deadline_ns);
+/* manage_lacks_operation - whether the node is of a release without the operation. */
+bool manage_lacks_operation(const struct manage_result *result);
+/* manage_send_resp - like admin_client_send. It may add nodes to @nodes (resp.c). */
+int manage_send_resp(struct nodes *nodes, uint32_t node, const struct admin_request *request,
+                     struct admin_response **out_response, char out_why[512],
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void manage_result_deinit(struct manage_result *result);
 
 /* These return the exit status. */
@@ -50,7 +60,6 @@ int manage_copy_body(struct manage_result *result, uint64_t timeout_ns);
 /* manage_complain - print why the request failed. */
 int manage_complain(const struct manage_result *result);
 
-const struct nodes *manage_nodes(void);
 /* manage_print_text - print at most @width characters, or with 0 all, without control characters.
  */
 void manage_print_text(const char *text, size_t width);

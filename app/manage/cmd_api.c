@@ -50,25 +50,6 @@ list_operations(void)
 }
 
 static bool
-add_argument(struct admin_request *request, char *word)
-{
-    char *value = strchr(word, '=');
-    if (!value)
-        return false;
-    *value++ = '\0';
-    char *member = strchr(word, '.');
-    if (!member)
-        return json_object_set_new(
-                   request->args, word,
-                   admin_argument_of_text(admin_param_find(request->operation, word), value)) == 0;
-    *member++ = '\0';
-    if (!json_object_get(request->args, word))
-        json_object_set_new(request->args, word, json_object());
-    return json_object_set_new(json_object_get(request->args, word), member,
-                               strcmp(value, "null") == 0 ? json_null() : json_string(value)) == 0;
-}
-
-static bool
 read_request(struct admin_request *request, char **words, int count)
 {
     char why[512];
@@ -79,8 +60,8 @@ read_request(struct admin_request *request, char **words, int count)
         return false;
     }
     for (int i = 1; i < count; i++) {
-        if (!add_argument(request, words[i])) {
-            fprintf(stderr, "skein api: \"%.64s\" is not NAME=VALUE in UTF-8\n", words[i]);
+        if (!admin_argument_add(request->operation, request->args, words[i], why)) {
+            fprintf(stderr, "skein api: %s\n", why);
             return false;
         }
     }

@@ -116,7 +116,14 @@ events_main(void *arg)
 {
     struct events_options *options = arg;
     int status = print_past(options);
-    return status != 0 || options->no_follow ? status : follow(options);
+    if (options->no_follow)
+        return status;
+    if (options->nodes.path != NODES_RESP)
+        return status != 0 ? status : follow(options);
+    /* The RESP port has no stream of events. */
+    while (status == 0 && !ferror(stdout) && skein_sleep(skein_deadline_in(RETRY_NS)) == 0)
+        status = print_past(options);
+    return status;
 }
 
 int

@@ -8,6 +8,23 @@
 #include "http/exchange.h"
 #include "http/url.h"
 
+bool
+http_json_is_shallow(const char *text, size_t bytes)
+{
+    const int depth_max = 128;
+    int depth = 0;
+    bool quoted = false;
+    for (size_t i = 0; i < bytes && depth <= depth_max; i++) {
+        if (text[i] == '"')
+            quoted = !quoted;
+        else if (quoted)
+            i += text[i] == '\\';
+        else
+            depth += (text[i] == '[' || text[i] == '{') - (text[i] == ']' || text[i] == '}');
+    }
+    return depth <= depth_max;
+}
+
 #ifdef HAVE_JANSSON
 #include <jansson.h>
 
@@ -29,23 +46,6 @@ tree_bytes(const char *text, size_t bytes)
     for (size_t i = 0; i < bytes; i++)
         values += text[i] == ',' ? 1 : text[i] == '{' || text[i] == '[' ? 2 : 0;
     return values * EXPANSION + bytes;
-}
-
-bool
-http_json_is_shallow(const char *text, size_t bytes)
-{
-    const int depth_max = 128;
-    int depth = 0;
-    bool quoted = false;
-    for (size_t i = 0; i < bytes && depth <= depth_max; i++) {
-        if (text[i] == '"')
-            quoted = !quoted;
-        else if (quoted)
-            i += text[i] == '\\';
-        else
-            depth += (text[i] == '[' || text[i] == '{') - (text[i] == ']' || text[i] == '}');
-    }
-    return depth <= depth_max;
 }
 
 int

@@ -261,7 +261,7 @@ int
 kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_options options,
               char out_why[512])
 {
-    const struct kv_face *face = kv_node_face(node);
+    struct kv_face *face = kv_node_face(node);
     const struct kv_face_options *server = &face->options;
     /* HTTP must not be a way around the passwords or certificates of the client port. */
     if (face->access.has_passwords || server->access.tls_client_ca_file)
@@ -285,15 +285,15 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
         admin_set_partitioned_backup(admin->admin, save_partitions);
     if (rc == 0)
         admin_on_failure(admin->admin, count_failure);
-    if (rc != -EOPNOTSUPP || options.http_listen)
-        return rc;
-    out_why[0] = '\0';
-    return 0;
+    face->admin = admin->admin;
+    return rc;
 }
 
 void
 kv_admin_close(struct kv_admin *admin)
 {
+    if (admin->node && kv_node_face(admin->node))
+        kv_node_face(admin->node)->admin = NULL;
     kv_audit_stop(&admin->audit);
     skein_admin_close(admin->admin);
     admin->admin = NULL;

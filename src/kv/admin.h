@@ -22,7 +22,7 @@ struct kv_admin {
 void kv_admin_init(struct kv_admin *admin, struct kv_node_options *options);
 
 /* kv_admin_open - @options: what concerns HTTP and backups; the rest comes from the node. Suspends.
- * **Returns** as skein_admin_open, but 0 in a build without the API unless HTTP is asked for. */
+ * **Returns** as skein_admin_open. */
 int kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_options options,
                   char out_why[512]) SKEIN_MUST_CHECK;
 

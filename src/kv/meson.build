@@ -32,7 +32,7 @@ kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/tracking_follow.c')
 kv_face_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
-kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
+kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
@@ -48,7 +48,7 @@ lua = dependency('lua5.1', include_type: 'system')
 lzf = dependency('liblzf', include_type: 'system')
 # Fused multiply-adds would make scores and distances differ between processors.
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc,
-  c_args: '-ffp-contract=off', dependencies: [lua, lzf])
+  c_args: '-ffp-contract=off', dependencies: [lua, lzf, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
 

@@ -142,13 +142,16 @@ class Cluster:
     def resp(self, node):
         return Resp(self.base + node)
 
+    def http_flags(self, node):
+        return ["--http", str(self.base + 200 + node)]
+
     def start(self, node, *flags):
         peers = ",".join(f"{n}={self.peer(n)}" for n in sorted({*range(1, self.count + 1), node}))
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
                 [self.skein, "serve", "--node", str(node), "--peers", peers,
                  "--data", self.dir / str(node), "--listen", f"127.0.0.1:{self.base + node}",
-                 "--http", str(self.base + 200 + node), "--segment-bytes", "1M",
+                 *self.http_flags(node), "--segment-bytes", "1M",
                  "--command-timeout-ms", "20000", *(["--key", self.key_file(node)] * self.keyed),
                  *self.flags, *flags], stderr=log, env=ENVIRONMENT)
 

@@ -72,6 +72,7 @@ OPERATIONS = {
 COMMANDS = {
     "PING": ("observer", False),
     "INFO": ("observer", False),
+    "SKEIN API who-am-i": ("none", True),
     "SKEIN HELP": ("observer", False),
     "SKEIN LEADER": ("observer", False),
     "SKEIN CAN-STOP 1": ("observer", True),
@@ -117,11 +118,14 @@ def over_http(cluster, route, args, headers):
     return status not in (401, 403)
 
 
-def over_quic(cluster, name, args, credentials):
+def words_of(args):
     words = [f"{key}={value}" for key, value in args.items() if key != "settings"]
-    words += [f"settings.{key}={value}" for key, value in args.get("settings", {}).items()]
+    return words + [f"settings.{key}={value}" for key, value in args.get("settings", {}).items()]
+
+
+def over_quic(cluster, name, args, credentials):
     done = cluster.run("api", "--connect", cluster.quic(1), "--timeout-ms", 60000, *credentials,
-                       name, *words, check=False)
+                       name, *words_of(args), check=False)
     assert done.returncode in (0, 1) and "127.0.0.1:" not in done.stderr[:30], (name, done.stderr)
     return "needs the role" not in done.stderr
 
@@ -145,6 +149,9 @@ def try_resp(cluster, role, token):
         for command, (least, binds_anonymous) in COMMANDS.items():
             allowed = not resp(*command.split()).startswith("-NOPERM")
             judge("RESP", command, role, least if token or binds_anonymous else "none", allowed)
+        for name, (least, args) in OPERATIONS.items():
+            reply = resp("SKEIN", "API", name, *words_of(args), *["value"] * (name == "put-key"))
+            judge("SKEIN API", name, role, least, not reply.startswith("-NOPERM"))
         subcommands = {word for line in resp("SKEIN", "HELP").split(" +")[1:] if line[0] != " "
                        for word in line.split()[0].split("|")}
         assert subcommands <= {command.split()[1] for command in COMMANDS if "SKEIN" in command}

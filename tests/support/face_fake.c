@@ -9,6 +9,7 @@
 #include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
 #include "kv/partition/functions.h"
+#include "kv/server/local.h"
 #include "kv/backup/export.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
@@ -291,49 +292,10 @@ replica_session_close_all(struct replica *any, uint64_t session, uint64_t deadli
 }
 
 int
-replica_change_begin(struct replica *replica, const struct replica_change *change, uint64_t *out_id,
-                     char out_why[512])
-{
-    the_fake->change = *change;
-    *out_id = 0xabc;
-    snprintf(out_why, 512, "because");
-    return the_fake->rc;
-}
-
-int
 replica_transfer(struct replica *replica, uint32_t node, char out_why[512])
 {
-    the_fake->transferred_to = node;
-    the_fake->transfer_count++;
     snprintf(out_why, 512, "because");
     return the_fake->rc;
-}
-
-bool
-replica_has_key(const struct replica *replica)
-{
-    return false;
-}
-
-int
-replica_invite(struct replica *replica, const struct replica_invitation *invitation,
-               struct wire_writer *out_ticket, char out_why[512])
-{
-    snprintf(out_why, 512, "no keys");
-    return -SKEIN_EINVALID;
-}
-
-void
-replica_change_status(const struct replica *replica, struct replica_change_status *out_status)
-{
-    *out_status = (struct replica_change_status){
-        .id = 0xabc, .state = REPLICA_CHANGE_RUNNING, .note = "waits: \"for\" node 4"};
-}
-
-const char *
-replica_change_state_name(enum replica_change_state state)
-{
-    return state == REPLICA_CHANGE_RUNNING ? "running" : "?";
 }
 
 uint32_t
@@ -513,21 +475,6 @@ partition_survey_deinit(struct partition_survey *survey)
 {
 }
 
-int
-partition_order(struct partition_shard *shard, const struct partition_order *order,
-                uint64_t deadline_ns, char out_why[512])
-{
-    snprintf(out_why, 512, "no partitions");
-    return -SKEIN_EREFUSED;
-}
-
-int
-partition_check_members(struct partition_shard *shard, const struct replica_change *change,
-                        char out_why[512])
-{
-    return 0;
-}
-
 static int
 fake_main(void *arg)
 {
@@ -660,18 +607,24 @@ fake_yield_until(bool (*condition)(struct fake *fake), struct fake *fake)
     return true;
 }
 
-void
-partition_survey_fully(struct partition_shard *shard, uint32_t partition,
-                       struct partition_survey *out)
+/* The operations need a real replica, so tests/admin tries them. */
+bool
+kv_local_manage(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    partition_survey(shard, 0, out);
+    return false;
 }
 
-int
-partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[512])
+bool
+kv_manage_rule(const struct kv_arg *argv, uint32_t argc, enum skein_role *out_role,
+               bool *out_changes)
 {
-    snprintf(out_why, 512, "the fake has no replicas");
-    return -SKEIN_EREFUSED;
+    return false;
+}
+
+void
+kv_manage_help(struct kv_local *local, size_t other_line_count, const char *heading)
+{
+    kv_reply_array(local->out, other_line_count);
 }
 
 bool
@@ -684,4 +637,10 @@ kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *l
 void
 replica_want_checkpoint(struct replica *replica)
 {
+}
+
+bool
+replica_interrupt(struct replica *replica)
+{
+    return false;
 }

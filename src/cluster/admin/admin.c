@@ -147,6 +147,8 @@ skein_admin_close(struct skein_admin *admin)
     skein_scope_cancel(&admin->reload_scope);
     skein_scope_join(&admin->reload_scope);
     skein_http_server_stop(admin->http, skein_deadline_in(DRAIN_NS));
+    while (admin->command_count > 0)
+        (void)!skein_wait(&admin->audit.changed, SKEIN_NEVER);
     uint64_t deadline_ns = skein_deadline_in(DRAIN_NS);
     while (json_array_size(admin->audit.queue) > 0 &&
            skein_wait(&admin->audit.changed, deadline_ns) == 0)

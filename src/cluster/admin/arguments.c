@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "cluster/admin/operation.h"
 #include "http/text.h"
 
@@ -48,6 +49,29 @@ admin_argument_of_text(const struct admin_param *param, const char *text)
     if (param && param->type == ADMIN_BOOLEAN && (!strcmp(text, "true") || !strcmp(text, "false")))
         return json_boolean(text[0] == 't');
     return json_string(text);
+}
+
+bool
+admin_argument_add(const struct admin_operation *operation, json_t *args, const char *word,
+                   char out_why[512])
+{
+    char *name = mem_strdup(word), *value = name;
+    char *member = strsep(&value, "=");
+    strsep(&member, ".");
+    int rc = -1;
+    if (value && !member) {
+        rc = json_object_set_new(args, name,
+                                 admin_argument_of_text(admin_param_find(operation, name), value));
+    } else if (value) {
+        if (!json_object_get(args, name))
+            json_object_set_new(args, name, json_object());
+        rc = json_object_set_new(json_object_get(args, name), member,
+                                 strcmp(value, "null") == 0 ? json_null() : json_string(value));
+    }
+    if (rc < 0)
+        snprintf(out_why, 512, "\"%.64s\" is not NAME=VALUE in UTF-8", word);
+    mem_free(name);
+    return rc == 0;
 }
 
 bool

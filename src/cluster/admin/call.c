@@ -13,10 +13,26 @@
 /* How long an unknown token or key waits for this node to learn of it. */
 #define LEARN_NS (500 * ADMIN_MS_NS)
 
+struct admin_subject
+admin_subject_of(const struct skein_admin *admin)
+{
+    return (struct admin_subject){admin->replica, admin->partitions, admin->node,
+                                  replica_group_count(admin->replica),
+                                  admin->options.loopback_peers_only};
+}
+
+/* A port may serve a single Raft group of several, which need not be the first. */
+struct replica *
+admin_subject_group(const struct admin_subject *subject, uint32_t group)
+{
+    return subject->group_count > 1 ? replica_group(subject->replica, group) : subject->replica;
+}
+
 void
 admin_call_init(struct admin_call *call, struct skein_admin *admin)
 {
     *call = (struct admin_call){.admin = admin,
+                                .subject = admin_subject_of(admin),
                                 .args = json_object(),
                                 .deadline_ns = skein_deadline_in(admin->options.timeout_ns),
                                 .file = -1};
@@ -77,6 +93,7 @@ admin_fail_with(struct admin_call *call, int rc, const char *why)
         {-SKEIN_ECANCELED, 504, "outcome_unknown", "the change may or may not have been made"},
         {-SKEIN_ETIMEDOUT, 504, "outcome_unknown", "the work did not finish in time"},
     };
+    call->error = rc;
     for (size_t i = 0; i < BASE_COUNT_OF(failures); i++) {
         if (failures[i].rc == rc) {
             admin_fail(call, failures[i].status, failures[i].code, "%s",
@@ -158,6 +175,10 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
         /* A refused name is not recorded, because people type passwords in its place. */
         snprintf(caller->name, sizeof(caller->name), "user:%s", caller->role ? caller->user : "?");
         return caller->role ? 0 : -SKEIN_EINVALID;
+    case ADMIN_BY_LOGIN:
+        snprintf(caller->name, sizeof(caller->name), "user:%s", caller->user);
+        caller->role = caller->ceiling;
+        return 0;
     case ADMIN_ANYBODY:
         break;
     }

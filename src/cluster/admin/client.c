@@ -21,11 +21,14 @@ struct admin_client {
 };
 
 struct admin_response {
-    struct skein_stream body; /* reads from one of the two below */
+    struct skein_stream body; /* reads from one of the three below */
+    struct wire_reader rest;  /* of `whole` */
     struct skein_stream *stream;
     struct skein_http_exchange *x;
     struct skein_http_client *http;
     struct skein_stream *connection; /* until `http` takes it */
+    struct bytes whole;
+    json_t *result; /* in place of a body */
     struct skein_stream_reader reader;
     char buffer[LINE_BYTES_MAX];
 };
@@ -259,6 +262,12 @@ static ssize_t
 read_body(struct skein_stream *body, void *data, size_t count, uint64_t deadline_ns)
 {
     struct admin_response *response = BASE_CONTAINER_OF(body, struct admin_response, body);
+    if (!response->x && !response->stream) {
+        count = count < wire_left(&response->rest) ? count : wire_left(&response->rest);
+        if (count > 0)
+            memcpy(data, wire_get_raw(&response->rest, count), count);
+        return (ssize_t)count;
+    }
     return response->x ? skein_http_read(response->x, data, count, deadline_ns)
                        : skein_stream_read(response->stream, data, count, deadline_ns);
 }
@@ -285,13 +294,13 @@ close_body(struct skein_stream *body)
         skein_stream_close(response->connection);
     if (response->stream)
         skein_stream_close(response->stream);
+    bytes_unref(&response->whole);
+    json_decref(response->result);
     mem_free(response);
 }
 
-int
-admin_client_send(struct admin_client *client, const struct admin_target *target,
-                  const struct admin_request *request, struct admin_response **out_response,
-                  char out_why[512], uint64_t deadline_ns)
+static struct admin_response *
+create_response(void)
 {
     static const struct skein_stream_ops ops = {.read = read_body,
                                                 .writev = refuse_write,
@@ -301,6 +310,26 @@ admin_client_send(struct admin_client *client, const struct admin_target *target
     skein_stream_init(&response->body, &ops);
     skein_stream_reader_init(&response->reader, &response->body, response->buffer,
                              sizeof(response->buffer));
+    return response;
+}
+
+struct admin_response *
+admin_response_of(json_t *result, struct bytes body)
+{
+    struct admin_response *response = create_response();
+    response->result = result;
+    if (!result)
+        response->whole = bytes_copy(body.data, body.count);
+    response->rest = wire_reader_of(response->whole.data, response->whole.count);
+    return response;
+}
+
+int
+admin_client_send(struct admin_client *client, const struct admin_target *target,
+                  const struct admin_request *request, struct admin_response **out_response,
+                  char out_why[512], uint64_t deadline_ns)
+{
+    struct admin_response *response = create_response();
     int rc = (client->options.quic ? send_quic : send_http)(client, target, request, response,
                                                             out_why, deadline_ns);
     if (rc < 0)
@@ -322,6 +351,8 @@ admin_response_json(struct admin_response *response, uint64_t deadline_ns)
     struct wire_writer text = {0};
     char piece[4096];
     ssize_t count;
+    if (response->result)
+        return json_incref(response->result);
     while ((count = admin_response_read(response, piece, sizeof(piece), deadline_ns)) > 0 &&
            text.count < JSON_BYTES_MAX)
         wire_put_raw(&text, piece, (size_t)count);

@@ -31,6 +31,7 @@ struct admin_request {
     json_t *args; /* borrowed; may be NULL */
     struct bytes value;
     bool follow;
+    bool own_syntax; /* over RESP, avoid SKEIN API if possible, so that older nodes understand */
     uint64_t connect_ns; /* the most time for connecting; 0: until the deadline */
 };
 
@@ -48,6 +49,10 @@ void admin_client_close(struct admin_client *client);
 int admin_client_send(struct admin_client *client, const struct admin_target *target,
                       const struct admin_request *request, struct admin_response **out_response,
                       char out_why[512], uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* admin_response_of - a response that has arrived whole by another path: the JSON @result, or if
+ * that is NULL a copy of @body. **Ownership**: takes @result. */
+struct admin_response *admin_response_of(json_t *result, struct bytes body);
 
 /* admin_response_read - like skein_stream_read, of the body. */
 ssize_t admin_response_read(struct admin_response *response, void *data, size_t count,

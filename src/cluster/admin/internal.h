@@ -4,14 +4,14 @@
 
 #include "base/list.h"
 #include "cluster/admin/admin.h"
-#include "cluster/admin/operation.h"
+#include "cluster/admin/command.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
 /*
- *   http.c, quic.c --> call.c: role, arguments --> a handler (op_*.c) --> audit.c
- *                                                      | for the leader
+ *   http.c, quic.c, command.c --> call.c: role, arguments --> a handler (op_*.c) --> audit.c
+ *                                                                 | for the leader
  *   watch.c: events, a report each second <--> peers.c: messages to and from the other members
  */
 
@@ -88,6 +88,7 @@ struct skein_admin {
     char *backup_dir;
     admin_backup_fn *save_partitions; /* may be NULL */
     bool backup_running, closing;
+    uint32_t command_count;         /* calls of SKEIN API in progress, which the close waits for */
     enum skein_role anonymous_role; /* as last seen, for while there is no registry */
     struct skein_list quic_conns;   /* oldest first */
     struct admin_events events;
@@ -98,15 +99,21 @@ struct skein_admin {
     struct admin_watch *watch;
 };
 
-enum admin_caller_kind { ADMIN_ANYBODY, ADMIN_BY_TOKEN, ADMIN_BY_KEY, ADMIN_BY_PASSWORD };
+enum admin_caller_kind {
+    ADMIN_ANYBODY,
+    ADMIN_BY_TOKEN,
+    ADMIN_BY_KEY,
+    ADMIN_BY_PASSWORD,
+    ADMIN_BY_LOGIN /* a user whom the service's own port has authenticated */
+};
 
 struct admin_caller {
     enum admin_caller_kind kind;
-    const char *path;   /* "http" or "quic" */
+    const char *path;   /* "http", "quic" or "resp" */
     const char *secret; /* the token or the password */
     const char *user;   /* with a password */
     struct skein_public_key key;
-    enum skein_role ceiling; /* for ADMIN_ANYBODY */
+    enum skein_role ceiling; /* for ADMIN_ANYBODY; the role of ADMIN_BY_LOGIN */
     /* Set by admin_authorize. */
     enum skein_role role;
     uint64_t token_id;
@@ -114,7 +121,8 @@ struct admin_caller {
 };
 
 struct admin_call {
-    struct skein_admin *admin;
+    struct skein_admin *admin; /* NULL if is_command */
+    struct admin_subject subject;
     const struct admin_operation *operation;
     struct admin_caller caller;
     struct skein_addr client; /* zero if it is not known */
@@ -125,9 +133,11 @@ struct admin_call {
     bool wants_openmetrics;
     bool client_left;  /* ends admin_follow */
     bool is_forwarded; /* by another member, so it is not forwarded again */
+    bool is_command;   /* in the operation's own SKEIN syntax, which implies is_forwarded */
 
     /* The result is JSON, or bytes, or a file, or nothing. */
     int status;
+    int error; /* as given to admin_fail_with */
     json_t *json;
     const char *content_type; /* of bytes or a file */
     struct wire_writer bytes;
@@ -137,6 +147,9 @@ struct admin_call {
 
 /* ---- call.c ---- */
 
+struct admin_subject admin_subject_of(const struct skein_admin *admin);
+/* admin_subject_group - one of its group_count Raft groups. */
+struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);
 /* admin_authorize - false, with the result set, unless the caller may run the operation. For roles
@@ -235,7 +248,8 @@ json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
 void admin_history_add(struct skein_admin *admin);
 struct replica_member;
 /* admin_describe_member - the fields that every list of members has. */
-json_t *admin_describe_member(struct skein_admin *admin, const struct replica_member *member);
+json_t *admin_describe_member(const struct admin_subject *subject,
+                              const struct replica_member *member);
 
 /* admin_health - run the checks of a probe, appending each result to @checks. */
 bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);

@@ -1,24 +1,26 @@
 # SPDX-License-Identifier: Apache-2.0
-# Roles are enforced in every build. The API needs JSON.
-admin_sources = files('access.c', 'access_log.c', 'role.c')
-if jansson.found()
-  admin_sources += files('admin.c', 'arguments.c', 'audit.c', 'call.c', 'client.c',
-    'credentials.c', 'events.c',
-    'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_members.c',
-    'op_node.c', 'op_partitions.c', 'op_storage.c', 'openapi.c', 'operations.c', 'peers.c',
-    'quic.c', 'report.c', 'status.c', 'watch.c')
-  admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
-    input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
-      'dashboard/icon.svg'],
-    command: [find_program('../../../tools/embed'), '@INPUT@'])
-else
-  admin_sources += files('off.c')
-endif
+# The program always has the API. Without the `json` feature, only the library lacks it.
+admin_json = dependency('jansson')
+admin_role_sources = files('access.c', 'access_log.c', 'role.c')
+admin_sources = admin_role_sources + files('admin.c', 'arguments.c', 'audit.c', 'call.c',
+  'client.c', 'command.c', 'command_text.c', 'command_words.c', 'credentials.c', 'events.c',
+  'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_members.c',
+  'op_node.c', 'op_partitions.c', 'op_storage.c', 'openapi.c', 'operations.c', 'peers.c',
+  'quic.c', 'report.c', 'status.c', 'watch.c')
+admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
+  input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
+    'dashboard/icon.svg'],
+  command: [find_program('../../../tools/embed'), '@INPUT@'])
 admin_lib = static_library('skein_admin', admin_sources, include_directories: inc,
-  dependencies: jansson)
+  dependencies: admin_json)
 admin = declare_dependency(link_with: admin_lib, include_directories: inc,
-  dependencies: [replica, partition, http, config, jansson])
-libskein_parts += admin_lib
+  dependencies: [replica, partition, http, config, admin_json])
+if jansson.found()
+  libskein_parts += admin_lib
+else
+  libskein_parts += static_library('skein_admin_off', admin_role_sources, 'off.c',
+    include_directories: inc)
+endif
 
 if build_tests and jansson.found()
   test('cluster/admin', executable('admin_test', 'admin_test.c', dependencies: [admin, cmocka]),

@@ -29,19 +29,19 @@ admin_list_members(struct admin_call *call)
 {
     static const char *const progress_names[] = {
         [RAFT_PROBE] = "probe", [RAFT_REPLICATE] = "replicate", [RAFT_SNAPSHOTTING] = "snapshot"};
-    struct skein_admin *admin = call->admin;
-    uint32_t leader = control_figures(admin->replica).leader;
+    const struct admin_subject *subject = &call->subject;
+    uint32_t leader = control_figures(subject->replica).leader;
     if (!call->is_forwarded && leader) {
         admin_ask(call, leader, "list-members", call->args, skein_deadline_in(VIEW_NS));
         if (call->status < 400)
             return;
     }
-    struct control_figures figures = control_figures(admin->replica);
+    struct control_figures figures = control_figures(subject->replica);
     struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(admin->replica, members);
+    uint32_t count = replica_members(subject->replica, members);
     json_t *list = json_array();
     for (uint32_t i = 0; i < count; i++) {
-        json_t *member = admin_describe_member(admin, &members[i]);
+        json_t *member = admin_describe_member(subject, &members[i]);
         json_object_update_new(
             member, json_pack("{s:o,s:b,s:I,s:s}", "raft_id",
                               admin_json_format("%016" PRIx64, members[i].raft_id), "answers",
@@ -49,11 +49,11 @@ admin_list_members(struct admin_call *call)
                               "progress", progress_names[members[i].state]));
         json_array_append_new(list, member);
     }
-    admin_reply(call, json_pack("{s:i,s:o,s:i,s:I,s:o,s:o}", "node", (int)admin->node, "leader",
+    admin_reply(call, json_pack("{s:i,s:o,s:i,s:I,s:o,s:o}", "node", (int)subject->node, "leader",
                                 admin_json_count(figures.leader ? (int64_t)figures.leader : -1),
-                                "groups", (int)replica_group_count(admin->replica), "commit_index",
+                                "groups", (int)subject->group_count, "commit_index",
                                 (json_int_t)figures.commit_index, "change",
-                                describe_change(admin->replica), "members", list));
+                                describe_change(subject->replica), "members", list));
 }
 
 /* ---- changes ---- */
@@ -62,8 +62,10 @@ bool
 admin_may_connect(struct admin_call *call, const struct replica_peer *peer)
 {
     char place[REPLICA_PLACE_BYTES];
-    if (!call->admin->options.loopback_peers_only || replica_has_key(call->admin->replica) ||
-        peer->addr.port == 0 || (!peer->host[0] && net_addr_is_loopback(&peer->addr)))
+    /* SKEIN commands leave a name to the link, which checks it whenever it resolves it. */
+    bool is_local = peer->host[0] ? call->is_command : net_addr_is_loopback(&peer->addr);
+    if (!call->subject.loopback_peers_only || replica_has_key(call->subject.replica) ||
+        peer->addr.port == 0 || is_local)
         return true;
     admin_fail(
         call, 409, "refused",
@@ -97,11 +99,11 @@ begin_change(struct admin_call *call)
         if (!admin_may_connect(call, &peers.list[change.peer_count]))
             return;
     }
-    int rc = partition_check_members(call->admin->partitions, &change, why);
+    int rc = partition_check_members(call->subject.partitions, &change, why);
     if (rc == 0)
-        rc = replica_change_begin(call->admin->replica, &change, &id, why);
+        rc = replica_change_begin(call->subject.replica, &change, &id, why);
     if (rc == 0)
-        admin_reply(call, describe_change(call->admin->replica));
+        admin_reply(call, describe_change(call->subject.replica));
     else if (rc == -SKEIN_EBUSY || rc == -SKEIN_EREFUSED)
         admin_fail(call, 409, rc == -SKEIN_EBUSY ? "change_running" : "needs_force", "%s", why);
     else
@@ -211,7 +213,7 @@ admin_invite(struct admin_call *call)
         admin_fail(call, 409, "refused", "\"node\" is not %s", why);
         return;
     }
-    int rc = replica_invite(call->admin->replica, &invitation, &ticket, why);
+    int rc = replica_invite(call->subject.replica, &invitation, &ticket, why);
     if (rc == 0) {
         ticket_format(bytes_borrow(ticket.data, ticket.count), text);
         admin_reply(call, json_pack("{s:s}", "ticket", text));
@@ -227,17 +229,21 @@ admin_invite(struct admin_call *call)
 static void
 hand_over(struct admin_call *call, uint32_t heir)
 {
-    char why[512];
+    char why[512] = "";
     int begun = 0;
-    for (uint32_t i = 0; i < replica_group_count(call->admin->replica); i++) {
-        int rc = replica_transfer(replica_group(call->admin->replica, i), heir, why);
+    for (uint32_t i = 0; i < call->subject.group_count; i++) {
+        int rc = replica_transfer(admin_subject_group(&call->subject, i), heir, why);
         if (rc < 0 && rc != -SKEIN_ENOTLEADER) {
             admin_fail_with(call, rc, why);
             return;
         }
         begun += rc == 0;
     }
-    admin_reply(call, json_pack("{s:i}", "groups", begun));
+    /* The client of a SKEIN command looks for the leader itself. */
+    if (begun == 0 && call->is_command)
+        admin_fail_with(call, -SKEIN_ENOTLEADER, why);
+    else
+        admin_reply(call, json_pack("{s:i}", "groups", begun));
 }
 
 static bool
@@ -287,7 +293,7 @@ admin_transfer_leader(struct admin_call *call)
 void
 admin_step_down(struct admin_call *call)
 {
-    uint32_t leader = control_figures(call->admin->replica).leader;
+    uint32_t leader = control_figures(call->subject.replica).leader;
     uint32_t node = (uint32_t)admin_integer_or(call->args, "node", leader);
     if (call->is_forwarded)
         hand_over(call, 0);

@@ -67,11 +67,12 @@ reply_with_map(struct admin_call *call, struct partition_survey survey)
         "bytes_per_second", (json_int_t)survey.policy.move_bytes_per_second, "moves",
         (int)survey.policy.move_count_max);
     admin_reply(call,
-                json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o}", "partitioned", survey.epoch > 0,
-                          "epoch", (json_int_t)survey.epoch, "current", survey.current, "settled",
-                          survey.settled, "policy", policy, "partitions", partitions, "nodes",
-                          nodes, "replicas", replicas, "best_replica",
-                          admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1)));
+                json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o,s:i}", "partitioned",
+                          survey.epoch > 0, "epoch", (json_int_t)survey.epoch, "current",
+                          survey.current, "settled", survey.settled, "policy", policy, "partitions",
+                          partitions, "nodes", nodes, "replicas", replicas, "best_replica",
+                          admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1),
+                          "node", (int)survey.node));
     partition_survey_deinit(&survey);
 }
 
@@ -79,7 +80,7 @@ void
 admin_list_partitions(struct admin_call *call)
 {
     struct partition_survey survey;
-    partition_survey_fully(call->admin->partitions,
+    partition_survey_fully(call->subject.partitions,
                            (uint32_t)admin_integer_or(call->args, "partition", HOLDINGS_ALL),
                            &survey);
     reply_with_map(call, survey);
@@ -90,7 +91,7 @@ admin_can_stop(struct admin_call *call)
 {
     char why[512] = "";
     uint32_t node = (uint32_t)admin_integer(call->args, "node");
-    int rc = partition_can_stop(call->admin->partitions, node, why);
+    int rc = partition_can_stop(call->subject.partitions, node, why);
     if (rc == 0 || rc == -SKEIN_EREFUSED)
         admin_reply(call, json_pack("{s:i,s:b,s:o}", "node", (int)node, "can_stop", rc == 0,
                                     "reason", text_or_null(why)));
@@ -102,14 +103,16 @@ static void
 give_order(struct admin_call *call, const struct partition_order *order)
 {
     char why[512];
-    int rc = partition_order(call->admin->partitions, order, call->deadline_ns, why);
+    int rc = partition_order(call->subject.partitions, order, call->deadline_ns, why);
     struct partition_survey survey;
     if (rc < 0) {
         admin_fail_with(call, rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT ? rc : -SKEIN_EUNKNOWN,
                         why);
         return;
     }
-    partition_survey(call->admin->partitions, PARTITION_ASK_ROOT, &survey);
+    if (call->is_command) /* its reply has no map */
+        return;
+    partition_survey(call->subject.partitions, PARTITION_ASK_ROOT, &survey);
     reply_with_map(call, survey);
 }
 

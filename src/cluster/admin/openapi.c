@@ -35,9 +35,11 @@ static const struct {
      "uptime_seconds:integer?"},
     {"Partition", "A Raft group.",
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
-    {"Map", "The partition map. It is `current` if the root has confirmed that none is newer.",
+    {"Map",
+     "The partition map as `node` has it. It is `current` if the root has confirmed that none is "
+     "newer.",
      "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
-     "partitions:Range[] nodes:Host[] replicas:Replica[] best_replica:integer?"},
+     "partitions:Range[] nodes:Host[] replicas:Replica[] best_replica:integer? node:integer"},
     {"Replica",
      "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
      "behind, empty, leaderless, closed, unknown, unlisted or quarantined.",
@@ -113,6 +115,52 @@ static const struct {
     {"503", "The cluster is unavailable, and nothing was changed."},
     {"504", "The outcome is unknown."},
 };
+
+static const char *
+fields_of(const char *schema)
+{
+    size_t count = strcspn(schema, "?[ ");
+    for (size_t i = 0; i < BASE_COUNT_OF(schemas); i++)
+        if (strlen(schemas[i].name) == count && memcmp(schemas[i].name, schema, count) == 0)
+            return schemas[i].fields;
+    skein_unreachable();
+}
+
+static const char *
+next_field(const char *at)
+{
+    at += strcspn(at, " ");
+    return at + strspn(at, " ");
+}
+
+const char *
+admin_schema_type(const char *schema, const char *field)
+{
+    size_t count = strlen(field);
+    for (const char *at = fields_of(schema); *at; at = next_field(at))
+        if (strncmp(at, field, count) == 0 && at[count] == ':')
+            return at + count + 1;
+    skein_unreachable();
+}
+
+json_t *
+admin_schema_blank(const char *schema)
+{
+    json_t *object = json_object();
+    for (const char *at = fields_of(schema); *at; at = next_field(at)) {
+        const char *type = strchr(at, ':') + 1;
+        char mark = type[strcspn(type, "?[ ")];
+        json_object_setn_new(object, at, (size_t)(type - 1 - at),
+                             mark == '?'                       ? json_null()
+                             : mark == '['                     ? json_array()
+                             : isupper((unsigned char)type[0]) ? admin_schema_blank(type)
+                             : type[0] == 's'                  ? json_string("")
+                             : type[0] == 'b'                  ? json_false()
+                             : type[0] == 'i'                  ? json_integer(0)
+                                                               : json_object());
+    }
+    return object;
+}
 
 static json_t *
 schema_of_type(const char *type)
@@ -287,6 +335,9 @@ describe(const struct admin_operation *operation)
                   "x-skein-role", role, "responses", responses);
     if (operation->role == SKEIN_ROLE_NONE)
         json_object_set_new(described, "security", json_array());
+    if (operation->syntax.words)
+        json_object_set_new(described, "x-skein-command",
+                            json_pack("s+", "SKEIN ", operation->syntax.words));
     add_request(described, operation);
     return described;
 }

@@ -9,7 +9,8 @@
 
 /*
  * The one definition of the management API (operations.c). Routing, argument checks, role checks,
- * the OpenAPI document and the client all come from it.
+ * the OpenAPI document, the SKEIN commands (command.h) and the client all come from it, so a new
+ * operation is a row and its function.
  *
  * An operation takes named arguments as a JSON object. Over HTTP they come from the path, and from
  * a JSON body if the method has one, or else from the query.
@@ -52,6 +53,22 @@ enum admin_flag {
     ADMIN_SELF_AUDITED = 32
 };
 
+/*
+ * A SKEIN subcommand for an operation, beside SKEIN API. Its handler may use only call->subject.
+ * `words` is the verb and these parts, each of which is optional in square brackets:
+ *
+ *   ADD|REMOVE           several verbs; the one given is the argument "action"
+ *   <name>               the argument of that name
+ *   [NAME]               a boolean argument
+ *   <peer>, <peer>...    NUMBER[=[KEY@]HOST:PORT] as "node", "key" and "address", or as "nodes"
+ *   [A|B <number> ...]   arguments with their names before them, in any order
+ */
+struct admin_syntax {
+    const char *words;  /* NULL if there is no such subcommand */
+    const char *misuse; /* the error for words that do not fit, if not the usual one */
+    bool on_data_nodes; /* which have no replica of the root */
+};
+
 struct admin_call;
 
 struct admin_operation {
@@ -64,6 +81,7 @@ struct admin_operation {
     const char *summary;
     unsigned flags;
     struct admin_param params[ADMIN_PARAM_COUNT_MAX + 1];
+    struct admin_syntax syntax;
 };
 
 extern const struct admin_operation admin_operations[];
@@ -81,6 +99,10 @@ bool admin_has_json_body(const struct admin_operation *operation);
 /* admin_argument_of_text - a value from a URL or a command line. Text that is not of the type of
  * @param, which may be NULL, stays a string for admin_arguments_check to refuse. NULL: no UTF-8. */
 json_t *admin_argument_of_text(const struct admin_param *param, const char *text);
+/* admin_argument_add - add NAME=VALUE, or NAME.MEMBER=VALUE of an object, to @args.
+ * **Returns** false, with a line in @out_why, if @word is neither. */
+bool admin_argument_add(const struct admin_operation *operation, json_t *args, const char *word,
+                        char out_why[512]);
 /* admin_arguments_check - **Returns** false, with a line in @out_why, if @args do not fit. */
 bool admin_arguments_check(const struct admin_operation *operation, json_t *args,
                            char out_why[512]);
@@ -109,5 +131,10 @@ bool admin_is_true(const json_t *object, const char *name);
 
 /* ---- openapi.c ---- */
 json_t *admin_openapi(void);
+/* admin_schema_type - the type of a field, such as "integer?" or "Host[]", and the rest of the
+ * schema after it. Such a type also serves as @schema. */
+const char *admin_schema_type(const char *schema, const char *field);
+/* admin_schema_blank - an object of @schema in which every field is null, 0, false or empty. */
+json_t *admin_schema_blank(const char *schema);
 
 #endif

@@ -33,12 +33,12 @@ role_name(uint8_t roles)
 }
 
 json_t *
-admin_describe_member(struct skein_admin *admin, const struct replica_member *member)
+admin_describe_member(const struct admin_subject *subject, const struct replica_member *member)
 {
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     int led = 0;
-    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++)
-        led += control_figures(replica_group(admin->replica, i)).leader == member->node;
+    for (uint32_t i = 0; i < subject->group_count; i++)
+        led += control_figures(admin_subject_group(subject, i)).leader == member->node;
     return json_pack(
         "{s:i,s:s,s:o,s:s?,s:i}", "node", (int)member->node, "role", role_name(member->roles),
         "address", admin_json_format("%s", member->place), "key",
@@ -122,7 +122,8 @@ describe_node(struct view *view, const struct replica_member *member)
     const json_t *report = reachable ? admin_report_of(admin, node, true) : NULL;
     const char *url = admin_text(admin_report_of(admin, node, false), "url");
     const char *phase = admin_text(report, "phase");
-    json_t *described = admin_describe_member(admin, member);
+    const struct admin_subject subject = admin_subject_of(admin);
+    json_t *described = admin_describe_member(&subject, member);
     int64_t lag = lag_of(view, node);
     const char *state = !reachable                                  ? "unreachable"
                         : admin_integer(described, "groups_led")    ? "leader"

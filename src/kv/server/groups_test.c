@@ -267,10 +267,6 @@ cluster(void **state)
 static void
 refused_body(struct fake *fake)
 {
-    fake_exchange(fake, "skein add 4=127.0.0.1:7104\r\nskein transfer\r\n",
-                  "+STARTED 0000000000000abc\r\n"
-                  "+STARTED\r\n");
-    CHECK(&fake->check, fake->transfer_count == GROUPS);
     /* Each group is asked what it has before it is saved. */
     uint32_t before = fake->batch_count;
     fake_exchange(fake, "skein snapshot\r\n", "-ERR this node has applied nothing yet\r\n");

@@ -27,38 +27,32 @@ static const struct rule rules[] = {
     {"command", SKEIN_ROLE_OBSERVER},
     {"client", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"capa", "getname", "id", "setinfo", "setname"}},
     {"skein", SKEIN_ROLE_OBSERVER, TOKENS_ONLY, {"help", "leader", "slot"}},
-    {"skein", SKEIN_ROLE_OBSERVER, READS, {"can-stop", "members", "partitions"}},
+    {"skein", SKEIN_ROLE_NONE, TOKENS_ONLY, {"api"}}, /* it checks the operation's role */
     {"config", SKEIN_ROLE_MONITOR, READS, {"get"}},
-    {"skein",
-     SKEIN_ROLE_MEMBER_MANAGER,
-     CHANGES,
-     {"add", "learner", "remove", "promote", "demote", "replace", "set", "invite", "transfer"}},
-    {"skein",
-     SKEIN_ROLE_MEMBER_MANAGER,
-     CHANGES,
-     {"rebalance", "drain", "undrain", "split", "move", "attach", "detach"}},
-    {"skein", SKEIN_ROLE_ADMIN, CHANGES, {"recover"}},
     {"skein", SKEIN_ROLE_ADMIN, TOKENS_ONLY, {"once", "read", "session"}},
     {"skein", SKEIN_ROLE_ADMIN, READS},
     {"config", SKEIN_ROLE_ADMIN, CHANGES, {"set", "rewrite", "resetstat"}},
 };
 
-static const struct rule *
+static struct rule
 rule_of(const struct kv_arg *argv, uint32_t argc)
 {
-    static const struct rule other = {"", SKEIN_ROLE_ADMIN};
+    enum skein_role role;
+    bool changes;
+    if (kv_local_is(&argv[0], "skein") && kv_manage_rule(argv, argc, &role, &changes))
+        return (struct rule){"skein", role, changes ? CHANGES : READS};
     for (size_t i = 0; i < BASE_COUNT_OF(rules); i++) {
         const char *const *subcommands = rules[i].subcommands;
         if (!kv_local_is(&argv[0], rules[i].command))
             continue;
         if (!subcommands[0])
-            return &rules[i];
+            return rules[i];
         for (size_t k = 0; argc > 1 && k < BASE_COUNT_OF(rules[i].subcommands) && subcommands[k];
              k++)
             if (kv_local_is(&argv[1], subcommands[k]))
-                return &rules[i];
+                return rules[i];
     }
-    return &other;
+    return (struct rule){"", SKEIN_ROLE_ADMIN};
 }
 
 /* Whether any rule for the command binds anonymous clients. */
@@ -83,9 +77,9 @@ kv_guard_permits(const struct kv_conn *conn, const struct kv_command *command)
     uint64_t token_id = conn->user.token_id;
     if (!face->options.guard || (!token_id && (face->access.has_passwords || !manages(command))))
         return true;
-    const struct rule *rule = rule_of(conn->parser.argv, conn->parser.argc);
-    return (!token_id && rule->kind == TOKENS_ONLY) ||
-           face->options.guard->role(face, token_id) >= rule->role;
+    const struct rule rule = rule_of(conn->parser.argv, conn->parser.argc);
+    return (!token_id && rule.kind == TOKENS_ONLY) ||
+           face->options.guard->role(face, token_id) >= rule.role;
 }
 
 static const char *
@@ -112,7 +106,7 @@ kv_guard_deny(struct kv_conn *conn, const struct kv_command *command)
         "NOPERM this user has no permissions to run the '%s' command: it needs the role "
         "%s, and %s has the role %s",
         command ? command->name : "unknown",
-        skein_role_name(rule_of(conn->parser.argv, conn->parser.argc)->role), actor_of(conn, actor),
+        skein_role_name(rule_of(conn->parser.argv, conn->parser.argc).role), actor_of(conn, actor),
         skein_role_name(role));
 }
 
@@ -132,10 +126,10 @@ kv_guard_audit(const struct kv_conn *conn, const struct kv_arg *argv, uint32_t a
     /* Clients try each node until one leads, which is no attempt worth recording. */
     if (!guard || argc < 2 || begins(reply, "-NOTLEADER") || begins(reply, "-BUSY"))
         return;
-    const struct rule *rule = rule_of(argv, argc);
-    if (rule->kind != CHANGES)
+    const struct rule rule = rule_of(argv, argc);
+    if (rule.kind != CHANGES)
         return;
-    bool is_config = strcmp(rule->command, "config") == 0;
+    bool is_config = strcmp(rule.command, "config") == 0;
     for (uint32_t i = 1; i < argc && text.count + argv[i].count < AUDIT_BYTES_MAX; i++) {
         if (is_config && i > 1 && i % 2 == 1) /* a value, which may be a secret */
             continue;

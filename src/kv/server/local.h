@@ -8,6 +8,7 @@
 #include "kv/server/conn.h"
 #include "kv/server/face.h"
 #include "kv/version.h"
+#include "skein/admin.h"
 
 /*
  * The commands that the face answers itself, on the node the client is connected to.
@@ -26,8 +27,8 @@
  *   local_info.c      INFO
  *   local_script.c    SCRIPT ... EVALSHA
  *   local_sentinel.c  SENTINEL ...
- *   local_skein.c     SKEIN ...
- *   local_partitions.c, local_slots.c   the parts of SKEIN and CLUSTER that concern partitions
+ *   local_skein.c, local_manage.c   SKEIN ...
+ *   local_slots.c     the parts of CLUSTER that concern partitions
  *
  * Each handler appends its reply to @local->out. Some suspend.
  */
@@ -115,13 +116,18 @@ bool kv_local_doc(struct kv_local *local, const struct kv_command *command);
 bool kv_local_needs_root(struct kv_local *local);
 /* kv_local_is_partitioned - also true on a data node that has no map yet. */
 bool kv_local_is_partitioned(const struct kv_face *face);
-/* kv_local_partitions - run a subcommand of SKEIN. False: it does not concern the partition map. */
-bool kv_local_partitions(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
 /* kv_local_slots - CLUSTER SLOTS, SHARDS, NODES, INFO or MYID of a partitioned cluster. */
 void kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand);
-/* kv_local_parse_node - "4" or "4=[KEY@]HOST:PORT", if the address is permitted. */
-bool kv_local_parse_node(const struct kv_local *local, const struct kv_arg *arg,
-                         struct replica_peer *out_peer, char why[256]);
+
+/* The subcommands of SKEIN that the table of operations defines (local_manage.c). */
+/* kv_local_manage - run one. **Returns** false if @argv is none of them. */
+bool kv_local_manage(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+/* kv_manage_rule - the least role for one, and whether it is audited. **Returns** false for SKEIN
+ * API, which checks and audits each operation itself, and for any other subcommand. */
+bool kv_manage_rule(const struct kv_arg *argv, uint32_t argc, enum skein_role *out_role,
+                    bool *out_changes);
+/* kv_manage_help - begin SKEIN HELP with them. The caller appends @other_line_count lines. */
+void kv_manage_help(struct kv_local *local, size_t other_line_count, const char *heading);
 
 /* kv_public_argc - how many arguments may be shown. The others may be passwords or tokens. */
 uint32_t kv_public_argc(const struct kv_arg *argv, uint32_t argc);

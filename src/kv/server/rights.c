@@ -51,7 +51,7 @@ static const struct {
       "sentinels", "slaves"}},
     {"skein",
      KV_RIGHTS_READ,
-     {"can-stop", "help", "leader", "members", "partitions", "read", "slot"}},
+     {"api", "can-stop", "help", "leader", "members", "partitions", "read", "slot"}},
     {"skein", KV_RIGHTS_WRITE, {"once", "session"}},
     {"ssubscribe", KV_RIGHTS_READ},
     {"subscribe", KV_RIGHTS_READ},

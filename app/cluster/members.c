@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A change of the members, and following it through changes of the leader. */
+#include <stdio.h>
+
+#include "app/cluster/cluster.h"
+#include "skein/shard.h"
+
+#define PAUSE_NS (50 * CLUSTER_MS_NS)
+/* A leader that is to leave has handed over by then, or tries no more. */
+#define HAND_OVER_NS (1000 * CLUSTER_MS_NS)
+#define AS_WANTED "the members are as wanted"
+
+static int
+finish(struct cluster *cluster, const char *result, const char *note, int status)
+{
+    cluster_print_result(cluster, result, note);
+    return status;
+}
+
+/* With --discover, the leader begins to promote a spare as soon as a removal is complete, and that
+ * change hides the outcome of ours. The member list in @view still tells. */
+static bool
+has_removed(const struct cluster *cluster, const json_t *view)
+{
+    struct replica_peers peers;
+    char why[256];
+    if (strcmp(cluster->action, "remove") != 0 ||
+        replica_peers_parse_some(admin_text(cluster->args, "nodes"), &peers, why) < 0)
+        return false;
+    cluster_for_each (member, view, "members")
+        for (uint32_t i = 0; i < peers.count; i++)
+            if (admin_integer(member, "node") == peers.list[i].node)
+                return false;
+    return true;
+}
+
+enum progress { CHANGE_RUNNING, CHANGE_DONE, CHANGE_FAILED, CHANGE_LOST };
+
+/* How the change @id stands in @view, with cluster->note. */
+static enum progress
+judge(struct cluster *cluster, const json_t *view, const char *id)
+{
+    const json_t *change = json_object_get(view, "change");
+    bool same = cluster_field_is(change, "id", id);
+    bool running = cluster_field_is(change, "state", "running");
+    if (!same && has_removed(cluster, view)) {
+        snprintf(cluster->note, sizeof(cluster->note), AS_WANTED);
+        return CHANGE_DONE;
+    }
+    if (!same && running) {
+        snprintf(cluster->note, sizeof(cluster->note), "another change took its place");
+        return CHANGE_FAILED;
+    }
+    if (!same || (cluster_field_is(change, "state", "failed") &&
+                  cluster_field_is(change, "failure", "ENOTLEADER")))
+        return CHANGE_LOST;
+    const char *note = admin_text(change, "note");
+    if (!cluster->options.json && tell_is_due(&cluster->tell, note, skein_now_ns()))
+        fprintf(stderr, "skein cluster: %s\n", note);
+    snprintf(cluster->note, sizeof(cluster->note), "%s", note);
+    return running                                     ? CHANGE_RUNNING
+           : cluster_field_is(change, "state", "done") ? CHANGE_DONE
+                                                       : CHANGE_FAILED;
+}
+
+static enum progress
+await(struct cluster *cluster, const char *id)
+{
+    while (skein_now_ns() < cluster->deadline_ns) {
+        json_t *view = cluster_members(cluster, cluster->leader_at);
+        /* The node may be gone, and with it the change. The next leader knows. */
+        enum progress progress = view ? judge(cluster, view, id) : CHANGE_LOST;
+        json_decref(view);
+        if (progress != CHANGE_RUNNING)
+            return progress;
+        if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
+            break;
+    }
+    snprintf(cluster->note, sizeof(cluster->note),
+             "it is not carried out yet; the cluster goes on with it");
+    return CHANGE_FAILED;
+}
+
+/* A leader that is to go hands over first, and the change is lost with its office: true when that
+ * has happened to the one just begun, and the next leader has to be asked. */
+static bool
+left_behind(struct cluster *cluster, const char *id)
+{
+    uint64_t until_ns = skein_deadline_in(HAND_OVER_NS);
+    while (strcmp(cluster->action, "add") != 0 && strcmp(cluster->action, "learner") != 0) {
+        json_t *view = cluster_members(cluster, cluster->leader_at);
+        const json_t *change = json_object_get(view, "change");
+        bool same = cluster_field_is(change, "id", id);
+        bool running = same && cluster_field_is(change, "state", "running");
+        bool lost = !view || (same && cluster_field_is(change, "failure", "ENOTLEADER"));
+        json_decref(view);
+        if (!running)
+            return lost;
+        if (skein_now_ns() >= until_ns || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
+            break;
+    }
+    return false;
+}
+
+/* The leader has not begun the change. **Returns** the exit status. */
+static int
+end_unbegun(struct cluster *cluster, const struct manage_result *result)
+{
+    if (result->status < 0)
+        return finish(cluster, "failed", skein_error_text(result->status), 1);
+    /* An earlier attempt has removed the node. */
+    if (cluster->may_have_begun && strcmp(result->code, "not_found") == 0 &&
+        strcmp(cluster->action, "remove") == 0)
+        return finish(cluster, "done", AS_WANTED, 0);
+    return cluster_refused(cluster, result);
+}
+
+int
+cluster_change_members(struct cluster *cluster)
+{
+    for (enum progress progress = CHANGE_LOST;; cluster->may_have_begun = true) {
+        struct manage_result result;
+        char id[32];
+        json_t *change = cluster_ask_leader(cluster, &result);
+        if (!change)
+            return end_unbegun(cluster, &result);
+        snprintf(id, sizeof(id), "%s", admin_text(change, "id"));
+        snprintf(cluster->note, sizeof(cluster->note), "%s", admin_text(change, "note"));
+        /* Over HTTP and QUIC the result may be the end, and the node that gave it may now exit. */
+        bool is_done = cluster_field_is(change, "state", "done");
+        json_decref(change);
+        if (cluster->options.wait)
+            progress = is_done ? CHANGE_DONE : await(cluster, id);
+        else if (!is_done && left_behind(cluster, id))
+            cluster->options.wait = true;
+        else
+            return finish(
+                cluster, "begun",
+                "skein cluster members shows how it comes on; when its leader goes, it is "
+                "lost with what is left to do, and members says so (--wait goes on)",
+                0);
+        if (progress == CHANGE_DONE)
+            return finish(cluster, "done", cluster->note, 0);
+        if (progress == CHANGE_FAILED) {
+            fprintf(stderr, "skein cluster: failed: %s\n", cluster->note);
+            return finish(cluster, "failed", cluster->note, 1);
+        }
+    }
+}
