@@ -147,7 +147,7 @@ static bool
 is_passing(const struct kv_reply *reply)
 {
     static const char *const words[] = {
-        "NOLEADER", "UNKNOWN", "BUSY", "STOPPING", "DISKFAILED", "STALE",
+        "NOLEADER", "UNKNOWN", "BUSY", "STOPPING", "DISKFAILED", "STALE", "WITNESS",
         /* A connection's end, kv/server/face.c and kv/server/conn/conn.c. */
         "ERR max number of clients", "ERR this node cannot serve", "ERR the memory of this node"};
     for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
@@ -257,9 +257,10 @@ judge(struct kv_caller *caller, struct call *call, struct kv_reply *reply, int *
         *out_rc = -SKEIN_EUNKNOWN;
     else if (begins_with(reply, "REPEATED"))
         *out_rc = -SKEIN_EREPEATED;
-    /* A node that is new, and not as far as the others, says it of this attempt, not of those
-     * before. */
-    bool untold = call->doubtful && begins_with(reply, "NOTYET");
+    /* A node that is not as far as the others, or is short of room, says so of this attempt, not of
+     * those before. */
+    bool untold = call->doubtful && (begins_with(reply, "NOTYET") || begins_with(reply, "OOM") ||
+                                     begins_with(reply, "NOSPACE"));
     if (expired && !call->doubtful)
         call->sequence = 0;
     else if (!is_passing(reply) && !untold)

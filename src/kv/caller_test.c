@@ -132,6 +132,14 @@ static const struct {
      "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN SESSION CLOSE 00000000000000aa|"},
+    /* Nor does a witness, or a node that is short of room. */
+    {{"-WITNESS x\r\n", OPENED, "-UNKNOWN x\r\n", "-WITNESS x\r\n", "-OOM x\r\n", "+OK\r\n",
+      "+OK\r\n"},
+     0,
+     "OK",
+     "SKEIN SESSION OPEN 5000|SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
+     "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN ONCE 00000000000000aa 1 SET k v|"
+     "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN SESSION CLOSE 00000000000000aa|"},
     {{OPENED, "-NOTYET x\r\n", "+OK\r\n"},
      0,
      "NOTYET x",

@@ -24,7 +24,7 @@ redis_is_transient(const struct skein_redis_reply *reply)
         /* Redis */
         "BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "TRYAGAIN", "ERR max number of clients",
         /* Skein */
-        "DISKFAILED", "NOLEADER", "STALE", "STOPPING", "ERR this node cannot serve",
+        "DISKFAILED", "NOLEADER", "STALE", "STOPPING", "WITNESS", "ERR this node cannot serve",
         "ERR the memory of this node"};
     for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++)
         if (redis_is_error(reply, prefixes[i]))
