@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/formation/formation.h"
 
+#include <stdlib.h>
+
 #include "cluster/formation/placement.h"
 
 #define MS_NS UINT64_C(1000000)
@@ -98,6 +100,13 @@ count_vote(struct formation *formation, const struct skein_public_key *id)
     formation->voters[formation->voter_count++] = *id;
 }
 
+static int
+compare_keys(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(struct skein_public_key));
+}
+
+/* In the order of their keys, so that their numbers do not depend on who proposes. */
 static bool
 choose_founders(const struct formation *formation, const struct formation_view *view,
                 struct skein_cluster_founders *out_founders)
@@ -115,6 +124,7 @@ choose_founders(const struct formation *formation, const struct formation_view *
         out_founders->keys[out_founders->count++] = view->candidates[next].id;
     }
     mem_free(nodes);
+    qsort(out_founders->keys, out_founders->count, sizeof out_founders->keys[0], compare_keys);
     return out_founders->count == formation->expect_count;
 }
 
