@@ -98,12 +98,35 @@ struct opening {
     const char *what; /* that failed */
 };
 
+static __thread struct store_lmdb_files *simulated;
+
+void
+store_lmdb_use_files(struct store_lmdb_files *files)
+{
+    simulated = files;
+}
+
+void
+lmdb_env_close(struct lmdb_table *table)
+{
+    if (simulated)
+        simulated->close(simulated, table->env);
+    else
+        mdb_env_close(table->env);
+    table->env = NULL;
+}
+
 static uint64_t
-file_bytes(const char *dir)
+file_bytes(const struct lmdb_table *table)
 {
     char path[4200];
     struct stat stat_now;
-    snprintf(path, sizeof(path), "%.4000s/data.mdb", dir);
+    int file;
+    if (table->env && mdb_env_get_fd(table->env, &file) == 0)
+        return fstat(file, &stat_now) == 0 ? (uint64_t)stat_now.st_size : 0;
+    if (simulated)
+        return 0;
+    snprintf(path, sizeof(path), "%.4000s/data.mdb", table->dir);
     return stat(path, &stat_now) == 0 ? (uint64_t)stat_now.st_size : 0;
 }
 
@@ -118,11 +141,10 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
         rc = mdb_env_set_maxreaders(table->env, READERS_MAX);
     unsigned flags = table->read_only ? MDB_RDONLY | MDB_NOLOCK : MDB_NORDAHEAD;
     if (rc == 0)
-        rc = mdb_env_open(table->env, table->dir, MDB_NOTLS | flags, 0600);
-    if (rc == 0)
-        return 0;
-    mdb_env_close(table->env);
-    table->env = NULL;
+        rc = simulated ? simulated->open(simulated, table->env, table->dir, MDB_NOTLS | flags)
+                       : mdb_env_open(table->env, table->dir, MDB_NOTLS | flags, 0600);
+    if (rc != 0)
+        lmdb_env_close(table);
     return rc;
 }
 
@@ -130,7 +152,7 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
 static int
 map(struct lmdb_table *table)
 {
-    uint64_t least = file_bytes(table->dir);
+    uint64_t least = file_bytes(table);
     if (table->map_bytes < least * MAP_ROOM)
         table->map_bytes = least * MAP_ROOM;
     for (;;) {
@@ -169,7 +191,7 @@ open_work(void *arg)
     if (rc < 0)
         return rc;
     opening->what = "shorter than it says itself";
-    rc = lmdb_length_check(opening->table->env, file_bytes(opening->table->dir));
+    rc = lmdb_length_check(opening->table->env, file_bytes(opening->table));
     if (rc < 0)
         return rc;
     opening->what = "cannot read the table's record";

@@ -160,6 +160,7 @@ lmdb_table_of(struct store_table *base)
 
 /* ---- lmdb_base.c: environment, views, record ---- */
 int lmdb_env_open(struct lmdb_table *table, char out_why[512]) SKEIN_MUST_CHECK;
+void lmdb_env_close(struct lmdb_table *table);
 /* lmdb_record_read - a table without one: zeros and next_space. */
 int lmdb_record_read(MDB_txn *txn, MDB_dbi dbi, struct lmdb_record *out_record) SKEIN_MUST_CHECK;
 int lmdb_record_write(MDB_cursor *cursor, const struct lmdb_record *record) SKEIN_MUST_CHECK;

@@ -234,7 +234,7 @@ lmdb_table_close(struct store_table *base)
     if (table->view)
         lmdb_view_unref(table, table->view);
     if (table->env)
-        mdb_env_close(table->env);
+        lmdb_env_close(table);
     mem_free(table->dir);
     mem_free(table);
 }

@@ -51,4 +51,16 @@ int store_lmdb_open(struct store_table **out_table, const struct store_lmdb_opti
  * nothing. **Returns** as store_lmdb_open. */
 int store_lmdb_verify(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* LMDB does its own I/O, so the simulator opens and closes its environments, and thereby decides
+ * where their files are. Both are called like the functions of LMDB that they replace. */
+struct MDB_env;
+struct store_lmdb_files {
+    int (*open)(struct store_lmdb_files *files, struct MDB_env *env, const char *dir,
+                unsigned flags);
+    void (*close)(struct store_lmdb_files *files, struct MDB_env *env);
+};
+/* store_lmdb_use_files - for the tables of this thread, which must also do their helper threads'
+ * work. NULL: the real file system again. */
+void store_lmdb_use_files(struct store_lmdb_files *files);
+
 #endif
