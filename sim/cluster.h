@@ -21,6 +21,8 @@
  *   workload.c  RESP over simulated TCP --> the nodes; the history --> skein_linear_check
  *   upgrade.c   nodes of the former build become nodes of this one
  *   members.c   an operator who changes the members, where that is asked for
+ *   operator/   and who splits, moves, drains, backs up, empties disks and recovers
+ *   replicas.c  finding the replicas of Raft groups and partitions from outside
  *   oracle.c    looks at every node, often: one leader a term, equal states at equal indices ...
  *   run.c       the phases, and the verdict
  */
@@ -35,6 +37,8 @@
 #define SIM_FAULTS_MAX 24
 /* A simulated second that does nothing proves nothing. */
 #define SIM_CHECKED_PER_SECOND 10
+/* With an operator, each client completes so many operations once all is healed. */
+#define SIM_CALM_OPS 20
 /* What the nodes are told of their clocks: two that are as wrong as SIM_FAULT_CLOCK makes them. */
 #define SIM_DRIFT_PPM 1010u
 
@@ -57,11 +61,22 @@ struct sim_rates {
 struct sim_plan {
     uint64_t seed;
     uint32_t node_count, client_count;
-    bool aimed_errors;      /* sim_faults_aim_at_write */
-    bool recycles;          /* checkpoint files, however small they are */
-    uint32_t founder_count; /* of node_count; fewer: the members change (members.c) */
-    uint32_t group_count;   /* of each node; 1 to SIM_GROUPS_MAX */
-    bool ranks;             /* nodes differ in election rank */
+    bool aimed_errors;        /* sim_faults_aim_at_write */
+    bool recycles;            /* checkpoint files, however small they are */
+    uint32_t founder_count;   /* of node_count; fewer: the members change (members.c) */
+    uint32_t data_node_count; /* the last ones of node_count, which are never members */
+    bool members;             /* an operator changes them (members.c) */
+    bool partitions;          /* an operator partitions the cluster, and splits and moves */
+    bool upkeep;              /* the operator also backs up, empties disks and recovers */
+    bool witness;             /* the last founder is one */
+    bool discovery;           /* the founders find each other by gossip (node_discovery.c) */
+    uint32_t lmdb_per_mille;  /* of the nodes keep their keys in LMDB (lmdb.c) */
+    uint32_t replica_count, read_replica_count, partition_count; /* the first policy */
+    bool partitions_by_flag;   /* the nodes' options ask for the first map, not the operator */
+    uint32_t midway_per_mille; /* of the looks at an operation of several steps depose its leader */
+    uint32_t stale_tail_per_mille; /* of the appends that would cut off a stale tail are lost */
+    uint32_t group_count;          /* of each node; 1 to SIM_GROUPS_MAX */
+    bool ranks;                    /* nodes differ in election rank */
     uint64_t balance_load;  /* leaders of groups move for so many requests a second; 0: never */
     uint32_t quiesce_ticks; /* a group that was idle for so long sleeps; 0: none does */
     bool link_tcp;          /* the real link over simulated sockets */
@@ -87,6 +102,40 @@ struct sim_plan {
     uint32_t weights[SIM_FAULTS_MAX]; /* of the faults, by enum sim_fault */
 };
 
+/* The nodes then run as `skein serve` runs them: one port for all keys, and shards. */
+static inline bool
+sim_plan_has_operator(const struct sim_plan *plan)
+{
+    return plan->partitions || plan->upkeep;
+}
+
+/* How many machines can be members. */
+static inline uint32_t
+sim_plan_member_count(const struct sim_plan *plan)
+{
+    return plan->node_count - plan->data_node_count;
+}
+
+/* What the operator has done (operator/operator.h). */
+enum sim_task {
+    SIM_TASK_SPLIT,
+    SIM_TASK_MOVE,
+    SIM_TASK_DRAIN,
+    SIM_TASK_SCALE,
+    SIM_TASK_ATTACH,
+    SIM_TASK_DETACH,
+    SIM_TASK_BACKUP,
+    SIM_TASK_EMPTY_DISK,
+    SIM_TASK_WRONG_FLAGS,
+    SIM_TASK_RECOVER_ROOT,
+    SIM_TASK_RECOVER_PARTITION,
+    SIM_TASK_COUNT
+};
+const char *sim_task_name(enum sim_task task);
+
+struct partition;
+struct partition_map;
+struct pilot;
 struct sim_cluster;
 struct sim_groups;
 
@@ -109,8 +158,13 @@ struct sim_node {
     uint64_t exits, crashes, refusals;
     char data_dir[16];
     struct replica_peer peers[REPLICA_NODES_MAX];
+    struct replica_peer seated_peers[REPLICA_NODES_MAX]; /* with discovery, instead of those */
+    enum kv_store store;
+    /* If set, its next process runs this instead of serving, until that returns 0. */
+    int (*tool)(struct sim_node *node);
     struct skein_public_key key, previous_key;
-    bool rotates; /* at its next start */
+    struct skein_key secret, previous_secret; /* of those, where the link is real */
+    bool rotates;                             /* at its next start */
     uint8_t ticket[SIM_CREDENTIAL_BYTES_MAX];
     size_t ticket_bytes;
 };
@@ -187,6 +241,11 @@ struct sim_cluster {
     uint64_t fault_counts[SIM_FAULTS_MAX];
     uint32_t fault_steps;
 
+    struct sim_event midway_event;
+    uint64_t midway_elections;  /* new leaders in the middle of an operation of several steps */
+    uint64_t stale_tails;       /* followers that followed a leader while they had one */
+    struct sim_operator *admin; /* NULL: there is none */
+    struct sim_lmdb *lmdb;
     struct sim_members *members; /* NULL: they stay */
     uint64_t member_changes;
     struct sim_keys keys;
@@ -219,17 +278,89 @@ void sim_node_stop(struct sim_node *node);
 /* sim_node_replace_disk - of a node that is down. */
 void sim_node_replace_disk(struct sim_node *node);
 bool sim_node_up(const struct sim_node *node);
-/* sim_node_group - its replica of @group; NULL: it is not up, or does not serve yet. */
-struct replica *sim_node_group(const struct sim_node *node, uint32_t group);
+bool sim_node_is_data_node(const struct sim_node *node);
+bool sim_node_is_witness(const struct sim_node *node);
+/* sim_node_turn - let every shard run what a call from outside has made ready. */
+void sim_node_turn(struct sim_node *node);
+/* sim_node_options - what a process of @node is started with, except for its link. */
+void sim_node_options(struct sim_node *node, struct kv_node_options *out_options);
+/* sim_node_open - its link, and then the node. @pilot may be NULL. **Returns** as kv_node_open. */
+int sim_node_open(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot,
+                  struct kv_node **out_kv) SKEIN_MUST_CHECK;
+/* sim_node_retire - @node is down and belongs to the cluster no more: it is a spare machine. */
+void sim_node_retire(struct sim_node *node);
 /* sim_node_repairing - its log was damaged and its peers are making it whole, in any group. */
 bool sim_node_repairing(const struct sim_node *node);
+
+/* ---- node_discovery.c; these run on the node, and suspend ---- */
+struct link_tcp_options;
+/* sim_discovery_seat - gossip until the node has a seat, and complete @options with it. */
+int sim_discovery_seat(struct sim_node *node, struct replica_options *options,
+                       struct pilot **out_pilot) SKEIN_MUST_CHECK;
+void sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link);
+/* sim_discovery_run - as pilot_run. */
+int sim_discovery_run(struct pilot *pilot, struct replica *replica) SKEIN_MUST_CHECK;
+void sim_discovery_close(struct pilot *pilot);
+/* sim_discovery_is_built - whether this build has gossip and TLS. */
+bool sim_discovery_is_built(void);
+
+/* ---- replicas.c ---- */
+/* A group is a Raft group of the root, below plan.group_count, or else a partition's number. */
+#define SIM_NODE_GROUPS_MAX 96u
+struct sim_replica {
+    struct replica *replica;
+    uint32_t group;
+    uint64_t life; /* differs each time that the replica is opened */
+};
+/* sim_node_group - its replica of @group; NULL: it is not up, has none, or does not serve yet. */
+struct replica *sim_node_group(const struct sim_node *node, uint32_t group);
+/* sim_node_replicas - all of them, the root's first. **Returns** their number. */
+uint32_t sim_node_replicas(const struct sim_node *node,
+                           struct sim_replica out_replicas[SIM_NODE_GROUPS_MAX]);
+/* sim_node_map - its copy of the partition map, or NULL. Valid until the node runs again. */
+struct partition_map *sim_node_map(const struct sim_node *node);
+/* sim_newest_map - the same of the node that has the highest epoch. */
+struct partition_map *sim_newest_map(const struct sim_cluster *cluster);
+/* sim_leader_of - the node that leads @group in the highest term, or NULL. */
+struct sim_node *sim_leader_of(struct sim_cluster *cluster, uint32_t group);
+/* sim_partition_is_whole - every listed replica runs, and has just these as its members. */
+bool sim_partition_is_whole(const struct sim_cluster *cluster, const struct partition *partition);
+
+/* sim_describe_replicas - the map and every replica, to standard error. */
+void sim_describe_replicas(const struct sim_cluster *cluster);
+
+/* ---- lmdb.c ---- */
+/* sim_lmdb_open - until sim_lmdb_close, this thread's LMDB tables lie on the simulated disks. */
+void sim_lmdb_open(struct sim_cluster *cluster);
+void sim_lmdb_close(struct sim_cluster *cluster);
+
+/* ---- operator/operator.c ---- */
+/* sim_operator_start - on a machine of its own, if the plan has one. */
+void sim_operator_start(struct sim_cluster *cluster);
+/* sim_operator_stop - it finishes its tasks, reads the ledger once more, and ends. */
+void sim_operator_stop(struct sim_cluster *cluster);
+/* sim_operator_doing - what it has not finished yet, or NULL. */
+const char *sim_operator_doing(const struct sim_cluster *cluster);
+/* sim_operator_is_busy - it works on a node, so nobody else may take a member or a disk away. */
+bool sim_operator_is_busy(const struct sim_cluster *cluster);
+/* sim_operator_recovers - it has asked for a new cluster in place of one that is lost. */
+bool sim_operator_recovers(const struct sim_cluster *cluster);
+void sim_operator_count(const struct sim_cluster *cluster, uint64_t out_counts[SIM_TASK_COUNT]);
+void sim_operator_close(struct sim_cluster *cluster);
 
 /* ---- keys.c ---- */
 /* sim_keys_open - after the nodes are initialized, and before they start. */
 void sim_keys_open(struct sim_cluster *cluster);
 void sim_keys_close(struct sim_cluster *cluster);
-/* sim_keys_on_start - complete @options and their link for a process of @node. */
+/* sim_keys_on_start - choose the keys for a process of @node, and complete @options. */
 void sim_keys_on_start(struct sim_node *node, struct replica_options *options);
+/* sim_keys_on_link - give them to a real link, before it is opened. */
+void sim_keys_on_link(const struct sim_node *node, struct link_tcp_options *link);
+/* sim_keys_rotating - a node is about to change its key, or not all know its new one. */
+bool sim_keys_rotating(const struct sim_cluster *cluster);
+/* sim_keys_format_peer - "4=KEY@10.0.0.4:7100", as an operator names the node. */
+#define SIM_PEER_TEXT_BYTES 160
+void sim_keys_format_peer(const struct sim_node *node, char out[SIM_PEER_TEXT_BYTES]);
 /* sim_keys_invite - ask @leader for a ticket for the spare @node. False if it gives none. */
 bool sim_keys_invite(struct sim_node *leader, struct sim_node *node, bool learner);
 /* sim_keys_on_emptied - @node has left and is set up anew. Returns whether it is to start at once,
@@ -245,11 +376,14 @@ int sim_groups_serve(struct sim_groups **out_groups, const struct kv_node_option
 /* sim_groups_stop - as kv_node_stop, before it. */
 void sim_groups_stop(struct sim_groups *groups);
 /* sim_group_addr - where clients of @group reach node @number. */
-struct skein_addr sim_group_addr(uint32_t number, uint32_t group);
+struct skein_addr sim_group_addr(const struct sim_cluster *cluster, uint32_t number,
+                                 uint32_t group);
 
 /* ---- faults_disk.c ---- */
 /* sim_faults_may_lose - whether @node's disk may lose what was synced now (sim/faults.h). */
 bool sim_faults_may_lose(const struct sim_node *node);
+/* sim_faults_lost_count - the nodes whose disks are damaged, or new and not yet admitted. */
+uint32_t sim_faults_lost_count(const struct sim_cluster *cluster);
 /* sim_faults_on_disk - begin @fault there; false: not now. */
 bool sim_faults_on_disk(struct sim_node *node, enum sim_fault fault);
 /* sim_faults_disk_calm - its disk and its memory do what they are asked to. */
@@ -267,7 +401,17 @@ uint64_t sim_faults_restart_ns(struct sim_cluster *cluster);
 bool sim_faults_begin_staged(struct sim_node *leader, uint32_t group, enum sim_fault fault);
 bool sim_faults_staged_running(const struct sim_cluster *cluster);
 
+/* ---- faults_midway.c ---- */
+/* sim_faults_start_midway - depose leaders in the middle of operations, and prolong stale tails. */
+void sim_faults_start_midway(struct sim_cluster *cluster);
+/* sim_is_midway - @leader changes members, sends a snapshot, or has a part in a split or move. */
+bool sim_is_midway(const struct sim_node *node, uint32_t group, const struct replica *leader);
+/* sim_has_stale_tail - the log of @follower ends with an entry that @leader does not have. */
+bool sim_has_stale_tail(const struct replica *follower, const struct replica *leader);
+
 /* ---- faults.c ---- */
+/* sim_faults_transfer - @leader hands @group over. False if it cannot. */
+bool sim_faults_transfer(struct sim_node *leader, uint32_t group);
 /* sim_faults_isolate - block the traffic to node @number, from it, or both. */
 void sim_faults_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound);
 void sim_faults_start(struct sim_cluster *cluster);
@@ -321,6 +465,12 @@ void sim_oracle_close(struct sim_cluster *cluster);
 /* sim_oracle_on_sent - a RAFT message of node @from is on its way. */
 void sim_oracle_on_sent(struct sim_cluster *cluster, uint32_t from, uint32_t group,
                         struct bytes message);
+/* sim_oracle_on_start - a process of @node begins. */
+void sim_oracle_on_start(struct sim_node *node);
+/* sim_oracle_ready - @node has just reported that it is ready. It allocates nothing. */
+void sim_oracle_ready(struct sim_node *node);
+/* sim_oracle_ownership - once all has converged, no partition has another's keys. */
+void sim_oracle_ownership(struct sim_cluster *cluster);
 /* sim_oracle_removed - @node has ended because it was removed. */
 void sim_oracle_removed(struct sim_node *node);
 /* sim_oracle_converged - every node that is not damaged runs, all have applied the same, and every

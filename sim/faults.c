@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/map.h"
 #include "replica/wire/envelope.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
@@ -54,20 +55,11 @@ draw_node(struct sim_cluster *cluster)
 static uint32_t
 draw_group(struct sim_cluster *cluster)
 {
+    const struct partition_map *map = sim_newest_map(cluster);
     uint32_t count = cluster->plan.group_count;
+    if (map)
+        return map->partitions[sim_draw(&cluster->world, 0, map->count - 1)].id;
     return count > 1 ? (uint32_t)sim_draw(&cluster->world, 0, count - 1) : 0;
-}
-
-static struct sim_node *
-leader_of(struct sim_cluster *cluster, uint32_t group)
-{
-    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
-        struct sim_node *node = &cluster->nodes[i];
-        const struct replica *replica = sim_node_group(node, group);
-        if (replica && replica_leads(replica))
-            return node;
-    }
-    return NULL;
 }
 
 static void
@@ -151,9 +143,10 @@ crash_one(struct sim_cluster *cluster, struct sim_node *leader, struct sim_node 
 }
 
 /* The old leader hands over; half the time it hears nothing of what comes of it. */
-static bool
-transfer(struct sim_cluster *cluster, struct sim_node *leader, uint32_t group)
+bool
+sim_faults_transfer(struct sim_node *leader, uint32_t group)
 {
+    struct sim_cluster *cluster = leader->cluster;
     struct replica *replica = sim_node_group(leader, group);
     if (sim_host_paused(leader->host) || replica->phase != REPLICA_RUNNING)
         return false;
@@ -162,7 +155,7 @@ transfer(struct sim_cluster *cluster, struct sim_node *leader, uint32_t group)
     replica_signal(replica);
     sim_host_leave(context);
     bool deaf = sim_chance(&cluster->world, 500);
-    sim_host_turn(leader->host);
+    sim_node_turn(leader);
     if (begun && deaf)
         sim_faults_isolate(cluster, leader->host->number, true, false);
     return begun;
@@ -191,7 +184,7 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
     struct sim_world *world = &cluster->world;
     struct sim_node *node = draw_node(cluster);
     uint32_t group = draw_group(cluster);
-    struct sim_node *leader = leader_of(cluster, group);
+    struct sim_node *leader = sim_leader_of(cluster, group);
     uint32_t number = node->host->number;
     switch (fault) {
     case SIM_FAULT_CRASH:
@@ -241,7 +234,7 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
     case SIM_FAULT_CLOG:
         return clog_paths(cluster, number);
     case SIM_FAULT_TRANSFER:
-        return leader && transfer(cluster, leader, group);
+        return leader && sim_faults_transfer(leader, group);
     case SIM_FAULT_LATE_REPLIES:
     case SIM_FAULT_STALE_SUFFIX:
     case SIM_FAULT_REPAIR_ELECTION:
@@ -287,6 +280,7 @@ on_step(struct sim_event *event)
     uint32_t steps_max = cluster->plan.fault_steps_max;
     if (steps_max && cluster->fault_steps++ >= steps_max) {
         cluster->plan.aimed_per_mille = cluster->plan.aimed_write_per_mille = 0;
+        cluster->plan.midway_per_mille = cluster->plan.stale_tail_per_mille = 0;
         cluster->plan.aimed_errors = false;
         return;
     }
@@ -390,6 +384,7 @@ sim_faults_start(struct sim_cluster *cluster)
     link_calm(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         sim_faults_disk_calm(&cluster->nodes[i]);
+    sim_faults_start_midway(cluster);
     if (!cluster->plan.faults_none)
         sim_event_at(&cluster->world, &cluster->fault_event, cluster->plan.faults_from_ns);
 }
@@ -401,6 +396,7 @@ sim_faults_stop(struct sim_cluster *cluster)
     cluster->plan.always = (struct sim_rates){0};
     sim_event_cancel(&cluster->world, &cluster->fault_event);
     sim_event_cancel(&cluster->world, &cluster->aimed_event);
+    sim_event_cancel(&cluster->world, &cluster->midway_event);
     sim_event_cancel(&cluster->world, &cluster->staged.event);
 }
 

@@ -2,12 +2,23 @@
 #include "replica/state.h"
 #include "sim/cluster.h"
 
-static uint32_t
-lost_count(const struct sim_cluster *cluster)
+uint32_t
+sim_faults_lost_count(const struct sim_cluster *cluster)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         count += cluster->nodes[i].damaged || cluster->nodes[i].replaced;
+    return count;
+}
+
+/* How many nodes may lack data at a time. A witness's acknowledgement is no copy. */
+static uint32_t
+lost_count_max(const struct sim_plan *plan)
+{
+    uint32_t count = (plan->founder_count - 1) / 2;
+    count -= plan->witness && count > 0;
+    if (plan->partitions && count > (plan->replica_count - 1) / 2)
+        count = (plan->replica_count - 1) / 2;
     return count;
 }
 
@@ -16,7 +27,8 @@ sim_faults_may_lose(const struct sim_node *node)
 {
     const struct sim_cluster *cluster = node->cluster;
     return cluster->faults_on && !node->damaged && !node->replaced && !node->spare &&
-           lost_count(cluster) < (cluster->plan.node_count - 1) / 2;
+           !sim_operator_is_busy(cluster) &&
+           sim_faults_lost_count(cluster) < lost_count_max(&cluster->plan);
 }
 
 uint64_t

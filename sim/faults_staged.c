@@ -54,7 +54,7 @@ append_empty_entries(struct sim_node *node, uint32_t group, uint64_t count)
         count--;
     replica_signal(replica);
     sim_host_leave(context);
-    sim_host_turn(node->host);
+    sim_node_turn(node);
 }
 
 /* An isolated leader appends many entries that never commit, and returns just after its successor

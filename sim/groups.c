@@ -14,9 +14,10 @@ struct sim_groups {
 };
 
 struct skein_addr
-sim_group_addr(uint32_t number, uint32_t group)
+sim_group_addr(const struct sim_cluster *cluster, uint32_t number, uint32_t group)
 {
-    return sim_host_addr(number, (uint16_t)(SIM_CLIENT_PORT + group));
+    bool has_one_port = sim_plan_has_operator(&cluster->plan);
+    return sim_host_addr(number, (uint16_t)(SIM_CLIENT_PORT + (has_one_port ? 0 : group)));
 }
 
 static int
@@ -25,7 +26,7 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
 {
     struct kv_face_options face = {
         .replica = replica_group(replica, group),
-        .listen = sim_group_addr(options->replica.node, group),
+        .listen = sim_host_addr(options->replica.node, (uint16_t)(SIM_CLIENT_PORT + group)),
         .limits = options->server.limits,
         .command_timeout_ns = options->command_timeout_ns,
         .send_timeout_ns = SEND_TIMEOUT_NS,
@@ -53,7 +54,8 @@ sim_groups_serve(struct sim_groups **out_groups, const struct kv_node_options *o
     int rc = 0;
     groups->shutdown_timeout_ns = options->shutdown_timeout_ns;
     skein_scope_init(&groups->scope);
-    for (uint32_t group = 1; group < options->replica.group_count && rc == 0; group++)
+    uint32_t port_count = options->route_keys ? 1 : options->replica.group_count;
+    for (uint32_t group = 1; group < port_count && rc == 0; group++)
         rc = serve(groups, options, replica, group, out_why);
     *out_groups = groups;
     return rc;

@@ -5,20 +5,53 @@
  * their old ticket. No unknown key may get in, and no ticket may work twice.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "net/addr.h"
 #include "replica/keys/admission.h"
+#include "replica/link/link_tcp.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
 
 #define LOOK_NS (50 * SIM_MS)
 
-static struct skein_public_key
-make_key(struct sim_cluster *cluster)
+static bool
+has_real_keys(const struct sim_plan *plan)
 {
-    struct skein_public_key key = {{0}};
-    wire_store(key.bytes, ++cluster->keys.made_count, 4);
-    return key;
+    return plan->discovery || (plan->keys && plan->link_tcp);
+}
+
+/* The simulated link needs no secrets, which saves most of a run's time. */
+static void
+make_key(struct sim_node *node)
+{
+    uint8_t seed[SKEIN_KEY_SEED_BYTES] = {0};
+    wire_store(seed, ++node->cluster->keys.made_count, 4);
+    memcpy(node->key.bytes, seed, sizeof node->key.bytes);
+    if (!has_real_keys(&node->cluster->plan))
+        return;
+    int rc = skein_key_from_seed(&node->secret, seed);
+    skein_assert(rc == 0);
+    node->key = node->secret.public_key;
+}
+
+/* Discovery numbers the founders by their keys, and the oracles take a number for a machine. */
+static void
+sort_keys(struct sim_cluster *cluster)
+{
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        for (uint32_t j = i + 1; j < cluster->plan.node_count; j++) {
+            struct sim_node *low = &cluster->nodes[i], *high = &cluster->nodes[j];
+            if (memcmp(&low->key, &high->key, sizeof low->key) < 0)
+                continue;
+            const struct skein_key secret = low->secret;
+            low->secret = high->secret;
+            high->secret = secret;
+            low->key = low->secret.public_key;
+            high->key = high->secret.public_key;
+        }
+    }
 }
 
 static void
@@ -99,7 +132,7 @@ rotate(struct sim_cluster *cluster, const struct roster *members)
     }
     uint32_t number = members->peers[sim_draw(&cluster->world, 0, members->count - 1)].node;
     struct sim_node *node = &cluster->nodes[number - 1];
-    if (!cluster->faults_on || !all_know(node, members))
+    if (!cluster->faults_on || sim_operator_is_busy(cluster) || !all_know(node, members))
         return;
     node->rotates = true;
     sim_trace_text(&cluster->world.trace, number, "keys", "to be rotated");
@@ -127,12 +160,16 @@ on_look(struct sim_event *event)
 void
 sim_keys_open(struct sim_cluster *cluster)
 {
-    if (!cluster->plan.keys)
+    if (!cluster->plan.keys && !cluster->plan.discovery)
         return;
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
-        cluster->nodes[i].key = make_key(cluster);
+        make_key(&cluster->nodes[i]);
+    if (cluster->plan.discovery)
+        sort_keys(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         list_keys(&cluster->nodes[i]);
+    if (!cluster->plan.keys)
+        return;
     cluster->keys.event = (struct sim_event){.fire = on_look, .owner = cluster};
     sim_event_at(&cluster->world, &cluster->keys.event, cluster->world.now_ns + LOOK_NS);
 }
@@ -148,15 +185,44 @@ sim_keys_on_start(struct sim_node *node, struct replica_options *options)
 {
     if (node->rotates) {
         node->previous_key = node->key;
-        node->key = make_key(node->cluster);
+        node->previous_secret = node->secret;
+        make_key(node);
         node->rotates = false;
     }
     /* A founder keeps its first list, however stale. A new disk is given the current one. */
     if (node->late || node->replaced)
         list_keys(node);
     options->ticket = bytes_borrow(node->ticket, node->ticket_bytes);
-    sim_link_use_keys(options->link, &node->key, &node->previous_key, options->peers,
-                      options->peer_count);
+}
+
+void
+sim_keys_on_link(const struct sim_node *node, struct link_tcp_options *link)
+{
+    if (!has_real_keys(&node->cluster->plan))
+        return;
+    link->key = &node->secret;
+    link->previous_key = replica_key_is_set(&node->previous_key) ? &node->previous_secret : NULL;
+    link->over_tcp = true;
+}
+
+bool
+sim_keys_rotating(const struct sim_cluster *cluster)
+{
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++)
+        if (cluster->nodes[i].rotates || replica_key_is_set(&cluster->nodes[i].previous_key))
+            return true;
+    return false;
+}
+
+void
+sim_keys_format_peer(const struct sim_node *node, char out[SIM_PEER_TEXT_BYTES])
+{
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "", addr[NET_ADDR_TEXT_BYTES];
+    uint32_t number = node->host->number;
+    if (replica_key_is_set(&node->key))
+        skein_public_key_format(&node->key, key);
+    snprintf(out, SIM_PEER_TEXT_BYTES, "%u=%s%s%s", number, key, key[0] ? "@" : "",
+             net_addr_format(&node->peers[number - 1].addr, addr));
 }
 
 bool
@@ -185,6 +251,6 @@ sim_keys_on_emptied(struct sim_node *node, bool awaited)
     node->rotates = false;
     node->previous_key = (struct skein_public_key){{0}};
     if (!awaited) /* otherwise a change that names its key is in flight */
-        node->key = make_key(node->cluster);
+        make_key(node);
     return again;
 }

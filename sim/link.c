@@ -76,13 +76,14 @@ forget_reply(struct mail *kept)
 }
 
 void
-sim_links_deinit(struct sim_links *links)
+sim_links_forget(struct sim_links *links)
 {
     while (!list_is_empty(&links->mails))
         mail_free(LIST_ENTRY(links->mails.next, struct mail, link));
     for (uint32_t to = 1; to <= links->node_count; to++)
         for (uint32_t i = 0; i < 2 * SIM_KEPT_REPLIES; i++)
             forget_reply(links->kept[to][i % 2].mails[i / 2]);
+    memset(links->kept, 0, sizeof links->kept);
 }
 
 static struct sim_proof *
@@ -334,7 +335,8 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
     sim_trace_event(&links->world->trace, from, name_of(message), node,
                     crc32c(0, message.data, message.count), links->sent);
     if (sim_net_blocked(links->world->net, from, node) ||
-        sim_chance(links->world, links->loss_per_mille)) {
+        sim_chance(links->world, links->loss_per_mille) ||
+        (links->loses && links->loses(links->owner, from, node, message))) {
         lose(links, from, node);
     } else {
         struct mail *mail = post(links, from, from, node, message, delay_of(links, from, node));

@@ -39,13 +39,16 @@ struct sim_links {
     struct sim_kept_replies kept[SIM_HOST_MAX + 1][2];
     /* Called after a message was taken to be sent (for faults that aim); may be NULL. */
     void (*on_sent)(void *owner, uint32_t from, uint32_t to, struct bytes message);
+    /* Whether this message is to be lost; may be NULL. */
+    bool (*loses)(void *owner, uint32_t from, uint32_t to, struct bytes message);
     /* Called before a forged message is delivered; may be NULL. */
     void (*on_forged)(void *owner, uint32_t to, struct bytes message);
     void *owner;
 };
 
 void sim_links_init(struct sim_links *links, struct sim_world *world, uint32_t node_count);
-void sim_links_deinit(struct sim_links *links);
+/* sim_links_forget - drop and free all messages that are on their way, or kept. */
+void sim_links_forget(struct sim_links *links);
 /* sim_links_repeat_replies - deliver the latest replies to node @to once more, even through a
  * partition, like packets that were sent before it began. */
 void sim_links_repeat_replies(struct sim_links *links, uint32_t to);

@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "db/redis/client.h"
-#include "net/addr.h"
 #include "replica/membership/member_change.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
@@ -40,8 +39,8 @@ leader_of(struct sim_cluster *cluster)
 {
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
-        if (sim_node_up(node) && node->kv && !sim_host_paused(node->host) &&
-            replica_leads(kv_node_replica(node->kv)))
+        const struct replica *replica = sim_node_group(node, 0);
+        if (replica && !sim_host_paused(node->host) && replica_leads(replica))
             return node;
     }
     return NULL;
@@ -60,7 +59,7 @@ static uint32_t
 draw_number(struct sim_cluster *cluster, const struct replica *replica, bool inside)
 {
     uint32_t numbers[REPLICA_NODES_MAX], count = 0;
-    for (uint32_t number = 1; number <= cluster->plan.node_count; number++)
+    for (uint32_t number = 1; number <= sim_plan_member_count(&cluster->plan); number++)
         if ((roster_find(members_roster(replica), number) != NULL) == inside)
             numbers[count++] = number;
     return count ? numbers[sim_draw(&cluster->world, 0, count - 1)] : 0;
@@ -85,9 +84,9 @@ name_node(struct sim_cluster *cluster, struct replica_change *change, uint32_t n
 static void
 draw_set(struct sim_cluster *cluster, struct replica_change *change)
 {
-    uint32_t wanted = (uint32_t)sim_draw(&cluster->world, 3, cluster->plan.node_count);
-    for (uint32_t number = 1; number <= cluster->plan.node_count; number++) {
-        uint32_t left = cluster->plan.node_count - number + 1;
+    uint32_t wanted = (uint32_t)sim_draw(&cluster->world, 3, sim_plan_member_count(&cluster->plan));
+    for (uint32_t number = 1; number <= sim_plan_member_count(&cluster->plan); number++) {
+        uint32_t left = sim_plan_member_count(&cluster->plan) - number + 1;
         uint32_t missing = wanted - change->peer_count;
         if (sim_draw(&cluster->world, 1, left) <= missing)
             name_node(cluster, change, number);
@@ -154,7 +153,7 @@ ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
     static const char *const verbs[] = {"ADD",    "LEARNER", "REMOVE", "PROMOTE",
                                         "DEMOTE", "REPLACE", "SET"};
     const struct replica_change *change = &cluster->members->change;
-    char words[REPLICA_NODES_MAX][160], addr[NET_ADDR_TEXT_BYTES];
+    char words[REPLICA_NODES_MAX][SIM_PEER_TEXT_BYTES];
     const char *argv[2 + REPLICA_NODES_MAX] = {"SKEIN", verbs[change->kind]};
     uint64_t deadline_ns = skein_deadline_in(ANSWER_NS);
     struct skein_addr to = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
@@ -162,11 +161,7 @@ ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
     struct kv_reply reply = {0};
     out[0] = '\0';
     for (uint32_t i = 0; i < change->peer_count; i++) {
-        char key[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "";
-        if (cluster->plan.keys)
-            skein_public_key_format(&cluster->nodes[change->peers[i].node - 1].key, key);
-        snprintf(words[i], sizeof(words[i]), "%u=%s%s%s", change->peers[i].node, key,
-                 key[0] ? "@" : "", net_addr_format(&change->peers[i].addr, addr));
+        sim_keys_format_peer(&cluster->nodes[change->peers[i].node - 1], words[i]);
         argv[2 + i] = words[i];
     }
     if (kv_client_connect(&client, &to, deadline_ns) < 0)
@@ -231,7 +226,8 @@ take_turn(struct sim_cluster *cluster)
         end_change(cluster, "left alone");
     if (leader && members->active && !members->leader)
         begin_change(cluster, leader);
-    else if (leader && !members->active && !members->stopping && now_ns >= members->next_ns)
+    else if (leader && !members->active && !members->stopping && now_ns >= members->next_ns &&
+             !sim_operator_is_busy(cluster))
         draw_change(cluster, kv_node_replica(leader->kv));
 }
 

@@ -20,16 +20,19 @@ libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_page.c',
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 sim_lib = static_library('skein_sim', draw_page,
+  'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
+  'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
+  'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
   'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c', 'oracle/oracle_append_only.c', 'oracle/oracle_commit.c',
   'oracle/oracle_completeness.c', 'oracle/oracle_durability.c', 'oracle/oracle_election.c', 'oracle/oracle_forgery.c',
   'oracle/oracle_history.c', 'oracle/oracle_lease.c', 'oracle/oracle_log_matching.c', 'oracle/oracle_memory.c', 'oracle/oracle_progress.c', 'oracle/oracle_removal.c',
   'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'oracle/oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
-  'partitions/partitions.c', 'partitions/partitions_clients.c', 'partitions/partitions_library.c', 'partitions/partitions_machine.c',
-  'partitions/partitions_store.c', 'workload_bank.c', 'workload_call.c',
+  'partitions/partitions_machine.c',
+  'workload_bank.c', 'workload_call.c',
   'workload_fields.c', 'workload_queue.c', 'workload_tracking.c',
-  include_directories: inc)
+  include_directories: inc, dependencies: lmdb, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
-  dependencies: [sim_world, sim_user, linear, partition, kv, replica, base])
+  dependencies: [sim_world, sim_user, linear, partition, kv, replica, base, have_cluster ? recovery : []])
 
 if build_tests
   foreach t : ['disk', 'net']
@@ -44,6 +47,8 @@ if build_tests
   endforeach
   test('sim/partitions', executable('sim_partitions_test', 'partitions/partitions_test.c',
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
+  test('sim/library', executable('sim_library_test', 'partitions/library_test.c', dependencies: sim),
+    suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)
   test('sim/run', executable('sim_run_test', 'run_test.c', dependencies: [sim, cmocka]),

@@ -3,12 +3,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/holdings.h"
 #include "replica/link/link_tcp.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
 #include "skein/error.h"
 
 #define CLUSTER_NAME "sim"
+#define SHARD_COUNT_MAX 3u
 
 void
 sim_violation(struct sim_cluster *cluster, enum sim_verdict verdict, const char *format, ...)
@@ -30,10 +32,25 @@ sim_node_up(const struct sim_node *node)
     return node->host->state == SIM_HOST_UP;
 }
 
-struct replica *
-sim_node_group(const struct sim_node *node, uint32_t group)
+bool
+sim_node_is_data_node(const struct sim_node *node)
 {
-    return sim_node_up(node) && node->kv ? replica_group(kv_node_replica(node->kv), group) : NULL;
+    return node->host->number > sim_plan_member_count(&node->cluster->plan);
+}
+
+bool
+sim_node_is_witness(const struct sim_node *node)
+{
+    return node->cluster->plan.witness && node->host->number == node->cluster->plan.founder_count;
+}
+
+void
+sim_node_turn(struct sim_node *node)
+{
+    struct sim_host *host = node->host;
+    for (unsigned shard = 1; shard < host->shard_count; shard++)
+        sim_event_at(host->world, sim_turn_event(host, shard), host->world->now_ns);
+    sim_host_turn(host);
 }
 
 bool
@@ -52,11 +69,28 @@ static uint32_t
 peer_count(const struct sim_node *node)
 {
     const struct sim_plan *plan = &node->cluster->plan;
-    return node->late ? plan->node_count : plan->founder_count;
+    if (sim_node_is_data_node(node))
+        return plan->node_count;
+    return node->late ? sim_plan_member_count(plan) : plan->founder_count;
 }
 
 static void
-fill_options(struct sim_node *node, struct kv_node_options *options)
+fill_partitions(const struct sim_node *node, struct node_partition_options *partitions)
+{
+    static const char *const zones[] = {"a", "b", "c"};
+    const struct sim_plan *plan = &node->cluster->plan;
+    partitions->enabled = sim_plan_has_operator(plan);
+    partitions->is_data_node = sim_node_is_data_node(node);
+    partitions->zone = zones[node->host->number % BASE_COUNT_OF(zones)];
+    if (plan->partitions && plan->partitions_by_flag)
+        partitions->policy =
+            (struct skein_partition_policy){.partition_count = plan->partition_count,
+                                            .replica_count = plan->replica_count,
+                                            .read_replica_count = plan->read_replica_count};
+}
+
+void
+sim_node_options(struct sim_node *node, struct kv_node_options *options)
 {
     const struct sim_plan *plan = &node->cluster->plan;
     kv_node_options_init(options);
@@ -64,9 +98,12 @@ fill_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.node = node->host->number;
     options->replica.peers = node->peers;
     options->replica.peer_count = peer_count(node);
-    options->replica.join = node->late;
-    options->replica.group_count = plan->group_count;
-    options->route_keys = false; /* each group has a port and keys of its own (groups.c) */
+    options->replica.join = node->late && !sim_node_is_data_node(node);
+    options->replica.witness = sim_node_is_witness(node);
+    options->replica.group_count = sim_node_is_data_node(node) ? 1 : plan->group_count;
+    /* Otherwise each group has a port and keys of its own (groups.c). */
+    options->route_keys = sim_plan_has_operator(plan);
+    options->store = node->store;
     options->replica.quiesce_ticks = plan->quiesce_ticks;
     options->replica.data_dir = node->data_dir;
     options->replica.tick_ns = plan->tick_ns;
@@ -90,34 +127,98 @@ fill_options(struct sim_node *node, struct kv_node_options *options)
     options->listen = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
     options->shutdown_timeout_ns = 2 * SIM_SECOND;
     options->allow_plaintext = true; /* simulated addresses are none of loopback */
+    fill_partitions(node, &options->partitions);
+    if (plan->keys)
+        sim_keys_on_start(node, &options->replica);
 }
 
 static int
-open_link(struct sim_node *node, struct replica_link **out_link)
+open_link(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot)
 {
-    const struct link_tcp_options options = {.cluster_name = CLUSTER_NAME,
-                                             .node = node->host->number,
-                                             .peers = node->peers,
-                                             .peer_count = peer_count(node),
-                                             .queue_bytes_max = 16u << 20,
-                                             .versions = sim_upgrade_versions(node)};
-    if (node->cluster->plan.link_tcp)
-        return link_tcp_open(out_link, &options);
-    *out_link = sim_link_open(&node->cluster->links, node->host, peer_count(node));
-    return 0;
+    struct replica_options *replica = &options->replica;
+    struct link_tcp_options link = {.cluster_name = replica->cluster_name,
+                                    .node = replica->node,
+                                    .peers = replica->peers,
+                                    .peer_count = replica->peer_count,
+                                    .queue_bytes_max = 16u << 20,
+                                    .versions = sim_upgrade_versions(node)};
+    if (!node->cluster->plan.link_tcp) {
+        replica->link = sim_link_open(&node->cluster->links, node->host, replica->peer_count);
+        if (node->cluster->plan.keys)
+            sim_link_use_keys(replica->link, &node->key, &node->previous_key, replica->peers,
+                              replica->peer_count);
+        return 0;
+    }
+    if (options->partitions.is_data_node) { /* its link is there only for the port */
+        link.peers += replica->node - 1;
+        link.peer_count = 1;
+    }
+    sim_keys_on_link(node, &link);
+    if (pilot)
+        sim_discovery_locate(pilot, &link);
+    options->partitions.key = link.key;
+    return link_tcp_open(&replica->link, &link);
 }
 
-struct waiter {
+int
+sim_node_open(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot,
+              struct kv_node **out_kv)
+{
+    int rc = open_link(node, options, pilot);
+    return rc < 0 ? rc : kv_node_open(out_kv, options, node->why);
+}
+
+/* What a node's process runs beside the node. */
+struct process {
     struct sim_node *node;
-    int result;
+    struct kv_node *kv;
+    struct pilot *pilot;
+    int failure;
 };
 
 static void
 wait_for_failure(void *arg)
 {
-    struct waiter *waiter = arg;
-    waiter->result = kv_node_wait(waiter->node->kv, waiter->node->why);
-    skein_wake_all(&waiter->node->stopping);
+    struct process *process = arg;
+    process->failure = kv_node_wait(process->kv, process->node->why);
+    skein_wake_all(&process->node->stopping);
+}
+
+static void
+run_pilot(void *arg)
+{
+    struct process *process = arg;
+    int rc = sim_discovery_run(process->pilot, kv_node_replica(process->kv));
+    if (rc < 0 && !skein_cancelled()) {
+        process->failure = rc;
+        skein_wake_all(&process->node->stopping);
+    }
+}
+
+/* As a load balancer does: often until the node is ready, and then now and then. */
+static void
+probe_readiness(void *arg)
+{
+    struct process *process = arg;
+    char why[256];
+    bool ready;
+    do {
+        ready = partition_is_ready(kv_node_partitions(process->kv), why);
+        if (ready && process->node->kv)
+            sim_oracle_ready(process->node);
+    } while (skein_sleep(skein_deadline_in(ready ? 3 * SIM_SECOND : 50 * SIM_MS)) == 0);
+}
+
+static int
+spawn_fibers(struct process *process, struct skein_scope *scope)
+{
+    const struct sim_node *node = process->node;
+    int rc = skein_spawn(scope, "supervisor", wait_for_failure, process, SKEIN_STACK_SMALL);
+    if (rc == 0 && process->pilot)
+        rc = skein_spawn(scope, "pilot", run_pilot, process, SKEIN_STACK_LARGE);
+    if (rc == 0 && kv_node_partitions(process->kv) && !sim_node_is_witness(node))
+        rc = skein_spawn(scope, "probe", probe_readiness, process, SKEIN_STACK_LARGE);
+    return rc;
 }
 
 /* The process ends as it is; the world clears up behind it. */
@@ -135,6 +236,8 @@ die(struct sim_node *node, int code)
 static void
 note_set_aside(struct sim_node *node)
 {
+    if (sim_node_is_data_node(node))
+        return;
     const struct identity *identity = &sim_node_group(node, 0)->host->identity;
     if (node->replaced || !identity->rejoined || identity->state != GENESIS_UNBORN)
         return;
@@ -143,39 +246,49 @@ note_set_aside(struct sim_node *node)
                       node->host->number);
         return;
     }
-    node->damaged = false;
+    node->damaged = node->cluster->plan.partitions; /* its partitions stay where they are */
     node->replaced = true;
     node->cluster->set_aside++;
     sim_trace_text(&node->cluster->world.trace, node->host->number, "aside", "%s", "a new disk");
 }
 
 static int
+run_tool(struct sim_node *node)
+{
+    int rc = node->tool(node);
+    if (rc == 0)
+        node->tool = NULL;
+    return die(node, rc);
+}
+
+static int
 node_main(void *arg)
 {
     struct sim_node *node = arg;
+    struct process process = {.node = node};
     struct kv_node_options options;
-    struct kv_node *kv = NULL;
     struct sim_groups *groups = NULL;
-    fill_options(node, &options);
-    int rc = open_link(node, &options.replica.link);
-    if (rc == 0 && node->cluster->plan.keys)
-        sim_keys_on_start(node, &options.replica);
+    if (node->tool)
+        return run_tool(node);
+    sim_node_options(node, &options);
+    int rc = node->cluster->plan.discovery
+                 ? sim_discovery_seat(node, &options.replica, &process.pilot)
+                 : 0;
     if (rc == 0)
-        rc = kv_node_open(&kv, &options, node->why);
+        rc = sim_node_open(node, &options, process.pilot, &process.kv);
     if (rc == 0)
-        rc = sim_groups_serve(&groups, &options, kv_node_replica(kv), node->why);
+        rc = sim_groups_serve(&groups, &options, kv_node_replica(process.kv), node->why);
     if (rc < 0)
         return die(node, rc);
-    node->kv = kv;
+    node->kv = process.kv;
     note_set_aside(node);
     sim_oracle_look_now(node->cluster);
-    struct waiter waiter = {.node = node};
     struct skein_scope scope;
     skein_scope_init(&scope);
-    rc = skein_spawn(&scope, "supervisor", wait_for_failure, &waiter, SKEIN_STACK_SMALL);
-    while (rc == 0 && !node->stop_asked && waiter.result == 0)
+    rc = spawn_fibers(&process, &scope);
+    while (rc == 0 && !node->stop_asked && process.failure == 0)
         rc = skein_wait(&node->stopping, SKEIN_NEVER);
-    int code = node->stop_asked ? 0 : waiter.result;
+    int code = node->stop_asked ? 0 : process.failure;
     /* Mostly a node that has failed ends in order, as the program does, and works on until then. */
     if (code < 0 && skein_random() % 4 == 0)
         return die(node, code);
@@ -183,7 +296,8 @@ node_main(void *arg)
     skein_scope_join(&scope);
     node->kv = NULL;
     sim_groups_stop(groups);
-    kv_node_stop(kv);
+    kv_node_stop(process.kv);
+    sim_discovery_close(process.pilot);
     return code;
 }
 
@@ -210,6 +324,10 @@ process_ended(struct sim_node *node, int code)
     sim_trace_text(&cluster->world.trace, node->host->number, "node.exit", "%s %s",
                    skein_error_name(code), code ? node->why : "in order");
     cluster->keys.tickets_refused += code == -SKEIN_EREFUSED;
+    if (code == -SKEIN_EREMOVED && sim_node_is_data_node(node)) {
+        sim_node_retire(node);
+        return;
+    }
     if ((code == -SKEIN_EREMOVED || code == -SKEIN_EREFUSED) && cluster->members) {
         sim_members_removed(node);
         return;
@@ -268,6 +386,8 @@ sim_node_init(struct sim_cluster *cluster, uint32_t number)
     node->host->on_exit = on_host_exit;
     node->restart_event = (struct sim_event){.fire = on_restart, .owner = node};
     node->exit_event = (struct sim_event){.fire = on_exit_event, .owner = node};
+    if (cluster->plan.lmdb_per_mille && sim_chance(&cluster->world, cluster->plan.lmdb_per_mille))
+        node->store = KV_STORE_LMDB;
     snprintf(node->data_dir, sizeof(node->data_dir), "/data");
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         node->peers[i] =
@@ -282,6 +402,10 @@ sim_node_start(struct sim_node *node)
     node->kv = NULL;
     node->why[0] = '\0';
     skein_waitq_init(&node->stopping);
+    /* A directory opens under any number of shards. */
+    if (sim_plan_has_operator(&node->cluster->plan))
+        node->host->shard_count = (unsigned)sim_draw(&node->cluster->world, 1, SHARD_COUNT_MAX);
+    sim_oracle_on_start(node);
     sim_host_start(node->host);
 }
 
@@ -325,4 +449,14 @@ sim_node_replace_disk(struct sim_node *node)
     node->damaged = false;
     node->replaced = true;
     node->held_down = false;
+}
+
+void
+sim_node_retire(struct sim_node *node)
+{
+    sim_node_replace_disk(node);
+    sim_event_cancel(&node->cluster->world, &node->restart_event);
+    node->replaced = false;
+    node->spare = node->held_down = true;
+    sim_trace_text(&node->cluster->world.trace, node->host->number, "members", "spare again");
 }

@@ -4,9 +4,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "cluster/partition/map.h"
 #include "replica/state.h"
 #include "sim/faults.h"
-#include "sim/partitions/partitions.h"
 
 #define PHASE_SECONDS 30
 /* Runs have some 5000 events a second; a storm has millions. */
@@ -17,6 +17,7 @@
 #define GROUPS_SEED UINT64_C(0x67726f757073)
 #define UPGRADE_SEED UINT64_C(0x75706772616465)
 #define BALANCE_SEED UINT64_C(0x62616c616e6365)
+#define FEATURES_SEED UINT64_C(0x66656174757265)
 #define CONVERGE_NS (40 * SIM_SECOND)
 
 static uint64_t
@@ -65,7 +66,7 @@ static void
 change_members(struct sim_plan *plan)
 {
     plan->founder_count = 3;
-    plan->node_count = 6;
+    plan->node_count = plan->partitions ? 5 : 6;
     plan->weights[SIM_FAULT_FLIP] = plan->weights[SIM_FAULT_WIPE] = 0;
     plan->weights[SIM_FAULT_MISDIRECT] = plan->weights[SIM_FAULT_ROT] = 0;
     plan->weights[SIM_FAULT_REPAIR_ELECTION] = 0;
@@ -87,6 +88,64 @@ draw_balance(const struct sim_plan *plan)
     struct prng random;
     prng_init(&random, plan->seed ^ BALANCE_SEED);
     return pick(&random, loads, BASE_COUNT_OF(loads));
+}
+
+/* From a stream of its own. Some features exclude others (sim_settings_apply), and a run with all
+ * the rest would get little of each done, so every seed has another combination. */
+static void
+draw_features(struct sim_plan *plan, const struct sim_run_options *options)
+{
+    static const uint64_t midways[] = {0, 50, 200, 500}, stale_tails[] = {0, 700, 900, 900};
+    static const uint64_t replicas[] = {1, 2, 3, 3, 3, 3, 3, 3}, lmdbs[] = {0, 0, 500, 1000};
+    struct prng random;
+    prng_init(&random, plan->seed ^ FEATURES_SEED);
+    plan->midway_per_mille = (uint32_t)pick(&random, midways, BASE_COUNT_OF(midways));
+    plan->stale_tail_per_mille = (uint32_t)pick(&random, stale_tails, BASE_COUNT_OF(stale_tails));
+    plan->replica_count = (uint32_t)pick(&random, replicas, BASE_COUNT_OF(replicas));
+    plan->read_replica_count = prng_chance(&random, 1, 4);
+    plan->partition_count = (uint32_t)prng_range(&random, 1, 3);
+    plan->partitions_by_flag = prng_chance(&random, 1, 3);
+    plan->data_node_count = (uint32_t)prng_range(&random, 1, 2);
+    if (options->everything) {
+        plan->upkeep = true;
+        plan->partitions = prng_chance(&random, 2, 3);
+        plan->members = prng_chance(&random, 1, 3);
+        plan->witness = prng_chance(&random, 1, 6);
+        plan->discovery = prng_chance(&random, 1, 8);
+        plan->keys = prng_chance(&random, 1, 6);
+        plan->lmdb_per_mille = (uint32_t)pick(&random, lmdbs, BASE_COUNT_OF(lmdbs));
+    }
+    plan->members |= options->members;
+    plan->partitions |= options->partitions;
+}
+
+/* The founders come first, then the spare members, then the data nodes. */
+static void
+count_nodes(struct sim_plan *plan, const struct sim_run_options *options)
+{
+    if (!plan->partitions || plan->discovery)
+        plan->data_node_count = 0;
+    if (plan->members) {
+        change_members(plan);
+        plan->node_count += plan->data_node_count;
+    } else if (plan->data_node_count) {
+        plan->node_count = options->node_count ? options->node_count : 3 + plan->data_node_count;
+        plan->founder_count = plan->node_count < 3 ? plan->node_count : 3;
+        plan->data_node_count = plan->node_count - plan->founder_count;
+    }
+    plan->witness &= plan->founder_count >= 3 && !plan->members;
+}
+
+/* Partitions split and move, and an operator gets things done, only between the faults. */
+static void
+leave_time_for_operator(struct sim_plan *plan)
+{
+    plan->fault_gap_ns_max *= plan->partitions ? 3 : 2;
+    plan->aimed_write_per_mille /= 3;
+    if (plan->partitions && plan->checkpoint_log_bytes < 2 << 10)
+        plan->checkpoint_log_bytes = 2 << 10;
+    if (plan->partitions && plan->catchup_log_bytes < 64 << 10) /* or every split is aborted */
+        plan->catchup_log_bytes = 64 << 10;
 }
 
 static void
@@ -137,9 +196,14 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->recycles = prng_chance(random, 1, 3);
     plan->upgrade = draw_upgrade(plan);
     plan->balance_load = draw_balance(plan);
+    draw_features(plan, options);
+    struct sim_plan set = *plan;
+    sim_settings_apply(&options->settings, &set);
+    plan->partitions = set.partitions;
+    if (sim_plan_has_operator(&set))
+        leave_time_for_operator(plan);
     sim_settings_apply(&options->settings, plan);
-    if (options->members)
-        change_members(plan);
+    count_nodes(plan, options);
     if (options->client_count)
         plan->client_count = options->client_count;
     plan->fault_steps_max = options->fault_steps_max;
@@ -149,10 +213,12 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
             plan->weights[fault] = 0;
         plan->faults_none = plan->faults_none && plan->weights[fault] == 0;
     }
-    if (options->faults_off >> SIM_FAULT_COUNT & 1)
+    if (options->faults_off >> SIM_FAULT_COUNT & 1) {
         plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
-    else
+        plan->midway_per_mille = plan->stale_tail_per_mille = 0;
+    } else {
         plan->aimed_errors = plan->weights[SIM_FAULT_DISK_ERRORS] > 0;
+    }
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
@@ -166,6 +232,8 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
     plan->group_count = 1;
     if (prng_chance(&random, 1, 4))
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
+    if (plan->partitions && plan->group_count > 3) /* each becomes a partition */
+        plan->group_count = 3;
     bool quiesce = prng_chance(&random, 1, 4);
     uint32_t ticks = (uint32_t)prng_range(&random, 2, 12);
     if (options->group_count)
@@ -200,6 +268,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     for (uint32_t i = 1; i <= cluster->plan.node_count; i++)
         sim_node_init(cluster, i);
     sim_upgrade_open(cluster);
+    sim_lmdb_open(cluster);
     sim_keys_open(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
@@ -207,9 +276,10 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
         if (!node->spare)
             sim_node_start(node);
     }
-    if (options->members)
+    if (cluster->plan.members)
         sim_members_open(cluster);
     sim_workload_start(cluster);
+    sim_operator_start(cluster);
     sim_oracle_start(cluster);
 }
 
@@ -220,6 +290,21 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
         sim_violation(cluster, SIM_LIVENESS,
                       "more than %" PRIu64 " events: something goes round in circles",
                       cluster->world.event_count_max);
+}
+
+/* No one majority serves every partition, or suffices for an operator's task, so all is healed. The
+ * phase ends as soon as every client has got on well. */
+static void
+run_calm(struct sim_cluster *cluster)
+{
+    uint64_t end_ns = cluster->world.now_ns + cluster->plan.liveness_ns;
+    sim_faults_stop(cluster);
+    sim_faults_heal_all(cluster);
+    sim_workload_mark(cluster);
+    while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < end_ns &&
+           (sim_workload_stuck_client(cluster, SIM_CALM_OPS) || sim_operator_is_busy(cluster)))
+        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
+    sim_oracle_progress(cluster, UINT32_MAX);
 }
 
 /* With a majority healed every client has to get on: after the time to settle, and again and again.
@@ -234,7 +319,7 @@ run_liveness(struct sim_cluster *cluster)
     /* Which of the nodes make a majority changes from moment to moment; and all have to be there
      * for a cluster to begin. */
     uint32_t founders = (1u << cluster->plan.founder_count) - 1;
-    if (cluster->members || (cluster->born & founders) != founders)
+    if (cluster->members || cluster->plan.witness || (cluster->born & founders) != founders)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);
@@ -261,17 +346,24 @@ run_convergence(struct sim_cluster *cluster)
     sim_faults_heal_all(cluster);
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
+    sim_operator_stop(cluster);
     while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
         run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
-        if (sim_workload_done(cluster) && sim_oracle_converged(cluster))
+        if (sim_workload_done(cluster) && !sim_operator_doing(cluster) &&
+            sim_oracle_converged(cluster))
             break;
     }
-    if (!sim_workload_done(cluster))
+    if (sim_operator_doing(cluster))
+        sim_violation(cluster, SIM_LIVENESS, "the operator could not %s after all was healed",
+                      sim_operator_doing(cluster));
+    else if (!sim_workload_done(cluster))
         sim_violation(cluster, SIM_LIVENESS,
                       "the clients could not read every key after all was healed");
     else if (!sim_oracle_converged(cluster))
         sim_violation(cluster, SIM_LIVENESS,
                       "the members did not come to the same state after all was healed");
+    if (cluster->verdict == SIM_PASSED)
+        sim_oracle_ownership(cluster);
     /* One more look at every state, all at the same index now. */
     run_until(cluster, cluster->world.now_ns + 200 * SIM_MS);
 }
@@ -292,8 +384,34 @@ check_history_too(struct sim_cluster *cluster, FILE *report)
 }
 
 static void
+collect_features(const struct sim_cluster *cluster, struct sim_run_result *result)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    const struct partition_map *map = sim_newest_map(cluster);
+    const struct {
+        const char *name;
+        bool on;
+    } features[] = {{"partitions", plan->partitions}, {"upkeep", plan->upkeep},
+                    {"members", plan->members},       {"witness", plan->witness},
+                    {"discovery", plan->discovery},   {"keys", plan->keys},
+                    {"upgrade", plan->upgrade},       {"lmdb", plan->lmdb_per_mille > 0},
+                    {"tcp", plan->link_tcp}};
+    size_t at = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(features); i++)
+        if (features[i].on)
+            at += (size_t)snprintf(result->features + at, sizeof result->features - at, "%s%s",
+                                   at ? "," : "", features[i].name);
+    result->group_count = map ? partition_map_owning_count(map) : plan->group_count;
+    result->map_epoch = map ? map->epoch : 0;
+    result->midway_elections = cluster->midway_elections;
+    result->stale_tails = cluster->stale_tails;
+    sim_operator_count(cluster, result->tasks);
+}
+
+static void
 collect(struct sim_cluster *cluster, struct sim_run_result *result)
 {
+    collect_features(cluster, result);
     result->checked_ops = skein_linear_checked_count(cluster->history);
     result->failed_ops = cluster->failed_count;
     result->unknown_ops = cluster->unknown_count;
@@ -308,7 +426,6 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
     result->tickets_refused = cluster->keys.tickets_refused;
     result->impostors_refused = cluster->links.impostors_refused;
     result->cas_ops = cluster->cas_count;
-    result->group_count = cluster->plan.group_count;
     result->slept = cluster->slept;
     result->repairs = cluster->repairs;
     result->set_aside = cluster->set_aside;
@@ -346,17 +463,17 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
 {
     struct sim_cluster cluster;
     *out_result = (struct sim_run_result){0};
-    if (options->partitions) {
-        sim_partitions_run(options, out_result);
-        return;
-    }
     open_cluster(&cluster, options);
     sim_faults_start(&cluster);
     run_until(&cluster, SIM_TIME_START + cluster.plan.safety_ns);
-    if (cluster.verdict == SIM_PASSED)
+    if (cluster.verdict == SIM_PASSED && cluster.admin)
+        run_calm(&cluster);
+    else if (cluster.verdict == SIM_PASSED)
         run_liveness(&cluster);
     if (cluster.verdict == SIM_PASSED)
         run_convergence(&cluster);
+    if (cluster.verdict != SIM_PASSED && options->log)
+        sim_describe_replicas(&cluster);
     collect(&cluster, out_result);
     if (cluster.verdict != SIM_SAFETY)
         check_history_too(&cluster, options->report);
@@ -372,12 +489,14 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     sim_keys_close(&cluster);
     sim_members_close(&cluster);
     sim_oracle_close(&cluster);
-    sim_links_deinit(&cluster.links);
+    sim_links_forget(&cluster.links);
     for (uint32_t i = 0; i < cluster.plan.node_count; i++) {
         sim_event_cancel(&cluster.world, &cluster.nodes[i].restart_event);
         sim_event_cancel(&cluster.world, &cluster.nodes[i].exit_event);
     }
+    sim_operator_close(&cluster);
     sim_world_close(&cluster.world);
+    sim_lmdb_close(&cluster);
     skein_linear_close(cluster.history);
     mem_free(cluster.clients);
     mem_free(cluster.event_times);

@@ -32,7 +32,8 @@ struct sim_run_options {
     uint32_t group_count;         /* of each node; 0: by seed, mostly 1 */
     bool quiesce;                 /* idle groups sleep, whatever the seed says */
     bool members;    /* three nodes of six begin, and an operator changes the members */
-    bool partitions; /* another simulation altogether: sim/partitions/partitions.h */
+    bool partitions; /* an operator partitions the cluster, and splits, moves and drains */
+    bool everything; /* the seed combines all of the store's features, and the operator's tasks */
     bool shuffle;    /* ready fibers run in an order drawn from the seed */
     FILE *history;   /* where the clients' history goes; NULL: nowhere */
     FILE *report;    /* where a history that does not fit is explained; NULL: nowhere */
@@ -55,10 +56,14 @@ struct sim_run_result {
     uint64_t upgrades; /* nodes that were replaced by newer ones */
     uint64_t rotations, tickets_redeemed, tickets_refused, impostors_refused; /* with keys */
     uint32_t group_count;
-    uint64_t map_epoch;         /* with partitions */
-    uint64_t leaders_moved;     /* for balance, by the processes of the end */
-    uint32_t busiest_per_mille; /* of the leaders' work, while faults may happen */
-    uint64_t slept;             /* groups that were seen asleep, at each look */
+    uint64_t map_epoch;             /* with partitions; group_count is then their number */
+    uint64_t tasks[SIM_TASK_COUNT]; /* that the operator has completed */
+    uint64_t midway_elections;      /* new leaders in the middle of an operation of several steps */
+    uint64_t stale_tails;           /* followers that followed a leader while they had one */
+    char features[96];              /* those that were on, by the names of their settings */
+    uint64_t leaders_moved;         /* for balance, by the processes of the end */
+    uint32_t busiest_per_mille;     /* of the leaders' work, while faults may happen */
+    uint64_t slept;                 /* groups that were seen asleep, at each look */
 };
 
 /* sim_run - @out_result is filled in either case. */

@@ -43,6 +43,10 @@ static const struct row rows[] = {
      "votes and acknowledgements that trouble is aimed at"},
     {"aimed-write", KIND_RATE, IN_PLAN(aimed_write_per_mille), 0, 100, 3,
      "durable writes during which the power goes"},
+    {"midway", KIND_RATE, IN_PLAN(midway_per_mille), 0, 1000, 200,
+     "looks at an operation of several steps at which its leader is deposed"},
+    {"stale-tail", KIND_RATE, IN_PLAN(stale_tail_per_mille), 0, 950, 800,
+     "appends to a follower with a stale tail that are lost"},
     {"fault-gap-ms", KIND_NUMBER, IN_PLAN(fault_gap_ns_max), 20, 60000, SIM_MS,
      "between two faults, at most"},
     {"latency-min-us", KIND_NUMBER, IN_PLAN(latency_ns_min), 1, 1000000, 1000,
@@ -58,7 +62,17 @@ static const struct row rows[] = {
     {"upgrade", KIND_SWITCH, IN_PLAN(upgrade), 0, 1, 1,
      "nodes of the former build are replaced one by one; tcp goes with it"},
     {"keys", KIND_SWITCH, IN_PLAN(keys), 0, 1, 1,
-     "members have keys, rotate them and join with tickets; ends tcp and upgrade"},
+     "members have keys, rotate them and join with tickets; ends upgrade"},
+    {"partitions", KIND_SWITCH, IN_PLAN(partitions), 0, 1, 1,
+     "an operator partitions the cluster, and splits, moves, drains and scales"},
+    {"upkeep", KIND_SWITCH, IN_PLAN(upkeep), 0, 1, 1,
+     "an operator backs up, restores, empties disks, gives wrong flags and recovers"},
+    {"members", KIND_SWITCH, IN_PLAN(members), 0, 1, 1, "an operator changes the members"},
+    {"witness", KIND_SWITCH, IN_PLAN(witness), 0, 1, 1, "one founder holds no data; ends upgrade"},
+    {"discovery", KIND_SWITCH, IN_PLAN(discovery), 0, 1, 1,
+     "the nodes find each other by gossip; ends members, keys and upgrade"},
+    {"lmdb", KIND_RATE, IN_PLAN(lmdb_per_mille), 0, 1000, 1000, "nodes whose keys are in LMDB"},
+    {"replicas", KIND_NUMBER, IN_PLAN(replica_count), 1, 3, 1, "of each partition, at first"},
     {"balance", KIND_NUMBER, IN_PLAN(balance_load), 0, 1000000, 1,
      "requests a second for which a group's leader moves; 0: never"},
     {"tick-ms", KIND_NUMBER, IN_PLAN(tick_ns), 5, 1000, SIM_MS, "a heartbeat"},
@@ -217,9 +231,16 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         else
             store(plan, &rows[item->row], item->value);
     }
-    plan->link_tcp = plan->link_tcp || plan->upgrade; /* only connections have versions */
-    if (plan->keys)
-        plan->link_tcp = plan->upgrade = false;
+    /* Partitions and gossip share the real link's port, and only connections have versions. */
+    bool needs_tcp = plan->partitions || plan->discovery;
+    plan->discovery &= sim_discovery_is_built();
+    if (plan->discovery)
+        plan->members = plan->keys = false;
+    if (needs_tcp && !sim_discovery_is_built())
+        plan->keys = false;
+    if (plan->keys || plan->discovery || plan->witness)
+        plan->upgrade = false;
+    plan->link_tcp = needs_tcp || plan->upgrade || (plan->link_tcp && !plan->keys);
     if (plan->latency_ns_max < plan->latency_ns_min)
         plan->latency_ns_max = plan->latency_ns_min;
 }

@@ -277,7 +277,7 @@ ensure_connected(struct sim_client *client)
         return 0;
     /* The next node in turn: whoever always meets the broken one proves nothing. */
     client->node = 1 + client->node % client->cluster->plan.node_count;
-    struct skein_addr addr = sim_group_addr(client->node, client->group);
+    struct skein_addr addr = sim_group_addr(client->cluster, client->node, client->group);
     int rc = kv_client_connect(&client->connection, &addr, skein_deadline_in(400 * SIM_MS));
     if (rc < 0)
         return rc == -SKEIN_ECANCELED ? rc : skein_sleep(skein_deadline_in(20 * SIM_MS));
@@ -429,7 +429,7 @@ open_caller(struct sim_client *client, uint32_t group)
     struct skein_addr addrs[REPLICA_NODES_MAX];
     uint32_t count = client->cluster->plan.node_count;
     for (uint32_t i = 0; i < count; i++)
-        addrs[i] = sim_group_addr(1 + (client->number + i) % count, group);
+        addrs[i] = sim_group_addr(client->cluster, 1 + (client->number + i) % count, group);
     kv_caller_open(&client->callers[group], addrs, count,
                    ttls_ms[skein_random() % BASE_COUNT_OF(ttls_ms)]);
 }

@@ -155,7 +155,7 @@ begin_turn(struct turn *turn, struct sim_client *client)
     *turn = (struct turn){.bank = &client->cluster->banks[client->group]};
     workload_call_init(&turn->call, client);
     for (int i = 0; i < KEYS; i++)
-        snprintf(turn->keys[i], TEXT_BYTES, "bank%u.%d", client->group, i);
+        snprintf(turn->keys[i], TEXT_BYTES, "{bank%u}.%d", client->group, i);
     uint64_t from = skein_random() % ACCOUNTS;
     turn->from = turn->keys[from];
     turn->to = turn->keys[(from + 1) % ACCOUNTS];

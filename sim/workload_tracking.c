@@ -66,7 +66,7 @@ read_and_write(struct workload_call *call, struct listener *listener)
 void
 workload_tracking_turn(struct sim_client *client)
 {
-    struct skein_addr addr = sim_group_addr(client->node, client->group);
+    struct skein_addr addr = sim_group_addr(client->cluster, client->node, client->group);
     struct listener listener = {.timeout_ns = client->cluster->plan.client_timeout_ns};
     struct workload_call call;
     if (kv_client_connect(&listener.connection, &addr, skein_deadline_in(400 * SIM_MS)) < 0)

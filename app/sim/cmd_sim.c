@@ -22,7 +22,8 @@
 struct sim_flags {
     uint64_t seed, seeds, start, nodes, groups, seconds, clients, fault_steps, jobs;
     const char *trace, *history, *html, *faults, *set, *plan, *mutation, *scenario;
-    bool json, log, first, shuffle, shrink, members, partitions, quiesce, list_scenarios;
+    bool json, log, first, shuffle, shrink, members, partitions, everything, quiesce,
+        list_scenarios;
     enum kv_store store;
 };
 
@@ -71,7 +72,7 @@ static const struct flags_row rows[] = {
     {.name = "store",
      .value = "NAME",
      .fallback = "memory",
-     .help = "Only memory is supported, because faults cannot be injected into LMDB's own I/O.",
+     .help = "Where the nodes keep their keys: memory or lmdb. LMDB's own file gets no faults.",
      .parse = kv_parse_store,
      FLAGS_FIELD(struct sim_flags, store)},
     {.name = "seconds",
@@ -174,10 +175,14 @@ static const struct flags_row rows[] = {
      .parse = flags_parse_switch,
      FLAGS_FIELD(struct sim_flags, members)},
     {.name = "partitions",
-     .help = "Simulate the library (odd seeds) and the store (even seeds) on partitions that "
-             "split and move.",
+     .help = "Partition the cluster, and split, move, drain and scale during the faults.",
      .parse = flags_parse_switch,
      FLAGS_FIELD(struct sim_flags, partitions)},
+    {.name = "everything",
+     .help = "Let each seed combine partitions, member changes, witnesses, discovery, keys and "
+             "both stores, with an operator who backs up, empties disks and recovers.",
+     .parse = flags_parse_switch,
+     FLAGS_FIELD(struct sim_flags, everything)},
     {.name = "shuffle",
      .help = "Run ready fibers in a random order derived from the seed.",
      .parse = flags_parse_switch,
@@ -222,11 +227,9 @@ verdict_name(enum sim_verdict verdict)
 static void
 print_command(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed)
 {
-    printf("skein sim%s%s%s --seed %" PRIu64, flags->shuffle ? " --shuffle" : "",
-           run->partitions ? " --partitions"
-           : run->members  ? " --members"
-                           : "",
-           flags->quiesce ? " --quiesce" : "", seed);
+    printf("skein sim%s%s%s%s%s --seed %" PRIu64, flags->shuffle ? " --shuffle" : "",
+           run->everything ? " --everything" : "", run->partitions ? " --partitions" : "",
+           run->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
     if (run->node_count)
         printf(" --nodes %" PRIu32, run->node_count);
     if (run->group_count)
@@ -273,11 +276,15 @@ print_json(const struct sim_flags *flags, const struct sim_run_options *run, uin
            ",\"simulated_ns\":%" PRIu64 ",\"events\":%" PRIu64 ",\"trace_hash\":\"%016" PRIx64
            "\",\"crashes\":%" PRIu64 ",\"elections\":%" PRIu64 ",\"joins\":%" PRIu64
            ",\"member_changes\":%" PRIu64 ",\"write_gap_ns\":%" PRIu64 ",\"groups\":%" PRIu32
-           ",\"slept\":%" PRIu64 ",\"replay\":\"",
+           ",\"slept\":%" PRIu64 ",\"midway_elections\":%" PRIu64 ",\"stale_tails\":%" PRIu64
+           ",\"features\":\"%s\",\"tasks\":{",
            result->checked_ops, result->failed_ops, result->unknown_ops, result->simulated_ns,
            result->event_count, result->trace_hash, result->crashes, result->elections,
            result->joins, result->member_changes, result->write_gap_ns_max, result->group_count,
-           result->slept);
+           result->slept, result->midway_elections, result->stale_tails, result->features);
+    for (enum sim_task task = 0; task < SIM_TASK_COUNT; task++)
+        printf("%s\"%s\":%" PRIu64, task ? "," : "", sim_task_name(task), result->tasks[task]);
+    printf("},\"replay\":\"");
     print_command(flags, run, seed);
     printf("\"}\n");
 }
@@ -349,6 +356,25 @@ draw(const struct sim_flags *flags, const struct sim_run_options *run,
     return true;
 }
 
+static void
+print_features(const struct sim_run_result *result)
+{
+    const char *between = "; the operator's tasks: ";
+    printf("  %" PRIu64 " new leaders in the middle of an operation, %" PRIu64
+           " followers with a stale tail\n",
+           result->midway_elections, result->stale_tails);
+    if (!result->features[0])
+        return;
+    printf("  with %s", result->features);
+    for (enum sim_task task = 0; task < SIM_TASK_COUNT; task++) {
+        if (result->tasks[task] == 0)
+            continue;
+        printf("%s%" PRIu64 " %s", between, result->tasks[task], sim_task_name(task));
+        between = ", ";
+    }
+    printf("\n");
+}
+
 static int
 run_one(const struct sim_flags *flags, struct sim_run_options *run)
 {
@@ -385,6 +411,7 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
            " leaders moved, the busiest node led %" PRIu32 " %%; %" PRIu64 " nodes upgraded\n",
            result.group_count, result.slept, result.leaders_moved, result.busiest_per_mille / 10,
            result.upgrades);
+    print_features(&result);
     if (result.map_epoch)
         printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n",
                result.group_count, result.map_epoch);
@@ -552,6 +579,10 @@ static bool
 take_settings(const struct sim_flags *flags, struct sim_settings *settings)
 {
     char why[SIM_SETTINGS_WHY_BYTES] = "";
+    if (flags->store == KV_STORE_LMDB) {
+        int rc = sim_settings_take(settings, "lmdb=on", why);
+        skein_assert(rc == 0);
+    }
     if (flags->plan) {
         FILE *file = fopen(flags->plan, "r");
         int rc = file ? sim_settings_read(settings, file, why) : -errno;
@@ -608,15 +639,6 @@ cmd_sim(int argc, char **argv)
     }
     flags.seeds = flags.seeds ? flags.seeds : 100;
     flags.start = flags.start ? flags.start : 1;
-    if (flags.store != KV_STORE_MEMORY) {
-        fprintf(
-            stderr,
-            "skein sim: --store %s: that table reads and writes its file by itself, so that its "
-            "disk cannot be simulated; the nodes run with the table in memory here, and "
-            "skein chaos -- --store %s kills real processes\n",
-            kv_store_name(flags.store), kv_store_name(flags.store));
-        return FLAGS_EXIT_USAGE;
-    }
     if (flags.mutation && !select_mutation(flags.mutation))
         return FLAGS_EXIT_USAGE;
     struct sim_run_options run = {.node_count = (uint32_t)flags.nodes,
@@ -624,6 +646,7 @@ cmd_sim(int argc, char **argv)
                                   .shuffle = flags.shuffle,
                                   .members = flags.members,
                                   .partitions = flags.partitions,
+                                  .everything = flags.everything,
                                   .group_count = (uint32_t)flags.groups,
                                   .quiesce = flags.quiesce,
                                   .client_count = (uint32_t)flags.clients,

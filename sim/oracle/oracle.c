@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/oracle/oracle.h"
 
+#include "cluster/partition/map.h"
+#include "core/internal.h"
 #include "replica/peer/balance.h"
 
 #include <stdarg.h>
@@ -18,29 +20,103 @@ oracle_violation(const struct oracle_view *view, const char *format, ...)
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
     va_end(args);
-    if (view->cluster->plan.group_count > 1)
+    if (view->group >= view->cluster->plan.group_count && view->group > 0)
+        snprintf(group, sizeof(group), "partition %u: ", view->group);
+    else if (view->cluster->plan.group_count > 1)
         snprintf(group, sizeof(group), "group %u: ", view->group);
     sim_violation(view->cluster, SIM_SAFETY, "%s%s", group, text);
 }
 
+struct oracle_group *
+oracle_known(const struct sim_cluster *cluster, uint32_t group)
+{
+    struct sim_oracle *oracle = cluster->oracle;
+    if (group < cluster->plan.group_count)
+        return &oracle->groups[group];
+    return group < oracle->cell_count ? oracle->cells[group] : NULL;
+}
+
+static struct oracle_group *
+get_known(struct sim_cluster *cluster, uint32_t group)
+{
+    struct sim_oracle *oracle = cluster->oracle;
+    if (oracle_known(cluster, group))
+        return oracle_known(cluster, group);
+    while (oracle->cell_count <= group) {
+        mem_grow(&oracle->cells, &oracle->cell_capacity, oracle->cell_count,
+                 sizeof(struct oracle_group *));
+        oracle->cells[oracle->cell_count++] = NULL;
+    }
+    return oracle->cells[group] = mem_zalloc(sizeof(struct oracle_group));
+}
+
+void
+oracle_group_deinit(struct oracle_group *known)
+{
+    mem_free(known->leaders);
+    mem_free(known->applied);
+    mem_free(known->before);
+    *known = (struct oracle_group){0};
+}
+
+/* A table on disk reads the clock, which is the shard's. */
+struct oracle_visit
+oracle_enter(const struct sim_node *node)
+{
+    struct oracle_visit visit = {.context = sim_host_enter(node->host)};
+    visit.shard = shard_set_current(node->host->shard);
+    return visit;
+}
+
+void
+oracle_leave(struct oracle_visit visit)
+{
+    (void)shard_set_current(visit.shard);
+    sim_host_leave(visit.context);
+}
+
 /*
- * A new disk is taken in when every node knows it as a member, in every group: before that there
+ * A new disk is taken in when every member knows it as one, in every group: before that there
  * may be majorities that are none without the old one (a configuration takes effect when it is
  * applied).
  */
 static bool
-has_joined(const struct sim_cluster *cluster, const struct sim_node *node, uint32_t group)
+has_joined(struct sim_cluster *cluster, const struct sim_node *node, uint32_t group)
 {
     const struct replica *replica = sim_node_group(node, group);
     if (replica->phase != REPLICA_RUNNING)
         return false;
-    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+    for (uint32_t i = 0; i < sim_plan_member_count(&cluster->plan); i++) {
         const struct sim_node *other = &cluster->nodes[i];
         const struct replica *others = sim_node_group(other, group);
-        if (!others || other->exited ||
-            !raft_config_is(&others->config, replica->host->raft_id, RAFT_VOTER))
+        if (cluster->members && !roster_find(members_roster(replica), i + 1))
+            continue;
+        if (!others || other->exited)
+            return false;
+        uint64_t id = replica->host->raft_id;
+        if (!raft_config_is(&others->config, id, RAFT_VOTER) &&
+            !(cluster->members && raft_config_is(&others->config, id, RAFT_LEARNER) &&
+              others->change.status.state != REPLICA_CHANGE_RUNNING))
             return false;
     }
+    return true;
+}
+
+static bool
+has_its_partitions(struct sim_cluster *cluster, const struct sim_node *node)
+{
+    const struct sim_node *leader = sim_leader_of(cluster, 0);
+    struct partition_map *map = sim_newest_map(cluster);
+    if (!cluster->plan.partitions)
+        return true;
+    if (!leader || fence_map(sim_node_group(leader, 0), NULL) != (map ? map->epoch : 0))
+        return false;
+    if (map && map->split.pending && partition_holder(&map->split.child, node->host->number))
+        return false;
+    for (uint32_t i = 0; map && i < map->count; i++)
+        if (partition_holder(&map->partitions[i], node->host->number) &&
+            !sim_partition_is_whole(cluster, &map->partitions[i]))
+            return false;
     return true;
 }
 
@@ -48,9 +124,10 @@ static void
 note_joined(struct sim_cluster *cluster, struct sim_node *node)
 {
     bool joined = node->replaced;
-    for (uint32_t group = 0; group < cluster->plan.group_count && joined; group++)
+    uint32_t group_count = sim_node_is_data_node(node) ? 0 : cluster->plan.group_count;
+    for (uint32_t group = 0; group < group_count && joined; group++)
         joined = has_joined(cluster, node, group);
-    if (!joined)
+    if (!joined || !has_its_partitions(cluster, node))
         return;
     node->replaced = false;
     cluster->joins++;
@@ -69,7 +146,8 @@ static void
 note_repaired(struct sim_cluster *cluster, struct sim_node *node)
 {
     uint64_t repairs = 0, last_index = 0;
-    if (!node->damaged || sim_node_repairing(node))
+    /* The damage may also be in a partition that is closed, so only a new disk ends it then. */
+    if (!node->damaged || cluster->plan.partitions || sim_node_repairing(node))
         return;
     for (uint32_t group = 0; group < cluster->plan.group_count; group++) {
         const struct replica *replica = sim_node_group(node, group);
@@ -89,17 +167,36 @@ note_repaired(struct sim_cluster *cluster, struct sim_node *node)
 
 /* A new life: what was seen of the old one counts no more. */
 static void
-begin_life(struct sim_oracle *oracle, struct sim_node *node)
+begin_life(const struct oracle_view *view)
 {
-    uint32_t i = node->host->number - 1;
-    if (node->last_boot == node->host->boot)
+    struct oracle_group *known = view->known;
+    uint32_t i = view->number - 1;
+    if (view->node->last_boot != view->node->host->boot)
+        view->oracle->forged[i] = 0;
+    view->node->last_boot = view->node->host->boot;
+    if (known->lives[i] == view->life)
         return;
-    node->last_boot = node->host->boot;
-    oracle->forged[i] = 0;
-    for (uint32_t group = 0; group < node->cluster->plan.group_count; group++) {
-        struct oracle_group *known = &oracle->groups[group];
-        known->checked[i] = known->matched[i] = known->matched_term[i] = known->log_time_ms[i] =
-            known->state_terms[i] = 0;
+    known->lives[i] = view->life;
+    known->checked[i] = known->matched[i] = known->matched_term[i] = known->log_time_ms[i] =
+        known->state_terms[i] = 0;
+}
+
+/* Two events that hide many bugs, and must therefore be common. */
+static void
+count_events(const struct oracle_view *view)
+{
+    struct oracle_group *known = view->known;
+    uint64_t term = view->status.hard_state.term;
+    uint32_t leader = replica_raft_node(view->status.leader);
+    if (view->status.role == RAFT_LEADER && term + 1 >= known->leader_count) {
+        view->cluster->midway_elections += term >= known->leader_count && known->is_midway;
+        known->is_midway = sim_is_midway(view->node, view->group, view->replica);
+    } else if (leader != 0 && view->status.last_term < term &&
+               known->stale_terms[view->number - 1] != term &&
+               sim_has_stale_tail(view->replica,
+                                  sim_node_group(&view->cluster->nodes[leader - 1], view->group))) {
+        known->stale_terms[view->number - 1] = term;
+        view->cluster->stale_tails++;
     }
 }
 
@@ -109,7 +206,7 @@ note_reign(const struct oracle_view *view)
     struct reign *reign = &view->known->reigns[view->number - 1];
     *reign = (struct reign){0};
     if (view->status.role == RAFT_LEADER)
-        *reign = (struct reign){.boot = view->node->host->boot,
+        *reign = (struct reign){.boot = view->life,
                                 .term = view->status.hard_state.term,
                                 .commit = view->status.hard_state.commit,
                                 .last_index = view->status.last_index,
@@ -145,12 +242,13 @@ may_look(const struct sim_node *node)
  * are asked all the same. */
 static bool
 is_as_seen(const struct sim_cluster *cluster, const struct sim_node *node,
-           const struct replica *replica, struct oracle_group *known)
+           const struct sim_replica *one, struct oracle_group *known)
 {
+    const struct replica *replica = one->replica;
     uint32_t i = node->host->number - 1;
     struct raft_figures figures = raft_figures(replica->raft);
     const struct glance now = {
-        .boot = node->host->boot,
+        .boot = one->life,
         .role = (uint64_t)raft_role(replica->raft),
         .term = raft_term(replica->raft),
         .commit = figures.commit,
@@ -169,30 +267,41 @@ is_as_seen(const struct sim_cluster *cluster, const struct sim_node *node,
     return same && cluster->oracle->sample_count % LOOK_EVERY != 0;
 }
 
-static void
-look_at_group(struct sim_cluster *cluster, struct sim_node *node, uint32_t group)
+static bool
+serves(const struct sim_node *node, const struct replica *replica)
 {
-    struct replica *replica = sim_node_group(node, group);
+    return replica_leads(replica) &&
+           !rival_holds_requests(replica->host, sim_host_mono_ns(node->host));
+}
+
+static void
+look_at_group(struct sim_cluster *cluster, struct sim_node *node, const struct sim_replica *one)
+{
+    struct replica *replica = one->replica;
     if (!replica->raft || replica->phase == REPLICA_FAILED)
         return;
     cluster->slept += raft_asleep(replica->raft);
-    if (is_as_seen(cluster, node, replica, &cluster->oracle->groups[group]))
-        return;
     struct oracle_view view;
+    view.known = get_known(cluster, one->group);
+    if (is_as_seen(cluster, node, one, view.known))
+        return;
     view.cluster = cluster;
     view.oracle = cluster->oracle;
-    view.known = &cluster->oracle->groups[group];
-    view.group = group;
+    view.group = one->group;
     view.node = node;
     view.number = node->host->number;
     view.replica = replica;
+    view.life = one->life;
     view.reign = (struct reign){0};
+    if (!oracle_one_cluster(&view, serves(node, replica)))
+        return;
     raft_status(replica->raft, &view.status);
     view.loading = view.status.first_index > view.replica->applied_index + 1;
     const struct reign *reign = &view.known->reigns[view.number - 1];
-    if (reign->boot == node->host->boot && reign->term == view.status.hard_state.term)
+    if (reign->boot == view.life && reign->term == view.status.hard_state.term)
         view.reign = *reign;
-    begin_life(cluster->oracle, node);
+    begin_life(&view);
+    count_events(&view);
     oracle_election(&view);
     oracle_lease(&view);
     oracle_append_only(&view);
@@ -229,11 +338,13 @@ look_at(struct sim_cluster *cluster, struct sim_node *node)
         return;
     }
     uint64_t before = cluster->slept;
-    for (uint32_t group = 0; group < cluster->plan.group_count && may_look(node); group++)
-        look_at_group(cluster, node, group);
+    struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
+    uint32_t count = sim_node_replicas(node, replicas);
+    for (uint32_t i = 0; i < count && may_look(node); i++)
+        look_at_group(cluster, node, &replicas[i]);
     *slept = cluster->slept - before;
-    if (!may_look(node) || !kv_node_replica(node->kv)->raft ||
-        kv_node_replica(node->kv)->phase == REPLICA_FAILED)
+    const struct replica *root = sim_node_group(node, 0);
+    if (!may_look(node) || (root && (!root->raft || root->phase == REPLICA_FAILED)))
         return;
     cluster->born |= 1u << (node->host->number - 1);
     note_repaired(cluster, node);
@@ -245,7 +356,7 @@ static void
 look_at_load(struct sim_cluster *cluster)
 {
     uint64_t most = 0;
-    if (cluster->plan.group_count == 1 || !cluster->faults_on)
+    if (cluster->plan.group_count == 1 || cluster->plan.partitions || !cluster->faults_on)
         return;
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         const struct sim_node *node = &cluster->nodes[i];
@@ -292,29 +403,28 @@ sim_oracle_close(struct sim_cluster *cluster)
     if (!cluster->oracle)
         return;
     sim_event_cancel(&cluster->world, &cluster->sample_event);
-    for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++) {
-        mem_free(cluster->oracle->groups[group].leaders);
-        mem_free(cluster->oracle->groups[group].applied);
-        mem_free(cluster->oracle->groups[group].before);
+    for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
+        oracle_group_deinit(&cluster->oracle->groups[group]);
+    for (size_t i = 0; i < cluster->oracle->cell_count; i++) {
+        if (cluster->oracle->cells[i])
+            oracle_group_deinit(cluster->oracle->cells[i]);
+        mem_free(cluster->oracle->cells[i]);
     }
+    mem_free(cluster->oracle->cells);
     mem_free(cluster->oracle);
     cluster->oracle = NULL;
 }
 
 static const struct replica *
-leader_of(const struct sim_cluster *cluster, uint32_t group)
+leader_of(struct sim_cluster *cluster, uint32_t group)
 {
-    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
-        const struct replica *replica = sim_node_group(&cluster->nodes[i], group);
-        if (replica && replica_leads(replica))
-            return replica;
-    }
-    return NULL;
+    const struct sim_node *node = sim_leader_of(cluster, group);
+    return node ? sim_node_group(node, group) : NULL;
 }
 
 /* Every group of a node comes to the members that the first one has. */
 static bool
-has_same_members(const struct sim_cluster *cluster, const struct replica *leader)
+has_same_members(struct sim_cluster *cluster, const struct replica *leader)
 {
     const struct replica *first = leader_of(cluster, 0);
     struct roster roster, firsts;
@@ -350,11 +460,37 @@ converged(struct sim_cluster *cluster, uint32_t group)
     return has_leader;
 }
 
+static bool
+cell_converged(struct sim_cluster *cluster, const struct partition *partition)
+{
+    const struct replica *leader = leader_of(cluster, partition->id);
+    bool all = leader && sim_partition_is_whole(cluster, partition);
+    for (uint32_t i = 0; i < partition->holder_count && all; i++) {
+        const struct sim_node *node = &cluster->nodes[partition->holders[i].node - 1];
+        all = sim_node_group(node, partition->id)->applied_index == leader->applied_index;
+    }
+    return all;
+}
+
+/* The root's leader has the newest map, and nothing in it splits or moves any more. */
+static bool
+partitions_converged(struct sim_cluster *cluster)
+{
+    const struct partition_map *map = sim_newest_map(cluster);
+    if (fence_map(leader_of(cluster, 0), NULL) != (map ? map->epoch : 0))
+        return false;
+    bool all = !map || partition_map_is_settled(map);
+    for (uint32_t i = 0; map && i < map->count && all; i++)
+        all = partition_is_home(map, &map->partitions[i]) ||
+              cell_converged(cluster, &map->partitions[i]);
+    return all;
+}
+
 bool
 sim_oracle_converged(struct sim_cluster *cluster)
 {
     bool all = sim_members_settled(cluster);
     for (uint32_t group = 0; group < cluster->plan.group_count && all; group++)
         all = converged(cluster, group);
-    return all;
+    return all && (!cluster->plan.partitions || partitions_converged(cluster));
 }

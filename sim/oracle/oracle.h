@@ -26,14 +26,20 @@
  *   oracle_memory.c        a node's memory is bounded
  *   oracle_progress.c      no client is stuck while a majority is healed
  *   oracle_removal.c       whoever ends as removed has a vote in no group
+ *   oracle_one_cluster.c   no second cluster serves, unless an operator has recovered the first
+ *   oracle_ledger.c        no acknowledged write disappears, and a backup has all those before it
+ *   oracle_ownership.c     no partition keeps another's keys
+ *   oracle_ready.c         a node that reports itself ready has its data
  *
- * oracle.c looks at each group of each node every few simulated milliseconds and asks them in this
- * order. What is known is known of a group: no oracle compares two of them.
+ * A group is a Raft group of the root or a partition. oracle.c looks at each group of each node
+ * every few simulated milliseconds and asks them in this order. What is known is known of a group:
+ * no oracle compares two of them.
  */
 
 #define ORACLE_NUMBER_MAX (1u << 24)
 #define ORACLE_TERMS 4
 #define ORACLE_VOTE_TERMS 8
+#define ORACLE_LINEAGES 8
 
 struct seen {
     uint64_t term;        /* of the entry */
@@ -95,10 +101,18 @@ struct oracle_group {
     uint64_t members_index;
     struct glance glances[REPLICA_NODES_MAX];
     struct summed summed[REPLICA_NODES_MAX];
+    uint64_t lives[REPLICA_NODES_MAX];       /* as in struct sim_replica */
+    uint64_t owed[REPLICA_NODES_MAX];        /* applied anywhere when the node's process began */
+    uint64_t stale_terms[REPLICA_NODES_MAX]; /* in which it last had a stale tail */
+    bool is_midway;                          /* its last leader was: sim_is_midway */
+    /* From the id of the Raft cluster that all this is about, and of those that it has replaced. */
+    uint64_t lineage, former_lineages[ORACLE_LINEAGES];
 };
 
 struct sim_oracle {
     struct oracle_group groups[SIM_GROUPS_MAX];
+    struct oracle_group **cells; /* by partition; NULL: none of its replicas was seen */
+    size_t cell_count, cell_capacity;
     uint64_t forged[REPLICA_NODES_MAX]; /* delivered to the present life, and for it */
     uint64_t turns[REPLICA_NODES_MAX];  /* of the host, at the last look */
     uint64_t slept[REPLICA_NODES_MAX];  /* its groups that slept then */
@@ -114,6 +128,7 @@ struct oracle_view {
     struct sim_node *node;
     uint32_t number;
     struct replica *replica;
+    uint64_t life; /* as in struct sim_replica */
     struct raft_status status;
     struct reign reign; /* as it was before; zero unless it led in this life and term */
     bool loading;       /* a snapshot is being loaded: the machine is between two states */
@@ -134,6 +149,42 @@ void oracle_state(const struct oracle_view *view);
 void oracle_durability(const struct oracle_view *view);
 void oracle_forgery(const struct oracle_view *view);
 void oracle_members(const struct oracle_view *view);
+/* oracle_one_cluster - @serves: the replica leads, and takes requests. **Returns** whether it is of
+ * the cluster that view->known is about, so that the other oracles apply. */
+bool oracle_one_cluster(const struct oracle_view *view, bool serves);
+/* oracle_lineage - from the id of @replica's Raft cluster; never 0. */
+uint64_t oracle_lineage(const struct replica *replica);
+/* oracle_ready - the node is ready and should have view->group; view->replica may be NULL. */
+void oracle_ready(const struct oracle_view *view);
+/* oracle_ownership - the replica has only keys of @slots. */
+void oracle_ownership(const struct oracle_view *view, struct kv_slots slots);
+/* oracle_known - of @group; NULL if none of its replicas was seen. */
+struct oracle_group *oracle_known(const struct sim_cluster *cluster, uint32_t group);
+/* oracle_group_deinit - forget all that is known. */
+void oracle_group_deinit(struct oracle_group *known);
+/* oracle_enter, oracle_leave - around a look into a node's machine. */
+struct oracle_visit {
+    struct sim_context context;
+    struct skein_shard *shard;
+};
+struct oracle_visit oracle_enter(const struct sim_node *node);
+void oracle_leave(struct oracle_visit visit);
+
+/* Counters that only grow, for oracle_ledger.c. */
+#define ORACLE_LEDGER_KEYS 32u
+struct oracle_ledger {
+    uint64_t acknowledged[ORACLE_LEDGER_KEYS]; /* the highest value that a reply has shown */
+    uint64_t possible[ORACLE_LEDGER_KEYS];     /* increments that are not known to have failed */
+};
+/* oracle_ledger_reply - the cluster has answered with @value, which must be at least @least. */
+void oracle_ledger_reply(struct sim_cluster *cluster, struct oracle_ledger *ledger, uint32_t key,
+                         uint64_t least, uint64_t value);
+/* oracle_ledger_backup - a backup that was asked for at @before and complete at @after has @values.
+ */
+void oracle_ledger_backup(struct sim_cluster *cluster, const struct oracle_ledger *before,
+                          const struct oracle_ledger *after,
+                          const uint64_t values[ORACLE_LEDGER_KEYS]);
+
 /* oracle_vote - node @from has sent @sent. */
 void oracle_vote(struct sim_cluster *cluster, uint32_t from, uint32_t group,
                  const struct raft_message *sent);

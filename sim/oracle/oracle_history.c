@@ -21,6 +21,9 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     uint64_t whole_ns = cluster->plan.safety_ns + cluster->plan.liveness_ns;
     uint64_t seconds = (whole_ns - cluster->write_gap_ns_max) / SIM_SECOND;
     uint64_t least = SIM_CHECKED_PER_SECOND * seconds;
+    /* Each partition has outages of its own, so only the calm phase counts then. */
+    if (sim_plan_has_operator(&cluster->plan))
+        least = SIM_CALM_OPS * cluster->plan.client_count / 2;
     if (checked < least)
         sim_violation(cluster, SIM_LIVENESS,
                       "only %zu operations were checked, %" PRIu64 " are the least", checked,

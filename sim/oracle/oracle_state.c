@@ -13,10 +13,10 @@ is_due(const struct oracle_view *view, uint64_t applied)
     uint64_t sample = view->oracle->sample_count;
     if (sample % CHECKSUM_EVERY != 0)
         return false;
-    if (summed->boot == view->node->host->boot && summed->applied == applied &&
+    if (summed->boot == view->life && summed->applied == applied &&
         sample - summed->sample < AGAIN_EVERY)
         return false;
-    *summed = (struct summed){view->node->host->boot, applied, sample};
+    *summed = (struct summed){view->life, applied, sample};
     return true;
 }
 
@@ -24,13 +24,14 @@ void
 oracle_state(const struct oracle_view *view)
 {
     uint64_t applied = view->replica->applied_index;
-    if (view->loading || applied == 0 || applied > ORACLE_NUMBER_MAX || !is_due(view, applied))
+    if (view->loading || witness_is_self(view->replica) || applied == 0 ||
+        applied > ORACLE_NUMBER_MAX || !is_due(view, applied))
         return;
     struct seen *seen = oracle_seen_at(view->known, applied);
-    struct sim_context context = sim_host_enter(view->node->host);
+    struct oracle_visit visit = oracle_enter(view->node);
     uint32_t checksum =
         kv_machine_checksum(view->replica->machine) ^ sessions_checksum(view->replica->sessions);
-    sim_host_leave(context);
+    oracle_leave(visit);
     if (seen->has_checksum && seen->checksum != checksum)
         oracle_violation(view, "the state of node %u at index %" PRIu64 " differs from the others'",
                          view->number, applied);

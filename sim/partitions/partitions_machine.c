@@ -3,9 +3,6 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "cluster/partition/internal.h"
-#include "obs/log.h"
-#include "replica/membership/member_change.h"
 #include "sim/world/disk.h"
 #include "sim/partitions/partitions.h"
 #include "skein/sim.h"
@@ -103,41 +100,6 @@ sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_
     options.zone = zone;
     options.drop = counters_drop;
     return skein_partitions_open(out_node, &options, why);
-}
-
-static int64_t
-log_cells(void *host)
-{
-    struct partition_shard *shard = partition_host_shard(host);
-    list_for_each (link, &shard->cells) {
-        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        const struct partition *partition = cell_partition(cell, shard->map);
-        struct replica_status status = {0};
-        struct replica_change_status change = {0};
-        char holders[128] = "";
-        if (cell->replica) {
-            replica_status(cell->replica, &status);
-            replica_change_status(cell->replica, &change);
-        }
-        for (uint32_t i = 0; partition && i < partition->holder_count; i++)
-            sprintf(holders + strlen(holders), "%u%c", partition->holders[i].node,
-                    "VRL"[partition->holders[i].role]);
-        obs_log(OBS_WARN, "sim", "cell",
-                "epoch=%u partition=%u holders=%s moving=%d pruning=%d phase=%s leader=%u "
-                "members=%u note=\"%s\"",
-                shard->map->epoch, cell->id, holders, partition && partition->moving,
-                partition && partition->pruning,
-                cell->replica ? replica_phase_name(status.phase) : "closed", status.leader_node,
-                status.raft.config.count, change.note);
-    }
-    return 0;
-}
-
-void
-sim_partitions_log(struct partition_shard *shard)
-{
-    for (unsigned i = 0; i < skein_shard_count(); i++)
-        partition_on_shard(i, log_cells, shard->host);
 }
 
 void

@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 #include <sys/inotify.h>
 
 #include "sim/world/disk_internal.h"
@@ -142,9 +144,19 @@ inode_unref(struct sim_disk *disk, struct sim_inode *inode)
         mem_free(inode->entries[i].name);
         inode_unref(disk, inode->entries[i].inode);
     }
+    if (inode->memory_file > 0)
+        close(inode->memory_file);
     mem_free(inode->blocks);
     mem_free(inode->entries);
     mem_free(inode);
+}
+
+int
+sim_inode_memory_file(struct sim_inode *inode)
+{
+    if (inode->memory_file <= 0)
+        inode->memory_file = memfd_create("skein-sim", MFD_CLOEXEC);
+    return inode->memory_file < 0 ? -errno : inode->memory_file;
 }
 
 void

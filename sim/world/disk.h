@@ -123,6 +123,9 @@ bool sim_watch_poll(struct sim_op *sop);
  * IN_MOVE_SELF. */
 void sim_watch_tell(struct sim_disk *disk, const struct sim_inode *inode, uint32_t mask);
 
+/* sim_inode_memory_file - a real descriptor that lives as long as @inode, for a library that does
+ * its own I/O. No fault touches its content. **Returns** it, or -errno. */
+int sim_inode_memory_file(struct sim_inode *inode);
 uint64_t sim_inode_bytes(const struct sim_inode *inode);
 void sim_inode_stat(const struct sim_inode *inode, struct skein_stat *out_stat);
 

@@ -27,6 +27,7 @@ struct sim_inode {
     bool is_directory, locked;
     uint64_t size_bytes, synced_size_bytes, size_stamp;
     uint64_t modified_ns; /* wall time */
+    int memory_file;      /* sim_inode_memory_file; 0: none */
     struct sim_block *blocks;
     size_t block_count, block_capacity;
     struct sim_entry *entries; /* of a directory, in byte order */

@@ -1,13 +1,106 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The library under test: clients and operators run on the nodes, and call skein/partition.h. */
+/*
+ * Goal: a program on skein/partition.h, with every scheme, keeps its data under the faults of
+ * skein/sim.h while its partitions split, move and drain. Clients on every shard increment and read
+ * counters. No value is returned twice, none is older than what was acknowledged before its call,
+ * and none counts more increments than may have been applied.
+ *
+ *   sim_library_test [SEEDS]
+ */
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 
-#include "sim/partitions/partitions_ledger.h"
+#include "sim/partitions/partitions.h"
+#include "sim/user/user.h"
+#include "sim/world/disk.h"
 #include "skein/call.h"
 
+#define ROOT_COUNT 3u
+#define VALUE_MAX 65536u
+#define SHARD_COUNT_MAX 3u
 #define PARTITIONS_MAX 16u
 #define CALL_NS (3 * SIM_SECOND)
 #define SESSION_TTL_MS 600000u
+
+struct counter {
+    uint64_t acknowledged; /* the highest value that any call has returned */
+    uint64_t possible;     /* increments that were sent and are not known to have failed */
+    uint8_t returned[VALUE_MAX / 8];
+};
+
+/* Outside the nodes, so that it survives their crashes. */
+struct ledger {
+    struct skein_sim *sim;
+    uint32_t node_count;
+    enum skein_partition_scheme scheme;
+    struct skein_partition_policy policy;
+    uint64_t think_ns_max;
+    bool settled, may_lose_disk;
+    uint32_t verified; /* nodes, a bit each */
+    uint64_t checked_count;
+    struct counter counters[SIM_COUNTER_COUNT];
+};
+
+static uint64_t
+below(uint64_t limit)
+{
+    return skein_random() % limit;
+}
+
+static bool
+nap(uint64_t ns_max)
+{
+    return skein_sleep(skein_deadline_in(1 + below(ns_max))) == 0;
+}
+
+static void
+ledger_judge(struct ledger *ledger, uint8_t key, bool wrote, uint64_t least, uint64_t value)
+{
+    struct counter *counter = &ledger->counters[key];
+    skein_assert(value < VALUE_MAX);
+    bool twice = wrote && (counter->returned[value / 8] >> value % 8 & 1);
+    if (twice || value < least + wrote || value > counter->possible)
+        skein_sim_fail(
+            ledger->sim,
+            "a %s of counter %u returned %" PRIu64 "%s; it was between %" PRIu64 " and %" PRIu64,
+            wrote ? "write" : "read", key, value, twice ? " again" : "", least, counter->possible);
+    counter->returned[value / 8] |= (uint8_t)(wrote << value % 8);
+    if (value > counter->acknowledged)
+        counter->acknowledged = value;
+    ledger->checked_count++;
+}
+
+/* A node returns with any number of shards, and once in a run with a disk that has lost data. */
+static void
+before_restart(struct user_node *node)
+{
+    struct ledger *ledger = node->sim->options.arg;
+    struct sim_world *world = &node->sim->world;
+    if (sim_chance(world, 300))
+        node->host->shard_count = (unsigned)sim_draw(world, 1, SHARD_COUNT_MAX);
+    if (!ledger->may_lose_disk || ledger->checked_count == 0 || !sim_chance(world, 300))
+        return;
+    ledger->may_lose_disk = false;
+    if (sim_chance(world, 500))
+        sim_disk_wipe(node->host->disk);
+    else
+        sim_partitions_corrupt(node->host->disk);
+}
+
+static void
+ledger_attach(struct ledger *ledger, struct skein_sim *sim)
+{
+    ledger->sim = sim;
+    sim->before_restart = before_restart;
+}
+
+/* Now and then it tells a node to stop in an orderly way. */
+static bool
+ledger_keeps_running(struct ledger *ledger)
+{
+    return nap(200 * SIM_MS) && !(!skein_sim_calm(ledger->sim) && below(1000) == 0);
+}
 
 struct process {
     struct ledger *ledger;
@@ -26,7 +119,6 @@ read_counter(struct process *process, uint8_t key, enum skein_read_level level)
     if (skein_partitions_request(process->node, &request, &value, 8, skein_deadline_in(CALL_NS)) !=
         8)
         return false;
-    ledger->result->reads[level]++;
     ledger_judge(ledger, key, false, least, value);
     return true;
 }
@@ -36,10 +128,9 @@ static void
 increment(struct process *process, uint8_t key, uint64_t session, uint64_t sequence)
 {
     struct ledger *ledger = process->ledger;
-    struct sim_run_result *result = ledger->result;
     struct skein_partition_request request = {
         &key, &key, 1, 1, true, .session = session, .sequence = sequence};
-    uint64_t value, least = ledger->counters[key].acknowledged, begun_ns = skein_now_ns();
+    uint64_t value, least = ledger->counters[key].acknowledged;
     bool doubtful = false;
     ssize_t n;
     ledger->counters[key].possible++;
@@ -48,20 +139,14 @@ increment(struct process *process, uint8_t key, uint64_t session, uint64_t seque
             process->node, &request, &value, 8,
             skein_deadline_in(session && below(4) == 0 ? below(20 * SIM_MS) : CALL_NS));
         doubtful |= n == -SKEIN_EUNKNOWN || n == -SKEIN_ECANCELED;
-        result->once_attempts += session != 0;
     } while (n < 0 && n != -SKEIN_ESESSION && doubtful && session && nap(20 * SIM_MS));
     if (n == -SKEIN_ESESSION || n == -SKEIN_EINVALID || n == -SKEIN_EREPEATED || n == -SKEIN_EMOVED)
         skein_sim_fail(ledger->sim, "a write to counter %u ended with %s", key,
                        skein_error_name((int)n));
     if (n != 8) {
         ledger->counters[key].possible -= !doubtful;
-        *(doubtful ? &result->unknown_ops : &result->failed_ops) += 1;
         return;
     }
-    result->once_ops += session != 0;
-    /* The first map takes a while. */
-    if (least > 0 && skein_now_ns() - begun_ns > result->write_ns_max)
-        result->write_ns_max = skein_now_ns() - begun_ns;
     ledger_judge(ledger, key, true, least, value);
 }
 
@@ -168,8 +253,6 @@ has_settled(struct process *process)
     bool settled = status.settled && status.node_count == ledger->node_count;
     for (uint32_t i = 0; i < status.partition_count && i < PARTITIONS_MAX; i++)
         settled &= all[i].voter_count == ledger->policy.replica_count;
-    ledger->result->group_count = status.partition_count;
-    ledger->result->map_epoch = status.epoch;
     return settled;
 }
 
@@ -191,8 +274,8 @@ operator_main(void *arg)
 
 /* ---- processes ---- */
 
-int
-sim_library_node(struct skein_sim *sim, uint32_t number, void *arg)
+static int
+node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
     struct process process = {arg, number, NULL};
     struct skein_scope scope;
@@ -206,7 +289,7 @@ sim_library_node(struct skein_sim *sim, uint32_t number, void *arg)
     int rc = skein_spawn(&scope, "clients", clients_main, &process, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&scope, "operator", operator_main, &process, SKEIN_STACK_LARGE);
-    while (rc == 0 && ledger_keeps_running(process.ledger, partition_api_shard(process.node)))
+    while (rc == 0 && ledger_keeps_running(process.ledger))
         rc = skein_partitions_failure(process.node, why);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
@@ -214,11 +297,56 @@ sim_library_node(struct skein_sim *sim, uint32_t number, void *arg)
     return 1;
 }
 
-int
-sim_library_workload(struct skein_sim *sim, void *arg)
+static int
+workload_main(struct skein_sim *sim, void *arg)
 {
     const struct ledger *ledger = arg;
     while (ledger->verified != (2u << ledger->node_count) - 2 && nap(SIM_SECOND))
         continue;
     return 0;
+}
+
+static bool
+passes(uint64_t seed)
+{
+    struct ledger *ledger = mem_zalloc(sizeof *ledger);
+    struct skein_sim_result result;
+    struct prng random;
+    prng_init(&random, seed);
+    ledger->node_count = (uint32_t)prng_range(&random, 4, 6);
+    ledger->scheme = (enum skein_partition_scheme)prng_below(&random, 3);
+    ledger->policy.replica_count =
+        prng_chance(&random, 1, 8) ? (uint32_t)prng_range(&random, 1, 2) : 3;
+    ledger->policy.read_replica_count = prng_chance(&random, 1, 4);
+    ledger->policy.down_ns = prng_chance(&random, 1, 3) ? 4 * SIM_SECOND : 0;
+    ledger->policy.manual = prng_chance(&random, 1, 4);
+    ledger->think_ns_max = prng_range(&random, 30, 200) * SIM_MS;
+    ledger->may_lose_disk = ledger->policy.replica_count == 3 && ledger->policy.down_ns == 0;
+    struct skein_sim_options world = {.seed = seed,
+                                      .node_count = ledger->node_count,
+                                      .shard_count =
+                                          (uint32_t)prng_range(&random, 1, SHARD_COUNT_MAX),
+                                      .node_main = node_main,
+                                      .workload_main = workload_main,
+                                      .arg = ledger,
+                                      .faults = SKEIN_SIM_FAULTS_USUAL,
+                                      .faults_ns = 30 * SIM_SECOND,
+                                      .time_ns_max = 180 * SIM_SECOND};
+    world.fault_gap_ns_max = prng_range(&random, 1, 8) * SIM_SECOND;
+    int rc = skein_sim_run(&world, &result);
+    skein_assert(rc == 0);
+    bool passed = result.verdict == SKEIN_SIM_PASSED && ledger->checked_count > 0;
+    printf("seed %" PRIu64 ": %s %s\n", seed, passed ? "passed" : "FAILED", result.why);
+    mem_free(ledger);
+    return passed;
+}
+
+int
+main(int argc, char **argv)
+{
+    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 8;
+    bool passed = true;
+    for (uint64_t seed = 1; seed <= count; seed++)
+        passed &= passes(seed);
+    return passed ? 0 : 1;
 }

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Backups, as `skein snapshot save` fetches them and `skein snapshot restore` uses them. */
+#include <stdio.h>
+
+#include "kv/backup/format.h"
+#include "kv/rdb/import.h"
+#include "replica/link/link_tcp.h"
+#include "replica/snapshot/backup.h"
+#include "sim/operator/operator.h"
+#include "skein/file.h"
+
+#define PIECE_NS (5 * SIM_SECOND)
+#define BACKUP_PATH "/backup"
+#define RESTORED_DIR "/restored"
+#define RESTORED_NAME "restored"
+
+/* The file of a partitioned cluster comes in pieces, and OK ends it. */
+static bool
+fetch(struct kv_client *client, struct wire_writer *file)
+{
+    bool in_pieces = false, complete = false, goes_on = true;
+    operator_send(client, "SKEIN SNAPSHOT");
+    while (goes_on) {
+        struct kv_reply reply = {0};
+        if (kv_client_receive(client, &reply, skein_deadline_in(PIECE_NS)) < 0)
+            return false;
+        bool announces = operator_begins(reply.text, KV_BACKUP_ANNOUNCEMENT);
+        if (reply.type == KV_REPLY_BULK && reply.text.count > 0)
+            wire_put_raw(file, reply.text.data, reply.text.count);
+        in_pieces |= reply.type == KV_REPLY_SIMPLE && announces;
+        goes_on =
+            reply.type == KV_REPLY_BULK ? in_pieces : reply.type == KV_REPLY_SIMPLE && announces;
+        complete = reply.type != KV_REPLY_ERROR;
+        kv_reply_deinit(&reply);
+    }
+    return complete;
+}
+
+static int
+import(const struct backup_restore *target, const struct wire_writer *file, char why[512])
+{
+    struct kv_import import;
+    uint64_t now_ms = skein_wall_ns() / SIM_MS;
+    int rc = kv_import_open(&import, file->data, file->count, 1, now_ms, why);
+    const struct backup_state state = {.ops = &kv_machine_ops,
+                                       .machines = import.machines,
+                                       .group_count = 1,
+                                       .edition = rc == 0 ? kv_import_edition(&import) : 0,
+                                       .time_ms = now_ms,
+                                       .registry = import.registry};
+    if (rc == 0)
+        rc = backup_create(target, &state, why);
+    kv_import_close(&import);
+    return rc;
+}
+
+static int
+restore(const struct wire_writer *file, uint32_t *out_group_count, char why[512])
+{
+    const struct backup_restore target = {BACKUP_PATH, RESTORED_DIR, RESTORED_NAME, 1};
+    struct checkpoint_info info;
+    *out_group_count = 1;
+    if (kv_import_is_backup(file->data, file->count))
+        return import(&target, file, why);
+    int handle =
+        skein_file_open(BACKUP_PATH, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    skein_assert(handle >= 0);
+    int rc = skein_file_pwrite(handle, file->data, file->count, 0, 0);
+    skein_close(handle);
+    if (rc == 0)
+        rc = backup_check_unpartitioned(BACKUP_PATH, why);
+    return rc < 0 ? rc : backup_restore(&target, &info, out_group_count, why);
+}
+
+/* Starts the restored node on the operator's machine, and reads the ledger from it. */
+static int
+read_restored(struct sim_operator *admin, uint32_t group_count,
+              uint64_t out_values[ORACLE_LEDGER_KEYS], char why[512])
+{
+    const struct replica_peer self = {.node = 1,
+                                      .addr = sim_host_addr(admin->host->number, SIM_PEER_PORT)};
+    const struct link_tcp_options link = {RESTORED_NAME, 1, &self, 1, 1u << 20};
+    struct kv_node_options options;
+    struct kv_node *node;
+    kv_node_options_init(&options);
+    options.replica.cluster_name = RESTORED_NAME;
+    options.replica.node = 1;
+    options.replica.peers = &self;
+    options.replica.peer_count = 1;
+    options.replica.data_dir = RESTORED_DIR;
+    options.replica.group_count = group_count;
+    options.replica.segment_bytes = 64 << 10;
+    options.listen = sim_host_addr(admin->host->number, SIM_CLIENT_PORT);
+    options.allow_plaintext = true;
+    int rc = link_tcp_open(&options.replica.link, &link);
+    if (rc < 0 || (rc = kv_node_open(&node, &options, why)) < 0)
+        return rc;
+    struct kv_client *client = operator_connect(admin, admin->host->number);
+    rc = client && operator_read_ledger(client, out_values) ? 0 : -SKEIN_ETIMEDOUT;
+    snprintf(why, 512, "the restored node does not answer");
+    if (client)
+        kv_client_close(client);
+    kv_node_stop(node);
+    return rc;
+}
+
+static void
+back_up(struct sim_operator *admin)
+{
+    const struct oracle_ledger before = admin->ledger;
+    struct kv_client *client = operator_connect(admin, 0);
+    struct wire_writer file = {0};
+    bool saved = client && fetch(client, &file);
+    if (client)
+        kv_client_close(client);
+    const struct oracle_ledger after = admin->ledger;
+    uint64_t values[ORACLE_LEDGER_KEYS] = {0};
+    uint32_t group_count;
+    char why[512] = "";
+    operator_note(admin, saved ? "a backup is saved" : "a backup has failed");
+    int rc = saved ? restore(&file, &group_count, why) : 0;
+    wire_writer_deinit(&file);
+    if (!saved)
+        return;
+    if (rc == 0)
+        rc = read_restored(admin, group_count, values, why);
+    if (rc < 0)
+        sim_violation(admin->cluster, SIM_SAFETY, "a backup cannot be restored: %s (%s)", why,
+                      skein_error_name(rc));
+    oracle_ledger_backup(admin->cluster, &before, &after, values);
+    (void)!skein_file_remove_tree(RESTORED_DIR);
+    admin->counts[SIM_TASK_BACKUP]++;
+}
+
+static bool
+is_changing(const struct sim_cluster *cluster)
+{
+    const struct partition_map *map = sim_newest_map(cluster);
+    return map && !partition_map_is_settled(map);
+}
+
+void
+operator_backup_main(void *arg)
+{
+    struct sim_operator *admin = arg;
+    const struct sim_cluster *cluster = admin->cluster;
+    while (cluster->plan.upkeep && cluster->faults_on) {
+        /* Mostly while partitions split or move. */
+        operator_nap(200 * SIM_MS);
+        if (skein_random() % (is_changing(cluster) ? 20 : 80) == 0)
+            back_up(admin);
+    }
+    admin->fiber_count--;
+}

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_OPERATOR_H
+#define SIM_OPERATOR_H
+
+#include "cluster/partition/map.h"
+#include "db/redis/client.h"
+#include "sim/oracle/oracle.h"
+
+/*
+ * An operator who works on the cluster during the faults, from a machine of its own. It acts only
+ * as a person can: by SKEIN commands, by the offline tools, and by starting and stopping processes.
+ * It looks into the nodes only to choose what to do, and never destroys the last copy of a write.
+ * Each of these files is one fiber:
+ *
+ *   layout.c    partitions the cluster, attaches data nodes, splits, moves, drains and scales
+ *   upkeep.c    one task at a time: detaches, empties a disk, gives wrong flags, or recovers
+ *               (recover.c)
+ *   backup.c    saves a backup, restores it on its own machine, and reads the ledger there
+ *   ledger.c    increments and reads counters, so that a lost write shows at once
+ *
+ * members.c, keys.c and upgrade.c, one folder up, change members, rotate keys and upgrade.
+ */
+
+struct sim_operator {
+    struct sim_cluster *cluster;
+    struct sim_host *host;
+    struct oracle_ledger ledger;
+    uint64_t counts[SIM_TASK_COUNT];
+    bool stopping;
+    uint32_t fiber_count; /* that have not ended, without the ledger's */
+    bool has_read_ledger; /* for the last time */
+    const char *task;     /* of upkeep.c, as in "could not ..."; NULL: none */
+    bool recovers;
+    bool holds_layout;  /* a disaster waits for the partitions to settle */
+    uint32_t detaching; /* the data node that is on its way out, or 0 */
+    /* operator_act */
+    struct sim_event event;
+    void (*act)(void *arg);
+    void *act_arg;
+};
+
+/* All of these run on the operator's machine, and may suspend. */
+
+/* operator_nap - sleep for up to @ns_max. */
+void operator_nap(uint64_t ns_max);
+/* operator_act - call @act outside every machine, where it may crash and start nodes. */
+void operator_act(struct sim_operator *admin, void (*act)(void *arg), void *arg);
+/* operator_connect - to @node, or with 0 to any node that should serve. NULL if that fails. */
+struct kv_client *operator_connect(struct sim_operator *admin, uint32_t node);
+/* operator_send - queue a command whose words are separated by spaces. */
+void operator_send(struct kv_client *client, const char *line);
+/* operator_ask - one command, at any member. @out: the reply's text, or "" if there is none. */
+#define OPERATOR_REPLY_BYTES 4096
+void operator_ask(struct sim_operator *admin, char out[OPERATOR_REPLY_BYTES], const char *format,
+                  ...) __attribute__((format(printf, 3, 4)));
+/* operator_begins - whether a reply's text begins with @word. */
+bool operator_begins(struct bytes text, const char *word);
+/* operator_note - a line in the trace. */
+void operator_note(struct sim_operator *admin, const char *what);
+
+/* The fibers; @arg is the operator. */
+void operator_layout_main(void *arg);
+void operator_upkeep_main(void *arg);
+void operator_backup_main(void *arg);
+void operator_ledger_main(void *arg);
+
+/* ledger.c */
+/* operator_read_ledger - all counters at once. False if there is no answer. */
+bool operator_read_ledger(struct kv_client *client, uint64_t out_values[ORACLE_LEDGER_KEYS]);
+/* operator_ledger_slot - the hash slot of counter @key. */
+uint32_t operator_ledger_slot(uint32_t key);
+
+/* recover.c; each returns whether it has found the moment for its disaster */
+bool operator_recover_root(struct sim_operator *admin);
+bool operator_recover_partitions(struct sim_operator *admin);
+
+#endif

@@ -1,0 +1,302 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A majority loses its disks, and the operator follows docs/store/operations.md. The disaster waits
+ * for an instant at which a survivor has every committed entry, so nothing may be lost.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/internal.h"
+#include "replica/recovery/quorum_rescue.h"
+#include "sim/operator/operator.h"
+#include "skein/file.h"
+
+#define POLL_NS (200 * SIM_MS)
+#define SETTLE_NS (6 * SIM_SECOND)
+#define LOST_MAX 32u
+
+struct disaster {
+    struct sim_operator *admin;
+    uint32_t victims;                    /* bits, by number */
+    uint32_t lost[LOST_MAX], lost_count; /* partitions without a majority */
+    uint64_t lineages[LOST_MAX];
+};
+
+/* Otherwise a node that is down might have led in a later term. */
+static bool
+all_are_up(const struct sim_cluster *cluster)
+{
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        const struct sim_node *node = &cluster->nodes[i];
+        if (!node->spare && (!sim_node_up(node) || !node->kv || node->host->dying))
+            return false;
+    }
+    return true;
+}
+
+/* Whether the disk of @node has everything that is committed in @group. */
+static bool
+has_everything(const struct sim_node *node, uint32_t group)
+{
+    struct sim_cluster *cluster = node->cluster;
+    const struct sim_node *leading = sim_leader_of(cluster, group);
+    const struct replica *own = sim_node_group(node, group);
+    if (!leading || !own || own->phase != REPLICA_RUNNING || own->repairing || own->load ||
+        witness_is_self(own) || raft_snapshot_pending(own->raft))
+        return false;
+    const struct raft *leader = sim_node_group(leading, group)->raft;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        const struct replica *other = sim_node_group(&cluster->nodes[i], group);
+        if (other && other->raft && raft_term(other->raft) > raft_term(leader))
+            return false;
+    }
+    uint64_t commit = leader->log.commit;
+    return own->raft->log.stable >= commit &&
+           raft_entry_term(own->raft, commit) == raft_term(leader);
+}
+
+static bool
+await_disaster(struct disaster *disaster, void (*strike)(void *arg), uint64_t patience_ns)
+{
+    uint64_t end_ns = skein_deadline_in(patience_ns);
+    while (!disaster->victims && disaster->admin->cluster->faults_on && skein_now_ns() < end_ns) {
+        operator_nap(20 * SIM_MS);
+        operator_act(disaster->admin, strike, disaster);
+    }
+    return disaster->victims != 0;
+}
+
+static void
+await_rejoined(const struct sim_operator *admin)
+{
+    while (sim_faults_lost_count(admin->cluster) > 0)
+        operator_nap(POLL_NS);
+}
+
+/* ---- the root ---- */
+
+/* skein cluster recover --accept-loss */
+static int
+rescue(struct sim_node *node)
+{
+    struct kv_machine_config machine = {
+        .store = node->store, .data_dir = node->data_dir, .out_why = node->why};
+    const struct rescue_options options = {
+        .data_dir = node->data_dir,
+        .machine_ops = node->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops,
+        .machine_config = &machine,
+        .confirmed = true};
+    struct rescue_report report;
+    int rc = rescue_run(&options, &report, node->why);
+    rescue_report_deinit(&report);
+    return rc;
+}
+
+/* Everything goes but the folder "partitions". */
+static int
+empty_root(struct sim_node *node)
+{
+    struct skein_names names = {0};
+    char path[300];
+    int rc = skein_file_list(node->data_dir, &names);
+    for (size_t i = 0; rc == 0 && i < names.count; i++) {
+        snprintf(path, sizeof path, "%s/%.256s", node->data_dir, names.names[i]);
+        if (strcmp(names.names[i], "partitions") != 0)
+            rc = skein_file_remove_tree(path);
+    }
+    skein_names_deinit(&names);
+    return rc < 0 ? rc : skein_file_sync_directory(node->data_dir);
+}
+
+static void
+strike_root(void *arg)
+{
+    struct disaster *disaster = arg;
+    struct sim_cluster *cluster = disaster->admin->cluster;
+    uint32_t member_count = sim_plan_member_count(&cluster->plan);
+    struct sim_node *survivor = &cluster->nodes[sim_draw(&cluster->world, 0, member_count - 1)];
+    bool possible = cluster->faults_on && all_are_up(cluster);
+    for (uint32_t group = 0; possible && group < cluster->plan.group_count; group++)
+        possible = has_everything(survivor, group);
+    if (!possible)
+        return;
+    const struct roster members = *members_roster(sim_node_group(survivor, 0));
+    /* A machine that is on its way in or out would miss the recovery. */
+    for (uint32_t i = 0; i < member_count; i++)
+        if (cluster->nodes[i].older || cluster->nodes[i].spare == !!roster_find(&members, i + 1))
+            return;
+    /* A recovery takes a person longer than any message is on its way. */
+    sim_links_forget(&cluster->links);
+    disaster->admin->recovers = true;
+    sim_trace_text(&cluster->world.trace, survivor->host->number, "fault", "the root's survivor");
+    for (uint32_t i = 0; i < members.count; i++) {
+        struct sim_node *node = &cluster->nodes[members.peers[i].node - 1];
+        sim_node_crash(node, true, sim_faults_restart_ns(cluster));
+        disaster->victims |= 1u << members.peers[i].node;
+        node->tool = node == survivor ? rescue : empty_root;
+        node->replaced = node != survivor;
+        node->late = true;
+        node->ticket_bytes = 0;
+    }
+}
+
+static bool
+all_vote(const struct disaster *disaster)
+{
+    struct sim_cluster *cluster = disaster->admin->cluster;
+    const struct sim_node *leader = sim_leader_of(cluster, 0);
+    return leader && sim_node_group(leader, 0)->change.status.state != REPLICA_CHANGE_RUNNING &&
+           raft_config_count(&sim_node_group(leader, 0)->config, RAFT_VOTER) ==
+               (uint32_t)__builtin_popcount(disaster->victims);
+}
+
+bool
+operator_recover_root(struct sim_operator *admin)
+{
+    struct sim_cluster *cluster = admin->cluster;
+    struct disaster disaster = {.admin = admin};
+    char peers[REPLICA_NODES_MAX * SIM_PEER_TEXT_BYTES] = "", reply[OPERATOR_REPLY_BYTES];
+    if (!await_disaster(&disaster, strike_root, POLL_NS))
+        return false;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        size_t at = strlen(peers);
+        if (!(disaster.victims >> (i + 1) & 1))
+            continue;
+        peers[at] = ' ';
+        sim_keys_format_peer(&cluster->nodes[i], peers + at + 1);
+    }
+    /* With discovery the others join by themselves. */
+    while (!all_vote(&disaster) || sim_faults_lost_count(cluster) > 0) {
+        const struct sim_node *leader = sim_leader_of(cluster, 0);
+        if (leader && !cluster->plan.discovery &&
+            sim_node_group(leader, 0)->change.status.state != REPLICA_CHANGE_RUNNING)
+            operator_ask(admin, reply, "SKEIN SET%s", peers);
+        operator_nap(2 * POLL_NS);
+    }
+    /* The oracles must have seen the new cluster. */
+    (void)!skein_sleep(skein_deadline_in(POLL_NS));
+    admin->recovers = false;
+    return true;
+}
+
+/* ---- partitions ---- */
+
+/* Two nodes, of which at most one is a member, so that the root keeps its majority. */
+static uint32_t
+draw_victims(struct sim_cluster *cluster)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    const struct sim_node *leader = sim_leader_of(cluster, 0);
+    uint64_t first = sim_draw(&cluster->world, sim_plan_member_count(plan) + 1, plan->node_count);
+    uint64_t second = sim_draw(&cluster->world, 1, plan->node_count);
+    const struct sim_node *other = &cluster->nodes[second - 1];
+    if (!leader || cluster->nodes[first - 1].spare || other->spare)
+        return 0;
+    const struct replica *root = sim_node_group(leader, 0);
+    bool may_lose_member = !plan->witness && raft_config_count(&root->config, RAFT_VOTER) >= 3 &&
+                           roster_find(members_roster(root), (uint32_t)second);
+    return 1u << first | (sim_node_is_data_node(other) || may_lose_member ? 1u << second : 0);
+}
+
+/* False if a write would be lost, or if it is not certain who votes. */
+static bool
+assess(struct disaster *disaster, const struct partition *partition, uint32_t victims)
+{
+    const struct sim_cluster *cluster = disaster->admin->cluster;
+    uint32_t voter_count = 0, victim_count = 0;
+    bool has_copy = false, is_hit = false;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        const struct partition_holder *holder = &partition->holders[i];
+        bool is_victim = victims >> holder->node & 1, votes = holder->role == PARTITION_VOTER;
+        voter_count += votes;
+        victim_count += votes && is_victim;
+        is_hit |= is_victim;
+        has_copy |= !is_victim && has_everything(&cluster->nodes[holder->node - 1], partition->id);
+    }
+    if (!is_hit)
+        return true;
+    if (!has_copy || !sim_partition_is_whole(cluster, partition))
+        return false;
+    if (2 * victim_count >= voter_count) {
+        skein_assert(disaster->lost_count < LOST_MAX);
+        disaster->lineages[disaster->lost_count] = oracle_known(cluster, partition->id)->lineage;
+        disaster->lost[disaster->lost_count++] = partition->id;
+    }
+    return true;
+}
+
+static void
+strike_partitions(void *arg)
+{
+    struct disaster *disaster = arg;
+    struct sim_cluster *cluster = disaster->admin->cluster;
+    const struct partition_map *map = sim_newest_map(cluster);
+    uint32_t victims = draw_victims(cluster);
+    bool possible = cluster->faults_on && victims && map && !map->split.pending &&
+                    all_are_up(cluster) &&
+                    fence_map(sim_node_group(sim_leader_of(cluster, 0), 0), NULL) == map->epoch;
+    disaster->lost_count = 0;
+    for (uint32_t i = 0; possible && i < map->count; i++)
+        possible = assess(disaster, &map->partitions[i], victims);
+    if (!possible || disaster->lost_count == 0)
+        return;
+    disaster->victims = victims;
+    disaster->admin->recovers = true;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        struct sim_node *node = &cluster->nodes[i];
+        if (!(victims >> (i + 1) & 1))
+            continue;
+        sim_trace_text(&cluster->world.trace, i + 1, "fault", "a disk is lost");
+        sim_node_crash(node, true, sim_faults_restart_ns(cluster));
+        sim_node_replace_disk(node);
+        node->late |= cluster->plan.members;
+    }
+}
+
+/* As the manual says: look at what every node holds, and then name the best. */
+static void
+recover_partition(struct sim_operator *admin, uint32_t id, uint64_t lost_lineage)
+{
+    char reply[OPERATOR_REPLY_BYTES];
+    for (;; operator_nap(POLL_NS)) {
+        struct partition_map *map = sim_newest_map(admin->cluster);
+        if (!map || !partition_map_find(map, id) || partition_map_find(map, id)->recovering)
+            continue;
+        if (oracle_known(admin->cluster, id)->lineage != lost_lineage)
+            return;
+        operator_ask(admin, reply, "SKEIN PARTITIONS %u", id);
+        const char *best = strstr(reply, "best_replica:");
+        if (best && !strstr(reply, "state=unknown") && !strstr(reply, "state=recovering"))
+            operator_ask(admin, reply, "SKEIN RECOVER %u %lu", id,
+                         strtoul(best + strlen("best_replica:"), NULL, 10));
+    }
+}
+
+static bool
+has_data_node(const struct sim_cluster *cluster)
+{
+    const struct partition_map *map = sim_newest_map(cluster);
+    bool has = false;
+    for (uint32_t i = sim_plan_member_count(&cluster->plan); i < cluster->plan.node_count; i++)
+        has |= map && partition_map_holds(map, i + 1) > 0;
+    return has;
+}
+
+bool
+operator_recover_partitions(struct sim_operator *admin)
+{
+    struct disaster disaster = {.admin = admin};
+    if (!has_data_node(admin->cluster))
+        return false;
+    admin->holds_layout = true;
+    bool struck = await_disaster(&disaster, strike_partitions, SETTLE_NS);
+    admin->holds_layout = false;
+    if (!struck)
+        return false;
+    for (uint32_t i = 0; i < disaster.lost_count; i++)
+        recover_partition(admin, disaster.lost[i], disaster.lineages[i]);
+    await_rejoined(admin);
+    admin->recovers = false;
+    return true;
+}

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The faults and the operator always leave one intact copy of every acknowledged write, so none may
+ * ever be missed. Unlike the history, the ledger says so at once, and also applies to backups.
+ */
+#include "sim/oracle/oracle.h"
+
+void
+oracle_ledger_reply(struct sim_cluster *cluster, struct oracle_ledger *ledger, uint32_t key,
+                    uint64_t least, uint64_t value)
+{
+    if (value < least)
+        sim_violation(cluster, SIM_SAFETY,
+                      "an acknowledged write has disappeared: ledger:%u is %" PRIu64
+                      ", and must be at least %" PRIu64,
+                      key, value, least);
+    else if (value > ledger->possible[key])
+        sim_violation(cluster, SIM_SAFETY,
+                      "ledger:%u is %" PRIu64 " after at most %" PRIu64 " increments", key, value,
+                      ledger->possible[key]);
+    if (value > ledger->acknowledged[key])
+        ledger->acknowledged[key] = value;
+}
+
+void
+oracle_ledger_backup(struct sim_cluster *cluster, const struct oracle_ledger *before,
+                     const struct oracle_ledger *after, const uint64_t values[ORACLE_LEDGER_KEYS])
+{
+    for (uint32_t key = 0; key < ORACLE_LEDGER_KEYS; key++)
+        if (values[key] < before->acknowledged[key] || values[key] > after->possible[key])
+            sim_violation(cluster, SIM_SAFETY,
+                          "a backup has ledger:%u at %" PRIu64 ", not at %" PRIu64 " to %" PRIu64,
+                          key, values[key], before->acknowledged[key], after->possible[key]);
+}
