@@ -40,6 +40,7 @@ struct skein_scope {
     uint64_t live_count;
     uint64_t deadline_ns; /* see skein_scope_set_deadline */
     bool cancelled;       /* a fiber spawned into a cancelled scope starts cancelled */
+    uintptr_t seal;       /* internal: shows that the scope's memory has not been reused */
 };
 
 /* skein_scope_init - initialize an empty scope. */

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "sim/linear/internal.h"
 
 #define MEMORY_BYTES_MAX ((uint64_t)2 << 30)
@@ -301,6 +302,7 @@ enum skein_linear_verdict
 skein_linear_check(struct skein_linear_history *history, const struct skein_linear_options *options,
                    struct skein_linear_result *out_result)
 {
+    OBJECT_CHECK(history);
     struct skein_linear_result result = {0};
     struct check check = {.history = history,
                           .model = options && options->model ? options->model

@@ -72,6 +72,7 @@ struct op {
 };
 
 struct skein_linear_history {
+    uint64_t magic; /* base/usage.h */
     struct value_set values;
     struct op *ops;
     size_t op_count, op_capacity;

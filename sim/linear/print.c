@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "sim/linear/internal.h"
 
 #define TEXT_BYTES 80
@@ -141,6 +142,7 @@ skein_linear_print(const struct skein_linear_history *history,
                    const struct skein_linear_options *options,
                    const struct skein_linear_result *result, FILE *file)
 {
+    OBJECT_CHECK(history);
     switch (result->verdict) {
     case SKEIN_LINEAR_OK:
         return;
@@ -184,6 +186,7 @@ skein_linear_print_json(const struct skein_linear_history *history,
                         const struct skein_linear_options *options,
                         const struct skein_linear_result *result, FILE *file)
 {
+    OBJECT_CHECK(history);
     const struct skein_linear_model *model = model_of(options);
     const char *verdict = result->verdict == SKEIN_LINEAR_OK          ? "linearizable"
                           : result->verdict == SKEIN_LINEAR_VIOLATION ? "not-linearizable"

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "base/utf8.h"
 
 #define OWN_HEADER "; skein history 1"
@@ -305,8 +306,10 @@ skein_linear_read(struct skein_linear_history *history, const void *data, size_t
                   const struct skein_linear_model *model,
                   const struct skein_linear_model **out_model, char out_why[256])
 {
+    OBJECT_CHECK(history);
     struct reader reader = {.history = history, .model = model, .out_why = out_why};
-    skein_assert(history->op_count == 0);
+    USAGE_REQUIRE(history->op_count == 0,
+                  "the history is not empty; read into a new one from skein_linear_open");
     size_t mark = utf8_mark_bytes(data, count);
     int rc = utf16_marked(data, count)
                  ? reader_fails(&reader, UTF16_ADVICE)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/escape.h"
+#include "base/usage.h"
 #include "sim/linear/internal.h"
 
 /* The functions of the skein format, by kind. */
@@ -75,6 +76,7 @@ returns(const struct op *op)
 void
 skein_linear_write(const struct skein_linear_history *history, FILE *file)
 {
+    OBJECT_CHECK(history);
     struct event *events = mem_alloc(2 * history->op_count * sizeof(*events));
     size_t count = 0;
     for (size_t i = 0; i < history->op_count; i++) {

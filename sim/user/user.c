@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 
+#include "base/usage.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
 
@@ -99,6 +100,7 @@ skein_sim_addr(uint32_t node, uint16_t port)
 void
 skein_sim_fail(struct skein_sim *sim, const char *format, ...)
 {
+    OBJECT_CHECK_LENT(sim);
     va_list args;
     if (sim->failed)
         return;
@@ -114,6 +116,7 @@ skein_sim_fail(struct skein_sim *sim, const char *format, ...)
 bool
 skein_sim_calm(const struct skein_sim *sim)
 {
+    OBJECT_CHECK_LENT(sim);
     return sim->calm;
 }
 

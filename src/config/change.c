@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Changes at run time: by a caller, and by reading the file again. */
+#include "base/usage.h"
 #include "config/internal.h"
 #include "skein/log.h"
 
@@ -7,6 +8,7 @@ void
 skein_config_on_change(struct skein_config *config,
                        void (*apply)(void *owner, const void *settings), void *owner)
 {
+    OBJECT_CHECK(config);
     config->apply = apply;
     config->owner = owner;
 }
@@ -86,6 +88,7 @@ int
 skein_config_set(struct skein_config *config, const struct skein_setting *changes, size_t count,
                  char out_why[512])
 {
+    OBJECT_CHECK(config);
     struct text_pool pool = {0};
     struct choice *choices = choices_in_effect(config, &pool);
     int rc = 0;
@@ -137,6 +140,7 @@ adopt(struct skein_config *config, const struct choice *fresh, struct text_pool 
 int
 skein_config_reload(struct skein_config *config)
 {
+    OBJECT_CHECK(config);
     struct text_pool pool = {0};
     int rc = -SKEIN_EINVALID;
     if (!config->path)

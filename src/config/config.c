@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/usage.h"
 #include "base/utf8.h"
 #include "config/internal.h"
 
@@ -11,6 +12,7 @@ struct skein_config *
 skein_config_open(const struct skein_config_schema *schema)
 {
     struct skein_config *config = mem_zalloc(sizeof(*config));
+    OBJECT_OPEN(config);
     config->schema = *schema;
     config->slots = mem_zalloc(schema->option_count * sizeof(struct slot));
     return config;
@@ -19,6 +21,7 @@ skein_config_open(const struct skein_config_schema *schema)
 void
 skein_config_close(struct skein_config *config)
 {
+    OBJECT_CHECK_OR_NULL(config);
     if (!config)
         return;
     config_clear_problems(config);
@@ -29,6 +32,7 @@ skein_config_close(struct skein_config *config)
     text_pool_deinit(&config->applied);
     mem_free(config->flags);
     mem_free(config->slots);
+    OBJECT_CLOSE(config);
     mem_free(config);
 }
 
@@ -230,15 +234,18 @@ int
 skein_config_load(struct skein_config *config, int argc, char **argv, void *settings,
                   int *out_argument_count)
 {
+    OBJECT_CHECK(config);
     const struct skein_config_schema *schema = &config->schema;
-    skein_assert(!config->loaded.blocks);
+    USAGE_REQUIRE(!config->loaded.blocks,
+                  "the configuration is loaded already; use skein_config_reload");
     config_read_arguments(config, argc, argv, out_argument_count);
     config->has_bad_flags = config->problem_count > 0;
     for (size_t i = 0; i < schema->option_count; i++) {
         if (schema->options[i].parse != skein_option_file)
             continue;
         const char *path = choose_explicit(config, i).text;
-        skein_assert(schema->settings_bytes > 0);
+        USAGE_REQUIRE(schema->settings_bytes > 0,
+                      "`settings_bytes` of the schema is 0; set it to the size of your settings");
         path = path ? path : schema->options[i].fallback;
         config->path = path && *path ? text_pool_copy(&config->loaded, path, strlen(path)) : NULL;
     }
@@ -269,6 +276,7 @@ bool
 skein_config_at(const struct skein_config *config, size_t index,
                 struct skein_config_entry *out_entry)
 {
+    OBJECT_CHECK(config);
     if (index >= config->schema.option_count)
         return false;
     const struct skein_option *option = &config->schema.options[index];
@@ -287,5 +295,6 @@ int
 skein_config_get(const struct skein_config *config, const char *name,
                  struct skein_config_entry *out_entry)
 {
+    OBJECT_CHECK(config);
     return skein_config_at(config, config_find(config, name), out_entry) ? 0 : -SKEIN_ENOTFOUND;
 }

@@ -40,6 +40,7 @@ struct flag {
 };
 
 struct skein_config {
+    uint64_t magic; /* base/usage.h */
     struct skein_config_schema schema;
     struct slot *slots; /* one for each option */
     struct flag *flags; /* in the order of the command line */

@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <stdarg.h>
 
+#include "base/usage.h"
 #include "config/internal.h"
 
 void
@@ -44,10 +45,12 @@ config_report_value(struct skein_config *config, size_t index, struct choice cho
 void
 skein_config_complain(struct skein_config *config, const char *format, ...)
 {
+    OBJECT_CHECK(config);
     char message[512], name[CONFIG_NAME_BYTES];
     va_list arguments;
     uint32_t line = 0;
-    skein_assert(config->checked);
+    USAGE_REQUIRE(config->checked,
+                  "no check is running; call it from the `check` function of the schema");
     va_start(arguments, format);
     vsnprintf(message, sizeof(message), format, arguments);
     va_end(arguments);
@@ -66,6 +69,7 @@ skein_config_complain(struct skein_config *config, const char *format, ...)
 const char *
 skein_config_problem(const struct skein_config *config, size_t index)
 {
+    OBJECT_CHECK(config);
     return index < config->problem_count ? config->problems[index] : NULL;
 }
 

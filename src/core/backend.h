@@ -229,6 +229,8 @@ struct backend {
     const struct backend_ops *ops;
     /* Calls of skein_hurry that are in force: while there is one, wait holds no completion back. */
     uint32_t hurry_count;
+    uint32_t unused;      /* free() overwrites the first 16 bytes */
+    uint32_t closed_mark; /* set by skein_backend_close, to catch a second call */
 };
 
 #endif

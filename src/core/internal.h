@@ -26,7 +26,7 @@
  */
 
 #define FIBER_MAGIC 0x736b66696265723full
-#define SHARD_MAGIC 0x736b73686172643full
+#define SHARD_MAGIC OBJECT_MAGIC(OBJECT_shard)
 
 enum fiber_state { FIBER_READY, FIBER_RUNNING, FIBER_PARKED, FIBER_DONE };
 
@@ -58,6 +58,8 @@ struct skein_fiber {
     struct skein_span *span;          /* the current one (core/trace/trace.h) */
     struct trace_stages *stages;      /* trace_watch_stages */
     struct fiber_local *locals;       /* the last set first */
+    struct skein_fiber *host;         /* whose stack holds its scope; NULL: unknown, or nobody's */
+    uint32_t hosted_count;            /* fibers whose host this one is */
 };
 
 #ifdef CONTEXT_TAIL
@@ -132,12 +134,13 @@ struct skein_shard {
     uint64_t coarse_now_ns; /* skein_coarse_now_ns; 0: this turn has not asked */
     struct skein_fiber *running;
     struct context scheduler;
-    int *errno_at;                 /* the thread's errno */
-    struct exceptions *exceptions; /* the thread's; empty whenever the scheduler runs */
-    const char *suspend_forbidden; /* see owner_forbid_suspending */
-    struct skein_list holds;       /* struct owner_hold */
-    struct skein_scope main_scope; /* main alone */
-    struct skein_scope root_scope; /* skein_shard_scope */
+    int *errno_at;                          /* the thread's errno */
+    struct exceptions *exceptions;          /* the thread's; empty whenever the scheduler runs */
+    const char *suspend_forbidden;          /* see owner_forbid_suspending */
+    struct skein_list holds;                /* struct owner_hold */
+    struct skein_timer_node leftover_timer; /* owner_check_holds */
+    struct skein_scope main_scope;          /* main alone */
+    struct skein_scope root_scope;          /* skein_shard_scope */
     int (*main_fn)(void *arg);
     void *main_arg;
     int main_result;
@@ -185,6 +188,8 @@ void fiber_end(struct skein_fiber *fiber);
 void fiber_drop(struct skein_fiber *fiber);
 /* fiber_cancel - as skein_scope_cancel, one fiber. */
 void fiber_cancel(struct skein_fiber *fiber);
+/* scope_enter - the fiber becomes the last of @scope. */
+void scope_enter(struct skein_scope *scope, struct skein_fiber *fiber);
 /* scope_leave - the fiber is no longer of its scope. */
 void scope_leave(struct skein_fiber *fiber);
 /* fiber_locals_destroy - the running fiber's data, at its end. */

@@ -4,8 +4,11 @@
 #include <stdio.h>
 
 #include "core/internal.h"
+#include "skein/stream.h"
 
 #define TEXT_BYTES 400
+/* How long fibers may outlive their shard's main function before that is reported. */
+#define LEFTOVER_NS UINT64_C(2000000000)
 
 void
 owner_violated(const char *function)
@@ -18,6 +21,22 @@ owner_violated(const char *function)
              "object's shard with skein_call, or open one object for each shard",
              function);
     base_die(__FILE__, __LINE__, text);
+}
+
+void
+owner_stream_misused(const char *function, const struct skein_stream *stream)
+{
+    if (!stream)
+        usage_fail(function, "the stream is NULL; get one from skein_stream_connect or a listener, "
+                             "and check that for an error first");
+    if (!shard_current)
+        owner_needs_fiber();
+    if (!stream->shard)
+        usage_fail(function, "the stream is closed or zeroed; make no call on it after "
+                             "skein_stream_close, and set up your own with skein_stream_init");
+    /* The allocator may have overwritten the shard of a closed stream. */
+    usage_fail(function, "the stream belongs to another shard, or is closed; make the call on its "
+                         "shard with skein_call, and none after skein_stream_close");
 }
 
 void
@@ -56,11 +75,66 @@ owner_hold_release(struct owner_hold *hold)
 }
 
 void
-owner_check_holds(const struct skein_shard *shard)
+owner_check_scopes(void)
+{
+    const struct skein_fiber *self = fiber_self();
+    if (self->hosted_count == 0)
+        return;
+    list_for_each (link, &self->shard->fibers) {
+        const struct skein_fiber *fiber = LIST_ENTRY(link, struct skein_fiber, shard_link);
+        if (fiber->host == self)
+            usage_fail(
+                "skein_spawn",
+                "fiber \"%s\" returned while fiber \"%s\" was still in a scope on its stack; "
+                "call skein_scope_join before returning, or spawn into skein_shard_scope()",
+                self->name, fiber->name);
+    }
+}
+
+/* Whether only other fibers of the shard could wake its fibers, which all wait. */
+static bool
+is_deadlocked(const struct skein_shard *shard)
+{
+    uint32_t count = 0;
+    for (int kind = 0; kind < WAIT_KINDS; kind++)
+        if (kind != WAIT_FUTURE && kind != WAIT_READ_AHEAD && kind != WAIT_WRITE_BEHIND)
+            count += shard->stats.waits[kind].waiting;
+    list_for_each (link, &shard->fibers) {
+        const struct skein_fiber *fiber = LIST_ENTRY(link, struct skein_fiber, shard_link);
+        count += fiber->interrupt == fiber_ready && !list_is_linked(&fiber->link);
+    }
+    return shard->timers.count == 0 && count == shard->fiber_count;
+}
+
+#define LEFTOVER_TEXT                                                                          \
+    "the main function has returned, but fiber \"%s\" keeps the shard from finishing; before " \
+    "returning, close every object, and end every scope with skein_scope_cancel and "          \
+    "skein_scope_join"
+
+static void
+report_leftovers(struct skein_timer_node *timer)
+{
+    const struct skein_shard *shard = BASE_CONTAINER_OF(timer, struct skein_shard, leftover_timer);
+    if (shard->fiber_count == 0)
+        return;
+    const char *name = LIST_ENTRY(shard->fibers.next, struct skein_fiber, shard_link)->name;
+    if (is_deadlocked(shard))
+        usage_fail("skein_runtime_run", LEFTOVER_TEXT, name);
+    usage_warn("skein_runtime_run", LEFTOVER_TEXT, name);
+}
+
+void
+owner_check_holds(struct skein_shard *shard)
 {
     char text[TEXT_BYTES];
-    if (list_is_empty(&shard->holds) || shard->fiber_count == 1)
+    if (shard->fiber_count == 1)
         return;
+    if (list_is_empty(&shard->holds)) {
+        /* They may yet end by themselves. */
+        timer_arm(&shard->timers, &shard->leftover_timer, skein_deadline_in(LEFTOVER_NS),
+                  report_leftovers);
+        return;
+    }
     const char *function = LIST_ENTRY(shard->holds.next, struct owner_hold, link)->close_function;
     snprintf(text, sizeof(text),
              "the main function returned without calling %s, so the shard would never finish; "

@@ -2,8 +2,11 @@
 #ifndef CORE_OWNER_H
 #define CORE_OWNER_H
 
+#include "base/usage.h"
 #include "skein/list.h"
 #include "skein/shard.h"
+
+struct skein_stream;
 
 /*
  * Checks for misuse of the runtime. Each ends the process with a message that names the fix, where
@@ -22,6 +25,18 @@ __attribute__((cold)) _Noreturn void owner_needs_runtime(void);
 #define OWNER_CHECK(shard) \
     (__builtin_expect((shard) == skein_shard_current(), 1) ? (void)0 : owner_violated(__func__))
 
+/* owner_stream_misused - @stream is NULL, closed, or belongs to another shard. */
+__attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
+                                                          const struct skein_stream *stream);
+
+/* A stream has no magic, because programs embed it in streams of their own. Skein's streams forget
+ * their shard when they are closed. */
+#define STREAM_CHECK(stream)                                                   \
+    (__builtin_expect((stream) && (stream)->shard == skein_shard_current(), 1) \
+         ? (void)0                                                             \
+         : owner_stream_misused(__func__, (stream)))
+#define STREAM_CLOSE(stream) ((void)(*(struct skein_shard *volatile *)&(stream)->shard = NULL))
+
 /*
  * An object with fibers of its own keeps its shard from ever finishing. It embeds a hold, so that a
  * main function which returns without closing it gets a message.
@@ -35,7 +50,11 @@ void owner_hold_acquire(struct owner_hold *hold, const char *close_function);
 /* owner_hold_release - also valid for a zeroed hold. */
 void owner_hold_release(struct owner_hold *hold);
 /* owner_check_holds - the shard's main function has returned; no hold may keep fibers alive. */
-void owner_check_holds(const struct skein_shard *shard);
+void owner_check_holds(struct skein_shard *shard);
+
+/* owner_check_scopes - a function of the running fiber has returned, and its frame is gone; no
+ * scope on the fiber's stack may have fibers. */
+void owner_check_scopes(void);
 
 /* owner_forbid_suspending - until it is called with NULL, a fiber that suspends ends the process
  * with @message, a literal. It brackets callbacks that must run to completion. */

@@ -16,6 +16,7 @@
 void
 skein_http_limit_body(struct skein_http_exchange *x, uint64_t bytes_max, uint64_t wait_ns)
 {
+    OBJECT_CHECK(x);
     x->in.bytes_max = bytes_max;
     x->in.credit_ns = x->in.credit_ns_max = wait_ns;
 }
@@ -71,6 +72,7 @@ await_head(struct skein_http_exchange *x, uint64_t deadline_ns)
 int
 skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     int rc = await_head(x, deadline_ns);
     return rc < 0 ? rc : x->status;
@@ -79,8 +81,9 @@ skein_http_await(struct skein_http_exchange *x, uint64_t deadline_ns)
 ssize_t
 skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
-    skein_assert(count > 0);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     int rc = await_head(x, deadline_ns);
     if (rc < 0)
         return rc;
@@ -94,6 +97,7 @@ int
 skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *out_bytes,
                 uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     struct http_buffer *body = &x->in.body;
     int rc = await_head(x, deadline_ns);
@@ -190,6 +194,7 @@ int
 skein_http_write(struct skein_http_exchange *x, const void *data, size_t count,
                  uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     return send_part(x, data, count, false, deadline_ns);
 }
@@ -197,6 +202,7 @@ skein_http_write(struct skein_http_exchange *x, const void *data, size_t count,
 int
 skein_http_end(struct skein_http_exchange *x, const void *data, size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     return send_part(x, data, count, true, deadline_ns);
 }

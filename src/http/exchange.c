@@ -33,6 +33,7 @@ http_exchange_init(struct skein_http_exchange *x, const struct http_exchange_ops
         .out = {.length = HTTP_LENGTH_UNKNOWN, .piece_ns = SKEIN_NEVER},
     };
     *x = blank;
+    OBJECT_OPEN(x);
     x->ops = ops;
     x->shard = skein_shard_current();
     x->budget = budget;
@@ -54,6 +55,7 @@ http_exchange_deinit(struct skein_http_exchange *x)
         skein_budget_give(x->budget, block->bytes);
         mem_free(block);
     }
+    OBJECT_CLOSE(x);
 }
 
 static void *
@@ -82,6 +84,7 @@ alloc_block(struct skein_http_exchange *x, size_t bytes)
 void *
 skein_http_alloc(struct skein_http_exchange *x, size_t bytes)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if (bytes > SIZE_MAX / 2)
         return NULL;
@@ -106,42 +109,49 @@ http_copy(struct skein_http_exchange *x, const void *data, size_t count)
 int
 skein_http_version(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->version;
 }
 
 const char *
 skein_http_method(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->method;
 }
 
 const char *
 skein_http_target(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->target;
 }
 
 const char *
 skein_http_authority(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->authority;
 }
 
 const char *
 skein_http_path(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->path;
 }
 
 int
 skein_http_status(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->status;
 }
 
 void
 skein_http_set_status(struct skein_http_exchange *x, int status)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if (!x->front || x->out.head_sent)
         return;
@@ -154,6 +164,7 @@ skein_http_set_status(struct skein_http_exchange *x, int status)
 int
 skein_http_peer(struct skein_http_exchange *x, struct skein_endpoint *out_endpoint)
 {
+    OBJECT_CHECK(x);
     struct skein_stream *stream = x->ops->transport(x);
     return stream ? skein_stream_peer(stream, out_endpoint) : -ENOTCONN;
 }
@@ -161,6 +172,7 @@ skein_http_peer(struct skein_http_exchange *x, struct skein_endpoint *out_endpoi
 void
 skein_http_identity(struct skein_http_exchange *x, struct skein_identity *out_identity)
 {
+    OBJECT_CHECK(x);
     struct skein_stream *stream = x->ops->transport(x);
     if (stream)
         skein_stream_identity(stream, out_identity);
@@ -171,6 +183,7 @@ skein_http_identity(struct skein_http_exchange *x, struct skein_identity *out_id
 void
 skein_http_abort(struct skein_http_exchange *x, uint32_t code)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if (x->aborted || x->upgraded)
         return;
@@ -181,6 +194,7 @@ skein_http_abort(struct skein_http_exchange *x, uint32_t code)
 uint32_t
 skein_http_reset_code(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->reset_code;
 }
 
@@ -188,6 +202,7 @@ int
 skein_http_upgrade(struct skein_http_exchange *x, struct skein_stream **out_stream,
                    uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if (x->version != 11)
         return -EOPNOTSUPP;

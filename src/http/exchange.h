@@ -87,6 +87,7 @@ struct http_routing {
 };
 
 struct skein_http_exchange {
+    uint64_t magic; /* base/usage.h */
     const struct http_exchange_ops *ops;
     struct skein_shard *shard;
     struct skein_budget *budget;

@@ -43,12 +43,14 @@ http_fields_remove(struct http_fields *fields, const char *name)
 const char *
 skein_http_header(const struct skein_http_exchange *x, const char *name)
 {
+    OBJECT_CHECK(x);
     return http_fields_find(&x->in.headers, name);
 }
 
 bool
 skein_http_header_has(const struct skein_http_exchange *x, const char *name, const char *token)
 {
+    OBJECT_CHECK(x);
     const struct http_fields *fields = &x->in.headers;
     for (uint32_t i = 0; i < fields->count; i++)
         if (http_same(fields->at[i].name, name) && http_list_find(fields->at[i].value, token))
@@ -59,6 +61,7 @@ skein_http_header_has(const struct skein_http_exchange *x, const char *name, con
 size_t
 skein_http_headers(const struct skein_http_exchange *x, const struct skein_http_field **out_fields)
 {
+    OBJECT_CHECK(x);
     *out_fields = x->in.headers.at;
     return x->in.headers.count;
 }
@@ -66,12 +69,14 @@ skein_http_headers(const struct skein_http_exchange *x, const struct skein_http_
 const char *
 skein_http_trailer(const struct skein_http_exchange *x, const char *name)
 {
+    OBJECT_CHECK(x);
     return http_fields_find(&x->in.trailers, name);
 }
 
 size_t
 skein_http_trailers(const struct skein_http_exchange *x, const struct skein_http_field **out_fields)
 {
+    OBJECT_CHECK(x);
     *out_fields = x->in.trailers.at;
     return x->in.trailers.count;
 }
@@ -135,6 +140,7 @@ add(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
 int
 skein_http_add_header(struct skein_http_exchange *x, const char *name, const char *value)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     return x->out.head_sent ? -SKEIN_ECLOSED : add(x, &x->out.headers, name, value);
 }
@@ -142,6 +148,7 @@ skein_http_add_header(struct skein_http_exchange *x, const char *name, const cha
 int
 skein_http_set_header(struct skein_http_exchange *x, const char *name, const char *value)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if (x->out.head_sent)
         return -SKEIN_ECLOSED;
@@ -159,6 +166,7 @@ skein_http_set_header(struct skein_http_exchange *x, const char *name, const cha
 int
 skein_http_add_trailer(struct skein_http_exchange *x, const char *name, const char *value)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     return x->out.ended ? -SKEIN_ECLOSED : add(x, &x->out.trailers, name, value);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/io.h"
+#include "core/owner.h"
 
 #include <string.h>
 
@@ -104,6 +105,7 @@ prefixed_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 prefixed_close(struct skein_stream *stream)
 {
+    STREAM_CLOSE(stream);
     skein_stream_close(inner_of(stream));
     mem_free(stream);
 }

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 
+#include "base/usage.h"
 #include "base/utf8.h"
 #include "http/exchange.h"
 #include "http/url.h"
@@ -51,6 +52,7 @@ tree_bytes(const char *text, size_t bytes)
 int
 skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     const char *text;
     size_t bytes;
     int rc = skein_http_body(x, &text, &bytes, deadline_ns);
@@ -107,6 +109,7 @@ request_is_utf8(struct skein_http_exchange *x)
 int
 skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *value)
 {
+    OBJECT_CHECK(x);
     if (!value && !request_is_utf8(x))
         return -SKEIN_EINVALID;
     struct dump dump = {x->budget};
@@ -123,12 +126,14 @@ skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *
 int
 skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     return -EOPNOTSUPP;
 }
 
 int
 skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *value)
 {
+    OBJECT_CHECK(x);
     return -EOPNOTSUPP;
 }
 

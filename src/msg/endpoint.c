@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "msg/wire/dialect.h"
 
@@ -271,6 +272,7 @@ skein_msg_listen(struct skein_msg_socket *socket, const char *url,
                  const struct skein_msg_endpoint_options *options,
                  char out_why[SKEIN_MSG_WHY_BYTES])
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     return endpoint_open(socket, url, options, true, out_why);
 }
@@ -280,6 +282,7 @@ skein_msg_connect(struct skein_msg_socket *socket, const char *url,
                   const struct skein_msg_endpoint_options *options,
                   char out_why[SKEIN_MSG_WHY_BYTES])
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     return endpoint_open(socket, url, options, false, out_why);
 }
@@ -298,6 +301,7 @@ find(const struct skein_msg_socket *socket, int number)
 const char *
 skein_msg_endpoint_url(struct skein_msg_socket *socket, int endpoint)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     const struct msg_endpoint *found = find(socket, endpoint);
     return found ? found->url : NULL;
@@ -370,6 +374,7 @@ msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t dead
 int
 skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     return msg_endpoint_close_by(socket, endpoint, skein_deadline_in(socket->options.linger_ns));
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Forwarding between two sockets, with one fiber for each direction. */
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 #include "msg/stats.h"
 
@@ -131,6 +132,9 @@ int
 skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
                 struct skein_msg_socket *capture, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(front);
+    OBJECT_CHECK(back);
+    OBJECT_CHECK_OR_NULL(capture);
     struct proxy proxy = {.capture = capture};
     struct skein_msg_socket *sockets[] = {front, back, capture};
     struct direction directions[] = {

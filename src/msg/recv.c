@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 
 #define CAPACITY_MIN 4
@@ -231,8 +232,9 @@ int
 skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count,
                      uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
-    skein_assert(count > 0);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     int rc = socket->inbox.count > 0 ? 0 : wait_for_message(socket, deadline_ns);
     if (rc < 0)
         return rc;
@@ -245,6 +247,7 @@ skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_mess
 int
 skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     int rc = socket->inbox.count > 0 ? 0 : wait_for_message(socket, deadline_ns);
     if (rc < 0)

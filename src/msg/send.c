@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 #include "msg/trace.h"
 
@@ -62,6 +63,7 @@ int
 skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *messages,
                      size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     count = msg_min(count, INT32_MAX);
     for (size_t i = 0; i < count; i++) {
@@ -106,6 +108,7 @@ int
 skein_msg_send(struct skein_msg_socket *socket, const void *data, size_t count,
                uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     return send_one(socket, (struct skein_bytes){0}, data, count, deadline_ns);
 }
 
@@ -113,6 +116,7 @@ int
 skein_msg_publish(struct skein_msg_socket *socket, const char *topic, const void *data,
                   size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     if (socket->pattern != SKEIN_MSG_PUB)
         return -EOPNOTSUPP;
     struct skein_bytes view = {.data = (const uint8_t *)topic, .count = strlen(topic)};
@@ -122,6 +126,7 @@ skein_msg_publish(struct skein_msg_socket *socket, const char *topic, const void
 int
 skein_msg_flush(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     int rc = 0;
     while (rc == 0 && (socket->stats.traffic.send_queue_bytes > socket->requests.kept_bytes ||

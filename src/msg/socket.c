@@ -224,6 +224,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     if (fault)
         return msg_explain(-SKEIN_EINVALID, out_why, "%s", fault);
     struct skein_msg_socket *socket = mem_zalloc(sizeof(*socket));
+    OBJECT_OPEN(socket);
     socket->shard = shard;
     adopt_options(socket, pattern, &filled);
     socket->heartbeat_chosen = options && (options->heartbeat_ns || options->heartbeat_timeout_ns);
@@ -305,6 +306,7 @@ msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns)
 int
 skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     int rc = 0;
     while (rc == 0 && socket->peers.count < count)
@@ -315,6 +317,7 @@ skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count, uint64_t dea
 const char *
 skein_msg_last_error(struct skein_msg_socket *socket)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     return socket->last_error;
 }
@@ -376,12 +379,13 @@ int
 skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
                 struct skein_msg_close_report *out_report)
 {
+    OBJECT_CHECK_OR_NULL(socket);
     if (out_report)
         *out_report = (struct skein_msg_close_report){0};
     if (!socket)
         return 0;
     OWNER_CHECK(socket->shard);
-    skein_assert(!socket->closing);
+    USAGE_REQUIRE(!socket->closing, "the socket is already being closed; close it once");
     socket->closing = true;
     dismiss_callers(socket);
     linger(socket, deadline_ns);
@@ -408,6 +412,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     mem_free(socket->ledgers);
     shared_release(socket->shard);
     owner_hold_release(&socket->hold);
+    OBJECT_CLOSE(socket);
     mem_free(socket);
     return rc;
 }

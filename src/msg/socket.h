@@ -118,6 +118,7 @@ struct msg_ledger {
 };
 
 struct skein_msg_socket {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     enum skein_msg_pattern pattern; /* PUB and SUB also stand for XPUB and XSUB */
     bool relays_filters;            /* it is an XPUB or an XSUB */

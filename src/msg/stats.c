@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "skein/metrics.h"
 
 static const char *const drop_names[SKEIN_MSG_DROP_COUNT] = {
@@ -74,6 +75,7 @@ msg_stats_sample(struct msg_peer *peer)
 void
 skein_msg_stats_read(struct skein_msg_socket *socket, struct skein_msg_stats *out_stats)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     *out_stats = socket->stats;
     out_stats->latency = latency_of(socket->latency);
@@ -83,6 +85,7 @@ void
 skein_msg_peers_visit(struct skein_msg_socket *socket,
                       void (*visit)(void *arg, const struct skein_msg_peer_info *info), void *arg)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     for (size_t i = 0; i < socket->peers.count; i++) {
         const struct msg_peer *peer = socket->peers.ready[i];

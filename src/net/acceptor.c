@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "skein/net.h"
@@ -12,7 +13,8 @@
 void
 skein_acceptor_init(struct skein_acceptor *acceptor, int listener, uint32_t live_count_max)
 {
-    skein_assert(live_count_max > 0);
+    USAGE_NOT_NULL(acceptor);
+    USAGE_REQUIRE(live_count_max > 0, "`live_count_max` is 0; pass at least 1");
     *acceptor = (struct skein_acceptor){.listener = listener, .live_count_max = live_count_max};
     skein_waitq_init(&acceptor->released);
 }
@@ -78,6 +80,7 @@ int
 skein_acceptor_accept(struct skein_acceptor *acceptor, struct skein_addr *out_peer,
                       uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(acceptor, live_count_max, "skein_acceptor_init");
     int rc = accept_one(acceptor, out_peer, deadline_ns);
     /* The room that this one was woken for, and did not use, is for the next. */
     if (rc < 0 && acceptor->live_count < acceptor->live_count_max)
@@ -88,7 +91,9 @@ skein_acceptor_accept(struct skein_acceptor *acceptor, struct skein_addr *out_pe
 void
 skein_acceptor_release(struct skein_acceptor *acceptor)
 {
-    skein_assert(acceptor->live_count > 0);
+    USAGE_INITIALIZED(acceptor, live_count_max, "skein_acceptor_init");
+    USAGE_REQUIRE(acceptor->live_count > 0,
+                  "no connection is live; release once for each accepted connection");
     acceptor->live_count--;
     skein_wake_one(&acceptor->released);
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "net/dns/dns_internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -198,6 +199,7 @@ skein_dial_with(struct skein_dns *dns, const char *name, uint16_t port,
                 const struct skein_dial_options *options, struct skein_dial_info *out_info,
                 uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(dns);
     struct dial dial = {.dns = dns, .name = name, .port = port};
     dial.sides[0] = (struct side){.dial = &dial, .family = SKEIN_DNS_V6};
     dial.sides[1] = (struct side){.dial = &dial, .family = SKEIN_DNS_V4};
@@ -223,5 +225,6 @@ skein_dial_any(const struct skein_addr *addrs, uint32_t count,
 int
 skein_dial(struct skein_dns *dns, const char *name, uint16_t port, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(dns);
     return skein_dial_with(dns, name, port, NULL, NULL, deadline_ns);
 }

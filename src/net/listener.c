@@ -5,6 +5,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/smp/mailbox_board.h"
 #include "skein/file.h"
 #include "skein/listener.h"
@@ -17,6 +18,7 @@
 #define LIVE_COUNT_DEFAULT 10000
 
 struct skein_listener {
+    uint64_t magic; /* base/usage.h */
     struct skein_service *service;
     struct skein_listener_options options; /* the port filled in by the first shard */
     struct skein_socket_option socket_options[OPTION_COUNT_MAX + 1];
@@ -353,6 +355,7 @@ listener_free(struct skein_listener *listener)
 {
     mem_free(listener->coming);
     mem_free(listener->live);
+    OBJECT_CLOSE(listener);
     mem_free(listener);
 }
 
@@ -368,11 +371,14 @@ int
 skein_listener_start(struct skein_listener **out_listener,
                      const struct skein_listener_options *options)
 {
-    skein_assert((options->serve != NULL) != (options->serve_stream != NULL));
-    skein_assert(options->option_count >= 0);
+    USAGE_REQUIRE((options->serve != NULL) != (options->serve_stream != NULL),
+                  "the options need one handler; set either `serve` or `serve_stream`");
+    USAGE_REQUIRE(options->option_count >= 0,
+                  "`option_count` is negative; set it to the number of options");
     if (options->endpoint.is_unix || options->option_count > OPTION_COUNT_MAX)
         return -SKEIN_EINVALID;
     struct skein_listener *listener = mem_zalloc(sizeof(*listener));
+    OBJECT_OPEN(listener);
     listener->count = skein_shard_count();
     listener->options = *options;
     if (listener->options.backlog == 0)
@@ -402,6 +408,7 @@ skein_listener_start(struct skein_listener **out_listener,
 uint16_t
 skein_listener_port(const struct skein_listener *listener)
 {
+    OBJECT_CHECK(listener);
     return listener->options.endpoint.addr.port;
 }
 
@@ -418,6 +425,7 @@ front_stats(void *local, void *arg)
 int
 skein_listener_stats_read(struct skein_listener *listener, struct skein_listener_stats *out_stats)
 {
+    OBJECT_CHECK(listener);
     return skein_service_invoke_all(listener->service, front_stats, out_stats, NULL, SKEIN_NEVER);
 }
 
@@ -454,6 +462,7 @@ listener_stop_accepting(struct skein_listener *listener)
 void
 skein_listener_stop(struct skein_listener *listener)
 {
+    OBJECT_CHECK_OR_NULL(listener);
     if (!listener)
         return;
     skein_service_stop(listener->service);

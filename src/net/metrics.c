@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "net/pool/balancer.h"
 #include "net/dns/dns_internal.h"
 #include "net/pool/pool_internal.h"
@@ -142,6 +143,7 @@ static const struct skein_metric balancer_rows[] = {
 int
 skein_balancer_metrics_add(const struct skein_balancer *balancer, const char *name)
 {
+    OBJECT_CHECK(balancer);
     struct skein_label label = {"balancer", name};
     return skein_metrics_add(skein_shard_metrics(), balancer, balancer_rows,
                              BASE_COUNT_OF(balancer_rows), &label, 1);
@@ -150,6 +152,7 @@ skein_balancer_metrics_add(const struct skein_balancer *balancer, const char *na
 void
 skein_balancer_metrics_remove(const struct skein_balancer *balancer)
 {
+    OBJECT_CHECK(balancer);
     skein_metrics_remove(skein_shard_metrics(), balancer);
 }
 
@@ -174,6 +177,7 @@ static const struct skein_metric breaker_rows[] = {
 int
 skein_breaker_metrics_add(const struct skein_breaker *breaker, const char *name)
 {
+    USAGE_NOT_NULL(breaker);
     struct skein_label label = {"breaker", name};
     return skein_metrics_add(skein_shard_metrics(), breaker, breaker_rows,
                              BASE_COUNT_OF(breaker_rows), &label, 1);
@@ -182,5 +186,6 @@ skein_breaker_metrics_add(const struct skein_breaker *breaker, const char *name)
 void
 skein_breaker_metrics_remove(const struct skein_breaker *breaker)
 {
+    USAGE_NOT_NULL(breaker);
     skein_metrics_remove(skein_shard_metrics(), breaker);
 }

@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "core/io/await.h"
 #include "skein/net.h"
@@ -138,7 +139,7 @@ skein_net_credentials(int handle, struct skein_credentials *out_credentials)
 int
 skein_net_wait(int handle, uint32_t what, uint64_t deadline_ns)
 {
-    skein_assert(what != 0);
+    USAGE_REQUIRE(what != 0, "`what` is 0; pass SKEIN_READABLE, SKEIN_WRITABLE or both");
     struct backend_op op = {.kind = BACKEND_POLL, .handle = handle, .flags = what};
     return (int)await_op(&op, deadline_ns);
 }

@@ -4,6 +4,7 @@
 #include "skein/socket_stream.h"
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "net/stream/socket.h"
 #include "net/stream/writer.h"
 
@@ -33,13 +34,15 @@ reading_end(const struct reading *reading, struct skein_socket_reader *to, ssize
 void
 skein_socket_reader_init(struct skein_socket_reader *reader, int handle, void *buffer, size_t bytes)
 {
-    skein_assert(bytes > 0);
+    USAGE_NOT_NULL(reader);
+    USAGE_REQUIRE(bytes > 0, "the size is 0; pass at least 1");
     *reader = (struct skein_socket_reader){.handle = handle, .data = buffer, .bytes_max = bytes};
 }
 
 bool
 skein_socket_reader_has(const struct skein_socket_reader *reader)
 {
+    USAGE_NOT_NULL(reader);
     return reader->end > reader->begin;
 }
 
@@ -47,6 +50,7 @@ ssize_t
 skein_socket_reader_peek(struct skein_socket_reader *reader, size_t count, const void **out_data,
                          uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(reader, data, "skein_socket_reader_init");
     struct reading r;
     ssize_t n = skein_stream_reader_peek(reading_begin(&r, reader), count, out_data, deadline_ns);
     return reading_end(&r, reader, n);
@@ -55,7 +59,9 @@ skein_socket_reader_peek(struct skein_socket_reader *reader, size_t count, const
 void
 skein_socket_reader_skip(struct skein_socket_reader *reader, size_t count)
 {
-    skein_assert(count <= reader->end - reader->begin);
+    USAGE_INITIALIZED(reader, data, "skein_socket_reader_init");
+    USAGE_REQUIRE(count <= reader->end - reader->begin,
+                  "`count` exceeds the buffered bytes; skip at most the result of the last peek");
     reader->begin += count;
 }
 
@@ -63,6 +69,7 @@ ssize_t
 skein_socket_reader_until(struct skein_socket_reader *reader, char last, const char **out_text,
                           uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(reader, data, "skein_socket_reader_init");
     struct reading r;
     ssize_t n = skein_stream_reader_until(reading_begin(&r, reader), last, out_text, deadline_ns);
     return reading_end(&r, reader, n);
@@ -72,6 +79,7 @@ ssize_t
 skein_socket_reader_read(struct skein_socket_reader *reader, void *data, size_t count,
                          uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(reader, data, "skein_socket_reader_init");
     struct reading r;
     ssize_t n = skein_stream_reader_read(reading_begin(&r, reader), data, count, deadline_ns);
     return reading_end(&r, reader, n);
@@ -81,6 +89,7 @@ int
 skein_socket_reader_read_all(struct skein_socket_reader *reader, void *data, size_t count,
                              size_t *out_taken, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(reader, data, "skein_socket_reader_init");
     struct reading r;
     int rc = skein_stream_reader_read_all(reading_begin(&r, reader), data, count, out_taken,
                                           deadline_ns);
@@ -112,7 +121,8 @@ writing_end(const struct writing *writing, struct skein_socket_writer *to, int r
 void
 skein_socket_writer_init(struct skein_socket_writer *writer, int handle, void *buffer, size_t bytes)
 {
-    skein_assert(bytes > 0);
+    USAGE_NOT_NULL(writer);
+    USAGE_REQUIRE(bytes > 0, "the size is 0; pass at least 1");
     *writer = (struct skein_socket_writer){.handle = handle, .data = buffer, .bytes_max = bytes};
 }
 
@@ -120,6 +130,7 @@ int
 skein_socket_writer_write(struct skein_socket_writer *writer, const void *data, size_t count,
                           uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(writer, data, "skein_socket_writer_init");
     struct writing w;
     int rc = skein_stream_writer_write(writing_begin(&w, writer), data, count, deadline_ns);
     return writing_end(&w, writer, rc);
@@ -129,6 +140,7 @@ int
 skein_socket_writer_printf(struct skein_socket_writer *writer, uint64_t deadline_ns,
                            const char *format, ...)
 {
+    USAGE_INITIALIZED(writer, data, "skein_socket_writer_init");
     struct writing w;
     va_list arguments;
     va_start(arguments, format);
@@ -140,6 +152,7 @@ skein_socket_writer_printf(struct skein_socket_writer *writer, uint64_t deadline
 int
 skein_socket_writer_flush(struct skein_socket_writer *writer, uint64_t deadline_ns)
 {
+    USAGE_NOT_NULL(writer);
     struct writing w;
     int rc = skein_stream_writer_flush(writing_begin(&w, writer), deadline_ns);
     return writing_end(&w, writer, rc);

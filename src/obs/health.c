@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 
 #define NAME_BYTES 64
 
@@ -15,6 +16,7 @@ struct check {
 };
 
 struct skein_health {
+    uint64_t magic; /* base/usage.h */
     size_t count;
     struct check checks[SKEIN_HEALTH_CHECKS_MAX];
 };
@@ -22,12 +24,18 @@ struct skein_health {
 struct skein_health *
 skein_health_open(void)
 {
-    return mem_zalloc(sizeof(struct skein_health));
+    struct skein_health *health = mem_zalloc(sizeof(*health));
+    OBJECT_OPEN(health);
+    return health;
 }
 
 void
 skein_health_close(struct skein_health *health)
 {
+    OBJECT_CHECK_OR_NULL(health);
+    if (!health)
+        return;
+    OBJECT_CLOSE(health);
     mem_free(health);
 }
 
@@ -44,6 +52,7 @@ int
 skein_health_add(struct skein_health *health, const char *name, enum skein_health_probe probe,
                  skein_health_check_fn *check, void *arg)
 {
+    OBJECT_CHECK(health);
     size_t bytes =
         strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.");
     if (bytes == 0 || bytes >= NAME_BYTES || name[bytes] || !check)
@@ -61,6 +70,7 @@ skein_health_add(struct skein_health *health, const char *name, enum skein_healt
 void
 skein_health_remove(struct skein_health *health, const char *name)
 {
+    OBJECT_CHECK(health);
     size_t i = find(health, name);
     if (i == health->count)
         return;
@@ -72,6 +82,7 @@ bool
 skein_health_run(const struct skein_health *health, enum skein_health_probe probe,
                  void (*visit)(void *owner, const struct skein_health_result *result), void *owner)
 {
+    OBJECT_CHECK(health);
     bool passed = true;
     for (size_t i = 0; i < health->count; i++) {
         const struct check *check = &health->checks[i];

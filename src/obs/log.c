@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 
 #define LINE_BYTES_MAX 1024
 
@@ -30,7 +31,8 @@ struct skein_log_sink *
 skein_log_set_sink(struct skein_log_sink *sink)
 {
     struct skein_log_sink *previous = thread_sink;
-    skein_assert(!sink || (sink->wall_ns && sink->write));
+    USAGE_REQUIRE(!sink || (sink->wall_ns && sink->write),
+                  "the sink lacks a function; set `wall_ns` and `write`, or use skein_log_stderr");
     thread_sink = sink;
     update_threshold();
     return previous;
@@ -83,7 +85,7 @@ skein_log_quote(char *out, uint64_t out_bytes, const void *text, uint64_t text_b
     const uint8_t *from = text;
     uint64_t at = 0, wanted = 3; /* two quotes and the zero */
     char one[5];
-    skein_assert(out_bytes >= 8);
+    USAGE_REQUIRE(out_bytes >= 8, "the buffer is too small; pass at least 8 bytes");
     for (uint64_t i = 0; i < text_bytes && wanted <= out_bytes; i++)
         wanted += escape(from[i], one);
     uint64_t room = wanted <= out_bytes ? out_bytes - 2 : out_bytes - 5;
@@ -185,7 +187,7 @@ skein_log_line(enum skein_log_level level, const char *module, const char *event
 {
     struct skein_log_sink *sink = thread_sink;
     uint32_t suppressed;
-    skein_assert(level < SKEIN_LOG_OFF);
+    USAGE_REQUIRE(level < SKEIN_LOG_OFF, "`level` is out of range; pass a value of its enum");
     if (!sink || !log_levels_allow(sink, level, module))
         return;
     uint64_t wall_ns = sink->wall_ns(sink->owner);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "obs/log.h"
 
 static const char *const level_names[] = {[SKEIN_LOG_DEBUG] = "debug",
@@ -14,7 +15,8 @@ static const char *const level_names[] = {[SKEIN_LOG_DEBUG] = "debug",
 const char *
 skein_log_level_name(enum skein_log_level level)
 {
-    skein_assert((size_t)level < BASE_COUNT_OF(level_names));
+    USAGE_REQUIRE((size_t)level < BASE_COUNT_OF(level_names),
+                  "`level` is out of range; pass a value of its enum");
     return level_names[level];
 }
 

@@ -47,6 +47,7 @@ struct snapshot_family {
 };
 
 struct skein_snapshot {
+    uint64_t magic;                   /* base/usage.h */
     struct snapshot_family *families; /* ordered by name */
     size_t count, capacity;
 };

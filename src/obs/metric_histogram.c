@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "obs/metric.h"
 
 /*
@@ -14,7 +15,7 @@
  *     steps     | 2^sub_bits of 1  | 2^(sub_bits-1) of 2 | 2^(sub_bits-1) of 4 |
  */
 
-#define HISTOGRAM_MAGIC 0x686973746f67726dull
+#define HISTOGRAM_MAGIC OBJECT_MAGIC(OBJECT_histogram)
 
 struct skein_histogram {
     uint64_t magic;
@@ -93,7 +94,7 @@ skein_histogram_open(struct skein_histogram **out_histogram,
 void
 skein_histogram_close(struct skein_histogram *h)
 {
-    skein_assert(!h || h->magic == HISTOGRAM_MAGIC);
+    OBJECT_CHECK_OR_NULL(h);
     if (h)
         h->magic = 0;
     mem_free(h);
@@ -102,7 +103,7 @@ skein_histogram_close(struct skein_histogram *h)
 void
 skein_histogram_reset(struct skein_histogram *h)
 {
-    skein_assert(h->magic == HISTOGRAM_MAGIC);
+    OBJECT_CHECK(h);
     h->count = h->sum = h->max = h->saturated = 0;
     h->min = UINT64_MAX;
     memset(h->slots, 0, h->slot_count * sizeof(uint64_t));
@@ -138,6 +139,7 @@ count_value(struct skein_histogram *h, uint64_t value, uint64_t count)
 void
 skein_histogram_record_n(struct skein_histogram *h, uint64_t value, uint64_t count)
 {
+    OBJECT_CHECK(h);
     skein_assert_slow(h->magic == HISTOGRAM_MAGIC);
     if (count == 0)
         return;
@@ -152,6 +154,7 @@ skein_histogram_record_n(struct skein_histogram *h, uint64_t value, uint64_t cou
 void
 skein_histogram_record(struct skein_histogram *h, uint64_t value)
 {
+    OBJECT_CHECK(h);
     skein_histogram_record_n(h, value, 1);
 }
 
@@ -165,8 +168,8 @@ same_shape(const struct skein_histogram *a, const struct skein_histogram *b)
 void
 skein_histogram_merge(struct skein_histogram *to, const struct skein_histogram *from)
 {
-    skein_assert(to->magic == HISTOGRAM_MAGIC);
-    skein_assert(from->magic == HISTOGRAM_MAGIC);
+    OBJECT_CHECK(to);
+    OBJECT_CHECK(from);
     if (from->count == 0)
         return;
     if (same_shape(to, from)) {
@@ -189,7 +192,7 @@ skein_histogram_merge(struct skein_histogram *to, const struct skein_histogram *
 uint64_t
 skein_histogram_quantile(const struct skein_histogram *h, double quantile)
 {
-    skein_assert(h->magic == HISTOGRAM_MAGIC);
+    OBJECT_CHECK(h);
     if (h->count == 0)
         return 0;
     if (!(quantile > 0))
@@ -212,8 +215,8 @@ skein_histogram_quantile(const struct skein_histogram *h, double quantile)
 uint64_t
 skein_histogram_below(const struct skein_histogram *h, uint64_t limit)
 {
+    OBJECT_CHECK(h);
     uint64_t seen = 0;
-    skein_assert(h->magic == HISTOGRAM_MAGIC);
     if (limit > h->options.highest)
         return h->count - h->saturated;
     for (uint32_t i = 0; i < h->slot_count && slot_high(h, i) < limit; i++)
@@ -224,36 +227,42 @@ skein_histogram_below(const struct skein_histogram *h, uint64_t limit)
 uint64_t
 skein_histogram_count(const struct skein_histogram *h)
 {
+    OBJECT_CHECK(h);
     return h->count;
 }
 
 uint64_t
 skein_histogram_sum(const struct skein_histogram *h)
 {
+    OBJECT_CHECK(h);
     return h->sum;
 }
 
 uint64_t
 skein_histogram_min(const struct skein_histogram *h)
 {
+    OBJECT_CHECK(h);
     return h->count ? h->min : 0;
 }
 
 uint64_t
 skein_histogram_max(const struct skein_histogram *h)
 {
+    OBJECT_CHECK(h);
     return h->max;
 }
 
 uint64_t
 skein_histogram_saturated(const struct skein_histogram *h)
 {
+    OBJECT_CHECK(h);
     return h->saturated;
 }
 
 size_t
 skein_histogram_bytes(const struct skein_histogram *h)
 {
+    OBJECT_CHECK(h);
     return sizeof(*h) + h->slot_count * sizeof(uint64_t);
 }
 

@@ -4,9 +4,10 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "obs/metric.h"
 
-#define METRICS_MAGIC 0x6d657472696373ull
+#define METRICS_MAGIC OBJECT_MAGIC(OBJECT_metrics)
 #define SERIES_MAX_DEFAULT 10000
 #define FAMILY_SERIES_MAX_DEFAULT 1000
 #define ROWS_MAX 64
@@ -61,9 +62,9 @@ skein_metrics_open(const struct skein_metrics_options *options)
 void
 skein_metrics_close(struct skein_metrics *metrics)
 {
+    OBJECT_CHECK_OR_NULL(metrics);
     if (!metrics)
         return;
-    skein_assert(metrics->magic == METRICS_MAGIC);
     for (size_t i = 0; i < metrics->count; i++)
         mem_free(metrics->series[i].labels);
     mem_free(metrics->series);
@@ -206,9 +207,9 @@ skein_metrics_add(struct skein_metrics *metrics, const void *object,
                   const struct skein_metric *rows, size_t row_count,
                   const struct skein_label *labels, size_t label_count)
 {
+    OBJECT_CHECK(metrics);
     struct metric_labels *packed = NULL;
-    skein_assert(metrics->magic == METRICS_MAGIC);
-    skein_assert(row_count <= ROWS_MAX);
+    USAGE_REQUIRE(row_count <= ROWS_MAX, "there are too many rows; add them in several calls");
     int rc = check(metrics, rows, row_count);
     if (rc == 0)
         rc = metric_labels_pack(&packed, labels, label_count);
@@ -233,8 +234,8 @@ skein_metrics_add(struct skein_metrics *metrics, const void *object,
 void
 skein_metrics_remove(struct skein_metrics *metrics, const void *object)
 {
+    OBJECT_CHECK(metrics);
     size_t kept = 0;
-    skein_assert(metrics->magic == METRICS_MAGIC);
     for (size_t i = 0; i < metrics->count; i++) {
         struct series *series = &metrics->series[i];
         if (series->object != object) {
@@ -252,6 +253,7 @@ skein_metrics_remove(struct skein_metrics *metrics, const void *object)
 uint32_t
 skein_metrics_series(const struct skein_metrics *metrics)
 {
+    OBJECT_CHECK(metrics);
     return (uint32_t)metrics->count;
 }
 
@@ -274,8 +276,9 @@ bool
 skein_metrics_snapshot(struct skein_metrics *metrics, struct skein_snapshot *snapshot,
                        uint64_t *cursor, uint32_t series_max, uint64_t now_ns)
 {
-    skein_assert(metrics->magic == METRICS_MAGIC);
-    skein_assert(series_max > 0);
+    OBJECT_CHECK(metrics);
+    OBJECT_CHECK(snapshot);
+    USAGE_REQUIRE(series_max > 0, "`series_max` is 0; pass at least 1");
     size_t at = series_behind(metrics, *cursor);
     for (uint32_t i = 0; i < series_max && at < metrics->count; i++, at++) {
         const struct series *series = &metrics->series[at];

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "obs/metric.h"
 
 #define OTHER "other"
@@ -15,6 +16,7 @@ struct entry {
 
 /* Open addressing; at most half full, nothing is ever taken out. */
 struct skein_counter_set {
+    uint64_t magic; /* base/usage.h */
     struct skein_metrics *metrics;
     struct skein_metric row;
     char *label_name;
@@ -41,9 +43,11 @@ int
 skein_counter_set_open(struct skein_counter_set **out_set, struct skein_metrics *metrics,
                        const struct skein_metric *row, const char *label_name, uint32_t values_max)
 {
+    OBJECT_CHECK(metrics);
     if (row->kind != SKEIN_COUNTER || values_max == 0 || values_max > VALUES_MAX_MAX)
         return -SKEIN_EINVALID;
     struct skein_counter_set *set = mem_zalloc(sizeof(*set));
+    OBJECT_OPEN(set);
     set->metrics = metrics;
     set->row = *row;
     set->row.field_offset = offsetof(struct entry, count);
@@ -80,6 +84,7 @@ hash(const char *value)
 uint64_t *
 skein_counter_set_at(struct skein_counter_set *set, const char *value)
 {
+    OBJECT_CHECK(set);
     uint32_t at = hash(value) & (set->slot_count - 1);
     if (strcmp(value, OTHER) == 0)
         return &set->other->count;
@@ -108,6 +113,7 @@ entry_close(struct skein_counter_set *set, struct entry *entry)
 void
 skein_counter_set_close(struct skein_counter_set *set)
 {
+    OBJECT_CHECK_OR_NULL(set);
     if (!set)
         return;
     entry_close(set, set->other);
@@ -115,5 +121,6 @@ skein_counter_set_close(struct skein_counter_set *set)
         entry_close(set, set->slots[i]);
     mem_free(set->slots);
     mem_free(set->label_name);
+    OBJECT_CLOSE(set);
     mem_free(set);
 }

@@ -3,17 +3,21 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "obs/metric.h"
 
 struct skein_snapshot *
 skein_snapshot_open(void)
 {
-    return mem_zalloc(sizeof(struct skein_snapshot));
+    struct skein_snapshot *snapshot = mem_zalloc(sizeof(*snapshot));
+    OBJECT_OPEN(snapshot);
+    return snapshot;
 }
 
 void
 skein_snapshot_close(struct skein_snapshot *snapshot)
 {
+    OBJECT_CHECK_OR_NULL(snapshot);
     if (!snapshot)
         return;
     for (size_t i = 0; i < snapshot->count; i++) {
@@ -25,6 +29,7 @@ skein_snapshot_close(struct skein_snapshot *snapshot)
         mem_free(family->series);
     }
     mem_free(snapshot->families);
+    OBJECT_CLOSE(snapshot);
     mem_free(snapshot);
 }
 
@@ -174,7 +179,9 @@ merge_series(struct snapshot_family *to, const struct snapshot_series *from)
 void
 skein_snapshot_merge(struct skein_snapshot *to, const struct skein_snapshot *from)
 {
-    skein_assert(to != from);
+    OBJECT_CHECK(to);
+    OBJECT_CHECK(from);
+    USAGE_REQUIRE(to != from, "a snapshot is merged into itself; pass two snapshots");
     for (size_t i = 0; i < from->count; i++) {
         const struct snapshot_family *family = &from->families[i];
         struct snapshot_family *mine = family_of(to, &family->row);

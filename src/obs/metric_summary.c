@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "obs/metric.h"
 
 /* Two windows that take turns: values go into the newer one; quantiles are of both, so a value
  * counts for one to two windows. */
 struct skein_summary {
+    uint64_t magic; /* base/usage.h */
     struct skein_histogram *newer, *older;
     uint64_t window_ns;
     uint64_t begun_ns; /* of the newer one */
@@ -36,6 +38,7 @@ skein_summary_open(struct skein_summary **out_summary,
     }
     struct skein_summary *summary = mem_zalloc(sizeof(*summary));
     *summary = (struct skein_summary){.newer = newer, .older = older, .window_ns = window_ns};
+    OBJECT_OPEN(summary);
     *out_summary = summary;
     return 0;
 }
@@ -43,10 +46,12 @@ skein_summary_open(struct skein_summary **out_summary,
 void
 skein_summary_close(struct skein_summary *summary)
 {
+    OBJECT_CHECK_OR_NULL(summary);
     if (!summary)
         return;
     skein_histogram_close(summary->newer);
     skein_histogram_close(summary->older);
+    OBJECT_CLOSE(summary);
     mem_free(summary);
 }
 
@@ -75,6 +80,7 @@ turn(struct skein_summary *summary, uint64_t now_ns)
 void
 skein_summary_record(struct skein_summary *summary, uint64_t value, uint64_t now_ns)
 {
+    OBJECT_CHECK(summary);
     turn(summary, now_ns);
     skein_histogram_record(summary->newer, value);
     summary->count++;
@@ -99,6 +105,7 @@ summary_window(const struct skein_summary *summary, struct skein_histogram **his
 uint64_t
 skein_summary_quantile(const struct skein_summary *summary, double quantile, uint64_t now_ns)
 {
+    OBJECT_CHECK(summary);
     struct skein_histogram *both = NULL;
     summary_window(summary, &both, now_ns);
     uint64_t value = skein_histogram_quantile(both, quantile);
@@ -109,11 +116,13 @@ skein_summary_quantile(const struct skein_summary *summary, double quantile, uin
 uint64_t
 skein_summary_count(const struct skein_summary *summary)
 {
+    OBJECT_CHECK(summary);
     return summary->count;
 }
 
 uint64_t
 skein_summary_sum(const struct skein_summary *summary)
 {
+    OBJECT_CHECK(summary);
     return summary->sum;
 }

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "obs/metric.h"
 
 #define PIECE_BYTES ((size_t)4 << 10)
@@ -24,14 +25,16 @@ static const struct {
 const char *
 skein_format_name(enum skein_metric_format format)
 {
-    skein_assert((size_t)format < SKEIN_FORMAT_COUNT);
+    USAGE_REQUIRE((size_t)format < SKEIN_FORMAT_COUNT,
+                  "`format` is out of range; pass a value of its enum");
     return formats[format].name;
 }
 
 const char *
 skein_format_content_type(enum skein_metric_format format)
 {
-    skein_assert((size_t)format < SKEIN_FORMAT_COUNT);
+    USAGE_REQUIRE((size_t)format < SKEIN_FORMAT_COUNT,
+                  "`format` is out of range; pass a value of its enum");
     return formats[format].content_type;
 }
 
@@ -320,6 +323,7 @@ skein_snapshot_write(const struct skein_snapshot *snapshot, enum skein_metric_fo
                      uint64_t wall_ns, int (*put)(void *owner, const char *text, size_t bytes),
                      void *owner)
 {
+    OBJECT_CHECK(snapshot);
     struct metric_text text = {.put = put, .owner = owner};
     switch (format) {
     case SKEIN_FORMAT_PROMETHEUS:

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A metrics snapshot series by series, for exporters. */
+#include "base/usage.h"
 #include "obs/metric.h"
 #include "skein/telemetry.h"
 
@@ -7,6 +8,7 @@ int
 skein_snapshot_visit(const struct skein_snapshot *snapshot,
                      int (*visit)(void *owner, const struct skein_series *series), void *owner)
 {
+    OBJECT_CHECK(snapshot);
     for (size_t f = 0; f < snapshot->count; f++) {
         const struct snapshot_family *family = &snapshot->families[f];
         for (size_t i = 0; i < family->count; i++) {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "raft/codec.h"
 
 _Static_assert(SKEIN_RAFT_MEMBERS_MAX == RAFT_MEMBERS_MAX, "members");
@@ -121,9 +122,9 @@ public_drop_messages(struct raft_message *messages, size_t count)
 void
 skein_raft_close(struct skein_raft *raft)
 {
+    OBJECT_CHECK_OR_NULL(raft);
     if (!raft)
         return;
-    skein_assert(raft->magic == PUBLIC_MAGIC);
     for (size_t i = 0; i < raft->pending_count; i++)
         public_drop_messages(raft->pending[i].responses, raft->pending[i].count);
     mem_free(raft->pending);
@@ -138,13 +139,14 @@ skein_raft_close(struct skein_raft *raft)
 void
 skein_raft_tick(struct skein_raft *raft)
 {
+    OBJECT_CHECK(raft);
     raft_tick(raft->core);
 }
 
 int
 skein_raft_receive(struct skein_raft *raft, uint64_t from, const void *data, size_t bytes)
 {
-    skein_assert(raft->magic == PUBLIC_MAGIC);
+    OBJECT_CHECK(raft);
     if (bytes == 0)
         return -SKEIN_EPROTO;
     struct bytes_buf *buffer = bytes_try_new(bytes);
@@ -167,12 +169,14 @@ skein_raft_receive(struct skein_raft *raft, uint64_t from, const void *data, siz
 void
 skein_raft_unreachable(struct skein_raft *raft, uint64_t member)
 {
+    OBJECT_CHECK(raft);
     raft_report_unreachable(raft->core, member);
 }
 
 void
 skein_raft_snapshot_sent(struct skein_raft *raft, uint64_t member, bool ok)
 {
+    OBJECT_CHECK(raft);
     raft_report_snapshot(raft->core, member, ok);
 }
 
@@ -180,6 +184,7 @@ int
 skein_raft_propose(struct skein_raft *raft, const void *data, size_t bytes, uint64_t *out_index,
                    uint64_t *out_term)
 {
+    OBJECT_CHECK(raft);
     if (bytes > UINT32_MAX)
         return -SKEIN_EINVALID;
     struct bytes copy = bytes_copy(data, bytes);
@@ -208,6 +213,7 @@ int
 skein_raft_change(struct skein_raft *raft, const struct skein_raft_change *changes, uint32_t count,
                   uint64_t *out_index, uint64_t *out_term)
 {
+    OBJECT_CHECK(raft);
     return change_members(raft, changes, count, RAFT_TRANSITION_AUTO, out_index, out_term);
 }
 
@@ -215,6 +221,7 @@ int
 skein_raft_change_joint(struct skein_raft *raft, const struct skein_raft_change *changes,
                         uint32_t count, bool auto_leave, uint64_t *out_index, uint64_t *out_term)
 {
+    OBJECT_CHECK(raft);
     return change_members(raft, changes, count,
                           auto_leave ? RAFT_TRANSITION_JOINT_IMPLICIT
                                      : RAFT_TRANSITION_JOINT_EXPLICIT,
@@ -224,60 +231,70 @@ skein_raft_change_joint(struct skein_raft *raft, const struct skein_raft_change 
 int
 skein_raft_leave_joint(struct skein_raft *raft, uint64_t *out_index, uint64_t *out_term)
 {
+    OBJECT_CHECK(raft);
     return raft_propose_config(raft->core, &(struct raft_conf_change){0}, out_index, out_term);
 }
 
 int
 skein_raft_read(struct skein_raft *raft, uint64_t context)
 {
+    OBJECT_CHECK(raft);
     return raft_read_index(raft->core, context);
 }
 
 int
 skein_raft_read_lease(const struct skein_raft *raft, uint64_t now_ns, uint64_t *out_index)
 {
+    OBJECT_CHECK(raft);
     return raft_read_lease(raft->core, now_ns, out_index);
 }
 
 void
 skein_raft_clock(struct skein_raft *raft, uint64_t now_ns)
 {
+    OBJECT_CHECK(raft);
     raft_clock(raft->core, now_ns);
 }
 
 int
 skein_raft_transfer(struct skein_raft *raft, uint64_t member)
 {
+    OBJECT_CHECK(raft);
     return raft_transfer(raft->core, member);
 }
 
 void
 skein_raft_campaign(struct skein_raft *raft)
 {
+    OBJECT_CHECK(raft);
     raft_campaign(raft->core);
 }
 
 void
 skein_raft_forget_leader(struct skein_raft *raft)
 {
+    OBJECT_CHECK(raft);
     raft_forget_leader(raft->core);
 }
 
 bool
 skein_raft_asleep(const struct skein_raft *raft)
 {
+    OBJECT_CHECK(raft);
     return raft_asleep(raft->core);
 }
 
 void
 skein_raft_wake(struct skein_raft *raft)
 {
+    OBJECT_CHECK(raft);
     raft_wake(raft->core);
 }
 
 void
 skein_raft_applied(struct skein_raft *raft, const struct skein_raft_entry *entry)
 {
+    OBJECT_CHECK(raft);
     struct raft_entry inner = {.term = entry->term,
                                .index = entry->index,
                                .type = (enum raft_entry_type)entry->type,

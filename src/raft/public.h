@@ -4,12 +4,13 @@
 
 #include "skein/raft.h"
 
+#include "base/usage.h"
 #include "raft/raft.h"
 
 /* The inside of skein/raft.h: the core with plain data at its edges. public.c: what happens to it
  * and is asked of it; public_ready.c: what it wants done. */
 
-#define PUBLIC_MAGIC 0x70726166u
+#define PUBLIC_MAGIC OBJECT_MAGIC(OBJECT_raft)
 
 /* What waits for a write. */
 struct pending {
@@ -19,7 +20,7 @@ struct pending {
 };
 
 struct skein_raft {
-    uint32_t magic;
+    uint64_t magic;
     struct raft *core;
     uint64_t id;
     uint64_t write_last;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "base/wire.h"
 #include "raft/codec.h"
 
@@ -34,6 +35,7 @@ views_of(const struct raft_entry *entries, size_t count)
 bool
 skein_raft_has_ready(const struct skein_raft *raft)
 {
+    OBJECT_CHECK(raft);
     return raft->held_count || raft_has_ready(raft->core);
 }
 
@@ -85,7 +87,7 @@ begin_write(struct skein_raft *raft, struct raft_ready *ready)
 void
 skein_raft_take(struct skein_raft *raft, struct skein_raft_ready *out_ready)
 {
-    skein_assert(raft->magic == PUBLIC_MAGIC);
+    OBJECT_CHECK(raft);
     struct inside *inside = mem_zalloc(sizeof *inside);
     struct raft_ready *ready = &inside->ready;
     raft_take_ready(raft->core, ready);
@@ -151,7 +153,7 @@ end_write(struct skein_raft *raft, struct pending *done)
 void
 skein_raft_written(struct skein_raft *raft, uint64_t write)
 {
-    skein_assert(raft->magic == PUBLIC_MAGIC);
+    OBJECT_CHECK(raft);
     if (write > raft->write_last)
         return;
     size_t count = 0;

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein/raft.h: snapshots, and what the core knows of itself and of its peers. */
+#include "base/usage.h"
 #include "raft/public.h"
 
 void
 skein_raft_snapshot_point(const struct skein_raft *raft, struct skein_raft_snapshot *out_snapshot)
 {
+    OBJECT_CHECK(raft);
     *out_snapshot = (struct skein_raft_snapshot){0};
     if (raft_snapshot_pending(raft->core))
         return;
@@ -20,6 +22,7 @@ void
 skein_raft_compact(struct skein_raft *raft, const struct skein_raft_snapshot *snapshot,
                    uint64_t keep_count)
 {
+    OBJECT_CHECK(raft);
     struct raft_snapshot inner = {snapshot->index, snapshot->term,
                                   public_config_of(&snapshot->members)};
     struct raft_status status;
@@ -36,6 +39,7 @@ skein_raft_compact(struct skein_raft *raft, const struct skein_raft_snapshot *sn
 void
 skein_raft_status(const struct skein_raft *raft, struct skein_raft_status *out_status)
 {
+    OBJECT_CHECK(raft);
     struct raft_status status;
     raft_status(raft->core, &status);
     *out_status = (struct skein_raft_status){
@@ -57,6 +61,7 @@ int
 skein_raft_progress(const struct skein_raft *raft, uint64_t member,
                     struct skein_raft_progress *out_progress)
 {
+    OBJECT_CHECK(raft);
     struct raft_status status;
     raft_status(raft->core, &status);
     if (status.role != RAFT_LEADER)

@@ -7,6 +7,7 @@
 
 #include "base/base64.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/fiber/expire.h"
 #include "http/trace.h"
 #include "rpc/gzip.h"
@@ -56,6 +57,7 @@ rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
 int
 skein_rpc_fail(struct skein_rpc_call *call, int code, const char *format, ...)
 {
+    OBJECT_CHECK(call);
     va_list arguments;
     va_start(arguments, format);
     if (call->code == RPC_UNDECIDED)
@@ -113,6 +115,7 @@ rpc_end_on(struct skein_rpc_call *call, int rc)
 const char *
 skein_rpc_status_message(const struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     return call->text ? call->text : "";
 }
 
@@ -121,6 +124,7 @@ skein_rpc_status_message(const struct skein_rpc_call *call)
 void *
 skein_rpc_buffer_append(struct skein_rpc_buffer *buffer, size_t count)
 {
+    OBJECT_CHECK_LENT(buffer);
     if (count > UINT32_MAX - buffer->bytes.end ||
         http_buffer_reserve(&buffer->bytes, buffer->budget, count) < 0)
         return NULL;
@@ -181,6 +185,7 @@ rpc_add_head(struct skein_rpc_call *call)
 int
 skein_rpc_send(struct skein_rpc_call *call, const void *message)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     bool streams = call->channel ? call->method->client_streams : call->method->server_streams;
     if (!streams && call->sent_count > 0)
@@ -308,6 +313,7 @@ rpc_read_end(struct skein_rpc_call *call, bool strict)
 int
 skein_rpc_recv(struct skein_rpc_call *call, void **out_message)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     int rc = call->channel                 ? rpc_client_recv(call)
              : call->code != RPC_UNDECIDED ? -SKEIN_ECLOSED
@@ -389,6 +395,7 @@ int
 skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void *value,
                        size_t count)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     if (call->channel)
         return call->x ? -SKEIN_ECLOSED : put_entry(&call->metadata, key, value, count);
@@ -399,6 +406,7 @@ skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void 
 int
 skein_rpc_send_head(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     if (call->channel)
         return -SKEIN_EINVALID;
@@ -414,6 +422,7 @@ skein_rpc_send_head(struct skein_rpc_call *call)
 int
 skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const void *value, size_t count)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     call->has_metadata = true;
     return call->channel ? -SKEIN_EINVALID : add_field(call, true, key, value, count);
@@ -422,6 +431,7 @@ skein_rpc_add_trailer(struct skein_rpc_call *call, const char *key, const void *
 const char *
 skein_rpc_metadata(struct skein_rpc_call *call, const char *key, size_t *out_count)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     const char *text = call->x ? skein_http_header(call->x, key) : NULL;
     if (!text && call->x)
@@ -446,18 +456,21 @@ skein_rpc_metadata(struct skein_rpc_call *call, const char *key, size_t *out_cou
 const struct skein_rpc_method *
 skein_rpc_call_method(const struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     return call->method;
 }
 
 uint64_t
 skein_rpc_deadline_ns(const struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     return call->deadline_ns;
 }
 
 struct skein_http_exchange *
 skein_rpc_exchange(const struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     return call->x;
 }
 

@@ -36,6 +36,7 @@ struct rpc_replay {
 };
 
 struct skein_rpc_call {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     const struct skein_rpc_method *method;
     struct skein_http_exchange *x;

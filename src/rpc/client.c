@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "rpc/client.h"
 #include "rpc/gzip.h"
 #include "rpc/text.h"
@@ -35,6 +36,7 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
         (is_unix && options && (options->http.backend_count > 0 || options->http.connect)))
         return -SKEIN_EINVALID;
     struct skein_rpc_channel *channel = mem_zalloc(sizeof(*channel));
+    OBJECT_OPEN(channel);
     channel->shard = skein_shard_current();
     channel->options =
         options ? *options : (struct skein_rpc_channel_options)SKEIN_RPC_CHANNEL_OPTIONS_INIT;
@@ -63,10 +65,12 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
 void
 skein_rpc_channel_close(struct skein_rpc_channel *channel)
 {
+    OBJECT_CHECK_OR_NULL(channel);
     if (!channel)
         return;
     OWNER_CHECK(channel->shard);
     skein_http_client_close(channel->http);
+    OBJECT_CLOSE(channel);
     mem_free(channel);
 }
 
@@ -74,6 +78,7 @@ struct skein_rpc_call *
 skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method *method,
                uint64_t deadline_ns)
 {
+    OBJECT_CHECK(channel);
     OWNER_CHECK(channel->shard);
     const struct skein_rpc_channel_options *options = &channel->options;
     struct skein_rpc_call *call = mem_alloc(sizeof(*call));
@@ -86,6 +91,7 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
                                     .compresses = options->compress && http_has_gzip,
                                     .channel = channel,
                                     .wait_for_ready = options->wait_for_ready};
+    OBJECT_OPEN(call);
     skein_mutex_init(&call->sending);
     while (call->intercepted_count < options->interceptor_count && call->code == RPC_UNDECIDED) {
         const struct skein_rpc_interceptor *next =
@@ -100,8 +106,11 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
 void
 skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
-    skein_assert(call->channel != NULL);
+    USAGE_REQUIRE(call->channel != NULL,
+                  "the call is a server's; in a handler, return a status instead");
+    OBJECT_CHECK(call->channel);
     call->wait_for_ready = wait;
 }
 
@@ -120,8 +129,11 @@ rpc_client_send(struct skein_rpc_call *call, const void *message)
 int
 skein_rpc_end_sending(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
-    skein_assert(call->channel != NULL);
+    USAGE_REQUIRE(call->channel != NULL,
+                  "the call is a server's; in a handler, return a status instead");
+    OBJECT_CHECK(call->channel);
     if (call->sending_ended)
         return 0;
     call->out.bytes.end = 0;
@@ -174,6 +186,7 @@ await_head(struct skein_rpc_call *call)
 int
 skein_rpc_await_head(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     return call->channel ? await_head(call) : -SKEIN_EINVALID;
 }
@@ -207,6 +220,7 @@ rpc_client_recv(struct skein_rpc_call *call)
 int
 skein_rpc_finish(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     (void)!skein_rpc_end_sending(call);
     bool has_single = call->message && !call->method->server_streams;
     if (call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read_end(call, has_single) == 0)
@@ -257,8 +271,12 @@ back_off(struct skein_rpc_call *call, uint32_t attempt_index)
 int
 skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_response)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
-    skein_assert(call->channel && call->sent_count == 0);
+    USAGE_REQUIRE(
+        call->channel && call->sent_count == 0,
+        "the call has been sent before, or is a server's; use skein_rpc_open for each request");
+    OBJECT_CHECK(call->channel);
     int rc = rpc_encode(call, request);
     if (call->method->client_streams || call->method->server_streams)
         rpc_end(call, SKEIN_RPC_INTERNAL, "%s streams; use skein_rpc_send and skein_rpc_recv",
@@ -280,14 +298,18 @@ skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_res
 void
 skein_rpc_cancel(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
-    skein_assert(call->channel != NULL);
+    USAGE_REQUIRE(call->channel != NULL,
+                  "the call is a server's; in a handler, return a status instead");
+    OBJECT_CHECK(call->channel);
     rpc_end(call, SKEIN_RPC_CANCELLED, "the caller cancelled the call");
 }
 
 void
 skein_rpc_close(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK_OR_NULL(call);
     if (!call)
         return;
     skein_rpc_cancel(call);
@@ -300,5 +322,6 @@ skein_rpc_close(struct skein_rpc_call *call)
     rpc_describe_span(call, call->code);
     skein_http_close(call->x);
     rpc_call_deinit(call);
+    OBJECT_CLOSE(call);
     mem_free(call);
 }

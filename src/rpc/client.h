@@ -7,6 +7,7 @@
 #define RPC_TARGET_BYTES_MAX 300
 
 struct skein_rpc_channel {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct skein_rpc_channel_options options;
     struct skein_http_client *http;

@@ -3,6 +3,7 @@
 #include "skein/quic.h"
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "skein/fiber.h"
 #include "skein/rpc.h"
 
@@ -48,6 +49,8 @@ serve_conn(void *arg)
 int
 skein_rpc_serve_quic(struct skein_http_server *http, struct skein_quic *quic)
 {
+    OBJECT_CHECK(http);
+    OBJECT_CHECK(quic);
     struct served served = {.http = http};
     struct skein_scope conns;
     int rc = skein_quic_listen(quic, SKEIN_RPC_QUIC_PROTOCOL);

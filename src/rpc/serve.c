@@ -2,6 +2,7 @@
 /* One call on a server, from its headers to its status. */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "http/status.h"
 #include "rpc/call.h"
@@ -60,9 +61,11 @@ run_handler(struct skein_rpc_call *call)
 int
 skein_rpc_next(struct skein_rpc_call *call)
 {
+    OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     const struct skein_rpc_server *server = call->server;
-    skein_assert(server && call->next_interceptor <= server->interceptor_count);
+    USAGE_REQUIRE(server && call->next_interceptor <= server->interceptor_count,
+                  "it was called outside an interceptor of a server, or twice; call it once there");
     size_t at = call->next_interceptor++;
     int rc = at < server->interceptor_count
                  ? server->interceptors[at].run(call, server->interceptors[at].arg)
@@ -124,7 +127,9 @@ send_status(struct skein_rpc_call *call, int code)
 int
 skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
 {
+    OBJECT_CHECK(x);
     const struct skein_rpc_server *server = arg;
+    OBJECT_CHECK(server);
     if (strcmp(skein_http_method(x), "POST") != 0 ||
         !rpc_content_type_valid(skein_http_header(x, "content-type")))
         return skein_http_reply_text(x, 415, "this is a gRPC service; POST application/grpc\n");
@@ -141,6 +146,7 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
                                       skein_http_header_has(x, "grpc-accept-encoding", "gzip"),
                                   .server = server,
                                   .route = rpc_route_find(server, skein_http_path(x))};
+    OBJECT_OPEN(&call);
     call.method = call.route ? call.route->method : NULL;
     /* A stream of requests may be long and idle. A single request keeps the HTTP server's timeout.
      */
@@ -157,5 +163,6 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
         rc = send_status(&call, code);
     }
     rpc_call_deinit(&call);
+    OBJECT_CLOSE(&call);
     return rc;
 }

@@ -2,6 +2,7 @@
 #include "rpc/server.h"
 
 #include "base/mem.h"
+#include "base/usage.h"
 
 static void
 add_service(struct skein_rpc_server *server, struct pb_bytes name)
@@ -17,6 +18,7 @@ struct skein_rpc_server *
 skein_rpc_server_open(const struct skein_rpc_server_options *options)
 {
     struct skein_rpc_server *server = mem_zalloc(sizeof(*server));
+    OBJECT_OPEN(server);
     server->options =
         options ? *options : (struct skein_rpc_server_options)SKEIN_RPC_SERVER_OPTIONS_INIT;
     add_service(server, pb_text(""));
@@ -30,6 +32,7 @@ skein_rpc_server_open(const struct skein_rpc_server_options *options)
 void
 skein_rpc_server_close(struct skein_rpc_server *server)
 {
+    OBJECT_CHECK_OR_NULL(server);
     if (!server)
         return;
     wire_writer_deinit(&server->health_file);
@@ -37,6 +40,7 @@ skein_rpc_server_close(struct skein_rpc_server *server)
     mem_free(server->interceptors);
     mem_free(server->services);
     mem_free(server->routes);
+    OBJECT_CLOSE(server);
     mem_free(server);
 }
 
@@ -76,6 +80,7 @@ int
 skein_rpc_server_add(struct skein_rpc_server *server, const struct skein_rpc_method *method,
                      skein_rpc_handler *handler, void *arg)
 {
+    OBJECT_CHECK(server);
     const char *path = method->path;
     const char *slash = path && path[0] == '/' ? strchr(path + 1, '/') : NULL;
     if (!slash || slash == path + 1 || !slash[1] || strchr(slash + 1, '/') || !method->codec ||
@@ -96,6 +101,7 @@ skein_rpc_server_add(struct skein_rpc_server *server, const struct skein_rpc_met
 int
 skein_rpc_server_describe(struct skein_rpc_server *server, const void *descriptor, size_t count)
 {
+    OBJECT_CHECK(server);
     struct pb_bytes file = {descriptor, count}, name = pb_get(file, PB_NAME).bytes;
     if (!pb_valid(file) || name.count == 0)
         return -SKEIN_EINVALID;
@@ -111,6 +117,7 @@ void
 skein_rpc_server_intercept(struct skein_rpc_server *server,
                            int (*interceptor)(struct skein_rpc_call *call, void *arg), void *arg)
 {
+    OBJECT_CHECK(server);
     mem_grow(&server->interceptors, &server->interceptor_capacity, server->interceptor_count,
              sizeof(*server->interceptors));
     server->interceptors[server->interceptor_count++] = (struct rpc_interceptor){interceptor, arg};
@@ -119,6 +126,7 @@ skein_rpc_server_intercept(struct skein_rpc_server *server,
 int
 skein_rpc_server_set_serving(struct skein_rpc_server *server, const char *service, bool serving)
 {
+    OBJECT_CHECK(server);
     struct rpc_service *found = rpc_service_find(server, pb_text(service));
     if (!found)
         return -SKEIN_ENOTFOUND;

@@ -26,6 +26,7 @@ struct rpc_interceptor {
 };
 
 struct skein_rpc_server {
+    uint64_t magic; /* base/usage.h */
     struct skein_rpc_server_options options;
     struct rpc_route *routes; /* sorted by path */
     size_t route_count, route_capacity;

@@ -34,6 +34,8 @@ struct sample {
 };
 
 struct skein_host_metrics {
+    uint64_t magic; /* base/usage.h */
+    struct owner_hold hold;
     struct skein_shard *shard;
     struct sample shown;
     struct sample next; /* the helper thread's, while it runs */
@@ -261,8 +263,10 @@ int
 skein_host_metrics_open(struct skein_host_metrics **out_metrics, const char *directory)
 {
     struct skein_host_metrics *metrics = mem_zalloc(sizeof(*metrics));
+    OBJECT_OPEN(metrics);
     struct skein_metrics *registry = skein_shard_metrics();
     metrics->shard = skein_shard_current();
+    owner_hold_acquire(&metrics->hold, "skein_host_metrics_close");
     metrics->directory = directory ? mem_strdup(directory) : NULL;
     skein_scope_init(&metrics->scope);
     refresh(metrics);
@@ -285,6 +289,7 @@ skein_host_metrics_open(struct skein_host_metrics **out_metrics, const char *dir
 void
 skein_host_metrics_close(struct skein_host_metrics *metrics)
 {
+    OBJECT_CHECK_OR_NULL(metrics);
     if (!metrics)
         return;
     OWNER_CHECK(metrics->shard);
@@ -294,5 +299,7 @@ skein_host_metrics_close(struct skein_host_metrics *metrics)
     for (size_t i = 0; i < BASE_COUNT_OF(cpu_modes); i++)
         skein_metrics_remove(skein_shard_metrics(), &metrics->shown.mode_ms[i]);
     mem_free(metrics->directory);
+    owner_hold_release(&metrics->hold);
+    OBJECT_CLOSE(metrics);
     mem_free(metrics);
 }

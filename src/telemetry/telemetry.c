@@ -16,6 +16,8 @@ struct signal {
 };
 
 struct skein_telemetry {
+    uint64_t magic; /* base/usage.h */
+    struct owner_hold hold;
     struct skein_shard *shard;
     struct skein_telemetry_options options;
     struct tracer tracer;
@@ -193,7 +195,9 @@ skein_telemetry_open(struct skein_telemetry **out_telemetry,
                                           .options = *options,
                                           .traces.name = "traces",
                                           .metrics.name = "metrics"};
+    OBJECT_OPEN(telemetry);
     skein_scope_init(&telemetry->scope);
+    owner_hold_acquire(&telemetry->hold, "skein_telemetry_close");
     skein_waitq_init(&telemetry->changed);
     skein_waitq_init(&telemetry->tracer.filled);
     open_metrics(telemetry);
@@ -212,6 +216,7 @@ skein_telemetry_open(struct skein_telemetry **out_telemetry,
 void
 skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(telemetry);
     if (!telemetry)
         return;
     OWNER_CHECK(telemetry->shard);
@@ -230,5 +235,7 @@ skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
     skein_shield(false);
     drop_oldest(&telemetry->tracer, telemetry->tracer.count);
     close_metrics(telemetry);
+    owner_hold_release(&telemetry->hold);
+    OBJECT_CLOSE(telemetry);
     mem_free(telemetry);
 }

@@ -10,6 +10,7 @@
 #include <sys/prctl.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "testkit/system.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
@@ -50,6 +51,8 @@ netem_new(struct skein_netem **out_netem, const char *const *names, size_t count
         return FAIL_WITH(-SKEIN_EINVALID, out_why, "give a preset, or 1 to %d hosts",
                          SKEIN_NETEM_HOST_COUNT_MAX);
     struct skein_netem *netem = mem_zalloc(sizeof(*netem));
+    OBJECT_OPEN(netem);
+    netem->links = mem_zalloc(SKEIN_NETEM_HOST_COUNT_MAX * sizeof(*netem->links));
     pthread_mutex_init(&netem->mutex, NULL);
     netem->home_namespace = -1;
     netem->wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -109,6 +112,7 @@ netem_wait(struct skein_netem *netem, struct pollfd *fds, size_t count, uint64_t
 void
 skein_netem_close(struct skein_netem *netem)
 {
+    OBJECT_CHECK_OR_NULL(netem);
     if (!netem)
         return;
     if (netem->started) {
@@ -129,18 +133,22 @@ skein_netem_close(struct skein_netem *netem)
     system_close(&netem->wake);
     pthread_mutex_destroy(&netem->mutex);
     mem_free(netem->queue.packets);
+    mem_free(netem->links);
+    OBJECT_CLOSE(netem);
     mem_free(netem);
 }
 
 const char *
 skein_netem_host(const struct skein_netem *netem, size_t index)
 {
+    OBJECT_CHECK(netem);
     return index < netem->host_count ? netem->hosts[index].name : NULL;
 }
 
 const char *
 skein_netem_address(const struct skein_netem *netem, const char *host)
 {
+    OBJECT_CHECK(netem);
     int index = find_host(netem, host);
     return index < 0 || netem->proxy ? NULL : netem->hosts[index].address;
 }
@@ -148,6 +156,7 @@ skein_netem_address(const struct skein_netem *netem, const char *host)
 int
 skein_netem_namespace(const struct skein_netem *netem, const char *host)
 {
+    OBJECT_CHECK(netem);
     int index = find_host(netem, host);
     return index < 0 || netem->proxy ? -SKEIN_ENOTFOUND : netem->hosts[index].namespace;
 }
@@ -155,6 +164,7 @@ skein_netem_namespace(const struct skein_netem *netem, const char *host)
 int
 skein_netem_enter(const struct skein_netem *netem, const char *host)
 {
+    OBJECT_CHECK(netem);
     int fd = host ? skein_netem_namespace(netem, host) : netem->home_namespace;
     return fd < 0 ? -SKEIN_ENOTFOUND : setns(fd, CLONE_NEWNET) < 0 ? -errno : 0;
 }
@@ -172,6 +182,7 @@ int
 skein_netem_stats_read(struct skein_netem *netem, const char *from, const char *to,
                        struct skein_netem_stats *out_stats)
 {
+    OBJECT_CHECK(netem);
     int a = find_host(netem, from), b = find_host(netem, to);
     if (a < 0 || b < 0)
         return -SKEIN_ENOTFOUND;
@@ -182,6 +193,7 @@ skein_netem_stats_read(struct skein_netem *netem, const char *from, const char *
 void
 skein_netem_print(struct skein_netem *netem, FILE *file)
 {
+    OBJECT_CHECK(netem);
     for (size_t i = 0; !netem->proxy && i < netem->host_count; i++)
         fprintf(file, "%s %s\n", netem->hosts[i].name, netem->hosts[i].address);
     for (size_t a = 0; a < netem->host_count; a++)

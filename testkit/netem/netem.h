@@ -57,6 +57,7 @@ struct netem_host {
 };
 
 struct skein_netem {
+    uint64_t magic; /* base/usage.h */
     /* Guards the links and `stopping`. The thread holds it except while it waits. */
     pthread_mutex_t mutex;
     pthread_t thread;
@@ -67,7 +68,7 @@ struct skein_netem {
     struct netem_proxy *proxy;
     size_t host_count;
     struct netem_host hosts[SKEIN_NETEM_HOST_COUNT_MAX];
-    struct netem_link links[SKEIN_NETEM_HOST_COUNT_MAX][SKEIN_NETEM_HOST_COUNT_MAX]; /* from, to */
+    struct netem_link (*links)[SKEIN_NETEM_HOST_COUNT_MAX]; /* from, to */
     struct netem_queue queue;
     uint8_t buffer[NETEM_PACKET_BYTES_MAX];
 };

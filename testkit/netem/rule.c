@@ -5,6 +5,7 @@
 #include <strings.h>
 #include <sys/eventfd.h>
 
+#include "base/usage.h"
 #include "testkit/netem/netem.h"
 
 #define SEPARATORS " \t\r\n,"
@@ -175,6 +176,7 @@ apply_rule(struct skein_netem *netem, const struct rule *rule)
 int
 skein_netem_apply(struct skein_netem *netem, const char *text, char out_why[WHY_BYTES])
 {
+    OBJECT_CHECK(netem);
     struct rule rule = {0};
     int rc = parse_rule(netem, text, &rule, out_why);
     if (rc == 0)

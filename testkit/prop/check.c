@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "testkit/prop/prop.h"
 
 struct prop_deferred {
@@ -25,6 +26,7 @@ struct prop_deferred {
 void
 skein_prop_defer(struct skein_prop *t, void (*release)(void *arg), void *arg)
 {
+    OBJECT_CHECK_LENT(t);
     struct prop_deferred *deferred = mem_alloc(sizeof(*deferred));
     *deferred = (struct prop_deferred){t->deferred, release, arg};
     t->deferred = deferred;
@@ -33,6 +35,7 @@ skein_prop_defer(struct skein_prop *t, void (*release)(void *arg), void *arg)
 void *
 skein_prop_alloc(struct skein_prop *t, size_t bytes)
 {
+    OBJECT_CHECK_LENT(t);
     void *memory = mem_zalloc(bytes);
     skein_prop_defer(t, mem_free, memory);
     return memory;
@@ -41,6 +44,7 @@ skein_prop_alloc(struct skein_prop *t, size_t bytes)
 void
 skein_prop_fail(struct skein_prop *t, const char *file, int line, const char *format, ...)
 {
+    OBJECT_CHECK_LENT(t);
     struct prop_record *record = t->record;
     va_list args;
     va_start(args, format);
@@ -54,6 +58,7 @@ skein_prop_fail(struct skein_prop *t, const char *file, int line, const char *fo
 void
 skein_prop_assume(struct skein_prop *t, bool condition)
 {
+    OBJECT_CHECK_LENT(t);
     if (condition)
         return;
     t->record->outcome = PROP_DISCARDED;
@@ -63,6 +68,7 @@ skein_prop_assume(struct skein_prop *t, bool condition)
 void
 skein_prop_note(struct skein_prop *t, const char *format, ...)
 {
+    OBJECT_CHECK_LENT(t);
     FILE *file = t->options.output;
     if (!t->describing)
         return;

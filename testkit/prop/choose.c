@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The source of a case's choices, and command sequences. */
+#include "base/usage.h"
 #include "testkit/prop/prop.h"
 
 static uint64_t
@@ -92,7 +93,8 @@ void
 skein_prop_commands(struct skein_prop *t, const struct skein_prop_command *commands, size_t count,
                     void *state, size_t step_count_max)
 {
-    skein_assert(count > 0);
+    OBJECT_CHECK_LENT(t);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     size_t run_count = 0;
     for (size_t step = 0;; step++) {
         uint32_t span = prop_span_begin(t);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "base/wire.h"
 #include "testkit/prop/prop.h"
 
@@ -69,6 +70,7 @@ generate_int(struct skein_prop *t, const struct skein_gen *gen)
 const struct skein_gen *
 skein_gen_int(struct skein_prop *t, int64_t min, int64_t max)
 {
+    OBJECT_CHECK_LENT(t);
     return gen_new(t, (struct skein_gen){generate_int, .min = min, .max = max});
 }
 
@@ -126,6 +128,7 @@ generate_text(struct skein_prop *t, const struct skein_gen *gen)
 const struct skein_gen *
 skein_gen_bytes(struct skein_prop *t, size_t count_min, size_t count_max)
 {
+    OBJECT_CHECK_LENT(t);
     return gen_new(t, (struct skein_gen){generate_text, .count_min = count_min,
                                          .count_max = count_max, .put_element = put_byte});
 }
@@ -133,7 +136,8 @@ skein_gen_bytes(struct skein_prop *t, size_t count_min, size_t count_max)
 const struct skein_gen *
 skein_gen_string(struct skein_prop *t, const char *alphabet, size_t count_min, size_t count_max)
 {
-    skein_assert(!alphabet || *alphabet);
+    OBJECT_CHECK_LENT(t);
+    USAGE_REQUIRE(!alphabet || *alphabet, "the alphabet is empty; pass NULL or some characters");
     return gen_new(t, (struct skein_gen){generate_text, .count_min = count_min,
                                          .count_max = count_max, .alphabet = alphabet,
                                          .put_element = alphabet ? put_letter : put_unicode});
@@ -160,6 +164,8 @@ const struct skein_gen *
 skein_gen_list(struct skein_prop *t, const struct skein_gen *item, size_t count_min,
                size_t count_max)
 {
+    OBJECT_CHECK_LENT(t);
+    OBJECT_CHECK_LENT(item);
     return gen_new(t,
                    (struct skein_gen){generate_list, .count_min = count_min, .count_max = count_max,
                                       .inner = item, .put_element = put_item});
@@ -180,6 +186,7 @@ generate_record(struct skein_prop *t, const struct skein_gen *gen)
 const struct skein_gen *
 skein_gen_record(struct skein_prop *t, const struct skein_gen_field *fields, size_t count)
 {
+    OBJECT_CHECK_LENT(t);
     struct skein_gen_field *copy = skein_prop_alloc(t, count * sizeof(*copy));
     for (size_t i = 0; i < count; i++)
         copy[i] = fields[i];
@@ -198,7 +205,8 @@ generate_choice(struct skein_prop *t, const struct skein_gen *gen)
 const struct skein_gen *
 skein_gen_choice(struct skein_prop *t, const struct skein_gen *const *alternatives, size_t count)
 {
-    skein_assert(count > 0);
+    OBJECT_CHECK_LENT(t);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     struct skein_gen_field *fields = skein_prop_alloc(t, count * sizeof(*fields));
     for (size_t i = 0; i < count; i++)
         fields[i].gen = alternatives[i];
@@ -220,6 +228,8 @@ const struct skein_gen *
 skein_gen_filter(struct skein_prop *t, const struct skein_gen *gen,
                  bool (*keep)(const struct skein_value *value, void *arg), void *arg)
 {
+    OBJECT_CHECK_LENT(t);
+    OBJECT_CHECK_LENT(gen);
     return gen_new(t,
                    (struct skein_gen){generate_filtered, .inner = gen, .keep = keep, .arg = arg});
 }
@@ -234,6 +244,7 @@ const struct skein_gen *
 skein_gen_custom(struct skein_prop *t, struct skein_value (*build)(struct skein_prop *t, void *arg),
                  void *arg)
 {
+    OBJECT_CHECK_LENT(t);
     return gen_new(t, (struct skein_gen){generate_custom, .build = build, .arg = arg});
 }
 
@@ -265,6 +276,8 @@ print_value(const struct skein_value *value, FILE *file)
 const struct skein_value *
 skein_prop_draw(struct skein_prop *t, const char *name, const struct skein_gen *gen)
 {
+    OBJECT_CHECK_LENT(t);
+    OBJECT_CHECK_LENT(gen);
     struct skein_value *value = skein_prop_alloc(t, sizeof(*value));
     *value = generate(t, gen);
     if (t->describing && name) {
@@ -280,5 +293,6 @@ skein_prop_draw(struct skein_prop *t, const char *name, const struct skein_gen *
 int64_t
 skein_prop_int(struct skein_prop *t, const char *name, int64_t min, int64_t max)
 {
+    OBJECT_CHECK_LENT(t);
     return skein_prop_draw(t, name, skein_gen_int(t, min, max))->integer;
 }

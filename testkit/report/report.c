@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/usage.h"
 #include "base/wire.h"
 #include "testkit/report/markup.h"
 
@@ -20,6 +21,7 @@ struct log {
 };
 
 struct skein_report {
+    uint64_t magic; /* base/usage.h */
     char *name;
     struct entry *entries;
     struct log *logs;
@@ -34,6 +36,7 @@ struct skein_report *
 skein_report_open(const char *name)
 {
     struct skein_report *report = mem_zalloc(sizeof(*report));
+    OBJECT_OPEN(report);
     report->name = mem_strdup(name);
     return report;
 }
@@ -41,6 +44,7 @@ skein_report_open(const char *name)
 void
 skein_report_close(struct skein_report *report)
 {
+    OBJECT_CHECK_OR_NULL(report);
     if (!report)
         return;
     for (size_t i = 0; i < report->entry_count; i++) {
@@ -54,13 +58,16 @@ skein_report_close(struct skein_report *report)
     mem_free(report->entries);
     mem_free(report->logs);
     mem_free(report->name);
+    OBJECT_CLOSE(report);
     mem_free(report);
 }
 
 void
 skein_report_add(struct skein_report *report, const struct skein_report_case *test)
 {
-    skein_assert(test->status <= SKEIN_REPORT_SKIPPED);
+    OBJECT_CHECK(report);
+    USAGE_REQUIRE(test->status <= SKEIN_REPORT_SKIPPED,
+                  "`test->status` is out of range; pass a value of its enum");
     struct entry entry = {mem_strdup(test->name), mem_strdup(test->message ? test->message : ""),
                           test->status, (double)test->duration_ns / 1e9};
     mem_grow(&report->entries, &report->entry_capacity, report->entry_count, sizeof(entry));
@@ -72,6 +79,7 @@ skein_report_add(struct skein_report *report, const struct skein_report_case *te
 void
 skein_report_attach(struct skein_report *report, const char *name, const void *data, size_t count)
 {
+    OBJECT_CHECK(report);
     struct log log = {mem_strdup(name)};
     wire_put_raw(&log.text, data, count);
     mem_grow(&report->logs, &report->log_capacity, report->log_count, sizeof(log));
@@ -81,7 +89,9 @@ skein_report_attach(struct skein_report *report, const char *name, const void *d
 size_t
 skein_report_count(const struct skein_report *report, enum skein_report_status status)
 {
-    skein_assert(status <= SKEIN_REPORT_SKIPPED);
+    OBJECT_CHECK(report);
+    USAGE_REQUIRE(status <= SKEIN_REPORT_SKIPPED,
+                  "`status` is out of range; pass a value of its enum");
     return report->counts[status];
 }
 
@@ -191,15 +201,18 @@ write_html(const struct skein_report *report, FILE *file)
 void
 skein_report_write(const struct skein_report *report, enum skein_report_format format, FILE *file)
 {
+    OBJECT_CHECK(report);
     static void (*const writers[])(const struct skein_report *, FILE *) = {write_text, write_json,
                                                                            write_junit, write_html};
-    skein_assert(format < BASE_COUNT_OF(writers));
+    USAGE_REQUIRE(format < BASE_COUNT_OF(writers),
+                  "`format` is out of range; pass a value of its enum");
     writers[format](report, file);
 }
 
 int
 skein_report_save(const struct skein_report *report, const char *path)
 {
+    OBJECT_CHECK(report);
     static const char *const endings[] = {".txt", ".json", ".xml", ".html"};
     const char *ending = strrchr(path, '.');
     enum skein_report_format format = SKEIN_REPORT_HTML;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 
@@ -185,7 +186,8 @@ skein_fault_name(enum skein_fault fault)
 int
 skein_fault_inject(struct skein_rig *rig, const char *name, enum skein_fault fault)
 {
-    skein_assert(fault < SKEIN_FAULT_COUNT);
+    OBJECT_CHECK(rig);
+    USAGE_REQUIRE(fault < SKEIN_FAULT_COUNT, "`fault` is out of range; pass a value of its enum");
     fault = fault == SKEIN_FAULT_KILL_ALL ? SKEIN_FAULT_KILL : fault;
     struct service *service = rig_find(rig, name);
     if (!service)
@@ -211,6 +213,7 @@ skein_fault_inject(struct skein_rig *rig, const char *name, enum skein_fault fau
 int
 skein_fault_heal(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     const struct service *only = name ? rig_find(rig, name) : NULL;
     if (name && !only)
         return -SKEIN_ENOTFOUND;

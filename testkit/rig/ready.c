@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 
@@ -31,6 +32,8 @@ rig_read_log(const struct service *service, off_t offset, size_t bytes_max, size
 void
 skein_rig_attach_logs(struct skein_rig *rig, struct skein_report *report)
 {
+    OBJECT_CHECK(rig);
+    OBJECT_CHECK(report);
     for (size_t i = 0; i < rig->service_count; i++) {
         size_t count;
         char *text = rig_read_log(&rig->services[i], 0, 64 << 10, &count);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "base/usage.h"
 #include "base/wire.h"
 #include "skein/net.h"
 #include "testkit/system.h"
@@ -18,6 +19,7 @@ skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *optio
                char out_why[WHY_BYTES])
 {
     struct skein_rig *rig = mem_zalloc(sizeof(*rig));
+    OBJECT_OPEN(rig);
     if (options)
         rig->options = *options;
     if (rig->options.timeout_ns == 0)
@@ -34,6 +36,7 @@ skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *optio
 void
 skein_rig_close(struct skein_rig *rig)
 {
+    OBJECT_CHECK_OR_NULL(rig);
     if (!rig)
         return;
     for (size_t i = rig->service_count; i-- > 0;) {
@@ -49,24 +52,28 @@ skein_rig_close(struct skein_rig *rig)
     for (size_t i = 0; i < rig->owned_count; i++)
         mem_free(rig->owned[i]);
     mem_free(rig->owned);
+    OBJECT_CLOSE(rig);
     mem_free(rig);
 }
 
 const char *
 skein_rig_folder(const struct skein_rig *rig)
 {
+    OBJECT_CHECK(rig);
     return rig->folder.path;
 }
 
 void
 skein_rig_keep(struct skein_rig *rig)
 {
+    OBJECT_CHECK(rig);
     rig->folder.keep = true;
 }
 
 const char *
 skein_rig_why(const struct skein_rig *rig)
 {
+    OBJECT_CHECK(rig);
     return rig->why;
 }
 
@@ -148,6 +155,7 @@ check_service(struct skein_rig *rig, const struct skein_rig_service *s)
 int
 skein_rig_add(struct skein_rig *rig, const struct skein_rig_service *given)
 {
+    OBJECT_CHECK(rig);
     int rc = check_service(rig, given);
     if (rc < 0)
         return rc;
@@ -184,6 +192,7 @@ skein_rig_add(struct skein_rig *rig, const struct skein_rig_service *given)
 const char *
 skein_rig_name(const struct skein_rig *rig, size_t index)
 {
+    OBJECT_CHECK(rig);
     return index < rig->service_count ? rig->services[index].options.name : NULL;
 }
 
@@ -229,6 +238,7 @@ rig_expand(struct skein_rig *rig, const struct service *service, const char *tex
 const char *
 skein_rig_expand(struct skein_rig *rig, const char *name, const char *text)
 {
+    OBJECT_CHECK(rig);
     const struct service *service = rig_find(rig, name);
     return service ? own(rig, rig_expand(rig, service, text, false)) : NULL;
 }
@@ -236,6 +246,7 @@ skein_rig_expand(struct skein_rig *rig, const char *name, const char *text)
 struct skein_addr
 skein_rig_addr(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     const struct service *service = rig_find(rig, name);
     struct skein_endpoint endpoint = {0};
     char text[32], why[128];

@@ -87,6 +87,7 @@ struct service {
 };
 
 struct skein_rig {
+    uint64_t magic; /* base/usage.h */
     struct skein_rig_options options;
     struct rig_folder folder;
     int port_lock;

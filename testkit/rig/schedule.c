@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/prng.h"
+#include "base/usage.h"
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 
@@ -87,6 +88,8 @@ int
 skein_fault_run(struct skein_rig *rig, const struct skein_fault_options *options,
                 struct skein_report *report)
 {
+    OBJECT_CHECK(rig);
+    OBJECT_CHECK_OR_NULL(report);
     struct schedule s = {rig, options};
     prng_init(&s.prng, options->seed);
     for (; s.victim_count < RIG_SERVICE_COUNT_MAX; s.victim_count++) {

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 
@@ -192,6 +193,7 @@ rig_start_some(struct skein_rig *rig, uint64_t chosen)
 int
 skein_rig_start(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     const struct service *service = name ? rig_find(rig, name) : NULL;
     if (name && !service)
         return -SKEIN_ENOTFOUND;
@@ -201,6 +203,7 @@ skein_rig_start(struct skein_rig *rig, const char *name)
 int
 skein_rig_signal(struct skein_rig *rig, const char *name, int signal)
 {
+    OBJECT_CHECK(rig);
     struct service *service = rig_find(rig, name);
     if (!service)
         return -SKEIN_ENOTFOUND;
@@ -215,6 +218,7 @@ skein_rig_signal(struct skein_rig *rig, const char *name, int signal)
 int
 skein_rig_kill(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     struct service *service = rig_find(rig, name);
     if (!service)
         return -SKEIN_ENOTFOUND;
@@ -231,6 +235,7 @@ skein_rig_kill(struct skein_rig *rig, const char *name)
 pid_t
 skein_rig_pid(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     struct service *service = rig_find(rig, name);
     return service && rig_is_running(service) ? service->keeper.pid : 0;
 }
@@ -238,6 +243,7 @@ skein_rig_pid(struct skein_rig *rig, const char *name)
 int
 skein_rig_wait(struct skein_rig *rig, const char *name, uint64_t timeout_ns)
 {
+    OBJECT_CHECK(rig);
     struct service *service = rig_find(rig, name);
     if (!service)
         return -SKEIN_ENOTFOUND;
@@ -269,6 +275,7 @@ stop(struct skein_rig *rig, struct service *service)
 int
 skein_rig_stop(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     if (name) {
         struct service *service = rig_find(rig, name);
         return service ? stop(rig, service) : -SKEIN_ENOTFOUND;
@@ -290,6 +297,7 @@ skein_rig_stop(struct skein_rig *rig, const char *name)
 int
 skein_rig_check(struct skein_rig *rig)
 {
+    OBJECT_CHECK(rig);
     for (struct service *s = rig->services; s < rig->services + rig->service_count; s++)
         if (s->expected && !(s->faults & RIG_FATAL_FAULTS) && !rig_is_running(s))
             return explain(rig, s, -ECHILD);
@@ -299,6 +307,7 @@ skein_rig_check(struct skein_rig *rig)
 int
 skein_rig_wipe(struct skein_rig *rig, const char *name)
 {
+    OBJECT_CHECK(rig);
     struct service *service = rig_find(rig, name);
     if (!service)
         return -SKEIN_ENOTFOUND;

@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # What a new user gets wrong, and what a user may rely on instead.
-test('misuse/messages', executable('misuse_test', 'misuse_test.c',
-    dependencies: [sim_user, replica]), suite: 'unit', timeout: 180)
+if have_cluster and have_redis
+  test('misuse/messages', executable('misuse_test', 'misuse_test.c', 'rules.c', 'subjects.c',
+      dependencies: [sim_user, admin, cluster, config, db, msg, partition, redis, replica, rpc,
+        telemetry, testkit]), suite: 'unit', timeout: 180)
+endif
 test('misuse/replica', executable('misuse_replica_test', 'replica_test.c',
     dependencies: [sim_user, replica, cmocka]), suite: 'unit', timeout: 180)
 if add_languages('cpp', native: false, required: false)

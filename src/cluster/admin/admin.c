@@ -2,6 +2,7 @@
 /* Opening and closing. */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "cluster/admin/internal.h"
 #include "replica/api/api.h"
 #include "skein/http.h"
@@ -36,6 +37,7 @@ static struct skein_admin *
 create(struct replica *replica, const struct skein_admin_options *options)
 {
     struct skein_admin *admin = mem_zalloc(sizeof(*admin));
+    OBJECT_OPEN(admin);
     struct replica_status status;
     replica_status(replica, &status);
     admin->replica = replica;
@@ -68,6 +70,7 @@ destroy(struct skein_admin *admin)
         json_decref(admin->events.local[i]);
     json_decref(admin->audit.queue);
     mem_free(admin->backup_dir);
+    OBJECT_CLOSE(admin);
     mem_free(admin);
 }
 
@@ -132,12 +135,14 @@ int
 skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
                  const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(replica);
     return admin_open(out_admin, api_replica(replica), options, out_why);
 }
 
 void
 skein_admin_close(struct skein_admin *admin)
 {
+    OBJECT_CHECK_OR_NULL(admin);
     if (!admin)
         return;
     OWNER_CHECK(admin->shard);
@@ -164,5 +169,6 @@ skein_admin_close(struct skein_admin *admin)
 const char *
 skein_admin_url(const struct skein_admin *admin)
 {
+    OBJECT_CHECK(admin);
     return admin->url;
 }

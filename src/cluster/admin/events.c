@@ -316,6 +316,7 @@ int
 skein_admin_publish(struct skein_admin *admin, const char *type, const char *message,
                     const char *data, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(admin);
     OWNER_CHECK(admin->shard);
     if (data && strlen(data) > REGISTRY_NOTE_BYTES_MAX)
         return -SKEIN_ETOOBIG;

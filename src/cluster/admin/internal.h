@@ -74,6 +74,7 @@ struct admin_history {
 };
 
 struct skein_admin {
+    uint64_t magic; /* base/usage.h */
     struct replica *replica;
     struct partition_shard *partitions; /* NULL if the node runs without them */
     struct skein_shard *shard;

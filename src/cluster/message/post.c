@@ -2,6 +2,7 @@
 /* Sending: the addressees, the budget, and the outbox. */
 #include "cluster/message/post.h"
 
+#include "base/usage.h"
 #include "skein/metrics.h"
 
 #define TIMEOUT_NS (60 * CLUSTER_SECOND_NS)
@@ -135,6 +136,7 @@ skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_key 
                    const void *data, size_t count, const struct skein_cluster_send_options *options,
                    uint64_t *out_id, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     return send_to(cluster->post, &(struct addressee){*to},
                    gossip_find(cluster->gossip, to) != NULL, bytes_borrow(data, count),
@@ -146,6 +148,7 @@ skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const voi
                        size_t count, const struct skein_cluster_send_options *options,
                        uint64_t *out_id, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     struct addressee *to = mem_alloc(gossip_count(cluster->gossip) * sizeof to[0]);
     size_t found = 0;
@@ -169,6 +172,7 @@ skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const voi
 int
 skein_cluster_flush(struct skein_cluster *cluster, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(cluster);
     int rc = 0;
     OWNER_CHECK(cluster->shard);
     while (rc == 0 && cluster->post->bytes > 0)

@@ -6,6 +6,7 @@
  *   dialer:   u8 SHOWS_SECRET | proof        or   u8 SHOWS_TICKET | token, padded to 32 bytes
  *   listener: u8 admitted     | proof, or after a ticket the cluster's key
  */
+#include "base/usage.h"
 #include "cluster/message/post.h"
 #include "cluster/node/node.h"
 #include "net/addr.h"
@@ -193,6 +194,7 @@ int
 skein_cluster_join(struct skein_cluster *cluster, const struct skein_addr *addr,
                    uint64_t deadline_ns)
 {
+    OBJECT_CHECK(cluster);
     struct skein_public_key id;
     OWNER_CHECK(cluster->shard);
     return cluster_exchange(cluster, addr, &id, deadline_ns);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/usage.h"
 #include "cluster/discovery/discovery.h"
 #include "cluster/formation/formation.h"
 #include "cluster/formation/placement.h"
@@ -261,6 +262,7 @@ int
 skein_cluster_founders(struct skein_cluster *cluster, struct skein_cluster_founders *out_founders,
                        uint64_t deadline_ns)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     while (!cluster->self.formed) {
         int rc = skein_wait(&cluster->founding->decided, deadline_ns);

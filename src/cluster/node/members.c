@@ -6,6 +6,7 @@
  */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "base/utf8.h"
 #include "cluster/node/node.h"
 
@@ -88,6 +89,7 @@ size_t
 skein_cluster_members(struct skein_cluster *cluster, struct skein_cluster_member *out_members,
                       size_t count_max)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     uint32_t count = gossip_count(cluster->gossip);
     for (uint32_t i = 0; i < count && i < count_max; i++)
@@ -99,6 +101,7 @@ int
 skein_cluster_find(struct skein_cluster *cluster, const struct skein_public_key *id,
                    struct skein_cluster_member *out_member)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     const struct gossip_member *member = gossip_find(cluster->gossip, id);
     if (!member)
@@ -127,6 +130,7 @@ skein_cluster_has_tag(const struct skein_cluster_member *member, const char *tag
 int
 skein_cluster_set_tags(struct skein_cluster *cluster, const char *tags)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     if (!cluster_is_text(tags, SKEIN_CLUSTER_TAGS_BYTES))
         return -SKEIN_EINVALID;
@@ -173,6 +177,7 @@ int
 skein_cluster_event_next(struct skein_cluster *cluster, struct skein_cluster_event *out_event,
                          uint64_t deadline_ns)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     while (cluster->event_count == 0) {
         int rc = skein_wait(&cluster->event_wake, deadline_ns);
@@ -200,6 +205,7 @@ skein_cluster_event_name(enum skein_cluster_event_kind kind)
 int
 skein_cluster_broadcast(struct skein_cluster *cluster, const void *data, size_t count)
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     if (count > SKEIN_CLUSTER_BROADCAST_BYTES_MAX)
         return -SKEIN_ETOOBIG;

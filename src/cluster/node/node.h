@@ -43,6 +43,7 @@ struct cluster_counts {
 };
 
 struct skein_cluster {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_scope scope;

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "cluster/discovery/discovery.h"
 #include "cluster/message/post.h"
 #include "cluster/node/node.h"
@@ -366,6 +367,7 @@ skein_cluster_open(struct skein_cluster **out_cluster, const struct skein_cluste
     if (sodium_init() < 0)
         return cluster_explain(out_why, -EIO, "libsodium cannot be initialized");
     struct skein_cluster *cluster = mem_zalloc(sizeof *cluster);
+    OBJECT_OPEN(cluster);
     cluster->shard = skein_shard_current();
     cluster->lock = cluster->udp = cluster->acceptor.listener = -1;
     cluster->self.expect_count = options->expect_count;
@@ -403,6 +405,7 @@ close_gossip(struct skein_cluster *cluster)
 void
 skein_cluster_close(struct skein_cluster *cluster)
 {
+    OBJECT_CHECK_OR_NULL(cluster);
     if (!cluster)
         return;
     OWNER_CHECK(cluster->shard);
@@ -425,5 +428,6 @@ skein_cluster_close(struct skein_cluster *cluster)
     owner_hold_release(&cluster->hold);
     mem_free(cluster->data_dir);
     sodium_memzero(cluster, sizeof *cluster);
+    OBJECT_CLOSE(cluster);
     mem_free(cluster);
 }

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "base/usage.h"
 #include "base/utf8.h"
 #include "cluster/node/node.h"
 #include "net/addr.h"
@@ -19,6 +20,7 @@ int
 skein_cluster_invite(struct skein_cluster *cluster, uint64_t valid_ns,
                      char out_ticket[SKEIN_CLUSTER_TICKET_BYTES])
 {
+    OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
     const struct skein_addr *addr = &cluster->self.member.addr;
     struct cluster_ticket *slot = NULL;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/owner.h"
 #include "replica/api/api.h"
@@ -20,6 +21,7 @@ enum command_kind {
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
 struct skein_partitions {
+    uint64_t magic; /* base/usage.h */
     struct skein_partitions_options options;
     struct skein_machine_ops user_ops, ops;
     struct skein_replica adapter;
@@ -231,6 +233,7 @@ skein_partitions_open(struct skein_partitions **out_node,
         return -SKEIN_EINVALID;
     }
     struct skein_partitions *node = mem_zalloc(sizeof *node);
+    OBJECT_OPEN(node);
     node->options = *options;
     node->user_ops = *options->replica.machine;
     node->ops = (struct skein_machine_ops){
@@ -248,6 +251,7 @@ skein_partitions_open(struct skein_partitions **out_node,
 void
 skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(node);
     if (!node)
         return;
     if (node->host)
@@ -256,6 +260,7 @@ skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
         replica_stop(node->root, deadline_ns);
     if (node->lock >= 0)
         skein_close(node->lock);
+    OBJECT_CLOSE(node);
     mem_free(node);
 }
 
@@ -274,6 +279,7 @@ read_root_failure(void *arg)
 int
 skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     struct root_failure failure = {node->root, out_why};
     int rc = partition_host_failure(node->host, out_why);
     if (rc < 0 || !node->root)
@@ -301,6 +307,7 @@ skein_partitions_request(struct skein_partitions *node,
                          const struct skein_partition_request *request, void *reply,
                          size_t capacity, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     struct partition_shard *shard = partition_host_shard(node->host);
     bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
     if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
@@ -332,6 +339,7 @@ skein_partitions_write(struct skein_partitions *node, const void *key, size_t ke
                        const void *command, size_t count, void *reply, size_t capacity,
                        uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     struct skein_partition_request request = {key, command, key_bytes, count, .write = true};
     return skein_partitions_request(node, &request, reply, capacity, deadline_ns);
 }
@@ -341,6 +349,7 @@ skein_partitions_read(struct skein_partitions *node, const void *key, size_t key
                       const void *command, size_t count, void *reply, size_t capacity,
                       uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     struct skein_partition_request request = {key, command, key_bytes, count, .write = false};
     return skein_partitions_request(node, &request, reply, capacity, deadline_ns);
 }
@@ -362,6 +371,7 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
                           void (*visit)(void *arg, const void *reply, size_t reply_bytes),
                           void *arg, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     struct replica_call call = {.kind = REPLICA_READ, .command = wrap(command, count)};
     int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
                                  &(struct visitor){visit, arg}, deadline_ns);
@@ -373,6 +383,7 @@ int
 skein_partitions_session_open(struct skein_partitions *node, uint64_t ttl_ms, uint64_t *out_session,
                               uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     return partition_session_open(partition_host_shard(node->host), ttl_ms, deadline_ns,
                                   out_session);
 }
@@ -381,6 +392,7 @@ int
 skein_partitions_session_close(struct skein_partitions *node, uint64_t session,
                                uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     return partition_session_close(partition_host_shard(node->host), session, deadline_ns);
 }
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "cluster/partition/node.h"
 
 static int
@@ -44,6 +45,7 @@ skein_partitions_list(struct skein_partitions *node, struct skein_partitions_sta
                       struct skein_partition_info *out_partitions, size_t capacity,
                       uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     struct partition_shard *shard = partition_api_shard(node);
     struct partition_map *map;
     int rc = read_map(shard, deadline_ns, &map);
@@ -72,6 +74,7 @@ skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *k
                        size_t key_bytes, uint64_t deadline_ns,
                        char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     struct partition_map *map;
     int rc = read_map(partition_api_shard(node), deadline_ns, &map);
     if (rc < 0) {
@@ -95,6 +98,7 @@ int
 skein_partitions_move(struct skein_partitions *node, uint32_t id, uint32_t from, uint32_t to,
                       uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     return change(node, (struct partition_change){PARTITION_MOVE, id, .node = from, .to = to},
                   deadline_ns, out_why);
 }
@@ -103,6 +107,7 @@ int
 skein_partitions_rebalance(struct skein_partitions *node, uint64_t deadline_ns,
                            char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     return change(node, (struct partition_change){.kind = PARTITION_REBALANCE}, deadline_ns,
                   out_why);
 }
@@ -112,6 +117,7 @@ skein_partitions_set_use(struct skein_partitions *node, uint32_t number,
                          enum skein_partition_use use, uint64_t deadline_ns,
                          char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     return change(node, (struct partition_change){PARTITION_USE, .node = number, .use = use},
                   deadline_ns, out_why);
 }
@@ -121,6 +127,7 @@ skein_partitions_set_policy(struct skein_partitions *node,
                             const struct skein_partition_policy *policy, uint64_t deadline_ns,
                             char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     return change(node, (struct partition_change){PARTITION_POLICY, .policy = *policy}, deadline_ns,
                   out_why);
 }
@@ -129,6 +136,7 @@ int
 skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
                          uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(node);
     return change(node, (struct partition_change){PARTITION_RECOVER, id, .node = from}, deadline_ns,
                   out_why);
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/hash_slot.h"
+#include "base/usage.h"
 #include "cluster/partition/map.h"
 
 _Static_assert(SKEIN_PARTITION_SLOT_COUNT == HASH_SLOT_COUNT, "the slots are those of Redis");
@@ -60,6 +61,7 @@ partition_bound_compare(const struct partition_bound *a, const struct partition_
 bool
 skein_partition_contains(const struct skein_partition_range *range, const void *key, size_t count)
 {
+    OBJECT_CHECK_LENT(range);
     struct partition_bound position = partition_position(range->scheme, key, count);
     return partition_bound_compare(&position, &range->start) >= 0 &&
            (range->endless || partition_bound_compare(&position, &range->end) < 0);

@@ -7,12 +7,14 @@
 
 #include "base/assert.h"
 #include "base/have.h"
+#include "base/usage.h"
 #include "core/backend/epoll.h"
 #include "core/backend/kqueue.h"
 #include "core/backend/poll.h"
 #include "core/backend/uring.h"
 
 #define HELPER_COUNT_DEFAULT 2
+#define CLOSED_MARK 0x636c6f73u
 
 static const char *const names[] = {
     [SKEIN_BACKEND_AUTO] = "auto",     [SKEIN_BACKEND_IO_URING] = "io_uring",
@@ -23,7 +25,8 @@ static const char *const names[] = {
 const char *
 skein_backend_kind_name(enum skein_backend_kind kind)
 {
-    skein_assert((size_t)kind < BASE_COUNT_OF(names));
+    USAGE_REQUIRE((size_t)kind < BASE_COUNT_OF(names),
+                  "`kind` is out of range; pass a value of its enum");
     return names[kind];
 }
 
@@ -124,6 +127,10 @@ skein_backend_open(struct backend **out_backend, const struct skein_backend_opti
 void
 skein_backend_close(struct backend *backend)
 {
-    if (backend)
-        backend->ops->close(backend);
+    if (!backend)
+        return;
+    USAGE_REQUIRE(backend->closed_mark != CLOSED_MARK,
+                  "the backend is closed already; close it once, after its shard");
+    *(volatile uint32_t *)&backend->closed_mark = CLOSED_MARK;
+    backend->ops->close(backend);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/assert.h"
+#include "base/usage.h"
 #include "skein/fiber.h"
 #include "skein/sync.h"
 
@@ -36,7 +37,7 @@ worker(void *arg)
 int
 skein_for_each(size_t count, size_t at_once, int (*fn)(void *arg, size_t index), void *arg)
 {
-    skein_assert(at_once > 0);
+    USAGE_REQUIRE(at_once > 0, "`at_once` is 0; pass at least 1");
     struct each each = {.fn = fn, .arg = arg, .count = count};
     size_t worker_count = count < at_once ? count : at_once;
     int rc = 0;

@@ -15,9 +15,15 @@ fiber_main(void *arg)
     context_entered(&fiber->shard->scheduler);
     fiber->fn(fiber->arg);
     skein_assert(fiber->state == FIBER_RUNNING);
-    skein_assert(fiber->deadlines == NULL);
+    if (fiber->deadlines)
+        usage_fail(
+            "skein_deadline_push",
+            "fiber \"%s\" returned with a deadline pushed; call skein_deadline_pop on every path",
+            fiber->name);
     if (fiber->locals)
         fiber_locals_destroy(fiber);
+    if (fiber->hosted_count > 0)
+        owner_check_scopes();
     fiber->state = FIBER_DONE;
     (void)fiber_suspend(fiber, true);
     skein_unreachable();
@@ -36,8 +42,8 @@ fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *na
             void (*fn)(void *arg), void *arg, enum skein_stack_class stack_class)
 {
     skein_assert(shard->magic == SHARD_MAGIC);
-    skein_assert(fn != NULL);
-    skein_assert(name != NULL);
+    if (!fn || !name)
+        usage_fail("skein_spawn", "the function or the name is NULL; pass both");
     if (shard->fiber_count >= shard->fiber_count_max)
         return -SKEIN_EAGAIN;
     struct core_stack *stack = stack_acquire(shard->stacks, stack_class);
@@ -47,7 +53,6 @@ fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *na
     *fiber = (struct skein_fiber){
         .magic = FIBER_MAGIC,
         .shard = shard,
-        .scope = scope,
         .group = group_for_new(shard),
         .stack = stack,
         .name = name,
@@ -62,8 +67,7 @@ fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *na
     shard->stats.spawns++;
     fiber->group->stats.fibers++;
     list_push_back(&shard->fibers, &fiber->shard_link);
-    scope->live_count++;
-    list_push_back(&scope->fibers, &fiber->scope_link);
+    scope_enter(scope, fiber);
     sched_push(shard, fiber);
     return 0;
 }
@@ -187,13 +191,14 @@ skein_fiber_self(void)
 const char *
 skein_fiber_name(const struct skein_fiber *fiber)
 {
+    OBJECT_CHECK_LENT(fiber);
     return fiber->name;
 }
 
 void
 skein_fiber_set_name(const char *name)
 {
-    skein_assert(name != NULL);
+    USAGE_REQUIRE(name != NULL, "`name` is NULL; it is required, so set it");
     fiber_self()->name = name;
 }
 
@@ -234,13 +239,15 @@ skein_shield(bool on)
         fiber->shield_depth++;
         return;
     }
-    skein_assert(fiber->shield_depth > 0);
+    USAGE_REQUIRE(fiber->shield_depth > 0,
+                  "the fiber is not shielded; match each false with an earlier true");
     fiber->shield_depth--;
 }
 
 void
 skein_deadline_push(struct skein_deadline *deadline, uint64_t deadline_ns)
 {
+    USAGE_NOT_NULL(deadline);
     struct skein_fiber *fiber = fiber_self();
     *deadline = (struct skein_deadline){fiber->deadlines, fiber->deadline_ns};
     fiber->deadlines = deadline;
@@ -251,8 +258,10 @@ skein_deadline_push(struct skein_deadline *deadline, uint64_t deadline_ns)
 void
 skein_deadline_pop(struct skein_deadline *deadline)
 {
+    USAGE_NOT_NULL(deadline);
     struct skein_fiber *fiber = fiber_self();
-    skein_assert(fiber->deadlines == deadline);
+    USAGE_REQUIRE(fiber->deadlines == deadline, "that deadline was not pushed last; pop deadlines "
+                                                "in the reverse order of skein_deadline_push");
     fiber->deadlines = deadline->outer;
     fiber->deadline_ns = deadline->before_ns;
 }

@@ -21,7 +21,7 @@ void
 skein_local_set(const struct skein_local *key, void *value)
 {
     struct skein_fiber *fiber = fiber_self();
-    skein_assert(key != NULL);
+    USAGE_REQUIRE(key != NULL, "`key` is NULL; it is required, so set it");
     struct fiber_local **at = find(fiber, key);
     struct fiber_local *local = *at;
     if (local && value) {

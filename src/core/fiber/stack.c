@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/fiber/context.h"
 #include "core/fiber/stack_slab.h"
 
@@ -12,7 +13,7 @@
 #include <valgrind/valgrind.h>
 #endif
 
-#define STACK_POOL_MAGIC 0x736b706f6f6c3031ull
+#define STACK_POOL_MAGIC OBJECT_MAGIC(OBJECT_stack_pool)
 #define FREE_COUNT_MAX_DEFAULT 1024
 #define PAGE_COUNT_MAX 256 /* of the largest class */
 
@@ -45,12 +46,14 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
 void
 skein_stack_pool_close(struct skein_stack_pool *pool)
 {
+    OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
-    skein_assert(pool->magic == STACK_POOL_MAGIC);
     for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
         struct skein_list *link;
-        skein_assert(pool->classes[i].used_count == 0);
+        USAGE_REQUIRE(
+            pool->classes[i].used_count == 0,
+            "fibers still use its stacks; finish their shards and call skein_shard_close first");
         while ((link = list_pop_front(&pool->classes[i].free)))
             slab_give(LIST_ENTRY(link, struct core_stack, link));
         while (!list_is_empty(&pool->classes[i].slabs)) /* one whose guard could not be had */
@@ -170,8 +173,9 @@ void
 skein_stack_pool_stats(const struct skein_stack_pool *pool, enum skein_stack_class stack_class,
                        struct skein_stack_stats *out_stats)
 {
-    skein_assert(pool->magic == STACK_POOL_MAGIC);
-    skein_assert(stack_class < SKEIN_STACK_CLASS_COUNT);
+    OBJECT_CHECK(pool);
+    USAGE_REQUIRE(stack_class < SKEIN_STACK_CLASS_COUNT,
+                  "`stack_class` is out of range; pass a value of its enum");
     const struct stack_class_state *state = &pool->classes[stack_class];
     *out_stats = (struct skein_stack_stats){
         .used_count = state->used_count,

@@ -3,11 +3,22 @@
 #include "core/internal.h"
 
 static void
+check_intact(const struct skein_task *task)
+{
+    if (task->fiber != fiber_self())
+        usage_fail("skein_task_spawn",
+                   "the struct of task \"%s\" was freed, overwritten or reused while the task ran; "
+                   "call skein_task_join before its memory goes away",
+                   fiber_self()->name);
+}
+
+static void
 task_main(void *arg)
 {
     struct skein_task *task = arg;
-    task->fiber = fiber_self();
+    check_intact(task);
     task->result = task->fn(task->arg);
+    check_intact(task);
     task->fiber = NULL;
     skein_wake_all(&task->joiners);
 }
@@ -16,6 +27,8 @@ int
 skein_task_spawn(struct skein_task *task, struct skein_scope *scope, const char *name,
                  int (*fn)(void *arg), void *arg, enum skein_stack_class stack_class)
 {
+    USAGE_NOT_NULL(task);
+    USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
     struct skein_shard *shard = shard_self();
     *task = (struct skein_task){.fn = fn, .arg = arg};
     skein_waitq_init(&task->joiners);
@@ -30,8 +43,9 @@ skein_task_spawn(struct skein_task *task, struct skein_scope *scope, const char 
 int
 skein_task_join(struct skein_task *task, uint64_t deadline_ns, int *out_result)
 {
+    USAGE_NOT_NULL(task);
     chaos_point();
-    skein_assert(task->fiber != fiber_self());
+    USAGE_REQUIRE(task->fiber != fiber_self(), "a task joins itself; join it from another fiber");
     while (task->fiber) {
         int rc = skein_wait(&task->joiners, deadline_ns);
         if (rc < 0)
@@ -45,6 +59,7 @@ skein_task_join(struct skein_task *task, uint64_t deadline_ns, int *out_result)
 void
 skein_task_cancel(struct skein_task *task)
 {
+    USAGE_NOT_NULL(task);
     if (task->fiber)
         fiber_cancel(task->fiber);
 }

@@ -5,12 +5,14 @@
 void
 skein_waitq_init(struct skein_waitq *q)
 {
+    USAGE_NOT_NULL(q);
     list_init(&q->waiters);
 }
 
 int
 skein_wait(struct skein_waitq *q, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(q, waiters.next, "skein_waitq_init");
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     list_push_back(&q->waiters, &skein_fiber_self()->link);
@@ -44,6 +46,7 @@ wait_counted(struct skein_waitq *q, enum wait_kind kind, uint64_t deadline_ns)
 void
 skein_wake_one(struct skein_waitq *q)
 {
+    USAGE_INITIALIZED(q, waiters.next, "skein_waitq_init");
     if (!list_is_empty(&q->waiters))
         fiber_ready(LIST_ENTRY(q->waiters.next, struct skein_fiber, link), 0);
 }
@@ -51,6 +54,7 @@ skein_wake_one(struct skein_waitq *q)
 void
 skein_wake_all(struct skein_waitq *q)
 {
+    USAGE_INITIALIZED(q, waiters.next, "skein_waitq_init");
     while (!list_is_empty(&q->waiters))
         skein_wake_one(q);
 }

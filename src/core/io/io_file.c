@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/io/await.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -26,8 +27,9 @@ file_op(struct backend_op *op)
 int
 skein_file_open(const char *path, uint32_t flags, uint32_t mode)
 {
-    skein_assert(path != NULL);
-    skein_assert(flags & (SKEIN_FILE_RDONLY | SKEIN_FILE_RDWR));
+    USAGE_REQUIRE(path != NULL, "`path` is NULL; pass a file name");
+    USAGE_REQUIRE(flags & (SKEIN_FILE_RDONLY | SKEIN_FILE_RDWR),
+                  "the flags have no access mode; add SKEIN_FILE_RDONLY or SKEIN_FILE_RDWR");
     struct backend_op op = {.kind = BACKEND_OPEN, .path = path, .flags = flags, .mode = mode};
     return (int)file_op(&op);
 }
@@ -35,7 +37,8 @@ skein_file_open(const char *path, uint32_t flags, uint32_t mode)
 int
 skein_close(int handle)
 {
-    skein_assert(handle >= 0);
+    USAGE_REQUIRE(handle >= 0, "the handle is negative, so it is an error code; check the result "
+                               "of the call that opened it");
     struct backend_op op = {.kind = BACKEND_CLOSE, .handle = handle};
     return (int)await_op_to_end(&op);
 }
@@ -84,7 +87,8 @@ skein_file_pread(int handle, void *data, size_t count, uint64_t offset)
 int
 skein_file_pwrite(int handle, const void *data, size_t count, uint64_t offset, uint32_t flags)
 {
-    skein_assert((flags & ~SKEIN_FILE_DSYNC) == 0);
+    USAGE_REQUIRE((flags & ~SKEIN_FILE_DSYNC) == 0,
+                  "a flag is unknown; pass 0 or SKEIN_FILE_DSYNC");
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     size_t done = 0;
@@ -125,7 +129,7 @@ transfer_some(enum backend_op_kind kind, int handle, struct iovec *iov, int iov_
 ssize_t
 skein_file_preadv(int handle, struct iovec *iov, int iov_count, uint64_t offset)
 {
-    skein_assert(iov_count >= 0);
+    USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     size_t done = 0;
@@ -148,8 +152,9 @@ skein_file_preadv(int handle, struct iovec *iov, int iov_count, uint64_t offset)
 int
 skein_file_pwritev(int handle, struct iovec *iov, int iov_count, uint64_t offset, uint32_t flags)
 {
-    skein_assert(iov_count >= 0);
-    skein_assert((flags & ~SKEIN_FILE_DSYNC) == 0);
+    USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
+    USAGE_REQUIRE((flags & ~SKEIN_FILE_DSYNC) == 0,
+                  "a flag is unknown; pass 0 or SKEIN_FILE_DSYNC");
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     int first = iov_advance(iov, iov_count, 0, 0);
@@ -169,7 +174,8 @@ skein_file_pwritev(int handle, struct iovec *iov, int iov_count, uint64_t offset
 int
 skein_file_sync(int handle, uint32_t flags)
 {
-    skein_assert((flags & ~SKEIN_FILE_DATA_ONLY) == 0);
+    USAGE_REQUIRE((flags & ~SKEIN_FILE_DATA_ONLY) == 0,
+                  "a flag is unknown; pass 0 or SKEIN_FILE_DATA_ONLY");
     struct backend_op op = {.kind = BACKEND_SYNC, .handle = handle, .flags = flags};
     return (int)file_op(&op);
 }
@@ -293,7 +299,8 @@ skein_file_rename(const char *from, const char *to)
 int
 skein_file_unlink(const char *path, uint32_t flags)
 {
-    skein_assert((flags & ~SKEIN_FILE_DIRECTORY) == 0);
+    USAGE_REQUIRE((flags & ~SKEIN_FILE_DIRECTORY) == 0,
+                  "a flag is unknown; pass 0 or SKEIN_FILE_DIRECTORY");
     struct backend_op op = {.kind = BACKEND_UNLINK, .path = path, .flags = flags};
     return (int)file_op(&op);
 }
@@ -348,7 +355,7 @@ skein_file_sync_directory(const char *path)
 int64_t
 skein_work(int64_t (*work)(void *arg), void *arg)
 {
-    skein_assert(work != NULL);
+    USAGE_REQUIRE(work != NULL, "`work` is NULL; it is required, so set it");
     struct backend_op op = {.kind = BACKEND_WORK, .work = work, .work_arg = arg};
     return await_op_to_end(&op);
 }

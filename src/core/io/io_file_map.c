@@ -12,6 +12,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "base/page.h"
+#include "base/usage.h"
 #include "skein/shard.h"
 
 #define ALIGN_BYTES 4096u
@@ -21,6 +22,7 @@
 #endif
 
 struct skein_map {
+    uint64_t magic; /* base/usage.h */
     int handle;
     uint32_t flags;
     uint64_t offset, bytes;
@@ -48,11 +50,14 @@ int
 skein_map_open(struct skein_map **out_map, int handle, uint64_t offset, uint64_t bytes,
                uint32_t flags)
 {
-    skein_assert(offset % ALIGN_BYTES == 0);
-    skein_assert(bytes > 0);
-    skein_assert(flags == SKEIN_FILE_RDONLY || flags == SKEIN_FILE_RDWR);
+    USAGE_REQUIRE(offset % ALIGN_BYTES == 0,
+                  "`offset` is not aligned; round it down as skein/file_map.h says");
+    USAGE_REQUIRE(bytes > 0, "the size is 0; pass at least 1");
+    USAGE_REQUIRE(flags == SKEIN_FILE_RDONLY || flags == SKEIN_FILE_RDWR,
+                  "the flags are no access mode; pass SKEIN_FILE_RDONLY or SKEIN_FILE_RDWR");
     struct skein_map *map = mem_zalloc(sizeof(*map));
     *map = (struct skein_map){.handle = handle, .flags = flags, .offset = offset, .bytes = bytes};
+    OBJECT_OPEN(map);
     /* The offset is aligned to 4 KiB, but pages may be larger. */
     size_t before = (size_t)(offset % page_bytes());
     struct iovec iov = {0};
@@ -127,6 +132,7 @@ pages_of(const struct skein_map *map, uint64_t offset, uint64_t bytes, int advic
 void
 skein_map_close(struct skein_map *map)
 {
+    OBJECT_CHECK_OR_NULL(map);
     if (!map)
         return;
     if (map->is_copy) {
@@ -135,18 +141,21 @@ skein_map_close(struct skein_map *map)
         struct range_call call = pages_of(map, 0, map->bytes, 0);
         skein_assert(skein_work(run_unmap, &call) == 0);
     }
+    OBJECT_CLOSE(map);
     mem_free(map);
 }
 
 void *
 skein_map_data(const struct skein_map *map)
 {
+    OBJECT_CHECK(map);
     return map->data;
 }
 
 int
 skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
 {
+    OBJECT_CHECK(map);
     uint64_t size_bytes;
     if (!is_inside(map, offset, bytes))
         return -SKEIN_EINVALID;
@@ -173,6 +182,7 @@ skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
 ssize_t
 skein_map_read(struct skein_map *map, uint64_t offset, void *data, size_t count)
 {
+    OBJECT_CHECK(map);
     if (!is_inside(map, offset, count))
         return -SKEIN_EINVALID;
     /* A mapping and the file's reads and writes are the same pages. */
@@ -187,6 +197,7 @@ skein_map_read(struct skein_map *map, uint64_t offset, void *data, size_t count)
 int
 skein_map_write(struct skein_map *map, uint64_t offset, const void *data, size_t count)
 {
+    OBJECT_CHECK(map);
     if (!is_inside(map, offset, count))
         return -SKEIN_EINVALID;
     if (map->flags != SKEIN_FILE_RDWR)
@@ -213,6 +224,7 @@ flush_copy(struct skein_map *map, uint64_t offset, uint64_t bytes)
 int
 skein_map_flush(struct skein_map *map, uint64_t offset, uint64_t bytes)
 {
+    OBJECT_CHECK(map);
     if (!is_inside(map, offset, bytes))
         return -SKEIN_EINVALID;
     if (map->is_copy)
@@ -230,12 +242,14 @@ int
 skein_map_advise(struct skein_map *map, uint64_t offset, uint64_t bytes,
                  enum skein_map_advice advice)
 {
+    OBJECT_CHECK(map);
     static const int kernels[] = {
         [SKEIN_MAP_NORMAL] = MADV_NORMAL,      [SKEIN_MAP_SEQUENTIAL] = MADV_SEQUENTIAL,
         [SKEIN_MAP_RANDOM] = MADV_RANDOM,      [SKEIN_MAP_WILL_NEED] = MADV_WILLNEED,
         [SKEIN_MAP_DONT_NEED] = MADV_DONTNEED,
     };
-    skein_assert((size_t)advice < BASE_COUNT_OF(kernels));
+    USAGE_REQUIRE((size_t)advice < BASE_COUNT_OF(kernels),
+                  "`advice` is out of range; pass a value of its enum");
     if (!is_inside(map, offset, bytes))
         return -SKEIN_EINVALID;
     if (map->is_copy || bytes == 0)

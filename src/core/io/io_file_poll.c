@@ -10,6 +10,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/file_watch.h"
@@ -34,6 +35,7 @@ struct path {
 };
 
 struct skein_watch {
+    uint64_t magic; /* base/usage.h */
     struct skein_list paths;
     int last_number;
     uint64_t scan_at_ns;
@@ -158,6 +160,7 @@ int
 skein_watch_open(struct skein_watch **out_watch)
 {
     *out_watch = mem_zalloc(sizeof(**out_watch));
+    OBJECT_OPEN(*out_watch);
     list_init(&(*out_watch)->paths);
     return 0;
 }
@@ -165,18 +168,21 @@ skein_watch_open(struct skein_watch **out_watch)
 void
 skein_watch_close(struct skein_watch *watch)
 {
+    OBJECT_CHECK_OR_NULL(watch);
     if (!watch)
         return;
     list_for_each_safe (link, &watch->paths)
         free_path(LIST_ENTRY(link, struct path, link));
     mem_free(watch->events);
+    OBJECT_CLOSE(watch);
     mem_free(watch);
 }
 
 int
 skein_watch_add(struct skein_watch *watch, const char *name, uint32_t kinds)
 {
-    skein_assert(kinds != 0);
+    OBJECT_CHECK(watch);
+    USAGE_REQUIRE(kinds != 0, "`kinds` is 0; pass some of the SKEIN_WATCH_ flags");
     list_for_each (link, &watch->paths) {
         struct path *known = LIST_ENTRY(link, struct path, link);
         if (!known->removed && strcmp(known->name, name) == 0) {
@@ -199,6 +205,7 @@ skein_watch_add(struct skein_watch *watch, const char *name, uint32_t kinds)
 int
 skein_watch_remove(struct skein_watch *watch, int number)
 {
+    OBJECT_CHECK(watch);
     list_for_each (link, &watch->paths) {
         struct path *path = LIST_ENTRY(link, struct path, link);
         if (path->number == number && !path->removed) {
@@ -231,6 +238,7 @@ int
 skein_watch_next(struct skein_watch *watch, struct skein_watch_event *out_event,
                  uint64_t deadline_ns)
 {
+    OBJECT_CHECK(watch);
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     while (watch->begin == watch->end) {

@@ -7,6 +7,7 @@
 #include "core/io/io_file_stream.h"
 
 struct skein_file_reader {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct stream_blocks blocks;
     uint64_t block_number;      /* being read from; it lies in blocks[block_number % block_count] */
@@ -39,6 +40,7 @@ struct skein_file_reader *
 skein_file_reader_open(int handle, const struct skein_file_stream_options *options)
 {
     struct skein_file_reader *reader = mem_zalloc(sizeof(*reader));
+    OBJECT_OPEN(reader);
     reader->shard = skein_shard_current();
     uint64_t offset = options ? options->offset : 0;
     stream_blocks_open(&reader->blocks, handle, options);
@@ -51,10 +53,12 @@ skein_file_reader_open(int handle, const struct skein_file_stream_options *optio
 void
 skein_file_reader_close(struct skein_file_reader *reader)
 {
+    OBJECT_CHECK_OR_NULL(reader);
     if (!reader)
         return;
     OWNER_CHECK(reader->shard);
     stream_blocks_close(&reader->blocks);
+    OBJECT_CLOSE(reader);
     mem_free(reader);
 }
 
@@ -62,6 +66,7 @@ ssize_t
 skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
                        uint64_t deadline_ns)
 {
+    OBJECT_CHECK(reader);
     OWNER_CHECK(reader->shard);
     for (;;) {
         struct stream_block *block = block_of(reader, reader->block_number);
@@ -89,10 +94,13 @@ skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
 void
 skein_file_reader_skip(struct skein_file_reader *reader, size_t count)
 {
+    OBJECT_CHECK(reader);
     OWNER_CHECK(reader->shard);
     const struct stream_block *block = block_of(reader, reader->block_number);
     skein_assert(!block->busy);
-    skein_assert(reader->at + count <= block->done);
+    USAGE_REQUIRE(
+        reader->at + count <= block->done,
+        "`count` exceeds what was peeked; skip at most the result of skein_file_reader_peek");
     reader->at += (uint32_t)count;
 }
 
@@ -100,6 +108,7 @@ ssize_t
 skein_file_reader_read(struct skein_file_reader *reader, void *data, size_t count,
                        uint64_t deadline_ns)
 {
+    OBJECT_CHECK(reader);
     const void *from;
     ssize_t n = skein_file_reader_peek(reader, &from, deadline_ns);
     if (n <= 0)

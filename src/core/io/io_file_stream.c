@@ -23,11 +23,13 @@ stream_blocks_open(struct stream_blocks *blocks, int handle,
     blocks->flags = options->flags;
     blocks->block_bytes = options->block_bytes ? options->block_bytes : BLOCK_BYTES_DEFAULT;
     blocks->block_count = options->block_count ? options->block_count : BLOCK_COUNT_DEFAULT;
-    skein_assert(blocks->block_bytes % STREAM_ALIGN_BYTES == 0);
-    skein_assert(blocks->block_bytes <= BLOCK_BYTES_MAX);
-    skein_assert(blocks->block_count >= 2);
-    skein_assert(blocks->block_count <= BASE_COUNT_OF(blocks->blocks));
-    skein_assert((blocks->flags & ~(SKEIN_FILE_DSYNC | SKEIN_FILE_DIRECT)) == 0);
+    if (blocks->block_bytes % STREAM_ALIGN_BYTES != 0 || blocks->block_bytes > BLOCK_BYTES_MAX ||
+        blocks->block_count < 2 || blocks->block_count > BASE_COUNT_OF(blocks->blocks) ||
+        (blocks->flags & ~(SKEIN_FILE_DSYNC | SKEIN_FILE_DIRECT)))
+        usage_fail(
+            "skein_file_stream_options",
+            "an option is out of range; block_bytes is a multiple of 4096 up to 16 MiB, "
+            "block_count is 2 to 64, and the flags are SKEIN_FILE_DSYNC and SKEIN_FILE_DIRECT");
     skein_waitq_init(&blocks->changed);
     for (uint32_t i = 0; i < blocks->block_count; i++) {
         blocks->blocks[i].blocks = blocks;

@@ -6,6 +6,7 @@
 #include <sys/inotify.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/io/await.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -17,6 +18,7 @@ _Static_assert(BUFFER_BYTES >= sizeof(struct inotify_event) + SKEIN_WATCH_NAME_B
                "the longest event fits");
 
 struct skein_watch {
+    uint64_t magic; /* base/usage.h */
     int handle;
     size_t begin, end; /* events not yet told: buffer[begin .. end) */
     _Alignas(struct inotify_event) char buffer[BUFFER_BYTES];
@@ -30,6 +32,7 @@ skein_watch_open(struct skein_watch **out_watch)
     if (handle < 0)
         return handle;
     struct skein_watch *watch = mem_zalloc(sizeof(*watch));
+    OBJECT_OPEN(watch);
     watch->handle = handle;
     *out_watch = watch;
     return 0;
@@ -38,16 +41,19 @@ skein_watch_open(struct skein_watch **out_watch)
 void
 skein_watch_close(struct skein_watch *watch)
 {
+    OBJECT_CHECK_OR_NULL(watch);
     if (!watch)
         return;
     skein_close(watch->handle);
+    OBJECT_CLOSE(watch);
     mem_free(watch);
 }
 
 int
 skein_watch_add(struct skein_watch *watch, const char *path, uint32_t kinds)
 {
-    skein_assert(kinds != 0);
+    OBJECT_CHECK(watch);
+    USAGE_REQUIRE(kinds != 0, "`kinds` is 0; pass some of the SKEIN_WATCH_ flags");
     struct backend_op op = {
         .kind = BACKEND_WATCH_ADD, .handle = watch->handle, .path = path, .flags = kinds};
     return (int)await_op_to_end(&op);
@@ -56,6 +62,7 @@ skein_watch_add(struct skein_watch *watch, const char *path, uint32_t kinds)
 int
 skein_watch_remove(struct skein_watch *watch, int number)
 {
+    OBJECT_CHECK(watch);
     struct backend_op op = {
         .kind = BACKEND_WATCH_REMOVE, .handle = watch->handle, .offset = (uint64_t)number};
     return (int)await_op_to_end(&op);
@@ -119,6 +126,7 @@ int
 skein_watch_next(struct skein_watch *watch, struct skein_watch_event *out_event,
                  uint64_t deadline_ns)
 {
+    OBJECT_CHECK(watch);
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     while (watch->begin == watch->end) {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -55,7 +56,8 @@ read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
 int
 skein_file_load(const char *path, size_t bytes_max, void **out_data, size_t *out_bytes)
 {
-    skein_assert(bytes_max < SIZE_MAX / 4);
+    USAGE_REQUIRE(bytes_max < SIZE_MAX / 4,
+                  "`bytes_max` is too large; pass the largest size that you accept");
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
         return handle;

@@ -9,6 +9,7 @@
 #include "skein/shard.h"
 
 struct skein_file_writer {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct stream_blocks blocks;
     uint64_t offset; /* of the block being filled */
@@ -22,11 +23,13 @@ struct skein_file_writer *
 skein_file_writer_open(int handle, const struct skein_file_stream_options *options)
 {
     struct skein_file_writer *writer = mem_zalloc(sizeof(*writer));
+    OBJECT_OPEN(writer);
     writer->shard = skein_shard_current();
     stream_blocks_open(&writer->blocks, handle, options);
     writer->offset = options ? options->offset : 0;
-    skein_assert(!(writer->blocks.flags & SKEIN_FILE_DIRECT) ||
-                 writer->offset % STREAM_ALIGN_BYTES == 0);
+    USAGE_REQUIRE(!(writer->blocks.flags & SKEIN_FILE_DIRECT) ||
+                      writer->offset % STREAM_ALIGN_BYTES == 0,
+                  "the offset is not aligned for direct I/O; use a multiple of 4096");
     return writer;
 }
 
@@ -61,6 +64,7 @@ int
 skein_file_writer_write(struct skein_file_writer *writer, const void *data, size_t count,
                         size_t *out_taken, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(writer);
     OWNER_CHECK(writer->shard);
     size_t taken = 0;
     int rc = failure_of(writer);
@@ -124,6 +128,7 @@ complete_piece(struct skein_file_writer *writer, uint32_t piece)
 int
 skein_file_writer_flush(struct skein_file_writer *writer)
 {
+    OBJECT_CHECK(writer);
     OWNER_CHECK(writer->shard);
     wait_all(writer);
     int rc = failure_of(writer);
@@ -152,6 +157,7 @@ skein_file_writer_flush(struct skein_file_writer *writer)
 int
 skein_file_writer_close(struct skein_file_writer *writer)
 {
+    OBJECT_CHECK_OR_NULL(writer);
     if (!writer)
         return 0;
     OWNER_CHECK(writer->shard);
@@ -162,6 +168,7 @@ skein_file_writer_close(struct skein_file_writer *writer)
         skein_shield(false);
     }
     stream_blocks_close(&writer->blocks);
+    OBJECT_CLOSE(writer);
     mem_free(writer);
     return rc;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
 
+#include "base/usage.h"
 #include "core/io/await.h"
 #include "skein/fiber.h"
 #include "skein/socket.h"
@@ -12,7 +13,7 @@
 int
 skein_socket_listen(const struct skein_addr *addr, int backlog)
 {
-    skein_assert(backlog > 0);
+    USAGE_REQUIRE(backlog > 0, "`backlog` is below 1; pass 128, say");
     struct backend_op op = {.kind = BACKEND_LISTEN, .addr = *addr, .backlog = backlog};
     return (int)await_op(&op, SKEIN_NEVER);
 }
@@ -57,7 +58,7 @@ receive(int handle, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 ssize_t
 skein_socket_recv(int handle, void *data, size_t count, uint64_t deadline_ns)
 {
-    skein_assert(count > 0);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     struct iovec iov = {.iov_base = data, .iov_len = count};
     return receive(handle, &iov, 1, deadline_ns);
 }
@@ -65,7 +66,7 @@ skein_socket_recv(int handle, void *data, size_t count, uint64_t deadline_ns)
 ssize_t
 skein_socket_recvv(int handle, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 {
-    skein_assert(iov_count > 0);
+    USAGE_REQUIRE(iov_count > 0, "`iov_count` is below 1; pass at least one buffer");
     return receive(handle, iov, iov_count < IOV_COUNT_MAX ? iov_count : IOV_COUNT_MAX, deadline_ns);
 }
 
@@ -79,7 +80,7 @@ skein_socket_send(int handle, const void *data, size_t count, uint64_t deadline_
 int
 skein_socket_sendv(int handle, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 {
-    skein_assert(iov_count >= 0);
+    USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
     int first = iov_advance(iov, iov_count, 0, 0);
     while (first < iov_count) {
         struct backend_op op;

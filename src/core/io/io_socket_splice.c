@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/io/await.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -87,7 +88,7 @@ pass_on(int to, int from, size_t count, uint64_t deadline_ns)
 ssize_t
 skein_socket_splice(int to, int from, size_t count, uint64_t deadline_ns)
 {
-    skein_assert(count > 0);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     for (;;) {
         ssize_t n = pass_on(to, from, count, deadline_ns);
         if (n != -EAGAIN)

@@ -270,7 +270,9 @@ alloc_class(struct pool *pool, uint32_t class_index, size_t object_bytes)
 void *
 skein_alloc_aligned(size_t align, size_t bytes)
 {
-    skein_assert(align >= 16 && align <= ALIGN_MAX && (align & (align - 1)) == 0);
+    USAGE_REQUIRE(
+        align >= 16 && align <= ALIGN_MAX && (align & (align - 1)) == 0,
+        "`align` is not supported; pass a power of two in the range that skein/memory.h gives");
     struct pool *pool = current_pool();
     bool injects = pool->injection.nth > 0 || pool->injection.per_million > 0;
     if (mem_try_fails() || (injects && fails_on_purpose(pool)))
@@ -316,7 +318,8 @@ free_here(struct pool *pool, struct pool_chunk *chunk, void *object)
         return;
     }
     struct pool_slab *slab = slab_of(chunk, object);
-    skein_assert(slab->used_count > 0);
+    if (slab->used_count == 0)
+        usage_fail("skein_free", "the object is free already; free it once");
     skein_assert_slow(((size_t)((char *)object - slab->base)) % slab->object_bytes == 0);
     pool->stats.used_bytes -= slab->object_bytes;
     memcpy(object, &slab->free, sizeof(void *));
@@ -358,7 +361,9 @@ skein_free(void *object)
         return;
     struct pool_chunk *chunk = pool_chunk_of(object);
     struct pool *pool = chunk->heap;
-    skein_assert(pool->magic == POOL_MAGIC);
+    USAGE_REQUIRE(pool->magic == POOL_MAGIC,
+                  "the object is not from a running shard; free it before its runtime ends, and "
+                  "only if it came from skein_alloc");
     const struct skein_shard *shard = skein_shard_current();
     if (shard && shard->pool == pool)
         free_here(pool, chunk, object);

@@ -15,7 +15,9 @@ skein_budget_init(struct skein_budget *budget, struct skein_budget *parent, uint
 void
 skein_budget_deinit(struct skein_budget *budget)
 {
-    skein_assert(budget->used_bytes == 0);
+    USAGE_NOT_NULL(budget);
+    USAGE_REQUIRE(budget->used_bytes == 0, "the budget still has bytes taken; return them with "
+                                           "skein_budget_give or skein_budget_free first");
 }
 
 int
@@ -38,7 +40,9 @@ void
 skein_budget_give(struct skein_budget *budget, uint64_t bytes)
 {
     for (struct skein_budget *at = budget; at; at = at->parent) {
-        skein_assert(at->used_bytes >= bytes);
+        USAGE_REQUIRE(
+            at->used_bytes >= bytes,
+            "more is given back than was taken; match each skein_budget_take with one give");
         at->used_bytes -= bytes;
     }
 }
@@ -64,7 +68,8 @@ skein_budget_free(struct skein_budget *budget, void *object)
 {
     if (!object)
         return;
-    skein_assert(skein_owner(object) == skein_shard_index());
+    USAGE_REQUIRE(skein_owner(object) == skein_shard_index(),
+                  "the object belongs to another shard; free it there, with skein_post");
     skein_budget_give(budget, skein_usable_bytes(object));
     skein_free(object);
 }

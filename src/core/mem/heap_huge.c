@@ -31,6 +31,7 @@ skein_huge_open(struct skein_huge *out_huge, size_t bytes)
 void
 skein_huge_close(struct skein_huge *huge)
 {
+    USAGE_NOT_NULL(huge);
     if (huge->data)
         pool_unmap(huge->data, huge->bytes);
     *huge = (struct skein_huge){0};

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "base/usage.h"
 #include "skein/bytes.h"
 #include "skein/memory.h"
 
@@ -56,7 +57,7 @@ int
 skein_bytes_wrap(const void *data, size_t count, void (*drop)(void *context), void *context,
                  struct skein_bytes *out_bytes)
 {
-    skein_assert(drop != NULL);
+    USAGE_REQUIRE(drop != NULL, "`drop` is NULL; it is required, so set it");
     struct wrapper *wrapper = skein_alloc(sizeof(*wrapper));
     if (!wrapper)
         return -ENOMEM;

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "skein/bytes.h"
 
 #define VIEW_COUNT_MAX_DEFAULT 1024
@@ -11,6 +12,7 @@
 void
 skein_chain_init(struct skein_chain *chain, size_t view_count_max)
 {
+    USAGE_NOT_NULL(chain);
     *chain = (struct skein_chain){.view_count_max =
                                       view_count_max ? view_count_max : VIEW_COUNT_MAX_DEFAULT};
 }
@@ -18,6 +20,7 @@ skein_chain_init(struct skein_chain *chain, size_t view_count_max)
 void
 skein_chain_deinit(struct skein_chain *chain)
 {
+    USAGE_NOT_NULL(chain);
     for (size_t i = 0; i < chain->view_count; i++)
         skein_bytes_unref(&chain->views[chain->first + i]);
     mem_free(chain->views);
@@ -57,6 +60,7 @@ last_view(struct skein_chain *chain)
 int
 skein_chain_push(struct skein_chain *chain, struct skein_bytes bytes)
 {
+    USAGE_NOT_NULL(chain);
     size_t count = bytes.count;
     if (count == 0) {
         skein_bytes_unref(&bytes);
@@ -99,7 +103,8 @@ take_front(struct skein_chain *chain, size_t count)
 int
 skein_chain_split(struct skein_chain *chain, size_t count, struct skein_chain *out)
 {
-    skein_assert(out != chain);
+    USAGE_NOT_NULL(chain);
+    USAGE_REQUIRE(out != chain, "the chain is split into itself; pass a second chain");
     if (count > chain->bytes)
         count = chain->bytes;
     int rc = make_room(out, views_of(chain, count));
@@ -117,6 +122,7 @@ skein_chain_split(struct skein_chain *chain, size_t count, struct skein_chain *o
 void
 skein_chain_drop(struct skein_chain *chain, size_t count)
 {
+    USAGE_NOT_NULL(chain);
     if (count > chain->bytes)
         count = chain->bytes;
     while (count > 0) {
@@ -129,6 +135,7 @@ skein_chain_drop(struct skein_chain *chain, size_t count)
 size_t
 skein_chain_peek(const struct skein_chain *chain, size_t offset, void *out_data, size_t count)
 {
+    USAGE_NOT_NULL(chain);
     uint8_t *to = out_data;
     size_t copied = 0;
     for (size_t i = 0; i < chain->view_count && copied < count; i++) {
@@ -150,6 +157,7 @@ skein_chain_peek(const struct skein_chain *chain, size_t offset, void *out_data,
 int
 skein_chain_iov(const struct skein_chain *chain, struct iovec *iov, int iov_count)
 {
+    USAGE_NOT_NULL(chain);
     int filled = 0;
     for (size_t i = 0; i < chain->view_count && filled < iov_count; i++) {
         const struct skein_bytes *view = &chain->views[chain->first + i];

@@ -13,6 +13,7 @@
  * reference sends the parcel home.
  */
 struct skein_parcel {
+    uint64_t magic; /* base/usage.h */
     struct port_return node;
     struct shard_port *home;
     struct skein_bytes bytes;
@@ -43,6 +44,7 @@ skein_bytes_pack(struct skein_bytes *bytes)
     if (!parcel)
         return NULL;
     *parcel = (struct skein_parcel){.node = {.fn = is_home}, .home = port, .bytes = *bytes};
+    OBJECT_OPEN(parcel);
     *bytes = (struct skein_bytes){0};
     return parcel;
 }
@@ -50,8 +52,10 @@ skein_bytes_pack(struct skein_bytes *bytes)
 int
 skein_bytes_unpack(struct skein_parcel *parcel, struct skein_bytes *out_bytes)
 {
+    OBJECT_CHECK(parcel);
     struct skein_bytes view = parcel->bytes;
     if (parcel->home == port_current()) {
+        OBJECT_CLOSE(parcel);
         skein_free(parcel);
         *out_bytes = view;
         return 0;
@@ -68,6 +72,9 @@ skein_bytes_unpack(struct skein_parcel *parcel, struct skein_bytes *out_bytes)
 void
 skein_parcel_drop(struct skein_parcel *parcel)
 {
-    if (parcel)
-        port_give_back(parcel->home, &parcel->node);
+    OBJECT_CHECK_OR_NULL(parcel);
+    if (!parcel)
+        return;
+    OBJECT_CLOSE(parcel);
+    port_give_back(parcel->home, &parcel->node);
 }

@@ -33,6 +33,7 @@ extern char **environ;
 #endif
 
 struct skein_child {
+    uint64_t magic; /* base/usage.h */
     pid_t pid;
     int pidfd;
     int pipes[3]; /* this process's ends; -1: none */
@@ -223,8 +224,9 @@ int
 skein_child_open(struct skein_child **out_child, const struct skein_child_options *options)
 {
     struct launch launch = {.options = options, .fds = {-1, -1, -1}, .parent = getpid()};
-    skein_assert(options->path != NULL);
-    skein_assert(options->argv != NULL && options->argv[0] != NULL);
+    USAGE_REQUIRE(options->path != NULL, "`options->path` is NULL; it is required, so set it");
+    USAGE_REQUIRE(options->argv != NULL && options->argv[0] != NULL,
+                  "`argv` is empty; begin it with the name of the program");
     if (skein_shard_backend()->ops->virtual_time)
         return -ENOSYS;
     /* execve's arguments are not const, and not changed. */
@@ -232,6 +234,7 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
     launch.envp = options->envp ? (char *const *)(uintptr_t)options->envp : environ;
     struct skein_child *child = mem_zalloc(sizeof(*child));
     *child = (struct skein_child){.pidfd = -1, .pipes = {-1, -1, -1}};
+    OBJECT_OPEN(child);
     list_init(&child->writers);
     int rc = start(child, &launch);
     struct shard_stats *stats = &fiber_self()->shard->stats;
@@ -251,6 +254,7 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
 pid_t
 skein_child_pid(const struct skein_child *child)
 {
+    OBJECT_CHECK(child);
     return child->pid;
 }
 
@@ -273,8 +277,13 @@ ssize_t
 skein_child_read(struct skein_child *child, enum skein_child_stream stream, void *data,
                  size_t count, uint64_t deadline_ns)
 {
-    skein_assert(stream == SKEIN_CHILD_STDOUT || stream == SKEIN_CHILD_STDERR);
-    skein_assert(child->pipes[stream] >= 0);
+    OBJECT_CHECK(child);
+    USAGE_REQUIRE(
+        stream == SKEIN_CHILD_STDOUT || stream == SKEIN_CHILD_STDERR,
+        "only the output of a child can be read; pass SKEIN_CHILD_STDOUT or SKEIN_CHILD_STDERR");
+    USAGE_REQUIRE(
+        child->pipes[stream] >= 0,
+        "that stream of the child is no pipe; open the child with SKEIN_CHILD_PIPE for it");
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     for (;;) {
@@ -321,6 +330,7 @@ wait_for_room(struct skein_child *child, uint64_t deadline_ns)
 int
 skein_child_write(struct skein_child *child, const void *data, size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(child);
     const char *from = data;
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
@@ -347,6 +357,7 @@ skein_child_write(struct skein_child *child, const void *data, size_t count, uin
 void
 skein_child_end_input(struct skein_child *child)
 {
+    OBJECT_CHECK(child);
     struct backend *backend = skein_shard_backend();
     /* A backend must not wait for a descriptor that is closed behind its back. */
     list_for_each (link, &child->writers)
@@ -378,6 +389,7 @@ int
 skein_child_wait(struct skein_child *child, struct skein_child_status *out_status,
                  uint64_t deadline_ns)
 {
+    OBJECT_CHECK(child);
     while (!reap(child)) {
 #if HAVE_PIDFD
         int rc = wait_readable(child->pidfd, deadline_ns);
@@ -398,6 +410,7 @@ skein_child_wait(struct skein_child *child, struct skein_child_status *out_statu
 int
 skein_child_kill(struct skein_child *child, int number)
 {
+    OBJECT_CHECK(child);
     if (child->ended)
         return 0;
 #if HAVE_PIDFD
@@ -413,6 +426,7 @@ skein_child_kill(struct skein_child *child, int number)
 void
 skein_child_close(struct skein_child *child)
 {
+    OBJECT_CHECK_OR_NULL(child);
     if (!child)
         return;
     for (int i = 0; i < 3; i++)
@@ -426,5 +440,6 @@ skein_child_close(struct skein_child *child)
     skein_shield(false);
     close_if(&child->pidfd);
     fiber_self()->shard->stats.children_live--;
+    OBJECT_CLOSE(child);
     mem_free(child);
 }

@@ -18,6 +18,7 @@ struct resource {
 };
 
 struct skein_shutdown {
+    uint64_t magic; /* base/usage.h */
     struct resource resources[SKEIN_SHUTDOWN_RESOURCES_MAX];
     size_t count;
     struct skein_waitq changed;
@@ -28,6 +29,7 @@ struct skein_shutdown *
 skein_shutdown_open(void)
 {
     struct skein_shutdown *shutdown = mem_zalloc(sizeof(*shutdown));
+    OBJECT_OPEN(shutdown);
     skein_waitq_init(&shutdown->changed);
     return shutdown;
 }
@@ -37,8 +39,11 @@ skein_shutdown_add(struct skein_shutdown *shutdown, enum skein_shutdown_phase ph
                    const char *name, uint64_t timeout_ns,
                    int (*stop)(void *arg, uint64_t deadline_ns), void *arg)
 {
-    skein_assert((size_t)phase < SKEIN_SHUTDOWN_PHASES);
-    skein_assert(!shutdown->run);
+    OBJECT_CHECK(shutdown);
+    USAGE_REQUIRE((size_t)phase < SKEIN_SHUTDOWN_PHASES,
+                  "`phase` is out of range; pass a value of its enum");
+    USAGE_REQUIRE(!shutdown->run,
+                  "the shutdown has already run; add every resource first, and run it once");
     if (shutdown->count == SKEIN_SHUTDOWN_RESOURCES_MAX)
         return -SKEIN_EAGAIN;
     shutdown->resources[shutdown->count++] = (struct resource){
@@ -146,8 +151,10 @@ run_phase(struct skein_shutdown *shutdown, enum skein_shutdown_phase phase)
 int
 skein_shutdown_run(struct skein_shutdown *shutdown)
 {
+    OBJECT_CHECK(shutdown);
     int rc = 0;
-    skein_assert(!shutdown->run);
+    USAGE_REQUIRE(!shutdown->run,
+                  "the shutdown has already run; add every resource first, and run it once");
     shutdown->run = true;
     skein_shield(true);
     for (int phase = 0; phase < SKEIN_SHUTDOWN_PHASES; phase++)
@@ -167,6 +174,7 @@ bool
 skein_shutdown_entry(const struct skein_shutdown *shutdown, size_t index,
                      struct skein_shutdown_entry *out_entry)
 {
+    OBJECT_CHECK(shutdown);
     if (index >= shutdown->count)
         return false;
     *out_entry = shutdown->resources[index].entry;
@@ -178,7 +186,8 @@ skein_shutdown_phase_name(enum skein_shutdown_phase phase)
 {
     static const char *const names[SKEIN_SHUTDOWN_PHASES] = {
         "stop accepting", "drain", "stop timers", "flush metrics", "stop shards", "clean up"};
-    skein_assert((size_t)phase < SKEIN_SHUTDOWN_PHASES);
+    USAGE_REQUIRE((size_t)phase < SKEIN_SHUTDOWN_PHASES,
+                  "`phase` is out of range; pass a value of its enum");
     return names[phase];
 }
 
@@ -186,16 +195,21 @@ const char *
 skein_shutdown_outcome_name(enum skein_shutdown_outcome outcome)
 {
     static const char *const names[] = {"pending", "done", "failed", "cut short", "stuck"};
-    skein_assert((size_t)outcome < BASE_COUNT_OF(names));
+    USAGE_REQUIRE((size_t)outcome < BASE_COUNT_OF(names),
+                  "`outcome` is out of range; pass a value of its enum");
     return names[outcome];
 }
 
 void
 skein_shutdown_close(struct skein_shutdown *shutdown)
 {
+    OBJECT_CHECK_OR_NULL(shutdown);
     if (!shutdown)
         return;
     for (size_t i = 0; i < shutdown->count; i++)
-        skein_assert(shutdown->resources[i].entry.outcome != SKEIN_SHUTDOWN_STUCK);
+        USAGE_REQUIRE(shutdown->resources[i].entry.outcome != SKEIN_SHUTDOWN_STUCK,
+                      "a stop function is stuck and still uses the object; exit the process "
+                      "instead of closing it");
+    OBJECT_CLOSE(shutdown);
     mem_free(shutdown);
 }

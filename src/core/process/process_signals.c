@@ -17,6 +17,7 @@
 #endif
 
 struct skein_signals {
+    uint64_t magic; /* base/usage.h */
     int fd;
     sigset_t changed; /* those whose blocking is to be undone */
 #if !HAVE_SIGNALFD
@@ -138,6 +139,7 @@ skein_signals_open(struct skein_signals **out_signals, const int *numbers, size_
         if (!number_ok(numbers[i]) || sigaddset(&set, numbers[i]) < 0)
             return -SKEIN_EINVALID;
     struct skein_signals *signals = mem_zalloc(sizeof(*signals));
+    OBJECT_OPEN(signals);
     int rc = source_open(signals, &set);
     if (rc < 0) {
         mem_free(signals);
@@ -156,6 +158,7 @@ int
 skein_signals_next(struct skein_signals *signals, struct skein_signal *out_signal,
                    uint64_t deadline_ns)
 {
+    OBJECT_CHECK(signals);
     for (;;) {
         if (source_read(signals, out_signal)) {
             skein_shard_current()->stats.signals++;
@@ -171,9 +174,11 @@ skein_signals_next(struct skein_signals *signals, struct skein_signal *out_signa
 void
 skein_signals_close(struct skein_signals *signals)
 {
+    OBJECT_CHECK_OR_NULL(signals);
     if (!signals)
         return;
     pthread_sigmask(MASK_UNDO, &signals->changed, NULL);
     source_close(signals);
+    OBJECT_CLOSE(signals);
     mem_free(signals);
 }

@@ -131,7 +131,8 @@ group_activate(struct skein_group *group)
 {
     struct skein_group *parent = group->parent;
     const struct skein_shard *shard = group->shard;
-    skein_assert(group->child_count == 0);
+    if (group->child_count > 0)
+        usage_fail("skein_spawn_in", "the group has nested groups; run fibers in one of those");
     enter_level(group);
     if (parent && !list_is_linked(&parent->active_link))
         enter_level(parent);
@@ -192,7 +193,7 @@ skein_group_open(struct skein_group **out_group, const struct skein_group_option
 {
     struct skein_shard *shard = current();
     size_t bytes = options->name ? strlen(options->name) : 0;
-    skein_assert(!options->parent || options->parent->magic == GROUP_MAGIC);
+    OBJECT_CHECK_OR_NULL(options->parent);
     if (bytes == 0 || bytes > SKEIN_GROUP_NAME_BYTES_MAX || options->shares == 0 ||
         options->shares > SKEIN_GROUP_SHARES_MAX || !parent_ok(options->parent))
         return -SKEIN_EINVALID;
@@ -208,14 +209,20 @@ skein_group_open(struct skein_group **out_group, const struct skein_group_option
 void
 skein_group_close(struct skein_group *group)
 {
+    OBJECT_CHECK_OR_NULL(group);
+    if (!group)
+        return;
     OWNER_CHECK(group->shard);
-    skein_assert(group->magic == GROUP_MAGIC);
-    skein_assert(group->stats.fibers == 0);
-    skein_assert(group->child_count == 0);
+    USAGE_REQUIRE(
+        group->stats.fibers == 0,
+        "the group still has fibers; join them, or move them with skein_group_switch, first");
+    USAGE_REQUIRE(group->child_count == 0, "the group has nested groups; close those first");
     if (group->running)
         group_deactivate(group);
     skein_assert(!list_is_linked(&group->active_link));
-    skein_assert(group != group->shard->sched.normal);
+    USAGE_REQUIRE(
+        group != group->shard->sched.normal,
+        "the group is the initial one of its shard; close only groups from skein_group_open");
     struct skein_shard *shard = group->shard;
     if (group->parent)
         group->parent->child_count--;
@@ -233,7 +240,8 @@ skein_group_close(struct skein_group *group)
 struct skein_group *
 skein_group_preset(enum skein_priority priority)
 {
-    skein_assert((size_t)priority < SKEIN_PRIORITY_COUNT);
+    USAGE_REQUIRE((size_t)priority < SKEIN_PRIORITY_COUNT,
+                  "`priority` is out of range; pass a value of its enum");
     struct skein_group *group = find(current(), presets[priority].name);
     const struct skein_group_options options = {.name = presets[priority].name,
                                                 .shares = presets[priority].shares};
@@ -273,26 +281,29 @@ skein_group_self(void)
 const char *
 skein_group_name(const struct skein_group *group)
 {
+    OBJECT_CHECK(group);
     return group->name;
 }
 
 void
 skein_group_set_shares(struct skein_group *group, uint32_t shares)
 {
+    OBJECT_CHECK(group);
     OWNER_CHECK(group->shard);
-    skein_assert(group->magic == GROUP_MAGIC);
-    skein_assert(shares > 0 && shares <= SKEIN_GROUP_SHARES_MAX);
+    USAGE_REQUIRE(shares > 0 && shares <= SKEIN_GROUP_SHARES_MAX,
+                  "`shares` is out of range; pass 1 to SKEIN_GROUP_SHARES_MAX");
     group->stats.shares = shares;
 }
 
 struct skein_group *
 skein_group_switch(struct skein_group *group)
 {
+    OBJECT_CHECK(group);
     struct skein_fiber *fiber = fiber_self();
     struct skein_group *before = fiber->group;
-    skein_assert(group->magic == GROUP_MAGIC);
     OWNER_CHECK(group->shard);
-    skein_assert(group->child_count == 0);
+    USAGE_REQUIRE(group->child_count == 0,
+                  "the group has nested groups; run fibers in one of those");
     before->stats.fibers--;
     group->stats.fibers++;
     fiber->group = group;
@@ -303,6 +314,8 @@ int
 skein_spawn_in(struct skein_group *group, struct skein_scope *scope, const char *name,
                void (*fn)(void *arg), void *arg, enum skein_stack_class stack)
 {
+    OBJECT_CHECK(group);
+    USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
     struct skein_group *own = skein_group_switch(group);
     int rc = skein_spawn(scope, name, fn, arg, stack);
     (void)skein_group_switch(own);
@@ -313,6 +326,7 @@ int
 skein_spawn_at(enum skein_priority priority, struct skein_scope *scope, const char *name,
                void (*fn)(void *arg), void *arg, enum skein_stack_class stack)
 {
+    USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
     struct skein_group *group = skein_group_preset(priority);
     return skein_spawn_in(group ? group : skein_group_self(), scope, name, fn, arg, stack);
 }
@@ -320,8 +334,8 @@ skein_spawn_at(enum skein_priority priority, struct skein_scope *scope, const ch
 void
 skein_group_stats(const struct skein_group *group, struct skein_group_stats *out_stats)
 {
+    OBJECT_CHECK(group);
     const struct skein_shard *shard = group->shard;
-    skein_assert(group->magic == GROUP_MAGIC);
     *out_stats = group->stats;
     if (!group->single)
         return;

@@ -3,6 +3,7 @@
 #define CORE_GROUP_H
 
 #include "base/list.h"
+#include "base/usage.h"
 #include "core/io/io_class.h"
 #include "skein/group.h"
 
@@ -17,7 +18,7 @@
  *     level of background:  active: compaction                floor
  */
 
-#define GROUP_MAGIC 0x67726f7570ull
+#define GROUP_MAGIC OBJECT_MAGIC(OBJECT_group)
 #define GROUP_COUNT_MAX_DEFAULT 256u
 /* What a run costs at least: in the simulator time stands still while code runs. */
 #define GROUP_RUN_NS_MIN 100u

@@ -35,8 +35,10 @@ shard_set_current(struct skein_shard *shard)
 int
 skein_shard_open(struct skein_shard **out_shard, const struct skein_shard_options *options)
 {
-    skein_assert(options->backend != NULL);
-    skein_assert(options->stacks != NULL);
+    USAGE_REQUIRE(options->backend != NULL,
+                  "the option `backend` is NULL; get one from skein_backend_open");
+    USAGE_REQUIRE(options->stacks != NULL,
+                  "the option `stacks` is NULL; get a pool from skein_stack_pool_open");
     struct skein_shard *shard = mem_zalloc(sizeof(*shard));
     shard->magic = SHARD_MAGIC;
     shard->backend = options->backend;
@@ -64,6 +66,7 @@ main_fiber(void *arg)
 {
     struct skein_shard *shard = arg;
     shard->main_result = shard->main_fn(shard->main_arg);
+    owner_check_scopes();
     skein_scope_cancel(&shard->root_scope);
     skein_scope_join(&shard->root_scope);
     owner_check_holds(shard);
@@ -72,8 +75,9 @@ main_fiber(void *arg)
 void
 skein_shard_start(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
 {
-    skein_assert(shard->magic == SHARD_MAGIC);
-    skein_assert(!shard->started);
+    OBJECT_CHECK(shard);
+    USAGE_REQUIRE(!shard->started,
+                  "the shard has been started before; open a new shard for each run");
     shard->started = true;
     shard->main_fn = main_fn;
     shard->main_arg = arg;
@@ -96,8 +100,10 @@ enter_thread(struct skein_shard *shard)
 uint64_t
 skein_shard_turn(struct skein_shard *shard)
 {
-    skein_assert(shard->magic == SHARD_MAGIC);
-    skein_assert(shard->running == NULL);
+    OBJECT_CHECK(shard);
+    USAGE_REQUIRE(
+        shard->running == NULL,
+        "it was called from a fiber of that shard; call it from the thread that drives the shard");
     struct skein_shard *previous = shard_set_current(shard);
     struct exceptions outer = enter_thread(shard);
     if (shard->port)
@@ -141,6 +147,7 @@ wait_for_something(struct skein_shard *shard)
 int
 skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
 {
+    OBJECT_CHECK(shard);
     skein_shard_start(shard, main_fn, arg);
     struct skein_shard *previous = shard_set_current(shard);
     const struct backend_ops *ops = shard->backend->ops;
@@ -175,6 +182,7 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
 bool
 skein_shard_finished(const struct skein_shard *shard, int *out_result)
 {
+    OBJECT_CHECK(shard);
     if (!shard->started || shard->fiber_count > 0)
         return false;
     *out_result = shard->main_result;
@@ -184,11 +192,14 @@ skein_shard_finished(const struct skein_shard *shard, int *out_result)
 void
 skein_shard_close(struct skein_shard *shard)
 {
+    OBJECT_CHECK_OR_NULL(shard);
     if (!shard)
         return;
-    skein_assert(shard->magic == SHARD_MAGIC);
-    skein_assert(shard->fiber_count == 0);
-    skein_assert(shard != shard_current);
+    USAGE_REQUIRE(shard->fiber_count == 0,
+                  "the shard still has fibers; run it until skein_shard_finished is true, or use "
+                  "skein_shard_abandon");
+    USAGE_REQUIRE(shard != shard_current,
+                  "the shard is running; close it after skein_shard_run has returned");
     pool_close(shard->pool);
     io_limiter_close(shard);
     sched_deinit(shard);
@@ -201,8 +212,10 @@ skein_shard_close(struct skein_shard *shard)
 void
 skein_shard_abandon(struct skein_shard *shard)
 {
-    skein_assert(shard->magic == SHARD_MAGIC);
-    skein_assert(shard->running == NULL);
+    OBJECT_CHECK(shard);
+    USAGE_REQUIRE(
+        shard->running == NULL,
+        "it was called from a fiber of that shard; call it from the thread that drives the shard");
     list_for_each_safe (link, &shard->fibers)
         fiber_drop(LIST_ENTRY(link, struct skein_fiber, shard_link));
     skein_shard_close(shard);
@@ -224,7 +237,8 @@ void
 skein_hurry(bool on)
 {
     struct backend *backend = skein_shard_backend();
-    skein_assert(on || backend->hurry_count > 0);
+    USAGE_REQUIRE(on || backend->hurry_count > 0,
+                  "it is not on; match each false with an earlier true");
     backend->hurry_count = on ? backend->hurry_count + 1 : backend->hurry_count - 1;
 }
 

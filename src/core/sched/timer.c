@@ -2,6 +2,7 @@
 #include "core/sched/timer.h"
 
 #include "base/assert.h"
+#include "base/usage.h"
 
 /* So many timers of the earliest slot are looked at for the earliest of all. */
 #define SCAN_COUNT_MAX 32
@@ -92,6 +93,15 @@ timer_disarm(struct timer_wheel *wheel, struct skein_timer_node *timer)
     }
 }
 
+/* The memory of a timer is its owner's, who may have let it go without cancelling. */
+static void
+check_intact(const struct skein_list *link, const struct skein_list *prev)
+{
+    if (__builtin_expect(link->prev != prev || !link->next, 0))
+        usage_fail("skein_timer_arm", "an armed timer was freed, overwritten or initialized again; "
+                                      "call skein_timer_cancel before its memory goes away");
+}
+
 uint64_t
 timer_next_ns(struct timer_wheel *wheel)
 {
@@ -103,7 +113,10 @@ timer_next_ns(struct timer_wheel *wheel)
     unsigned slot = (unsigned)__builtin_ctzll(wheel->used[level]);
     uint64_t earliest_ns = UINT64_MAX;
     int scanned_count = 0;
+    const struct skein_list *prev = &wheel->slots[level][slot];
     list_for_each (link, &wheel->slots[level][slot]) {
+        check_intact(link, prev);
+        prev = link;
         if (++scanned_count > SCAN_COUNT_MAX && level > 0)
             break;
         if (entry(link)->deadline_ns < earliest_ns)
@@ -129,6 +142,8 @@ take_slot(struct timer_wheel *wheel, unsigned level, unsigned slot, struct skein
     slot_is_free(wheel, level, slot);
     if (list_is_empty(head))
         return;
+    for (const struct skein_list *prev = head; prev->next != head; prev = prev->next)
+        check_intact(prev->next, prev);
     struct skein_list *first = head->next;
     struct skein_list *last = head->prev;
     first->prev = out->prev;

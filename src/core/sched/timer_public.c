@@ -22,14 +22,14 @@ fire(struct skein_timer_node *node)
 void
 skein_timer_init(struct skein_timer *timer, void (*fn)(void *arg), void *arg)
 {
-    skein_assert(fn != NULL);
+    USAGE_NOT_NULL(timer);
+    USAGE_REQUIRE(fn != NULL, "`fn` is NULL; it is required, so set it");
     *timer = (struct skein_timer){.fn = fn, .arg = arg};
 }
 
 static void
 arm(struct skein_timer *timer, uint64_t deadline_ns, uint64_t period_ns)
 {
-    skein_assert(timer->fn != NULL);
     skein_timer_cancel(timer);
     timer->shard = shard_current;
     timer->period_ns = period_ns;
@@ -40,13 +40,15 @@ arm(struct skein_timer *timer, uint64_t deadline_ns, uint64_t period_ns)
 void
 skein_timer_arm(struct skein_timer *timer, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(timer, fn, "skein_timer_init");
     arm(timer, deadline_ns, 0);
 }
 
 void
 skein_timer_arm_periodic(struct skein_timer *timer, uint64_t first_ns, uint64_t period_ns)
 {
-    skein_assert(period_ns > 0);
+    USAGE_INITIALIZED(timer, fn, "skein_timer_init");
+    USAGE_REQUIRE(period_ns > 0, "`period_ns` is 0; pass at least 1, or use skein_timer_arm");
     timer->missed_count = 0;
     arm(timer, first_ns, period_ns);
 }
@@ -54,6 +56,7 @@ skein_timer_arm_periodic(struct skein_timer *timer, uint64_t first_ns, uint64_t 
 void
 skein_timer_cancel(struct skein_timer *timer)
 {
+    USAGE_NOT_NULL(timer);
     if (skein_timer_is_armed(timer) && timer->shard != shard_current)
         owner_violated("a timer function");
     timer_disarm(&shard_self()->timers, &timer->node);
@@ -62,12 +65,14 @@ skein_timer_cancel(struct skein_timer *timer)
 bool
 skein_timer_is_armed(const struct skein_timer *timer)
 {
+    USAGE_NOT_NULL(timer);
     return list_is_linked(&timer->node.link);
 }
 
 uint64_t
 skein_timer_deadline_ns(const struct skein_timer *timer)
 {
+    USAGE_NOT_NULL(timer);
     return timer_deadline_ns(&timer->node);
 }
 

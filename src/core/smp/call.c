@@ -31,7 +31,9 @@ send(struct port_peer *peer, struct call *call)
 void
 call_start(struct shard_port *port, struct call *call)
 {
-    skein_assert(call->shard < port->group->count);
+    if (call->shard >= port->group->count)
+        usage_fail("skein_call", "there is no shard %u; use a number below skein_shard_count()",
+                   call->shard);
     struct port_peer *peer = &port->peers[call->shard];
     call->port = port;
     call->state = CALL_QUEUED;

@@ -27,7 +27,9 @@ push(unsigned shard, enum mailbox_kind kind, uint64_t word, void *arg)
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
-    skein_assert(shard < port->group->count);
+    if (shard >= port->group->count)
+        usage_fail("skein_post", "there is no shard %u; use a number below skein_shard_count()",
+                   shard);
     struct port_peer *peer = &port->peers[shard];
     if (!mailbox_has_room(&peer->out)) {
         port->stats.full_count++;
@@ -55,8 +57,8 @@ call_post_surely(unsigned shard, void (*fn)(void *arg), void *arg)
 int
 skein_send(unsigned shard, struct skein_message *message)
 {
-    skein_assert(message->run != NULL);
-    skein_assert(message->home != NULL);
+    USAGE_REQUIRE(message->run != NULL, "`message->run` is NULL; it is required, so set it");
+    USAGE_REQUIRE(message->home != NULL, "`message->home` is NULL; it is required, so set it");
     return push(shard, MAILBOX_MESSAGE, 0, message);
 }
 
@@ -66,7 +68,8 @@ skein_wait_room(unsigned shard, uint64_t deadline_ns)
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
-    skein_assert(shard < port->group->count);
+    USAGE_REQUIRE(shard < port->group->count,
+                  "there is no such shard; use a number below skein_shard_count()");
     return skein_wait(&port->peers[shard].room, deadline_ns);
 }
 
@@ -80,6 +83,7 @@ skein_mailbox_stats_read(struct skein_mailbox_stats *out_stats)
 /* ---- foreign pointers ---- */
 
 struct skein_foreign {
+    uint64_t magic; /* base/usage.h */
     struct port_return node;
     struct shard_port *home;
     void *object;
@@ -89,24 +93,27 @@ struct skein_foreign {
 struct skein_foreign *
 skein_foreign_open(void *object, void (*drop)(void *object))
 {
-    skein_assert(drop != NULL);
+    USAGE_REQUIRE(drop != NULL, "`drop` is NULL; it is required, so set it");
     struct shard_port *port = port_current();
     if (!port)
         owner_needs_runtime();
     struct skein_foreign *foreign = mem_alloc(sizeof(*foreign));
     *foreign = (struct skein_foreign){.home = port, .object = object, .drop = drop};
+    OBJECT_OPEN(foreign);
     return foreign;
 }
 
 void *
 skein_foreign_object(const struct skein_foreign *foreign)
 {
+    OBJECT_CHECK(foreign);
     return foreign->object;
 }
 
 unsigned
 skein_foreign_home(const struct skein_foreign *foreign)
 {
+    OBJECT_CHECK(foreign);
     return foreign->home->index;
 }
 
@@ -121,8 +128,10 @@ foreign_is_home(struct port_return *node)
 void
 skein_foreign_drop(struct skein_foreign *foreign)
 {
+    OBJECT_CHECK_OR_NULL(foreign);
     if (!foreign)
         return;
+    OBJECT_CLOSE(foreign);
     foreign->node.fn = foreign_is_home;
     port_give_back(foreign->home, &foreign->node);
 }
@@ -132,7 +141,9 @@ skein_foreign_drop(struct skein_foreign *foreign)
 int
 skein_thread_post(struct skein_runtime *runtime, unsigned shard, void (*fn)(void *arg), void *arg)
 {
-    skein_assert(shard < runtime->count);
+    OBJECT_CHECK(runtime);
+    USAGE_REQUIRE(shard < runtime->count,
+                  "there is no such shard; use a number below skein_shard_count()");
     return port_post_foreign(runtime->ports[shard], fn, arg);
 }
 
@@ -171,8 +182,11 @@ int64_t
 skein_thread_call(struct skein_runtime *runtime, unsigned shard, int64_t (*fn)(void *arg),
                   void *arg)
 {
-    skein_assert(shard < runtime->count);
-    skein_assert(skein_shard_current() == NULL);
+    OBJECT_CHECK(runtime);
+    USAGE_REQUIRE(shard < runtime->count,
+                  "there is no such shard; use a number below skein_shard_count()");
+    USAGE_REQUIRE(skein_shard_current() == NULL,
+                  "it was called on a shard, which it would block; use skein_call there");
     struct thread_call call = {.port = runtime->ports[shard], .fn = fn, .arg = arg};
     int lock_rc = pthread_mutex_init(&call.lock, NULL);
     int changed_rc = pthread_cond_init(&call.changed, NULL);

@@ -33,6 +33,7 @@ group_open(unsigned count, uint32_t call_count_max, enum port_fence fence)
 {
     skein_assert(count >= 1 && count <= SHARD_COUNT_MAX);
     struct skein_runtime *group = mem_zalloc(sizeof(*group));
+    OBJECT_OPEN(group);
     group->count = count;
     group->call_count_max = call_count_max ? call_count_max : CALL_COUNT_DEFAULT;
 #if HAVE_MEMBARRIER
@@ -54,6 +55,7 @@ group_close(struct skein_runtime *group)
         return;
     for (unsigned i = 0; i < group->count; i++)
         skein_assert(group->ports[i] == NULL);
+    OBJECT_CLOSE(group);
     mem_free(group);
 }
 

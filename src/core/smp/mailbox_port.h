@@ -82,6 +82,7 @@ struct shard_port {
 
 /* The public name of a group of connected shards is a runtime. */
 struct skein_runtime {
+    uint64_t magic; /* base/usage.h */
     unsigned count;
     uint32_t call_count_max;
     enum port_fence fence;

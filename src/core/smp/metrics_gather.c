@@ -34,6 +34,7 @@ take_there(void *arg)
 int
 skein_metrics_gather(struct skein_snapshot *snapshot, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(snapshot);
     unsigned count = skein_shard_count();
     if (count == 1) {
         take_here(snapshot);

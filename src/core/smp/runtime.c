@@ -227,7 +227,9 @@ int
 skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(void *arg), void *arg,
                   int *out_result, char out_why[SKEIN_WHY_BYTES])
 {
-    skein_assert(skein_shard_current() == NULL);
+    USAGE_REQUIRE(
+        skein_shard_current() == NULL,
+        "this thread is already a shard; start one runtime, from main, and spawn fibers in it");
     struct launch launch = {
         .options = options, .main_fn = main_fn, .main_arg = arg, .why = out_why};
     out_why[0] = '\0';

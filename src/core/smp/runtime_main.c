@@ -66,6 +66,7 @@ launch_main_first(void *arg)
     struct launch_shard *mine = arg;
     struct launch *launch = mine->launch;
     int result = launch->main_fn(launch->main_arg);
+    owner_check_scopes();
     skein_shield(true); /* the main fiber may be cancelled (struct skein_chaos): this is not */
     for (unsigned i = launch->count - 1; i > 0; i--) {
         call_post_surely(i, note_stop, &launch->shards[i]);

@@ -21,6 +21,7 @@ struct instance {
 };
 
 struct skein_service {
+    uint64_t magic; /* base/usage.h */
     const struct skein_service_ops *ops;
     void *start_arg;
     unsigned count;
@@ -134,7 +135,8 @@ start_here(void *arg)
     instance->local = mem_zalloc(service->ops->bytes);
     service->instances[skein_shard_index()] = instance;
     rc = service->ops->start(instance->local, &instance->scope, service->start_arg);
-    skein_assert(rc <= 0);
+    if (rc > 0)
+        usage_fail("skein_service_start", "`start` returned %d; return 0 or a negative code", rc);
     if (rc == 0)
         return 0;
     skein_scope_cancel(&instance->scope);
@@ -169,6 +171,7 @@ stop_first(struct skein_service *service, unsigned count)
     }
     skein_shield(false);
     mem_free(service->instances);
+    OBJECT_CLOSE(service);
     mem_free(service);
 }
 
@@ -176,8 +179,9 @@ int
 skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
                     void *arg)
 {
-    skein_assert(ops->start != NULL);
+    USAGE_REQUIRE(ops->start != NULL, "`ops->start` is NULL; it is required, so set it");
     struct skein_service *service = mem_zalloc(sizeof(*service));
+    OBJECT_OPEN(service);
     service->ops = ops;
     service->start_arg = arg;
     service->count = skein_shard_count();
@@ -198,6 +202,7 @@ skein_service_start(struct skein_service **out_service, const struct skein_servi
 void *
 skein_service_local(const struct skein_service *service)
 {
+    OBJECT_CHECK(service);
     return here(service)->local;
 }
 
@@ -225,6 +230,7 @@ int64_t
 skein_service_invoke_on(struct skein_service *service, unsigned shard,
                         int64_t (*fn)(void *local, void *arg), void *arg, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(service);
     struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
     return skein_call(shard, invoke_here, &invocation, deadline_ns);
 }
@@ -233,6 +239,7 @@ int
 skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *local, void *arg),
                          void *arg, int64_t *out_results, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(service);
     struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
     return skein_call_all(invoke_here, &invocation, out_results, deadline_ns);
 }
@@ -240,6 +247,7 @@ skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *loca
 void
 skein_service_stop(struct skein_service *service)
 {
+    OBJECT_CHECK_OR_NULL(service);
     if (!service)
         return;
     if (skein_shard_index() != service->home)

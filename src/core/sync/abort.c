@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
 void
 skein_abort_init(struct skein_abort *abort_source)
 {
+    USAGE_NOT_NULL(abort_source);
     *abort_source = (struct skein_abort){0};
     list_init(&abort_source->subscriptions);
     skein_waitq_init(&abort_source->q);
@@ -13,6 +15,7 @@ skein_abort_init(struct skein_abort *abort_source)
 void
 skein_abort_request(struct skein_abort *abort_source)
 {
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
     struct skein_list *link;
     if (abort_source->requested)
         return;
@@ -20,6 +23,9 @@ skein_abort_request(struct skein_abort *abort_source)
     while ((link = list_pop_front(&abort_source->subscriptions))) {
         struct skein_abort_subscription *subscription =
             LIST_ENTRY(link, struct skein_abort_subscription, link);
+        USAGE_REQUIRE(
+            subscription->fiber ? subscription->fiber->magic == FIBER_MAGIC : !!subscription->fn,
+            "a subscriber has ended; call skein_abort_unsubscribe before its fiber returns");
         if (subscription->fiber)
             fiber_cancel(subscription->fiber);
         else
@@ -33,7 +39,9 @@ skein_abort_subscribe(struct skein_abort *abort_source,
                       struct skein_abort_subscription *subscription, void (*fn)(void *arg),
                       void *arg)
 {
-    skein_assert(fn != NULL);
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
+    USAGE_NOT_NULL(subscription);
+    USAGE_REQUIRE(fn != NULL, "`fn` is NULL; it is required, so set it");
     *subscription = (struct skein_abort_subscription){.fn = fn, .arg = arg};
     if (abort_source->requested)
         return false;
@@ -44,6 +52,8 @@ skein_abort_subscribe(struct skein_abort *abort_source,
 void
 skein_abort_attach(struct skein_abort *abort_source, struct skein_abort_subscription *subscription)
 {
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
+    USAGE_NOT_NULL(subscription);
     struct skein_fiber *self = fiber_self();
     *subscription = (struct skein_abort_subscription){.fiber = self};
     if (abort_source->requested)
@@ -55,12 +65,14 @@ skein_abort_attach(struct skein_abort *abort_source, struct skein_abort_subscrip
 void
 skein_abort_unsubscribe(struct skein_abort_subscription *subscription)
 {
+    USAGE_NOT_NULL(subscription);
     list_remove(&subscription->link);
 }
 
 int
 skein_abort_wait(struct skein_abort *abort_source, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
     chaos_point();
     return abort_source->requested ? 0 : wait_counted(&abort_source->q, WAIT_ABORT, deadline_ns);
 }

@@ -2,13 +2,15 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/sync/channel_internal.h"
 
 int
 skein_channel_init(struct skein_channel *channel, size_t item_bytes, size_t capacity)
 {
+    USAGE_NOT_NULL(channel);
     size_t bytes;
-    skein_assert(item_bytes > 0);
+    USAGE_REQUIRE(item_bytes > 0, "`item_bytes` is 0; pass the size of one item");
     *channel = (struct skein_channel){.item_bytes = item_bytes, .capacity = capacity};
     list_init(&channel->senders);
     list_init(&channel->receivers);
@@ -23,9 +25,11 @@ skein_channel_init(struct skein_channel *channel, size_t item_bytes, size_t capa
 void
 skein_channel_deinit(struct skein_channel *channel)
 {
+    USAGE_NOT_NULL(channel);
     if (channel->item_bytes > 0) {
-        skein_assert(list_is_empty(&channel->senders));
-        skein_assert(list_is_empty(&channel->receivers));
+        USAGE_REQUIRE(list_is_empty(&channel->senders) && list_is_empty(&channel->receivers),
+                      "a fiber still waits on the channel; call skein_channel_close and join the "
+                      "fiber first");
     }
     mem_free(channel->items);
     *channel = (struct skein_channel){0};
@@ -100,7 +104,8 @@ try_recv(struct skein_channel *channel, void *out_item, int *out_result)
 bool
 channel_try(struct skein_select_case *one)
 {
-    skein_assert(one->channel->item_bytes > 0);
+    if (one->channel->item_bytes == 0)
+        usage_not_initialized("skein_select", one->channel, "skein_channel_init");
     return one->send ? try_send(one->channel, one->item, &one->result)
                      : try_recv(one->channel, one->item, &one->result);
 }
@@ -108,6 +113,7 @@ channel_try(struct skein_select_case *one)
 int
 skein_channel_send(struct skein_channel *channel, const void *item, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(channel, item_bytes, "skein_channel_init");
     struct skein_select_case one = {
         .channel = channel, .send = true, .item = (void *)(uintptr_t)item};
     int rc = skein_select(&one, 1, deadline_ns);
@@ -117,6 +123,7 @@ skein_channel_send(struct skein_channel *channel, const void *item, uint64_t dea
 int
 skein_channel_recv(struct skein_channel *channel, void *out_item, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(channel, item_bytes, "skein_channel_init");
     struct skein_select_case one = {.channel = channel, .item = out_item};
     int rc = skein_select(&one, 1, deadline_ns);
     return rc < 0 ? rc : one.result;
@@ -125,6 +132,7 @@ skein_channel_recv(struct skein_channel *channel, void *out_item, uint64_t deadl
 int
 skein_channel_try_send(struct skein_channel *channel, const void *item)
 {
+    USAGE_INITIALIZED(channel, item_bytes, "skein_channel_init");
     int result = 0;
     return try_send(channel, item, &result) ? result : -SKEIN_EAGAIN;
 }
@@ -132,6 +140,7 @@ skein_channel_try_send(struct skein_channel *channel, const void *item)
 int
 skein_channel_try_recv(struct skein_channel *channel, void *out_item)
 {
+    USAGE_INITIALIZED(channel, item_bytes, "skein_channel_init");
     int result = 0;
     return try_recv(channel, out_item, &result) ? result : -SKEIN_EAGAIN;
 }
@@ -139,6 +148,7 @@ skein_channel_try_recv(struct skein_channel *channel, void *out_item)
 void
 skein_channel_close(struct skein_channel *channel)
 {
+    USAGE_INITIALIZED(channel, item_bytes, "skein_channel_init");
     channel->closed = true;
     while (!list_is_empty(&channel->senders))
         channel_happened(first_of(&channel->senders), -SKEIN_ECLOSED);

@@ -5,7 +5,7 @@
 #include "core/internal.h"
 #include "base/mem.h"
 
-#define FUTURE_MAGIC 0x736b667574757265ull
+#define FUTURE_MAGIC OBJECT_MAGIC(OBJECT_future)
 
 struct skein_future *
 future_new(size_t hook_count, void (*drop)(void *value))
@@ -90,8 +90,9 @@ future_settle(struct skein_future *future, int rc, void *value)
 {
     skein_assert(future->magic == FUTURE_MAGIC);
     OWNER_CHECK(future->shard);
-    skein_assert(rc <= 0);
-    skein_assert(rc == 0 || value == NULL);
+    if (rc > 0 || (rc < 0 && value))
+        usage_fail("skein_promise_complete",
+                   "the result is malformed; pass 0 and a value, or a negative code and NULL");
     if (future->complete) {
         if (value && future->drop)
             future->drop(value);
@@ -117,7 +118,7 @@ future_hook_on(struct future_hook *hook, struct skein_future *source, struct ske
 struct skein_future *
 skein_future_ref(struct skein_future *future)
 {
-    skein_assert(future->magic == FUTURE_MAGIC);
+    OBJECT_CHECK(future);
     OWNER_CHECK(future->shard);
     future->ref_count++;
     return future;
@@ -126,11 +127,12 @@ skein_future_ref(struct skein_future *future)
 void
 skein_future_unref(struct skein_future *future)
 {
+    OBJECT_CHECK_OR_NULL(future);
     if (!future)
         return;
-    skein_assert(future->magic == FUTURE_MAGIC);
     OWNER_CHECK(future->shard);
-    skein_assert(future->ref_count > 0);
+    USAGE_REQUIRE(future->ref_count > 0,
+                  "the future has no references left; release each reference once");
     if (--future->ref_count == 0)
         queue_work(future);
 }
@@ -138,13 +140,17 @@ skein_future_unref(struct skein_future *future)
 bool
 skein_future_is_complete(const struct skein_future *future)
 {
+    OBJECT_CHECK(future);
     return future->complete;
 }
 
 int
 skein_future_result(const struct skein_future *future, void **out_value)
 {
-    skein_assert(future->complete);
+    OBJECT_CHECK(future);
+    USAGE_REQUIRE(
+        future->complete,
+        "the future is pending; call skein_future_wait, or check skein_future_is_complete first");
     if (out_value && future->rc == 0)
         *out_value = future->value;
     return future->rc;
@@ -153,8 +159,8 @@ skein_future_result(const struct skein_future *future, void **out_value)
 int
 skein_future_wait(struct skein_future *future, uint64_t deadline_ns, void **out_value)
 {
+    OBJECT_CHECK(future);
     chaos_point();
-    skein_assert(future->magic == FUTURE_MAGIC);
     OWNER_CHECK(future->shard);
     if (!future->complete) {
         int rc = wait_counted(&future->waiters, WAIT_FUTURE, deadline_ns);
@@ -167,7 +173,7 @@ skein_future_wait(struct skein_future *future, uint64_t deadline_ns, void **out_
 void
 skein_future_cancel(struct skein_future *future)
 {
-    skein_assert(future->magic == FUTURE_MAGIC);
+    OBJECT_CHECK(future);
     OWNER_CHECK(future->shard);
     if (future->complete || future->cancelling)
         return;

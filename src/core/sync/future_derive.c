@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sync/future.h"
 
 static struct skein_future *
@@ -33,6 +34,7 @@ struct skein_future *
 skein_future_map(struct skein_future *future, int (*fn)(void *arg, void *value, void **out_value),
                  void *arg, void (*drop)(void *value))
 {
+    OBJECT_CHECK(future);
     struct skein_future *mapped = derive(arg, drop, 1, map_source);
     mapped->fn.map = fn;
     future_hook_on(&mapped->sources[0], future, mapped);
@@ -57,6 +59,7 @@ struct skein_future *
 skein_future_recover(struct skein_future *future, int (*fn)(void *arg, int rc, void **out_value),
                      void *arg, void (*drop)(void *value))
 {
+    OBJECT_CHECK(future);
     struct skein_future *recovered = derive(arg, drop, 1, recover_source);
     recovered->fn.recover = fn;
     future_hook_on(&recovered->sources[0], future, recovered);
@@ -86,6 +89,7 @@ struct skein_future *
 skein_future_then(struct skein_future *future, struct skein_future *(*fn)(void *arg, void *value),
                   void *arg)
 {
+    OBJECT_CHECK(future);
     struct skein_future *after = derive(arg, NULL, 2, then_source);
     after->fn.then = fn;
     future_hook_on(&after->sources[0], future, after);
@@ -117,6 +121,7 @@ timeout_fired(struct skein_timer_node *timer)
 struct skein_future *
 skein_future_timeout(struct skein_future *future, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(future);
     struct skein_future *limited = derive(NULL, NULL, 1, timeout_source);
     limited->on_settled = timeout_settled;
     if (deadline_ns != SKEIN_NEVER)

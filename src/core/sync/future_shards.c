@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/sync/future.h"
 #include "skein/call.h"
 
@@ -33,6 +34,7 @@ int
 skein_future_call(struct skein_future **out_future, struct skein_scope *scope, unsigned shard,
                   int (*fn)(void *arg, void **out_value), void *arg, void (*drop)(void *value))
 {
+    USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
     struct future_call *call = mem_alloc(sizeof(*call));
     *call = (struct future_call){.shard = shard, .fn = fn, .arg = arg};
     int rc = skein_future_spawn(out_future, scope, "future-call", call_and_wait, call,
@@ -45,6 +47,7 @@ skein_future_call(struct skein_future **out_future, struct skein_scope *scope, u
 /* ---- a promise that travels ---- */
 
 struct skein_remote_promise {
+    uint64_t magic; /* base/usage.h */
     struct skein_promise promise;
     struct skein_foreign *foreign; /* brings this record home */
     int rc;
@@ -62,8 +65,10 @@ is_home(void *object)
 struct skein_remote_promise *
 skein_promise_share(struct skein_promise *promise)
 {
+    USAGE_INITIALIZED(promise, future, "skein_promise_open");
     skein_assert(promise->future != NULL);
     struct skein_remote_promise *remote = mem_zalloc(sizeof(*remote));
+    OBJECT_OPEN(remote);
     remote->promise = *promise;
     remote->foreign = skein_foreign_open(remote, is_home);
     promise->future = NULL;
@@ -73,7 +78,9 @@ skein_promise_share(struct skein_promise *promise)
 void
 skein_remote_promise_complete(struct skein_remote_promise *remote, int rc, void *value)
 {
-    skein_assert(rc <= 0);
+    OBJECT_CHECK(remote);
+    USAGE_REQUIRE(rc <= 0, "`rc` is positive; pass 0 or a negative code");
+    OBJECT_CLOSE(remote);
     remote->rc = rc;
     remote->value = rc < 0 ? NULL : value;
     skein_foreign_drop(remote->foreign);

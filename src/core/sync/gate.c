@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
 void
 skein_gate_init(struct skein_gate *gate)
 {
+    USAGE_NOT_NULL(gate);
     *gate = (struct skein_gate){0};
     skein_waitq_init(&gate->closers);
 }
@@ -12,6 +14,7 @@ skein_gate_init(struct skein_gate *gate)
 int
 skein_gate_enter(struct skein_gate *gate)
 {
+    USAGE_NOT_NULL(gate);
     if (gate->closed)
         return -SKEIN_ECLOSED;
     gate->inside_count++;
@@ -21,7 +24,10 @@ skein_gate_enter(struct skein_gate *gate)
 void
 skein_gate_leave(struct skein_gate *gate)
 {
-    skein_assert(gate->inside_count > 0);
+    USAGE_NOT_NULL(gate);
+    USAGE_REQUIRE(
+        gate->inside_count > 0,
+        "nothing is inside the gate; leave once for each skein_gate_enter that returned 0");
     if (--gate->inside_count == 0 && gate->closed)
         skein_wake_all(&gate->closers);
 }
@@ -29,7 +35,10 @@ skein_gate_leave(struct skein_gate *gate)
 int
 skein_gate_close(struct skein_gate *gate, uint64_t deadline_ns)
 {
+    USAGE_NOT_NULL(gate);
     chaos_point();
+    if (gate->inside_count > 0) /* a zeroed gate works until it has to wait */
+        USAGE_INITIALIZED(gate, closers.waiters.next, "skein_gate_init");
     gate->closed = true;
     return gate->inside_count == 0 ? 0 : wait_counted(&gate->closers, WAIT_GATE, deadline_ns);
 }

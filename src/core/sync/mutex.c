@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
 void
 skein_mutex_init(struct skein_mutex *mutex)
 {
+    USAGE_NOT_NULL(mutex);
     skein_waitq_init(&mutex->q);
     mutex->owner = NULL;
 }
@@ -12,6 +14,7 @@ skein_mutex_init(struct skein_mutex *mutex)
 bool
 skein_mutex_try_lock(struct skein_mutex *mutex)
 {
+    USAGE_INITIALIZED(mutex, q.waiters.next, "skein_mutex_init");
     if (mutex->owner)
         return false;
     skein_assert(list_is_empty(&mutex->q.waiters));
@@ -22,8 +25,10 @@ skein_mutex_try_lock(struct skein_mutex *mutex)
 int
 skein_mutex_lock(struct skein_mutex *mutex, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(mutex, q.waiters.next, "skein_mutex_init");
     chaos_point();
-    skein_assert(mutex->owner != fiber_self());
+    USAGE_REQUIRE(mutex->owner != fiber_self(), "this fiber holds the mutex already, and it is not "
+                                                "recursive; call skein_mutex_unlock first");
     if (skein_mutex_try_lock(mutex))
         return 0;
     int rc = wait_counted(&mutex->q, WAIT_MUTEX, deadline_ns);
@@ -34,7 +39,10 @@ skein_mutex_lock(struct skein_mutex *mutex, uint64_t deadline_ns)
 void
 skein_mutex_unlock(struct skein_mutex *mutex)
 {
-    skein_assert(mutex->owner == fiber_self());
+    USAGE_INITIALIZED(mutex, q.waiters.next, "skein_mutex_init");
+    USAGE_REQUIRE(mutex->owner == fiber_self(),
+                  "this fiber does not hold the mutex; call skein_mutex_lock in the same fiber "
+                  "first, and check its result");
     mutex->owner = NULL;
     if (list_is_empty(&mutex->q.waiters))
         return;

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
 void
 skein_once_init(struct skein_once *once)
 {
+    USAGE_NOT_NULL(once);
     *once = (struct skein_once){0};
     skein_waitq_init(&once->q);
 }
@@ -12,6 +14,7 @@ skein_once_init(struct skein_once *once)
 int
 skein_once_run(struct skein_once *once, int (*fn)(void *arg), void *arg, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(once, q.waiters.next, "skein_once_init");
     chaos_point();
     if (once->running) {
         int rc = wait_counted(&once->q, WAIT_ONCE, deadline_ns);

@@ -1,16 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/sync/future.h"
 
 void
 skein_promise_open(struct skein_promise *promise, void (*drop)(void *value))
 {
+    USAGE_NOT_NULL(promise);
     promise->future = future_new(0, drop);
 }
 
 struct skein_future *
 skein_promise_future(const struct skein_promise *promise)
 {
+    USAGE_INITIALIZED(promise, future, "skein_promise_open");
     skein_assert(promise->future != NULL);
     return skein_future_ref(promise->future);
 }
@@ -18,6 +21,7 @@ skein_promise_future(const struct skein_promise *promise)
 void
 skein_promise_complete(struct skein_promise *promise, int rc, void *value)
 {
+    USAGE_INITIALIZED(promise, future, "skein_promise_open");
     struct skein_future *future = promise->future;
     skein_assert(future != NULL);
     promise->future = NULL;
@@ -29,6 +33,7 @@ skein_promise_complete(struct skein_promise *promise, int rc, void *value)
 void
 skein_promise_on_cancel(struct skein_promise *promise, void (*fn)(void *arg), void *arg)
 {
+    USAGE_INITIALIZED(promise, future, "skein_promise_open");
     skein_assert(promise->future != NULL);
     promise->future->on_cancel = fn;
     promise->future->on_cancel_arg = arg;
@@ -40,6 +45,7 @@ skein_promise_on_cancel(struct skein_promise *promise, void (*fn)(void *arg), vo
 void
 skein_promise_close(struct skein_promise *promise)
 {
+    USAGE_NOT_NULL(promise);
     if (promise->future)
         skein_promise_complete(promise, -SKEIN_ECLOSED, NULL);
 }
@@ -85,6 +91,7 @@ skein_future_spawn(struct skein_future **out_future, struct skein_scope *scope, 
                    int (*fn)(void *arg, void **out_value), void *arg,
                    enum skein_stack_class stack_class, void (*drop)(void *value))
 {
+    USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
     struct spawned *spawned = mem_zalloc(sizeof(*spawned));
     spawned->fn = fn;
     spawned->arg = arg;

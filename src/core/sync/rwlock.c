@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
@@ -11,6 +12,7 @@ struct wish {
 void
 skein_rwlock_init(struct skein_rwlock *lock)
 {
+    USAGE_NOT_NULL(lock);
     *lock = (struct skein_rwlock){0};
     list_init(&lock->waiters);
 }
@@ -53,8 +55,10 @@ wait_for(struct skein_rwlock *lock, bool write, uint64_t deadline_ns)
 int
 skein_rwlock_read_lock(struct skein_rwlock *lock, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(lock, waiters.next, "skein_rwlock_init");
     chaos_point();
-    skein_assert(lock->writer != fiber_self());
+    USAGE_REQUIRE(lock->writer != fiber_self(),
+                  "this fiber holds the write lock already; call skein_rwlock_write_unlock first");
     if (lock->writer || !list_is_empty(&lock->waiters))
         return wait_for(lock, false, deadline_ns);
     lock->reader_count++;
@@ -64,7 +68,10 @@ skein_rwlock_read_lock(struct skein_rwlock *lock, uint64_t deadline_ns)
 void
 skein_rwlock_read_unlock(struct skein_rwlock *lock)
 {
-    skein_assert(lock->reader_count > 0);
+    USAGE_INITIALIZED(lock, waiters.next, "skein_rwlock_init");
+    USAGE_REQUIRE(
+        lock->reader_count > 0,
+        "no read lock is held; unlock once for each skein_rwlock_read_lock that returned 0");
     skein_assert(lock->writer == NULL);
     lock->reader_count--;
     admit(lock);
@@ -73,8 +80,10 @@ skein_rwlock_read_unlock(struct skein_rwlock *lock)
 int
 skein_rwlock_write_lock(struct skein_rwlock *lock, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(lock, waiters.next, "skein_rwlock_init");
     chaos_point();
-    skein_assert(lock->writer != fiber_self());
+    USAGE_REQUIRE(lock->writer != fiber_self(),
+                  "this fiber holds the write lock already; call skein_rwlock_write_unlock first");
     if (lock->writer || lock->reader_count > 0 || !list_is_empty(&lock->waiters))
         return wait_for(lock, true, deadline_ns);
     lock->writer = fiber_self();
@@ -84,7 +93,9 @@ skein_rwlock_write_lock(struct skein_rwlock *lock, uint64_t deadline_ns)
 void
 skein_rwlock_write_unlock(struct skein_rwlock *lock)
 {
-    skein_assert(lock->writer == fiber_self());
+    USAGE_INITIALIZED(lock, waiters.next, "skein_rwlock_init");
+    USAGE_REQUIRE(lock->writer == fiber_self(), "this fiber does not hold the write lock; call "
+                                                "skein_rwlock_write_lock in the same fiber first");
     skein_assert(lock->reader_count == 0);
     lock->writer = NULL;
     admit(lock);
@@ -93,7 +104,9 @@ skein_rwlock_write_unlock(struct skein_rwlock *lock)
 void
 skein_rwlock_downgrade(struct skein_rwlock *lock)
 {
-    skein_assert(lock->writer == fiber_self());
+    USAGE_INITIALIZED(lock, waiters.next, "skein_rwlock_init");
+    USAGE_REQUIRE(lock->writer == fiber_self(), "this fiber does not hold the write lock; call "
+                                                "skein_rwlock_write_lock in the same fiber first");
     lock->writer = NULL;
     lock->reader_count = 1;
     admit(lock);

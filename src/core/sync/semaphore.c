@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
@@ -11,6 +12,7 @@ struct wish {
 void
 skein_semaphore_init(struct skein_semaphore *semaphore, uint64_t units)
 {
+    USAGE_NOT_NULL(semaphore);
     *semaphore = (struct skein_semaphore){.units = units};
     list_init(&semaphore->waiters);
 }
@@ -40,6 +42,7 @@ give_up(struct skein_fiber *fiber, int reason)
 bool
 skein_semaphore_try_acquire(struct skein_semaphore *semaphore, uint64_t units)
 {
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     if (semaphore->closed || !list_is_empty(&semaphore->waiters) || units > semaphore->units)
         return false;
     semaphore->units -= units;
@@ -49,6 +52,7 @@ skein_semaphore_try_acquire(struct skein_semaphore *semaphore, uint64_t units)
 int
 skein_semaphore_acquire(struct skein_semaphore *semaphore, uint64_t units, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     chaos_point();
     struct wish wish = {semaphore, units};
     if (semaphore->closed)
@@ -64,7 +68,9 @@ skein_semaphore_acquire(struct skein_semaphore *semaphore, uint64_t units, uint6
 void
 skein_semaphore_release(struct skein_semaphore *semaphore, uint64_t units)
 {
-    skein_assert(units <= UINT64_MAX - semaphore->units);
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
+    USAGE_REQUIRE(units <= UINT64_MAX - semaphore->units,
+                  "the units overflow; release only what was acquired");
     semaphore->units += units;
     hand_out(semaphore);
 }
@@ -72,6 +78,7 @@ skein_semaphore_release(struct skein_semaphore *semaphore, uint64_t units)
 void
 skein_semaphore_close(struct skein_semaphore *semaphore)
 {
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     semaphore->closed = true;
     while (!list_is_empty(&semaphore->waiters))
         fiber_ready(LIST_ENTRY(semaphore->waiters.next, struct skein_fiber, link), -SKEIN_ECLOSED);

@@ -142,6 +142,7 @@ void
 skein_span_begin(struct skein_span *span, const char *name, enum skein_span_kind kind,
                  const struct skein_trace_context *parent)
 {
+    USAGE_NOT_NULL(span);
     if (trace_begin_detached(span, name, kind, parent))
         make_current(span);
 }
@@ -159,6 +160,7 @@ trace_adopt(struct skein_span *span, const struct skein_trace_context *context)
 bool
 skein_span_is_recording(const struct skein_span *span)
 {
+    USAGE_NOT_NULL(span);
     return span->record != NULL;
 }
 
@@ -182,6 +184,7 @@ add_attribute(struct skein_span_record *record, const char *key, const char *tex
 void
 skein_span_set_text(struct skein_span *span, const char *key, const char *value)
 {
+    USAGE_NOT_NULL(span);
     if (span->record && value)
         add_attribute(span->record, key, value, 0);
 }
@@ -189,6 +192,7 @@ skein_span_set_text(struct skein_span *span, const char *key, const char *value)
 void
 skein_span_set_number(struct skein_span *span, const char *key, int64_t value)
 {
+    USAGE_NOT_NULL(span);
     if (span->record)
         add_attribute(span->record, key, NULL, value);
 }
@@ -251,8 +255,11 @@ trace_end_at(struct skein_span *span, int64_t status, uint64_t begun_ns, uint64_
 void
 skein_span_end(struct skein_span *span, int64_t status)
 {
+    USAGE_NOT_NULL(span);
     if (span->is_current) {
-        skein_assert(trace_current_span() == span); /* spans end in reverse order */
+        USAGE_REQUIRE(trace_current_span() == span,
+                      "that span is not the innermost one of this fiber; end spans in the reverse "
+                      "order of skein_span_begin"); /* spans end in reverse order */
         running_fiber()->span = span->outer;
         span->is_current = false;
     }

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
@@ -255,6 +256,7 @@ int
 skein_redis_call(struct skein_redis *redis, const struct skein_redis_arg *argv, size_t argc,
                  struct skein_redis_reply *out_reply, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(redis);
     OWNER_CHECK(redis->shard);
     const struct skein_redis_step step = {argv, argc};
     struct skein_redis_reply reply;
@@ -275,6 +277,7 @@ int
 skein_redis_command(struct skein_redis *redis, struct skein_redis_reply *out_reply,
                     uint64_t deadline_ns, ...)
 {
+    OBJECT_CHECK(redis);
     struct skein_redis_arg argv[WORD_COUNT_MAX];
     size_t argc = 0;
     const char *word;

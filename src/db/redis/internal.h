@@ -52,6 +52,7 @@ struct redis_session {
 };
 
 struct skein_redis {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_redis_options options;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Several commands at once: pipelines and transactions. */
+#include "base/usage.h"
 #include "db/redis/internal.h"
 
 struct skein_redis_watch {
+    uint64_t magic; /* base/usage.h */
     struct skein_redis *redis;
     struct redis_link *link;
 };
@@ -110,6 +112,7 @@ int
 skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *steps, size_t count,
                      struct skein_redis_reply *out_replies, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(redis);
     OWNER_CHECK(redis->shard);
     struct skein_redis_reply refusal = {0};
     struct item *items = mem_try_alloc(count * sizeof(*items));
@@ -146,6 +149,7 @@ skein_redis_watch_open(struct skein_redis *redis, const struct skein_redis_arg *
                        struct skein_redis_watch **out_watch, struct skein_redis_reply *out_reply,
                        uint64_t deadline_ns)
 {
+    OBJECT_CHECK(redis);
     OWNER_CHECK(redis->shard);
     const struct skein_redis_arg word = {"WATCH", 5};
     const struct skein_redis_step step = {keys, count};
@@ -156,7 +160,8 @@ skein_redis_watch_open(struct skein_redis *redis, const struct skein_redis_arg *
     int rc = redis_call_run(redis, &call, deadline_ns);
     if (rc == 0) {
         *out_watch = mem_alloc(sizeof(**out_watch));
-        **out_watch = (struct skein_redis_watch){redis, call.link};
+        **out_watch = (struct skein_redis_watch){.redis = redis, .link = call.link};
+        OBJECT_OPEN(*out_watch);
         redis->user_count++;
     }
     return redis_deliver(rc, &call.request.reply, out_reply);
@@ -170,12 +175,14 @@ free_watch(struct skein_redis_watch *watch, bool reusable)
     else
         redis_link_release(watch->link);
     watch->redis->user_count--;
+    OBJECT_CLOSE(watch);
     mem_free(watch);
 }
 
 void
 skein_redis_watch_close(struct skein_redis_watch *watch)
 {
+    OBJECT_CHECK_OR_NULL(watch);
     if (!watch)
         return;
     OWNER_CHECK(watch->redis->shard);
@@ -215,6 +222,8 @@ skein_redis_exec(struct skein_redis *redis, struct skein_redis_watch *watch,
                  const struct skein_redis_step *steps, size_t count,
                  struct skein_redis_reply *out_reply, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(redis);
+    OBJECT_CHECK_OR_NULL(watch);
     OWNER_CHECK(redis->shard);
     struct redis_call call = {.request = {.steps = steps, .step_count = count, .transaction = true},
                               .slot = REDIS_NO_SLOT};

@@ -2,6 +2,7 @@
 /* A client's life, and its URL. */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/dns.h"
@@ -105,6 +106,7 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
     static const struct skein_redis_options defaults = SKEIN_REDIS_OPTIONS_INIT;
     struct skein_redis_reply reply = {0};
     struct skein_redis *redis = mem_zalloc(sizeof(*redis));
+    OBJECT_OPEN(redis);
     redis->shard = skein_shard_current();
     redis->options = options ? *options : defaults;
     redis->dns = redis->options.dns;
@@ -130,13 +132,12 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
 void
 skein_redis_close(struct skein_redis *redis)
 {
+    OBJECT_CHECK_OR_NULL(redis);
     if (!redis)
         return;
     OWNER_CHECK(redis->shard);
-    if (redis->user_count > 0)
-        base_die(__FILE__, __LINE__,
-                 "skein_redis_close: join the fibers that use the client, and close its watches "
-                 "and subscribers first");
+    USAGE_REQUIRE(redis->user_count == 0, "the client is still in use; join the fibers that use "
+                                          "it, and close its watches and subscribers first");
     skein_shield(true);
     redis_session_close(redis);
     for (size_t i = 0; i < redis->node_count; i++)
@@ -149,12 +150,14 @@ skein_redis_close(struct skein_redis *redis)
     mem_free(redis->nodes);
     redis_scripts_forget(redis);
     mem_free(redis->owners);
+    OBJECT_CLOSE(redis);
     mem_free(redis);
 }
 
 void
 skein_redis_stats_read(const struct skein_redis *redis, struct skein_redis_stats *out_stats)
 {
+    OBJECT_CHECK(redis);
     OWNER_CHECK(redis->shard);
     *out_stats = redis->stats;
 }

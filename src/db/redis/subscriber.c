@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Publish and subscribe. The caller's fiber reads the connection itself, so a slow consumer pushes
  * back on the server instead of filling a queue here. */
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "db/redis/internal.h"
 
@@ -21,6 +22,7 @@ struct held {
 };
 
 struct skein_redis_subscriber {
+    uint64_t magic; /* base/usage.h */
     struct skein_redis *redis;
     struct redis_node *node;
     struct redis_wire wire; /* no stream: not connected */
@@ -138,8 +140,10 @@ ensure_connected(struct skein_redis_subscriber *subscriber, uint64_t deadline_ns
 struct skein_redis_subscriber *
 skein_redis_subscriber_open(struct skein_redis *redis)
 {
+    OBJECT_CHECK(redis);
     OWNER_CHECK(redis->shard);
     struct skein_redis_subscriber *subscriber = mem_zalloc(sizeof(*subscriber));
+    OBJECT_OPEN(subscriber);
     subscriber->redis = redis;
     subscriber->failure.data = "";
     list_init(&subscriber->subscriptions);
@@ -172,8 +176,9 @@ int
 skein_redis_subscribe(struct skein_redis_subscriber *subscriber, enum skein_redis_subscription kind,
                       const char *name, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(subscriber);
     OWNER_CHECK(subscriber->redis->shard);
-    skein_assert(kind <= SKEIN_REDIS_PATTERN);
+    USAGE_REQUIRE(kind <= SKEIN_REDIS_PATTERN, "`kind` is out of range; pass a value of its enum");
     deadline_ns =
         redis_soon(skein_deadline_nearest(deadline_ns), subscriber->redis->options.retry_ns);
     int rc = 0;
@@ -197,6 +202,7 @@ int
 skein_redis_unsubscribe(struct skein_redis_subscriber *subscriber,
                         enum skein_redis_subscription kind, const char *name, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(subscriber);
     OWNER_CHECK(subscriber->redis->shard);
     struct subscription *one = find(subscriber, kind, name);
     if (!one)
@@ -248,6 +254,7 @@ int
 skein_redis_receive(struct skein_redis_subscriber *subscriber,
                     struct skein_redis_message *out_message, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(subscriber);
     OWNER_CHECK(subscriber->redis->shard);
     const struct skein_redis_reply *reply = &subscriber->current;
     deadline_ns = skein_deadline_nearest(deadline_ns);
@@ -278,12 +285,14 @@ skein_redis_receive(struct skein_redis_subscriber *subscriber,
 const char *
 skein_redis_subscriber_why(const struct skein_redis_subscriber *subscriber)
 {
+    OBJECT_CHECK(subscriber);
     return subscriber->failure.data;
 }
 
 void
 skein_redis_subscriber_close(struct skein_redis_subscriber *subscriber)
 {
+    OBJECT_CHECK_OR_NULL(subscriber);
     if (!subscriber)
         return;
     OWNER_CHECK(subscriber->redis->shard);
@@ -295,5 +304,6 @@ skein_redis_subscriber_close(struct skein_redis_subscriber *subscriber)
     skein_redis_reply_deinit(&subscriber->current);
     skein_redis_reply_deinit(&subscriber->failure);
     subscriber->redis->user_count--;
+    OBJECT_CLOSE(subscriber);
     mem_free(subscriber);
 }

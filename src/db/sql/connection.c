@@ -71,6 +71,7 @@ destroy(struct skein_stream *stream)
     mem_free(db->names);
     mem_free(db->kept);
     mem_free(db->url);
+    OBJECT_CLOSE(db);
     mem_free(db);
 }
 
@@ -80,6 +81,7 @@ struct skein_db *
 db_create(const struct db_driver *driver, char *url, const struct skein_db_options *options)
 {
     struct skein_db *db = mem_zalloc(driver->db_bytes);
+    OBJECT_OPEN(db);
     db->stream = (struct skein_stream){&close_only, skein_shard_current()};
     db->driver = driver;
     db->options = *options;
@@ -141,6 +143,7 @@ skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_o
 void
 skein_db_close(struct skein_db *db)
 {
+    OBJECT_CHECK_OR_NULL(db);
     if (!db)
         return;
     OWNER_CHECK(db->stream.shard);
@@ -155,12 +158,14 @@ skein_db_close(struct skein_db *db)
 enum skein_db_kind
 skein_db_dialect(const struct skein_db *db)
 {
+    OBJECT_CHECK(db);
     return db->driver->kind;
 }
 
 const struct skein_db_error *
 skein_db_last_error(const struct skein_db *db)
 {
+    OBJECT_CHECK(db);
     return &db->error;
 }
 

@@ -64,6 +64,7 @@ struct db_counts {
 
 /* Drivers allocate this as the first member of a larger struct. */
 struct skein_db {
+    uint64_t magic;             /* base/usage.h */
     struct skein_stream stream; /* how a pool holds and closes the connection */
     const struct db_driver *driver;
     struct skein_db_options options;

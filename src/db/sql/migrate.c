@@ -469,6 +469,7 @@ clean_up(struct run *run, bool failed)
 int
 skein_db_migrate(struct skein_db *db, const char *directory, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     if (db->depth > 0 || db->running || db->driver->in_transaction(db))
         return db_fail(db, -SKEIN_EINVALID, "migrations cannot run inside a transaction or query");

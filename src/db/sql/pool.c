@@ -2,6 +2,7 @@
 /* Pools of database connections, on skein_pool. */
 #include <poll.h>
 
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
@@ -12,6 +13,7 @@
 #define BACKOFF_NS UINT64_C(8000000)
 
 struct skein_db_pool {
+    uint64_t magic; /* base/usage.h */
     struct skein_pool *pool;
     char *url, *name, *setup_sql;
     struct skein_db_options db_options;
@@ -135,6 +137,7 @@ skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
     static const struct skein_db_pool_options defaults = SKEIN_DB_POOL_OPTIONS_INIT;
     options = options ? options : &defaults;
     struct skein_db_pool *pool = mem_zalloc(sizeof(*pool));
+    OBJECT_OPEN(pool);
     pool->url = db_url_trim(url ? url : "");
     pool->name = mem_strdup(options->name ? options->name : defaults.name);
     pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
@@ -154,6 +157,7 @@ skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
 void
 skein_db_pool_close(struct skein_db_pool *pool)
 {
+    OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
     skein_pool_close(pool->pool);
@@ -161,6 +165,7 @@ skein_db_pool_close(struct skein_db_pool *pool)
     mem_free(pool->url);
     mem_free(pool->name);
     mem_free(pool->setup_sql);
+    OBJECT_CLOSE(pool);
     mem_free(pool);
 }
 
@@ -168,6 +173,7 @@ int
 skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
                  struct skein_db_error *out_error, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(pool);
     struct skein_pool_conn lease;
     uint64_t failed_count = pool->pool->stats.connect_failed_count;
     int rc = skein_pool_acquire(pool->pool, NULL, &lease, deadline_ns);
@@ -192,6 +198,7 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
 void
 skein_db_release(struct skein_db *db)
 {
+    OBJECT_CHECK_OR_NULL(db);
     if (!db)
         return;
     OWNER_CHECK(db->stream.shard);
@@ -240,6 +247,7 @@ skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
                   int (*fn)(struct skein_db *db, void *arg), void *arg,
                   struct skein_db_error *out_error, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(pool);
     struct skein_db_error error = {0};
     deadline_ns = skein_deadline_nearest(deadline_ns);
     for (unsigned attempt = 0;; attempt++) {
@@ -261,6 +269,7 @@ skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
 void
 skein_db_pool_stats_read(const struct skein_db_pool *pool, struct skein_db_pool_stats *out_stats)
 {
+    OBJECT_CHECK(pool);
     *out_stats = (struct skein_db_pool_stats){.statement_count = pool->counts.statement_count,
                                               .error_count = pool->counts.error_count,
                                               .cancel_count = pool->counts.cancel_count,

@@ -152,6 +152,7 @@ int64_t
 skein_db_exec(struct skein_db *db, const char *sql, const struct skein_db_value *params,
               size_t param_count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -195,6 +196,7 @@ int
 skein_db_get(struct skein_db *db, const char *sql, const struct skein_db_value *params,
              size_t param_count, struct skein_db_row *out_row, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -210,6 +212,7 @@ int
 skein_db_query(struct skein_db *db, const char *sql, const struct skein_db_value *params,
                size_t param_count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -222,6 +225,7 @@ skein_db_query(struct skein_db *db, const char *sql, const struct skein_db_value
 int
 skein_db_next(struct skein_db *db, struct skein_db_row *out_row, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     if (!db->running)
         return 0;
@@ -236,6 +240,7 @@ skein_db_next(struct skein_db *db, struct skein_db_row *out_row, uint64_t deadli
 int
 skein_db_finish(struct skein_db *db, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     struct skein_db_row row;
     int rc;
     while ((rc = skein_db_next(db, &row, deadline_ns)) > 0)
@@ -246,6 +251,7 @@ skein_db_finish(struct skein_db *db, uint64_t deadline_ns)
 int
 skein_db_prepare(struct skein_db *db, const char *sql, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     struct db_statement *statement;
     int rc = db_enter(db, deadline_ns);
@@ -258,6 +264,7 @@ skein_db_prepare(struct skein_db *db, const char *sql, uint64_t deadline_ns)
 int
 skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -352,6 +359,7 @@ int
 skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
                skein_db_row_fn *on_row, void *arg, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     const struct batch batch = {steps, count, on_row, arg};
     if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))

@@ -36,6 +36,7 @@ abort_on_server(struct skein_db *db)
 int
 skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     if (flags >= BASE_COUNT_OF(db->driver->begin_sql) || (flags && db->depth > 0))
         return db_fail(db, -SKEIN_EINVALID, "unknown flags, or flags for a savepoint");
@@ -60,6 +61,7 @@ skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns)
 int
 skein_db_commit(struct skein_db *db, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     if (db->depth == 0)
         return db_fail(db, -SKEIN_EINVALID, "there is no transaction to commit");
@@ -116,6 +118,7 @@ roll_back_savepoint(struct skein_db *db)
 void
 skein_db_rollback(struct skein_db *db)
 {
+    OBJECT_CHECK(db);
     OWNER_CHECK(db->stream.shard);
     if (db->depth == 0)
         return;
@@ -132,6 +135,7 @@ skein_db_rollback(struct skein_db *db)
 unsigned
 skein_db_depth(const struct skein_db *db)
 {
+    OBJECT_CHECK(db);
     return db->depth;
 }
 

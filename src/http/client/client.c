@@ -79,6 +79,7 @@ skein_http_client_open(struct skein_http_client **out_client,
     if (options->protocol == SKEIN_HTTP_2 && !h2_available)
         return -EOPNOTSUPP;
     struct skein_http_client *client = mem_zalloc(sizeof(*client));
+    OBJECT_OPEN(client);
     client->options = *options;
     if (!h2_available)
         client->options.protocol = SKEIN_HTTP_1;
@@ -128,9 +129,14 @@ origin_close(struct http_origin *origin)
 void
 skein_http_client_close(struct skein_http_client *client)
 {
+    OBJECT_CHECK_OR_NULL(client);
     if (!client)
         return;
     OWNER_CHECK(client->shard);
+    list_for_each (link, &client->origins)
+        USAGE_REQUIRE(LIST_ENTRY(link, struct http_origin, link)->use_count == 0,
+                      "a request is still open; join the fibers that use the client or its RPC "
+                      "channel, and call skein_http_close or skein_rpc_close first");
     while (!list_is_empty(&client->origins))
         origin_close(LIST_ENTRY(client->origins.next, struct http_origin, link));
     if (!client->options.dns)
@@ -142,6 +148,7 @@ skein_http_client_close(struct skein_http_client *client)
     http_proxies_deinit(&client->proxies);
     mem_free(client->user_agent);
     mem_free(client->backends);
+    OBJECT_CLOSE(client);
     mem_free(client);
 }
 

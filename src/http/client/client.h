@@ -16,6 +16,7 @@ struct http_backend {
 };
 
 struct skein_http_client {
+    uint64_t magic; /* base/usage.h */
     struct skein_http_client_options options;
     struct skein_shard *shard;
     struct owner_hold hold;

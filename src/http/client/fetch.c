@@ -153,6 +153,7 @@ int
 skein_http_begin(struct skein_http_client *client, const struct skein_http_request *request,
                  struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(client);
     OWNER_CHECK(client->shard);
     struct hop hop;
     struct http_origin *origin;
@@ -269,6 +270,7 @@ int
 skein_http_fetch(struct skein_http_client *client, const struct skein_http_request *request,
                  struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(client);
     OWNER_CHECK(client->shard);
     uint32_t count_max = client->options.redirect_count_max;
     struct hop hop;

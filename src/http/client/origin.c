@@ -243,10 +243,13 @@ http_origin_begin(struct http_origin *origin, bool verify,
 void
 skein_http_close(struct skein_http_exchange *x)
 {
+    OBJECT_CHECK_OR_NULL(x);
     if (!x)
         return;
     OWNER_CHECK(x->shard);
-    skein_assert(x->call != NULL); /* a server's exchange ends when its handler returns */
+    USAGE_REQUIRE(x->call != NULL,
+                  "the exchange belongs to a server; return from the handler instead of closing "
+                  "it"); /* a server's exchange ends when its handler returns */
     if (x->span)
         http_trace_close(x);
     struct http_call call = *x->call;

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/http_form.h"
 
@@ -37,6 +38,7 @@ find_pair(const char *list, const char *name, size_t *out_bytes)
 int
 skein_http_cookie(struct skein_http_exchange *x, const char *name, const char **out_value)
 {
+    OBJECT_CHECK(x);
     const struct skein_http_field *fields;
     const char *value = NULL;
     size_t bytes = 0;
@@ -76,6 +78,7 @@ int
 skein_http_set_cookie(struct skein_http_exchange *x, const char *name, const char *value,
                       const struct skein_http_cookie_options *options)
 {
+    OBJECT_CHECK(x);
     static const struct skein_http_cookie_options defaults = {0};
     static const char *const same_sites[] = {"", "; SameSite=Lax", "; SameSite=Strict",
                                              "; SameSite=None"};

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/url.h"
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/http_form.h"
 
@@ -271,6 +272,7 @@ int
 skein_http_multipart_open(struct skein_http_exchange *x, uint32_t part_count_max,
                           struct skein_http_multipart **out_form)
 {
+    OBJECT_CHECK(x);
     static const char type[] = "multipart/form-data";
     const char *header = skein_http_header(x, "content-type");
     const char *rest = header ? http_skip_prefix(header, type) : NULL;
@@ -301,6 +303,7 @@ int
 skein_http_multipart_next(struct skein_http_multipart *form, struct skein_http_part *out_part,
                           uint64_t deadline_ns)
 {
+    OBJECT_CHECK_LENT(form);
     while (form->state == IN_CONTENT) {
         drop_content(form, form->content_bytes);
         int rc = find_content(form, deadline_ns);
@@ -320,6 +323,7 @@ ssize_t
 skein_http_multipart_read(struct skein_http_multipart *form, void *data, size_t count,
                           uint64_t deadline_ns)
 {
+    OBJECT_CHECK_LENT(form);
     int rc = form->part_count > 0 && count > 0 ? find_content(form, deadline_ns) : -SKEIN_EINVALID;
     if (rc < 0)
         return rc;
@@ -333,6 +337,7 @@ int
 skein_http_multipart_text(struct skein_http_multipart *form, size_t bytes_max,
                           const char **out_text, size_t *out_bytes, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_LENT(form);
     struct skein_http_exchange *x = form->x;
     struct http_buffer text = {0};
     int rc = form->part_count > 0 ? 0 : -SKEIN_EINVALID;

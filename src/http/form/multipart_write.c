@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/http_form.h"
 
@@ -13,6 +14,7 @@
 void
 skein_http_multipart_writer_init(struct skein_http_multipart_writer *writer)
 {
+    USAGE_NOT_NULL(writer);
     uint64_t high = skein_random(), low = skein_random();
     writer->has_part = false;
     snprintf(writer->content_type, sizeof(writer->content_type), TYPE "%016" PRIx64 "%016" PRIx64,
@@ -43,6 +45,8 @@ int
 skein_http_multipart_add(struct skein_http_exchange *x, struct skein_http_multipart_writer *writer,
                          const struct skein_http_part *part, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
+    USAGE_INITIALIZED(writer, content_type[0], "skein_http_multipart_writer_init");
     const char *type = part->content_type;
     size_t type_bytes = type ? strlen(type) : 0;
     if (!part->name || (type && http_value_span(type, type_bytes) != type_bytes))
@@ -75,6 +79,8 @@ int
 skein_http_multipart_end(struct skein_http_exchange *x,
                          const struct skein_http_multipart_writer *writer, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
+    USAGE_INITIALIZED(writer, content_type[0], "skein_http_multipart_writer_init");
     char text[sizeof(writer->content_type) + 8];
     int bytes = snprintf(text, sizeof(text), "%s--%s--\r\n", writer->has_part ? "\r\n" : "",
                          writer->content_type + strlen(TYPE));

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "http/text.h"
 #include "skein/http_form.h"
 
@@ -131,6 +132,7 @@ int
 skein_http_remote(struct skein_http_exchange *x, const struct skein_http_proxies *proxies,
                   struct skein_endpoint *out_endpoint)
 {
+    OBJECT_CHECK(x);
     const char *header = proxies->header ? proxies->header : "x-forwarded-for";
     const struct skein_http_field *fields;
     struct skein_endpoint hop = {0};

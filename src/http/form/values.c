@@ -2,6 +2,7 @@
 /* Parameters that are repeated, as from checkboxes. */
 #include <string.h>
 
+#include "base/usage.h"
 #include "http/url.h"
 #include "skein/http_form.h"
 
@@ -36,6 +37,7 @@ int
 skein_http_query_all(struct skein_http_exchange *x, const char *name,
                      const char *const **out_values)
 {
+    OBJECT_CHECK(x);
     const char *query = strchr(skein_http_target(x), '?');
     return find_all(x, query ? query + 1 : "", name, out_values);
 }
@@ -44,6 +46,7 @@ int
 skein_http_form_all(struct skein_http_exchange *x, const char *name, const char *const **out_values,
                     uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     const char *first, *form;
     /* That call checks the type and the body. */
     int rc = skein_http_form(x, name, &first, deadline_ns);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bearer (RFC 6750) and basic (RFC 7617) authentication. */
 #include "base/list.h"
+#include "base/usage.h"
 #include "http/server/server.h"
 #include "skein/http_middleware.h"
 
@@ -48,6 +49,7 @@ challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *o
 int
 skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options)
 {
+    OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
     const char *token = credentials_of(x, "Bearer");
     if (token && (options->check ? options->check(x, NULL, token, options->arg)
@@ -81,6 +83,7 @@ decode_base64(struct skein_http_exchange *x, const char *text)
 int
 skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
 {
+    OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
     const char *encoded = credentials_of(x, "Basic");
     char *user = encoded ? decode_base64(x, encoded) : NULL;

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/file.h"
 #include "skein/http_middleware.h"
@@ -215,6 +216,7 @@ answer(struct skein_http_exchange *x, const struct skein_http_files_options *opt
 int
 skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
 {
+    OBJECT_CHECK(x);
     const struct skein_http_files_options *options = files_options;
     if (!x->is_head && strcmp(x->method, "GET") != 0) {
         skein_http_set_header(x, "Allow", "GET, HEAD");

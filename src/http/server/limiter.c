@@ -7,16 +7,18 @@
 #include <stdatomic.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/http_middleware.h"
 
 #define BUCKET_BITS 16
 
 struct skein_http_limiter {
+    uint64_t magic; /* base/usage.h */
     uint64_t interval_ns, burst_ns;
     char *key_header;
-    _Atomic uint64_t seed; /* drawn by the first request, because entropy needs a shard */
-    _Atomic uint64_t paid_ns[1 << BUCKET_BITS];
+    _Atomic uint64_t seed;     /* drawn by the first request, because entropy needs a shard */
+    _Atomic uint64_t *paid_ns; /* 1 << BUCKET_BITS */
 };
 
 int
@@ -28,6 +30,8 @@ skein_http_limiter_open(struct skein_http_limiter **out_limiter,
         burst / options->per_second > 1e9)
         return -SKEIN_EINVALID;
     struct skein_http_limiter *limiter = mem_zalloc(sizeof(*limiter));
+    OBJECT_OPEN(limiter);
+    limiter->paid_ns = mem_zalloc(sizeof(*limiter->paid_ns) << BUCKET_BITS);
     limiter->interval_ns = (uint64_t)(1e9 / options->per_second);
     limiter->burst_ns = limiter->interval_ns * (uint64_t)burst;
     limiter->key_header = options->key_header ? mem_strdup(options->key_header) : NULL;
@@ -38,9 +42,12 @@ skein_http_limiter_open(struct skein_http_limiter **out_limiter,
 void
 skein_http_limiter_close(struct skein_http_limiter *limiter)
 {
+    OBJECT_CHECK_OR_NULL(limiter);
     if (!limiter)
         return;
     mem_free(limiter->key_header);
+    mem_free((void *)limiter->paid_ns);
+    OBJECT_CLOSE(limiter);
     mem_free(limiter);
 }
 
@@ -75,7 +82,9 @@ bucket_of_client(struct skein_http_limiter *limiter, struct skein_http_exchange 
 int
 skein_http_rate_limit(struct skein_http_exchange *x, void *limiter)
 {
+    OBJECT_CHECK(x);
     struct skein_http_limiter *limit = limiter;
+    OBJECT_CHECK(limit);
     _Atomic uint64_t *bucket = &limit->paid_ns[bucket_of_client(limit, x)];
     uint64_t now_ns = skein_now_ns(), paid_ns = atomic_load(bucket), debt_ns;
     while ((debt_ns = (paid_ns > now_ns ? paid_ns - now_ns : 0) + limit->interval_ns) <=

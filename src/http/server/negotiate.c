@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Middleware that adapts a response to the request's headers: CORS and compression. */
+#include "base/usage.h"
 #include "http/exchange.h"
 #include "skein/http_middleware.h"
 
@@ -26,6 +27,7 @@ answer_preflight(struct skein_http_exchange *x, const struct skein_http_cors_opt
 int
 skein_http_cors(struct skein_http_exchange *x, void *cors_options)
 {
+    OBJECT_CHECK(x);
     const struct skein_http_cors_options *options = cors_options;
     const char *origin = skein_http_header(x, "origin");
     const char *method = skein_http_header(x, "access-control-request-method");
@@ -73,6 +75,7 @@ is_encoded(const struct http_fields *headers)
 int
 skein_http_gzip(struct skein_http_exchange *x, void *unused)
 {
+    OBJECT_CHECK(x);
     int rc = http_gzip_decode(x);
     if (rc == 0 && is_encoded(&x->in.headers)) {
         skein_http_set_header(x, "Accept-Encoding", http_has_gzip ? "gzip" : "identity");

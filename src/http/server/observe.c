@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "http/server/server.h"
 #include "skein/http_middleware.h"
 #include "skein/log.h"
@@ -116,6 +117,7 @@ stats_of(struct http_front *front, const char *pattern)
 int
 skein_http_measure(struct skein_http_exchange *x, void *unused)
 {
+    OBJECT_CHECK(x);
     uint64_t begun_ns = skein_now_ns();
     int rc = skein_http_next(x);
     skein_http_finish(x, rc);
@@ -144,6 +146,7 @@ log_request(struct skein_http_exchange *x, const struct skein_endpoint *peer, ui
 int
 skein_http_access_log(struct skein_http_exchange *x, void *unused)
 {
+    OBJECT_CHECK(x);
     if (!skein_log_enabled(SKEIN_LOG_INFO))
         return skein_http_next(x);
     struct skein_endpoint peer;
@@ -171,6 +174,7 @@ put(void *arg, const char *text, size_t bytes)
 int
 skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
 {
+    OBJECT_CHECK(x);
     const char *name = skein_http_query(x, "format");
     int format = SKEIN_FORMAT_PROMETHEUS;
     if (name)

@@ -14,6 +14,7 @@ int
 skein_http_reply(struct skein_http_exchange *x, int status, const char *content_type,
                  const void *data, size_t count)
 {
+    OBJECT_CHECK(x);
     if (x->out.head_sent)
         return -SKEIN_ECLOSED;
     skein_http_set_status(x, status);
@@ -24,6 +25,7 @@ skein_http_reply(struct skein_http_exchange *x, int status, const char *content_
 int
 skein_http_reply_text(struct skein_http_exchange *x, int status, const char *text)
 {
+    OBJECT_CHECK(x);
     static const char name[] = "Content-Type", type[] = "text/plain; charset=utf-8";
     OWNER_CHECK(x->shard);
     if (x->out.head_sent)
@@ -38,6 +40,7 @@ skein_http_reply_text(struct skein_http_exchange *x, int status, const char *tex
 int
 skein_http_reply_error(struct skein_http_exchange *x, int status)
 {
+    OBJECT_CHECK(x);
     char text[64];
     if (x->front && x->front->options->on_error && !x->failing) {
         x->failing = true;
@@ -80,6 +83,7 @@ reply_instead(struct skein_http_exchange *x, int result)
 void
 skein_http_finish(struct skein_http_exchange *x, int result)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if (x->finished || !x->front)
         return;
@@ -148,6 +152,7 @@ http_handle(struct skein_http_exchange *x, int refusal)
 bool
 skein_http_draining(const struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     return x->front && x->front->draining;
 }
 
@@ -169,6 +174,7 @@ find_parameter(struct skein_http_exchange *x, const char *form, const char *name
 const char *
 skein_http_query(struct skein_http_exchange *x, const char *name)
 {
+    OBJECT_CHECK(x);
     const char *query = strchr(x->target, '?'), *value = NULL;
     if (query)
         (void)find_parameter(x, query + 1, name, &value);
@@ -179,6 +185,7 @@ int
 skein_http_form(struct skein_http_exchange *x, const char *name, const char **out_value,
                 uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     const char *form;
     size_t bytes;
     if (!skein_http_header_has(x, "content-type", "application/x-www-form-urlencoded"))
@@ -226,6 +233,7 @@ int
 skein_http_send_event(struct skein_http_exchange *x, const char *event, const char *id,
                       const char *data, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if ((event && strpbrk(event, "\r\n")) || (id && strpbrk(id, "\r\n")))
         return -SKEIN_EINVALID;

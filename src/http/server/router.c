@@ -2,6 +2,7 @@
 /* The router: a tree of path segments, and the chain of middleware. */
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/usage.h"
 #include "http/server/server.h"
 #include "http/url.h"
 
@@ -31,6 +32,7 @@ struct middleware {
 };
 
 struct skein_http_router {
+    uint64_t magic; /* base/usage.h */
     struct node *root, *made;
     struct middleware *chain;
     size_t chain_count, chain_capacity;
@@ -51,6 +53,7 @@ struct skein_http_router *
 skein_http_router_open(void)
 {
     struct skein_http_router *router = mem_zalloc(sizeof(*router));
+    OBJECT_OPEN(router);
     router->root = make_node(router, "", 0);
     return router;
 }
@@ -58,6 +61,7 @@ skein_http_router_open(void)
 void
 skein_http_router_close(struct skein_http_router *router)
 {
+    OBJECT_CHECK_OR_NULL(router);
     if (!router)
         return;
     while (router->made) {
@@ -75,6 +79,7 @@ skein_http_router_close(struct skein_http_router *router)
     for (size_t i = 0; i < router->chain_count; i++)
         mem_free(router->chain[i].prefix);
     mem_free(router->chain);
+    OBJECT_CLOSE(router);
     mem_free(router);
 }
 
@@ -128,6 +133,7 @@ int
 skein_http_route(struct skein_http_router *router, const char *method, const char *pattern,
                  skein_http_handler *handler, void *arg)
 {
+    OBJECT_CHECK(router);
     if (!handler || !pattern_holds(pattern) || (method && http_token_bytes(method) == 0))
         return -SKEIN_EINVALID;
     struct node *node = router->root;
@@ -148,6 +154,7 @@ int
 skein_http_use(struct skein_http_router *router, const char *prefix, skein_http_handler *middleware,
                void *arg)
 {
+    OBJECT_CHECK(router);
     /* A pattern here would match nothing, and leave the paths that it means unguarded. */
     if (!middleware || !pattern_holds(prefix) || strstr(prefix, "/:") || strstr(prefix, "/*"))
         return -SKEIN_EINVALID;
@@ -211,6 +218,7 @@ refuse_method(struct skein_http_exchange *x)
 int
 skein_http_next(struct skein_http_exchange *x)
 {
+    OBJECT_CHECK(x);
     struct http_routing *routing = &x->routing;
     while (routing->router && routing->next < routing->router->chain_count) {
         const struct middleware *step = &routing->router->chain[routing->next++];
@@ -228,7 +236,9 @@ skein_http_next(struct skein_http_exchange *x)
 int
 skein_http_dispatch(struct skein_http_exchange *x, void *router)
 {
+    OBJECT_CHECK(x);
     x->routing = (struct http_routing){.router = router};
+    OBJECT_CHECK(x->routing.router);
     if (x->path[0] == '/')
         x->routing.route = match(x, x->routing.router->root, x->route_path);
     return skein_http_next(x);
@@ -252,6 +262,7 @@ copy_param(struct skein_http_exchange *x, const char *text, size_t bytes)
 const char *
 skein_http_param(struct skein_http_exchange *x, const char *name)
 {
+    OBJECT_CHECK(x);
     const char *path = x->route_path;
     size_t name_bytes = strlen(name);
     for (const char *at = http_route_pattern(x); at && *at; at += 1 + segment_bytes(at)) {

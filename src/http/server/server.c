@@ -85,6 +85,8 @@ http_front_serve(struct http_front *front, struct skein_stream *stream, bool sec
 void
 skein_http_server_serve(struct skein_http_server *server, struct skein_stream *stream)
 {
+    OBJECT_CHECK(server);
+    USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
     http_front_serve(http_front_of(server), stream, false);
 }
 
@@ -215,6 +217,7 @@ skein_http_server_start(struct skein_http_server **out_server,
         return -SKEIN_EINVALID;
     }
     struct skein_http_server *server = mem_zalloc(sizeof(*server));
+    OBJECT_OPEN(server);
     server->options = *options;
     server->options.http2 = options->http2 && h2_available;
     server->shard = skein_shard_current();
@@ -243,18 +246,21 @@ skein_http_server_start(struct skein_http_server **out_server,
 uint16_t
 skein_http_server_port(const struct skein_http_server *server)
 {
+    OBJECT_CHECK(server);
     return server->endpoint.is_unix ? 0 : server->endpoint.addr.port;
 }
 
 struct skein_tls *
 skein_http_server_tls(const struct skein_http_server *server)
 {
+    OBJECT_CHECK(server);
     return server->tls;
 }
 
 void
 skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(server);
     if (!server)
         return;
     OWNER_CHECK(server->shard);
@@ -271,5 +277,6 @@ skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
     owner_hold_release(&server->hold);
     skein_tls_close(server->tls);
     mem_free((void *)server->fronts);
+    OBJECT_CLOSE(server);
     mem_free(server);
 }

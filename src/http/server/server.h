@@ -53,6 +53,7 @@ struct http_reloader {
 };
 
 struct skein_http_server {
+    uint64_t magic; /* base/usage.h */
     struct skein_http_server_options options;
     struct skein_shard *shard;
     struct owner_hold hold;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "core/fiber/expire.h"
 
 /* fiber_expire needs a deadline, however distant. */
@@ -17,6 +18,7 @@ ws_open(struct skein_stream *stream, const struct skein_ws_options *options,
 {
     struct skein_ws *ws = mem_alloc(sizeof(*ws));
     memset(ws, 0, offsetof(struct skein_ws, input));
+    OBJECT_OPEN(ws);
     ws->shard = skein_shard_current();
     ws->stream = stream;
     ws->options = *options;
@@ -54,6 +56,7 @@ ws_fail(struct skein_ws *ws, int rc)
 int
 skein_ws_ping(struct skein_ws *ws)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     if (ws->failure < 0 || ws->close_queued)
         return ws->failure < 0 ? ws->failure : -SKEIN_ECLOSED;
@@ -137,8 +140,11 @@ on_control(struct skein_ws *ws, const struct ws_event *event)
 int
 skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
-    skein_assert(ws->reader == NULL);
+    USAGE_REQUIRE(
+        ws->reader == NULL,
+        "another fiber is receiving; let one fiber receive, and join it before skein_ws_close");
     while (ws->close_code == 0 && ws->failure == 0) {
         struct ws_event event;
         int rc = ws_decoder_feed(&ws->decoder, &ws->input_at, &ws->input_count, &event);
@@ -175,6 +181,7 @@ linger(struct skein_ws *ws, uint64_t deadline_ns)
 void
 skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(ws);
     if (!ws)
         return;
     OWNER_CHECK(ws->shard);
@@ -196,12 +203,14 @@ skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
     ws_queue_clear(&ws->held);
     ws_decoder_deinit(&ws->decoder);
     mem_free(ws->protocol);
+    OBJECT_CLOSE(ws);
     mem_free(ws);
 }
 
 void
 skein_ws_info(const struct skein_ws *ws, struct skein_ws_info *out_info)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     *out_info = (struct skein_ws_info){.protocol = ws->protocol,
                                        .compressed = ws->decoder.compression,

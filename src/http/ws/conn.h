@@ -40,6 +40,7 @@ struct ws_leaving {
 };
 
 struct skein_ws {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct skein_stream *stream;
     struct skein_ws_options options; /* without the lists */

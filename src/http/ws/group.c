@@ -3,9 +3,11 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "http/ws/conn.h"
 
 struct skein_ws_group {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct skein_list members;
     uint64_t dropped_count;
@@ -38,6 +40,7 @@ struct skein_ws_group *
 skein_ws_group_open(void)
 {
     struct skein_ws_group *group = mem_zalloc(sizeof(*group));
+    OBJECT_OPEN(group);
     group->shard = skein_shard_current();
     list_init(&group->members);
     return group;
@@ -46,17 +49,21 @@ skein_ws_group_open(void)
 void
 skein_ws_group_close(struct skein_ws_group *group)
 {
+    OBJECT_CHECK_OR_NULL(group);
     if (!group)
         return;
     OWNER_CHECK(group->shard);
     list_for_each_safe (link, &group->members)
         end_membership(LIST_ENTRY(link, struct membership, group_link));
+    OBJECT_CLOSE(group);
     mem_free(group);
 }
 
 void
 skein_ws_group_join(struct skein_ws_group *group, struct skein_ws *ws)
 {
+    OBJECT_CHECK(group);
+    OBJECT_CHECK(ws);
     OWNER_CHECK(group->shard);
     OWNER_CHECK(ws->shard);
     if (find(group, ws))
@@ -70,6 +77,8 @@ skein_ws_group_join(struct skein_ws_group *group, struct skein_ws *ws)
 void
 skein_ws_group_leave(struct skein_ws_group *group, struct skein_ws *ws)
 {
+    OBJECT_CHECK(group);
+    OBJECT_CHECK(ws);
     OWNER_CHECK(group->shard);
     struct membership *membership = find(group, ws);
     if (membership)
@@ -87,6 +96,7 @@ ssize_t
 skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const void *data,
                    size_t count)
 {
+    OBJECT_CHECK(group);
     OWNER_CHECK(group->shard);
     if (!ws_message_valid(type, data, count))
         return -SKEIN_EINVALID;
@@ -119,5 +129,6 @@ skein_ws_broadcast(struct skein_ws_group *group, enum skein_ws_type type, const 
 uint64_t
 skein_ws_group_dropped_count(const struct skein_ws_group *group)
 {
+    OBJECT_CHECK(group);
     return group->dropped_count;
 }

@@ -7,6 +7,7 @@
 #include "base/base64.h"
 #include "base/mem.h"
 #include "base/sha1.h"
+#include "base/usage.h"
 #include "base/wire.h"
 #include "http/server/server.h"
 #include "http/ws/conn.h"
@@ -117,6 +118,7 @@ int
 skein_ws_accept(struct skein_http_exchange *x, const struct skein_ws_options *options,
                 struct skein_ws **out_ws)
 {
+    OBJECT_CHECK(x);
     struct ws_agreement agreement = {.is_client = false};
     struct skein_stream *stream;
     char accept[ACCEPT_TEXT_BYTES];
@@ -211,6 +213,7 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
                  const struct skein_ws_options *options, struct skein_ws **out_ws, int *out_status,
                  uint64_t deadline_ns)
 {
+    OBJECT_CHECK(client);
     struct ws_agreement agreement = {.is_client = true};
     struct skein_http_exchange *x;
     struct skein_stream *stream;

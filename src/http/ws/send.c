@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "http/ws/conn.h"
 
 #define WRITE_FRAMES_MAX 64
@@ -189,6 +190,7 @@ int
 skein_ws_send(struct skein_ws *ws, enum skein_ws_type type, const void *data, size_t count,
               uint64_t deadline_ns)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     if (!ws_message_valid(type, data, count))
         return -SKEIN_EINVALID;
@@ -202,6 +204,7 @@ int
 skein_ws_send_fragment(struct skein_ws *ws, enum skein_ws_type type, const void *data, size_t count,
                        bool last, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     int rc = wait_for_room(ws, count, true, deadline_ns);
     if (rc < 0)
@@ -237,6 +240,7 @@ ws_queue_drain(struct skein_ws *ws, uint64_t deadline_ns)
 int
 skein_ws_flush(struct skein_ws *ws, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     int rc = 0;
     while (ws->writing && ws->failure == 0 && rc == 0)
@@ -247,6 +251,7 @@ skein_ws_flush(struct skein_ws *ws, uint64_t deadline_ns)
 int
 skein_ws_shutdown(struct skein_ws *ws, int code, const char *reason)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     size_t length = reason ? strlen(reason) : 0;
     if (!ws_close_code_valid(code) || length > WS_CONTROL_BYTES_MAX - 2 ||

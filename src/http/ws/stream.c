@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A WebSocket connection as a byte stream. */
 #include "http/ws/stream.h"
+#include "core/owner.h"
 
 #include <string.h>
 
@@ -106,6 +107,7 @@ ws_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 ws_close(struct skein_stream *stream)
 {
+    STREAM_CLOSE(stream);
     skein_ws_close(of(stream)->ws, 0);
     mem_free(of(stream));
 }
@@ -140,6 +142,7 @@ static const struct skein_stream_ops ws_ops = {ws_read, ws_writev,   ws_shutdown
 struct skein_stream *
 skein_ws_stream(struct skein_ws *ws)
 {
+    OBJECT_CHECK(ws);
     OWNER_CHECK(ws->shard);
     struct ws_stream *s = mem_zalloc(sizeof(*s));
     skein_stream_init(&s->base, &ws_ops);

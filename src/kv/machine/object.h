@@ -2,6 +2,7 @@
 #ifndef KV_OBJECT_H
 #define KV_OBJECT_H
 
+#include "base/usage.h"
 #include "kv/machine/tree.h"
 
 /*

@@ -2,6 +2,7 @@
 /* Sending one message to many peers: publications, the last-value cache, surveys and the bus. */
 #include <errno.h>
 
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 
 /* A publisher without subscribers still lets new connections in after this many messages. */
@@ -249,6 +250,7 @@ int
 skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes,
                            size_t count, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     int rc = socket->pattern == SKEIN_MSG_PUB ? 0 : -EOPNOTSUPP;
     while (rc == 0 && count_subscribers(socket, topic, topic_bytes) < count)

@@ -2,6 +2,7 @@
 /* The answering side: replies, error replies, and recognizing a request that was sent again. */
 #include <errno.h>
 
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 #include "msg/peer/control.h"
 
@@ -216,6 +217,7 @@ int
 skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *request,
                 const struct skein_msg *reply, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_REP && socket->pattern != SKEIN_MSG_RESPONDENT &&
         (socket->pattern != SKEIN_MSG_ROUTER || socket->options.raw))

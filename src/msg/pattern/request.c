@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 #include "msg/trace.h"
 #include "msg/stats.h"
@@ -312,6 +313,7 @@ int
 skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *request,
                   struct skein_msg *out_reply, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     struct skein_msg reply = {0};
     struct waiter waiter = {.reply = &reply};

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 
 #define BUCKET_COUNT_MIN 16
@@ -139,6 +140,7 @@ int
 skein_msg_wait_routing_id(struct skein_msg_socket *socket, const void *routing_id,
                           size_t routing_id_bytes, uint64_t *out_peer, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     struct skein_bytes wanted = skein_bytes_static(routing_id, routing_id_bytes);
     const struct msg_peer *peer = NULL;

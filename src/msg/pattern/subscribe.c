@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 
 /* msg-rs never answers the offer of extensions. After this fraction of handshake_ns a silent
@@ -99,6 +100,7 @@ msg_filters_deinit(struct skein_msg_socket *socket)
 int
 skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_SUB)
         return -EOPNOTSUPP;
@@ -130,6 +132,7 @@ skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t 
 int
 skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_SUB)
         return -EOPNOTSUPP;
@@ -160,6 +163,7 @@ pending_until_ns(const struct msg_peer *peer, uint64_t now_ns)
 int
 skein_msg_wait_subscribed(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_SUB)
         return -EOPNOTSUPP;

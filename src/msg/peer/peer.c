@@ -350,6 +350,7 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
 int
 skein_msg_disconnect(struct skein_msg_socket *socket, uint64_t peer_id)
 {
+    OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     struct msg_peer *peer = msg_peer_find(socket, peer_id);
     if (!peer)

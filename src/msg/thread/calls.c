@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "msg/socket.h"
 #include "msg/thread/socket.h"
 #include "skein/tls.h"
@@ -32,6 +33,8 @@ int
 skein_msgt_call(struct skein_msgt *socket, int (*fn)(struct skein_msg_socket *socket, void *arg),
                 void *arg)
 {
+    OBJECT_CHECK(socket);
+    OBJECT_CHECK(socket);
     return msgt_run(socket, call_on_shard, &(struct call){fn, arg});
 }
 
@@ -66,6 +69,7 @@ skein_msgt_listen(struct skein_msgt *socket, const char *url,
                   const struct skein_msg_endpoint_options *options,
                   char out_why[SKEIN_MSG_WHY_BYTES])
 {
+    OBJECT_CHECK(socket);
     return add_endpoint(socket, do_listen, url, options, out_why);
 }
 
@@ -74,6 +78,7 @@ skein_msgt_connect(struct skein_msgt *socket, const char *url,
                    const struct skein_msg_endpoint_options *options,
                    char out_why[SKEIN_MSG_WHY_BYTES])
 {
+    OBJECT_CHECK(socket);
     return add_endpoint(socket, do_connect, url, options, out_why);
 }
 
@@ -90,6 +95,7 @@ do_endpoint_url(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_endpoint_url(struct skein_msgt *socket, int endpoint, char out_url[SKEIN_MSG_URL_BYTES])
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_endpoint_url,
                            &(struct arguments){.endpoint = endpoint, .out = out_url});
 }
@@ -108,6 +114,7 @@ do_endpoint_close(struct skein_msgt *socket, void *arg)
 int
 skein_msgt_endpoint_close(struct skein_msgt *socket, int endpoint)
 {
+    OBJECT_CHECK(socket);
     return msgt_run(socket, do_endpoint_close, &endpoint);
 }
 
@@ -120,6 +127,7 @@ do_disconnect(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_disconnect(struct skein_msgt *socket, uint64_t peer_id)
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_disconnect, &peer_id);
 }
 
@@ -140,6 +148,7 @@ int
 skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
                     const struct skein_tls_options *options, struct skein_tls_error *out_error)
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_tls_open,
                            &(struct tls_arguments){out_tls, options, out_error});
 }
@@ -154,6 +163,7 @@ do_subscribe(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_subscribe(struct skein_msgt *socket, const void *filter, size_t filter_bytes)
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_subscribe,
                            &(struct arguments){.data = filter, .bytes = filter_bytes});
 }
@@ -168,6 +178,7 @@ do_unsubscribe(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_unsubscribe(struct skein_msgt *socket, const void *filter, size_t filter_bytes)
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_unsubscribe,
                            &(struct arguments){.data = filter, .bytes = filter_bytes});
 }
@@ -181,6 +192,7 @@ do_wait_subscribed(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_wait_subscribed(struct skein_msgt *socket, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_wait_subscribed, &(uint64_t){condition_deadline(timeout_ms)});
 }
 
@@ -195,6 +207,7 @@ int
 skein_msgt_wait_subscribers(struct skein_msgt *socket, const void *topic, size_t topic_bytes,
                             size_t count, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     struct arguments a = {.data = topic,
                           .bytes = topic_bytes,
                           .count = count,
@@ -212,6 +225,7 @@ do_wait_peers(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_wait_peers(struct skein_msgt *socket, size_t count, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     struct arguments a = {.count = count, .deadline_ns = condition_deadline(timeout_ms)};
     return skein_msgt_call(socket, do_wait_peers, &a);
 }
@@ -227,6 +241,7 @@ int
 skein_msgt_wait_routing_id(struct skein_msgt *socket, const void *routing_id,
                            size_t routing_id_bytes, uint64_t *out_peer, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     struct arguments a = {.data = routing_id,
                           .bytes = routing_id_bytes,
                           .deadline_ns = condition_deadline(timeout_ms),
@@ -244,6 +259,7 @@ do_flush(struct skein_msgt *socket, void *arg)
 int
 skein_msgt_flush(struct skein_msgt *socket, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     return msgt_run(socket, do_flush, &(uint64_t){condition_deadline(timeout_ms)});
 }
 
@@ -257,6 +273,7 @@ do_stats_read(struct skein_msg_socket *core, void *arg)
 int
 skein_msgt_stats_read(struct skein_msgt *socket, struct skein_msg_stats *out_stats)
 {
+    OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_stats_read, out_stats);
 }
 
@@ -269,6 +286,7 @@ do_last_error(struct skein_msg_socket *core, void *arg)
 const char *
 skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN_MSG_WHY_BYTES])
 {
+    OBJECT_CHECK(socket);
     if (skein_msgt_call(socket, do_last_error, out_text) < 0)
         out_text[0] = '\0';
     return out_text;

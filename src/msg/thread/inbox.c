@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/socket.h"
 #include "msg/thread/socket.h"
 
@@ -125,6 +126,7 @@ await_message(struct skein_msgt *socket, int timeout_ms)
 int
 skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     struct msgt_pump *pump = &socket->in;
     struct msgt_window *window = &socket->window;
     *out_message = NULL;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/pattern/pattern.h"
 #include "msg/stats.h"
 #include "msg/thread/socket.h"
@@ -276,6 +277,7 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
 int
 skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     if (msgt_is_one_of(socket, MSGT_SILENT | ANSWERING))
         return -EOPNOTSUPP;
     struct skein_msg copy = *message;
@@ -287,6 +289,7 @@ int
 skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void *data, size_t count,
                    int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     if (!msgt_is_one_of(socket, MSGT_PATTERN(PUB) | MSGT_PATTERN(XPUB)))
         return -EOPNOTSUPP;
     struct skein_msg message = skein_msg_of(data, count);
@@ -298,6 +301,7 @@ int
 skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
                  const struct skein_msg *reply, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     if (!msgt_is_one_of(socket, ADDRESSING) || socket->raw)
         return -EOPNOTSUPP;
     if (BASE_CONTAINER_OF(request, struct handoff_record, message)->receiver != socket)

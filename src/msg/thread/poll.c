@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/thread/socket.h"
 
 void
@@ -35,6 +36,7 @@ lamp_fd(struct skein_msgt *socket, struct msgt_lamp *lamp)
 int
 skein_msgt_fd(struct skein_msgt *socket, short event)
 {
+    OBJECT_CHECK(socket);
     if (event != POLLIN && event != POLLOUT)
         return -SKEIN_EINVALID;
     if (!msgt_enter(socket))

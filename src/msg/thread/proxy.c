@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A proxy runs on the shard, and the receive pumps of its sockets stand aside meanwhile. */
+#include "base/usage.h"
 #include "msg/socket.h"
 #include "msg/thread/socket.h"
 
@@ -48,6 +49,9 @@ int
 skein_msgt_proxy(struct skein_msgt *front, struct skein_msgt *back, struct skein_msgt *capture,
                  int timeout_ms)
 {
+    OBJECT_CHECK(front);
+    OBJECT_CHECK(back);
+    OBJECT_CHECK_OR_NULL(capture);
     struct arguments a = {{front, back, capture}, condition_deadline(timeout_ms)};
     size_t count = capture ? 3 : 2, entered = 0;
     for (; entered < count && msgt_enter(a.sockets[entered]); entered++)

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/thread/socket.h"
 
 struct exchange {
@@ -12,6 +13,7 @@ struct exchange {
 };
 
 struct skein_msgt_pending {
+    uint64_t magic; /* base/usage.h */
     struct msgt_job job;
     struct exchange exchange;
     struct skein_msg *copy; /* of the request */
@@ -36,6 +38,7 @@ int
 skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *request,
                    struct skein_msg **out_reply, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     struct exchange exchange = {request, condition_deadline(timeout_ms)};
     int rc = msgt_run(socket, do_request, &exchange);
     *out_reply = exchange.reply;
@@ -46,6 +49,7 @@ int
 skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *request,
                          struct skein_msgt_pending **out_pending, int timeout_ms)
 {
+    OBJECT_CHECK(socket);
     *out_pending = NULL;
     struct skein_msg *copy = msgt_copy_out(request);
     if (!copy)
@@ -55,6 +59,7 @@ skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *requ
         return -SKEIN_ECLOSED;
     }
     struct skein_msgt_pending *pending = mem_zalloc(sizeof(*pending));
+    OBJECT_OPEN(pending);
     pending->exchange = (struct exchange){copy, condition_deadline(timeout_ms)};
     pending->copy = copy;
     msgt_job_start(&pending->job, socket, do_request, &pending->exchange);
@@ -67,6 +72,8 @@ int
 skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg **out_reply,
                         int timeout_ms)
 {
+    OBJECT_CHECK(pending);
+    OBJECT_CHECK(pending->job.socket);
     struct skein_msgt *socket = pending->job.socket;
     *out_reply = NULL;
     if (!msgt_enter_anyway(socket))
@@ -87,11 +94,16 @@ skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg **o
 void
 skein_msgt_request_end(struct skein_msgt_pending *pending)
 {
-    if (!pending || !msgt_enter_anyway(pending->job.socket))
+    OBJECT_CHECK_OR_NULL(pending);
+    if (!pending)
+        return;
+    OBJECT_CHECK(pending->job.socket);
+    if (!msgt_enter_anyway(pending->job.socket))
         return;
     msgt_job_end(&pending->job);
     msgt_leave(pending->job.socket);
     skein_msgt_free(pending->exchange.reply);
     skein_msgt_free(pending->copy);
+    OBJECT_CLOSE(pending);
     mem_free(pending);
 }

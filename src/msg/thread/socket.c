@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "msg/socket.h"
 
 bool
@@ -110,6 +111,7 @@ static struct skein_msgt *
 socket_new(enum skein_msg_pattern pattern)
 {
     struct skein_msgt *socket = mem_zalloc(sizeof(*socket));
+    OBJECT_OPEN(socket);
     socket->pattern = pattern;
     socket->out.asleep = true;
     socket->window.caught_up = true;
@@ -134,6 +136,7 @@ socket_free(struct skein_msgt *socket)
     condition_deinit(&socket->in.changed);
     condition_deinit(&socket->calls_ended);
     pthread_mutex_destroy(&socket->lock);
+    OBJECT_CLOSE(socket);
     mem_free(socket);
 }
 
@@ -224,6 +227,7 @@ int
 skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
                     struct skein_msg_close_report *out_report)
 {
+    OBJECT_CHECK(socket);
     uint64_t deadline_ns = condition_deadline(timeout_ms);
     int rc = -SKEIN_ECLOSED;
     if (out_report)
@@ -253,10 +257,13 @@ nothing(void *arg)
 int
 skein_msgt_close(struct skein_msgt *socket)
 {
+    OBJECT_CHECK_OR_NULL(socket);
     /* A fork's copy may have been made in the middle of a change, so it is left alone. */
     if (!socket || background_inherited(socket->background))
         return 0;
-    skein_assert(msgt_may_wait() == 0);
+    USAGE_REQUIRE(
+        msgt_may_wait() == 0,
+        "it was called from a callback of the socket; close the socket from a thread of your own");
     int rc = skein_msgt_shutdown(socket, -1, NULL);
     pthread_mutex_lock(&socket->lock);
     while (socket->call_count > 0 || socket->close.unattended) {

@@ -70,6 +70,7 @@ struct msgt_closing {
 };
 
 struct skein_msgt {
+    uint64_t magic; /* base/usage.h */
     struct background *background;
     enum skein_msg_pattern pattern;
     size_t message_bytes_max;

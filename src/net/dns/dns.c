@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "net/dns/dns_internal.h"
 #include "net/metrics.h"
 
@@ -18,6 +19,7 @@ skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *optio
         options->query_count_max == 0 || options->attempt_count > 100)
         return -SKEIN_EINVALID;
     struct skein_dns *dns = mem_zalloc(sizeof(*dns));
+    OBJECT_OPEN(dns);
     dns->shard = skein_shard_current();
     list_init(&dns->cached);
     dns->options = *options;
@@ -44,21 +46,25 @@ skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *optio
 void
 skein_dns_close(struct skein_dns *dns)
 {
+    OBJECT_CHECK_OR_NULL(dns);
     if (!dns)
         return;
     OWNER_CHECK(dns->shard);
-    skein_assert(dns->pending_count == 0);
+    USAGE_REQUIRE(dns->pending_count == 0,
+                  "lookups are in flight; join the fibers that use the resolver first");
     dns_metrics_close(dns);
     dns_cache_deinit(dns);
     dns_config_deinit(&dns->config);
     mem_free((void *)(uintptr_t)dns->options.hosts_path);
     mem_free((void *)(uintptr_t)dns->options.resolv_conf_path);
+    OBJECT_CLOSE(dns);
     mem_free(dns);
 }
 
 void
 skein_dns_stats_read(const struct skein_dns *dns, struct skein_dns_stats *out_stats)
 {
+    OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
     *out_stats = dns->stats;
     out_stats->cached_count = dns->cached_count;
@@ -285,6 +291,7 @@ int
 skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family,
                  struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
     return lookup(dns, name, family, false, out_addresses, deadline_ns);
 }
@@ -383,6 +390,7 @@ int
 skein_dns_service(struct skein_dns *dns, const char *name, struct skein_dns_services *out_services,
                   uint64_t deadline_ns)
 {
+    OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
     char checked[SKEIN_DNS_NAME_BYTES];
     int rc = dns_name_check(name, checked);
@@ -435,6 +443,7 @@ int
 skein_dns_reverse(struct skein_dns *dns, const struct skein_addr *addr,
                   char out_name[SKEIN_DNS_NAME_BYTES], uint64_t deadline_ns)
 {
+    OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
     char name[SKEIN_DNS_NAME_BYTES];
     dns_files_follow(dns);

@@ -19,6 +19,7 @@ struct dns_stamp {
 };
 
 struct skein_dns {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     uint32_t first_server; /* the one to ask first; it moves on when that one is silent */
     struct skein_dns_options options;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 
 int
 skein_balancer_open(struct skein_balancer **out_balancer,
@@ -14,6 +15,7 @@ skein_balancer_open(struct skein_balancer **out_balancer,
         return -SKEIN_EINVALID;
     struct skein_balancer *balancer =
         mem_zalloc(sizeof(*balancer) + options->target_count_max * sizeof(struct balancer_target));
+    OBJECT_OPEN(balancer);
     balancer->options = *options;
     prng_init(&balancer->prng, options->seed);
     *out_balancer = balancer;
@@ -23,6 +25,10 @@ skein_balancer_open(struct skein_balancer **out_balancer,
 void
 skein_balancer_close(struct skein_balancer *balancer)
 {
+    OBJECT_CHECK_OR_NULL(balancer);
+    if (!balancer)
+        return;
+    OBJECT_CLOSE(balancer);
     mem_free(balancer);
 }
 
@@ -54,6 +60,7 @@ note_weights(struct skein_balancer *balancer)
 int
 skein_balancer_add(struct skein_balancer *balancer, struct skein_target_id target, uint32_t weight)
 {
+    OBJECT_CHECK(balancer);
     if (weight < 1 || weight > SKEIN_BALANCER_WEIGHT_MAX)
         return -SKEIN_EINVALID;
     if (find(balancer, target))
@@ -69,6 +76,7 @@ skein_balancer_add(struct skein_balancer *balancer, struct skein_target_id targe
 int
 skein_balancer_remove(struct skein_balancer *balancer, struct skein_target_id target)
 {
+    OBJECT_CHECK(balancer);
     const struct balancer_target *found = find(balancer, target);
     if (!found)
         return -SKEIN_ENOTFOUND;
@@ -88,6 +96,7 @@ skein_balancer_remove(struct skein_balancer *balancer, struct skein_target_id ta
 int
 skein_balancer_set_up(struct skein_balancer *balancer, struct skein_target_id target, bool up)
 {
+    OBJECT_CHECK(balancer);
     struct balancer_target *found = find_mutable(balancer, target);
     if (!found)
         return -SKEIN_ENOTFOUND;
@@ -103,6 +112,7 @@ int
 skein_balancer_pick(struct skein_balancer *balancer, const struct skein_ask *ask,
                     struct skein_pick *out_pick, uint64_t now_ns)
 {
+    OBJECT_CHECK(balancer);
     static const struct skein_ask nothing = {0};
     struct balancer_target *chosen = balancer_choose(balancer, ask ? ask : &nothing, now_ns);
     if (!chosen) {
@@ -137,10 +147,12 @@ void
 skein_balancer_done(struct skein_balancer *balancer, const struct skein_pick *pick, bool ok,
                     uint64_t now_ns)
 {
+    OBJECT_CHECK(balancer);
     struct balancer_target *target = find_mutable(balancer, pick->target);
     if (!target || target->epoch != pick->epoch)
         return;
-    skein_assert(target->outstanding_count > 0);
+    USAGE_REQUIRE(target->outstanding_count > 0,
+                  "the pick is done already; call it once for each skein_balancer_pick");
     target->outstanding_count--;
     uint64_t latency_ns = now_ns > pick->begun_ns ? now_ns - pick->begun_ns : 0;
     if (!ok && latency_ns < balancer->options.failure_ns)
@@ -152,6 +164,7 @@ int
 skein_balancer_status(const struct skein_balancer *balancer, struct skein_target_id target,
                       struct skein_target_status *out_status)
 {
+    OBJECT_CHECK(balancer);
     const struct balancer_target *found = find(balancer, target);
     if (!found)
         return -SKEIN_ENOTFOUND;

@@ -21,6 +21,7 @@ struct balancer_target {
 };
 
 struct skein_balancer {
+    uint64_t magic; /* base/usage.h */
     struct skein_balancer_options options;
     struct prng prng;
     uint32_t next_epoch;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "core/backoff.h"
 
 #define BUCKETS SKEIN_BREAKER_BUCKET_COUNT
@@ -28,6 +29,7 @@ int
 skein_breaker_init(struct skein_breaker *breaker, const struct skein_breaker_options *options,
                    uint64_t now_ns)
 {
+    USAGE_NOT_NULL(breaker);
     if (options->window_ns == 0 || options->call_count_min == 0 || options->failure_per_mille < 1 ||
         options->failure_per_mille > 1000 || options->open_ns == 0 ||
         options->open_ns_max < options->open_ns || options->probe_count == 0)
@@ -61,6 +63,7 @@ int
 skein_breaker_allow(struct skein_breaker *breaker, struct skein_breaker_pass *out_pass,
                     uint64_t now_ns)
 {
+    USAGE_INITIALIZED(breaker, options.window_ns, "skein_breaker_init");
     if (breaker->state == SKEIN_BREAKER_OPEN && now_ns >= breaker->until_ns)
         enter(breaker, SKEIN_BREAKER_HALF_OPEN, now_ns);
     bool half_open = breaker->state == SKEIN_BREAKER_HALF_OPEN;
@@ -136,6 +139,7 @@ void
 skein_breaker_report(struct skein_breaker *breaker, const struct skein_breaker_pass *pass,
                      enum skein_outcome outcome, uint64_t now_ns)
 {
+    USAGE_INITIALIZED(breaker, options.window_ns, "skein_breaker_init");
     if (pass->generation != breaker->generation)
         return;
     if (breaker->state == SKEIN_BREAKER_HALF_OPEN)
@@ -147,6 +151,7 @@ skein_breaker_report(struct skein_breaker *breaker, const struct skein_breaker_p
 enum skein_breaker_state
 skein_breaker_now(const struct skein_breaker *breaker, uint64_t now_ns)
 {
+    USAGE_INITIALIZED(breaker, options.window_ns, "skein_breaker_init");
     if (breaker->state == SKEIN_BREAKER_OPEN && now_ns >= breaker->until_ns)
         return SKEIN_BREAKER_HALF_OPEN;
     return breaker->state;

@@ -2,8 +2,12 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "net/metrics.h"
 #include "net/pool/pool_internal.h"
+
+/* Closing says what it waits for after this long. */
+#define CLOSE_PATIENCE_NS UINT64_C(3000000000)
 
 static bool
 options_hold(const struct skein_pool_options *options)
@@ -31,6 +35,7 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
     if (rc < 0)
         return rc;
     struct skein_pool *pool = mem_zalloc(sizeof(*pool));
+    OBJECT_OPEN(pool);
     pool->shard = skein_shard_current();
     pool->options = *options;
     pool->balancer = balancer;
@@ -68,6 +73,7 @@ int
 skein_pool_add(struct skein_pool *pool, struct skein_target_id id,
                const struct skein_endpoint *endpoint, uint32_t weight)
 {
+    OBJECT_CHECK(pool);
     OWNER_CHECK(pool->shard);
     int rc = skein_balancer_add(pool->balancer, id, weight);
     if (rc < 0)
@@ -98,6 +104,7 @@ drop_target(struct skein_pool *pool, struct pool_target *target)
 int
 skein_pool_remove(struct skein_pool *pool, struct skein_target_id id)
 {
+    OBJECT_CHECK(pool);
     OWNER_CHECK(pool->shard);
     struct pool_target *target = find(pool, id);
     if (!target)
@@ -275,6 +282,7 @@ int
 skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
                    struct skein_pool_conn *out_conn, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(pool);
     OWNER_CHECK(pool->shard);
     struct pool_conn *conn = NULL;
     if (ask && ask->avoid_count > TRIED_MAX)
@@ -305,9 +313,12 @@ void
 skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *handed,
                    enum skein_outcome outcome)
 {
+    OBJECT_CHECK(pool);
+    USAGE_NOT_NULL(handed);
     OWNER_CHECK(pool->shard);
     struct pool_conn *conn = handed->owned;
-    skein_assert(conn != NULL);
+    USAGE_REQUIRE(conn != NULL, "the connection is not acquired, or was released; release once for "
+                                "each skein_pool_acquire that returned 0");
     uint64_t now_ns = skein_now_ns();
     *handed = (struct skein_pool_conn){.handle = -1};
     skein_breaker_report(&conn->target->breaker, &conn->pass, outcome, now_ns);
@@ -336,6 +347,7 @@ pool_take(struct skein_pool *pool, struct skein_pool_conn *handed)
 int
 skein_pool_drain(struct skein_pool *pool, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(pool);
     OWNER_CHECK(pool->shard);
     pool->closed = true;
     skein_semaphore_close(&pool->places);
@@ -345,11 +357,19 @@ skein_pool_drain(struct skein_pool *pool, uint64_t deadline_ns)
 void
 skein_pool_close(struct skein_pool *pool)
 {
+    OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
     OWNER_CHECK(pool->shard);
     skein_shield(true);
-    int rc = skein_pool_drain(pool, SKEIN_NEVER);
+    int rc = skein_pool_drain(pool, skein_deadline_in(CLOSE_PATIENCE_NS));
+    if (rc == -SKEIN_ETIMEDOUT) {
+        usage_warn(__func__,
+                   "pool \"%s\" waits for connections that are still acquired; call "
+                   "skein_pool_release or skein_db_release before closing their pool",
+                   pool->options.name);
+        rc = skein_pool_drain(pool, SKEIN_NEVER);
+    }
     skein_assert(rc == 0);
     skein_scope_cancel(&pool->keeper_scope);
     skein_scope_join(&pool->keeper_scope);
@@ -359,6 +379,7 @@ skein_pool_close(struct skein_pool *pool)
     pool_metrics_close(pool);
     owner_hold_release(&pool->hold);
     skein_balancer_close(pool->balancer);
+    OBJECT_CLOSE(pool);
     mem_free(pool);
     skein_shield(false);
 }
@@ -366,6 +387,7 @@ skein_pool_close(struct skein_pool *pool)
 void
 skein_pool_stats_read(const struct skein_pool *pool, struct skein_pool_stats *out_stats)
 {
+    OBJECT_CHECK(pool);
     OWNER_CHECK(pool->shard);
     *out_stats = pool->stats;
     out_stats->open_count = pool->open_count;

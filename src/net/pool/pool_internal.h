@@ -53,6 +53,7 @@ struct pool_connector {
 };
 
 struct skein_pool {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_pool_options options;

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "skein/breaker.h"
 
@@ -11,6 +12,7 @@
 int
 skein_adaptive_init(struct skein_adaptive *adaptive, const struct skein_adaptive_options *options)
 {
+    USAGE_NOT_NULL(adaptive);
     if (options->quantile_per_mille < 1 || options->quantile_per_mille > 999 ||
         options->factor_percent < 100 || options->factor_percent > 10000 ||
         options->timeout_ns_min == 0 || options->timeout_ns_max < options->timeout_ns_min ||
@@ -59,6 +61,7 @@ halve(struct skein_adaptive *adaptive)
 void
 skein_adaptive_observe(struct skein_adaptive *adaptive, uint64_t latency_ns)
 {
+    USAGE_INITIALIZED(adaptive, options.sample_count, "skein_adaptive_init");
     adaptive->counts[bucket_of(latency_ns)]++;
     if (++adaptive->count >= adaptive->options.sample_count)
         halve(adaptive);
@@ -67,6 +70,7 @@ skein_adaptive_observe(struct skein_adaptive *adaptive, uint64_t latency_ns)
 uint64_t
 skein_adaptive_timeout_ns(const struct skein_adaptive *adaptive)
 {
+    USAGE_INITIALIZED(adaptive, options.sample_count, "skein_adaptive_init");
     const struct skein_adaptive_options *options = &adaptive->options;
     if (adaptive->count < KNOWN_COUNT_MIN)
         return options->timeout_ns_max;
@@ -90,6 +94,7 @@ skein_adaptive_timeout_ns(const struct skein_adaptive *adaptive)
 int
 skein_retry_init(struct skein_retry_budget *budget, const struct skein_retry_options *options)
 {
+    USAGE_NOT_NULL(budget);
     if (options->attempt_count_max == 0 || options->delay_ns == 0 ||
         options->delay_ns_max < options->delay_ns || options->ratio_per_mille > 1000 ||
         options->saved_count_max == 0)
@@ -102,6 +107,7 @@ skein_retry_init(struct skein_retry_budget *budget, const struct skein_retry_opt
 void
 skein_retry_call(struct skein_retry_budget *budget)
 {
+    USAGE_NOT_NULL(budget);
     uint64_t max_milli = budget->options.saved_count_max * 1000ull;
     budget->saved_milli += budget->options.ratio_per_mille;
     if (budget->saved_milli > max_milli)
@@ -112,6 +118,7 @@ int
 skein_retry_take(struct skein_retry_budget *budget, uint32_t attempt_index, uint64_t random,
                  uint64_t *out_delay_ns)
 {
+    USAGE_INITIALIZED(budget, options.attempt_count_max, "skein_retry_init");
     const struct skein_retry_options *options = &budget->options;
     if (attempt_index + 1ull >= options->attempt_count_max || budget->saved_milli < 1000)
         return -SKEIN_EBUSY;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The life of a connection, and the many ways in which it ends. */
+#include "base/usage.h"
 #include "net/addr.h"
 #include "net/quic/internal.h"
 #include "skein/log.h"
@@ -22,6 +23,7 @@ struct skein_quic_conn *
 quic_conn_new(struct skein_quic *quic, const struct quic_route *route)
 {
     struct skein_quic_conn *conn = mem_zalloc(sizeof(*conn));
+    OBJECT_OPEN(conn);
     conn->quic = quic;
     conn->ref_count = 1;
     conn->route = *route;
@@ -61,6 +63,7 @@ quic_conn_unref(struct skein_quic_conn *conn)
     quic->accepted_count -= conn->established && !conn->dialed;
     quic->stats.memory_bytes -= sizeof(*conn);
     mem_free(conn->punch);
+    OBJECT_CLOSE(conn);
     mem_free(conn);
     quic_unref(quic);
 }
@@ -288,10 +291,11 @@ quic_conn_has_peer_key(const struct skein_quic_conn *conn, const struct skein_pu
 void
 skein_quic_conn_close(struct skein_quic_conn *conn)
 {
+    OBJECT_CHECK_OR_NULL(conn);
     if (!conn)
         return;
     OWNER_CHECK(conn->quic->shard);
-    skein_assert(!conn->released);
+    USAGE_REQUIRE(!conn->released, "the connection is closed already; close it once");
     conn->released = true;
     for (struct skein_list *link; (link = list_pop_front(&conn->incoming));) {
         struct skein_stream *stream = &LIST_ENTRY(link, struct quic_stream, incoming_link)->base;
@@ -305,8 +309,9 @@ skein_quic_conn_close(struct skein_quic_conn *conn)
 void
 skein_quic_conn_abort(struct skein_quic_conn *conn, uint64_t code)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
-    skein_assert(code <= NGTCP2_MAX_VARINT);
+    USAGE_REQUIRE(code <= NGTCP2_MAX_VARINT, "`code` is too large; pass a number below 2^62");
     ngtcp2_ccerr reason;
     ngtcp2_ccerr_default(&reason);
     ngtcp2_ccerr_set_application_error(&reason, code, NULL, 0);
@@ -316,6 +321,7 @@ skein_quic_conn_abort(struct skein_quic_conn *conn, uint64_t code)
 int
 skein_quic_conn_wait(struct skein_quic_conn *conn, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     int rc = 0;
     while (!conn->error && rc == 0)
@@ -326,6 +332,7 @@ skein_quic_conn_wait(struct skein_quic_conn *conn, uint64_t deadline_ns)
 void
 skein_quic_conn_info(struct skein_quic_conn *conn, struct skein_quic_conn_info *out_info)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     *out_info = (struct skein_quic_conn_info){
         .identity = &conn->identity,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Unreliable datagrams (RFC 9221). */
+#include "base/usage.h"
 #include "net/quic/internal.h"
 
 #define FRAME_HEADER_BYTES 3
@@ -57,6 +58,7 @@ quic_datagram_sendv(struct skein_quic_conn *conn, const struct iovec *iov, int i
 int
 skein_quic_datagram_send(struct skein_quic_conn *conn, const void *data, size_t count)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     struct iovec iov = {(void *)(uintptr_t)data, count};
     return quic_datagram_sendv(conn, &iov, 1);
@@ -78,6 +80,7 @@ ssize_t
 skein_quic_datagram_recv(struct skein_quic_conn *conn, void *data, size_t count,
                          uint64_t deadline_ns)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     struct quic_packet *datagram;
     while (!(datagram = quic_queue_pop(&conn->datagrams_in))) {

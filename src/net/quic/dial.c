@@ -2,6 +2,7 @@
 /* Dialing: a handshake with each address in turn, and the first to succeed wins (RFC 8305). */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "net/quic/internal.h"
 
 #define STAGGER_NS (250 * QUIC_MS)
@@ -166,6 +167,7 @@ skein_quic_connect(struct skein_quic *quic, const struct skein_quic_peer *peer,
                    const char *protocol, struct skein_quic_conn **out_conn,
                    struct skein_tls_error *out_error, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     struct quic_dial dial = {.peer = peer, .protocol = protocol};
     return quic_dial(quic, &dial, out_conn, out_error, deadline_ns);

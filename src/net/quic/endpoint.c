@@ -2,6 +2,7 @@
 /* Opening, moving and closing an endpoint, and routing its connections by protocol. */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "net/addr.h"
 #include "net/quic/internal.h"
 #include "skein/file.h"
@@ -109,6 +110,7 @@ static struct skein_quic *
 endpoint_new(const struct skein_quic_options *options)
 {
     struct skein_quic *quic = mem_zalloc(sizeof(*quic));
+    OBJECT_OPEN(quic);
     quic->shard = skein_shard_current();
     quic->ref_count = 1;
     quic->options = *options;
@@ -169,6 +171,7 @@ quic_unref(struct skein_quic *quic)
     quic_chunks_deinit(&quic->chunks);
     skein_tls_close(quic->options.tls);
     explicit_bzero(quic, sizeof(*quic));
+    OBJECT_CLOSE(quic);
     mem_free(quic);
 }
 
@@ -203,10 +206,13 @@ drain(struct skein_quic *quic, uint64_t deadline_ns)
 void
 skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(quic);
     if (!quic)
         return;
     OWNER_CHECK(quic->shard);
-    skein_assert(!quic->closing && !quic->rebinding);
+    USAGE_REQUIRE(!quic->closing && !quic->rebinding,
+                  "the endpoint is closed or being rebound; close it once, after skein_quic_rebind "
+                  "has returned");
     quic->closing = true;
     for (size_t i = 0; i < BASE_COUNT_OF(quic->listeners); i++)
         quic_unlisten(quic, quic->listeners[i].protocol);
@@ -240,6 +246,7 @@ migrate(struct skein_quic_conn *conn)
 int
 skein_quic_rebind(struct skein_quic *quic, const struct skein_addr *local)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     if (quic->options.shards || quic->rebinding)
         return quic->rebinding ? -SKEIN_EBUSY : -SKEIN_EINVALID;
@@ -267,6 +274,7 @@ skein_quic_rebind(struct skein_quic *quic, const struct skein_addr *local)
 void
 skein_quic_local(struct skein_quic *quic, struct skein_addr *out_addr)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     *out_addr = quic->local;
 }
@@ -274,6 +282,7 @@ skein_quic_local(struct skein_quic *quic, struct skein_addr *out_addr)
 void
 skein_quic_stats_read(struct skein_quic *quic, struct skein_quic_stats *out_stats)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     *out_stats = quic->stats;
     out_stats->memory_bytes += quic->chunks.used_bytes;
@@ -305,6 +314,7 @@ quic_find_listener(struct skein_quic *quic, const char *protocol)
 int
 skein_quic_listen(struct skein_quic *quic, const char *protocol)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     if (!quic_protocol_is_valid(protocol))
         return -SKEIN_EINVALID;
@@ -339,6 +349,7 @@ int
 skein_quic_accept(struct skein_quic *quic, const char *protocol, struct skein_quic_conn **out_conn,
                   uint64_t deadline_ns)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     struct quic_listener *listener = quic_find_listener(quic, protocol);
     if (!listener)

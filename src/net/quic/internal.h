@@ -77,6 +77,7 @@ struct quic_ids {
 };
 
 struct skein_quic {
+    uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     unsigned ref_count; /* the handle, connections, pools, relays and calls that wait */
     struct skein_quic_options options;
@@ -128,6 +129,7 @@ struct quic_punch {
 };
 
 struct skein_quic_conn {
+    uint64_t magic; /* base/usage.h */
     struct skein_quic *quic;
     unsigned ref_count; /* being alive, the farewell, the handle, and each stream */
     ngtcp2_conn *ng;    /* NULL once the connection has ended */

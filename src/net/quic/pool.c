@@ -3,6 +3,7 @@
  * timeout are its health check, with shorter times than the endpoint's. */
 #include <stdio.h>
 
+#include "base/usage.h"
 #include "net/quic/internal.h"
 
 #define HEALTH_MISS_COUNT 3
@@ -29,6 +30,7 @@ struct entry {
 };
 
 struct skein_quic_pool {
+    uint64_t magic; /* base/usage.h */
     struct skein_quic *quic;
     struct skein_quic_pool_options options;
     struct skein_list entries;
@@ -79,8 +81,10 @@ sweep(void *arg)
 struct skein_quic_pool *
 skein_quic_pool_open(struct skein_quic *quic, const struct skein_quic_pool_options *given)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     struct skein_quic_pool *pool = mem_zalloc(sizeof(*pool));
+    OBJECT_OPEN(pool);
     struct skein_quic_pool_options *options = &pool->options;
     if (given)
         *options = *given;
@@ -102,16 +106,19 @@ skein_quic_pool_open(struct skein_quic *quic, const struct skein_quic_pool_optio
 void
 skein_quic_pool_close(struct skein_quic_pool *pool)
 {
+    OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
     OWNER_CHECK(pool->quic->shard);
     skein_timer_cancel(&pool->sweeper);
     list_for_each_safe (link, &pool->entries) {
         struct entry *entry = LIST_ENTRY(link, struct entry, link);
-        skein_assert(entry->user_count == 0);
+        USAGE_REQUIRE(entry->user_count == 0,
+                      "fibers are still in skein_quic_pool_stream; join them first");
         retire(pool, entry);
     }
     quic_unref(pool->quic);
+    OBJECT_CLOSE(pool);
     mem_free(pool);
 }
 
@@ -209,6 +216,7 @@ skein_quic_pool_stream(struct skein_quic_pool *pool, const struct skein_quic_pee
                        const char *protocol, struct skein_stream **out_stream,
                        struct skein_tls_error *out_error, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(pool);
     OWNER_CHECK(pool->quic->shard);
     struct skein_tls_error error = {0};
     struct pool_key key;

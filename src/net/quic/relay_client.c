@@ -9,6 +9,7 @@
  *       PATH_CHALLENGE, opening its own NAT --------------->
  *       <-------------------------------------------------- PATH_RESPONSE
  */
+#include "base/usage.h"
 #include "core/backoff.h"
 #include "net/quic/internal.h"
 #include "net/quic/relay_wire.h"
@@ -217,6 +218,7 @@ skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key *key
                      const struct skein_addr *addr, struct skein_tls_error *out_error,
                      uint64_t deadline_ns)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     if (out_error)
         *out_error = (struct skein_tls_error){

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A relay: it forwards datagrams between the keys that are connected to it. */
+#include "base/usage.h"
 #include "base/wire.h"
 #include "net/addr.h"
 #include "net/quic/internal.h"
@@ -22,6 +23,8 @@ struct client {
 };
 
 struct skein_quic_relay {
+    uint64_t magic; /* base/usage.h */
+    struct owner_hold hold;
     struct skein_quic *quic;
     struct skein_quic_relay_stats stats;
     double ns_per_byte;
@@ -167,6 +170,7 @@ int
 skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                       const struct skein_quic_relay_options *options)
 {
+    OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     if (quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
         return -SKEIN_EINVALID;
@@ -176,6 +180,7 @@ skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *qu
     uint64_t rate = options && options->bytes_per_second ? options->bytes_per_second : 8 << 20;
     uint64_t burst = options && options->burst_bytes ? options->burst_bytes : rate / 4;
     struct skein_quic_relay *relay = mem_zalloc(sizeof(*relay));
+    OBJECT_OPEN(relay);
     relay->quic = quic;
     relay->ns_per_byte = 1e9 / (double)rate;
     relay->burst_ns = (uint64_t)MIN((double)MAX(burst, BURST_BYTES_MIN) * relay->ns_per_byte, 1e18);
@@ -190,6 +195,7 @@ skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *qu
         return rc;
     }
     quic->serves_relay = true;
+    owner_hold_acquire(&relay->hold, "skein_quic_relay_close");
     quic->ref_count++;
     *out_relay = relay;
     return 0;
@@ -199,6 +205,7 @@ void
 skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                             struct skein_quic_relay_stats *out_stats)
 {
+    OBJECT_CHECK(relay);
     OWNER_CHECK(relay->quic->shard);
     *out_stats = relay->stats;
 }
@@ -206,6 +213,7 @@ skein_quic_relay_stats_read(struct skein_quic_relay *relay,
 void
 skein_quic_relay_close(struct skein_quic_relay *relay)
 {
+    OBJECT_CHECK_OR_NULL(relay);
     if (!relay)
         return;
     OWNER_CHECK(relay->quic->shard);
@@ -214,5 +222,7 @@ skein_quic_relay_close(struct skein_quic_relay *relay)
     quic_unlisten(relay->quic, RELAY_PROTOCOL);
     relay->quic->serves_relay = false;
     quic_unref(relay->quic);
+    owner_hold_release(&relay->hold);
+    OBJECT_CLOSE(relay);
     mem_free(relay);
 }

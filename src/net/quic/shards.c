@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Several shards on one port. The kernel picks a socket by the sender's address, so after a
  * migration, and for dialed connections, packets may arrive at another shard than their owner. */
+#include "base/usage.h"
 #include "net/quic/internal.h"
 #include "skein/call.h"
 
 #define SHARD_COUNT_MAX 256 /* a connection ID has one byte for it */
 
 struct skein_quic_shards {
+    uint64_t magic; /* base/usage.h */
     uint8_t secret[DIGEST_BYTES], retry_secret[DIGEST_BYTES];
     /* Tells the endpoints of this object from those of an earlier one at the same address. */
     uint64_t id;
@@ -36,12 +38,17 @@ skein_quic_shards_open(void)
 {
     struct skein_quic_shards *shards = mem_alloc(sizeof(*shards));
     skein_entropy(shards, sizeof(*shards));
+    OBJECT_OPEN(shards);
     return shards;
 }
 
 void
 skein_quic_shards_close(struct skein_quic_shards *shards)
 {
+    OBJECT_CHECK_OR_NULL(shards);
+    if (!shards)
+        return;
+    OBJECT_CLOSE(shards);
     mem_free(shards);
 }
 

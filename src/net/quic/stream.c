@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A QUIC stream as the program sees it. */
 #include "net/quic/internal.h"
+#include "core/owner.h"
 
 static const struct skein_stream_ops stream_ops;
 
@@ -154,6 +155,7 @@ discard_input(struct quic_stream *stream)
 static void
 stream_close(struct skein_stream *base)
 {
+    STREAM_CLOSE(base);
     struct quic_stream *stream = stream_of(base);
     struct skein_quic_conn *conn = stream->conn;
     discard_input(stream);
@@ -206,6 +208,7 @@ int
 skein_quic_stream_open(struct skein_quic_conn *conn, struct skein_stream **out_stream,
                        uint64_t deadline_ns)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     int rc = 0;
     while (rc == 0 && conn->ng && ngtcp2_conn_get_streams_bidi_left(conn->ng) == 0)
@@ -229,6 +232,7 @@ int
 skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream **out_stream,
                          uint64_t deadline_ns)
 {
+    OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     while (list_is_empty(&conn->incoming)) {
         int rc = conn->error ? conn->error : skein_wait(&conn->changed, deadline_ns);
@@ -243,8 +247,9 @@ skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream **out
 void
 skein_quic_stream_set_priority(struct skein_stream *base, enum skein_quic_priority priority)
 {
-    OWNER_CHECK(base->shard);
-    skein_assert((unsigned)priority < SKEIN_QUIC_PRIORITY_COUNT);
+    STREAM_CHECK(base);
+    USAGE_REQUIRE((unsigned)priority < SKEIN_QUIC_PRIORITY_COUNT,
+                  "`priority` is out of range; pass a value of its enum");
     struct quic_stream *stream = stream_of(base);
     stream->conn->urgent_stream_count -= stream->priority == SKEIN_QUIC_URGENT;
     stream->conn->urgent_stream_count += priority == SKEIN_QUIC_URGENT;
@@ -256,7 +261,7 @@ skein_quic_stream_set_priority(struct skein_stream *base, enum skein_quic_priori
 void
 skein_quic_stream_reset(struct skein_stream *base)
 {
-    OWNER_CHECK(base->shard);
+    STREAM_CHECK(base);
     struct quic_stream *stream = stream_of(base);
     struct skein_quic_conn *conn = stream->conn;
     discard_input(stream);

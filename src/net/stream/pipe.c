@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/owner.h"
 #include "skein/stream.h"
 
 #define BUFFER_BYTES_DEFAULT ((size_t)64 << 10)
@@ -103,6 +104,7 @@ pipe_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 pipe_close(struct skein_stream *stream)
 {
+    STREAM_CLOSE(stream);
     struct pipe_end *end = end_of(stream);
     end->out->shut_down = true;
     end->in->abandoned = true;

@@ -3,19 +3,22 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "skein/stream.h"
 
 void
 skein_stream_reader_init(struct skein_stream_reader *reader, struct skein_stream *stream,
                          void *buffer, size_t bytes)
 {
-    skein_assert(bytes > 0);
+    USAGE_NOT_NULL(reader);
+    USAGE_REQUIRE(bytes > 0, "the size is 0; pass at least 1");
     *reader = (struct skein_stream_reader){.stream = stream, .data = buffer, .bytes_max = bytes};
 }
 
 bool
 skein_stream_reader_has(const struct skein_stream_reader *reader)
 {
+    USAGE_NOT_NULL(reader);
     return reader->end > reader->begin;
 }
 
@@ -25,7 +28,9 @@ receive(struct skein_stream_reader *reader, size_t count, uint64_t deadline_ns)
 {
     size_t there = reader->end - reader->begin;
     skein_assert(there < count);
-    skein_assert(count <= reader->bytes_max);
+    if (count > reader->bytes_max)
+        usage_fail("skein_stream_reader_peek",
+                   "`count` exceeds the buffer; give the reader a larger one");
     if (there == 0 || reader->begin + count > reader->bytes_max) {
         memmove(reader->data, reader->data + reader->begin, there);
         reader->begin = 0;
@@ -44,7 +49,8 @@ ssize_t
 skein_stream_reader_peek(struct skein_stream_reader *reader, size_t count, const void **out_data,
                          uint64_t deadline_ns)
 {
-    skein_assert(count > 0);
+    USAGE_INITIALIZED(reader, data, "skein_stream_reader_init");
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     while (reader->end - reader->begin < count && !reader->ended) {
         int rc = receive(reader, count, deadline_ns);
         if (rc < 0)
@@ -57,7 +63,9 @@ skein_stream_reader_peek(struct skein_stream_reader *reader, size_t count, const
 void
 skein_stream_reader_skip(struct skein_stream_reader *reader, size_t count)
 {
-    skein_assert(count <= reader->end - reader->begin);
+    USAGE_INITIALIZED(reader, data, "skein_stream_reader_init");
+    USAGE_REQUIRE(count <= reader->end - reader->begin,
+                  "`count` exceeds the buffered bytes; skip at most the result of the last peek");
     reader->begin += count;
 }
 
@@ -65,6 +73,7 @@ ssize_t
 skein_stream_reader_until(struct skein_stream_reader *reader, char last, const char **out_text,
                           uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(reader, data, "skein_stream_reader_init");
     size_t seen = 0;
     for (;;) {
         const char *text = reader->data + reader->begin;
@@ -91,7 +100,8 @@ ssize_t
 skein_stream_reader_read(struct skein_stream_reader *reader, void *data, size_t count,
                          uint64_t deadline_ns)
 {
-    skein_assert(count > 0);
+    USAGE_INITIALIZED(reader, data, "skein_stream_reader_init");
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     if (!skein_stream_reader_has(reader) && !reader->ended && count >= reader->bytes_max) {
         ssize_t n = skein_stream_read(reader->stream, data, count, deadline_ns);
         reader->ended = n == 0;
@@ -111,6 +121,7 @@ int
 skein_stream_reader_read_all(struct skein_stream_reader *reader, void *data, size_t count,
                              size_t *out_taken, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(reader, data, "skein_stream_reader_init");
     size_t taken = 0;
     ssize_t n = 1;
     while (taken < count && n > 0) {

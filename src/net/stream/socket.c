@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/stream/socket.h"
+#include "core/owner.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -34,6 +35,7 @@ socket_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 static void
 socket_close(struct skein_stream *stream)
 {
+    STREAM_CLOSE(stream);
     if (handle_of(stream) >= 0)
         skein_close(handle_of(stream));
     mem_free(stream);
@@ -84,7 +86,8 @@ socket_stream_take(struct skein_stream *stream)
 struct skein_stream *
 skein_stream_from_socket(int handle)
 {
-    skein_assert(handle >= 0);
+    USAGE_REQUIRE(handle >= 0, "the handle is negative, so it is an error code; check the result "
+                               "of the call that opened it");
     struct socket_stream *stream = mem_alloc(sizeof(*stream));
     socket_stream_borrow(stream, handle);
     return &stream->base;

@@ -10,21 +10,23 @@
 void
 skein_stream_init(struct skein_stream *stream, const struct skein_stream_ops *ops)
 {
-    skein_assert(ops->read && ops->writev && ops->shutdown && ops->close);
+    USAGE_REQUIRE(ops->read && ops->writev && ops->shutdown && ops->close,
+                  "an operation is NULL; set read, writev, shutdown and close");
     *stream = (struct skein_stream){.ops = ops, .shard = skein_shard_current()};
 }
 
 ssize_t
 skein_stream_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
 {
-    OWNER_CHECK(stream->shard);
-    skein_assert(count > 0);
+    STREAM_CHECK(stream);
+    USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     return stream->ops->read(stream, data, count, deadline_ns);
 }
 
 int
 skein_stream_read_all(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
     for (size_t have = 0; have < count;) {
         ssize_t n = skein_stream_read(stream, (char *)data + have, count - have, deadline_ns);
         if (n <= 0)
@@ -38,7 +40,7 @@ int
 skein_stream_write(struct skein_stream *stream, const void *data, size_t count,
                    uint64_t deadline_ns)
 {
-    OWNER_CHECK(stream->shard);
+    STREAM_CHECK(stream);
     struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = count};
     return stream->ops->writev(stream, &iov, 1, deadline_ns);
 }
@@ -47,15 +49,15 @@ int
 skein_stream_writev(struct skein_stream *stream, struct iovec *iov, int iov_count,
                     uint64_t deadline_ns)
 {
-    OWNER_CHECK(stream->shard);
-    skein_assert(iov_count >= 0);
+    STREAM_CHECK(stream);
+    USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
     return stream->ops->writev(stream, iov, iov_count, deadline_ns);
 }
 
 int
 skein_stream_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 {
-    OWNER_CHECK(stream->shard);
+    STREAM_CHECK(stream);
     return stream->ops->shutdown(stream, deadline_ns);
 }
 
@@ -64,7 +66,7 @@ skein_stream_close(struct skein_stream *stream)
 {
     if (!stream)
         return;
-    OWNER_CHECK(stream->shard);
+    STREAM_CHECK(stream);
     skein_shield(true);
     stream->ops->close(stream);
     skein_shield(false);
@@ -73,14 +75,14 @@ skein_stream_close(struct skein_stream *stream)
 int
 skein_stream_peer(struct skein_stream *stream, struct skein_endpoint *out_endpoint)
 {
-    OWNER_CHECK(stream->shard);
+    STREAM_CHECK(stream);
     return stream->ops->peer ? stream->ops->peer(stream, out_endpoint) : -EOPNOTSUPP;
 }
 
 void
 skein_stream_identity(struct skein_stream *stream, struct skein_identity *out_identity)
 {
-    OWNER_CHECK(stream->shard);
+    STREAM_CHECK(stream);
     *out_identity = (struct skein_identity){.kind = SKEIN_IDENTITY_NONE};
     if (stream->ops->identity)
         stream->ops->identity(stream, out_identity);
@@ -89,11 +91,13 @@ skein_stream_identity(struct skein_stream *stream, struct skein_identity *out_id
 const char *
 skein_stream_protocol(struct skein_stream *stream)
 {
+    USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
     return stream->ops->protocol ? stream->ops->protocol(stream) : NULL;
 }
 
 int
 skein_stream_socket(struct skein_stream *stream)
 {
+    USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
     return stream->ops->socket ? stream->ops->socket(stream) : -EOPNOTSUPP;
 }

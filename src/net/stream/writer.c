@@ -4,13 +4,15 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "net/stream/writer.h"
 
 void
 skein_stream_writer_init(struct skein_stream_writer *writer, struct skein_stream *stream,
                          void *buffer, size_t bytes)
 {
-    skein_assert(bytes > 0);
+    USAGE_NOT_NULL(writer);
+    USAGE_REQUIRE(bytes > 0, "the size is 0; pass at least 1");
     *writer = (struct skein_stream_writer){.stream = stream, .data = buffer, .bytes_max = bytes};
 }
 
@@ -29,6 +31,7 @@ int
 skein_stream_writer_write(struct skein_stream_writer *writer, const void *data, size_t count,
                           uint64_t deadline_ns)
 {
+    USAGE_INITIALIZED(writer, data, "skein_stream_writer_init");
     if (writer->failure < 0 || count > writer->bytes_max - writer->count)
         return send_with(writer, data, count, deadline_ns);
     memcpy(writer->data + writer->count, data, count);
@@ -65,6 +68,7 @@ int
 skein_stream_writer_printf(struct skein_stream_writer *writer, uint64_t deadline_ns,
                            const char *format, ...)
 {
+    USAGE_INITIALIZED(writer, data, "skein_stream_writer_init");
     va_list arguments;
     va_start(arguments, format);
     int rc = stream_writer_vprintf(writer, deadline_ns, format, arguments);
@@ -75,5 +79,6 @@ skein_stream_writer_printf(struct skein_stream_writer *writer, uint64_t deadline
 int
 skein_stream_writer_flush(struct skein_stream_writer *writer, uint64_t deadline_ns)
 {
+    USAGE_NOT_NULL(writer);
     return send_with(writer, NULL, 0, deadline_ns);
 }

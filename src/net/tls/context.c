@@ -7,6 +7,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/usage.h"
 
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000)
 #define HANDSHAKE_COUNT 1024
@@ -139,6 +140,7 @@ skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *optio
     if (rc < 0)
         return rc;
     struct skein_tls *tls = mem_zalloc(sizeof(*tls));
+    OBJECT_OPEN(tls);
     tls->reference_count = 1;
     pthread_mutex_init(&tls->lock, NULL);
     list_init(&tls->queues);
@@ -187,6 +189,7 @@ replace_credentials(struct skein_tls *tls, struct tls_credentials *fresh)
 int
 skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error)
 {
+    OBJECT_CHECK(tls);
     tls_error_set(out_error, SKEIN_TLS_OK, "%s", "");
     if (tls->raw_keys)
         return 0;
@@ -202,6 +205,7 @@ skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error)
 int
 skein_tls_set_key(struct skein_tls *tls, const struct skein_key *key)
 {
+    OBJECT_CHECK(tls);
     if (!tls->raw_keys)
         return -SKEIN_EINVALID;
     struct tls_credentials *fresh = tls_credentials_from_key(key);
@@ -220,6 +224,7 @@ tls_uses_raw_keys(const struct skein_tls *tls)
 struct skein_tls *
 skein_tls_retain(struct skein_tls *tls)
 {
+    OBJECT_CHECK(tls);
     tls->reference_count++;
     return tls;
 }
@@ -227,6 +232,7 @@ skein_tls_retain(struct skein_tls *tls)
 void
 skein_tls_close(struct skein_tls *tls)
 {
+    OBJECT_CHECK_OR_NULL(tls);
     if (!tls || --tls->reference_count > 0)
         return;
     skein_assert(list_is_empty(&tls->queues));
@@ -246,12 +252,14 @@ skein_tls_close(struct skein_tls *tls)
     mem_free(tls->sources);
     mem_free(tls->self_signed_name);
     mem_free(tls->pins);
+    OBJECT_CLOSE(tls);
     mem_free(tls);
 }
 
 void
 skein_tls_stats_read(struct skein_tls *tls, struct skein_tls_stats *out_stats)
 {
+    OBJECT_CHECK(tls);
     struct tls_credentials *credentials = tls_credentials_acquire(tls);
     out_stats->expiry_wall_ns = credentials->expiry_wall_ns;
     tls_credentials_release(credentials);

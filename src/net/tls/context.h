@@ -65,6 +65,7 @@ struct tls_source {
 enum { TLS_SOURCE_CA, TLS_SOURCE_CRL, TLS_SOURCE_CHAINS };
 
 struct skein_tls {
+    uint64_t magic; /* base/usage.h */
     atomic_uint reference_count;
     struct tls_source *sources;
     size_t source_count;

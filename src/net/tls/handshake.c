@@ -308,6 +308,7 @@ skein_tls_connect(struct skein_tls *tls, struct skein_stream **stream,
                   const struct skein_tls_peer *peer, struct skein_tls_error *out_error,
                   uint64_t deadline_ns)
 {
+    OBJECT_CHECK(tls);
     OWNER_CHECK((*stream)->shard);
     return handshake(&(struct handshake){.tls = tls, .peer = peer}, stream, out_error, deadline_ns);
 }
@@ -316,6 +317,7 @@ int
 skein_tls_accept(struct skein_tls *tls, struct skein_stream **stream,
                  struct skein_tls_error *out_error, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(tls);
     OWNER_CHECK((*stream)->shard);
     return handshake(&(struct handshake){.tls = tls, .server = true}, stream, out_error,
                      deadline_ns);

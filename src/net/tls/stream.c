@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The records of an established TLS connection, as a skein_stream. */
 #include "net/tls/stream.h"
+#include "core/owner.h"
 
 #include <errno.h>
 #include <string.h>
@@ -308,6 +309,7 @@ resets_at_close(struct skein_stream *transport)
 static void
 tls_close(struct skein_stream *stream)
 {
+    STREAM_CLOSE(stream);
     struct tls_stream *s = tls_of(stream);
     if (s->write_rc == 0 && s->read_rc == 0) {
         /* Without an alert, nginx takes even a reset for the end of the data. */
@@ -387,6 +389,7 @@ tls_stream_take_input(struct skein_stream *stream, const void *data, size_t coun
 int
 skein_tls_info(struct skein_stream *stream, struct skein_tls_info *out_info)
 {
+    USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
     if (stream->ops != &tls_ops)
         return -SKEIN_EINVALID;
     const struct tls_session *session = &tls_of(stream)->session;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/usage.h"
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
 #include "replica/keys/join.h"
@@ -62,6 +63,7 @@ release_held(struct skein_sink *sink)
 int
 skein_sink_put(struct skein_sink *sink, const void *data, size_t count)
 {
+    OBJECT_CHECK_LENT(sink);
     if (!sink->flows && count <= SKEIN_SINK_HELD_BYTES - sink->held.count) {
         wire_put_raw(&sink->held, data, count);
         return 0;
@@ -73,6 +75,7 @@ skein_sink_put(struct skein_sink *sink, const void *data, size_t count)
 int
 skein_source_get(struct skein_source *source, void *data, size_t count)
 {
+    OBJECT_CHECK_LENT(source);
     return source->inner->read(source->inner, data, count);
 }
 
@@ -268,9 +271,11 @@ with_groups(struct skein_replica *replica)
 {
     uint32_t count = replica_group_count(replica->replica);
     replica->groups = count > 1 ? mem_zalloc((count - 1) * sizeof *replica) : NULL;
-    for (uint32_t i = 1; i < count; i++)
+    for (uint32_t i = 1; i < count; i++) {
         replica->groups[i - 1] =
             (struct skein_replica){.replica = replica_group(replica->replica, i), .node = replica};
+        OBJECT_OPEN(&replica->groups[i - 1]);
+    }
     replica->node = replica;
     replica->group_count = count;
     replica->shard = skein_shard_current();
@@ -285,6 +290,7 @@ open_checked(struct skein_replica **out_replica, const struct skein_replica_opti
              char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
+    OBJECT_OPEN(replica);
     struct replica_options inner;
     int rc = api_prepare(replica, options, peers, &inner, out_why);
     inner.ticket = ticket;
@@ -347,6 +353,7 @@ api_replica(const struct skein_replica *replica)
 struct skein_replica *
 skein_replica_group(struct skein_replica *replica, uint32_t group)
 {
+    OBJECT_CHECK(replica);
     struct skein_replica *node = replica->node;
     if (group >= node->group_count)
         return NULL;
@@ -384,6 +391,7 @@ skein_replica_read_at(struct skein_replica *replica, enum skein_read_level level
                       const void *command, size_t count, void *reply, size_t capacity,
                       uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_READ_AT,
                                              .replica = replica,
@@ -407,6 +415,7 @@ int
 skein_session_open(struct skein_replica *replica, uint64_t ttl_ms, uint64_t *out_session,
                    uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){.function = API_SESSION_OPEN,
                                                   .replica = replica,
@@ -419,6 +428,7 @@ skein_session_open(struct skein_replica *replica, uint64_t ttl_ms, uint64_t *out
 int
 skein_session_close(struct skein_replica *replica, uint64_t session, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){.function = API_SESSION_CLOSE,
                                                   .replica = replica,
@@ -432,6 +442,7 @@ skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t se
                     const void *command, size_t count, void *reply, size_t capacity,
                     uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_SESSION_WRITE,
                                              .replica = replica,
@@ -452,6 +463,7 @@ ssize_t
 skein_replica_write(struct skein_replica *replica, const void *command, size_t count, void *reply,
                     size_t capacity, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_WRITE,
                                              .replica = replica,
@@ -468,6 +480,7 @@ skein_replica_propose(struct skein_replica *replica, const struct skein_proposal
                       const void *command, size_t count, void *reply, size_t capacity,
                       uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_PROPOSE,
                                              .replica = replica,
@@ -487,6 +500,7 @@ ssize_t
 skein_replica_read(struct skein_replica *replica, const void *command, size_t count, void *reply,
                    size_t capacity, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_READ,
                                              .replica = replica,
@@ -501,6 +515,7 @@ skein_replica_read(struct skein_replica *replica, const void *command, size_t co
 void
 skein_replica_status(struct skein_replica *replica, struct skein_replica_status *out_status)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica)) {
         *out_status = (struct skein_replica_status){.phase = "failed"}; /* if it has stopped */
         (void)api_remote(
@@ -525,6 +540,7 @@ skein_replica_status(struct skein_replica *replica, struct skein_replica_status 
 uint32_t
 skein_replica_edition(struct skein_replica *replica)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica)) {
         int64_t rc = api_remote(&(struct api_call){.function = API_EDITION, .replica = replica});
         return rc < 0 ? 1 : (uint32_t)rc;
@@ -535,6 +551,7 @@ skein_replica_edition(struct skein_replica *replica)
 int
 skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(
             &(struct api_call){.function = API_FAILURE, .replica = replica, .out_why = out_why});
@@ -545,6 +562,7 @@ int
 skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t deadline_ns,
                      char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){.function = API_BACKUP,
                                                   .replica = replica,
@@ -579,6 +597,7 @@ skein_replica_recover(const char *data_dir, const struct skein_machine_ops *mach
 void
 skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
 {
+    OBJECT_CHECK_OR_NULL(replica);
     if (!replica)
         return;
     if (api_is_remote(replica)) {
@@ -594,5 +613,6 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
     skein_shield(false);
     owner_hold_release(&replica->hold);
     mem_free(replica->groups);
+    OBJECT_CLOSE(replica);
     mem_free(replica);
 }

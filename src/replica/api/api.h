@@ -11,6 +11,7 @@
 
 /* The handle of one Raft group. The handle of group 0 also stands for the node. */
 struct skein_replica {
+    uint64_t magic; /* base/usage.h */
     struct replica *replica;
     struct skein_replica *node; /* the handle of group 0 */
     /* The rest is set in the node's handle only. */

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "net/addr.h"
 #include "replica/api/api.h"
 #include "replica/keys/admission.h"
@@ -24,6 +25,7 @@ int
 skein_members_change(struct skein_replica *replica, enum skein_members_kind kind, const char *nodes,
                      bool force, uint64_t *out_id, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){.function = API_MEMBERS_CHANGE,
                                                   .replica = replica,
@@ -52,6 +54,7 @@ skein_members_change(struct skein_replica *replica, enum skein_members_kind kind
 void
 skein_members_status(struct skein_replica *replica, struct skein_members_status *out_status)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica)) {
         *out_status = (struct skein_members_status){.id = 0}; /* if it has stopped */
         (void)api_remote(&(struct api_call){
@@ -69,6 +72,7 @@ uint32_t
 skein_members_list(struct skein_replica *replica,
                    struct skein_member out_members[SKEIN_REPLICA_NODES_MAX])
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica)) {
         int64_t rc = api_remote(&(struct api_call){
             .function = API_MEMBERS_LIST, .replica = replica, .out = out_members});
@@ -92,6 +96,7 @@ int
 skein_members_transfer(struct skein_replica *replica, uint32_t node,
                        char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){.function = API_MEMBERS_TRANSFER,
                                                   .replica = replica,
@@ -105,6 +110,7 @@ skein_members_invite(struct skein_replica *replica, const char *node, bool learn
                      uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
                      char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){.function = API_MEMBERS_INVITE,
                                                   .replica = replica,
@@ -130,6 +136,7 @@ skein_members_invite(struct skein_replica *replica, const char *node, bool learn
 int
 skein_members_key(struct skein_replica *replica, uint32_t node, struct skein_public_key *out_key)
 {
+    OBJECT_CHECK(replica);
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){
             .function = API_MEMBERS_KEY, .replica = replica, .number = node, .out = out_key});
