@@ -4,12 +4,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <signal.h>
 #include <sys/ioctl.h>
+#include <termios.h>
 #include <unistd.h>
 
 #include "app/commands.h"
 #include "app/manage/call.h"
 #include "skein/fiber.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 #define EVENT_COUNT 8
@@ -28,6 +31,9 @@ struct top {
     bool once;
     bool colors, unicode;
     size_t width; /* 0: lines are not cut */
+    struct skein_scope fibers;
+    bool has_quit;
+    int status;
 };
 
 static const struct flags_row rows[] = {
@@ -42,8 +48,8 @@ static const struct flags_command top_command = {
     .name = "top",
     .usage = "[OPTION...]",
     .summary = "watch the nodes, throughput, latency and events",
-    .details = "Ctrl-C ends it. NO_COLOR turns colors off. Exit status with --once: 0 the cluster\n"
-               "serves; 1 it is unavailable, or no node answers.",
+    .details = "q or Ctrl-C ends it. NO_COLOR turns colors off. Exit status with --once: 0 the\n"
+               "cluster serves; 1 it is unavailable, or no node answers.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -197,6 +203,11 @@ show(struct top *top, json_t *recent, json_t *event_args)
         update_events(recent, event_args, deadline_ns);
     if (!top->once && ioctl(STDOUT_FILENO, TIOCGWINSZ, &window) == 0)
         top->width = window.ws_col;
+    if (top->has_quit) {
+        json_decref(cluster);
+        json_decref(history);
+        return -1;
+    }
     if (!top->once)
         printf("\x1b[H\x1b[J");
     if (!cluster) {
@@ -219,8 +230,58 @@ show(struct top *top, json_t *recent, json_t *event_args)
     return status;
 }
 
-static int
-top_main(void *arg)
+/* ---- the keyboard ---- */
+
+static struct termios usual_mode, key_mode;
+
+/* The terminal is put back before a signal ends or stops the process. */
+static void
+on_signal(int number)
+{
+    sigset_t only;
+    sigemptyset(&only);
+    sigaddset(&only, number);
+    tcsetattr(STDIN_FILENO, TCSANOW, &usual_mode);
+    signal(number, SIG_DFL);
+    pthread_sigmask(SIG_UNBLOCK, &only, NULL);
+    raise(number);
+    signal(number, on_signal);
+    if (tcgetpgrp(STDIN_FILENO) == getpgrp())
+        tcsetattr(STDIN_FILENO, TCSANOW, &key_mode);
+}
+
+/* Keys arrive without Enter or an echo. A job in the background leaves the terminal alone. */
+static bool
+take_keyboard(void)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP};
+    if (tcgetpgrp(STDIN_FILENO) != getpgrp() || tcgetattr(STDIN_FILENO, &usual_mode) != 0)
+        return false;
+    key_mode = usual_mode;
+    key_mode.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
+    key_mode.c_cc[VMIN] = 1;
+    key_mode.c_cc[VTIME] = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(signals); i++)
+        if (signal(signals[i], on_signal) == SIG_IGN)
+            signal(signals[i], SIG_IGN);
+    return tcsetattr(STDIN_FILENO, TCSANOW, &key_mode) == 0;
+}
+
+/* A fiber of its own, so that q also works while no node answers. */
+static void
+watch_keyboard(void *arg)
+{
+    struct top *top = arg;
+    char key;
+    while (!top->has_quit && skein_wait_readable(STDIN_FILENO, SKEIN_NEVER) == 0 &&
+           read(STDIN_FILENO, &key, 1) == 1)
+        top->has_quit = key == 'q' || key == 'Q';
+    if (top->has_quit)
+        skein_scope_cancel(&top->fibers);
+}
+
+static void
+keep_showing(void *arg)
 {
     struct top *top = arg;
     json_t *recent = json_array(), *event_args = json_pack("{s:i}", "last", EVENT_COUNT);
@@ -231,7 +292,26 @@ top_main(void *arg)
            skein_sleep(skein_deadline_in(top->interval_ns)) == 0);
     json_decref(recent);
     json_decref(event_args);
-    return status != 0;
+    top->status = status != 0;
+    skein_scope_cancel(&top->fibers);
+}
+
+static int
+top_main(void *arg)
+{
+    struct top *top = arg;
+    bool has_keyboard = !top->once && take_keyboard();
+    skein_scope_init(&top->fibers);
+    if (has_keyboard)
+        (void)!skein_spawn(&top->fibers, "keys", watch_keyboard, top, SKEIN_STACK_SMALL);
+    if (skein_spawn(&top->fibers, "top", keep_showing, top, SKEIN_STACK_LARGE) < 0) {
+        top->status = 1;
+        skein_scope_cancel(&top->fibers);
+    }
+    skein_scope_join(&top->fibers);
+    if (has_keyboard)
+        tcsetattr(STDIN_FILENO, TCSANOW, &usual_mode);
+    return top->has_quit ? 0 : top->status;
 }
 
 static bool

@@ -6,6 +6,7 @@
 
 #include "cluster/admin/admin.h"
 #include "kv/backup/export.h"
+#include "kv/dashboard/dashboard.h"
 #include "kv/group_stats.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
@@ -283,6 +284,8 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
         admin_use_partitions(admin->admin, face->partitions);
     if (rc == 0)
         admin_set_partitioned_backup(admin->admin, save_partitions);
+    if (rc == 0)
+        admin_use_store(admin->admin, &kv_dashboard);
     if (rc == 0)
         admin_on_failure(admin->admin, count_failure);
     face->admin = admin->admin;

@@ -32,6 +32,7 @@ kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/tracking_follow.c')
 kv_face_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
+kv_face_sources += files('dashboard/browse.c', 'dashboard/report.c')
 kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/admin/insight.h"
 #include "node/node.h"
 #include "base/utf8.h"
 #include "cluster/recovery/pilot.h"
@@ -147,6 +148,8 @@ node_discovery_run(struct node *node, char out_why[512])
     if (!net_addr_is_unspecified(&clients) || clients.port == 0)
         clients = node->tls_addr;
     bool is_unknown = net_addr_is_unspecified(&clients) && settings->advertise.addr.port == 0;
+    if (node->admin)
+        admin_use_standbys(node->admin, pilot_standbys, cluster->pilot);
     int rc = pilot_run(cluster->pilot, node->replicas->root, is_unknown ? clients.port : 0);
     cluster->must_retire = rc < 0;
     if (rc < 0)

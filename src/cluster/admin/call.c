@@ -228,11 +228,13 @@ admin_authorize(struct admin_call *call)
 {
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
-    enum skein_role needed = call->operation->role;
+    bool is_client =
+        (call->operation->flags & ADMIN_AS_CLIENT) && caller->kind == ADMIN_BY_PASSWORD;
+    enum skein_role needed = is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
     int rc = identify(admin, caller);
     bool allowed = rc == 0 && caller->role >= needed;
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY);
-    bool privileged = allowed && needed > SKEIN_ROLE_MONITOR;
+    bool privileged = allowed && call->operation->role > SKEIN_ROLE_MONITOR;
     if (privileged && control_is_witness(admin->replica)) {
         rc = -SKEIN_EAGAIN;
     } else if (may_be_new || privileged) {

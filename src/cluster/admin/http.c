@@ -30,6 +30,8 @@ static const struct {
     {"/", "text/html; charset=utf-8", index_html, sizeof(index_html)},
     {"/dashboard.css", "text/css; charset=utf-8", dashboard_css, sizeof(dashboard_css)},
     {"/dashboard.js", "text/javascript; charset=utf-8", dashboard_js, sizeof(dashboard_js)},
+    {"/keys.js", "text/javascript; charset=utf-8", keys_js, sizeof(keys_js)},
+    {"/view.js", "text/javascript; charset=utf-8", view_js, sizeof(view_js)},
     {"/icon.svg", "image/svg+xml", icon_svg, sizeof(icon_svg)},
 };
 

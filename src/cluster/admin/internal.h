@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "cluster/admin/admin.h"
 #include "cluster/admin/command.h"
+#include "cluster/admin/insight.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -97,6 +98,7 @@ struct skein_admin {
     struct admin_credentials credentials;
     struct admin_peers peers;
     struct admin_history history;
+    struct admin_insight insight;
     struct admin_watch *watch;
 };
 
@@ -252,6 +254,9 @@ struct replica_member;
 json_t *admin_describe_member(const struct admin_subject *subject,
                               const struct replica_member *member);
 
+/* admin_describe_standbys - an array, which is empty without automatic recovery. */
+json_t *admin_describe_standbys(struct skein_admin *admin);
+
 /* admin_health - run the checks of a probe, appending each result to @checks. */
 bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
 
@@ -296,8 +301,9 @@ admin_handler admin_get_key, admin_put_key, admin_delete_key;
 admin_handler admin_get_log, admin_list_entries, admin_compact_log; /* op_storage.c */
 admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
 admin_handler admin_create_backup, admin_download_backup, admin_delete_backup;
-admin_handler admin_list_events, admin_list_audit, admin_publish_event; /* events.c */
-admin_handler admin_who_am_i, admin_get_access, admin_set_anonymous;    /* op_access.c */
+admin_handler admin_list_slow_commands, admin_browse_keys, admin_browse_value; /* op_insight.c */
+admin_handler admin_list_events, admin_list_audit, admin_publish_event;        /* events.c */
+admin_handler admin_who_am_i, admin_get_access, admin_set_anonymous;           /* op_access.c */
 admin_handler admin_grant_role, admin_revoke_grant, admin_create_token, admin_revoke_token;
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/admin.h"
+#include "cluster/admin/insight.h"
 
 int
 admin_open(struct skein_admin **out_admin, struct replica *replica,
@@ -68,5 +69,15 @@ admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor, con
 
 void
 admin_on_failure(struct skein_admin *admin, admin_failure_fn *count)
+{
+}
+
+void
+admin_use_store(struct skein_admin *admin, const struct admin_store *store)
+{
+}
+
+void
+admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg)
 {
 }

@@ -24,7 +24,8 @@ static const struct {
     {"Cluster", "`node` has answered. `health` is ok, degraded or unavailable.",
      "name:string id:string node:integer phase:string health:string problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
-     "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[]"},
+     "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
+     "standbys:Standby[]"},
     {"Problem", "`severity` is warning or critical.",
      "severity:string node:integer? message:string"},
     {"Node", "A member. Its figures are null unless it has reported them in the last seconds.",
@@ -32,7 +33,36 @@ static const struct {
      "state:string reachable:boolean url:string? lag_entries:integer? applied_index:integer? "
      "requests_per_second:integer? " LATENCY " keys:integer? memory_bytes:integer? "
      "memory_total_bytes:integer? disk_free_bytes:integer? disk_total_bytes:integer? "
-     "uptime_seconds:integer?"},
+     "uptime_seconds:integer? version:string? certificates:Certificate[]"},
+    {"Certificate",
+     "`port` is client or http. `kind` is certificate, authority or revocation-list. `expires` is "
+     "in seconds since 1970.",
+     "port:string kind:string expires:integer"},
+    {"Standby", "A node that waits to replace a member. `address` is that of gossip.",
+     "name:string key:string address:string zone:string? witness:boolean up:boolean"},
+    {"SlowCommands", "Newest first.", "commands:SlowCommand[]"},
+    {"SlowCommand",
+     "A command and the `more` that were pipelined with it. `cause` is its longest stage.",
+     "node:integer time_ms:integer command:string more:integer total_us:integer cause:string "
+     "queue_us:integer sync_us:integer replicate_us:integer apply_us:integer forward_us:integer "
+     "other_us:integer"},
+    {"KeyPage", "The last page has no `cursor`. Another one may be empty.",
+     "cursor:string? keys:KeySummary[]"},
+    {"KeySummary",
+     "`id` is null for a key of over 2,048 bytes. `size` is in bytes for a string, and otherwise "
+     "in elements.",
+     "id:string? name:Bytes type:string ttl_ms:integer? size:integer?"},
+    {"ValuePage", "The last page has no `cursor`.",
+     "key:KeySummary cursor:string? rows:ValueRow[]"},
+    {"ValueRow",
+     "The cells are: of a string, offset and bytes; of a list, index and element; of a set, the "
+     "member; of a sorted set, member and score; of a hash, field and value; of a stream, the id "
+     "and then fields and values. `omitted` counts further cells.",
+     "cells:Bytes[] omitted:integer"},
+    {"Bytes",
+     "The first `shown` of `bytes` bytes, as `text` if they are printable UTF-8, and else as "
+     "`hex`.",
+     "text:string? hex:string? shown:integer bytes:integer"},
     {"Partition", "A Raft group.",
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
     {"Map",

@@ -49,7 +49,8 @@ enum admin_flag {
     ADMIN_TAKES_BYTES = 2, /* the request's body is a value */
     ADMIN_GIVES_BYTES = 4,
     ADMIN_GIVES_TEXT = 8,
-    ADMIN_FOLLOWS = 16, /* can also be an endless stream of events */
+    ADMIN_FOLLOWS = 16,     /* can also be an endless stream of events */
+    ADMIN_AS_CLIENT = 1024, /* a user with a password needs no role: the store judges the reads */
     ADMIN_SELF_AUDITED = 32
 };
 

@@ -22,6 +22,8 @@
 #define PUBLIC_KEY(required) {"key", ADMIN_HEX, required, "An Ed25519 public key.", 64, 64}
 #define BACKUP(required, more) {"name", ADMIN_NAME, required, "The backup's name" more "."}
 #define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
+#define DATABASE {"db", ADMIN_INTEGER, false, "The database; 0 by default.", 0, 15}
+#define PAGE {"cursor", ADMIN_TEXT, false, "From the previous page.", 1, 48}
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
     {"correlation_id", ADMIN_TEXT, false, "Names the request; stored in the log.", 0, 63}, \
@@ -176,6 +178,17 @@ const struct admin_operation admin_operations[] = {
      "Set a key to the request's body.", ADMIN_TAKES_BYTES, {KEY, METADATA}},
     {"delete-key", "DELETE", V1 "/keys/{key}", ADMIN, 204, NULL, admin_delete_key,
      "Delete a key.", 0, {KEY, METADATA}},
+    {"browse-keys", "GET", V1 "/browse/keys", ADMIN, 200, "KeyPage", admin_browse_keys,
+     "List a page of keys. A user with a password needs only the right to read.", ADMIN_AS_CLIENT,
+     {DATABASE, PAGE, {"pattern", ADMIN_TEXT, false, "A pattern as for SCAN.", 0, 1024},
+      {"type", ADMIN_CHOICE, false, "Only keys of this type.",
+       .choices = "string list set zset hash stream"}}},
+    {"browse-value", "GET", V1 "/browse/value", ADMIN, 200, "ValuePage", admin_browse_value,
+     "Read a page of a value of any type, with the same rights.", ADMIN_AS_CLIENT,
+     {DATABASE, PAGE, {"key", ADMIN_TEXT, false, "The key as text.", 0, 1024},
+      {"id", ADMIN_TEXT, false, "The key in hexadecimal, as browse-keys gives it.", 0, 4096}}},
+    {"list-slow-commands", "GET", V1 "/slow-commands", OBSERVER, 200, "SlowCommands",
+     admin_list_slow_commands, "List the members' newest slow commands, without arguments."},
 
     {"list-events", "GET", V1 "/events", OBSERVER, 200, "Events", admin_list_events,
      "List events, or follow them with Accept: text/event-stream or a WebSocket.", ADMIN_FOLLOWS,

@@ -11,6 +11,7 @@
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/metrics.h"
+#include "skein/version.h"
 
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105
@@ -212,6 +213,11 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         silent_members(admin), "troubles", troubles(admin));
     json_object_set_new(report, "anonymous",
                         json_string(skein_role_name(admin_anonymous_role(admin))));
+    json_object_update_new(report, json_pack("{s:s,s:[],s:[]}", "version", skein_version(),
+                                             "certificates", "slow_commands"));
     add_usage(report, admin, meter);
+    if (admin->insight.store)
+        admin->insight.store->describe(admin->options.arg, report);
+    admin_report_certificates(report, "http", &admin->credentials.tls);
     return report;
 }

@@ -120,7 +120,9 @@ describe_node(struct view *view, const struct replica_member *member)
     uint32_t node = member->node;
     bool reachable = is_reachable(view, node);
     const json_t *report = reachable ? admin_report_of(admin, node, true) : NULL;
-    const char *url = admin_text(admin_report_of(admin, node, false), "url");
+    const json_t *last = admin_report_of(admin, node, false);
+    const char *url = admin_text(last, "url"), *version = admin_text(last, "version");
+    json_t *certificates = json_object_get(last, "certificates");
     const char *phase = admin_text(report, "phase");
     const struct admin_subject subject = admin_subject_of(admin);
     json_t *described = admin_describe_member(&subject, member);
@@ -134,6 +136,9 @@ describe_node(struct view *view, const struct replica_member *member)
     json_object_update_new(described, json_pack("{s:s,s:b,s:s?,s:o}", "state", state, "reachable",
                                                 reachable, "url", url[0] ? url : NULL,
                                                 "lag_entries", admin_json_count(lag)));
+    json_object_set_new(described, "version", version[0] ? json_string(version) : json_null());
+    json_object_set_new(described, "certificates",
+                        json_is_array(certificates) ? json_incref(certificates) : json_array());
     for (size_t i = 0; i < BASE_COUNT_OF(figures); i++)
         json_object_set_new(described, figures[i],
                             admin_json_count(admin_integer_or(report, figures[i], -1)));
@@ -301,6 +306,7 @@ admin_get_cluster(struct admin_call *call)
         &sample);
     json_object_set_new(cluster, "members", nodes);
     json_object_set_new(cluster, "partitions", partitions);
+    json_object_set_new(cluster, "standbys", admin_describe_standbys(admin));
     admin_reply(call, cluster);
 }
 

@@ -278,3 +278,18 @@ lead_turn(struct pilot *pilot, struct replica *replica)
     if (!follow_plan(pilot, replica, &survey) && status.state != REPLICA_CHANGE_RUNNING)
         record_addresses(pilot, replica, &survey);
 }
+
+size_t
+pilot_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max)
+{
+    const struct pilot *pilot = arg;
+    const struct gossip *gossip = pilot->cluster->gossip;
+    size_t count = 0;
+    for (uint32_t i = 0; i < gossip_count(gossip) && count < count_max; i++) {
+        struct profile profile;
+        if (profile_find(pilot, &gossip_at(gossip, i)->id, &profile) &&
+            profile.stage == STAGE_STANDBY && profile.member.state <= SKEIN_CLUSTER_SUSPECT)
+            out_members[count++] = profile.member;
+    }
+    return count;
+}

@@ -63,6 +63,9 @@ void pilot_locate(void *arg, const struct skein_public_key *key, struct skein_ad
  * **Returns** 0; -SKEIN_EREMOVED if the node was never admitted and its number has gone to another.
  */
 int pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port) SKEIN_MUST_CHECK;
+/* pilot_standbys - an admin_standbys_fn; @arg is the pilot. It also lists suspected nodes. */
+size_t pilot_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max);
+
 /* pilot_retire - make the next start a standby's. Suspends. */
 int pilot_retire(struct pilot *pilot) SKEIN_MUST_CHECK;
 

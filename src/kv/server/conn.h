@@ -96,6 +96,7 @@ struct kv_conn {
     uint64_t guest_until_ns; /* 0: it is no guest */
     uint32_t refusal_count;
     bool tls, dropped;
+    bool is_internal; /* its stream is a pipe to the key browser */
 
     bool receiving;           /* waits for a command: may be cancelled without harm */
     bool closing;             /* close when the replies are sent */

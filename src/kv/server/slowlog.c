@@ -20,6 +20,7 @@
 struct entry {
     struct skein_list link;
     uint64_t id;
+    struct kv_slow_command summary;
     struct wire_writer reply; /* its part of the reply to SLOWLOG GET, after the id */
 };
 
@@ -52,6 +53,17 @@ kv_slowlog_move(struct kv_slowlog *to, struct kv_slowlog *from)
         entry->id = to->next_id++;
         list_push_front(&to->entries, &entry->link);
     }
+}
+
+uint32_t
+kv_slowlog_newest(const struct kv_slowlog *slowlog, struct kv_slow_command *out_commands,
+                  uint32_t count_max)
+{
+    uint32_t count = slowlog->count < count_max ? slowlog->count : count_max;
+    const struct skein_list *link = slowlog->entries.next;
+    for (uint32_t i = 0; i < count; i++, link = link->next)
+        out_commands[i] = LIST_ENTRY(link, struct entry, link)->summary;
+    return count;
 }
 
 /* ---- recording ---- */
@@ -90,6 +102,15 @@ put_argument(struct wire_writer *out, struct kv_arg argument)
     kv_reply_bulk(out, text, ARGUMENT_BYTES_MAX + (size_t)more);
 }
 
+static const char *
+cause_of(const struct trace_stages *stages, uint64_t took_ns)
+{
+    size_t longest = 0;
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
+        longest = stages->ns[i] > stages->ns[longest] ? i : longest;
+    return took_ns - stages->total_ns > stages->ns[longest] ? "other" : trace_stage_names[longest];
+}
+
 static void
 put_breakdown(struct wire_writer *out, const struct kv_measure *measure, uint64_t took_ns)
 {
@@ -97,11 +118,7 @@ put_breakdown(struct wire_writer *out, const struct kv_measure *measure, uint64_
     uint64_t other_ns = took_ns - measure->stages.total_ns;
     struct wire_writer text = {0};
     char context[SKEIN_TRACE_TEXT_BYTES];
-    size_t longest = 0;
-    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
-        longest = ns[i] > ns[longest] ? i : longest;
-    kv_local_printf(&text, "(cause=%s",
-                    other_ns > ns[longest] ? "other" : trace_stage_names[longest]);
+    kv_local_printf(&text, "(cause=%s", cause_of(&measure->stages, took_ns));
     for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
         kv_local_printf(&text, " %s_us=%" PRIu64, trace_stage_names[i], ns[i] / 1000);
     kv_local_printf(&text, " other_us=%" PRIu64, other_ns / 1000);
@@ -144,24 +161,6 @@ put_arguments(struct wire_writer *out, const struct kv_measure *measure,
         put_breakdown(out, measure, took_ns);
 }
 
-static void
-record(struct kv_conn *conn, const struct kv_measure *measure, const struct subject *subject,
-       uint64_t took_ns)
-{
-    struct kv_slowlog *slowlog = &conn->face->slowlog;
-    struct entry *entry = mem_zalloc(sizeof(*entry));
-    char address[NET_ADDR_TEXT_BYTES];
-    entry->id = slowlog->next_id++;
-    kv_reply_integer(&entry->reply, (int64_t)(skein_wall_ns() / 1000000000));
-    kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
-    put_arguments(&entry->reply, measure, subject, took_ns);
-    put_text(&entry->reply, net_addr_format(&conn->peer, address));
-    put_text(&entry->reply, conn->name);
-    list_push_front(&slowlog->entries, &entry->link);
-    slowlog->count++;
-    kv_slowlog_trim(slowlog, conn->face->options.slowlog.entries_max);
-}
-
 /* Only a known command's name is used, so that clients cannot invent names of spans. */
 static const char *
 name_of(struct kv_arg word, char out[NAME_BYTES])
@@ -171,6 +170,32 @@ name_of(struct kv_arg word, char out[NAME_BYTES])
     for (char *c = out; *c; c++)
         *c = (char)toupper((unsigned char)*c);
     return out;
+}
+
+static void
+record(struct kv_conn *conn, const struct kv_measure *measure, const struct subject *subject,
+       uint64_t took_ns)
+{
+    struct kv_slowlog *slowlog = &conn->face->slowlog;
+    struct entry *entry = mem_zalloc(sizeof(*entry));
+    char address[NET_ADDR_TEXT_BYTES];
+    struct kv_slow_command *summary = &entry->summary;
+    entry->id = slowlog->next_id++;
+    *summary = (struct kv_slow_command){.time_ms = skein_wall_ns() / 1000000,
+                                        .took_ns = took_ns,
+                                        .more_count = subject->more_count};
+    if (measure->stages.total_ns > 0)
+        summary->stages = measure->stages;
+    summary->cause = cause_of(&summary->stages, took_ns);
+    name_of(subject->argv[0], summary->name);
+    kv_reply_integer(&entry->reply, (int64_t)(summary->time_ms / 1000));
+    kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
+    put_arguments(&entry->reply, measure, subject, took_ns);
+    put_text(&entry->reply, net_addr_format(&conn->peer, address));
+    put_text(&entry->reply, conn->name);
+    list_push_front(&slowlog->entries, &entry->link);
+    slowlog->count++;
+    kv_slowlog_trim(slowlog, conn->face->options.slowlog.entries_max);
 }
 
 /* Keys and values stay out of traces. */

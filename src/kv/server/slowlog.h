@@ -42,6 +42,19 @@ void kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, stru
 /* kv_measure_end_command - the subject was the command in @conn's parser. */
 void kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn);
 
+/* An entry without its arguments, which may be shown to those who may not read keys. */
+struct kv_slow_command {
+    uint64_t time_ms, took_ns;
+    struct trace_stages stages;
+    const char *cause; /* the name of the longest stage, or "other" */
+    uint32_t more_count;
+    char name[32];
+};
+
+/* kv_slowlog_newest - store up to @count_max entries, newest first, and return their number. */
+uint32_t kv_slowlog_newest(const struct kv_slowlog *slowlog, struct kv_slow_command *out_commands,
+                           uint32_t count_max);
+
 /* kv_slowlog_move - make the entries of @from the newest of @to. */
 void kv_slowlog_move(struct kv_slowlog *to, struct kv_slowlog *from);
 /* kv_slowlog_trim - drop the oldest entries beyond @count_max. */

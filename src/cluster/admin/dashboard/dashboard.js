@@ -2,73 +2,38 @@
 // The dashboard asks one node each second, and moves to another member when that node fails.
 // Text from the cluster reaches the page only as text nodes, never as markup.
 
+import { openKeys } from "./keys.js";
+import {
+  DASH, age, ask, badge, byId, bytes, clock, count, element, fill, micros, setText, short, showTable,
+  svgElement,
+} from "./view.js";
+
 const POLL_MS = 1000;
-const TIMEOUT_MS = 3000;
 const EVENT_COUNT = 50;
 const HISTORY_MS = 300000;
-const DASH = "–";
+const DAY_S = 86400;
+const STAGES = {
+  queue: "waiting for a leader or a place in the log",
+  sync: "the leader's disk",
+  replicate: "the network or the followers' disks",
+  apply: "executing this or earlier commands",
+  forward: "the way to the leader and back",
+  other: "work outside the replicated request",
+};
 
 const state = {
   base: "", // the node that is asked; "" is the one that served the page
   others: [],
-  token: sessionStorage.getItem("token") ?? "",
   cluster: null,
   map: null,
+  change: null,
+  slow: [],
   samples: [],
   events: [],
   cursor: "",
   seenAt: null,
   refused: false, // the credentials; they are not tried again, because each attempt is logged
 };
-
-const byId = (id) => document.getElementById(id);
-
-function element(tag, className, ...children) {
-  const made = document.createElement(tag);
-  made.className = className;
-  made.append(...children);
-  return made;
-}
-
-function svgElement(tag, attributes, ...children) {
-  const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
-  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
-  made.append(...children);
-  return made;
-}
-
-function setText(id, text, className = "") {
-  Object.assign(byId(id), { textContent: text, className });
-}
-
-// Leaves unchanged content alone, so that text can be selected and is not announced again.
-function fill(parent, children) {
-  const same = parent.children.length === children.length &&
-    children.every((child, i) => child.isEqualNode(parent.children[i]));
-  if (!same) parent.replaceChildren(...children);
-}
-
-// ---- numbers ----
-
-function scaled(value, step, units) {
-  if (value === null) return DASH;
-  let unit = 0;
-  for (; value >= step && unit < units.length - 1; unit++) value /= step;
-  return `${value >= 100 ? Math.round(value) : Number(value.toPrecision(3))}${units[unit]}`;
-}
-
-const count = (value) => (value === null ? DASH : value.toLocaleString("en-US"));
-const short = (value) => scaled(value, 1000, ["", "k", "M"]);
-const bytes = (value) => scaled(value, 1024, [" B", " KiB", " MiB", " GiB", " TiB"]);
-const micros = (value) => scaled(value, 1000, [" µs", " ms", " s"]);
-const clock = (time) => new Date(time).toLocaleTimeString("en-GB");
-
-function age(seconds) {
-  if (seconds === null) return DASH;
-  const [size, unit] = [[86400, "d"], [3600, "h"], [60, "min"]]
-    .find(([length]) => seconds >= 2 * length) ?? [1, "s"];
-  return `${Math.floor(seconds / size)} ${unit}`;
-}
 
 // ---- drawing ----
 
@@ -79,10 +44,10 @@ function showBanner(tone, verdict, problems) {
   document.title = `${verdict} · Skein ${state.cluster?.name ?? ""}`;
 }
 
-function meter(text, used, total) {
+function meter(text, used, total, tone) {
   if (used === null || !total) return [text];
   const share = used / total;
-  const bar = element("span", share > 0.95 ? "critical" : share > 0.85 ? "warning" : "leader");
+  const bar = element("span", tone ?? (share > 0.95 ? "critical" : share > 0.85 ? "warning" : "leader"));
   bar.style.width = `${Math.round(100 * share)}%`;
   return [text, element("span", "meter", bar)];
 }
@@ -94,6 +59,25 @@ function stateBadge(node) {
   const several = node.state === "leader" && state.cluster.partitions.length > 1;
   return element("span", `badge ${tones[node.state] ?? "warning"}`,
     several ? `leader of ${node.groups_led}` : node.state);
+}
+
+// The first to expire of a node's certificates, authorities and revocation lists.
+function expiry(node) {
+  const all = [...node.certificates ?? []].sort((a, b) => a.expires - b.expires);
+  if (!all.length) return [DASH];
+  const left = all[0].expires - state.seenAt / 1000;
+  const shown = badge(left < 7 * DAY_S ? "critical" : left < 30 * DAY_S ? "warning" : "plain",
+    left > 0 ? `${age(left)} left` : "expired");
+  shown.title = all.map((one) => `${one.port} port, ${one.kind}: ${
+    new Date(one.expires * 1000).toISOString().slice(0, 16).replace("T", " ")} UTC`).join("\n");
+  return [shown];
+}
+
+// Versions stand out while they differ, as in a rolling upgrade.
+function version(node) {
+  if (!node.version) return [node.uptime_seconds === null ? DASH : badge("warning", "older")];
+  const same = state.cluster.members.every((other) => !other.reachable || other.version === node.version);
+  return [same ? node.version : badge("warning", node.version)];
 }
 
 const COLUMNS = {
@@ -108,6 +92,52 @@ const COLUMNS = {
   "Disk": (node) => meter(node.disk_free_bytes === null ? DASH : `${bytes(node.disk_free_bytes)} free`,
     node.disk_total_bytes - node.disk_free_bytes, node.disk_total_bytes),
   "Up for": (node) => [age(node.uptime_seconds)],
+  "Version": version,
+  "Certificates": expiry,
+};
+
+const STANDBY_COLUMNS = {
+  "Name": (node) => [node.name || DASH],
+  "State": (node) => [node.up ? badge("ok", "ready") : badge("warning", "suspected")],
+  "Gossip address": (node) => [node.address],
+  "Zone": (node) => [node.zone ?? DASH],
+  "Stands by as": (node) => [node.witness ? "witness" : "data node"],
+  "Key": (node) => [`${node.key.slice(0, 12)}…`],
+};
+
+const replicasOn = (node) => state.map.replicas?.filter((replica) => replica.node === node.node) ?? [];
+
+const HOST_COLUMNS = {
+  "Node": (node) => [`node ${node.node}`],
+  "State": (node) => [node.up ? badge(node.state === "active" ? "ok" : "warning", node.state) :
+    badge("critical", "unreachable")],
+  "Peer address": (node) => [node.address],
+  "Zone": (node) => [node.zone ?? DASH],
+  "Replicas": (node) => [count(node.replicas)],
+  "Leads": (node) => [count(node.leads)],
+  "Highest lag": (node) => {
+    const lags = replicasOn(node).map((replica) => replica.lag_entries).filter((lag) => lag !== null);
+    return [count(lags.length ? Math.max(...lags) : null)];
+  },
+};
+
+function stageBar(command) {
+  return element("span", "stages", ...Object.keys(STAGES).map((stage) => {
+    const part = element("span", stage);
+    part.style.flexGrow = command[`${stage}_us`];
+    part.title = `${stage}: ${micros(command[`${stage}_us`])}`;
+    return part;
+  }));
+}
+
+const SLOW_COLUMNS = {
+  "Command": (command) => [command.command + (command.more ? ` and ${count(command.more)} more` : "")],
+  "Cause": (command) => [badge(command.cause, command.cause)],
+  "Look at": (command) => [STAGES[command.cause] ?? DASH],
+  "Node": (command) => [`node ${command.node}`],
+  "At": (command) => [clock(command.time_ms)],
+  "Took": (command) => [micros(command.total_us)],
+  "Stages": (command) => [stageBar(command)],
 };
 
 const nodeList = (nodes) => [nodes.join(", ") || DASH];
@@ -118,7 +148,8 @@ function replicaBadges(range) {
   return state.map.replicas?.filter((replica) => replica.partition === range.id)
     .flatMap((replica) => [element("span", `badge ${tones[replica.state] ?? "warning"}`,
       `${replica.node}: ${replica.state}` +
-      (replica.state === "behind" ? ` by ${count(replica.lag_entries)}` : "")), " "]) ?? [DASH];
+      (replica.state === "behind" ? ` by ${count(replica.lag_entries)}` :
+        replica.lag_entries ? `, lag ${count(replica.lag_entries)}` : "")), " "]) ?? [DASH];
 }
 
 const MAP_COLUMNS = {
@@ -133,18 +164,51 @@ const MAP_COLUMNS = {
   "Replicas": replicaBadges,
 };
 
-function showTable(id, columns, rows, isWell) {
-  const table = byId(id);
-  fill(table.tHead.rows[0], Object.keys(columns).map((label) => element("th", "", label)));
-  fill(table.tBodies[0], rows.map((row) => element("tr", isWell(row) ? "" : "critical",
-    ...Object.entries(columns).map(([label, content]) => {
-      const cell = element("td", "", ...content(row));
-      cell.dataset.label = label;
-      return cell;
-    }))));
+function showList(id, columns, rows, isWell) {
+  byId(id).closest("section").hidden = !rows.length;
+  showTable(id, columns, rows, isWell);
+}
+
+// A replica that is being filled is measured by its keys, against the leader's.
+function describeMove(range) {
+  const replicas = state.map.replicas?.filter((one) => one.partition === range.id && !one.root) ?? [];
+  const total = replicas.find((one) => one.node === range.leader)?.keys ?? null;
+  const holders = [...range.voters, ...range.readers];
+  const filling = replicas.filter((one) => one.state !== "current" && holders.includes(one.node));
+  const notes = filling.map((one) => `node ${one.node} is ${one.state}` +
+    (one.keys === null || !total ? "" : `, with ${count(one.keys)} of ${count(total)} keys`));
+  if (range.leaving.length) notes.unshift(`away from node ${range.leaving.join(", ")}`);
+  return {
+    subject: `partition ${range.id}`, state: range.state, total,
+    note: notes.join("; ") || `slots ${range.first_slot}–${range.last_slot}`,
+    done: filling.length ? Math.min(total, ...filling.map((one) => one.keys ?? 0)) : null,
+  };
+}
+
+function showMoves() {
+  const ranges = state.map?.partitioned ? state.map.partitions : [];
+  const moves = ranges.filter((range) => !["stable", "root"].includes(range.state)).map(describeMove);
+  if (state.change?.state === "running") {
+    moves.unshift({ subject: "members", state: "changing", note: state.change.note, done: null });
+  }
+  showList("moves", {
+    "What": (move) => [move.subject],
+    "State": (move) => [badge("warning", move.state)],
+    "Details": (move) => [move.note],
+    "Copied": (move) => (move.done === null || !move.total ? [DASH] :
+      meter(`${Math.floor((100 * move.done) / move.total)} %`, move.done, move.total, "leader")),
+  }, moves);
+}
+
+function showSlow(commands) {
+  byId("no-slow").hidden = commands.length > 0;
+  byId("slow").hidden = !commands.length;
+  showTable("slow", SLOW_COLUMNS, commands);
 }
 
 function showMap(map) {
+  showList("hosts", HOST_COLUMNS, map?.nodes.filter((node) => !node.member && node.state !== "removed") ?? [],
+    (node) => node.up);
   byId("map").hidden = !map?.partitioned;
   if (!map?.partitioned) return;
   setText("map-state", `epoch ${map.epoch}, ${map.settled ? "settled" : "rebalancing"}`);
@@ -220,7 +284,6 @@ function showCluster(cluster) {
   }[cluster.health];
   const up = cluster.members.filter((node) => node.reachable).length;
   showBanner(tone, verdict, cluster.problems);
-  byId("login").hidden = true;
   Object.assign(byId("content"), { hidden: false, className: "" });
   setText("name", cluster.name);
   setText("source", `as node ${cluster.node} sees it, at ${clock(state.seenAt)}`);
@@ -231,7 +294,10 @@ function showCluster(cluster) {
   setText("term", count(cluster.term));
   setText("commit", count(cluster.commit_index));
   showTable("nodes", COLUMNS, cluster.members, (node) => node.reachable);
+  showList("standbys", STANDBY_COLUMNS, cluster.standbys ?? []);
+  showMoves();
   showMap(state.map);
+  showSlow(state.slow);
   showCharts();
   showPartitions(cluster.partitions);
   showEvents();
@@ -241,7 +307,7 @@ function showFailure(error) {
   const problems = [{ severity: "", message: error.message }];
   if (error.denied) {
     state.refused = true;
-    showBanner("warning", "Sign in", state.token ? problems : []);
+    showBanner("warning", "Sign in", sessionStorage.getItem("token") ? problems : []);
     byId("login").hidden = false;
     byId("content").hidden = true;
     return;
@@ -253,16 +319,6 @@ function showFailure(error) {
 
 // ---- asking ----
 
-async function ask(base, path) {
-  const response = await fetch(`${base}api/v1/${path}`, {
-    headers: state.token ? { Authorization: `Bearer ${state.token}` } : {},
-    signal: AbortSignal.timeout(TIMEOUT_MS),
-  });
-  const result = await response.json();
-  if (response.ok) return result;
-  throw Object.assign(new Error(result.message), { denied: [401, 403].includes(response.status) });
-}
-
 // A member's loopback address is somebody else's port unless the page came from loopback too.
 function usableUrls(members) {
   const isLocal = (host) => /^(localhost|127\.|\[::1\])/.test(host);
@@ -272,20 +328,25 @@ function usableUrls(members) {
 
 async function load(base) {
   const moved = base !== state.base || !state.cursor;
-  const [cluster, page, history, map] = await Promise.all([
+  const [cluster, page, history, map, slow] = await Promise.all([
     ask(base, "cluster"),
     ask(base, moved ? `events?last=${EVENT_COUNT}` : `events?after=${state.cursor}`),
     ask(base, "cluster/history"),
     ask(base, "partitions").catch(() => null), // a member of an older version has no map
+    ask(base, "slow-commands").catch(() => null),
   ]);
   if (state.cluster && base && cluster.id !== state.cluster.id) {
     throw new Error(`${base} belongs to another cluster`);
   }
   Object.assign(state, {
+    slow: slow?.commands ?? [],
     base, cluster, map, cursor: page.cursor, samples: history.samples, seenAt: Date.now(),
     events: [...(moved ? [] : state.events), ...page.events].slice(-EVENT_COUNT),
     others: [...new Set([...usableUrls(cluster.members), ...state.others])],
   });
+  // Only the leader knows of a change of members, and the page must not wait for a lost one.
+  if (!cluster.leader) state.change = null;
+  else ask(base, "members").then((members) => { state.change = members.change; }, () => {});
 }
 
 async function refresh() {
@@ -302,14 +363,27 @@ async function refresh() {
   return showFailure(failure);
 }
 
+function showView() {
+  const wanted = ["#slow-log", "#keys"].includes(location.hash) ? location.hash : "#overview";
+  for (const link of document.querySelectorAll("nav a")) {
+    link.ariaCurrent = link.hash === wanted ? "page" : null;
+    byId(`${link.hash.slice(1)}-view`).hidden = link.hash !== wanted;
+  }
+  if (wanted === "#keys") openKeys();
+  if (wanted === "#overview") showCharts();
+}
+
 byId("login").addEventListener("submit", (event) => {
   event.preventDefault();
-  state.token = byId("token").value.replace(/[^\x21-\x7e]/g, "");
-  sessionStorage.setItem("token", state.token);
+  sessionStorage.setItem("token", byId("token").value.replace(/[^\x21-\x7e]/g, ""));
   byId("token").value = "";
+  byId("login").hidden = true;
   state.refused = false;
+  showView();
 });
 addEventListener("resize", showCharts);
+addEventListener("hashchange", showView);
+showView();
 
 for (;;) {
   if (!state.refused) await refresh();

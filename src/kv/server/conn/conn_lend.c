@@ -47,8 +47,8 @@ kv_conn_may_lend(const struct kv_conn *conn)
            (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) && shard_for(conn) != 0 &&
            !conn->guest_until_ns && !conn->user.token_id && !conn->subscriber &&
            !conn->multi.open && !conn->watch && conn->replies == KV_REPLIES_ON && !conn->closing &&
-           !face->stopping && !face->pubsub.monitors && !face->pause.until_ns &&
-           allowance_for(face) >= ALLOWANCE_BYTES_MIN;
+           !conn->is_internal && !face->stopping && !face->pubsub.monitors &&
+           !face->pause.until_ns && allowance_for(face) >= ALLOWANCE_BYTES_MIN;
 }
 
 /* Detaches the socket from this shard, and keeps what the shard has received ahead. */

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+// The key browser. It asks only the node that served the page, because other members let a page do
+// no more than an observer. Keys and values reach the page only as text nodes.
+
+import { DASH, age, ask, badge, byId, bytes, count, element } from "./view.js";
+
+const TIMEOUT_MS = 30000;
+const TONES = { string: "plain", hash: "leader", list: "ok", set: "warning", zset: "forward", stream: "critical" };
+const HEADINGS = {
+  list: ["Index", "Element"], set: ["Member"], zset: ["Member", "Score"], hash: ["Field", "Value"],
+  stream: ["ID", "Fields"],
+};
+
+// ---- bytes ----
+
+const octets = (hex) => hex.match(/../g)?.map((pair) => parseInt(pair, 16)) ?? [];
+const isPrintable = (byte) => byte >= 32 && byte < 127;
+const pair = (byte) => byte.toString(16).padStart(2, "0");
+
+// Escapes are set apart, so that they differ from text that looks like one. Characters that are
+// invisible or turn the direction of writing are escaped too.
+function inline(value) {
+  const escape = (text) => element("span", "escape", text);
+  const parts = value.text === null ?
+    octets(value.hex).map((byte) => (isPrintable(byte) ? String.fromCharCode(byte) : escape(`\\x${pair(byte)}`))) :
+    value.text.split(/([\p{Cc}\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff])/u).map((part, i) => (i % 2 ?
+      escape({ "\n": "\\n", "\r": "\\r", "\t": "\\t" }[part] ?? `\\u{${part.codePointAt(0).toString(16)}}`) : part));
+  if (!value.bytes) parts.push(escape("(empty)"));
+  if (value.shown < value.bytes) parts.push(escape(`… ${bytes(value.bytes)} in all`));
+  return element("code", "", ...parts);
+}
+
+function hexDump(hex, offset) {
+  return hex.match(/.{1,32}/g).map(octets).map((line, i) => [
+    (offset + 16 * i).toString(16).padStart(8, "0"), line.map(pair).join(" ").padEnd(47),
+    line.map((byte) => (isPrintable(byte) ? String.fromCharCode(byte) : ".")).join(""),
+  ].join("  ")).join("\n");
+}
+
+const size = (key) => (key.type === "string" ? bytes(key.size) : count(key.size));
+const lifetime = (key) => (key.ttl_ms === null ? DASH : age(key.ttl_ms / 1000));
+
+// ---- paging ----
+
+// Cursors lead only forwards, so a pager remembers those of the pages before.
+function pager(id, operation, show) {
+  const [previous, next] = byId(`${id}-pager`).querySelectorAll("button");
+  const note = byId(`${id}-note`);
+  let [query, cursors, following, turn] = [{}, [], null, 0];
+  async function load(wanted) {
+    const mine = ++turn;
+    previous.disabled = next.disabled = true;
+    const args = new URLSearchParams({ ...query, ...(wanted.length && { cursor: wanted.at(-1) }) });
+    const page = await ask("", `browse/${operation}?${args}`, TIMEOUT_MS).catch((error) => ({ error }));
+    if (mine !== turn) return;
+    [cursors, following] = [wanted, page.cursor];
+    previous.disabled = !cursors.length;
+    next.disabled = !following;
+    byId(`${id}-pager`).hidden = previous.disabled && next.disabled;
+    byId(`${id}-page`).textContent = `page ${cursors.length + 1}`;
+    byId(id).hidden = Boolean(page.error);
+    note.className = page.error ? "note critical" : "note";
+    note.textContent = page.error ? page.error.message : show(page, query);
+    byId(id).scrollTop = 0;
+    if (page.error?.denied && operation === "keys") byId("login").hidden = false;
+  }
+  previous.addEventListener("click", () => load(cursors.slice(0, -1)));
+  next.addEventListener("click", () => load([...cursors, following]));
+  return (newQuery) => {
+    query = newQuery;
+    return load([]);
+  };
+}
+
+// ---- a value ----
+
+function table(headings, rows) {
+  return element("table", "", element("thead", "", element("tr", "", ...headings.map((text) => element("th", "", text)))),
+    element("tbody", "", ...rows));
+}
+
+function valueRow(type, { cells, omitted }) {
+  if (type !== "stream") return element("tr", "", ...cells.map((cell) => element("td", "", inline(cell))));
+  const fields = cells.flatMap((cell, i) => (i % 2 ? [element("div", "", inline(cell), " = ", inline(cells[i + 1]))] : []));
+  if (omitted) fields.push(element("div", "escape", `and ${count(omitted / 2)} more`));
+  return element("tr", "", element("td", "", inline(cells[0])), element("td", "", ...fields));
+}
+
+const showValue = pager("value", "value", ({ key, rows }) => {
+  byId("value-name").replaceChildren(inline(key.name), " ", badge(TONES[key.type], key.type));
+  const facts = [key.type === "string" ? size(key) : `${size(key)} element${key.size === 1 ? "" : "s"}`,
+    key.ttl_ms === null ? "does not expire" : `expires in ${lifetime(key)}`];
+  if (key.type !== "string") {
+    byId("value").replaceChildren(table(HEADINGS[key.type], rows.map((row) => valueRow(key.type, row))));
+    return facts.join(" · ");
+  }
+  const [offset, piece] = rows[0]?.cells ?? [{ text: "0" }, { text: "", shown: 0 }];
+  const first = Number(offset.text);
+  byId("value").replaceChildren(piece.text === null ? element("pre", "dump", hexDump(piece.hex, first)) :
+    element("pre", "", piece.text));
+  if (piece.shown < key.size) facts.push(`bytes ${count(first)} to ${count(first + piece.shown - 1)}`);
+  return facts.join(" · ");
+});
+
+// ---- the keys ----
+
+function keyRow(key, db) {
+  const open = element("button", "link", inline(key.name));
+  const row = element("tr", "", ...[open, badge(TONES[key.type], key.type), size(key), lifetime(key)]
+    .map((content) => element("td", "", content)));
+  open.disabled = key.id === null;
+  if (key.id === null) open.title = "A key of over 2,048 bytes cannot be opened here.";
+  open.addEventListener("click", async () => {
+    for (const other of row.parentNode.children) other.ariaCurrent = other === row ? "true" : null;
+    byId("value-name").replaceChildren(inline(key.name));
+    await showValue({ db, id: key.id });
+    byId("value-name").scrollIntoView({ block: "nearest" });
+  });
+  return row;
+}
+
+const showKeys = pager("key-list", "keys", ({ keys, cursor }, { db }) => {
+  keys.sort((a, b) => (a.name.text ?? "").localeCompare(b.name.text ?? "", "en", { numeric: true }));
+  byId("key-list").replaceChildren(table(["Key", "Type", "Size", "Expires in"], keys.map((key) => keyRow(key, db))));
+  byId("key-list").hidden = !keys.length;
+  if (keys.length) return "";
+  return cursor ? "No key has matched so far. The next page searches on." : "No keys match.";
+});
+
+export function openKeys() {
+  return showKeys(Object.fromEntries([...new FormData(byId("search"))].filter(([, value]) => value)));
+}
+
+byId("search").elements.db.append(...Array.from({ length: 16 }, (_, db) => new Option(`db ${db}`, db)));
+byId("search").elements.type.append(...Object.keys(TONES).map((type) => new Option(type)));
+for (const select of byId("search").querySelectorAll("select")) select.addEventListener("change", openKeys);
+byId("search").addEventListener("submit", (event) => {
+  event.preventDefault();
+  openKeys();
+});

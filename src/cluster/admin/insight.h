@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ADMIN_INSIGHT_H
+#define ADMIN_INSIGHT_H
+
+#include "skein/admin.h"
+#include "skein/net.h"
+
+/* What the dashboard learns from the parts of a node that this layer does not know. */
+
+struct json_t;
+
+/* A request to browse keys, and whose it is. Without a `secret`, the caller has the role admin. */
+struct admin_browse {
+    const struct json_t *args;
+    const char *user, *secret; /* a password with its user, or a token */
+    struct skein_addr client;
+    uint64_t deadline_ns;
+    /* The result is a JSON object, or a line that explains the error. */
+    struct json_t *result;
+    char why[512];
+};
+
+/* Each function gets the `arg` of the options. */
+struct admin_store {
+    /* Appends to the arrays "certificates" and "slow_commands" of this node's report. */
+    void (*describe)(void *arg, struct json_t *report);
+    /* These suspend. **Returns** 0; -EACCES; -SKEIN_EREFUSED; an error of a read. */
+    int (*browse_keys)(void *arg, struct admin_browse *browse);
+    int (*browse_value)(void *arg, struct admin_browse *browse);
+};
+
+/* admin_use_store - @store is static. */
+void admin_use_store(struct skein_admin *admin, const struct admin_store *store);
+
+struct tls_watch;
+/* admin_report_certificates - add what expires on the TLS port of @watch, if there is one. */
+void admin_report_certificates(struct json_t *report, const char *port,
+                               const struct tls_watch *watch);
+
+/* Stores the nodes that wait to replace a member, and returns how many it stored. */
+struct skein_cluster_member;
+typedef size_t admin_standbys_fn(void *arg, struct skein_cluster_member *out_members,
+                                 size_t count_max);
+/* admin_use_standbys - @arg outlives @admin. */
+void admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg);
+
+struct admin_insight {
+    const struct admin_store *store;  /* NULL for another state machine */
+    admin_standbys_fn *list_standbys; /* NULL without automatic recovery */
+    void *standbys_arg;
+};
+
+#endif

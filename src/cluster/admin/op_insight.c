@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Standbys, certificates, slow commands and the key browser (insight.h). */
+#include <errno.h>
+
+#include "cluster/admin/internal.h"
+#include "net/addr.h"
+#include "replica/membership/member_change.h"
+#include "skein/cluster.h"
+
+#define STANDBY_COUNT_MAX 256
+
+void
+admin_use_store(struct skein_admin *admin, const struct admin_store *store)
+{
+    admin->insight.store = store;
+}
+
+void
+admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg)
+{
+    admin->insight.list_standbys = list;
+    admin->insight.standbys_arg = arg;
+}
+
+void
+admin_report_certificates(json_t *report, const char *port, const struct tls_watch *watch)
+{
+    const char *const kinds[] = {"certificate", "authority", "revocation-list"};
+    const uint64_t ends_s[] = {watch->certificate_expiry_s, watch->authority_expiry_s,
+                               watch->crl_expiry_s};
+    for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
+        if (ends_s[i])
+            json_array_append_new(json_object_get(report, "certificates"),
+                                  json_pack("{s:s,s:s,s:I}", "port", port, "kind", kinds[i],
+                                            "expires", (json_int_t)ends_s[i]));
+}
+
+json_t *
+admin_describe_standbys(struct skein_admin *admin)
+{
+    const struct admin_insight *insight = &admin->insight;
+    json_t *list = json_array();
+    if (!insight->list_standbys)
+        return list;
+    struct skein_cluster_member *members = mem_alloc(STANDBY_COUNT_MAX * sizeof(*members));
+    size_t count = insight->list_standbys(insight->standbys_arg, members, STANDBY_COUNT_MAX);
+    for (const struct skein_cluster_member *one = members; one < members + count; one++) {
+        char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], address[NET_ADDR_TEXT_BYTES];
+        json_array_append_new(
+            list, json_pack("{s:o,s:s,s:s,s:o,s:b,s:b}", "name", admin_json_format("%s", one->name),
+                            "key", skein_public_key_format(&one->id, key), "address",
+                            net_addr_format(&one->addr, address), "zone",
+                            one->zone[0] ? admin_json_format("%s", one->zone) : json_null(),
+                            "witness", one->witness, "up", one->state == SKEIN_CLUSTER_ALIVE));
+    }
+    mem_free(members);
+    return list;
+}
+
+/* The last report of a node that is down counts too, because it may tell why. */
+void
+admin_list_slow_commands(struct admin_call *call)
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t count = replica_members(call->admin->replica, members);
+    json_t *all = json_array();
+    for (uint32_t m = 0; m < count; m++) {
+        const json_t *report = admin_report_of(call->admin, members[m].node, false);
+        const json_t *own = json_object_get(report, "slow_commands");
+        for (size_t i = 0, at = 0; i < json_array_size(own); i++) {
+            json_t *entry = json_copy(json_array_get(own, i));
+            while (at < json_array_size(all) && admin_integer(json_array_get(all, at), "time_ms") >=
+                                                    admin_integer(entry, "time_ms"))
+                at++;
+            json_object_set_new(entry, "node", json_integer(members[m].node));
+            json_array_insert_new(all, at, entry);
+        }
+    }
+    admin_reply(call, json_pack("{s:o}", "commands", all));
+}
+
+static void
+browse(struct admin_call *call, bool is_value)
+{
+    const struct admin_store *store = call->admin->insight.store;
+    const struct admin_caller *caller = &call->caller;
+    struct admin_browse browse = {
+        .args = call->args, .client = call->client, .deadline_ns = call->deadline_ns};
+    if (!store) {
+        admin_fail(call, 409, "unsupported", "this service has no keys to browse");
+        return;
+    }
+    if (caller->kind == ADMIN_BY_PASSWORD || caller->kind == ADMIN_BY_TOKEN) {
+        browse.user = caller->kind == ADMIN_BY_PASSWORD ? caller->user : NULL;
+        browse.secret = caller->secret;
+    } else if (caller->kind != ADMIN_ANYBODY && caller->kind != ADMIN_BY_KEY) {
+        admin_fail(call, 409, "unsupported", "on this connection, use SCAN and the other commands");
+        return;
+    }
+    skein_assert(browse.secret || caller->role == SKEIN_ROLE_ADMIN);
+    int rc =
+        (is_value ? store->browse_value : store->browse_keys)(call->admin->options.arg, &browse);
+    if (rc == 0)
+        admin_reply(call, browse.result);
+    else if (rc == -EACCES)
+        admin_fail(call, 403, "forbidden", "%s", browse.why);
+    else
+        admin_fail_with(call, rc, browse.why);
+}
+
+void
+admin_browse_keys(struct admin_call *call)
+{
+    browse(call, false);
+}
+
+void
+admin_browse_value(struct admin_call *call)
+{
+    browse(call, true);
+}
