@@ -1,20 +1,22 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: in Chromium, the dashboard follows a failover without a reload, even of the node that served
-it; markup stays text; nothing comes from outside; and a foreign page changes nothing.
+it; it shows standbys, moves, slow commands and keys; markup stays text;
+nothing comes from outside; and a foreign page changes nothing.
 
     browser_test.py SKEIN [DIRECTORY FOR SCREENSHOTS]
 """
 import http.server
 import pathlib
 import shutil
+import subprocess
 import sys
 import threading
 import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from harness import PATIENCE, PIP_PACKAGES, Cluster, bearer  # noqa: E402
+from harness import PATIENCE, PIP_PACKAGES, Cluster, Discovered, bearer  # noqa: E402
 from peer_tools import require_module  # noqa: E402
 
 if not shutil.which("chromium"):
@@ -30,8 +32,9 @@ def shoot(page, name):
     for size, width in ("wide", 1280), ("narrow", 375):
         page.set_viewport_size({"width": width, "height": 800})
         assert page.evaluate("document.documentElement.scrollWidth") <= width, "it scrolls sideways"
-        if sys.argv[2:]:
-            page.screenshot(path=f"{sys.argv[2]}/{name}-{size}.png", full_page=True)
+        for scheme in ("dark", "light") if sys.argv[2:] else ():
+            page.emulate_media(color_scheme=scheme)
+            page.screenshot(path=f"{sys.argv[2]}/{name}-{size}-{scheme}.png", full_page=True)
 
 
 class ForeignSite(http.server.BaseHTTPRequestHandler):
@@ -54,6 +57,75 @@ def a_foreign_page_changes_nothing(cluster, browser):
     assert b"\nskein_admin_denied_total 1\n" in cluster.http(1, "GET", "/metrics").body
     assert not cluster.api(1, "GET", "events?types=app.foreign")["events"]
 
+
+def browse_keys(cluster, page):
+    with cluster.resp(1) as resp:
+        resp("MSET", *(part for i in range(150) for part in (f"session:{i}", "v")))
+        resp("SET", b"blob\0\xff", bytes(range(256)) * 2000, "EX", 9000)
+        resp("HSET", "user:1", "name", "Zoë", MARKUP, MARKUP, "photo", b"\x89PNG\r\n" * 900)
+        resp("RPUSH", "user:1:visits", *range(120))
+        resp("SADD", "user:1:tags", "new\u202e", "")
+        resp("ZADD", "user:ranks", 1.5, "zoë")
+        resp("XADD", "user:log", "1-1", "action", "login", "from", MARKUP)
+        resp("SELECT", 3)
+        resp("SET", MARKUP, MARKUP)
+
+    def open_key(pattern, name):
+        page.get_by_label("Pattern").fill(pattern)
+        page.get_by_role("button", name="Search").click()
+        page.get_by_role("button", name=name, exact=True).click()
+
+    page.get_by_role("link", name="Keys").click()
+    page.locator("#key-list-pager").get_by_text("Next").click()
+    expect(page.locator("#key-list-page")).to_have_text("page 2")
+    for name, shown in {"user:1:tags": "new\\u{202e}", "user:ranks": "1.5", "user:log": f"from = {MARKUP}",
+                        "user:1:visits": "49", "user:1": MARKUP}.items():
+        open_key("user:*", name)
+        expect(page.locator("#value")).to_contain_text(shown)
+        expect(page.locator("#keys-view :is(img, b)")).to_have_count(0)
+    shoot(page, "hash")
+    open_key("blob*", "blob\\x00\\xff")
+    page.locator("#value-pager").get_by_text("Next").click()
+    expect(page.locator("#value")).to_contain_text("00001000  00 01 02")
+    shoot(page, "binary")
+    page.get_by_label("Database").select_option("3")
+    open_key("", MARKUP)
+    expect(page.locator("#value pre")).to_have_text(MARKUP)
+    expect(page.locator("#keys-view :is(img, b)")).to_have_count(0)
+    page.get_by_role("link", name="Overview").click()
+
+
+def standbys_moves_and_slow_commands(browser):
+    cluster = Discovered(sys.argv[1], 3)
+    key, certificate = cluster.dir / "tls.key", cluster.dir / "tls.crt"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=a", "-days", "21",
+                    "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    cluster.node_flags = {1: ["--tls-listen", f"127.0.0.1:{cluster.base + 50}", "--tls-cert", certificate,
+                              "--tls-key", key]}
+    with cluster, cluster.resp(1) as resp:
+        page = browser.new_page()
+        page.goto(cluster.url(2))
+        cluster.start(4)
+        expect(page.locator("#standbys")).to_contain_text(cluster.gossip(4))
+        expect(page.locator("#nodes .badge.warning", has_text="20 d left")).to_have_count(1)
+        expect(page.locator("#nodes [data-label=Version]")).to_have_text([cluster.run("version").stdout.split()[1]] * 3)
+
+        for i in range(20):
+            resp("MSET", *(part for n in range(100) for part in (f"k{i}:{n}", "v" * 1000)))
+        resp("EVAL", "for i = 1, 3e6 do end", 0)
+        page.get_by_role("link", name="Slow log").click()
+        expect(page.locator("#slow tr", has_text="EVAL").locator(".badge")).to_have_count(1)
+        shoot(page, "slow")
+
+        page.get_by_role("link", name="Overview").click()
+        cluster.api(1, "POST", "partitions/rebalance", {"partitions": 2, "replicas": 2, "bytes_per_second": 65536})
+        expect(page.locator("#moves")).to_contain_text("partition")
+        shoot(page, "moving")
+        page.close()
+
+
+with sync_playwright() as playwright:
+    standbys_moves_and_slow_commands(playwright.chromium.launch(executable_path=shutil.which("chromium")))
 
 with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwright() as playwright:
     browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
@@ -81,6 +153,7 @@ with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwr
     expect(page.locator("#ranges .badge", has_text="stable")).to_have_count(4)
     expect(page.locator("#map-state")).to_contain_text("settled")
     shoot(page, "partitioned")
+    browse_keys(cluster, page)
 
     # From here on the page needs a token, which it also has to take to the next node.
     admin, observer = (cluster.api(1, "POST", "access/tokens", {"name": role, "role": role})["token"]
@@ -91,6 +164,11 @@ with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwr
     page.fill("#token", observer)
     page.press("#token", "Enter")
     expect(page.locator("#verdict")).to_have_text("Healthy")
+    page.get_by_role("link", name="Keys").click()
+    expect(page.locator("#key-list-note")).to_contain_text("needs the role admin")
+    expect(page.locator("#key-list")).to_be_hidden()
+    expect(page.locator("#value")).to_be_hidden()
+    page.get_by_role("link", name="Overview").click()
 
     cluster.stop(leader)
     expect(page.locator("#problems")).to_contain_text(f"node {leader} has not answered")

@@ -79,7 +79,7 @@ class Resp:
 
     def __call__(self, *words):
         """The reply as text, with its first byte unless it is a bulk string."""
-        data = [str(word).encode() for word in words]
+        data = [word if isinstance(word, bytes) else str(word).encode() for word in words]
         self.socket.sendall(b"*%d\r\n" % len(data) +
                             b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in data))
         return self.read()
@@ -194,3 +194,23 @@ class Cluster:
 
     def leader(self, node=1, headers=None):
         return until(lambda: self.api(node, "GET", "cluster", headers=headers)["leader"], "one leads")
+
+
+class Discovered(Cluster):
+    """`count` founders that find each other by gossip. A node that starts later is a standby."""
+
+    def gossip(self, node):
+        return f"127.0.0.1:{self.base + 150 + node}"
+
+    def start(self, node, *flags):
+        secret = self.dir / "secret"
+        if not secret.exists():
+            secret.touch(0o600)
+            secret.write_text(os.urandom(32).hex())
+        with open(self.dir / f"{node}.log", "ab") as log:
+            self.processes[node] = subprocess.Popen(
+                [self.skein, "serve", "--discover", f"seeds:{self.gossip(1)}", "--gossip", self.gossip(node),
+                 "--expect", str(self.count), "--secret-file", secret, "--data", self.dir / str(node),
+                 "--peer-listen", f"127.0.0.1:{self.base + 100 + node}", "--segment-bytes", "1M",
+                 "--listen", f"127.0.0.1:{self.base + node}", "--http", str(self.base + 200 + node),
+                 *self.flags, *flags], stderr=log, env=ENVIRONMENT)

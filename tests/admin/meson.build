@@ -5,6 +5,8 @@ endif
 admin_api_test = find_program('api_test.py')
 test('admin/node', admin_api_test, args: [skein_exe, 'node', 'guarded'], suite: 'program',
   timeout: 300)
+test('admin/insight', find_program('insight_test.py'),
+  args: [skein_exe, 'open', 'guarded', 'standbys'], suite: ['program', 'long'], timeout: 600)
 test('admin/roles', find_program('roles_test.py'), args: skein_exe, suite: ['program', 'long'],
   timeout: 600)
 test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],

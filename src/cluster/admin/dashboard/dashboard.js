@@ -369,6 +369,7 @@ function showView() {
     link.ariaCurrent = link.hash === wanted ? "page" : null;
     byId(`${link.hash.slice(1)}-view`).hidden = link.hash !== wanted;
   }
+  byId("login").hidden = !state.refused;
   if (wanted === "#keys") openKeys();
   if (wanted === "#overview") showCharts();
 }
@@ -377,7 +378,6 @@ byId("login").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.setItem("token", byId("token").value.replace(/[^\x21-\x7e]/g, ""));
   byId("token").value = "";
-  byId("login").hidden = true;
   state.refused = false;
   showView();
 });

@@ -128,6 +128,9 @@ const showKeys = pager("key-list", "keys", ({ keys, cursor }, { db }) => {
 });
 
 export function openKeys() {
+  byId("value-name").textContent = "Value";
+  Object.assign(byId("value-note"), { textContent: "Choose a key.", className: "note" });
+  byId("value").hidden = byId("value-pager").hidden = true;
   return showKeys(Object.fromEntries([...new FormData(byId("search"))].filter(([, value]) => value)));
 }
 
