@@ -93,7 +93,7 @@ void cluster_show_partition(struct cluster *cluster);
 /* ---- show.c ---- */
 
 /* cluster_print_json - an object, with a line for each element of its arrays. */
-void cluster_print_json(const json_t *object);
+void cluster_print_json(json_t *object);
 /* cluster_print_string - as JSON. */
 void cluster_print_string(const char *text);
 /* cluster_print_result - how an action ended. */

@@ -73,12 +73,16 @@ read_progress(const struct cluster *cluster, const json_t *map)
         progress.dropping_count += cluster_field_is(partition, "state", "dropping");
         progress.catching_up_count += cluster_field_is(partition, "state", "catching-up");
     }
+    /* A service need not have a client port, and then no node ever reports one. */
+    bool has_clients = false;
+    cluster_for_each (host, map, "nodes")
+        has_clients |= admin_text(host, "client")[0] != '\0';
     cluster_for_each (host, map, "nodes") {
         uint32_t node = (uint32_t)admin_integer(host, "node");
         bool is_active = cluster_field_is(host, "state", "active");
         if (!admin_is_true(host, "up") && is_active) {
             progress.down_node = node;
-            progress.is_new = !admin_text(host, "client")[0];
+            progress.is_new = has_clients && !admin_text(host, "client")[0];
         }
         if (!is_action(cluster, "drain") || node != subject_of(cluster))
             continue;

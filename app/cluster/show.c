@@ -27,27 +27,39 @@ cluster_print_result(const struct cluster *cluster, const char *result, const ch
     printf("}\n");
 }
 
-void
-cluster_print_json(const json_t *object)
+static void
+print_value(json_t *value, int depth)
 {
-    const char *name, *between = "{";
-    json_t *value;
-    json_object_foreach((json_t *)object, name, value)
-    {
-        printf("%s\"%s\": ", between, name);
-        between = ", ";
-        if (!json_is_array(value)) {
-            json_dumpf(value, stdout, JSON_ENCODE_ANY);
-            continue;
-        }
+    const char *name, *between = "";
+    json_t *member;
+    if (json_is_array(value) && depth == 1) {
         putchar('[');
         for (size_t i = 0; i < json_array_size(value); i++) {
             printf("%s\n  ", i ? "," : "");
-            json_dumpf(json_array_get(value, i), stdout, JSON_ENCODE_ANY);
+            print_value(json_array_get(value, i), depth + 1);
         }
         printf("\n]");
+    } else if (json_is_object(value)) {
+        putchar('{');
+        json_object_foreach(value, name, member)
+        {
+            printf("%s", between);
+            between = ", ";
+            cluster_print_string(name);
+            printf(": ");
+            print_value(member, depth + 1);
+        }
+        putchar('}');
+    } else {
+        json_dumpf(value, stdout, JSON_ENCODE_ANY | JSON_COMPACT);
     }
-    printf("}\n");
+}
+
+void
+cluster_print_json(json_t *object)
+{
+    print_value(object, 0);
+    putchar('\n');
 }
 
 static void

@@ -206,7 +206,7 @@ def manage(run):
     assert refused.returncode == 1 and json.loads(refused.stdout)["result"] == "refused", refused
 
 
-class Released(Cluster):
+class FirstRelease(Cluster):
     """The first release has neither --http nor keys."""
 
     def http_flags(self, node):
@@ -218,8 +218,10 @@ class Released(Cluster):
 
 def release():
     old = os.environ["RELEASED_SKEIN"]
+    is_first = "rebalance" not in runner(old)("cluster", "--help").stdout
     for served in (old, SKEIN):
-        with (Released if served == old else Cluster)(served, 3, keyed=False) as cluster:
+        kind = FirstRelease if is_first and served == old else Cluster
+        with kind(served, 3, keyed=False) as cluster:
             connect = ",".join(f"127.0.0.1:{cluster.base + node}" for node in (1, 2, 3))
             runs = [runner(program, "--connect", connect) for program in (old, SKEIN)]
             manage(runs[served == old])
@@ -227,20 +229,22 @@ def release():
                 until(lambda flags=flags, runs=runs:
                       len({steady(run("cluster", "members", *flags).stdout) for run in runs}) == 1,
                       "both programs print the same members")
-            has_partitions = "rebalance" in runs[0]("cluster", "--help").stdout
-            if not has_partitions and served == old:
+            if kind is FirstRelease:
                 assert "upgrade all" in runs[1]("cluster", "partitions", check=False).stderr
             if served == old:
                 done = runner(SKEIN, "--connect", f"redis://{connect}")("api", "get-log", check=False)
                 assert done.returncode == 1 and "older version" in done.stderr, done
-            if has_partitions:
+            if not is_first:
+                by_http = runner(SKEIN if served == old else old, "--connect", cluster.url(1))
+                manage(by_http)
                 partitions(runs)
+                assert "no replicas" in by_http("cluster", "drain", 3).stdout
 
 
 def partitions(runs):
     def shown(run):
-        whole = json.loads(run("cluster", "partitions", "--json").stdout)
-        return [whole[name] for name in ("partitioned", "epoch", "policy", "partitions", "nodes")]
+        """Up to the list of replicas, which the last release lacks."""
+        return re.split(r'\n](, "replicas"|}$)', run("cluster", "partitions", "--json").stdout)[0]
 
     until(lambda: runs[1]("cluster", "rebalance", "--partitions", 2, "--replicas", 2,
                           check=False).returncode == 0, "the cluster is partitioned")

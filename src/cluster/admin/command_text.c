@@ -191,10 +191,11 @@ read_template(const char *text, const char *template, const char *schema, bool i
         const char ends[] = {template[0] || !in_list ? template[0] : ' ', '\0'};
         text += field.before.count;
         size_t count = strcspn(text, ends);
-        if (field.mark != '|' || count != field.absent.count ||
-            memcmp(text, field.absent.data, count) != 0)
-            json_object_set_new(object, field.name,
-                                value_of(admin_schema_type(schema, field.name), text, count));
+        const char *type = admin_schema_type(schema, field.name);
+        bool is_absent = field.mark == '|' && count == field.absent.count &&
+                         memcmp(text, field.absent.data, count) == 0;
+        if (type && !is_absent)
+            json_object_set_new(object, field.name, value_of(type, text, count));
         text += count;
     }
 }

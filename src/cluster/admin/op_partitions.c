@@ -67,12 +67,13 @@ reply_with_map(struct admin_call *call, struct partition_survey survey)
         "bytes_per_second", (json_int_t)survey.policy.move_bytes_per_second, "moves",
         (int)survey.policy.move_count_max);
     admin_reply(call,
-                json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o,s:i}", "partitioned",
-                          survey.epoch > 0, "epoch", (json_int_t)survey.epoch, "current",
-                          survey.current, "settled", survey.settled, "policy", policy, "partitions",
-                          partitions, "nodes", nodes, "replicas", replicas, "best_replica",
-                          admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1),
-                          "node", (int)survey.node));
+                json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o}", "partitioned", survey.epoch > 0,
+                          "epoch", (json_int_t)survey.epoch, "current", survey.current, "settled",
+                          survey.settled, "policy", policy, "partitions", partitions, "nodes",
+                          nodes, "replicas", replicas, "best_replica",
+                          admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1)));
+    if (call->is_command) /* only its reply says who has answered */
+        json_object_set_new(call->json, "node", json_integer(survey.node));
     partition_survey_deinit(&survey);
 }
 

@@ -65,11 +65,9 @@ static const struct {
      "text:string? hex:string? shown:integer bytes:integer"},
     {"Partition", "A Raft group.",
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
-    {"Map",
-     "The partition map as `node` has it. It is `current` if the root has confirmed that none is "
-     "newer.",
+    {"Map", "The partition map. It is `current` if the root has confirmed that none is newer.",
      "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
-     "partitions:Range[] nodes:Host[] replicas:Replica[] best_replica:integer? node:integer"},
+     "partitions:Range[] nodes:Host[] replicas:Replica[] best_replica:integer?"},
     {"Replica",
      "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
      "behind, empty, leaderless, closed, unknown, unlisted or quarantined.",
@@ -170,7 +168,7 @@ admin_schema_type(const char *schema, const char *field)
     for (const char *at = fields_of(schema); *at; at = next_field(at))
         if (strncmp(at, field, count) == 0 && at[count] == ':')
             return at + count + 1;
-    skein_unreachable();
+    return NULL;
 }
 
 json_t *

@@ -133,7 +133,7 @@ bool admin_is_true(const json_t *object, const char *name);
 /* ---- openapi.c ---- */
 json_t *admin_openapi(void);
 /* admin_schema_type - the type of a field, such as "integer?" or "Host[]", and the rest of the
- * schema after it. Such a type also serves as @schema. */
+ * schema after it. Such a type also serves as @schema. NULL if there is no such field. */
 const char *admin_schema_type(const char *schema, const char *field);
 /* admin_schema_blank - an object of @schema in which every field is null, 0, false or empty. */
 json_t *admin_schema_blank(const char *schema);
