@@ -12,10 +12,9 @@ test('admin/roles', find_program('roles_test.py'), args: skein_exe, suite: ['pro
 test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],
   suite: ['program', 'long'], timeout: 600)
 admin_paths_test = find_program('paths_test.py')
-test('admin/paths', admin_paths_test, args: [skein_exe, 'rows', 'replies'], suite: 'program',
-  timeout: 300)
-test('admin/actions', admin_paths_test, args: [skein_exe, 'actions'], suite: ['program', 'long'],
-  timeout: 600)
+test('admin/paths', admin_paths_test, args: [skein_exe, 'rows'], suite: 'program', timeout: 300)
+test('admin/actions', admin_paths_test, args: [skein_exe, 'replies', 'actions'],
+  suite: ['program', 'long'], timeout: 600)
 foreach release : ['0.1.0', '0.2.0']
   test('admin/release_' + release, find_program('../compat/run.sh'), depends: skein_exe,
     args: [meson.project_build_root(), 'with', release, admin_paths_test.full_path(),

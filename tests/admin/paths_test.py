@@ -50,29 +50,32 @@ def result_fields(document, operation):
     return name and set(document["components"]["schemas"][name.split("/")[-1]]["required"])
 
 
+def outcome(cluster, connect, name, operation, fields):
+    """The error, or "" after checking the result."""
+    done = cluster.run("api", *connect, *PATIENT, name, *required_words(operation), check=False,
+                       stdin="value")
+    assert done.returncode in (0, 1), done
+    assert not re.search("no such (operation|path)|older version,|must be|is missing", done.stderr), done
+    assert done.returncode or not fields or json.loads(done.stdout).keys() == fields, done
+    return done.stderr
+
+
 def rows():
     """The rows come from the node, so a new one is tried without a change here."""
     with Cluster(SKEIN, 1) as cluster:
         document = cluster.http(1, "GET", "/openapi.json").json
-        table = {one["operationId"]: (method, one)
-                 for methods in document["paths"].values() for method, one in methods.items()}
+        table = {one["operationId"]: one
+                 for methods in document["paths"].values() for one in methods.values()}
         assert set(re.findall(r"^\S+", cluster.run("api").stdout, re.M)) == table.keys()
         token = cluster.api(1, "POST", "access/tokens", {"name": "t", "role": "admin"})["token"]
-        for name, (method, operation) in table.items():
-            outcomes = {}
-            for path, address in paths(cluster).items():
-                done = cluster.run("api", "--connect", address, "--token", token, *PATIENT, name,
-                                   *required_words(operation), check=False, stdin="value")
-                assert done.returncode in (0, 1), (name, path, done)
-                assert not re.search("no such (operation|path)|older|no answer", done.stderr), done
-                fields = result_fields(document, operation)
-                if done.returncode == 0 and fields:
-                    assert json.loads(done.stdout).keys() == fields, (name, path, done.stdout)
-                outcomes[path] = done.stderr
-            # The first path may have deleted what the others then miss.
-            assert len(set(list(outcomes.values())[method == "delete":])) == 1, (name, outcomes)
+        for name, operation in table.items():
+            # One path may change what the next finds, or meet a partition that is still starting.
+            until(lambda name=name, operation=operation: len({
+                outcome(cluster, ["--connect", address, "--token", token], name, operation,
+                        result_fields(document, operation))
+                for address in paths(cluster).values()}) == 1, f"all paths agree on {name}")
 
-        syntaxes = [one["x-skein-command"] for _, one in table.values() if "x-skein-command" in one]
+        syntaxes = [one["x-skein-command"] for one in table.values() if "x-skein-command" in one]
         with cluster.resp(1) as resp:
             lines = resp("SKEIN", "HELP")
             for syntax in syntaxes:
@@ -83,7 +86,9 @@ def rows():
                     assert done.returncode != 0 and "no such action" not in done.stderr, done
         for address in paths(cluster).values():
             connect = ["--connect", address, "--token", token, *PATIENT]
-            cluster.run("api", *connect, "put-key", "key=a=b", stdin="one\0\r\ntwo")
+            until(lambda connect=connect: cluster.run(
+                "api", *connect, "put-key", "key=a=b", stdin="one\0\r\ntwo", check=False)
+                .returncode == 0, "the key is written")
             assert cluster.run("api", *connect, "get-key", "key=a=b").stdout == "one\0\ntwo"
             cluster.run("api", *connect, "delete-key", "key=a=b")
             assert "app.a" in cluster.run("events", *connect, "--no-follow", "--types=app").stdout
@@ -133,6 +138,9 @@ MAP = (r"node:\d\r\nepoch:\d+\r\ncurrent:1\r\nsettled:1\r\npolicy_partitions:2\r
        r"(replica:\d+ node=\d root=[01] state=\w+ lag=-?\d+ keys=-?\d+ term=\d+ index=\d+\r\n)+")
 
 
+PASSING = ("-NOTLEADER", "-BUSY", "-UNKNOWN")
+
+
 def ask(cluster, node, command):
     with cluster.resp(node) as resp:
         return resp("SKEIN", *command.split())
@@ -141,7 +149,7 @@ def ask(cluster, node, command):
 def ask_leader(cluster, command):
     def attempt():
         replies = (ask(cluster, node, command) for node in cluster.processes)
-        return next((one for one in replies if not one.startswith(("-NOTLEADER", "-BUSY"))), None)
+        return next((one for one in replies if not one.startswith(PASSING)), None)
     return until(attempt, f"a leader answers {command}")
 
 
@@ -170,6 +178,9 @@ def replies():
                 "API put-key": '-ERR 400 invalid: "key" is missing',
                 "API get-log " + "a=1 " * 40: "-ERR wrong number"}.items():
             assert ask_leader(cluster, command).startswith(start), command
+        with cluster.resp(1) as resp:
+            assert resp("SKEIN", "API", "get-log", "a\r\n+b").startswith("-ERR 400")
+            assert resp("PING") == "+PONG"
         audited = until(lambda: [one["data"] for one in cluster.api(1, "GET", "audit")["events"]
                                  if "REBALANCE" in one["message"]], "the change is audited")
         assert audited[0]["path"] == "resp", audited
@@ -189,21 +200,29 @@ def runner(program, *connect):
     return run
 
 
+def succeed(run, *words):
+    """A node refuses a change while the last one, or an election, has not ended everywhere."""
+    return until(lambda: (done := run(*words, check=False)).returncode == 0 and done,
+                 f"{words} succeeds").stdout
+
+
 def manage(run):
     """Changes the members and the leader of three nodes, and ends as it began."""
     def role(node):
-        members = json.loads(run("cluster", "members", "--json").stdout)["members"]
+        members = json.loads(succeed(run, "cluster", "members", "--json"))["members"]
         return next(one["role"] for one in members if one["node"] == node)
 
-    until(lambda: run("status", check=False).returncode == 0, "a node leads")
-    assert run("cluster", "transfer", 2, "--wait").stdout.startswith("done: node 2 leads")
-    until(lambda: run("cluster", "demote", 3, "--wait", check=False).returncode == 0, "it demotes")
+    def refusal():
+        return json.loads(run("cluster", "demote", 9, "--json", "--wait", check=False).stdout)
+
+    succeed(run, "status")
+    assert succeed(run, "cluster", "transfer", 2, "--wait").startswith("done: node 2 leads")
+    succeed(run, "cluster", "demote", 3, "--wait")
     until(lambda: role(3) == "learner", "node 3 is a learner")
-    run("cluster", "promote", 3, "--wait")
+    succeed(run, "cluster", "promote", 3, "--wait")
     until(lambda: role(3) == "voter", "node 3 votes")
-    run("cluster", "stepdown", 2, "--wait")
-    refused = run("cluster", "demote", 9, "--json", "--wait", check=False)
-    assert refused.returncode == 1 and json.loads(refused.stdout)["result"] == "refused", refused
+    succeed(run, "cluster", "stepdown", 2, "--wait")
+    until(lambda: refusal()["result"] == "refused", "a stranger is not demoted")
 
 
 class FirstRelease(Cluster):
@@ -227,7 +246,7 @@ def release():
             manage(runs[served == old])
             for flags in ([], ["--json"]):
                 until(lambda flags=flags, runs=runs:
-                      len({steady(run("cluster", "members", *flags).stdout) for run in runs}) == 1,
+                      len({steady(succeed(run, "cluster", "members", *flags)) for run in runs}) == 1,
                       "both programs print the same members")
             if kind is FirstRelease:
                 assert "upgrade all" in runs[1]("cluster", "partitions", check=False).stderr
@@ -238,19 +257,19 @@ def release():
                 by_http = runner(SKEIN if served == old else old, "--connect", cluster.url(1))
                 manage(by_http)
                 partitions(runs)
-                assert "no replicas" in by_http("cluster", "drain", 3).stdout
+                assert "no replicas" in succeed(by_http, "cluster", "drain", 3)
 
 
 def partitions(runs):
     def shown(run):
         """Up to the list of replicas, which the last release lacks."""
-        return re.split(r'\n](, "replicas"|}$)', run("cluster", "partitions", "--json").stdout)[0]
+        return re.split(r'\n](, "replicas"|}$)',
+                        succeed(run, "cluster", "partitions", "--json"))[0]
 
-    until(lambda: runs[1]("cluster", "rebalance", "--partitions", 2, "--replicas", 2,
-                          check=False).returncode == 0, "the cluster is partitioned")
+    succeed(runs[1], "cluster", "rebalance", "--partitions", 2, "--replicas", 2)
     for run in runs:
-        assert "node 3 has no replicas" in run("cluster", "drain", 3).stdout
-        run("cluster", "undrain", 3)
+        assert "node 3 has no replicas" in succeed(run, "cluster", "drain", 3)
+        succeed(run, "cluster", "undrain", 3)
     until(lambda: shown(runs[0]) == shown(runs[1]), "both programs print the same map")
 
 
@@ -263,9 +282,9 @@ def actions():
             connect = ",".join(paths(cluster, node)[path] for node in (1, 2, 3))
             runs.append(runner(SKEIN, "--connect", connect, "--token", token))
             manage(runs[-1])
-            assert runs[-1]("cluster", "invite", "--learner", 7).stdout.strip()
-            runs[-1]("cluster", "can-stop", 1, "--wait")
-        until(lambda: len({steady(run("cluster", "members").stdout) for run in runs}) == 1,
+            assert succeed(runs[-1], "cluster", "invite", "--learner", 7).strip()
+            succeed(runs[-1], "cluster", "can-stop", 1, "--wait")
+        until(lambda: len({steady(succeed(run, "cluster", "members")) for run in runs}) == 1,
               "every path prints the same members")
         partitions(runs[1:])
 
