@@ -21,7 +21,6 @@
 /* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
 #define SHRUNK_BYTES_MIN (32 * MIB)
 #define TRIM_BYTES_PER_MS (2 * MIB)
-#define MEMORY_BYTES_PER_ROW 56u
 #define CHECKPOINT_BYTES_PER_KEY 16u
 
 static uint64_t
@@ -192,7 +191,7 @@ judge(struct kv_shortage *shortage)
     if (shortage->evicts && stats.table.snapshot_count > 0)
         shortage->memory_bytes =
             smaller(shortage->memory_bytes,
-                    stats.table.data_bytes + stats.table.key_count * MEMORY_BYTES_PER_ROW);
+                    stats.table.data_bytes + stats.table.key_count * KV_MEMORY_BYTES_PER_ROW);
     uint64_t memory_room =
         limited ? less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
     shortage->disk_room_bytes = disk_room(shortage, &stats);
@@ -204,6 +203,8 @@ judge(struct kv_shortage *shortage)
     /* A byte that is written takes room in the log and in the data, with their overheads. */
     uint64_t room = smaller(memory_room, shortage->disk_room_bytes);
     shortage->allowance_bytes = shortage->peers ? 0 : room / 4;
+    if (shortage->shards)
+        shortage->shards->room_bytes = room;
     return room;
 }
 

@@ -77,6 +77,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                                     policy->read_replica_count,
                                      .scheme = SKEIN_PARTITION_SLOTS,
                                      .policy = *policy,
+                                     .limits = options->limits,
                                      .hooks = hooks,
                                      .owner = owner};
     snprintf(host.self.zone, sizeof(host.self.zone), "%s", options->zone ? options->zone : "");

@@ -4,7 +4,7 @@
 
 #include "replica/membership/peers.h"
 #include "replica/replica.h"
-#include "skein/partition.h"
+#include "cluster/partition/load.h"
 
 /*
  * The replicas of one node: its member of the root, and its partitions on all shards. A service
@@ -19,6 +19,7 @@ struct node_partition_options {
     bool is_data_node; /* it is no member of the root, whose members are the other peers */
     /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
     struct skein_partition_policy policy;
+    struct partition_limits limits;
     const char *zone;            /* may be NULL */
     const struct skein_key *key; /* the link's; NULL for plaintext */
 };

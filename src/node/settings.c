@@ -303,6 +303,17 @@ static const struct skein_option partition_rows[] = {
      "stale reads.",
      skein_option_number, FIELD(partitions.policy.read_replica_count), 0,
      SKEIN_PARTITION_READ_REPLICAS_MAX},
+    {"split-bytes", "SIZE", "2G",
+     "Split a partition that holds more than this, and place replicas by their size. 0 turns both "
+     "off.",
+     skein_option_bytes, FIELD(partitions.limits.bytes), 0, UINT64_MAX,
+     .notes = "A cluster's only partition is never split by itself. The value of the node that "
+              "leads the members counts, so give all the same."},
+    {"split-requests", "N", "20000",
+     "Split a partition that answers more requests a second, if that lets more cores work, and "
+     "place replicas and leaders by their requests. 0 turns both off.",
+     skein_option_number, FIELD(partitions.limits.requests_per_second), 0, UINT32_MAX,
+     .notes = "A pipeline counts as one request, and so does each KiB of commands and replies."},
     {"data-node", NULL, NULL,
      "Hold partitions without being a member, so that a cluster can exceed 15 nodes. --peers lists "
      "this node and some members. skein cluster attach admits it.",

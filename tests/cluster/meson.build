@@ -56,6 +56,8 @@ if jansson.found() and have_quic
     test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
+  test('partition/load', find_program('load_test.py'), args: [skein_exe],
+    suite: ['program', 'long'], timeout: 600)
   foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
     test('partition/store_' + name, find_program('store_partitions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)

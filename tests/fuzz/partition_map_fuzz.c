@@ -11,7 +11,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct wire_writer out = {0};
     if (!map)
         return 0;
-    (void)partition_plan(map, NULL);
+    (void)partition_plan(map, NULL, NULL);
     partition_map_encode(&out, map);
     partition_map_unref(map);
     partition_map_unref(partition_map_decode(bytes_borrow(out.data, out.count)));

@@ -5,13 +5,16 @@
  * also watch their own copy. The newest map is kept in a file, so that partitions start without the
  * root.
  *
- *   poll:  u32 epoch | the node's description
- *   reply: u8 is leader | u16 count x u16 silent node | a newer map
+ *   poll:  u32 epoch | the node's description | u8 takes a delta | its report (load.h)
+ *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
+ *
+ * A poll of version 0.2.0 ends after the description, and such a leader ignores the rest.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/delta.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/owner.h"
 #include "disk/smallfile.h"
@@ -124,9 +127,23 @@ partition_node_is_up(const struct partition_shard *shard, uint32_t node)
     return true;
 }
 
-/* **Returns** whether the reply is the leader's. */
+static void
+take_delta(struct partition_host *host, const struct partition_map *base, struct bytes delta)
+{
+    struct wire_writer old = {0}, map = {0};
+    if (base)
+        partition_map_encode(&old, base);
+    host->wants_whole_map = !base || !delta_apply(&map, bytes_borrow(old.data, old.count), delta,
+                                                  PARTITION_MAP_BYTES_MAX);
+    if (!host->wants_whole_map)
+        spread(host, bytes_borrow(map.data, map.count));
+    wire_writer_deinit(&old);
+    wire_writer_deinit(&map);
+}
+
+/* @base: the map that the poll named. **Returns** whether the reply is the leader's. */
 static bool
-take_reply(struct partition_host *host, struct bytes reply)
+take_reply(struct partition_host *host, const struct partition_map *base, struct bytes reply)
 {
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
     bool leads = wire_get_u8(&in);
@@ -140,7 +157,12 @@ take_reply(struct partition_host *host, struct bytes reply)
     }
     for (size_t i = 0; leads && i < count; i++)
         host->silent[i] = (uint16_t)wire_load(silent + 2 * i, 2);
-    spread(host, bytes_borrow(in.at, wire_left(&in)));
+    struct bytes rest = bytes_borrow(in.at, wire_left(&in));
+    host->wants_whole_map &= rest.count == 0;
+    if (delta_is(rest))
+        take_delta(host, base, rest);
+    else
+        spread(host, rest);
     return leads;
 }
 
@@ -158,23 +180,69 @@ record_owner(struct partition_host *host)
         partition_owner_write(host->root_dir, &owner) == 0;
 }
 
+struct measuring {
+    struct partition_host *host;
+    struct partition_reports led;
+};
+
+/* A partition that is still dropping the other half's keys would seem to need another split. */
+static int64_t
+measure_shard(void *arg)
+{
+    struct measuring *measuring = arg;
+    struct partition_shard *shard = partition_host_shard(measuring->host);
+    const struct partition_hooks *hooks = measuring->host->options.hooks;
+    list_for_each (link, &shard->cells) {
+        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        struct replica *replica = cell->replica;
+        if (!replica || !replica_leads(replica) || !replica_machine_is_whole(replica))
+            continue;
+        const struct partition *partition = cell_partition(cell, shard->map);
+        if (partition && !partition->pruning)
+            partition_reports_put(&measuring->led,
+                                  &(struct partition_measure){
+                                      .id = cell->id,
+                                      .generation = fence_generation(replica),
+                                      .bytes = hooks->count_bytes ? hooks->count_bytes(replica) : 0,
+                                      .requests = replica->awake ? balance_of(replica) : 0});
+    }
+    return 0;
+}
+
+static void
+put_report(struct partition_host *host, struct wire_writer *out)
+{
+    const struct partition_options *options = &host->options;
+    struct measuring measuring = {.host = host};
+    for (unsigned i = 0; i < host->shard_count; i++)
+        partition_on_shard(i, measure_shard, &measuring);
+    partition_report_encode(
+        out, options->hooks->room_bytes ? options->hooks->room_bytes(options->owner) : UINT64_MAX,
+        &measuring.led);
+    partition_reports_deinit(&measuring.led);
+}
+
 static void
 poll_once(struct partition_host *host)
 {
     struct partition_shard *shard = host->shards[0];
     struct wire_writer out = {0};
-    wire_put_u32(&out, shard->map ? shard->map->epoch : 0);
+    struct partition_map *base = shard->map ? partition_map_ref(shard->map) : NULL;
+    wire_put_u32(&out, base ? base->epoch : 0);
     partition_node_encode(&out, &host->options.self);
+    wire_put_u8(&out, !host->wants_whole_map);
+    put_report(host, &out);
     struct partition_call call = {
         PARTITION_POLL,
         PARTITION_DIRECTORY,
         0,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    if (call_one(shard, &call, skein_deadline_in(POLL_NS)) < 0 || !take_reply(host, *reply))
+    if (call_one(shard, &call, skein_deadline_in(POLL_NS)) < 0 || !take_reply(host, base, *reply))
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     else if (!host->owner_recorded)
         record_owner(host);
+    partition_map_unref(base);
     bytes_unref(reply);
     wire_writer_deinit(&out);
 }
@@ -232,6 +300,39 @@ is_described(const struct partition_map *map, struct partition_node *said)
     return edit_described(&one, said) == 0;
 }
 
+static struct partition_map **
+sent_map(struct partition_host *host, uint32_t epoch)
+{
+    return &host->sent_maps[epoch % BASE_COUNT_OF(host->sent_maps)];
+}
+
+static void
+remember_map(struct partition_host *host)
+{
+    struct partition_map *map = partition_map_ref(host->shards[0]->map);
+    struct partition_map **slot = sent_map(host, map->epoch);
+    partition_map_unref(*slot);
+    *slot = map;
+}
+
+/* As a delta, if the map of @base_epoch is still here. */
+static void
+put_map(struct partition_host *host, uint32_t base_epoch, struct wire_writer *reply)
+{
+    const struct partition_map *base = *sent_map(host, base_epoch);
+    struct wire_writer old = {0}, map = {0};
+    if (base && base->epoch == base_epoch) {
+        partition_map_encode(&old, base);
+        partition_map_encode(&map, host->shards[0]->map);
+        delta_encode(reply, bytes_borrow(old.data, old.count), bytes_borrow(map.data, map.count));
+    } else {
+        partition_map_encode(reply, host->shards[0]->map);
+    }
+    wire_writer_deinit(&old);
+    wire_writer_deinit(&map);
+    remember_map(host);
+}
+
 int
 agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
                   struct wire_writer *reply, uint64_t deadline_ns)
@@ -250,8 +351,10 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
         return rc;
     bool leads = replica_leads(host->options.root);
     uint64_t until_ns = skein_deadline_in(HOLD_NS);
+    bool takes_delta = wire_get_u8(&in);
     if (leads)
-        controller_heard(host, from);
+        controller_heard(host, from, &in);
+    remember_map(host);
     while (leads && rc == 0 && shard->map->epoch <= epoch)
         rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);
     wire_put_u8(reply, leads);
@@ -259,7 +362,7 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     for (uint32_t i = 0; i < host->silent_count; i++)
         wire_put_u16(reply, host->silent[i]);
     if (shard->map->epoch > epoch)
-        partition_map_encode(reply, shard->map);
+        put_map(host, takes_delta ? epoch : 0, reply);
     return 0;
 }
 

@@ -13,16 +13,23 @@
 /* Nodes poll at least once a second. */
 #define SILENCE_NS (3 * PARTITION_SECOND)
 #define DOWN_NS_DEFAULT (300 * PARTITION_SECOND)
+/* The rates of requests need this long to show the effect of a change of the map. */
+#define CALM_NS (10 * PARTITION_SECOND)
 #define STORE_NS (2 * PARTITION_SECOND)
 
 struct sighting {
     uint32_t node;
     uint64_t since_ns, heard_ns;
-    bool counted; /* the map has been rebalanced since it came up */
+    uint64_t room_bytes;
+    bool has_reported; /* its last poll had a report, which those of version 0.2.0 lack */
+    bool counted;      /* the map has been rebalanced since it came up */
 };
 
 struct controller {
     uint64_t term;
+    struct partition_reports reports;
+    uint64_t calm_since_ns; /* when the map last changed */
+    uint32_t calm_epoch;
     uint32_t count;
     struct sighting sightings[SKEIN_PARTITION_NODES_MAX];
 };
@@ -52,12 +59,22 @@ sighting_of(struct partition_host *host, uint32_t node)
 }
 
 void
-controller_heard(struct partition_host *host, uint32_t node)
+controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report)
 {
     struct sighting *sighting = sighting_of(host, node);
     if (sighting->heard_ns == 0)
         skein_wake_all(&host->root_changed);
     sighting->heard_ns = skein_now_ns();
+    sighting->has_reported = partition_report_take(&host->controller->reports, report,
+                                                   sighting->heard_ns, &sighting->room_bytes);
+}
+
+void
+controller_close(struct partition_host *host)
+{
+    if (host->controller)
+        partition_reports_deinit(&host->controller->reports);
+    mem_free(host->controller);
 }
 
 static bool
@@ -150,6 +167,30 @@ count_newcomers(struct partition_host *host, const struct partition_map *map, co
             health[i] == PARTITION_UP && !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
 }
 
+/* **Ownership**: mem_free its measures. */
+static struct partition_load
+load_of(struct partition_host *host, const struct partition_map *map, const uint8_t *health)
+{
+    struct controller *controller = host->controller;
+    uint64_t now_ns = skein_now_ns();
+    if (controller->calm_epoch != map->epoch)
+        controller->calm_since_ns = now_ns;
+    controller->calm_epoch = map->epoch;
+    struct partition_load load = {.limits = host->options.limits,
+                                  .room_bytes = UINT64_MAX,
+                                  .is_complete = now_ns - controller->calm_since_ns >= CALM_NS};
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct sighting *sighting = sighting_of(host, map->nodes[i].peer.node);
+        if ((map->nodes[i].flags & ~PARTITION_NODE_ROOT) || health[i] == PARTITION_DEAD)
+            continue;
+        load.is_complete &= health[i] == PARTITION_UP && sighting->has_reported;
+        if (sighting->room_bytes < load.room_bytes)
+            load.room_bytes = sighting->room_bytes;
+    }
+    partition_load_fill(&load, map, &controller->reports, now_ns);
+    return load;
+}
+
 static bool
 decide(struct partition_host *host, struct partition_map *map)
 {
@@ -162,7 +203,10 @@ decide(struct partition_host *host, struct partition_map *map)
     if (has_newcomer && !map->policy.manual && !map->rebalancing)
         return map->rebalancing = true;
     count_newcomers(host, map, health);
-    return partition_plan(map, health);
+    struct partition_load load = load_of(host, map, health);
+    bool changed = partition_plan(map, health, &load);
+    mem_free(load.measures);
+    return changed;
 }
 
 bool

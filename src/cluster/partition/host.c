@@ -333,8 +333,10 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     }
     if (!root)
         host->options.link->ops->stop(host->options.link);
+    for (size_t i = 0; i < BASE_COUNT_OF(host->sent_maps); i++)
+        partition_map_unref(host->sent_maps[i]);
     explicit_bzero(&host->key, sizeof host->key);
-    mem_free(host->controller);
+    controller_close(host);
     mem_free(host->root_currency);
     mem_free(host->shards);
     mem_free(host->data_dir);

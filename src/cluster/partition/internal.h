@@ -112,6 +112,9 @@ struct partition_host {
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;
+    /* The maps that polls were last answered with, by epoch: the bases of the next deltas. */
+    struct partition_map *sent_maps[8];
+    bool wants_whole_map; /* a delta did not fit this node's */
 };
 
 static inline unsigned
@@ -172,7 +175,9 @@ void holdings_of_holders(struct partition_shard *shard, struct partition_map *ma
 /* ---- controller.c ---- */
 /* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
 void controller_turn(struct partition_host *host);
-void controller_heard(struct partition_host *host, uint32_t node);
+/* controller_heard - @report is the rest of @node's poll. */
+void controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report);
+void controller_close(struct partition_host *host);
 /* controller_objects - the fence_guard of a host's root. */
 bool controller_objects(struct fence_guard *guard, const struct roster *wanted, char out_why[512]);
 /* controller_first_map - what a cluster without a map begins with. */

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "cluster/partition/delta.h"
 #include "cluster/partition/plan.h"
 
 static uint8_t health[SKEIN_PARTITION_NODES_MAX];
@@ -67,7 +68,7 @@ settle(struct partition_map *map)
 {
     uint32_t moves = 0;
     map->rebalancing = true;
-    for (uint32_t steps = 0; partition_plan(map, health); steps++) {
+    for (uint32_t steps = 0; partition_plan(map, health, NULL); steps++) {
         assert_true(steps < 5000);
         map->epoch++;
         moves += carry_out(map);
@@ -148,12 +149,12 @@ only_a_dead_node_is_replaced(void **state)
     struct partition_map *map = cluster_of(1, 4, 0);
     settle(map);
     health[3] = PARTITION_SILENT;
-    assert_false(partition_plan(map, health));
+    assert_false(partition_plan(map, health, NULL));
     health[3] = PARTITION_DEAD;
     settle(map);
     expect_holdings(map, 4, 4, 0, 0);
     health[2] = PARTITION_DEAD; /* nowhere to go */
-    assert_false(partition_plan(map, health));
+    assert_false(partition_plan(map, health, NULL));
     partition_map_unref(map);
 }
 
@@ -164,7 +165,7 @@ an_aborted_split_passes_its_fence(void **state)
     assert_null(partition_plan_split(map, health, &map->partitions[0], NULL));
     assert_non_null(partition_plan_split(map, health, &map->partitions[0], NULL));
     health[1] = PARTITION_SILENT;
-    assert_true(partition_plan(map, health));
+    assert_true(partition_plan(map, health, NULL));
     assert_false(map->split.pending);
     assert_int_equal(map->partitions[0].generation, 2);
     assert_non_null(
@@ -221,7 +222,7 @@ a_lost_majority_blocks_no_other_repair(void **state)
     const struct partition *some = &map->partitions[1];
     uint32_t a = some->holders[0].node, b = some->holders[1].node, repaired = 0;
     health[a - 1] = health[b - 1] = PARTITION_DEAD;
-    while (partition_plan(map, health)) {
+    while (partition_plan(map, health, NULL)) {
         assert_false(some->moving);
         repaired += carry_out(map);
     }
@@ -240,11 +241,11 @@ a_move_to_the_last_spare_node_ends_if_that_dies(void **state)
     struct partition *one = &map->partitions[1];
     assert_null(partition_plan_move(map, one, 1, 4));
     map->nodes[3].flags = PARTITION_NODE_DRAINING;
-    assert_false(partition_plan(map, health)); /* it can still end with all three copies */
+    assert_false(partition_plan(map, health, NULL)); /* it can still end with all three copies */
     health[3] = PARTITION_DEAD;
-    assert_true(partition_plan(map, health));
+    assert_true(partition_plan(map, health, NULL));
     assert_int_equal(partition_holder(one, 4)->role, PARTITION_LEAVING);
-    assert_false(partition_plan(map, health));
+    assert_false(partition_plan(map, health, NULL));
     partition_map_unref(map);
 }
 
@@ -295,7 +296,7 @@ the_stored_form(void **state)
     for (size_t bit = 0; bit < 8 * sizeof data; bit++) {
         data[bit / 8] ^= (uint8_t)(1 << bit % 8);
         if ((map = partition_map_decode(bytes_borrow(data, sizeof data))))
-            (void)partition_plan(map, health);
+            (void)partition_plan(map, health, NULL);
         partition_map_unref(map);
         data[bit / 8] ^= (uint8_t)(1 << bit % 8);
     }
@@ -322,7 +323,7 @@ a_map_that_went_back_is_noticed(void **state)
     uint32_t noticed = 0;
     for (bool changed = true; changed;) {
         struct partition_map *old = copy_of(map);
-        changed = partition_plan(map, health);
+        changed = partition_plan(map, health, NULL);
         bool splits = map->split.pending;
         bool moves = carry_out(map) > 0;
         map->epoch++;
@@ -356,12 +357,204 @@ an_empty_recovery_is_stored(void **state)
     wire_writer_deinit(&out);
 }
 
+/* Data and requests, spread evenly over a range of slots. */
+struct heap {
+    uint32_t first_slot, slot_count;
+    uint64_t bytes, requests;
+};
+
+static struct partition_load
+load_of(const struct partition_map *map, const struct heap heaps[2], uint64_t room_bytes)
+{
+    static struct partition_measure measures[SKEIN_PARTITION_COUNT_MAX];
+    memset(measures, 0, sizeof measures);
+    for (uint32_t i = 0; i < 2; i++) {
+        for (uint64_t n = 0; n < heaps[i].slot_count; n++) {
+            struct partition_bound at =
+                partition_bound_of_number((heaps[i].first_slot + n) << PARTITION_SLOT_SHIFT);
+            struct partition_measure *measure =
+                &measures[partition_map_owner(map, &at) - map->partitions];
+            measure->bytes += heaps[i].bytes / heaps[i].slot_count;
+            measure->requests += heaps[i].requests / heaps[i].slot_count;
+        }
+    }
+    for (uint32_t i = 0; i < map->count; i++)
+        measures[i].heard_ns = 1;
+    return (struct partition_load){{1u << 30, 20000}, room_bytes, true, measures};
+}
+
+/* **Returns** the number of changes. */
+static uint32_t
+follow(struct partition_map *map, const struct heap heaps[2], uint64_t room_bytes)
+{
+    for (uint32_t steps = 0;; steps++) {
+        struct partition_load load = load_of(map, heaps, room_bytes);
+        assert_true(steps < 200);
+        if (!partition_plan(map, health, &load))
+            return steps;
+        map->epoch++;
+        (void)carry_out(map);
+    }
+}
+
+static struct partition_map *
+settled_cluster(uint32_t node_count, uint32_t partition_count, uint16_t shards)
+{
+    shard_count = shards;
+    struct partition_map *map = cluster_of(1, node_count, 0);
+    shard_count = 0;
+    map->policy.partition_count = partition_count;
+    (void)settle(map);
+    return map;
+}
+
+static void
+large_partitions_split_and_spread(void **state)
+{
+    const struct heap heaps[2] = {{0, 16384, UINT64_C(1) << 30}, {0, 2048, UINT64_C(7) << 30}};
+    struct partition_map *map = settled_cluster(6, 8, 1);
+    assert_int_equal(follow(map, heaps, UINT64_C(1) << 20), 0);
+    map->policy.manual = true;
+    assert_int_equal(follow(map, heaps, UINT64_MAX), 0);
+    map->policy.manual = false;
+    struct partition_load load = load_of(map, heaps, UINT64_MAX);
+    load.is_complete = false;
+    assert_false(partition_plan(map, health, &load));
+
+    assert_true(follow(map, heaps, UINT64_MAX) > 0);
+    assert_int_equal(partition_map_owning_count(map), 15);
+    load = load_of(map, heaps, UINT64_MAX);
+    for (uint32_t node = 1; node <= 6; node++) {
+        uint64_t bytes = 0;
+        for (uint32_t i = 0; i < map->count; i++)
+            bytes += partition_holder(&map->partitions[i], node) ? load.measures[i].bytes : 0;
+        assert_in_range(bytes >> 20, 3000, 5200); /* the mean is 4,096 */
+    }
+    partition_map_unref(map);
+}
+
+static void
+a_single_partition_is_left_whole(void **state)
+{
+    const struct heap heaps[2] = {{0, 16384, UINT64_C(64) << 30, 1000000}};
+    struct partition_map *map = settled_cluster(3, 1, 8);
+    assert_int_equal(follow(map, heaps, UINT64_MAX), 0);
+    partition_map_unref(map);
+}
+
+static void
+busy_partitions_split_while_cores_are_idle(void **state)
+{
+    const struct heap heaps[2] = {{0, 16384, 0, 1638400}};
+    for (uint16_t shards = 1; shards <= 8; shards *= 2) {
+        struct partition_map *map = settled_cluster(3, 2, shards);
+        (void)follow(map, heaps, UINT64_MAX);
+        assert_int_equal(partition_map_owning_count(map), shards > 2 ? shards : 2);
+        partition_map_unref(map);
+    }
+}
+
+static void
+one_hot_key_causes_two_splits_at_most(void **state)
+{
+    const struct heap heaps[2] = {{777, 1, UINT64_C(9) << 30, 500000}};
+    struct partition_map *map = settled_cluster(3, 4, 8);
+    (void)follow(map, heaps, UINT64_MAX);
+    assert_int_equal(partition_map_owning_count(map), 6);
+    partition_map_unref(map);
+}
+
+static void
+busy_partitions_get_different_leaders(void **state)
+{
+    struct partition_map *map = settled_cluster(3, 8, 1);
+    struct heap heaps[2] = {{0, 1, 0, 15000}, {0, 1, 0, 15000}};
+    struct partition *first = &map->partitions[1], *second = first + 1;
+    while (second->holders[0].node != first->holders[0].node)
+        second++;
+    heaps[1].first_slot =
+        (uint32_t)(partition_bound_number(&second->start) >> PARTITION_SLOT_SHIFT);
+    assert_int_equal(follow(map, heaps, UINT64_MAX), 1);
+    assert_int_not_equal(first->holders[0].node, second->holders[0].node);
+    partition_map_unref(map);
+}
+
+static void
+reports_count_while_they_are_current(void **state)
+{
+    static const uint8_t sample[] = {9, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1,
+                                     0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0};
+    struct partition_map *map = settled_cluster(3, 1, 1);
+    struct partition_reports reports = {0};
+    struct wire_writer out = {0};
+    uint64_t room_bytes;
+    for (size_t count = 0; count <= sizeof sample; count++) {
+        struct wire_reader in = wire_reader_of(sample, count);
+        assert_int_equal(partition_report_take(&reports, &in, 1, &room_bytes),
+                         count == sizeof sample);
+    }
+    partition_report_encode(&out, room_bytes, &reports);
+    assert_int_equal(out.count, sizeof sample);
+    assert_memory_equal(out.data, sample, sizeof sample);
+    for (uint32_t round = 0; round < 3; round++) {
+        struct partition_load load = {.is_complete = true};
+        map->partitions[1].generation += round == 2;
+        partition_load_fill(&load, map, &reports, round == 1 ? UINT64_C(6000000000) : 2);
+        assert_int_equal(load.is_complete, round == 0);
+        assert_int_equal(load.measures[1].bytes, round == 0 ? 256 : 0);
+        mem_free(load.measures);
+    }
+    wire_writer_deinit(&out);
+    partition_reports_deinit(&reports);
+    partition_map_unref(map);
+}
+
+static void
+a_change_of_a_large_map_is_small(void **state)
+{
+    struct partition_map *map = settled_cluster(40, 0, 1);
+    struct wire_writer old = {0}, now = {0}, delta = {0}, got = {0};
+    partition_map_encode(&old, map);
+    assert_null(partition_plan_split(map, health, &map->partitions[20], NULL));
+    (void)carry_out(map);
+    map->epoch++;
+    partition_map_encode(&now, map);
+    struct bytes base = bytes_borrow(old.data, old.count),
+                 target = bytes_borrow(now.data, now.count);
+    delta_encode(&delta, base, target);
+    assert_true(delta_is(bytes_borrow(delta.data, delta.count)) && !delta_is(target));
+    assert_in_range(delta.count, 1, now.count / 20);
+    for (size_t count = 0; count <= delta.count; count++) {
+        got.count = 0;
+        assert_int_equal(delta_apply(&got, base, bytes_borrow(delta.data, count), now.count),
+                         count == delta.count);
+    }
+    assert_int_equal(got.count, now.count);
+    assert_memory_equal(got.data, now.data, now.count);
+    got.count = 0;
+    assert_false(delta_apply(&got, base, bytes_borrow(delta.data, delta.count), now.count - 1));
+    got.count = 0;
+    assert_false(delta_apply(&got, target, bytes_borrow(delta.data, delta.count), SIZE_MAX));
+    wire_writer_deinit(&old);
+    wire_writer_deinit(&now);
+    wire_writer_deinit(&delta);
+    wire_writer_deinit(&got);
+    partition_map_unref(map);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_empty_recovery_is_stored),
         cmocka_unit_test(positions_never_change),
+        cmocka_unit_test(large_partitions_split_and_spread),
+        cmocka_unit_test(a_single_partition_is_left_whole),
+        cmocka_unit_test(busy_partitions_split_while_cores_are_idle),
+        cmocka_unit_test(one_hot_key_causes_two_splits_at_most),
+        cmocka_unit_test(busy_partitions_get_different_leaders),
+        cmocka_unit_test(reports_count_while_they_are_current),
+        cmocka_unit_test(a_change_of_a_large_map_is_small),
         cmocka_unit_test(the_root_keeps_the_slots_of_its_groups),
         cmocka_unit_test(a_cluster_grows_and_shrinks),
         cmocka_unit_test(a_hundred_nodes_in_three_zones),

@@ -2,7 +2,7 @@
 #ifndef PARTITION_NODE_H
 #define PARTITION_NODE_H
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/load.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/replica.h"
 
@@ -39,6 +39,10 @@ struct partition_hooks {
     int (*replenish)(void *owner, struct replica *replica, uint64_t deadline_ns);
     /* For status. It must not suspend, and may be NULL. */
     uint64_t (*count_keys)(struct replica *replica);
+    /* For placement: what a replica's state takes, and on shard 0 how much more this node has room
+     * for. They must not suspend, and may be NULL. */
+    uint64_t (*count_bytes)(struct replica *replica);
+    uint64_t (*room_bytes)(void *owner);
     /* Answer a PARTITION_SERVE. It may suspend, is cancelled if the replica closes, and returns 0
      * or the call's status. -SKEIN_ENOTLEADER makes the caller try the leader. */
     int (*serve)(void *owner, uint32_t id, struct replica *replica, struct bytes request,
@@ -72,7 +76,8 @@ struct partition_options {
     bool creates_map;
     enum skein_partition_scheme scheme;
     struct skein_partition_policy policy;
-    uint32_t count_max; /* 0 means SKEIN_PARTITION_COUNT_MAX */
+    struct partition_limits limits; /* those of the root's leader count */
+    uint32_t count_max;             /* 0 means SKEIN_PARTITION_COUNT_MAX */
     const struct partition_hooks *hooks;
     void *owner;
 };

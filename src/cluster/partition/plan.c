@@ -13,10 +13,19 @@
 #define SHARD_WEIGHT 1e-8
 #define SHARD_COUNT_MAX 64u
 #define LANE_COUNT 4096u
+/* Measurements vary, so a move must gain this part of a node's mean load: while the map is
+ * rebalancing, and otherwise. */
+#define REBALANCE_GAIN 0.1
+#define FOLLOW_GAIN 0.25
+/* The weight of an average partition's leadership. Its steps are coarser than the noise. */
+#define LEADER_UNITS 8
 
 struct planner {
     struct partition_map *map;
     const uint8_t *health;
+    const struct partition_load *load;
+    double *held_parts, *led_parts; /* by place in map->partitions; partition_load_weigh */
+    bool is_measured;
     uint32_t eligible_count;
     uint32_t wanted[2];                      /* replicas of a partition, by role */
     double loads[SKEIN_PARTITION_NODES_MAX]; /* by place in map->nodes */
@@ -52,16 +61,20 @@ held_beside(const struct planner *p, uint32_t place, uint32_t lane)
     return p->shards[place][shard_of(p, place, lane)].held;
 }
 
-/* Counts the preferred leader of @partition. **Returns** how much it adds to an imbalance. */
-static int
+/* Counts the preferred leader of @partition. **Returns** how much it adds to an imbalance, which is
+ * the sum of the nodes' squared weights. */
+static int64_t
 count_leader(struct planner *p, const struct partition *partition, bool adds)
 {
     uint32_t place = place_of(p, partition->holders[0].node);
     uint16_t *on_shard = &p->shards[place][shard_of(p, place, partition->lane)].led;
-    p->led[place] -= !adds;
+    double part = p->led_parts[partition - p->map->partitions];
+    uint32_t weight = 1 + (uint32_t)(part * p->map->count * (LEADER_UNITS - 1) + 0.5);
+    p->led[place] -= adds ? 0 : weight;
     *on_shard -= !adds;
-    int cost = (int)p->led[place] * 2 * SKEIN_PARTITION_COUNT_MAX + *on_shard;
-    p->led[place] += adds;
+    int64_t cost =
+        (2 * (int64_t)p->led[place] + weight) * weight * SKEIN_PARTITION_COUNT_MAX + *on_shard;
+    p->led[place] += adds ? weight : 0;
     *on_shard += adds;
     return adds ? cost : -cost;
 }
@@ -81,12 +94,16 @@ is_eligible(const struct planner *p, uint32_t place)
 }
 
 static struct planner *
-planner_open(struct partition_map *map, const uint8_t *health)
+planner_open(struct partition_map *map, const uint8_t *health, const struct partition_load *load)
 {
     struct planner *p = mem_zalloc(sizeof *p);
     uint32_t member_count = 0;
     p->map = map;
     p->health = health;
+    p->load = load;
+    p->held_parts = mem_alloc(2 * (size_t)map->count * sizeof(double));
+    p->led_parts = p->held_parts + map->count;
+    p->is_measured = partition_load_weigh(load, map, p->held_parts, p->led_parts);
     for (uint32_t i = 0; i < map->node_count; i++) {
         p->eligible_count += is_eligible(p, i);
         member_count += !map->nodes[i].flags || map->nodes[i].flags == PARTITION_NODE_ROOT;
@@ -98,7 +115,7 @@ planner_open(struct partition_map *map, const uint8_t *health)
     p->wanted[PARTITION_LEARNER] =
         smaller(map->policy.read_replica_count, member_count - p->wanted[PARTITION_VOTER]);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        double share = partition_share(map, one);
+        double share = p->held_parts[one - map->partitions];
         for (uint32_t i = 0; i < one->holder_count; i++) {
             uint32_t place = place_of(p, one->holders[i].node);
             if (one->holders[i].role == PARTITION_LEAVING)
@@ -110,6 +127,13 @@ planner_open(struct partition_map *map, const uint8_t *health)
             (void)count_leader(p, one, true);
     }
     return p;
+}
+
+static void
+planner_close(struct planner *p)
+{
+    mem_free(p->held_parts);
+    mem_free(p);
 }
 
 static uint32_t
@@ -147,7 +171,7 @@ has_majority(const struct planner *p, const struct partition *partition)
 const struct partition *
 partition_plan_needs(struct partition_map *map, const uint8_t *health, uint32_t node)
 {
-    struct planner *p = planner_open(map, health);
+    struct planner *p = planner_open(map, health, NULL);
     const struct partition *needy = NULL;
     /* The child of a split counts, because its commit may already be on the way. */
     for (uint32_t i = 0; i < map->count + map->split.pending && !needy; i++) {
@@ -156,7 +180,7 @@ partition_plan_needs(struct partition_map *map, const uint8_t *health, uint32_t 
         if (holder && holder->role != PARTITION_LEARNER && !has_majority(p, one))
             needy = one;
     }
-    mem_free(p);
+    planner_close(p);
     return needy;
 }
 
@@ -426,10 +450,10 @@ begin_split(const struct planner *p, struct partition *parent, const struct part
     return NULL;
 }
 
-const char *
-partition_plan_split(struct partition_map *map, const uint8_t *health, struct partition *parent,
-                     const struct partition_bound *at)
+static const char *
+split(const struct planner *p, struct partition *parent, const struct partition_bound *at)
 {
+    struct partition_map *map = p->map;
     if (map->split.pending || parent->moving || parent->pruning)
         return "a split or move is in progress; wait for that";
     if (partition_is_empty(map, parent))
@@ -437,11 +461,16 @@ partition_plan_split(struct partition_map *map, const uint8_t *health, struct pa
     struct skein_partition_range range = partition_range(map, parent);
     struct partition_bound middle;
     const char *objection = at ? NULL : find_middle(&range, &middle);
-    if (objection)
-        return objection;
-    struct planner *p = planner_open(map, health);
-    objection = begin_split(p, parent, at ? at : &middle);
-    mem_free(p);
+    return objection ? objection : begin_split(p, parent, at ? at : &middle);
+}
+
+const char *
+partition_plan_split(struct partition_map *map, const uint8_t *health, struct partition *parent,
+                     const struct partition_bound *at)
+{
+    struct planner *p = planner_open(map, health, NULL);
+    const char *objection = split(p, parent, at);
+    planner_close(p);
     return objection;
 }
 
@@ -475,17 +504,28 @@ next_to_split(const struct planner *p)
     return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
 }
 
+/* A copy of the partition fits on every node, twice over, since its log and checkpoint grow too. */
+static bool
+has_room_for(const struct planner *p, const struct partition *partition)
+{
+    return p->load->measures[partition - p->map->partitions].bytes <= p->load->room_bytes / 2;
+}
+
 /* The move that most improves the spread over zones, or else the nodes' shares. */
 static bool
 balance_replicas(const struct planner *p)
 {
+    double mean = (double)(p->wanted[PARTITION_VOTER] + p->wanted[PARTITION_LEARNER]) /
+                  (p->eligible_count ? p->eligible_count : 1);
+    double least =
+        !p->is_measured ? EPSILON : mean * (p->map->rebalancing ? REBALANCE_GAIN : FOLLOW_GAIN);
     struct partition_map *map = p->map;
     struct partition *best = NULL;
     struct partition_holder *from = NULL;
     double best_gain = EPSILON;
     int to = -1;
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        if (one->moving || !has_majority(p, one))
+        if (one->moving || !has_majority(p, one) || (!map->rebalancing && !has_room_for(p, one)))
             continue;
         for (uint32_t i = 0; i < one->holder_count; i++) {
             struct partition_holder *holder = &one->holders[i];
@@ -495,8 +535,12 @@ balance_replicas(const struct planner *p)
                 continue;
             double zones = (double)zone_mates(p, one, holder->role, here, holder->node) -
                            zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
-            double gain = 4 * zones + p->loads[here] - p->loads[there] - partition_share(map, one);
-            if (gain <= EPSILON)
+            double part = p->held_parts[one - map->partitions];
+            double gain = 4 * zones + p->loads[here] - p->loads[there] - part;
+            /* A partition that weighs almost nothing would fit into any gap, and not close it. */
+            if (p->is_measured && zones <= 0 && gain > 2 * part)
+                gain = 2 * part;
+            if (gain <= least)
                 continue;
             gain += SHARD_WEIGHT *
                     (held_beside(p, here, one->lane) - held_beside(p, (uint32_t)there, one->lane));
@@ -514,10 +558,10 @@ balance_replicas(const struct planner *p)
 }
 
 /* Swaps holder @i with the first, so a second call undoes it. **Returns** the added imbalance. */
-static int
+static int64_t
 swap_leader(struct planner *p, struct partition *partition, uint32_t i)
 {
-    int cost = count_leader(p, partition, false);
+    int64_t cost = count_leader(p, partition, false);
     make_first(partition, &partition->holders[i]);
     return cost + count_leader(p, partition, true);
 }
@@ -530,7 +574,7 @@ may_lead(const struct planner *p, const struct partition_holder *holder)
 
 /* Moves another leadership off the leader of @taken, if that gains more than @cost. */
 static bool
-compensate(struct planner *p, const struct partition *taken, int cost)
+compensate(struct planner *p, const struct partition *taken, int64_t cost)
 {
     struct partition_map *map = p->map;
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
@@ -557,7 +601,7 @@ balance_leaders(struct planner *p)
         for (uint32_t i = 1; i < one->holder_count; i++) {
             if (!may_lead(p, &one->holders[i]))
                 continue;
-            int cost = swap_leader(p, one, i);
+            int64_t cost = swap_leader(p, one, i);
             if (cost < 0 || compensate(p, one, cost))
                 changed = true;
             else
@@ -575,8 +619,7 @@ rebalance(struct planner *p, uint32_t moving_count, bool may_move)
     if (map->split.pending)
         return false;
     if (parent)
-        return !partition_plan_split(map, p->health, parent,
-                                     partition_is_home(map, parent) ? &parent->start : NULL);
+        return !split(p, parent, partition_is_home(map, parent) ? &parent->start : NULL);
     if (may_move && balance_replicas(p))
         return true;
     if (moving_count > 0)
@@ -585,6 +628,66 @@ rebalance(struct planner *p, uint32_t moving_count, bool may_move)
         continue;
     map->rebalancing = false;
     return true;
+}
+
+static bool
+split_by_load(const struct planner *p)
+{
+    struct partition_map *map = p->map;
+    struct partition *best = NULL;
+    struct partition_bound middle;
+    double best_excess = 0, shard_count = 0;
+    for (uint32_t i = 0; i < map->node_count; i++)
+        shard_count += is_eligible(p, i) ? map->nodes[i].shard_count : 0;
+    for (uint32_t i = 0; i < map->count; i++) {
+        struct partition *one = &map->partitions[i];
+        struct skein_partition_range range = partition_range(map, one);
+        double excess = one->holder_count ? partition_load_excess(p->load, map, i,
+                                                                  shard_count / one->holder_count)
+                                          : 0;
+        if (excess > best_excess && has_room_for(p, one) && !find_middle(&range, &middle)) {
+            best_excess = excess;
+            best = one;
+        }
+    }
+    return best && !split(p, best, NULL);
+}
+
+static uint32_t
+most_led(const struct planner *p)
+{
+    uint32_t most = 0;
+    for (uint32_t i = 0; i < p->map->node_count; i++)
+        most = p->led[i] > most ? p->led[i] : most;
+    return most;
+}
+
+/* A change of leaders costs a pause, so it must relieve the busiest node by much. */
+static bool
+lead_by_load(struct planner *p)
+{
+    struct partition_map *map = p->map;
+    size_t bytes = map->count * sizeof *map->partitions;
+    struct partition *before = memcpy(mem_alloc(bytes), map->partitions, bytes);
+    uint32_t most = most_led(p);
+    while (balance_leaders(p))
+        continue;
+    bool is_better = most_led(p) < most * (1 - FOLLOW_GAIN);
+    if (!is_better)
+        memcpy(map->partitions, before, bytes);
+    mem_free(before);
+    return is_better;
+}
+
+/* All keys of a single partition can share a transaction, so only an operator may split that. */
+static bool
+follow_load(struct planner *p)
+{
+    struct partition_map *map = p->map;
+    if (!p->is_measured || !p->load->is_complete || map->policy.manual ||
+        !partition_map_is_settled(map) || partition_map_owning_count(map) < 2)
+        return false;
+    return split_by_load(p) || balance_replicas(p) || lead_by_load(p);
 }
 
 static bool
@@ -626,14 +729,15 @@ plan(struct planner *p)
         if (one->holder_count && (may_move || one->moving) && !is_splitting(map, one) &&
             (repair(p, one, PARTITION_VOTER) || repair(p, one, PARTITION_LEARNER)))
             return true;
-    return (map->rebalancing && rebalance(p, moving_count, may_move)) || forget_a_removed_node(map);
+    return (map->rebalancing && rebalance(p, moving_count, may_move)) ||
+           forget_a_removed_node(map) || follow_load(p);
 }
 
 bool
-partition_plan(struct partition_map *map, const uint8_t *health)
+partition_plan(struct partition_map *map, const uint8_t *health, const struct partition_load *load)
 {
-    struct planner *p = planner_open(map, health);
+    struct planner *p = planner_open(map, health, load);
     bool changed = plan(p);
-    mem_free(p);
+    planner_close(p);
     return changed;
 }

@@ -2,7 +2,7 @@
 #ifndef PARTITION_PLAN_H
 #define PARTITION_PLAN_H
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/load.h"
 
 /* Placement. Pure: each function edits a map, which its caller then stores as the next epoch. */
 
@@ -11,9 +11,12 @@ enum partition_health { PARTITION_UP, PARTITION_SILENT, PARTITION_DEAD };
 /*
  * partition_plan - begin whatever should happen next: replace replicas on nodes that are draining,
  * removed or dead, and while the map is rebalancing, split and move towards equal shares.
+ * With @load, which may be NULL, shares are weighed by it, and a settled map that is not manual
+ * splits and moves what is too large or too busy.
  * @health: by place in map->nodes. **Returns** whether it changed the map.
  */
-bool partition_plan(struct partition_map *map, const uint8_t *health);
+bool partition_plan(struct partition_map *map, const uint8_t *health,
+                    const struct partition_load *load);
 
 /* partition_plan_split - the positions from @at on are to become a new partition. A NULL @at is the
  * middle. @health may be NULL. **Returns** NULL, or the objection. */

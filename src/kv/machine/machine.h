@@ -48,6 +48,9 @@ struct kv_machine_config {
     char *out_why;       /* 512 bytes: why open failed; used by open alone */
 };
 
+/* What a row takes in memory beside its key and value. */
+#define KV_MEMORY_BYTES_PER_ROW 56u
+
 struct kv_machine_stats {
     uint64_t key_count; /* not expired ones and those not yet removed */
     uint64_t expiring_key_count;

@@ -67,12 +67,29 @@ count_keys(struct replica *replica)
     return stats.key_count;
 }
 
+static uint64_t
+count_bytes(struct replica *replica)
+{
+    struct kv_machine_stats stats;
+    kv_machine_stats(replica_machine(replica), &stats);
+    return stats.table.data_bytes +
+           (stats.on_disk ? 0 : stats.table.key_count * KV_MEMORY_BYTES_PER_ROW);
+}
+
+static uint64_t
+room_bytes(void *owner)
+{
+    return ((const struct kv_shards *)owner)->room_bytes;
+}
+
 static const struct partition_hooks hooks = {.open = kv_cell_open,
                                              .rescue = kv_cell_rescue,
                                              .close = kv_cell_close,
                                              .prune = kv_cell_prune,
                                              .replenish = replenish,
                                              .count_keys = count_keys,
+                                             .count_bytes = count_bytes,
+                                             .room_bytes = room_bytes,
                                              .serve = kv_serve,
                                              .on_map = on_map,
                                              .on_note = kv_relay_on_note,

@@ -57,6 +57,7 @@ struct kv_shards {
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
     enum skein_role anonymous_role; /* on a data node: as the root last said */
+    uint64_t room_bytes;            /* as kv/shortage.h last judged */
     uint8_t reported_shortage;
     uint64_t reported_ns;
     struct {

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_LOAD_H
+#define PARTITION_LOAD_H
+
+#include "cluster/partition/map.h"
+
+/*
+ * What partitions hold and serve, as their leaders report it with each poll, and what the planner
+ * concludes from that (docs/design/0045-partitions.md). Everything here is pure. None of it is
+ * stored: a new leader of the root has all reports again after a second.
+ *
+ *   report: u64 room | u16 count x (u32 partition | u32 generation | u64 bytes | u32 requests/s)
+ */
+
+/* A partition splits above either limit. 0 turns that measure off, for placement too. */
+struct partition_limits {
+    uint64_t bytes;
+    uint32_t requests_per_second; /* as replica/peer/balance.h counts them */
+};
+
+struct partition_measure {
+    uint32_t id, generation;
+    uint64_t bytes, requests;
+    uint64_t heard_ns; /* 0: unknown */
+};
+
+/* The newest report on each partition, ordered by id. Zeroed is empty. */
+struct partition_reports {
+    struct partition_measure *list;
+    size_t count, capacity;
+};
+
+/* The planner's input. Its array is by place in map->partitions. */
+struct partition_load {
+    struct partition_limits limits;
+    uint64_t room_bytes; /* the least that any node with storage has */
+    bool is_complete;    /* every node and partition has reported lately */
+    struct partition_measure *measures;
+};
+
+void partition_report_encode(struct wire_writer *out, uint64_t room_bytes,
+                             const struct partition_reports *led);
+/* partition_report_take - **Returns** false if it is malformed, and may then have taken a part. */
+bool partition_report_take(struct partition_reports *reports, struct wire_reader *in,
+                           uint64_t now_ns, uint64_t *out_room_bytes);
+/* partition_reports_put - add or replace the report on measure->id. */
+void partition_reports_put(struct partition_reports *reports,
+                           const struct partition_measure *measure);
+void partition_reports_deinit(struct partition_reports *reports);
+
+/* partition_load_fill - set load->measures from the reports that are recent and of the map's
+ * generation, and clear load->is_complete if one lacks. **Ownership**: mem_free load->measures. */
+void partition_load_fill(struct partition_load *load, const struct partition_map *map,
+                         const struct partition_reports *reports, uint64_t now_ns);
+
+/* partition_load_weigh - each partition's part of the whole: for placing its replicas, and for its
+ * leader. Without @load, or while little is stored and served, these are its part of the keys, and
+ * the same for all. **Returns** whether anything measured counts. */
+bool partition_load_weigh(const struct partition_load *load, const struct partition_map *map,
+                          double *out_held, double *out_led);
+
+/* partition_load_excess - how far the partition at @place is above a limit, as a factor; 0 if it is
+ * not, or a split would not help. @lane_count: how many partitions can run in parallel. */
+double partition_load_excess(const struct partition_load *load, const struct partition_map *map,
+                             uint32_t place, double lane_count);
+
+#endif
