@@ -443,7 +443,7 @@ client_fiber(void *arg)
         open_caller(client, group);
     work(client);
     for (uint32_t group = 0; group < group_count; group++)
-        kv_caller_close(client->callers[group], skein_deadline_in(400 * SIM_MS));
+        kv_caller_close(client->callers[group]);
     client->last_reads = true;
     for (uint32_t group = 0; group < group_count; group++)
         read_group(client, group);

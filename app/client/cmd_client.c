@@ -17,7 +17,6 @@
 
 /* A session outlives the command by that, should its end not be heard of. */
 #define SESSION_MS_MORE 10000
-#define CLOSE_NS UINT64_C(500000000)
 
 struct client_options {
     struct nodes nodes;
@@ -188,7 +187,7 @@ client_main(void *arg)
     int status = rc < 0 ? 1 : print_reply(call, &reply);
     kv_reply_deinit(&reply);
     fflush(stdout);
-    kv_caller_close(caller, skein_deadline_in(CLOSE_NS));
+    kv_caller_close(caller);
     return status;
 }
 

@@ -62,7 +62,7 @@ count(void *arg)
             break;
     }
     counters->attempt_count += kv_caller_attempts(caller);
-    kv_caller_close(caller, skein_deadline_in(KIT_SECOND));
+    kv_caller_close(caller);
     mem_free(client);
 }
 
@@ -82,7 +82,7 @@ chaos_counters_check(struct chaos *chaos, char *message)
     const struct chaos_counters *counters = &chaos->counters;
     struct kv_caller *caller = open_caller(chaos, 0);
     int64_t total = increment(chaos, caller, "all") - 1;
-    kv_caller_close(caller, skein_deadline_in(KIT_SECOND));
+    kv_caller_close(caller);
     if (counters->problem[0])
         return CHAOS_FAIL(-SKEIN_ECORRUPT, message, "%s", counters->problem);
     snprintf(message, CHAOS_MESSAGE_BYTES,

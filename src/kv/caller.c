@@ -4,63 +4,93 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
-#include "kv/command/command.h"
+#include "core/backoff.h"
+#include "db/redis/internal.h"
 #include "net/addr.h"
-#include "skein/error.h"
-#include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)
 #define CONNECT_NS (400 * MS_NS)
-/* A node that is silent for so long may be frozen: another is tried. Doubles once all were silent:
- * then it is the command that takes long. */
-#define ATTEMPT_NS (2000 * MS_NS)
-#define PAUSE_NS_MIN (10 * MS_NS)
-#define PAUSE_NS_MAX (500 * MS_NS)
-#define ID_DIGITS 16u
-#define WHY_BYTES 256
+/* A node that is silent for so long may be frozen, so another is tried. The time doubles once all
+ * were tried, because then it is the command that takes long. */
+#define SILENCE_NS (2000 * MS_NS)
 
 struct kv_caller {
-    struct skein_addr addrs[KV_CALLER_NODES_MAX];
-    uint32_t count, next;
-    struct kv_client *connection;
-    struct skein_addr peer;
+    struct skein_redis *redis;
     kv_caller_prepare_fn *prepare; /* may be NULL */
-    uint64_t ttl_ms;
     enum replica_level level;
     uint64_t stale_ms;
-    bool level_set;              /* on this connection */
-    char session[ID_DIGITS + 1]; /* "": none */
-    uint64_t sequence;
-    uint64_t attempts;
-    uint32_t refused; /* connections, one after the other */
-    char why[WHY_BYTES];
+    uint32_t connect_count; /* during this call */
+    uint32_t refused_count; /* connections in a row */
+    int refusal;            /* of the last node, if all have refused and none ever had a command */
+    char why[256];
 };
 
-/* One command on its way. */
-struct call {
-    const struct kv_arg *argv;
-    uint32_t argc;
-    enum kv_command_kind kind;
-    uint64_t deadline_ns;
-    uint64_t sequence; /* 0: none yet */
-    bool doubtful;     /* an attempt may have been carried out */
-    uint64_t pause_ns, attempt_ns;
-    uint32_t silent; /* attempts of attempt_ns */
-};
+static int
+set_level(const struct kv_caller *caller, struct redis_wire *wire, struct skein_redis_reply *reply,
+          uint64_t deadline_ns)
+{
+    char bound[24];
+    const char *const words[] = {"SKEIN", "READ", replica_level_name(caller->level),
+                                 caller->level == REPLICA_STALE ? bound : NULL, NULL};
+    snprintf(bound, sizeof(bound), "%" PRIu64, caller->stale_ms);
+    int rc = redis_wire_send(wire, words, deadline_ns);
+    if (rc == 0)
+        rc = redis_wire_read(wire, reply, deadline_ns);
+    if (rc == 0 && reply->type == SKEIN_REDIS_ERROR)
+        return redis_is_transient(reply) ? -SKEIN_EBUSY : -SKEIN_EREFUSED;
+    skein_redis_reply_deinit(reply);
+    return rc;
+}
 
-enum verdict { VERDICT_DONE, VERDICT_AGAIN };
+static int
+connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
+             struct skein_redis_reply *reply, uint64_t deadline_ns)
+{
+    struct kv_caller *caller = arg;
+    struct skein_redis *redis = caller->redis;
+    struct skein_addr addr;
+    char text[REDIS_HOST_BYTES + 16], why[128];
+    snprintf(text, sizeof(text), strchr(node->host, ':') ? "[%s]:%u" : "%s:%u", node->host,
+             node->port);
+    int rc = net_addr_parse(text, &addr, why);
+    if (rc == 0 && (rc = skein_socket_connect(&addr, redis_soon(deadline_ns, CONNECT_NS))) >= 0) {
+        wire->stream = skein_stream_from_socket(rc);
+        rc = caller->prepare ? caller->prepare(&wire->stream, &addr, deadline_ns) : 0;
+    }
+    caller->refused_count = rc == -ECONNREFUSED || rc == -EACCES ? caller->refused_count + 1 : 0;
+    if (redis->stats.command_count == 0 && caller->refused_count >= redis->node_count) {
+        caller->refusal = rc;
+        return redis_fail(reply, -SKEIN_EIDENTITY, "%s", skein_error_text(rc)); /* it is final */
+    }
+    /* Whatever went wrong with this node, the next one may work. */
+    if (rc < 0)
+        return redis_fail(reply, rc == -SKEIN_ECANCELED ? rc : -SKEIN_ECLOSED, "%s",
+                          skein_error_text(rc));
+    redis->options.silence_ns = backoff_doubled(
+        SILENCE_NS, caller->connect_count++ / (uint32_t)redis->node_count, SKEIN_NEVER);
+    return caller->level == REPLICA_LINEARIZABLE ? 0 : set_level(caller, wire, reply, deadline_ns);
+}
 
 void
 kv_caller_open(struct kv_caller **out_caller, const struct skein_addr *addrs, uint32_t count,
                uint64_t session_ttl_ms)
 {
+    struct skein_redis_options options = SKEIN_REDIS_OPTIONS_INIT;
     skein_assert(count >= 1 && count <= KV_CALLER_NODES_MAX);
+    options.connect_ns = CONNECT_NS + SILENCE_NS;
+    options.retry_ns = SKEIN_NEVER;
     struct kv_caller *caller = mem_zalloc(sizeof(*caller));
-    memcpy(caller->addrs, addrs, count * sizeof(addrs[0]));
-    caller->count = count;
-    caller->ttl_ms = session_ttl_ms;
+    caller->redis = redis_new(&options);
+    caller->redis->connect = connect_node;
+    caller->redis->connect_arg = caller;
+    caller->redis->session.ttl_ms = session_ttl_ms;
+    for (uint32_t i = 0; i < count; i++) {
+        char text[NET_ADDR_TEXT_BYTES];
+        net_addr_format(&addrs[i], text);
+        size_t brackets = text[0] == '[', bytes = (size_t)(strrchr(text, ':') - text);
+        (void)redis_node_add(caller->redis, text + brackets, bytes - 2 * brackets, addrs[i].port);
+    }
     *out_caller = caller;
 }
 
@@ -70,123 +100,6 @@ kv_caller_set_prepare(struct kv_caller *caller, kv_caller_prepare_fn *prepare)
     caller->prepare = prepare;
 }
 
-static void
-leave(struct kv_caller *caller)
-{
-    kv_client_close(caller->connection);
-    caller->connection = NULL;
-    caller->level_set = false;
-}
-
-static void
-explain(struct kv_caller *caller, const char *text, size_t count)
-{
-    char addr[NET_ADDR_TEXT_BYTES];
-    snprintf(caller->why, sizeof(caller->why), "%s: %.*s", net_addr_format(&caller->peer, addr),
-             (int)(count < WHY_BYTES ? count : WHY_BYTES), text);
-}
-
-static uint64_t
-soon(uint64_t deadline_ns, uint64_t ns)
-{
-    uint64_t at_ns = skein_deadline_in(ns);
-    return at_ns < deadline_ns ? at_ns : deadline_ns;
-}
-
-static int
-go_to(struct kv_caller *caller, const struct skein_addr *addr, uint64_t deadline_ns)
-{
-    leave(caller);
-    caller->peer = *addr;
-    int rc = skein_socket_connect(addr, soon(deadline_ns, CONNECT_NS));
-    if (rc >= 0) {
-        struct skein_stream *stream = skein_stream_from_socket(rc);
-        rc = caller->prepare ? caller->prepare(&stream, addr, soon(deadline_ns, ATTEMPT_NS)) : 0;
-        if (rc < 0)
-            skein_stream_close(stream);
-        else
-            caller->connection = kv_client_open(stream);
-    }
-    if (rc < 0)
-        explain(caller, skein_error_text(rc), strlen(skein_error_text(rc)));
-    return rc;
-}
-
-/* The first node, or the one behind the last. */
-static int
-connect_next(struct kv_caller *caller, uint64_t deadline_ns)
-{
-    const struct skein_addr *addr = &caller->addrs[caller->next];
-    caller->next = (caller->next + 1) % caller->count;
-    return go_to(caller, addr, deadline_ns);
-}
-
-static int
-ask(struct kv_caller *caller, uint32_t argc, const char *const *argv, uint64_t deadline_ns,
-    struct kv_reply *out_reply)
-{
-    int rc = kv_client_call(caller->connection, out_reply, deadline_ns, argc, argv);
-    if (rc < 0) {
-        explain(caller, skein_error_text(rc), strlen(skein_error_text(rc)));
-        leave(caller);
-    }
-    return rc;
-}
-
-static bool
-begins_with(const struct kv_reply *reply, const char *word)
-{
-    size_t count = strlen(word);
-    return reply->type == KV_REPLY_ERROR && reply->text.count >= count &&
-           memcmp(reply->text.data, word, count) == 0;
-}
-
-/* Errors that another node, or this one later, may not give: what they say is not of the command.
- */
-static bool
-is_passing(const struct kv_reply *reply)
-{
-    static const char *const words[] = {
-        "NOLEADER", "UNKNOWN", "BUSY", "STOPPING", "DISKFAILED", "STALE", "WITNESS",
-        /* A connection's end, kv/server/face.c and kv/server/conn/conn.c. */
-        "ERR max number of clients", "ERR this node cannot serve", "ERR the memory of this node"};
-    for (size_t i = 0; i < BASE_COUNT_OF(words); i++)
-        if (begins_with(reply, words[i]))
-            return true;
-    return false;
-}
-
-/* A session to write in. 0; 1: not now, or (@out_reply set) not permitted; -SKEIN_EPROTO. */
-static int
-ensure_session(struct kv_caller *caller, uint64_t deadline_ns, struct kv_reply *out_reply)
-{
-    char ttl[24];
-    const char *const argv[] = {"SKEIN", "SESSION", "OPEN", ttl};
-    struct kv_reply reply = {0};
-    if (caller->session[0])
-        return 0;
-    snprintf(ttl, sizeof(ttl), "%" PRIu64, caller->ttl_ms);
-    if (ask(caller, 4, argv, deadline_ns, &reply) < 0)
-        return 1;
-    if (begins_with(&reply, "NOAUTH") || begins_with(&reply, "NOPERM") ||
-        begins_with(&reply, "NOTLS")) {
-        *out_reply = reply;
-        return 1;
-    }
-    int rc = is_passing(&reply) ? 1 : -SKEIN_EPROTO;
-    if (reply.type == KV_REPLY_BULK && reply.text.count == ID_DIGITS) {
-        memcpy(caller->session, reply.text.data, ID_DIGITS);
-        caller->sequence = 0;
-        rc = 0;
-    } else if (reply.type == KV_REPLY_ERROR) {
-        explain(caller, (const char *)reply.text.data, reply.text.count);
-    }
-    kv_reply_deinit(&reply);
-    if (rc != 0)
-        leave(caller);
-    return rc;
-}
-
 void
 kv_caller_read_level(struct kv_caller *caller, enum replica_level level, uint64_t stale_ms)
 {
@@ -194,165 +107,48 @@ kv_caller_read_level(struct kv_caller *caller, enum replica_level level, uint64_
     caller->stale_ms = stale_ms;
 }
 
-/* The connection's reads are at the caller's level. 0; 1: not now, or (@out_reply set) refused. */
-static int
-ensure_level(struct kv_caller *caller, uint64_t deadline_ns, struct kv_reply *out_reply)
+static struct kv_reply
+convert(const struct skein_redis_reply *from)
 {
-    char bound[24];
-    const char *const argv[] = {"SKEIN", "READ", replica_level_name(caller->level), bound};
-    struct kv_reply reply = {0};
-    if (caller->level == REPLICA_LINEARIZABLE || caller->level_set)
-        return 0;
-    snprintf(bound, sizeof(bound), "%" PRIu64, caller->stale_ms);
-    if (ask(caller, caller->level == REPLICA_STALE ? 4 : 3, argv, deadline_ns, &reply) < 0)
-        return 1;
-    caller->level_set = reply.type == KV_REPLY_SIMPLE;
-    if (!caller->level_set && !is_passing(&reply)) {
-        *out_reply = reply;
-        return 1;
+    struct kv_reply reply = {.type = KV_REPLY_NULL, .integer = from->integer};
+    if (from->type == SKEIN_REDIS_STRING || from->type == SKEIN_REDIS_ERROR) {
+        bool is_ok = from->bytes == 2 && memcmp(from->data, "OK", 2) == 0;
+        reply.type = from->type == SKEIN_REDIS_ERROR ? KV_REPLY_ERROR
+                     : is_ok                         ? KV_REPLY_SIMPLE
+                                                     : KV_REPLY_BULK;
+        reply.text = bytes_copy(from->data, from->bytes);
+    } else if (from->type == SKEIN_REDIS_INTEGER) {
+        reply.type = KV_REPLY_INTEGER;
+    } else if (from->type == SKEIN_REDIS_ARRAY) {
+        reply.type = KV_REPLY_ARRAY;
+        reply.elements = from->count ? mem_alloc(from->count * sizeof(reply)) : NULL;
+        for (; reply.element_count < from->count; reply.element_count++)
+            reply.elements[reply.element_count] = convert(&from->elements[reply.element_count]);
     }
-    kv_reply_deinit(&reply);
-    if (!caller->level_set)
-        leave(caller);
-    return !caller->level_set;
-}
-
-static void
-send_call(struct kv_caller *caller, const struct call *call)
-{
-    struct kv_arg args[64];
-    char sequence[24];
-    if (call->kind != KV_WRITE) {
-        kv_client_send(caller->connection, call->argv, call->argc);
-        return;
-    }
-    struct kv_arg *argv =
-        call->argc + 4 <= BASE_COUNT_OF(args) ? args : mem_alloc((call->argc + 4) * sizeof(*argv));
-    int digits = snprintf(sequence, sizeof(sequence), "%" PRIu64, call->sequence);
-    argv[0] = (struct kv_arg){(const uint8_t *)"SKEIN", 5};
-    argv[1] = (struct kv_arg){(const uint8_t *)"ONCE", 4};
-    argv[2] = (struct kv_arg){(const uint8_t *)caller->session, ID_DIGITS};
-    argv[3] = (struct kv_arg){(const uint8_t *)sequence, (size_t)digits};
-    memcpy(argv + 4, call->argv, call->argc * sizeof(*argv));
-    kv_client_send(caller->connection, argv, call->argc + 4);
-    if (argv != args)
-        mem_free(argv);
-}
-
-/*
- * What a reply means. A session that expired before the first attempt cannot have carried anything
- * out: another one is opened. After an attempt nobody knows any more.
- */
-static enum verdict
-judge(struct kv_caller *caller, struct call *call, struct kv_reply *reply, int *out_rc)
-{
-    *out_rc = 0;
-    if (call->kind == KV_LOCAL || reply->type != KV_REPLY_ERROR)
-        return VERDICT_DONE;
-    explain(caller, (const char *)reply->text.data, reply->text.count);
-    bool expired = begins_with(reply, "NOSESSION");
-    if (expired)
-        caller->session[0] = 0;
-    if (expired && call->doubtful)
-        *out_rc = -SKEIN_EUNKNOWN;
-    else if (begins_with(reply, "REPEATED"))
-        *out_rc = -SKEIN_EREPEATED;
-    /* A node that is not as far as the others, or is short of room, says so of this attempt, not of
-     * those before. */
-    bool untold = call->doubtful && (begins_with(reply, "NOTYET") || begins_with(reply, "OOM") ||
-                                     begins_with(reply, "NOSPACE"));
-    if (expired && !call->doubtful)
-        call->sequence = 0;
-    else if (!is_passing(reply) && !untold)
-        return VERDICT_DONE;
-    call->doubtful |= begins_with(reply, "UNKNOWN");
-    if (!expired)
-        leave(caller);
-    return VERDICT_AGAIN;
-}
-
-/* One attempt. */
-static enum verdict
-attempt(struct kv_caller *caller, struct call *call, struct kv_reply *out_reply, int *out_rc)
-{
-    if (!caller->connection) {
-        int rc = connect_next(caller, call->deadline_ns);
-        caller->refused = rc == -ECONNREFUSED || rc == -EACCES ? caller->refused + 1 : 0;
-        if (caller->attempts == 0 && caller->refused >= caller->count) {
-            *out_rc = rc;
-            return VERDICT_DONE;
-        }
-        if (rc < 0)
-            return VERDICT_AGAIN;
-    }
-    if (call->kind == KV_READ &&
-        ensure_level(caller, soon(call->deadline_ns, call->attempt_ns), out_reply) != 0) {
-        *out_rc = 0;
-        return out_reply->type == KV_REPLY_ERROR ? VERDICT_DONE : VERDICT_AGAIN;
-    }
-    if (call->kind == KV_WRITE) {
-        *out_rc = ensure_session(caller, soon(call->deadline_ns, call->attempt_ns), out_reply);
-        if (out_reply->type == KV_REPLY_ERROR) {
-            *out_rc = 0;
-            return VERDICT_DONE;
-        }
-        if (*out_rc != 0)
-            return *out_rc < 0 ? VERDICT_DONE : VERDICT_AGAIN;
-        if (call->sequence == 0)
-            call->sequence = ++caller->sequence;
-    }
-    caller->attempts++;
-    send_call(caller, call);
-    *out_rc =
-        kv_client_receive(caller->connection, out_reply, soon(call->deadline_ns, call->attempt_ns));
-    if (*out_rc < 0) {
-        explain(caller, skein_error_text(*out_rc), strlen(skein_error_text(*out_rc)));
-        call->doubtful = true;
-        if (++call->silent % caller->count == 0)
-            call->attempt_ns *= 2;
-        leave(caller);
-        return call->kind == KV_LOCAL ? VERDICT_DONE : VERDICT_AGAIN;
-    }
-    return judge(caller, call, out_reply, out_rc);
-}
-
-static int
-pause_before_next(struct call *call)
-{
-    int rc = skein_sleep(soon(call->deadline_ns, call->pause_ns));
-    call->pause_ns = call->pause_ns * 2 < PAUSE_NS_MAX ? call->pause_ns * 2 : PAUSE_NS_MAX;
-    if (rc == -SKEIN_ECANCELED)
-        return rc;
-    if (skein_now_ns() < call->deadline_ns)
-        return 0;
-    return call->doubtful && call->kind == KV_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER;
+    return reply;
 }
 
 int
 kv_caller_call(struct kv_caller *caller, const struct kv_arg *argv, uint32_t argc,
                uint64_t deadline_ns, struct kv_reply *out_reply)
 {
-    const struct kv_command *command = kv_command_find(argv[0]);
-    struct call call = {.argv = argv,
-                        .argc = argc,
-                        .kind = command ? command->kind : KV_LOCAL,
-                        .deadline_ns = deadline_ns,
-                        .pause_ns = PAUSE_NS_MIN,
-                        .attempt_ns = ATTEMPT_NS};
-    struct kv_reply reply = {0};
-    int rc = 0;
-    while (attempt(caller, &call, &reply, &rc) == VERDICT_AGAIN) {
-        kv_reply_deinit(&reply);
-        reply = (struct kv_reply){0};
-        rc = pause_before_next(&call);
-        if (rc < 0)
-            return rc;
+    struct skein_redis_arg *args = mem_alloc(argc * sizeof(*args));
+    struct skein_redis_reply reply;
+    for (uint32_t i = 0; i < argc; i++)
+        args[i] = (struct skein_redis_arg){argv[i].data, argv[i].count};
+    caller->redis->options.silence_ns = SILENCE_NS;
+    caller->connect_count = 0;
+    caller->refusal = 0;
+    int rc = skein_redis_call(caller->redis, args, argc, &reply, deadline_ns);
+    mem_free(args);
+    if (rc == 0 || rc == -SKEIN_EREFUSED) {
+        *out_reply = convert(&reply);
+        rc = 0;
+    } else {
+        snprintf(caller->why, sizeof(caller->why), "%s", reply.data);
     }
-    if (rc < 0)
-        kv_reply_deinit(&reply);
-    else
-        *out_reply = reply;
-    return rc;
+    skein_redis_reply_deinit(&reply);
+    return caller->refusal ? caller->refusal : rc == -SKEIN_ETIMEDOUT ? -SKEIN_ENOLEADER : rc;
 }
 
 const char *
@@ -364,18 +160,13 @@ kv_caller_why(const struct kv_caller *caller)
 uint64_t
 kv_caller_attempts(const struct kv_caller *caller)
 {
-    return caller->attempts;
+    return caller->redis->stats.command_count;
 }
 
 void
-kv_caller_close(struct kv_caller *caller, uint64_t deadline_ns)
+kv_caller_close(struct kv_caller *caller)
 {
-    if (!caller)
-        return;
-    const char *const argv[] = {"SKEIN", "SESSION", "CLOSE", caller->session};
-    struct kv_reply reply = {0};
-    if (caller->session[0] && caller->connection && ask(caller, 4, argv, deadline_ns, &reply) == 0)
-        kv_reply_deinit(&reply);
-    leave(caller);
+    if (caller)
+        skein_redis_close(caller->redis);
     mem_free(caller);
 }

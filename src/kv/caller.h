@@ -6,20 +6,10 @@
 #include "replica/replica.h"
 
 /*
- * A client of the whole cluster: it goes from node to node until a command is answered or its
- * deadline passes, and no write is ever carried out twice (docs/design/0018-sessions-and-reads.md).
- *
- *   command --> connected? --no--> the next node of the list
- *                   | yes
- *                   v
- *           a write: in a session (SKEIN ONCE), a sequence of its own, the same in every attempt
- *           a read: as it is
- *                   |
- *     reply, or an error that is final --> the caller
- *     an error of the node's and not the command's, connection lost --> the next node, after a
- * pause
- *
- * The session is opened with the first write, and again when it expired between two writes.
+ * The Redis client (skein/redis.h) as the program's commands, the drills and the simulator use it:
+ * with their addresses, credentials, read level and type of reply. It goes from node to node until
+ * a command is answered or its deadline passes, and writes in a session, so that no write is
+ * applied twice (docs/design/0018-sessions-and-reads.md).
  */
 
 #define KV_CALLER_NODES_MAX 32u
@@ -42,8 +32,7 @@ void kv_caller_set_prepare(struct kv_caller *caller, kv_caller_prepare_fn *prepa
 void kv_caller_read_level(struct kv_caller *caller, enum replica_level level, uint64_t stale_ms);
 
 /*
- * kv_caller_call - carry out one command; what it is (a read, a write) comes from the command
- * table. Other commands (PING, INFO) go to one node, once.
+ * kv_caller_call - run one command. Of the strings in a reply, only "OK" counts as simple.
  * @out_reply: **Ownership**: kv_reply_deinit. May be an error that is none of the above.
  * **Returns** 0; -SKEIN_EUNKNOWN: the deadline passed, and the write may have been or may yet be
  * carried out; -SKEIN_ENOLEADER: it passed, and nothing was or will be carried out;
@@ -56,11 +45,11 @@ int kv_caller_call(struct kv_caller *caller, const struct kv_arg *argv, uint32_t
                    uint64_t deadline_ns, struct kv_reply *out_reply) SKEIN_MUST_CHECK;
 /* kv_caller_why - of the last failed attempt, one line: "127.0.0.1:7001: connection refused". */
 const char *kv_caller_why(const struct kv_caller *caller);
-/* kv_caller_attempts - so far, of all commands. */
+/* kv_caller_attempts - the requests sent so far. */
 uint64_t kv_caller_attempts(const struct kv_caller *caller);
 
-/* kv_caller_close - end the session, if that can be done before @deadline_ns (else it expires).
+/* kv_caller_close - end the session, if that is quick (else it expires).
  * NULL: nothing. Suspends. */
-void kv_caller_close(struct kv_caller *caller, uint64_t deadline_ns);
+void kv_caller_close(struct kv_caller *caller);
 
 #endif

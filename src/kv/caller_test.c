@@ -100,7 +100,7 @@ set(struct fake *fake, struct node *node, uint64_t timeout_ns, char out_reply[64
     int rc = kv_caller_call(caller, argv, 3, skein_deadline_in(timeout_ns), &reply);
     snprintf(out_reply, 64, "%.*s", (int)reply.text.count, (const char *)reply.text.data);
     kv_reply_deinit(&reply);
-    kv_caller_close(caller, fake_soon());
+    kv_caller_close(caller);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_close(node->listener);
@@ -132,8 +132,8 @@ static const struct {
      "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN SESSION CLOSE 00000000000000aa|"},
-    /* Nor does a witness, or a node that is short of room. */
-    {{"-WITNESS x\r\n", OPENED, "-UNKNOWN x\r\n", "-WITNESS x\r\n", "-OOM x\r\n", "+OK\r\n",
+    /* Nor does a witness. */
+    {{"-WITNESS x\r\n", OPENED, "-UNKNOWN x\r\n", "-WITNESS x\r\n", "-BUSY x\r\n", "+OK\r\n",
       "+OK\r\n"},
      0,
      "OK",
@@ -173,7 +173,14 @@ static const struct {
      "ERR syntax error",
      "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN SESSION CLOSE 00000000000000aa|"},
-    {{"-ERR unknown command\r\n"}, -SKEIN_EPROTO, "", "SKEIN SESSION OPEN 5000|"},
+    /* A refusal that comes before the session is consulted says nothing of earlier attempts. */
+    {{OPENED, "", "-OOM x\r\n", "+OK\r\n"},
+     -SKEIN_EUNKNOWN,
+     "",
+     "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
+     "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN SESSION CLOSE 00000000000000aa|"},
+    /* Without sessions, a write is sent once. */
+    {{"-ERR unknown command\r\n", ""}, -SKEIN_EUNKNOWN, "", "SKEIN SESSION OPEN 5000|SET k v|"},
 };
 
 static void
@@ -212,8 +219,8 @@ deadlines_body(struct fake *fake)
     kv_caller_open(&caller, &headless.addr, 1, 5000);
     CHECK(&fake->check, kv_caller_call(caller, get, 2, fake_soon(), &none) == -ECONNREFUSED);
     CHECK(&fake->check, kv_caller_attempts(caller) == 0);
-    kv_caller_close(caller, fake_soon());
-    kv_caller_close(NULL, 0);
+    kv_caller_close(caller);
+    kv_caller_close(NULL);
 }
 
 static void

@@ -32,6 +32,11 @@ kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/tracking_follow.c')
 kv_face_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
+if not have_redis # caller.c needs the client even if the library leaves it out
+  foreach name : ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts', 'session', 'wait', 'wire']
+    kv_face_sources += files('../db/redis' / name + '.c')
+  endforeach
+endif
 kv_face_sources += files('dashboard/browse.c', 'dashboard/report.c')
 kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
@@ -51,7 +56,7 @@ lzf = dependency('liblzf', include_type: 'system')
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc,
   c_args: '-ffp-contract=off', dependencies: [lua, lzf, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
 
 if build_tests
   foreach t : ['command/glob', 'route', 'machine/machine_disk']

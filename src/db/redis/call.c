@@ -147,17 +147,23 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
     int rc = 0;
     request->sent = false;
     if (call->in_session && !call->session_id[0]) {
+        /* An owner that connects makes one call at a time, and one link serves them all. */
+        bool reused = redis->connect != NULL;
         if (!redis->session.id[0])
-            rc = redis_node_link(redis, node, false, &link, &request->reply, deadline_ns);
+            rc = redis_node_link(redis, node, reused, &link, &request->reply, deadline_ns);
         if (rc == 0)
             rc = redis_session_join(redis, link, call, deadline_ns);
-        redis_link_release(link);
+        if (link && reused)
+            redis_link_put_idle(link);
+        else
+            redis_link_release(link);
     }
     if (rc == 0 && call->in_session && !call->sequence &&
         (rc = redis_session_reserve(&redis->session, &call->sequence, deadline_ns)) < 0)
         redis_fail(&request->reply, rc, "32 earlier writes are unanswered: %s",
                    skein_error_text(rc));
-    bool private_link = call->in_session || call->keep_link || (call->traits & REDIS_BLOCKS);
+    bool private_link =
+        call->in_session || call->keep_link || (call->traits & REDIS_BLOCKS) || redis->connect;
     if (rc == 0)
         rc = redis_node_link(redis, node, private_link, &link, &request->reply, deadline_ns);
     if (rc < 0)

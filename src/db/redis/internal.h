@@ -43,19 +43,29 @@ struct redis_node {
 #define REDIS_WINDOW 32
 
 struct redis_session {
-    bool absent; /* the server is not Skein */
-    char id[17]; /* "": none is open */
+    bool absent;     /* the server is not Skein */
+    char id[17];     /* "": none is open */
+    uint64_t ttl_ms; /* 0: follows from retry_ns */
     struct skein_mutex opening;
     uint64_t oldest, next;  /* sequences; all below `oldest` are resolved */
     uint32_t resolved_mask; /* bit i: oldest + i */
     struct skein_waitq room;
 };
 
+struct redis_wire;
+
+/* Replaces dialing, TLS and the login, for an owner with its own credentials (kv/caller.c). It sets
+ * wire->stream. With -SKEIN_EREFUSED, @reply is the result of the call. */
+typedef int redis_connect_fn(void *arg, const struct redis_node *node, struct redis_wire *wire,
+                             struct skein_redis_reply *reply, uint64_t deadline_ns);
+
 struct skein_redis {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_redis_options options;
+    redis_connect_fn *connect; /* may be NULL */
+    void *connect_arg;
     struct db_url url;
     const char *database;  /* for SELECT; NULL: the default */
     struct skein_tls *tls; /* NULL: plain text */
@@ -78,6 +88,9 @@ redis_soon(uint64_t deadline_ns, uint64_t delay_ns)
     uint64_t at_ns = skein_deadline_in(delay_ns);
     return at_ns < deadline_ns ? at_ns : deadline_ns;
 }
+
+/* redis_new - a client without nodes. @options may be NULL. Does not suspend. */
+struct skein_redis *redis_new(const struct skein_redis_options *options);
 
 /* ---- wire.c ---- */
 

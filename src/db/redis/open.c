@@ -99,12 +99,10 @@ connect_first(struct skein_redis *redis, struct skein_redis_reply *reply, uint64
     return rc == -SKEIN_EAGAIN && node->replica ? 0 : rc;
 }
 
-int
-skein_redis_open(struct skein_redis **out_redis, const char *url,
-                 const struct skein_redis_options *options, char out_why[256], uint64_t deadline_ns)
+struct skein_redis *
+redis_new(const struct skein_redis_options *options)
 {
     static const struct skein_redis_options defaults = SKEIN_REDIS_OPTIONS_INIT;
-    struct skein_redis_reply reply = {0};
     struct skein_redis *redis = mem_zalloc(sizeof(*redis));
     OBJECT_OPEN(redis);
     redis->shard = skein_shard_current();
@@ -116,6 +114,15 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
     skein_waitq_init(&redis->session.room);
     skein_once_init(&redis->dns_once);
     owner_hold_acquire(&redis->hold, "skein_redis_close");
+    return redis;
+}
+
+int
+skein_redis_open(struct skein_redis **out_redis, const char *url,
+                 const struct skein_redis_options *options, char out_why[256], uint64_t deadline_ns)
+{
+    struct skein_redis_reply reply = {0};
+    struct skein_redis *redis = redis_new(options);
     int rc = configure(redis, url ? url : "", &reply);
     if (rc == 0)
         rc = connect_first(redis, &reply, skein_deadline_nearest(deadline_ns));

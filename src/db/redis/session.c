@@ -40,6 +40,7 @@ open_session(struct skein_redis *redis, struct redis_link *link, struct skein_re
     uint64_t ttl_ms = redis->options.retry_ns / 1000000 * 2;
     char ttl[DB_NUMBER_BYTES];
     ttl_ms = ttl_ms < TTL_MS_MIN ? TTL_MS_MIN : ttl_ms < TTL_MS_MAX ? ttl_ms : TTL_MS_MAX;
+    ttl_ms = session->ttl_ms ? session->ttl_ms : ttl_ms;
     const struct skein_redis_arg argv[] = {
         {"SKEIN", 5}, {"SESSION", 7}, {"OPEN", 4}, {ttl, db_format_int(ttl, (int64_t)ttl_ms)}};
     struct redis_request request = {.steps = &(struct skein_redis_step){argv, 4}, .step_count = 1};

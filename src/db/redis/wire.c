@@ -210,18 +210,23 @@ redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct
                                 .reply_bytes_max = redis->options.reply_bytes_max};
     redis->stats.connect_count++;
     deadline_ns = redis_soon(deadline_ns, redis->options.connect_ns);
-    int rc = dial(redis, node, deadline_ns);
-    if (rc >= 0) {
+    int rc = redis->connect ? redis->connect(redis->connect_arg, node, wire, reply, deadline_ns)
+                            : dial(redis, node, deadline_ns);
+    if (rc >= 0 && !redis->connect) {
         wire->stream = skein_stream_from_socket(rc);
         rc = redis->tls ? skein_tls_connect(redis->tls, &wire->stream,
                                             &(struct skein_tls_peer){.name = node->host},
                                             &tls_error, deadline_ns)
                         : 0;
+        if (rc == 0)
+            rc = greet(wire, redis, reply, deadline_ns);
     }
     if (rc == 0)
-        rc = greet(wire, redis, reply, deadline_ns);
-    if (rc == 0)
         return 0;
+    if (redis->connect && rc == -SKEIN_EREFUSED) {
+        redis_wire_close(wire);
+        return rc;
+    }
     if (redis->tls && wire->stream && skein_tls_info(wire->stream, &info) == 0)
         tls_error = *info.error;
     const char *why = reply->type == SKEIN_REDIS_ERROR ? reply->data
