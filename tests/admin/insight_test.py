@@ -118,6 +118,11 @@ def open_node():
         stages = {name[:-3]: us for name, us in slow.items() if name.endswith("_us") and name != "total_us"}
         assert (slow["command"], slow["node"]) == ("SET", 1) and "secret" not in str(slow)
         assert stages[slow["cause"]] == max(stages.values()) and 0 <= slow["total_us"] - sum(stages.values()) < 8
+        with cluster.resp(1) as resp:
+            resp("EVAL", "for i = 1, 3e6 do end", 0)
+        script = until(lambda: [one for one in cluster.api(1, "GET", "slow-commands")["commands"]
+                                if one["command"] == "EVAL"], "the script is slow")[0]
+        assert script["apply_us"] > 3000, "a script's time is not the disk's"
         q_quits_top(cluster)
     with Cluster(SKEIN, 1) as cluster:
         browse(cluster)

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "replica/state.h"
 #include "replica/wire/entry.h"
+#include "skein/shard.h"
 
 /* A command of the entry: the request's own, or a range of the replacements. */
 struct part {
@@ -130,9 +131,14 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
     struct building b = {.parts = mem_alloc(*count * sizeof(*b.parts)),
                          .entry_bytes = ENTRY_HEADER_BYTES};
     struct bytes entry = {0};
+    uint64_t begun_ns = skein_now_ns();
     resolver->begin(replica->machine);
     gather_parts(replica, &b, resolved_count, *count, time_ms);
     resolver->end(replica->machine);
+    uint64_t took_us = (skein_now_ns() - begun_ns) / 1000;
+    for (uint32_t i = 0; i < b.count; i++)
+        b.parts[i].request->timing.leader_us[TRACE_APPLY] =
+            (uint32_t)(took_us < UINT32_MAX ? took_us : UINT32_MAX);
     bool failed = persist_machine_failed(replica);
     if (!failed && b.count > 0) {
         struct entry_writer writer;

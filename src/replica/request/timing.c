@@ -90,13 +90,16 @@ split_local(const struct request *request, uint64_t sent_ns, uint64_t end_ns,
             struct trace_stages *stages)
 {
     const struct request_timing *timing = &request->timing;
+    /* A script runs before its entry is written (resolve.c), which is not the disk's time. */
+    uint64_t ran_ns = within(timing->leader_us[TRACE_APPLY] * UINT64_C(1000), 0, end_ns - sent_ns);
+    sent_ns += ran_ns;
     uint64_t committed_ns =
         timing->committed_ns ? within(timing->committed_ns, sent_ns, end_ns) : end_ns;
     bool is_syncing = request->kind == REPLICA_WRITE && !timing->synced_ns && !timing->committed_ns;
     uint64_t synced_ns = is_syncing ? end_ns : within(timing->synced_ns, sent_ns, committed_ns);
     stages->ns[TRACE_SYNC] = synced_ns - sent_ns;
     stages->ns[TRACE_REPLICATE] = committed_ns - synced_ns;
-    stages->ns[TRACE_APPLY] = end_ns - committed_ns;
+    stages->ns[TRACE_APPLY] = ran_ns + end_ns - committed_ns;
 }
 
 /* What the leader does not account for was spent on the way. */
