@@ -120,7 +120,7 @@ def standbys_moves_and_slow_commands(browser):
         page.get_by_role("link", name="Overview").click()
         cluster.api(1, "POST", "partitions/rebalance", {"partitions": 2, "replicas": 2, "bytes_per_second": 65536})
         expect(page.locator("#moves")).to_contain_text("partition")
-        shoot(page, "moving")
+        shoot(page, "splitting")
         page.close()
 
 

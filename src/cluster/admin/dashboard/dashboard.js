@@ -101,7 +101,7 @@ const STANDBY_COLUMNS = {
   "State": (node) => [node.up ? badge("ok", "ready") : badge("warning", "suspected")],
   "Gossip address": (node) => [node.address],
   "Zone": (node) => [node.zone ?? DASH],
-  "Stands by as": (node) => [node.witness ? "witness" : "data node"],
+  "Stands by as": (node) => [node.witness ? "witness" : "voter"],
   "Key": (node) => [`${node.key.slice(0, 12)}…`],
 };
 
@@ -153,7 +153,7 @@ function replicaBadges(range) {
 }
 
 const MAP_COLUMNS = {
-  "Partition": (range) => [`partition ${range.id}`],
+  "Partition": (range) => [`partition\u00a0${range.id}`],
   "State": (range) => [element("span", `badge ${range.state === "stable" ? "ok" : "warning"}`,
     range.state)],
   "Slots": (range) => [`${range.first_slot}–${range.last_slot}`],
@@ -179,7 +179,7 @@ function describeMove(range) {
     (one.keys === null || !total ? "" : `, with ${count(one.keys)} of ${count(total)} keys`));
   if (range.leaving.length) notes.unshift(`away from node ${range.leaving.join(", ")}`);
   return {
-    subject: `partition ${range.id}`, state: range.state, total,
+    subject: `partition\u00a0${range.id}`, state: range.state, total,
     note: notes.join("; ") || `slots ${range.first_slot}–${range.last_slot}`,
     done: filling.length ? Math.min(total, ...filling.map((one) => one.keys ?? 0)) : null,
   };

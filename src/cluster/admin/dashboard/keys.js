@@ -5,6 +5,7 @@
 import { DASH, age, ask, badge, byId, bytes, count, element } from "./view.js";
 
 const TIMEOUT_MS = 30000;
+const BINARY_BYTES_SHOWN = 128; // of an element, since each may take four characters
 const TONES = { string: "plain", hash: "leader", list: "ok", set: "warning", zset: "forward", stream: "critical" };
 const HEADINGS = {
   list: ["Index", "Element"], set: ["Member"], zset: ["Member", "Score"], hash: ["Field", "Value"],
@@ -22,17 +23,18 @@ const pair = (byte) => byte.toString(16).padStart(2, "0");
 function inline(value) {
   const escape = (text) => element("span", "escape", text);
   const parts = value.text === null ?
-    octets(value.hex).map((byte) => (isPrintable(byte) ? String.fromCharCode(byte) : escape(`\\x${pair(byte)}`))) :
+    octets(value.hex).slice(0, BINARY_BYTES_SHOWN).map((byte) => (isPrintable(byte) ? String.fromCharCode(byte) : escape(`\\x${pair(byte)}`))) :
     value.text.split(/([\p{Cc}\u200b\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff])/u).map((part, i) => (i % 2 ?
       escape({ "\n": "\\n", "\r": "\\r", "\t": "\\t" }[part] ?? `\\u{${part.codePointAt(0).toString(16)}}`) : part));
   if (!value.bytes) parts.push(escape("(empty)"));
-  if (value.shown < value.bytes) parts.push(escape(`… ${bytes(value.bytes)} in all`));
+  if ((value.text === null ? parts.length : value.shown) < value.bytes) parts.push(escape(`… ${bytes(value.bytes)} in all`));
   return element("code", "", ...parts);
 }
 
 function hexDump(hex, offset) {
-  return hex.match(/.{1,32}/g).map(octets).map((line, i) => [
-    (offset + 16 * i).toString(16).padStart(8, "0"), line.map(pair).join(" ").padEnd(47),
+  const width = byId("value").parentNode.clientWidth < 580 ? 8 : 16;
+  return hex.match(new RegExp(`.{1,${2 * width}}`, "g")).map(octets).map((line, i) => [
+    (offset + width * i).toString(16).padStart(8, "0"), line.map(pair).join(" ").padEnd(3 * width - 1),
     line.map((byte) => (isPrintable(byte) ? String.fromCharCode(byte) : ".")).join(""),
   ].join("  ")).join("\n");
 }
