@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/operator.h"
 #include "cluster/partition/plan.h"
 
 /* A partition that answers within this time needs no recovery. */
@@ -232,11 +233,16 @@ partition_change(struct partition_shard *shard, const struct partition_change *c
     int rc = check.status;
     if (rc == 0)
         rc = partition_update(shard, apply, &edit, deadline_ns);
+    return partition_explain_update(rc, edit.objection, out_why);
+}
+
+int
+partition_explain_update(int rc, const char *objection, char out_why[512])
+{
     if (rc == -SKEIN_EFORMAT)
-        edit.objection =
-            "a node is down or runs an older version; upgrade and start all nodes first";
-    if (rc < 0 && edit.objection)
-        snprintf(out_why, 512, "%s", edit.objection);
+        objection = "a node is down or runs an older version; upgrade and start all nodes first";
+    if (rc < 0 && objection)
+        snprintf(out_why, 512, "%s", objection);
     else if (rc < 0)
         snprintf(out_why, 512, "the partition map may not have been updated: %s",
                  skein_error_text(rc));

@@ -106,15 +106,7 @@ update(struct partition_shard *shard, const struct partition_order *order, uint6
 {
     struct edit edit = {.order = order, .has_keys = shard->host->options.key != NULL};
     int rc = partition_update(shard, apply, &edit, deadline_ns);
-    if (rc == -SKEIN_EFORMAT)
-        edit.objection =
-            "a node is down or runs an older version; upgrade and start all nodes first";
-    if (rc < 0 && edit.objection)
-        snprintf(out_why, 512, "%s", edit.objection);
-    else if (rc < 0)
-        snprintf(out_why, 512, "the partition map may not have been updated: %s",
-                 skein_error_text(rc));
-    return rc;
+    return partition_explain_update(rc, edit.objection, out_why);
 }
 
 /* Any update would create a map, and only a rebalance may. */

@@ -118,4 +118,8 @@ int partition_can_stop(struct partition_shard *shard, uint32_t node,
 int partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                             char out_why[512]) SKEIN_MUST_CHECK;
 
+/* partition_explain_update - put a failure @rc of partition_update, or the edit's @objection, which
+ * may be NULL, into words. **Returns** @rc. */
+int partition_explain_update(int rc, const char *objection, char out_why[512]);
+
 #endif
