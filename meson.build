@@ -53,14 +53,14 @@ add_test_setup('default', timeout_multiplier: 4, is_default: true)
 
 # Each layer is one static library and one dependency object named after it. A layer that users
 # link adds its library to libskein_parts (or libskein_sim_parts), and the outside libraries that it
-# calls to libskein_deps.
+# calls to libskein_deps. packaging/parts/meson.build says which installed library it belongs to.
 libskein_parts = []
 libskein_sim_parts = []
 libskein_deps = []
 subdir('tests/support')
 subdir('src')
 libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, store_lib, replica_lib]
-libskein_deps += [threads, liburing, libdw, cc.find_library('m')]
+libskein_deps += [threads, liburing, cc.find_library('m')]
 if libraries_only
   subdir('packaging/portable')
   subdir_done()
@@ -71,41 +71,71 @@ subdir('testkit')
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.
 soversion = '1'
+subdir('packaging/parts')
 archives = custom_target('archives', input: libskein_parts + libskein_sim_parts + testkit_lib,
-  output: ['libskein.a', 'libskein-sim.a', 'libskein-test.a', 'libskein.map'],
-  command: [find_program('tools/pack-libraries'), meson.project_version(), '@OUTPUT@',
-    libskein_parts, '--', libskein_sim_parts, '--', testkit_lib],
+  output: pack_outputs,
+  command: [find_program('tools/pack-libraries'), meson.project_version(), '@OUTDIR@', pack_arguments],
   env: {'AR': find_program('ar').full_path(), 'NM': find_program('nm').full_path(),
     'OBJCOPY': find_program('objcopy').full_path()},
-  install: not meson.is_subproject(),
-  install_dir: [get_option('libdir'), get_option('libdir'), get_option('libdir'), false])
-# Symbols are bound at load time, because the lazy resolver needs kilobytes of a fiber's stack.
-shared_args = ['-Wl,-z,now', '-Wl,-Bsymbolic-functions']
-libskein = shared_library('skein', link_whole: archives[0], dependencies: libskein_deps,
-  link_args: shared_args + ['-Wl,--version-script=' + archives[3].full_path()],
-  version: meson.project_version(), soversion: soversion, install: true)
-add_ons = []
-foreach index, name : {'1': 'skein-sim', '2': 'skein-test'}
-  add_ons += shared_library(name, link_whole: archives[index.to_int()], link_with: libskein,
-    dependencies: [threads, cc.find_library('m')], link_depends: 'packaging/public-symbols.map',
-    link_args: shared_args + [
-      '-Wl,--version-script=' + meson.current_source_dir() / 'packaging/public-symbols.map'],
-    install_rpath: get_option('prefix') == '/usr' ? '' : '$ORIGIN',
-    version: meson.project_version(), soversion: soversion, install: true)
-endforeach
-libskein_sim = add_ons[0]
-libskein_test = add_ons[1]
+  install: not meson.is_subproject(), install_dir: pack_folders)
 
 # Code that runs in a fiber needs this flag, or a large frame can jump over the stack's guard page.
 consumer_args = ['-fstack-clash-protection']
+consumer = declare_dependency(include_directories: 'include', compile_args: consumer_args,
+  dependencies: threads)
 link_static = get_option('default_library') == 'static'
-skein_dep = declare_dependency(include_directories: 'include', compile_args: consumer_args,
-  link_with: link_static ? archives[0] : libskein, dependencies: link_static ? libskein_deps : threads)
-skein_sim_dep = declare_dependency(link_with: link_static ? archives[1] : libskein_sim,
-  dependencies: skein_dep)
-skein_test_dep = declare_dependency(link_with: link_static ? archives[2] : libskein_test,
-  dependencies: skein_dep)
+own_rpath = get_option('prefix') == '/usr' ? '' : '$ORIGIN'
+shared_parts = {}
+part_deps = {}
+linked_parts = [] # what `skein` stands for
+linked_paths = []
+linked_sonames = []
+foreach name, part : parts
+  archive = archives[part['output']]
+  # Each is offered all that lies below it, and the linker keeps what it calls. Symbols are bound at
+  # load time, because the lazy resolver needs kilobytes of a fiber's stack.
+  library = shared_library('skein-' + name, link_whole: archive, link_with: linked_parts,
+    dependencies: libskein_deps, install_rpath: own_rpath,
+    link_args: ['-Wl,--as-needed', '-Wl,-z,now', '-Wl,-Bsymbolic-functions',
+      '-Wl,--version-script=' + archives[part['output'] + 1].full_path()],
+    version: meson.project_version(), soversion: soversion, install: true)
+  shared_parts += {name: library}
+  if part['kind'] == 'part'
+    linked_parts += library
+    linked_paths += library.full_path()
+    linked_sonames += 'libskein-@0@.so.@1@'.format(name, soversion)
+  endif
+  below = [consumer]
+  foreach lower : part['needs']
+    below += part_deps[lower]
+  endforeach
+  part_deps += {name: declare_dependency(link_with: link_static ? archive : library,
+    link_args: link_static and 'table' in part ? ['-Wl,-u,skein__' + part['table']] : [],
+    dependencies: below + (link_static ? part['outside'] : []))}
+  if part['kind'] != 'add-on'
+    meson.override_dependency('skein-' + name, part_deps[name])
+  endif
+endforeach
+
+# -lskein finds a linker script, which takes the parts that a program calls. dlopen finds
+# libskein.so.1, which has no code and loads them all.
+libskein_script = configure_file(input: 'packaging/libskein.so.in', output: 'libskein.so',
+  configuration: {'PARTS': ' '.join(linked_sonames)}, install: true, install_dir: get_option('libdir'))
+libskein = shared_library('skein', 'packaging/all_parts.c', name_suffix: 'so.' + soversion,
+  link_with: linked_parts, link_args: ['-Wl,--no-as-needed', linked_paths],
+  install_rpath: own_rpath, install: true)
+libskein_files = [libskein]
+foreach name, library : shared_parts
+  libskein_files += library
+endforeach
+
+skein_dep = declare_dependency(link_with: link_static ? archives[0] : linked_parts,
+  dependencies: [consumer] + (link_static ? libskein_deps : []))
 meson.override_dependency('skein', skein_dep)
+foreach name : ['sim', 'test']
+  add_on = link_static ? archives[parts[name]['output']] : shared_parts[name]
+  set_variable('skein_@0@_dep'.format(name), declare_dependency(link_with: add_on, dependencies: skein_dep))
+endforeach
 meson.override_dependency('skein-sim', skein_sim_dep)
 meson.override_dependency('skein-test', skein_test_dep)
 if meson.is_subproject()

@@ -15,7 +15,7 @@ man3 = custom_target('man3', output: 'man3', depfile: 'man3.d',
   install: true, install_dir: get_option('mandir'))
 
 # Everything that has to be built for an installation, without tests and examples.
-installable = [skein_exe, archives, libskein, libskein_sim, libskein_test, man3]
+installable = [skein_exe, archives, libskein_files, man3]
 if is_variable('protoc_gen_skein')
   installable += protoc_gen_skein
 endif
@@ -31,14 +31,23 @@ install_data('skein-snapshot.timer', install_dir: systemd_dir)
 pkgconfig = import('pkgconfig')
 # Requires.private would make a static link ask for our libraries' own dependencies too, which
 # distributions do not install with them.
-outside = []
+all_outside = []
 foreach one_or_more : libskein_deps
-  outside += one_or_more
+  all_outside += one_or_more
 endforeach
-direct_libraries = []
-foreach library : outside
-  direct_libraries += library.type_name() != 'pkgconfig' ? library : run_command('pkg-config',
-    '--libs', library.name(), check: true).stdout().split()
+outside = {'all': all_outside}
+foreach name, part : parts
+  outside += {name: part['outside']}
+endforeach
+direct_libraries = {}
+foreach name, libraries : outside
+  flags = []
+  foreach library : libraries
+    if library.found() and library.type_name() == 'pkgconfig'
+      flags += run_command('pkg-config', '--libs', library.name(), check: true).stdout().split()
+    endif
+  endforeach
+  direct_libraries += {name: flags + ['-lm']}
 endforeach
 # The dynamic loader does not search other prefixes, so a program has to record where to look.
 rpath = prefix in ['/usr', '/usr/local'] ? [] : ['-Wl,-rpath,${libdir}']
@@ -46,7 +55,7 @@ rpath = prefix in ['/usr', '/usr/local'] ? [] : ['-Wl,-rpath,${libdir}']
 public_libraries = ['-pthread'] + (jansson.found() ? ['-ljansson'] : [])
 pkgconfig.generate(name: 'skein', extra_cflags: consumer_args,
   libraries: ['-L${libdir}', '-lskein'] + public_libraries + rpath,
-  libraries_private: direct_libraries,
+  libraries_private: direct_libraries['all'],
   description: 'Shard-per-core runtime, networking, messaging and Raft consensus')
 pkgconfig.generate(name: 'skein-sim', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-sim'],
@@ -54,12 +63,32 @@ pkgconfig.generate(name: 'skein-sim', requires: 'skein',
 pkgconfig.generate(name: 'skein-test', requires: 'skein',
   libraries: ['-L${libdir}', '-lskein-test'],
   description: 'Property tests, load generation, network emulation and fault injection')
-runtime_libraries = (liburing.found() ? ['-luring'] : []) + ['-lm'] + (libdw.found() ? ['-ldw'] : [])
+runtime_libraries = direct_libraries['core']
 pkgconfig.generate(name: 'skein-runtime', extra_cflags: consumer_args,
   libraries: ['-L${libdir}', '-l:libskein.a', '-pthread'] + runtime_libraries,
   description: 'Skein linked statically, for programs that use no layer with outside libraries')
 
+cmake_parts = []
+foreach name, part : parts
+  if part['kind'] == 'add-on'
+    continue
+  endif
+  needs = []
+  foreach lower : part['needs']
+    needs += 'skein-' + lower
+  endforeach
+  public = name in ['web', 'rpc', 'cluster'] ? public_libraries : ['-pthread']
+  # Nothing refers to a plug-in, so a static link has to ask for it.
+  private = ('table' in part ? ['-Wl,-u,skein__' + part['table']] : []) + direct_libraries[name]
+  pkgconfig.generate(name: 'skein-' + name, description: 'Skein: ' + part['text'], requires: needs,
+    extra_cflags: consumer_args, libraries: ['-L${libdir}', '-lskein-' + name] + public + rpath,
+    libraries_private: private)
+  cmake_parts += '_skein_part(@0@ "@1@" "@2@")'.format(name,
+    ';'.join(needs + public).replace('skein-', 'skein::'), ';'.join(private))
+endforeach
+
 cmake_values = {
+  'PARTS': '\n'.join(cmake_parts),
   'VERSION': meson.project_version(),
   'SOVERSION': soversion,
   'CFLAGS': ';'.join(consumer_args),

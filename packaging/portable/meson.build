@@ -12,7 +12,7 @@ install_subdir('../../include/skein', install_dir: get_option('includedir'))
 
 # The Python package's own library (bindings/python/skein_build.py): messaging and what it calls.
 if have_msg and host_machine.system() == 'linux'
-  shared_library('skein-msg', link_whole: msg_lib, build_by_default: false,
+  shared_library('skein-msg', link_whole: [msg_lib, msg_ws_lib], build_by_default: false,
     dependencies: [http, net, tls, quic, libskein_deps],
     link_args: ['-Wl,-z,now', '-Wl,-Bsymbolic-functions',
       '-Wl,--version-script=' + meson.current_source_dir() / '../public-symbols.map'])

@@ -30,10 +30,10 @@ core_future = files('sync/future.c', 'sync/future_derive.c', 'sync/future_shards
 # Scheduling groups, the watch on a shard's thread. Backtraces have lines with libdw, functions or
 # offsets without.
 core_sched = files('sched/group.c', 'io/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
-  'process/limits.c', 'process/process_child.c', 'process/process_shutdown.c',
+  'process/limits.c', 'process/plugin.c', 'process/process_child.c', 'process/process_shutdown.c',
   'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'process/symbol.c', 'sched/watch.c')
-libdw = dependency('libdw', required: false)
-if libdw.found()
+# libdw is loaded at the first backtrace, so only its header is needed here.
+if cc.has_header('elfutils/libdwfl.h')
   core_args += ['-DSKEIN_LIBDW=1']
 endif
 core_lib = static_library('skein_core', core_sync, core_future, core_shards, core_sched,
@@ -44,9 +44,9 @@ core_lib = static_library('skein_core', core_sync, core_future, core_shards, cor
   'fiber/switch_aarch64.S', 'fiber/switch_x86_64.S',
   # Files are named by their folder; a bare <sched.h> is the C library's.
   implicit_include_directories: false,
-  c_args: core_args, include_directories: inc, dependencies: [obs, threads, liburing, libdw])
+  c_args: core_args, include_directories: inc, dependencies: [obs, threads, liburing])
 core = declare_dependency(link_with: core_lib, include_directories: inc,
-  dependencies: [base, obs, threads, liburing, libdw])
+  dependencies: [base, obs, threads, liburing])
 
 if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']

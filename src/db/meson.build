@@ -10,6 +10,8 @@ db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/m
 db_args = []
 db_deps = []
 db_drivers = []
+db_clients = {}
+db_libs = []
 foreach name, driver : {
     'postgres': ['libpq', '>=14', ['connect.c', 'driver.c', 'hosts.c', 'values.c']],
     'mysql': ['libmariadb', '>=3.1',
@@ -18,9 +20,13 @@ foreach name, driver : {
   }
   client = dependency(driver[0], version: driver[1], required: get_option(name))
   if client.found()
+    driver_sources = []
     foreach source : driver[2]
-      db_sources += files(name / source)
+      driver_sources += files(name / source)
     endforeach
+    db_libs += static_library('skein_db_' + name, driver_sources, include_directories: inc,
+      dependencies: client)
+    db_clients += {name: client}
     db_args += '-DHAVE_' + name.to_upper()
     db_deps += client
     db_drivers += name
@@ -28,13 +34,12 @@ foreach name, driver : {
 endforeach
 have_redis = get_option('redis').allowed()
 if have_redis
-  db_sources += files('redis/dial.c')
-  db_sources += files('redis/call.c', 'redis/commands.c', 'redis/link.c', 'redis/multi.c',
-    'redis/node.c', 'redis/open.c', 'redis/reply.c', 'redis/scripts.c', 'redis/session.c',
-    'redis/subscriber.c', 'redis/wait.c', 'redis/wire.c')
+  db_libs += static_library('skein_db_redis', 'redis/call.c', 'redis/commands.c', 'redis/dial.c',
+    'redis/link.c', 'redis/multi.c', 'redis/node.c', 'redis/open.c', 'redis/reply.c',
+    'redis/scripts.c', 'redis/session.c', 'redis/subscriber.c', 'redis/wait.c', 'redis/wire.c',
+    include_directories: inc)
 endif
-db_lib = static_library('skein_db', db_sources, c_args: db_args, include_directories: inc,
-  dependencies: db_deps)
-db = declare_dependency(link_with: db_lib, dependencies: [tls, net] + db_deps)
-libskein_parts += db_lib
+db_libs += static_library('skein_db', db_sources, c_args: db_args, include_directories: inc)
+db = declare_dependency(link_with: db_libs, dependencies: [tls, net] + db_deps)
+libskein_parts += db_libs
 libskein_deps += db_deps

@@ -48,7 +48,6 @@ msg_sources = files(
   'transport/quic.c',
   'transport/socket.c',
   'transport/tls.c',
-  'transport/ws.c',
   have_compression ? 'wire/compress.c' : 'wire/compress_off.c',
   'wire/native.c',
   'wire/sp.c',
@@ -68,9 +67,10 @@ msg_sources += files(
   'thread/request.c', 'thread/socket.c')
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,
   dependencies: msg_libraries)
-msg = declare_dependency(link_with: msg_lib, include_directories: inc,
+msg_ws_lib = static_library('skein_msg_ws', 'transport/ws.c', include_directories: inc)
+msg = declare_dependency(link_with: [msg_lib, msg_ws_lib], include_directories: inc,
   dependencies: [http, net, tls, quic, msg_libraries])
-libskein_parts += msg_lib
+libskein_parts += [msg_lib, msg_ws_lib]
 libskein_deps += msg_libraries
 
 if build_tests

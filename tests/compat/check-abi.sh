@@ -11,6 +11,11 @@ trap 'rm -rf "$dir"' EXIT
 printf '[suppress_function]\nsymbol_name_regexp = ^skein__\n[suppress_variable]\nsymbol_name_regexp = ^skein__\n' \
     >"$dir/internal"
 soname() { objdump -p "$1" | awk '$1 == "SONAME" { print $2 }'; }
+# functions LIBRARY: what a program finds through it, also in the parts of Skein that it loads.
+functions() {
+    { echo "$1" && LD_LIBRARY_PATH=${1%/*} ldd "$1" | awk '/libskein/ { print $3 }'; } |
+        xargs -d '\n' nm -D --defined-only | grep -oP ' \Kskein_[a-z]\w*' | sort -u
+}
 faults=0 compared=0
 fault() { echo "FAULT: $*"; faults=$((faults + 1)); }
 
@@ -19,22 +24,25 @@ for commit in "$here"/*/commit; do
     released=$("$here/../../tools/build-release" "$release") || exit
     # 0.1.0 has only static libraries.
     while read -r old; do
-        new=$(find "$PREFIX" -name "${old##*/}") compared=$((compared + 1))
-        [ -n "$new" ] || { fault "${old##*/} is not installed"; continue; }
+        name=$(soname "$old") compared=$((compared + 1))
+        new=$(find "$PREFIX" -name "${name%.*}.*" ! -name '*.so.*.*')
+        [ -n "$new" ] || { fault "${name%.*} is not installed"; continue; }
+        removed=$(comm -23 <(functions "$old") <(functions "$new"))
+        [ -z "$removed" ] || fault "removed since $release: $(head -n 5 <<<"$removed")"
+        # libskein.so.N has no code, and so no types, since the library has parts.
+        [[ $name != libskein.so.* ]] || continue
         abidiff --no-added-syms --ignore-soname --leaf-changes-only --drop-private-types \
             --suppressions "$dir/internal" --headers-dir1 "$released/include" \
             --headers-dir2 "$PREFIX/include" "$old" "$new" >"$dir/report" 2>&1
         status=$?
         ((status & 3)) && fault "abidiff failed: $(head -n 3 "$dir/report")"
-        removed=$(grep '^ *\[D\]' "$dir/report")
-        [ -z "$removed" ] || fault "removed since $release: $(head -n 5 <<<"$removed")"
         if ((status & 4)) && [ "$(soname "$old")" = "$(soname "$new")" ]; then
             fault "$(soname "$new") differs from that of $release; raise soversion in meson.build:"
             head -n 40 "$dir/report"
         fi
         echo "$release has $(soname "$old"), this build $(soname "$new"):" \
             "$(grep -m 1 'Changed leaf types' "$dir/report" || echo 'no change')"
-    done < <(find "$released" -name 'libskein*.so')
+    done < <(find "$released" -name 'libskein*.so.*' ! -name '*.so.*.*')
 done
 [ "$compared" -gt 0 ] || fault "no release has a shared library"
 [ "$faults" = 0 ]

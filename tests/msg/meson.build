@@ -17,15 +17,15 @@ foreach t : ['tool', 'nng', 'zmq', 'msgrs']
     suite: ['program'] + (t == 'msgrs' ? ['soak'] : []), timeout: 300)
 endforeach
 test('msg/python', msg_python, args: ['-B', files('../../bindings/python/skein_test.py')],
-  env: {'SKEIN_LIBRARY': libskein.full_path()}, depends: libskein,
+  env: {'SKEIN_LIBRARY': libskein.full_path()}, depends: libskein_files,
   suite: ['program', 'unsanitized'], timeout: 120)
 msg_python_env = {'SKEIN_LIBRARY': libskein.full_path(), 'PYTHONDONTWRITEBYTECODE': '1'}
 foreach form, suite : {'short': 'long', 'long': 'soak'}
   test('msg/differential_' + form, find_program('differential_test.py'), args: form,
-    env: msg_python_env, depends: libskein, suite: ['program', suite], timeout: 900)
+    env: msg_python_env, depends: libskein_files, suite: ['program', suite], timeout: 900)
 endforeach
 test('msg/jupyter', msg_python, args: files('jupyter_test.py'), env: msg_python_env,
-  depends: libskein, suite: ['program', 'soak'], timeout: 300)
+  depends: libskein_files, suite: ['program', 'soak'], timeout: 300)
 test('msg/pip', find_program('pip_test.sh'), suite: ['program', 'soak'], timeout: 900)
 if have_tls
   test('msg/tls', executable('msg_tls_test', 'tls_test.c', tls_fixture,

@@ -65,10 +65,16 @@ add_executable(testing $examples/testing.c)
 target_link_libraries(testing skein::test)
 add_executable(echo $examples/01_echo_server.c)
 target_link_libraries(echo skein::runtime)
+add_executable(hello $examples/http_hello.c)
+target_link_libraries(hello skein::web)
 CMAKE
 if { cmake -G Ninja -B cmake -DCMAKE_PREFIX_PATH="$prefix" && ninja -C cmake -v; } >out 2>&1; then
     grep -q -e -fstack-clash-protection out || fault "the CMake target does not protect stacks"
     LD_LIBRARY_PATH='' check_counter cmake/counter
+    ldd cmake/counter | grep -E 'nghttp2|libpq' && fault "skein::skein brings parts that are not called"
+    { cmake -B cmake -Dskein_USE_STATIC_LIBS=ON && ninja -C cmake hello; } >out 2>&1 ||
+        fault "CMake, static: $(tail -n 10 out)"
+    ldd cmake/hello | grep libskein && fault "skein_USE_STATIC_LIBS links a shared part"
 else
     fault "CMake: $(tail -n 10 out)"
 fi

@@ -15,8 +15,8 @@ expect_none() {
 }
 defined() { nm --quiet -P -g --defined-only "$@" | awk 'NF > 1 && $2 != "A" { print $1 }' | sed 's/@.*//' | sort -u; }
 
-static=$(defined "$build"/libskein{,-sim,-test}.a)
-shared=$(defined -D "$build"/libskein{,-sim,-test}.so)
+static=$(defined "$build"/libskein*.a)
+shared=$(defined -D "$build"/libskein-*.so)
 expect_none "global in a static library" "$(grep -v '^skein_\|\.' <<<"$static")"
 expect_none "exported by a shared library" "$(grep -v '^skein_' <<<"$shared")"
 
@@ -36,10 +36,11 @@ if ! meson introspect "$build" --buildoptions | grep '"value": "disabled"' >/dev
         "$(comm -23 <(echo "$declared") <(echo "$shared") | comm -23 - <(echo "$others"))"
 fi
 
-loaded=$(python3 - "$build/libskein.so" <<'PYTHON'
+loaded=$(python3 - "$build/libskein.so.1" <<'PYTHON'
 import ctypes, sys
 library = ctypes.CDLL(sys.argv[1])
 library.skein_version.restype = ctypes.c_char_p
+library.skein_replica_open  # of another part
 number = library.skein_version_number()
 print(library.skein_version().decode(), f"{number // 10000}.{number // 100 % 100}.{number % 100}")
 PYTHON

@@ -19,12 +19,13 @@ url = file://$dir/skein
 revision = head
 
 [provide]
-dependency_names = skein, skein-sim
+dependency_names = skein, skein-sim, skein-core
 WRAP
-cp "$top"/examples/{06_simulate,07_counter}.c .
+cp "$top"/examples/{01_echo_server,06_simulate,07_counter}.c .
 cat >meson.build <<'MESON'
 project('consumer', 'c')
 executable('counter', '07_counter.c', dependencies: dependency('skein'))
+executable('echo', '01_echo_server.c', dependencies: dependency('skein-core'))
 executable('simulate', '06_simulate.c', dependencies: dependency('skein-sim'))
 MESON
 
@@ -34,7 +35,7 @@ for kind in shared static; do
         nice -n 19 ninja -C build -j2; } >out 2>&1 || { fault "$kind: $(tail -n 15 out)"; break; }
     options+=(--reconfigure)
     linked=static
-    [[ $(readelf -d build/counter) == *libskein.so* ]] && linked=shared
+    [[ $(readelf -d build/counter) == *libskein-replica.so* ]] && linked=shared
     [ $linked = $kind ] || fault "asked for a $kind library, got a $linked one"
     check_counter build/counter
 done

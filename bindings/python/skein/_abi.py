@@ -256,9 +256,13 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
 
 def _load() -> ctypes.CDLL:
     bundled = Path(__file__).with_name("libskein-msg.so")
-    default = str(bundled) if bundled.exists() else "libskein.so.1"
+    default = str(bundled) if bundled.exists() else "libskein-msg.so.1"
+    chosen = os.environ.get("SKEIN_LIBRARY", "")
+    # libskein.so is a linker script, which cannot be loaded. The messaging part lies beside it.
+    if os.path.basename(chosen) == "libskein.so":
+        chosen = os.path.join(os.path.dirname(chosen), "libskein-msg.so.1")
     try:
-        library = ctypes.CDLL(os.environ.get("SKEIN_LIBRARY") or default)
+        library = ctypes.CDLL(chosen or default)
         for name, (result, *arguments) in _PROTOTYPES.items():
             function = getattr(library, name)
             function.restype = result

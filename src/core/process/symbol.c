@@ -2,6 +2,8 @@
 #include "core/process/symbol.h"
 
 #include <dlfcn.h>
+#include <pthread.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
@@ -33,6 +35,20 @@ describe_plain(uintptr_t address, char *out, size_t out_bytes)
 }
 
 #ifdef SKEIN_LIBDW
+/* libdw brings four more libraries, so a program loads it only for its first backtrace. */
+#define LIBDW_FUNCTIONS(X)                                                             \
+    X(dwfl_addrmodule)                                                                 \
+    X(dwfl_begin)                                                                      \
+    X(dwfl_end) X(dwfl_lineinfo) X(dwfl_linux_proc_find_elf) X(dwfl_linux_proc_report) \
+        X(dwfl_module_addrname) X(dwfl_module_getsrc) X(dwfl_report_end)
+
+static struct {
+#define DECLARE(name) __typeof__(name) *name;
+    LIBDW_FUNCTIONS(DECLARE)
+    Dwfl_Callbacks callbacks;
+    bool loaded;
+} dw;
+
 /* What is in the files themselves is enough; nothing is asked of a server. */
 static int
 no_debuginfo(Dwfl_Module *module, void **userdata, const char *module_name, Dwarf_Addr base,
@@ -42,15 +58,28 @@ no_debuginfo(Dwfl_Module *module, void **userdata, const char *module_name, Dwar
     return -1;
 }
 
+static void
+load_libdw(void)
+{
+    void *library = dlopen("libdw.so.1", RTLD_NOW | RTLD_LOCAL);
+    if (!library)
+        return;
+    dw.loaded = true;
+#define LOAD(name) dw.loaded &= (dw.name = (__typeof__(dw.name))dlsym(library, #name)) != NULL;
+    LIBDW_FUNCTIONS(LOAD)
+    dw.callbacks.find_elf = dw.dwfl_linux_proc_find_elf;
+    dw.callbacks.find_debuginfo = no_debuginfo;
+}
+
 static Dwfl *
 session_open(void)
 {
-    static const Dwfl_Callbacks callbacks = {.find_elf = dwfl_linux_proc_find_elf,
-                                             .find_debuginfo = no_debuginfo};
-    Dwfl *dwfl = dwfl_begin(&callbacks);
-    if (dwfl &&
-        (dwfl_linux_proc_report(dwfl, getpid()) != 0 || dwfl_report_end(dwfl, NULL, NULL) != 0)) {
-        dwfl_end(dwfl);
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, load_libdw);
+    Dwfl *dwfl = dw.loaded ? dw.dwfl_begin(&dw.callbacks) : NULL;
+    if (dwfl && (dw.dwfl_linux_proc_report(dwfl, getpid()) != 0 ||
+                 dw.dwfl_report_end(dwfl, NULL, NULL) != 0)) {
+        dw.dwfl_end(dwfl);
         return NULL;
     }
     return dwfl;
@@ -59,15 +88,15 @@ session_open(void)
 static void
 describe(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
 {
-    Dwfl_Module *module = dwfl ? dwfl_addrmodule(dwfl, address) : NULL;
-    const char *name = module ? dwfl_module_addrname(module, address) : NULL;
+    Dwfl_Module *module = dwfl ? dw.dwfl_addrmodule(dwfl, address) : NULL;
+    const char *name = module ? dw.dwfl_module_addrname(module, address) : NULL;
     if (!name) {
         describe_plain(address, out, out_bytes);
         return;
     }
     int line = 0;
-    Dwfl_Line *where = dwfl_module_getsrc(module, address);
-    const char *file = where ? dwfl_lineinfo(where, NULL, &line, NULL, NULL, NULL) : NULL;
+    Dwfl_Line *where = dw.dwfl_module_getsrc(module, address);
+    const char *file = where ? dw.dwfl_lineinfo(where, NULL, &line, NULL, NULL, NULL) : NULL;
     if (file)
         snprintf(out, out_bytes, "%s (%s:%d)", name, base_name(file), line);
     else
@@ -100,6 +129,6 @@ symbol_list(void *const *frames, size_t frame_count, char *out, size_t out_bytes
     }
 #ifdef SKEIN_LIBDW
     if (dwfl)
-        dwfl_end(dwfl);
+        dw.dwfl_end(dwfl);
 #endif
 }

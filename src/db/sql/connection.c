@@ -3,28 +3,32 @@
 #include <errno.h>
 
 #include "core/owner.h"
+#include "core/process/plugin.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
 
 #ifdef HAVE_POSTGRES
-#define POSTGRES &db_postgres_driver
+static struct plugin postgres = PLUGIN("postgres", db_postgres_driver);
+#define POSTGRES &postgres
 #else
 #define POSTGRES NULL
 #endif
 #ifdef HAVE_MYSQL
-#define MYSQL &db_mysql_driver
+static struct plugin mysql = PLUGIN("mysql", db_mysql_driver);
+#define MYSQL &mysql
 #else
 #define MYSQL NULL
 #endif
 #ifdef HAVE_SQLITE
-#define SQLITE &db_sqlite_driver
+static struct plugin sqlite = PLUGIN("sqlite", db_sqlite_driver);
+#define SQLITE &sqlite
 #else
 #define SQLITE NULL
 #endif
 
 static const struct {
     const char *prefix, *feature;
-    const struct db_driver *driver;
+    struct plugin *driver;
 } schemes[] = {
     {"postgresql://", "postgres", POSTGRES},
     {"postgres://", "postgres", POSTGRES},
@@ -44,9 +48,11 @@ db_check_target(const char *url, const struct skein_db_options *options,
     for (size_t i = 0; i < BASE_COUNT_OF(schemes); i++) {
         if (strncmp(url, schemes[i].prefix, strlen(schemes[i].prefix)) != 0)
             continue;
-        *out_driver = schemes[i].driver;
-        if (schemes[i].driver)
-            return 0;
+        if (schemes[i].driver) {
+            char why[256];
+            *out_driver = plugin_load(schemes[i].driver, why, sizeof(why));
+            return *out_driver ? 0 : db_error_set(out_error, -EOPNOTSUPP, "%s", why);
+        }
         return db_error_set(out_error, -EOPNOTSUPP,
                             "this build of Skein lacks that database; build with -D%s=enabled",
                             schemes[i].feature);

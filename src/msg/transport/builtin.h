@@ -7,7 +7,7 @@
 
 /* The transports that skein_msg_transport_find knows, and what they share. */
 
-extern const struct skein_msg_transport msg_transport_ws, msg_transport_wss;
+extern const struct skein_msg_transport *const msg_websocket_transports[2]; /* ws, wss */
 extern const struct skein_msg_transport msg_transport_inproc;
 extern const struct skein_msg_transport msg_transport_ipc, msg_transport_abstract;
 extern const struct skein_msg_transport msg_transport_quic;

@@ -225,13 +225,16 @@ close_listener(void *arg)
     {                                                                                           \
         return listen_on(below, place, out, address, why);                                      \
     }                                                                                           \
-    const struct skein_msg_transport msg_transport_##name = {.scheme = #name,                   \
-                                                             .check = check_##name,             \
-                                                             .connect = dial_##name,            \
-                                                             .listen = listen_##name,           \
-                                                             .accept = accept_one,              \
-                                                             .prepare = prepare,                \
-                                                             .close = close_listener}
+    static const struct skein_msg_transport transport_##name = {.scheme = #name,                \
+                                                                .check = check_##name,          \
+                                                                .connect = dial_##name,         \
+                                                                .listen = listen_##name,        \
+                                                                .accept = accept_one,           \
+                                                                .prepare = prepare,             \
+                                                                .close = close_listener}
 
 DEFINE_TRANSPORT(ws, "tcp");
 DEFINE_TRANSPORT(wss, "tls");
+
+const struct skein_msg_transport *const msg_websocket_transports[] = {&transport_ws,
+                                                                      &transport_wss};

@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_PLUGIN_H
+#define CORE_PLUGIN_H
+
+#include <stddef.h>
+
+/*
+ * A plug-in is a part of the library that a URL chooses at run time, such as a database driver. A
+ * program that never names it must not load its outside libraries.
+ *
+ * The code refers to the plug-in's table of functions like to any other. In the installed parts,
+ * tools/pack-libraries makes that reference weak, so it is NULL unless the program links the
+ * plug-in. The shared library libskein-NAME is then loaded on first use, and never unloaded.
+ */
+struct plugin {
+    const char *name;          /* of the part */
+    const char *symbol;        /* of the table, as installed */
+    const void *_Atomic table; /* NULL until loaded */
+};
+
+#define PLUGIN(name, table)            \
+    {                                  \
+        name, "skein__" #table, &table \
+    }
+
+/* plugin_load - get the table; from any thread. The first call reads files, and blocks for
+ * milliseconds. Returns NULL, with the cause and the fix in @out_why, if the part is missing. */
+const void *plugin_load(struct plugin *plugin, char *out_why, size_t why_bytes);
+
+#endif
