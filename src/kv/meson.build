@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The machine's side: what every member carries out alike.
-kv_machine_sources = files('command/batch.c', 'command/command.c', 'command/command_data.c', 'edition.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
+kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'command/command_data.c', 'edition.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
   'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_script.c', 'machine/exec/exec_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c',
   'script/script_compile.c', 'script/script_lex.c', 'script/script_lib.c', 'script/script_run.c', 'script/script_value.c')
@@ -45,7 +45,7 @@ kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_funct
   'lua/lib_struct.c', 'lua/library.c', 'lua/pattern.c', 'lua/reply.c', 'lua/sandbox.c', 'lua/vm.c',
   'rdb/crc64.c', 'rdb/import.c', 'rdb/input.c', 'rdb/packed.c', 'rdb/read_file.c', 'rdb/read_value.c', 'rdb/stream_read.c',
   'rdb/stream_write.c', 'rdb/write.c')
-kv_face_sources += files('command/docs.c', 'server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
+kv_face_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
   'server/local/local_dispatch.c', 'server/local/local_docs.c', 'server/local/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
 kv_face_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
 

@@ -7,9 +7,10 @@
 
 #include "base/wire.h"
 #include "kv/command/batch.h"
+#include "kv/command/category.h"
 
 /*
- * The command table: every command the store knows, one row each.
+ * The command table: every command the store knows, one row each, in data_rows.h and local_rows.h.
  *
  * LOCAL commands are answered by the face (kv/face, on the node the client is connected to), READ
  * and WRITE by the machine (kv/machine, everywhere the same). COMMAND is answered from this table.
@@ -30,6 +31,45 @@ enum kv_spread {
     KV_SPREAD_WALK,    /* a cursor: one group after the other */
     KV_SPREAD_ANYWHERE /* not spread: any one group will do, and by default the first */
 };
+
+/* How many elements a command visits, from which kv/machine/long_work.c estimates its time. */
+enum kv_reach {
+    KV_REACH_FEW,
+    KV_REACH_WHOLE,    /* all of each of its keys */
+    KV_REACH_EDIT,     /* a few in place, but a table on disk copies the whole string */
+    KV_REACH_OFFSET,   /* as EDIT, and the string may grow to the offset in argv[2] */
+    KV_REACH_STRING,   /* all of a string, and nothing of a collection */
+    KV_REACH_RANKS,    /* between the ranks in argv[2] and argv[3], unless these are scores */
+    KV_REACH_OUTSIDE,  /* all but those ranks */
+    KV_REACH_RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
+    KV_REACH_NUMBER,   /* as many as argv[2] says */
+    KV_REACH_DRAWS,    /* the same, and a negative number may exceed the size */
+    KV_REACH_COUNTED,  /* as many as COUNT says, of any of its keys */
+    KV_REACH_CURSOR,   /* as many as COUNT says */
+    KV_REACH_KEYSPACE, /* all keys */
+    KV_REACH_PRODUCT,  /* the lengths of two strings, multiplied */
+    KV_REACH_SKETCHES, /* the registers of each key */
+    KV_REACH_UNREAD,   /* the entries of streams after the given ids */
+    KV_REACH_TRIMMED,  /* the entries that MAXLEN or MINID removes */
+    KV_REACH_PENDING,  /* a stream's pending entries and consumers */
+};
+
+/* What a command does with a key, in the terms of COMMAND GETKEYSANDFLAGS. ACCESS needs the right
+ * to read the key, and UPDATE, INSERT and DELETE the right to write it. */
+enum kv_key_use {
+    KV_KEY_RO = 1 << 0,
+    KV_KEY_RW = 1 << 1,
+    KV_KEY_OW = 1 << 2,
+    KV_KEY_RM = 1 << 3,
+    KV_KEY_ACCESS = 1 << 4,
+    KV_KEY_UPDATE = 1 << 5,
+    KV_KEY_INSERT = 1 << 6,
+    KV_KEY_DELETE = 1 << 7,
+    KV_KEY_NOT_KEY = 1 << 8 /* a shard channel, which is routed like a key */
+};
+
+/* Which arguments are channels. */
+enum kv_channels { KV_CHANNELS_NONE, KV_CHANNELS_FIRST, KV_CHANNELS_EACH, KV_CHANNELS_PATTERNS };
 
 struct kv_exec;  /* machine side: state, log time, reply (kv/machine/exec.h) */
 struct kv_local; /* face side: connection (kv/server/local.h) */
@@ -72,6 +112,18 @@ struct kv_command {
     bool script;     /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
     bool publishes;  /* kv/command/publish.h */
     bool internal;   /* only nodes use it, and it runs even where nobody waits for a reply */
+    bool lists_keys; /* its reply names keys that are not among its arguments */
+    enum kv_reach reach;
+    enum kv_channels channels;
+    /* Of its first key, and of the others if they differ. Without these, a command reads its keys,
+     * and updates them unless its flags have "readonly". */
+    uint16_t uses[2];
+    uint32_t categories; /* beyond what its group and flags imply (kv_command_categories) */
+    const struct kv_subcommands *subcommands; /* ends with NULL names; may be NULL */
+    /* For COMMAND DOCS. In the syntax TOKEN is a keyword and name a value. [a b] is optional, <a b>
+     * is a group, a|b is a choice within either, and a + after an element repeats it. */
+    enum kv_group group;
+    const char *syntax, *summary;
 };
 
 static inline bool
@@ -95,6 +147,10 @@ bool kv_command_arity_ok(const struct kv_command *command, uint32_t argc);
 /* kv_command_keys - @argc: kv_command_arity_ok. An empty range: it names none. */
 struct kv_key_range kv_command_keys(const struct kv_command *command, const struct kv_arg *argv,
                                     uint32_t argc);
+
+/* kv_command_key_use - the enum kv_key_use of key number @n. */
+unsigned kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv,
+                            uint32_t argc, uint32_t n);
 
 /* Values of find_keys (command_keys.c). The first three are for a number of keys at argument 1, at
  * argument 2, and at argument 2 after a destination. */

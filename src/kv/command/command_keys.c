@@ -83,3 +83,24 @@ kv_keys_georadius(const struct kv_arg *argv, uint32_t argc)
             store = ++at;
     return first_and_store(store);
 }
+
+/* These options make SET reveal the old value. */
+static bool
+is_set_that_reads(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 3; i < argc && is(argv[0], "set"); i++)
+        if (is(argv[i], "get") || is(argv[i], "ifeq"))
+            return true;
+    return false;
+}
+
+unsigned
+kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
+                   uint32_t n)
+{
+    if (command->uses[0] && !is_set_that_reads(argv, argc))
+        return command->uses[n > 0 && command->uses[1]];
+    bool reads = command->kind == KV_READ ||
+                 (command->kind == KV_LOCAL && strstr(command->flags, "readonly"));
+    return KV_KEY_ACCESS | (reads ? KV_KEY_RO : KV_KEY_RW | KV_KEY_UPDATE);
+}

@@ -31,128 +31,6 @@
 /* A pattern this long can cost far more than reading the name that it is matched against. */
 #define LONG_PATTERN_BYTES 64u
 
-/* How many elements a command visits. */
-enum reach {
-    WHOLE,    /* all of each of its keys */
-    EDIT,     /* a few in place, but a table on disk copies the whole string */
-    OFFSET,   /* as EDIT, and the string may grow to the offset in argv[2] */
-    STRING,   /* all of a string, and nothing of a collection */
-    RANKS,    /* from the rank in argv[2] to that in argv[3], unless these are scores */
-    OUTSIDE,  /* all but those ranks */
-    RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
-    NUMBER,   /* as many as argv[2] says */
-    DRAWS,    /* the same, and a negative number may exceed the size */
-    COUNTED,  /* as many as COUNT says, of any of its keys */
-    CURSOR,   /* as many as COUNT says */
-    KEYSPACE, /* all keys */
-    PRODUCT,  /* the lengths of two strings, multiplied */
-    SKETCHES, /* the registers of each key */
-    UNREAD,   /* the entries of streams after the given ids */
-    TRIMMED,  /* the entries that MAXLEN or MINID removes */
-    PENDING,  /* a stream's pending entries and consumers */
-};
-
-/* In alphabetical order. */
-static const struct row {
-    const char *name;
-    enum reach reach;
-} rows[] = {
-    {"append", EDIT},
-    {"bitcount", WHOLE},
-    {"bitfield", EDIT},
-    {"bitop", WHOLE},
-    {"bitpos", WHOLE},
-    {"blmpop", COUNTED},
-    {"bzmpop", COUNTED},
-    {"copy", WHOLE},
-    {"dump", WHOLE},
-    {"expire", EDIT},
-    {"expireat", EDIT},
-    {"georadius", WHOLE},
-    {"georadius_ro", WHOLE},
-    {"georadiusbymember", WHOLE},
-    {"georadiusbymember_ro", WHOLE},
-    {"geosearch", WHOLE},
-    {"geosearchstore", WHOLE},
-    {"hgetall", WHOLE},
-    {"hkeys", WHOLE},
-    {"hrandfield", DRAWS},
-    {"hscan", CURSOR},
-    {"hvals", WHOLE},
-    {"keys", KEYSPACE},
-    {"lcs", PRODUCT},
-    {"linsert", WHOLE},
-    {"lmpop", COUNTED},
-    {"lpop", NUMBER},
-    {"lpos", WHOLE},
-    {"lrange", RANKS},
-    {"lrem", WHOLE},
-    {"ltrim", OUTSIDE},
-    {"move", STRING},
-    {"persist", EDIT},
-    {"pexpire", EDIT},
-    {"pexpireat", EDIT},
-    {"pfcount", SKETCHES},
-    {"pfmerge", SKETCHES},
-    {"rename", STRING},
-    {"renamenx", STRING},
-    {"rpop", NUMBER},
-    {"scan", CURSOR},
-    {"sdiff", WHOLE},
-    {"sdiffstore", WHOLE},
-    {"setbit", OFFSET},
-    {"setrange", OFFSET},
-    {"sinter", WHOLE},
-    {"sintercard", WHOLE},
-    {"sinterstore", WHOLE},
-    {"smembers", WHOLE},
-    {"sort", WHOLE},
-    {"sort_ro", WHOLE},
-    {"spop", NUMBER},
-    {"srandmember", DRAWS},
-    {"sscan", CURSOR},
-    {"sunion", WHOLE},
-    {"sunionstore", WHOLE},
-    {"xadd", TRIMMED},
-    {"xautoclaim", COUNTED},
-    {"xgroup", PENDING},
-    {"xinfo", PENDING},
-    {"xpending", PENDING},
-    {"xrange", RANGE},
-    {"xread", UNREAD},
-    {"xreadgroup", UNREAD},
-    {"xrevrange", RANGE},
-    {"xtrim", TRIMMED},
-    {"zdiff", WHOLE},
-    {"zdiffstore", WHOLE},
-    {"zinter", WHOLE},
-    {"zintercard", WHOLE},
-    {"zinterstore", WHOLE},
-    {"zmpop", COUNTED},
-    {"zpopmax", NUMBER},
-    {"zpopmin", NUMBER},
-    {"zrandmember", DRAWS},
-    {"zrange", RANKS},
-    {"zrangebylex", RANGE},
-    {"zrangebyscore", RANGE},
-    {"zrangestore", WHOLE},
-    {"zremrangebylex", RANGE},
-    {"zremrangebyrank", RANKS},
-    {"zremrangebyscore", RANGE},
-    {"zrevrange", RANKS},
-    {"zrevrangebylex", RANGE},
-    {"zrevrangebyscore", RANGE},
-    {"zscan", CURSOR},
-    {"zunion", WHOLE},
-    {"zunionstore", WHOLE},
-};
-
-static int
-compare_row(const void *name, const void *row)
-{
-    return strcmp(name, ((const struct row *)row)->name);
-}
-
 static uint64_t
 smaller(uint64_t a, uint64_t b)
 {
@@ -356,55 +234,58 @@ padding_steps(struct keyspace *keys, const struct kv_command *command, const str
 }
 
 static uint64_t
-elements_of(struct keyspace *keys, const struct kv_command *command, enum reach reach,
+elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_reach reach,
             const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_key_range range = kv_command_keys(command, argv, argc);
     uint64_t size = 0;
     switch (reach) {
-    case WHOLE:
+    case KV_REACH_WHOLE:
         return size_of_all(keys, argv, range);
-    case EDIT:
-    case OFFSET:
-        size = reach == OFFSET ? padding_steps(keys, command, argv) : 0;
+    case KV_REACH_EDIT:
+    case KV_REACH_OFFSET:
+        size = reach == KV_REACH_OFFSET ? padding_steps(keys, command, argv) : 0;
         return size + (keys->table->ops->disk ? length_of(keys, argv[1]) / STRING_STEP_BYTES : 0);
-    case STRING:
+    case KV_REACH_STRING:
         return length_of(keys, argv[1]) / STRING_STEP_BYTES;
-    case OUTSIDE:
+    case KV_REACH_OUTSIDE:
         size = size_of(keys, argv[1]);
         return (size - between_ranks(argv, size)) / PAGE_ELEMENTS;
-    case RANKS:
-    case RANGE:
+    case KV_REACH_RANKS:
+    case KV_REACH_RANGE:
         size = size_of(keys, argv[1]);
-        if (reach == RANKS && !is_by_value(argv, argc))
+        if (reach == KV_REACH_RANKS && !is_by_value(argv, argc))
             return between_ranks(argv, size);
         return smaller(between_scores(keys, argv, size), bound_of(argv, argc, UINT64_MAX));
-    case NUMBER:
-    case DRAWS:
+    case KV_REACH_NUMBER:
+    case KV_REACH_DRAWS:
         size = argc > 2 ? magnitude(argv[2]) : 0;
         if (size < COMMAND_US_MIN / WRITE_US)
             return 0;
-        return smaller(size, reach == DRAWS && argv[2].data[0] == '-' ? DRAWS_MAX
-                                                                      : size_of(keys, argv[1]));
-    case COUNTED:
+        return smaller(size, reach == KV_REACH_DRAWS && argv[2].data[0] == '-'
+                                 ? DRAWS_MAX
+                                 : size_of(keys, argv[1]));
+    case KV_REACH_COUNTED:
         size = bound_of(argv, argc, 0);
         return size < COMMAND_US_MIN / WRITE_US ? 0 : smaller(size, size_of_all(keys, argv, range));
-    case CURSOR:
+    case KV_REACH_CURSOR:
         size = range.first < range.end ? size_of(keys, argv[1]) : kv_keyspace_count(keys);
         return smaller(size, bound_of(argv, argc, 10)) * pattern_factor(argv, argc);
-    case KEYSPACE:
+    case KV_REACH_KEYSPACE:
         return kv_keyspace_count(keys) * pattern_factor(argv, argc);
-    case PRODUCT:
+    case KV_REACH_PRODUCT:
         return smaller(length_of(keys, argv[1]) * length_of(keys, argv[2]), KV_LCS_CELLS_MAX) /
                LCS_CELLS_PER_US;
-    case SKETCHES:
+    case KV_REACH_SKETCHES:
         return (uint64_t)argc * SKETCH_ELEMENTS;
-    case UNREAD:
+    case KV_REACH_UNREAD:
         return unread_entries(keys, argv, argc, range);
-    case TRIMMED:
+    case KV_REACH_TRIMMED:
         return trimmed_entries(keys, argv, argc) / PAGE_ELEMENTS;
-    case PENDING:
+    case KV_REACH_PENDING:
         return pending_rows(keys, argv, argc, range);
+    case KV_REACH_FEW:
+        break;
     }
     return 0;
 }
@@ -424,11 +305,9 @@ kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_
                    : 0;
     if (command->exec == kv_exec_cmd_restore)
         return argv[3].count / COMMAND_US_MIN * COMMAND_US_MIN; /* a microsecond for each byte */
-    const struct row *row =
-        bsearch(command->name, rows, BASE_COUNT_OF(rows), sizeof rows[0], compare_row);
     uint64_t count = argc < MANY_ARGUMENTS ? 0 : argc;
-    if (row)
-        count += elements_of(keys, command, row->reach, argv, argc);
+    if (command->reach != KV_REACH_FEW)
+        count += elements_of(keys, command, command->reach, argv, argc);
     uint64_t us = count * (command->kind == KV_WRITE ? WRITE_US : READ_US);
     return us < COMMAND_US_MIN ? 0 : us;
 }

@@ -13,23 +13,6 @@
 /*
  * The commands that the face answers itself, on the node the client is connected to.
  *
- *   local_session.c   PING ECHO TIME HELLO AUTH SELECT RESET QUIT
- *   conn_multi.c      MULTI EXEC DISCARD
- *   conn_watch.c      WATCH UNWATCH
- *   local_client.c    CLIENT ...
- *   local_cluster.c   CLUSTER ... READONLY READWRITE WAIT
- *   local_command.c   COMMAND ...
- *   local_config.c    CONFIG ...
- *   local_acl.c       ACL ...
- *   local_monitor.c   MONITOR
- *   local_pubsub.c    SUBSCRIBE UNSUBSCRIBE ... PUBSUB
- *   conn_sync.c       REPLCONF SYNC
- *   local_info.c      INFO
- *   local_script.c    SCRIPT ... EVALSHA
- *   local_sentinel.c  SENTINEL ...
- *   local_skein.c, local_manage.c   SKEIN ...
- *   local_slots.c     the parts of CLUSTER that concern partitions
- *
  * Each handler appends its reply to @local->out. Some suspend.
  */
 
@@ -39,45 +22,10 @@ struct kv_local {
     struct wire_writer *out;
 };
 
-void kv_local_ping(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_echo(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_auth(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_quit(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_asking(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_readonly(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_watch(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_unwatch(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_command(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_config(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_time(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_multi(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_discard(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_save(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_lastsave(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_latency(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_skein(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_acl(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_module(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_pubsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_replconf(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_sentinel(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_monitor(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
-void kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+#define ROW(name, function, ...) \
+    void kv_local_##function(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
+#include "kv/command/local_rows.h"
+#undef ROW
 
 /* Subcommands of CLIENT (local_tracking.c). */
 void kv_local_tracking(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
@@ -103,12 +51,12 @@ void kv_local_bulk(struct kv_local *local, const char *text);
 /* kv_local_error_about - an error that quotes the start of @arg. */
 void kv_local_error_about(struct kv_local *local, const char *before, const struct kv_arg *arg,
                           const char *after);
-/* kv_local_command_names - the commands in any of @categories (kv/command/docs.h) that match
+/* kv_local_command_names - the commands in any of @categories that match
  * @pattern, which may be NULL. */
 void kv_local_command_names(struct kv_local *local, uint32_t categories,
                             const struct kv_arg *pattern);
-/* kv_local_doc - a command's name and its entry of COMMAND DOCS; false if it has none. */
-bool kv_local_doc(struct kv_local *local, const struct kv_command *command);
+/* kv_local_doc - a command's name and its entry of COMMAND DOCS. */
+void kv_local_doc(struct kv_local *local, const struct kv_command *command);
 
 /* A data node's reply to commands for the root. The members' client addresses follow it. */
 #define KV_DATA_NODE_ERROR "NOTLEADER this is a data node; ask a member of the root: "

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/command/docs.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
 #include "skein/shard.h"
@@ -132,8 +131,8 @@ acl_cat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     if (argc > 3) {
         kv_local_wrong_arity(local, "acl", "cat");
     } else if (argc == 2) {
-        kv_reply_array(local->out, KV_CATEGORY_COUNT);
-        for (size_t i = 0; i < KV_CATEGORY_COUNT; i++)
+        kv_reply_array(local->out, KV_REDIS_CATEGORY_COUNT);
+        for (size_t i = 0; i < KV_REDIS_CATEGORY_COUNT; i++)
             kv_local_bulk(local, kv_category_names[i]);
     } else if (category < 0) {
         kv_local_error_about(local, "ERR Unknown category '", &argv[2], "'");

@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/command/docs.h"
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
 
@@ -64,9 +63,9 @@ put_command(struct kv_local *local, const struct kv_command *command)
     kv_reply_integer(out, command->first_key);
     kv_reply_integer(out, command->last_key);
     kv_reply_integer(out, command->key_step);
-    uint32_t categories = kv_command_categories(command);
+    uint32_t categories = kv_command_categories(command, NULL) & KV_ACL_OF_REDIS;
     kv_local_set(local, (uint64_t)__builtin_popcount(categories));
-    for (size_t i = 0; i < KV_CATEGORY_COUNT; i++)
+    for (size_t i = 0; i < KV_REDIS_CATEGORY_COUNT; i++)
         if (categories >> i & 1)
             kv_reply_simplef(out, "@%s", kv_category_names[i]);
     put_flags(local, tips_of(command));
@@ -86,7 +85,7 @@ command_count(void)
 static bool
 is_listed(const struct kv_command *command, uint32_t categories, const struct kv_arg *pattern)
 {
-    return (kv_command_categories(command) & categories) &&
+    return (kv_command_categories(command, NULL) & categories) &&
            (!pattern ||
             kv_glob_match(pattern->data, pattern->count, command->name, strlen(command->name)));
 }
@@ -173,64 +172,24 @@ command_docs(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     for (size_t i = 0; i < asked; i++) {
         const struct kv_command *command =
             argc > 2 ? kv_command_find(argv[2 + i]) : kv_command_at(i);
-        count += command && kv_local_doc(&inner, command);
+        if (command)
+            kv_local_doc(&inner, command);
+        count += command != NULL;
     }
     kv_local_map(local, count);
     wire_put_raw(local->out, docs.data, docs.count);
     wire_writer_deinit(&docs);
 }
 
-/* What commands do with their first key and with the others, in Redis' terms. Each name stands
- * between spaces. */
-static const struct {
-    const char *first, *others, *names;
-} key_uses[] = {
-    {"RO", "RO",
-     " exists hexists hlen hstrlen llen memory object scard sismember strlen touch type watch "
-     "xlen zcard "},
-    {"RW insert", "RW insert", " append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd "},
-    {"RW update", "RW update",
-     " expire expireat geoadd hexpire hexpireat hmset hpersist hpexpire hpexpireat hset lset "
-     "persist pexpire pexpireat setrange xack xadd xclaim xsetid zadd "},
-    {"RW delete", "RW delete",
-     " hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank "
-     "zremrangebyscore "},
-    {"RW access delete", "RW access delete",
-     " blmpop blpop brpop bzmpop bzpopmax bzpopmin getdel lmpop lpop rpop spop zmpop zpopmax "
-     "zpopmin "},
-    {"OW insert", "OW insert", " msetnx setnx "},
-    {"OW update", "OW update", " mset psetex restore restore-asking set setex "},
-    {"RM delete", "RM delete", " del unlink "},
-    {"OW update", "RO access",
-     " bitop geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore "
-     "zrangestore zunionstore "},
-    {"RO access", "OW update", " copy georadius georadiusbymember sort "},
-    {"RW access delete", "RW insert", " blmove brpoplpush lmove rpoplpush smove "},
-    {"RW access delete", "OW update", " rename "},
-    {"RW access delete", "OW insert", " renamenx "},
-    {"RW access insert", "RO access", " pfmerge "},
-    {"not_key", "not_key", " spublish ssubscribe sunsubscribe "},
-};
-
-static bool
-is_set_with_get(const struct kv_arg *argv, uint32_t argc)
+static void
+put_key_use(struct kv_local *local, unsigned use)
 {
-    for (uint32_t i = 3; i < argc && kv_local_is(&argv[0], "set"); i++)
-        if (kv_local_is(&argv[i], "get"))
-            return true;
-    return false;
-}
-
-/* A command that is not listed reads its keys, and updates them if it is a write. */
-static const char *
-key_flags(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc, bool first)
-{
-    char name[40];
-    snprintf(name, sizeof(name), " %s ", command->name);
-    for (size_t i = 0; i < BASE_COUNT_OF(key_uses); i++)
-        if (strstr(key_uses[i].names, name) && !is_set_with_get(argv, argc))
-            return first ? key_uses[i].first : key_uses[i].others;
-    return strstr(command->flags, "readonly") ? "RO access" : "RW access update";
+    static const char *const names[] = {"RO",     "RW",     "OW",     "RM",     "access",
+                                        "update", "insert", "delete", "not_key"};
+    kv_local_set(local, (uint64_t)__builtin_popcount(use));
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        if (use >> i & 1)
+            kv_reply_simple(local->out, names[i]);
 }
 
 /* GETKEYS and GETKEYSANDFLAGS. */
@@ -265,7 +224,7 @@ command_getkeys(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
             kv_reply_array(local->out, 2);
         kv_reply_bulk(local->out, key->data, key->count);
         if (with_flags)
-            put_flags(local, key_flags(command, argv, argc, n == 0));
+            put_key_use(local, kv_command_key_use(command, argv, argc, n));
     }
 }
 

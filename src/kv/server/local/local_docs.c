@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* COMMAND DOCS: turns the syntax of kv/command/docs.h into Redis' tree of arguments, from which
+/* COMMAND DOCS: turns the syntax in a command's row into Redis' tree of arguments, from which
  * redis-cli makes its hints. */
 #include <ctype.h>
 #include <string.h>
 
-#include "kv/command/docs.h"
 #include "kv/server/local.h"
 
 struct span {
@@ -89,18 +88,14 @@ put_arguments(struct kv_local *local, struct span text, char separator)
         put_argument(local, take_part(&text, separator));
 }
 
-bool
+void
 kv_local_doc(struct kv_local *local, const struct kv_command *command)
 {
-    const char *group;
-    const struct kv_doc *doc = kv_doc_find(command, &group);
-    if (!doc)
-        return false;
-    kv_local_bulk(local, doc->name);
-    kv_local_map(local, doc->syntax[0] ? 3 : 2);
-    put_field(local, "summary", doc->summary, strlen(doc->summary));
+    const char *syntax = command->syntax, *group = kv_group_name(command->group);
+    kv_local_bulk(local, command->name);
+    kv_local_map(local, syntax[0] ? 3 : 2);
+    put_field(local, "summary", command->summary, strlen(command->summary));
     put_field(local, "group", group, strlen(group));
-    if (doc->syntax[0])
-        put_arguments(local, (struct span){doc->syntax, doc->syntax + strlen(doc->syntax)}, ' ');
-    return true;
+    if (syntax[0])
+        put_arguments(local, (struct span){syntax, syntax + strlen(syntax)}, ' ');
 }

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The commands that the server answers itself, in alphabetical order. A new command is a row here
+ * and a function kv_local_<function> in kv/server/local.
+ *
+ *   ROW(name, function, arity, flags, keys, group, syntax, summary, fields...)
+ *
+ * The columns are those of data_rows.h. Among the predefined rules only admin allows a row or a
+ * subcommand that names none of them, so a new command is closed until its row says otherwise.
+ */
+/* clang-format off */
+ROW("acl", acl, -2, "noscript loading stale", NO_KEYS, SERVER,
+    "<WHOAMI|USERS|LIST|GETUSER|CAT|DRYRUN|GENPASS|LOG> [arg]+", "Describe the users.",
+    SUBCOMMANDS({"cat genpass help whoami", READ_ONLY},
+                {"dryrun load save users", ADMIN},
+                {"getuser list log", ADMIN | READS_ALL},
+                {"deluser setuser", ADMIN | EVERYTHING | MANAGEMENT | AUDITED}))
+ROW("asking", asking, 1, "fast", NO_KEYS, CLUSTER, "",
+    "Serve the next command here, without redirection.",
+    .categories = KV_ACL_CONNECTION | READ_ONLY)
+ROW("auth", auth, -2, "noscript loading stale fast no_auth allow_busy", NO_KEYS, CONNECTION,
+    "[username] password", "Authenticate.")
+ROW("client", client, -2, "noscript loading stale", NO_KEYS, CONNECTION,
+    "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|PAUSE|UNPAUSE|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> "
+    "[arg]+", "Manage connections.",
+    SUBCOMMANDS({"capa getname id setinfo setname", READ_ONLY | OBSERVER},
+                {"caching getredir help info reply tracking trackinginfo", READ_ONLY},
+                {"no-evict", READ_ONLY | ADMIN},
+                {"kill list pause unblock unpause", ADMIN}))
+ROW("cluster", cluster, -2, "loading stale", NO_KEYS, CLUSTER,
+    "<INFO|NODES|SLOTS|SHARDS|KEYSLOT|MYID> [arg]+", "Describe the cluster to cluster clients.",
+    .categories = READ_ONLY,
+    SUBCOMMANDS({"help info keyslot myid nodes shards slots"}))
+ROW("command", command, -1, "loading stale", NO_KEYS, SERVER,
+    "[COUNT|DOCS|GETKEYS|GETKEYSANDFLAGS|INFO|LIST] [arg]+", "Describe the commands.",
+    .categories = KV_ACL_CONNECTION | READ_ONLY | OBSERVER,
+    SUBCOMMANDS({"count docs getkeys getkeysandflags help info list"}))
+ROW("config", config, -2, "admin noscript loading stale", NO_KEYS, SERVER,
+    "<GET|SET|RESETSTAT> [arg]+", "Read or change this node's settings.",
+    SUBCOMMANDS({"help", READ_ONLY},
+                {"get", ADMIN | READ_ONLY | MONITOR | MANAGEMENT},
+                {"resetstat rewrite", ADMIN | MANAGEMENT | AUDITED},
+                {"set", ADMIN | WRITES_ALL | MANAGEMENT | AUDITED}))
+ROW("discard", discard, 1, "noscript loading stale fast allow_busy", NO_KEYS, TRANSACTIONS, "",
+    "Abandon the transaction.", .categories = READ_ONLY)
+ROW("echo", echo, 2, "loading stale fast", NO_KEYS, CONNECTION, "message", "Return the message.",
+    .categories = READ_ONLY)
+ROW("evalsha", evalsha, -3, "noscript stale no_mandatory_keys movablekeys", NO_KEYS, SCRIPTING,
+    "sha1 numkeys [key]+ [arg]+", "Run a cached script.", .counts_keys = true,
+    .categories = READ_ONLY)
+ROW("evalsha_ro", evalsha, -3, "readonly noscript stale no_mandatory_keys movablekeys", NO_KEYS,
+    SCRIPTING, "sha1 numkeys [key]+ [arg]+", "Run a cached script that only reads.",
+    .counts_keys = true, .categories = READ_ONLY)
+ROW("exec", exec, 1, "noscript loading stale skip_slowlog", NO_KEYS, TRANSACTIONS, "",
+    "Execute the transaction.", .categories = READ_ONLY)
+ROW("hello", hello, -1, "noscript loading stale fast no_auth no_multi allow_busy", NO_KEYS,
+    CONNECTION, "[protocol [AUTH username password] [SETNAME name]]",
+    "Choose the protocol version.")
+ROW("info", info, -1, "loading stale", NO_KEYS, SERVER, "[section]+", "Get this node's statistics.",
+    .categories = DANGEROUS | READ_ONLY | OBSERVER)
+ROW("lastsave", lastsave, 1, "loading stale fast", NO_KEYS, SERVER, "",
+    "Get the time up to which acknowledged writes are on disk.", .categories = ADMIN | READ_ONLY)
+ROW("latency", latency, -2, "admin noscript loading stale", NO_KEYS, SERVER,
+    "<LATEST|HISTORY|RESET> [event]+", "Read when commands were slow.",
+    SUBCOMMANDS({"history latest reset"},
+                {"help", ADMIN_ONLY}))
+ROW("module", module, -2, "noscript loading stale", NO_KEYS, SERVER, "LIST",
+    "Report that there are no modules.", .categories = ADMIN | READ_ONLY,
+    SUBCOMMANDS({"list"},
+                {"help", READ_ONLY}))
+ROW("monitor", monitor, 1, "admin noscript loading stale no_multi", NO_KEYS, SERVER, "",
+    "Stream the commands of this node's clients.", .categories = READS_ALL | ALL_CHANNELS)
+ROW("multi", multi, 1, "noscript loading stale fast allow_busy", NO_KEYS, TRANSACTIONS, "",
+    "Begin a transaction.", .categories = READ_ONLY)
+ROW("ping", ping, -1, "fast", NO_KEYS, CONNECTION, "[message]", "Check the connection.",
+    .categories = READ_ONLY | OBSERVER)
+ROW("psubscribe", subscribe, -2, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "pattern+",
+    "Subscribe to the matching channels.", .channels = KV_CHANNELS_PATTERNS,
+    .categories = READ_ONLY)
+ROW("pubsub", pubsub, -2, "pubsub loading stale", NO_KEYS, PUBSUB,
+    "<CHANNELS|NUMPAT|NUMSUB|SHARDCHANNELS|SHARDNUMSUB> [arg]+",
+    "Describe this node's subscriptions.", .categories = READ_ONLY,
+    SUBCOMMANDS({"channels help numpat numsub shardchannels shardnumsub"}))
+ROW("punsubscribe", unsubscribe, -1, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "[pattern]+",
+    "Unsubscribe from patterns.", .categories = READ_ONLY)
+ROW("quit", quit, -1, "noscript loading stale fast no_auth allow_busy", NO_KEYS, CONNECTION, "",
+    "Close the connection.")
+ROW("readonly", readonly, 1, "loading stale fast", NO_KEYS, CLUSTER, "",
+    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY)
+ROW("readwrite", readwrite, 1, "loading stale fast", NO_KEYS, CLUSTER, "",
+    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY)
+ROW("replconf", replconf, -1, "admin noscript loading stale", NO_KEYS, SERVER, "[option value]+",
+    "Prepare a connection for SYNC.")
+ROW("reset", reset, 1, "noscript loading stale fast no_auth allow_busy", NO_KEYS, CONNECTION, "",
+    "Make the connection like a new one.")
+ROW("role", role, 1, "noscript loading stale fast", NO_KEYS, SERVER, "",
+    "Report that this node takes writes.", .categories = ADMIN | READ_ONLY)
+ROW("save", save, 1, "admin noscript no_multi", NO_KEYS, SERVER, "",
+    "Write a checkpoint of this node, and wait for it.")
+ROW("script", script, -2, "noscript", NO_KEYS, SCRIPTING, "<LOAD|EXISTS|FLUSH> [arg]+",
+    "Manage this node's cached scripts.",
+    SUBCOMMANDS({"exists help load", READ_ONLY},
+                {"flush kill"}))
+ROW("select", select, 2, "loading stale fast", NO_KEYS, CONNECTION, "db", "Choose the database.",
+    .categories = READ_ONLY)
+ROW("sentinel", sentinel, -2, "noscript loading stale", NO_KEYS, SERVER, "subcommand [arg]+",
+    "Tell clients of Redis Sentinel where to connect.",
+    SUBCOMMANDS({"ckquorum get-master-addr-by-name help master masters myid", READ_ONLY},
+                {"replicas sentinels slaves", READ_ONLY},
+                {"failover", ADMIN}))
+ROW("skein", skein, -2, "admin noscript loading stale no_multi", NO_KEYS, SERVER,
+    "subcommand [arg]+", "Manage the cluster, sessions and read levels.",
+    .categories = EVERYTHING | MANAGEMENT,
+    SUBCOMMANDS({"help leader slot", READ_ONLY | OBSERVER},
+                {"can-stop members partitions", READ_ONLY | OBSERVER | MANAGEMENT},
+                {"read", KV_ACL_CONNECTION | READ_ONLY},
+                {"once session", KV_ACL_CONNECTION | READ_WRITE},
+                {"add demote invite learner promote remove replace set transfer", CHANGE},
+                {"attach detach drain move rebalance split undrain", CHANGE},
+                {"recover", ADMIN | WRITES_ALL | MANAGEMENT | AUDITED},
+                {"snapshot", ADMIN | READS_ALL | MANAGEMENT | AUDITED}))
+ROW("slowlog", slowlog, -2, "admin loading stale", NO_KEYS, SERVER, "<GET|LEN|RESET> [count]",
+    "Read the slowest recent commands.",
+    SUBCOMMANDS({"len reset"},
+                {"get", ADMIN | READS_ALL},
+                {"help", ADMIN_ONLY}))
+ROW("ssubscribe", subscribe, -2, "pubsub noscript loading stale", ALL, PUBSUB, "shardchannel+",
+    "Subscribe to shard channels.", .uses = {NOT_KEY}, .channels = KV_CHANNELS_EACH,
+    .categories = READ_ONLY)
+ROW("subscribe", subscribe, -2, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "channel+",
+    "Subscribe to channels.", .channels = KV_CHANNELS_EACH, .categories = READ_ONLY)
+ROW("sunsubscribe", unsubscribe, -1, "pubsub noscript loading stale", ALL, PUBSUB,
+    "[shardchannel]+", "Unsubscribe from shard channels.", .uses = {NOT_KEY},
+    .categories = READ_ONLY)
+ROW("sync", sync, 1, "admin noscript no_multi", NO_KEYS, SERVER, "",
+    "Send an RDB file, for redis-cli --rdb.", .categories = READS_ALL | AUDITED)
+ROW("time", time, 1, "loading stale fast", NO_KEYS, SERVER, "", "Get this node's time.",
+    .categories = READ_ONLY)
+ROW("unsubscribe", unsubscribe, -1, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "[channel]+",
+    "Unsubscribe from channels.", .categories = READ_ONLY)
+ROW("unwatch", unwatch, 1, "noscript loading stale fast allow_busy", NO_KEYS, TRANSACTIONS, "",
+    "Stop watching keys.", .categories = READ_ONLY)
+ROW("wait", wait, 3, "noscript", NO_KEYS, GENERIC, "replicas timeout-ms",
+    "Count the replicas that have the writes.", .categories = KV_ACL_CONNECTION | READ_ONLY)
+ROW("watch", watch, -2, "noscript loading stale fast allow_busy", ALL, TRANSACTIONS, "key+",
+    "Make EXEC fail if a key changes.", .uses = {RO}, .categories = READ_ONLY)
+/* clang-format on */
