@@ -82,6 +82,7 @@ struct sim_plan {
     bool link_tcp;          /* the real link over simulated sockets */
     bool upgrade;           /* it begins with nodes of the former build (upgrade.c) */
     bool keys;              /* members have keys, rotate them and join with tickets (keys.c) */
+    bool commands;          /* further clients send every command (sim/commands/commands.h) */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;
@@ -246,6 +247,7 @@ struct sim_cluster {
     uint64_t stale_tails;       /* followers that followed a leader while they had one */
     struct sim_operator *admin; /* NULL: there is none */
     struct sim_lmdb *lmdb;
+    struct sim_commands *commands;
     struct sim_members *members; /* NULL: they stay */
     uint64_t member_changes;
     struct sim_keys keys;

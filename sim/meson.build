@@ -19,7 +19,13 @@ libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 # Whole clusters of the store.
 draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_page.c',
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
-sim_lib = static_library('skein_sim', draw_page,
+commands_sources = files('commands/commands.c', 'commands/exchange.c', 'commands/generate.c', 'commands/reference.c',
+  'commands/scripts.c', 'commands/turn_special.c', 'commands/turn_table.c', 'commands/values.c')
+# Their replies are parsed as by the Redis client, also where that is not built.
+if not have_redis
+  commands_sources += files('../src/db/redis/reply.c')
+endif
+sim_lib = static_library('skein_sim', draw_page, commands_sources,
   'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
   'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
@@ -32,7 +38,7 @@ sim_lib = static_library('skein_sim', draw_page,
   'workload_fields.c', 'workload_queue.c', 'workload_tracking.c',
   include_directories: inc, dependencies: lmdb, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
-  dependencies: [sim_world, sim_user, linear, partition, kv, replica, base, have_cluster ? recovery : []])
+  dependencies: [sim_world, sim_user, linear, partition, kv, db, replica, base, have_cluster ? recovery : []])
 
 if build_tests
   foreach t : ['disk', 'net']
@@ -41,7 +47,7 @@ if build_tests
   endforeach
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')
-  foreach t : ['oracle/oracle', 'oracle/oracle_fire', 'settings']
+  foreach t : ['commands/generate', 'oracle/oracle', 'oracle/oracle_fire', 'settings']
     test('sim/' + fs.name(t), executable('sim_' + fs.name(t) + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach

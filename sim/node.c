@@ -7,6 +7,7 @@
 #include "replica/link/link_tcp.h"
 #include "replica/state.h"
 #include "sim/cluster.h"
+#include "sim/commands/commands.h"
 #include "skein/error.h"
 
 #define CLUSTER_NAME "sim"
@@ -130,6 +131,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     fill_partitions(node, &options->partitions);
     if (plan->keys)
         sim_keys_on_start(node, &options->replica);
+    sim_commands_on_start(node->cluster, node->host, options);
 }
 
 static int

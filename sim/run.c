@@ -6,6 +6,7 @@
 
 #include "cluster/partition/map.h"
 #include "replica/state.h"
+#include "sim/commands/commands.h"
 #include "sim/faults.h"
 
 #define PHASE_SECONDS 30
@@ -267,6 +268,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     cluster->links.forge_per_mille = 4;
     for (uint32_t i = 1; i <= cluster->plan.node_count; i++)
         sim_node_init(cluster, i);
+    sim_commands_open(cluster);
     sim_upgrade_open(cluster);
     sim_lmdb_open(cluster);
     sim_keys_open(cluster);
@@ -349,8 +351,8 @@ run_convergence(struct sim_cluster *cluster)
     sim_operator_stop(cluster);
     while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
         run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
-        if (sim_workload_done(cluster) && !sim_operator_doing(cluster) &&
-            sim_oracle_converged(cluster))
+        if (sim_workload_done(cluster) && sim_commands_done(cluster) &&
+            !sim_operator_doing(cluster) && sim_oracle_converged(cluster))
             break;
     }
     if (sim_operator_doing(cluster))
@@ -497,6 +499,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     sim_operator_close(&cluster);
     sim_world_close(&cluster.world);
     sim_lmdb_close(&cluster);
+    sim_commands_close(&cluster);
     skein_linear_close(cluster.history);
     mem_free(cluster.clients);
     mem_free(cluster.event_times);

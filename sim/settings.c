@@ -73,6 +73,8 @@ static const struct row rows[] = {
      "the nodes find each other by gossip; ends members, keys and upgrade"},
     {"lmdb", KIND_RATE, IN_PLAN(lmdb_per_mille), 0, 1000, 1000, "nodes whose keys are in LMDB"},
     {"replicas", KIND_NUMBER, IN_PLAN(replica_count), 1, 3, 1, "of each partition, at first"},
+    {"commands", KIND_SWITCH, IN_PLAN(commands), 0, 1, 1,
+     "further clients send every command, checked against an unreplicated machine"},
     {"balance", KIND_NUMBER, IN_PLAN(balance_load), 0, 1000000, 1,
      "requests a second for which a group's leader moves; 0: never"},
     {"tick-ms", KIND_NUMBER, IN_PLAN(tick_ns), 5, 1000, SIM_MS, "a heartbeat"},

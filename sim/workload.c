@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "sim/commands/commands.h"
 #include "skein/error.h"
 
 /*
@@ -466,6 +467,7 @@ clients_main(void *arg)
         int rc = skein_spawn(&scope, "operator", sim_members_run, cluster, SKEIN_STACK_LARGE);
         skein_assert(rc == 0);
     }
+    sim_commands_spawn(cluster, &scope);
     skein_scope_join(&scope);
     return 0;
 }

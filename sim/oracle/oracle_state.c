@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/oracle/oracle.h"
 
+#include "sim/commands/reference.h"
+
 /* A checksum walks the whole state: at every so many looks only, and of what is the same index
  * still at every so many of those. */
 #define CHECKSUM_EVERY 10
@@ -29,8 +31,8 @@ oracle_state(const struct oracle_view *view)
         return;
     struct seen *seen = oracle_seen_at(view->known, applied);
     struct oracle_visit visit = oracle_enter(view->node);
-    uint32_t checksum =
-        kv_machine_checksum(view->replica->machine) ^ sessions_checksum(view->replica->sessions);
+    uint32_t checksum = sim_state_checksum(kv_machine_keys(view->replica->machine)) ^
+                        sessions_checksum(view->replica->sessions);
     oracle_leave(visit);
     if (seen->has_checksum && seen->checksum != checksum)
         oracle_violation(view, "the state of node %u at index %" PRIu64 " differs from the others'",

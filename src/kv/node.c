@@ -172,6 +172,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
         .memory_bytes_max = table_memory_bytes(&node->options) / groups,
         .map_bytes = options->resources.address_bytes / 4 / groups,
         .edition_max = (uint8_t)options->replica.edition_max.machine,
+        .tap = options->tap,
         .out_why = out_why};
     node->options.replica.machine_ops =
         options->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops;

@@ -40,6 +40,7 @@ struct kv_node_options {
     struct kv_guard *guard; /* set by kv_admin_init; or NULL */
     /* What the rows of kv/settings.c fill. The node sets the server's other options. */
     struct kv_face_options server;
+    struct kv_machine_tap *tap; /* for all its machines (kv/machine/tap.h); may be NULL */
 };
 /* kv_node_options_init - the defaults of `skein serve`, from the rows of its flags. */
 void kv_node_options_init(struct kv_node_options *options);

@@ -158,12 +158,20 @@ reply_unreadable(struct wire_writer *reply)
         kv_reply_error(reply, "ERR the batch cannot be read");
 }
 
+static struct bytes
+reply_since(const struct wire_writer *reply, size_t start)
+{
+    return reply && reply->count > start ? bytes_borrow(reply->data + start, reply->count - start)
+                                         : (struct bytes){0};
+}
+
 /* All of it or nothing: it is read to its end before any of it is carried out. One that others can
  * read and this build cannot is the end of this member's state: machine_failure says so. */
 void
 kv_machine_apply(void *opaque, const struct replica_command *command, struct wire_writer *reply)
 {
     struct machine *machine = kv_machine_of(opaque);
+    size_t start = reply ? reply->count : 0;
     kv_keyspace_advance(&machine->keys, command->time_ms);
     kv_keyspace_expire(&machine->keys, EXPIRE_COUNT_MAX);
     kv_fields_expire(&machine->keys, EXPIRE_FIELDS_MAX);
@@ -174,13 +182,20 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
     kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
+    if (machine->tap && !machine->unread) {
+        struct bytes made = reply_since(reply, start);
+        machine->tap->on_applied(machine->tap, &machine->keys, &machine->tap_mark, command,
+                                 reply ? &made : NULL);
+    }
 }
 
 /* A query changes nothing: what cannot be read is found on the way. */
 static void
 query(struct machine *machine, const struct replica_command *command, struct wire_writer *reply)
 {
+    struct kv_machine_tap *tap = machine->tap;
     size_t start = reply ? reply->count : 0;
+    uint64_t expected = tap ? tap->on_query(tap, &machine->keys, machine->tap_mark, command) : 0;
     if (machine->scripting)
         kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command, command->is_long);
     machine->keys.query_ms = command->now_ms;
@@ -188,6 +203,8 @@ query(struct machine *machine, const struct replica_command *command, struct wir
     machine->keys.query_ms = 0;
     if (machine->scripting)
         machine->scripting->mode = KV_SCRIPT_REPLAY;
+    if (rc == 0 && tap && reply)
+        tap->on_answer(tap, &machine->keys, expected, command, reply_since(reply, start));
     if (rc == 0)
         return;
     if (reply)
@@ -238,6 +255,8 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
     struct wire_writer head = {0};
     if (machine->keys.failure)
         return machine->keys.failure;
+    if (machine->tap)
+        machine->tap->on_save(machine->tap, &machine->keys, machine->tap_mark);
     wire_put_u8(&head, machine->keys.extended ? SNAPSHOT_EXTENDED : SNAPSHOT_PLAIN);
     wire_put_u64(&head, machine->keys.time_ms);
     wire_put_u64(&head, machine->keys.expired_total);
@@ -334,6 +353,8 @@ kv_machine_snapshot_load(void *opaque, struct replica_source *source)
     if (rc)
         kv_keyspace_reset(&machine->keys);
     kv_changes_report(&machine->keys, NULL);
+    if (machine->tap)
+        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_mark);
     return rc;
 }
 

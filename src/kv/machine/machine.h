@@ -46,6 +46,7 @@ struct kv_machine_config {
     uint64_t map_bytes;  /* KV_STORE_LMDB: address space that one group maps at first; 0: default */
     uint8_t edition_max; /* it reads no batch of a higher one (kv/edition.h); 0: all that it can */
     char *out_why;       /* 512 bytes: why open failed; used by open alone */
+    struct kv_machine_tap *tap; /* kv/machine/tap.h; may be NULL */
 };
 
 /* What a row takes in memory beside its key and value. */

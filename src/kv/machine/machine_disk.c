@@ -19,6 +19,8 @@ kv_machine_persist(void *opaque, struct bytes note)
     struct wire_writer out = {0};
     if (machine->keys.failure)
         return machine->keys.failure;
+    if (machine->tap)
+        machine->tap->on_save(machine->tap, &machine->keys, machine->tap_mark);
     wire_put_u8(&out, machine->keys.extended ? NOTE_EXTENDED : NOTE_PLAIN);
     wire_put_u64(&out, machine->keys.time_ms);
     wire_put_u64(&out, machine->keys.expired_total);

@@ -4,6 +4,7 @@
 
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
+#include "kv/machine/tap.h"
 
 /* The inside of the built-in machine, shared by kv/machine*.c. */
 
@@ -18,6 +19,8 @@ struct machine {
     size_t argv_capacity;
     struct kv_scripting *scripting; /* shared with the fork */
     struct kv_fork *fork;           /* while the leader resolves scripts (machine_resolve.c) */
+    struct kv_machine_tap *tap;     /* may be NULL */
+    uint64_t tap_mark;
     bool closes_slowly;
     bool replaces;               /* this is the fork, and the batch has scripts to replace */
     uint8_t replacement_edition; /* by whose rules that batch runs */

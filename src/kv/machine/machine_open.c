@@ -103,6 +103,9 @@ machine_open(void **out_machine, const char *dir, void *opaque)
     machine->scripting = mem_zalloc(sizeof(*machine->scripting));
     machine->scripting->slots = KV_SLOTS_ALL;
     machine->scripting->listener = &machine->keys.listener;
+    machine->tap = config ? config->tap : NULL;
+    if (machine->tap)
+        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_mark);
     *out_machine = machine;
     return 0;
 }

@@ -62,6 +62,7 @@ begin(void *opaque)
     keys->observer = NULL;
     keys->usage = NULL;
     keys->changes = NULL;
+    fork->machine.tap = NULL;
     fork->machine.argv = NULL;
     fork->machine.argv_capacity = 0;
     if (kv_overlay_open(&keys->table, machine->keys.table) < 0)

@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The generator makes sense of every command: on a machine, each succeeds now and then. */
+#include "sim/commands/generate.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "db/redis/reply.h"
+#include "kv/edition.h"
+#include "kv/machine/machine.h"
+
+#define ROUND_COUNT 300
+
+/* **Returns** whether the reply is no error. */
+static bool
+run(void *machine, struct sim_generator *generator, const struct sim_request *request)
+{
+    const struct kv_limits limits = {1 << 16, 1 << 20, 1 << 24};
+    struct wire_writer batch = {0}, out = {0};
+    struct redis_scan scan = {0};
+    struct skein_redis_reply reply;
+    kv_batch_begin(&batch, &limits);
+    kv_batch_require(&batch, KV_EDITION);
+    kv_batch_add(&batch, request->argv, request->argc);
+    struct replica_command command = {.time_ms = generator->wall_ms++,
+                                      .data = bytes_copy(batch.data, batch.count)};
+    kv_machine_ops.apply(machine, &command, &out);
+    assert_int_equal(redis_scan(&scan, (const char *)out.data, out.count, KV_REPLY_BYTES_MAX), 1);
+    assert_int_equal(scan.position, out.count);
+    assert_int_equal(redis_build(&scan, (const char *)out.data, &reply), 0);
+    sim_generator_learn(generator, request, &reply);
+    bool succeeded = reply.type != SKEIN_REDIS_ERROR;
+    skein_redis_reply_deinit(&reply);
+    bytes_unref(&command.data);
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&out);
+    return succeeded;
+}
+
+/* The server or the leader turns these into something else before a machine applies them. */
+static bool
+needs_node(const struct kv_command *command)
+{
+    return command->kind == KV_LOCAL || command->script || command->publishes;
+}
+
+static void
+every_command_succeeds(void **state)
+{
+    struct sim_generator generator;
+    uint32_t successes[SIM_COMMANDS_MAX] = {0};
+    void *machine;
+    sim_generator_init(&generator, 1);
+    generator.wall_ms = UINT64_C(1767225600000);
+    assert_int_equal(kv_machine_ops.open(&machine, "", NULL), 0);
+    for (size_t i = 0; i < ROUND_COUNT * generator.command_count; i++) {
+        size_t row = prng_below(&generator.random, generator.command_count);
+        const struct kv_command *command = generator.commands[row];
+        struct sim_request request = {0};
+        if (strncmp(command->name, "flush", 5) == 0 && !prng_chance(&generator.random, 1, 20))
+            continue;
+        sim_generate(&generator, command, &request);
+        successes[row] += needs_node(command) ? kv_command_arity_ok(command, request.argc)
+                                              : run(machine, &generator, &request);
+        sim_request_deinit(&request);
+        if (sim_generate_repair(&generator, &request))
+            (void)run(machine, &generator, &request);
+        sim_request_deinit(&request);
+    }
+    kv_machine_ops.close(machine);
+    sim_generator_deinit(&generator);
+    for (size_t row = 0; row < generator.command_count; row++)
+        if (successes[row] < 3)
+            fail_msg("%s hardly ever succeeds: give its arguments values in sim/commands/values.c",
+                     generator.commands[row]->name);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_succeeds)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
