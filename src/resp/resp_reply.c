@@ -30,6 +30,20 @@ line_number(const struct kv_arg *line, int64_t *out_value)
     return kv_resp_integer(line->data + 1, line->count - 1, out_value) ? 0 : -SKEIN_EPROTO;
 }
 
+/* A reply that is only skipped may be of any depth, as a script's is. Its deeper elements then
+ * count as those of the innermost array that has a counter. */
+static int
+open_array(struct kv_reply_scan *scan, uint64_t count)
+{
+    if (scan->depth < KV_REPLY_DEPTH_MAX)
+        scan->left[scan->depth++] = count + 1;
+    else if (scan->resp3)
+        scan->left[scan->depth - 1] += count;
+    else
+        return -SKEIN_EPROTO;
+    return 0;
+}
+
 /* One element; an array's header opens a level. */
 static int
 scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size_t bytes_max)
@@ -69,10 +83,8 @@ scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size
     case '*':
         if (line_number(&line, &value) < 0 || value < -1)
             return -SKEIN_EPROTO;
-        if (value > 0 && scan->depth == KV_REPLY_DEPTH_MAX)
+        if (value > 0 && open_array(scan, (uint64_t)value * (line.data[0] == '%' ? 2 : 1)) < 0)
             return -SKEIN_EPROTO;
-        if (value > 0)
-            scan->left[scan->depth++] = (uint64_t)value * (line.data[0] == '%' ? 2 : 1) + 1;
         break;
     default:
         return -SKEIN_EPROTO;

@@ -81,6 +81,14 @@ depth(void **state)
     memmove(text + 4, text, strlen(text) - 3);
     memcpy(text, "*1\r\n", 4);
     expect_refused(text, -SKEIN_EPROTO);
+
+    /* The server finds the end of a script's reply at any depth. */
+    char deep[8 * 40 + 9] = "";
+    struct kv_reply_scan scan = {.resp3 = true};
+    for (int i = 0; i < 2 * 40 + 2; i++)
+        strcat(deep, i < 40 ? "*2\r\n" : ":7\r\n");
+    assert_int_equal(kv_reply_scan(&scan, (const uint8_t *)deep, strlen(deep), sizeof(deep)), 1);
+    assert_int_equal(scan.position, strlen(deep) - 4);
 }
 
 static void
