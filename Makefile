@@ -7,11 +7,12 @@ BUILD  ?= build$(if $(PROFILE),-$(PROFILE))
 PREFIX ?= /usr/local
 SEEDS  ?= 100
 SEED   ?=
+MUTANTS ?= 100
 SOAK_SEEDS ?= 10000
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
-.PHONY: lint pins installable configure-tests
+.PHONY: lint pins coverage mutants installable configure-tests
 
 help:  ## this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,6 +44,12 @@ pins: deps-build deps-fuzz  ## refresh the seeds that the mutation gate tries fi
 
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
+
+coverage: deps-build  ## the lines and branches that SEEDS=100 simulations reach, by folder
+	@tools/coverage --runs $(SEEDS)
+
+mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which the simulator misses
+	@tools/mutants --count $(MUTANTS) --runs $(SEEDS)
 
 soak: configure-tests deps-fuzz deps-soak  ## the long forms: 10,000 seeds of 3 and of 5 nodes, every gate; hours
 	@ninja -C $(BUILD) $(NINJA_QUIET)

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * tools/mutants includes this in each file that it changes. MUTANT in the environment is the number
+ * of the mutant that is on. MUTANT_HITS names a file with a 32-bit counter for each mutant, which
+ * counts how often it would have changed something.
+ */
+#include <fcntl.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+__attribute__((weak)) long mutant_chosen;
+__attribute__((weak)) uint32_t *mutant_hits;
+
+__attribute__((constructor(101))) static void
+mutant_init(void)
+{
+    const char *chosen = getenv("MUTANT"), *path = getenv("MUTANT_HITS");
+    int fd = path && !mutant_hits ? open(path, O_RDWR) : -1;
+    mutant_chosen = chosen ? strtol(chosen, NULL, 10) : 0;
+    if (fd < 0)
+        return;
+    mutant_hits =
+        mmap(NULL, (size_t)lseek(fd, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    close(fd);
+}
+
+static inline int
+mutant_on(long number)
+{
+    if (mutant_hits)
+        mutant_hits[number]++;
+    return mutant_chosen == number;
+}
+
+/* Turns < into <=, >= into >, and so on. That matters only where both sides are equal. */
+#define MUTANT_BOUND(number, left, op, right)                             \
+    ({                                                                    \
+        __auto_type left_ = (left) + 0;                                   \
+        __auto_type right_ = (right) + 0;                                 \
+        (left_ op right_) != (left_ == right_ && mutant_on(number) != 0); \
+    })
