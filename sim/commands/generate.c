@@ -10,7 +10,6 @@
 
 #include "base/mem.h"
 #include "db/redis/reply.h"
-#include "kv/command/docs.h"
 #include "kv/rdb/rdb.h"
 #include "kv/script/script_cache.h"
 
@@ -222,7 +221,7 @@ expand(struct making *making, const char *values)
     wire_writer_deinit(&out);
 }
 
-/* ---- syntax (kv/command/docs.h); here a word that begins with a quote is a keyword too ---- */
+/* ---- syntax (struct kv_command); here a word that begins with a quote is a keyword too ---- */
 
 static void
 make_word(struct making *making, struct text word)
@@ -304,13 +303,11 @@ void
 sim_generate(struct sim_generator *generator, const struct kv_command *command,
              struct sim_request *request)
 {
-    const char *group, *syntax = sim_syntax_of(command->name);
-    const struct kv_doc *doc = kv_doc_find(command, &group);
+    const char *syntax = sim_syntax_of(command->name);
     char context[2 * SIM_WORD_BYTES];
-    skein_assert(doc);
-    snprintf(context, sizeof(context), "%s %s", group, command->name);
+    snprintf(context, sizeof(context), "%s %s", kv_group_name(command->group), command->name);
     sim_request_word(request, command->name);
-    sim_generate_syntax(generator, context, syntax ? syntax : doc->syntax, request);
+    sim_generate_syntax(generator, context, syntax ? syntax : command->syntax, request);
 }
 
 void
