@@ -44,10 +44,10 @@ function showBanner(tone, verdict, problems) {
   document.title = `${verdict} · Skein ${state.cluster?.name ?? ""}`;
 }
 
-function meter(text, used, total, tone) {
+function meter(text, used, total) {
   if (used === null || !total) return [text];
   const share = used / total;
-  const bar = element("span", tone ?? (share > 0.95 ? "critical" : share > 0.85 ? "warning" : "leader"));
+  const bar = element("span", share > 0.95 ? "critical" : share > 0.85 ? "warning" : "leader");
   bar.style.width = `${Math.round(100 * share)}%`;
   return [text, element("span", "meter", bar)];
 }
@@ -169,19 +169,19 @@ function showList(id, columns, rows, isWell) {
   showTable(id, columns, rows, isWell);
 }
 
-// A replica that is being filled is measured by its keys, against the leader's.
+// A new replica is empty until all of its snapshot has arrived, so a move has steps, not a share.
 function describeMove(range) {
   const replicas = state.map.replicas?.filter((one) => one.partition === range.id && !one.root) ?? [];
-  const total = replicas.find((one) => one.node === range.leader)?.keys ?? null;
   const holders = [...range.voters, ...range.readers];
-  const filling = replicas.filter((one) => one.state !== "current" && holders.includes(one.node));
-  const notes = filling.map((one) => `node ${one.node} is ${one.state}` +
-    (one.keys === null || !total ? "" : `, with ${count(one.keys)} of ${count(total)} keys`));
-  if (range.leaving.length) notes.unshift(`away from node ${range.leaving.join(", ")}`);
+  const steps = replicas.filter((one) => one.state !== "current" && holders.includes(one.node))
+    .map((one) => `node ${one.node} ${{
+      empty: "waits for its copy", unknown: "does not answer",
+      behind: `is catching up, with ${count(one.lag_entries)} entries to go`,
+    }[one.state] ?? `is ${one.state}`}`);
   return {
-    subject: `partition\u00a0${range.id}`, state: range.state, total,
-    note: notes.join("; ") || `slots ${range.first_slot}–${range.last_slot}`,
-    done: filling.length ? Math.min(total, ...filling.map((one) => one.keys ?? 0)) : null,
+    subject: `partition\u00a0${range.id}`, state: range.state, leaving: range.leaving,
+    step: steps.join("; ") || (range.leaving.length ? "handing over" : DASH),
+    keys: replicas.find((one) => one.node === range.leader)?.keys ?? null,
   };
 }
 
@@ -189,14 +189,14 @@ function showMoves() {
   const ranges = state.map?.partitioned ? state.map.partitions : [];
   const moves = ranges.filter((range) => !["stable", "root"].includes(range.state)).map(describeMove);
   if (state.change?.state === "running") {
-    moves.unshift({ subject: "members", state: "changing", note: state.change.note, done: null });
+    moves.unshift({ subject: "members", state: "changing", step: state.change.note, leaving: [], keys: null });
   }
   showList("moves", {
     "What": (move) => [move.subject],
     "State": (move) => [badge("warning", move.state)],
-    "Details": (move) => [move.note],
-    "Copied": (move) => (move.done === null || !move.total ? [DASH] :
-      meter(`${Math.floor((100 * move.done) / move.total)} %`, move.done, move.total, "leader")),
+    "Step": (move) => [move.step],
+    "Leaves node": (move) => nodeList(move.leaving),
+    "Keys": (move) => [count(move.keys)],
   }, moves);
 }
 
