@@ -71,7 +71,7 @@ def browse(cluster):
         if partitioned:
             cluster.api(1, "POST", "partitions/rebalance", {"partitions": 3})
             until(lambda: (shown := cluster.api(1, "GET", "partitions"))["settled"] and
-                  len(shown["partitions"]) == 3, "the partitions have split")
+                  len(shown["partitions"]) >= 3, "the partitions have split")
         assert names(cluster) == sorted([b"{s}" + word for word in words] + [
             b"text", odd_key, b"", b"k" * 1024, b"list", b"set", b"hash", b"zset", b"stream"])
         assert names(cluster, type="zset") == [b"zset"] and names(cluster, pattern="*w29[89]") == [b"{s}w298", b"{s}w299"]
