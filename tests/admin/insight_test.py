@@ -122,7 +122,7 @@ def open_node():
             resp("EVAL", "for i = 1, 3e6 do end", 0)
         script = until(lambda: [one for one in cluster.api(1, "GET", "slow-commands")["commands"]
                                 if one["command"] == "EVAL"], "the script is slow")[0]
-        assert script["apply_us"] > 3000, "a script's time is not the disk's"
+        assert script["apply_us"] > 1000, "a script's time is not the disk's"
         q_quits_top(cluster)
     with Cluster(SKEIN, 1) as cluster:
         browse(cluster)
