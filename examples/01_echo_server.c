@@ -32,13 +32,16 @@ echo(void *arg, int client, const struct skein_addr *peer)
 static int
 serve_until_signal(void *arg)
 {
-    struct skein_listener_options options = {.endpoint = app.listen, .serve = echo};
+    struct skein_listener_options options = SKEIN_LISTENER_OPTIONS_INIT;
+    options.endpoint = app.listen;
+    options.serve = echo;
     struct skein_listener *listener;
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    int rc = skein_listener_start(&listener, &options);
+    char why[SKEIN_WHY_BYTES];
+    int rc = skein_listener_start_why(&listener, &options, why);
     if (rc < 0) {
-        fprintf(stderr, "01_echo_server: cannot listen: %s\n", skein_error_text(rc));
+        fprintf(stderr, "01_echo_server: %s\n", why);
         return 1;
     }
     app.listen.addr.port = skein_listener_port(listener);

@@ -86,13 +86,18 @@ serve(void *arg, int client, const struct skein_addr *peer)
 static int
 serve_until_signal(void *arg)
 {
-    struct skein_listener_options options = {.serve = serve, .live_count_max = GUESTS_MAX};
+    struct skein_listener_options options = SKEIN_LISTENER_OPTIONS_INIT;
+    options.serve = serve;
+    options.live_count_max = GUESTS_MAX;
     struct skein_listener *listener;
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
     options.endpoint = app.listen;
-    if (skein_listener_start(&listener, &options) < 0)
+    char why[SKEIN_WHY_BYTES];
+    if (skein_listener_start_why(&listener, &options, why) < 0) {
+        fprintf(stderr, "02_chat: %s\n", why);
         return 1;
+    }
     app.listen.addr.port = skein_listener_port(listener);
     printf("listening on %s\n", skein_net_format(&app.listen, text));
     fflush(stdout);

@@ -77,12 +77,17 @@ serve(void *arg, int client, const struct skein_addr *peer)
 static int
 balance(void *arg)
 {
-    struct skein_listener_options options = {.endpoint = app.listen, .serve = serve};
+    struct skein_listener_options options = SKEIN_LISTENER_OPTIONS_INIT;
+    options.endpoint = app.listen;
+    options.serve = serve;
     struct skein_listener *listener;
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    if (skein_listener_start(&listener, &options) < 0)
+    char why[SKEIN_WHY_BYTES];
+    if (skein_listener_start_why(&listener, &options, why) < 0) {
+        fprintf(stderr, "04_load_balancer: %s\n", why);
         return 1;
+    }
     app.listen.addr.port = skein_listener_port(listener);
     printf("listening on %s\n", skein_net_format(&app.listen, text));
     fflush(stdout);
@@ -101,7 +106,7 @@ main(int argc, char **argv)
     int result = 1, rc = argc < 3 || argc > 2 + BACKENDS_MAX ? -SKEIN_EINVALID : 0;
     options.shard_count = 1;
     balancing.kind = SKEIN_BALANCER_LEAST_CONNECTIONS;
-    if (rc == 0 && (rc = skein_balancer_open(&app.balancer, &balancing)) == 0)
+    if (rc == 0 && (rc = skein_balancer_open_why(&app.balancer, &balancing, why)) == 0)
         rc = skein_net_parse(argv[1], &app.listen, why);
     for (uint32_t i = 0; rc == 0 && argv[2 + i]; i++) {
         rc = skein_net_parse(argv[2 + i], &app.backends[i], why);

@@ -73,7 +73,8 @@ static int
 client(struct skein_sim *sim, void *unused)
 {
     struct skein_linear_history *history = skein_linear_open(0);
-    struct skein_linear_options options = {.explain = true};
+    struct skein_linear_options options = SKEIN_LINEAR_OPTIONS_INIT;
+    options.explain = true;
     struct skein_linear_result result;
     for (uint32_t i = 0; !skein_sim_calm(sim) || i % 50 != 0; i++) {
         bool read = skein_random() % 2;
@@ -103,12 +104,13 @@ main(int argc, char **argv)
     bool bug = argc > 1 && strcmp(argv[1], "--bug") == 0, failed = false;
     for (int seed = 1; seed <= 20; seed++) {
         struct skein_sim_result result;
-        struct skein_sim_options options = {.seed = (uint64_t)seed,
-                                            .node_count = 1,
-                                            .arg = &bug,
-                                            .node_main = server,
-                                            .workload_main = client,
-                                            .faults = SKEIN_SIM_FAULTS_USUAL};
+        struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
+        options.seed = (uint64_t)seed;
+        options.node_count = 1;
+        options.arg = &bug;
+        options.node_main = server;
+        options.workload_main = client;
+        options.faults = SKEIN_SIM_FAULTS_USUAL;
         if (skein_sim_run(&options, &result) < 0)
             return 64;
         printf("seed %d: %s%s; %u crashes, trace %016llx\n", seed,

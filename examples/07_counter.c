@@ -88,11 +88,12 @@ static int
 node_main(void *arg)
 {
     char **argv = arg, why[SKEIN_REPLICA_WHY_BYTES];
-    struct skein_replica_options options = {.cluster_name = "counter",
-                                            .machine = &counter_ops,
-                                            .node = (uint32_t)atoi(argv[1]),
-                                            .peers = argv[2],
-                                            .data_dir = argv[3]};
+    struct skein_replica_options options = SKEIN_REPLICA_OPTIONS_INIT;
+    options.cluster_name = "counter";
+    options.machine = &counter_ops;
+    options.node = (uint32_t)atoi(argv[1]);
+    options.peers = argv[2];
+    options.data_dir = argv[3];
     struct skein_addr addr = {.ip = {[10] = 255, 255, 127, 0, 0, 1},
                               .port = (uint16_t)atoi(argv[4])};
     struct skein_scope clients;
@@ -111,7 +112,9 @@ node_main(void *arg)
 int
 main(int argc, char **argv)
 {
-    struct skein_runtime_options options = {.shard_count = 1};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 1;
+    options.pin = false; /* several of these processes may share a machine */
     char why[SKEIN_WHY_BYTES] = "usage: 07_counter NODE PEERS DATA_DIR PORT";
     int result = 64;
     if (argc != 5 || skein_runtime_run(&options, node_main, argv, &result, why) < 0)

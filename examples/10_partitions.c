@@ -160,24 +160,21 @@ open_node(char **argv, char why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct skein_key key;
     const char *key_file = getenv("KEY_FILE");
-    struct skein_partitions_options options = {
-        .replica = {.cluster_name = "counters",
-                    .machine = &counters_ops,
-                    .node = (uint32_t)strtoul(argv[1], NULL, 10),
-                    .peers = argv[2],
-                    .data_dir = argv[3],
-                    .segment_bytes = 1 << 20,
-                    .key = key_file ? &key : NULL},
-        .address = argv[5],
-        .policy = {.replica_count = 3},
-        .drop = counters_drop,
-        .admit = getenv("ADMIT") ? admit : NULL,
-        .admit_arg = getenv("ADMIT")};
-    int rc = key_file ? skein_key_load(&key, key_file) : 0;
-    if (rc == 0)
-        return skein_partitions_open(&node, &options, why);
-    snprintf(why, SKEIN_REPLICA_WHY_BYTES, "%s: %s", key_file, skein_key_error_text(rc));
-    return rc;
+    struct skein_partitions_options options = SKEIN_PARTITIONS_OPTIONS_INIT;
+    options.replica.cluster_name = "counters";
+    options.replica.machine = &counters_ops;
+    options.replica.node = (uint32_t)strtoul(argv[1], NULL, 10);
+    options.replica.peers = argv[2];
+    options.replica.data_dir = argv[3];
+    options.replica.segment_bytes = 1 << 20;
+    options.replica.key = key_file ? &key : NULL;
+    options.address = argv[5];
+    options.policy.replica_count = 3;
+    options.drop = counters_drop;
+    options.admit = getenv("ADMIT") ? admit : NULL;
+    options.admit_arg = getenv("ADMIT");
+    int rc = key_file ? skein_key_load_why(&key, key_file, why) : 0;
+    return rc < 0 ? rc : skein_partitions_open(&node, &options, why);
 }
 
 static int
@@ -204,7 +201,8 @@ node_main(void *arg)
 int
 main(int argc, char **argv)
 {
-    struct skein_runtime_options options = {0};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.pin = false; /* several of these processes may share a machine */
     char why[SKEIN_WHY_BYTES] = "usage: 10_partitions NODE PEERS DATA_DIR PORT [PEER_ADDRESS]";
     int result = 64;
     if (argc < 5 || argc > 6 || skein_runtime_run(&options, node_main, argv, &result, why) < 0)

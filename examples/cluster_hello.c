@@ -32,7 +32,8 @@ run(void *arg)
 {
     char **argv = arg, why[SKEIN_CLUSTER_WHY_BYTES], greeting[100];
     struct skein_cluster_options options = SKEIN_CLUSTER_OPTIONS_INIT;
-    struct skein_cluster_send_options ordered = {.guarantee = SKEIN_CLUSTER_ORDERED};
+    struct skein_cluster_send_options ordered = SKEIN_CLUSTER_SEND_OPTIONS_INIT;
+    ordered.guarantee = SKEIN_CLUSTER_ORDERED;
     struct skein_cluster_event event;
     struct skein_cluster *cluster;
     options.secret = getenv("CLUSTER_SECRET");
@@ -63,7 +64,9 @@ int
 main(int argc, char **argv)
 {
     char why[SKEIN_WHY_BYTES] = "usage: CLUSTER_SECRET=... cluster_hello NAME ADDR:PORT DISCOVER";
-    struct skein_runtime_options options = {.shard_count = 1};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 1;
+    options.pin = false; /* several of these processes may share a machine */
     int result;
     setvbuf(stdout, NULL, _IOLBF, 0);
     if (argc == 4 && getenv("CLUSTER_SECRET") &&

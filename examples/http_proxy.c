@@ -92,7 +92,11 @@ forward(struct skein_http_exchange *x, void *arg)
 static int
 client_start(void *local, struct skein_scope *scope, void *options)
 {
-    return skein_http_client_open(local, options);
+    char why[SKEIN_WHY_BYTES];
+    int rc = skein_http_client_open_why(local, options, why);
+    if (rc < 0)
+        fprintf(stderr, "http_proxy: %s\n", why);
+    return rc;
 }
 
 static void

@@ -9,8 +9,10 @@ int
 main(void)
 {
     static const struct skein_msg_token token = {.token = "open sesame"};
-    struct skein_msg_endpoint_options with_token = {.hook = skein_msg_token_hook(&token)};
-    struct skein_msg_options caching = {.last_value_bytes_max = 1 << 20};
+    struct skein_msg_endpoint_options with_token = SKEIN_MSG_ENDPOINT_OPTIONS_INIT;
+    with_token.hook = skein_msg_token_hook(&token);
+    struct skein_msg_options caching = SKEIN_MSG_OPTIONS_INIT;
+    caching.last_value_bytes_max = 1 << 20;
     struct skein_msgt *publisher, *subscriber;
     char url[SKEIN_MSG_URL_BYTES];
 

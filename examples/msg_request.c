@@ -47,7 +47,8 @@ main_fiber(void *arg)
 int
 main(void)
 {
-    struct skein_runtime_options options = {.shard_count = 1};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 1;
     char why[SKEIN_WHY_BYTES];
     int result;
     if (skein_runtime_run(&options, main_fiber, NULL, &result, why) < 0)

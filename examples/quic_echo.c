@@ -37,16 +37,22 @@ open_endpoint(struct skein_quic **out_quic, struct skein_tls_error *error)
     int rc = skein_key_generate(&key);
     if (rc < 0)
         return rc;
-    struct skein_tls_options tls = {.key = &key, .admit = admit};
-    if (serves && strcmp(wanted, "x509") == 0)
-        tls = (struct skein_tls_options){.certificate = {"cert.pem", "key.pem"}};
-    else if (!serves && (strcmp(wanted, "x509") == 0 || strcmp(wanted, "nokey") == 0))
-        tls = (struct skein_tls_options){.insecure_skip_verify = true};
-    struct skein_quic_options options = {.handshake_timeout_ns = 8000 * MS};
+    struct skein_tls_options tls = SKEIN_TLS_OPTIONS_INIT;
+    if (serves && strcmp(wanted, "x509") == 0) {
+        tls.certificate.chain_file = "cert.pem";
+        tls.certificate.key_file = "key.pem";
+    } else if (!serves && (strcmp(wanted, "x509") == 0 || strcmp(wanted, "nokey") == 0)) {
+        tls.insecure_skip_verify = true;
+    } else {
+        tls.key = &key;
+        tls.admit = admit;
+    }
+    struct skein_quic_options options = SKEIN_QUIC_OPTIONS_INIT;
+    options.handshake_timeout_ns = 8000 * MS;
     struct skein_addr local = server;
     local.port += !serves;
-    if ((rc = skein_tls_open(&options.tls, &tls, error)) == 0)
-        rc = skein_quic_open(out_quic, &local, &options);
+    if ((rc = skein_tls_open_why(&options.tls, &tls, error->text)) == 0)
+        rc = skein_quic_open_why(out_quic, &local, &options, error->text);
     skein_tls_close(options.tls);
     if (rc == 0 && serves)
         rc = skein_quic_listen(*out_quic, protocol);
@@ -115,7 +121,7 @@ run(void *arg)
     char libraries[SKEIN_QUIC_LIBRARIES_BYTES];
     int rc = open_endpoint(&quic, &error);
     if (rc < 0) {
-        printf("FAIL %s\n", error.failure ? error.text : skein_error_text(rc));
+        printf("FAIL %s\n", error.text[0] ? error.text : skein_error_text(rc));
         return 2;
     }
     rc = serves ? accept_one(quic, &conn, &error)
@@ -150,7 +156,9 @@ main(int argc, char **argv)
         server.port = (uint16_t)port;
         protocol = argv[3];
         wanted = argc == 5 ? argv[4] : wanted;
-        struct skein_runtime_options options = {.shard_count = 1};
+        struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+        options.shard_count = 1;
+        options.pin = false; /* several of these processes may share a machine */
         if (skein_runtime_run(&options, run, NULL, &result, why) == 0)
             return result;
     }

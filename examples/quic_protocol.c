@@ -27,12 +27,17 @@ static int
 node_open(struct node *node)
 {
     struct skein_quic_options options = SKEIN_QUIC_OPTIONS_INIT;
+    struct skein_tls_options tls = SKEIN_TLS_OPTIONS_INIT;
+    char why[SKEIN_WHY_BYTES] = "cannot generate a key";
+    tls.key = &node->key;
     node->addr = (struct skein_addr){.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
     int rc = skein_key_generate(&node->key);
     if (rc == 0)
-        rc = skein_tls_open(&options.tls, &(struct skein_tls_options){.key = &node->key}, NULL);
-    if (rc == 0 && (rc = skein_quic_open(&node->quic, &node->addr, &options)) == 0)
+        rc = skein_tls_open_why(&options.tls, &tls, why);
+    if (rc == 0 && (rc = skein_quic_open_why(&node->quic, &node->addr, &options, why)) == 0)
         skein_quic_local(node->quic, &node->addr);
+    else
+        fprintf(stderr, "quic_protocol: %s\n", why);
     skein_tls_close(options.tls);
     return rc;
 }
@@ -112,7 +117,8 @@ run(void *arg)
 int
 main(int argc, char **argv)
 {
-    struct skein_runtime_options options = {.shard_count = 1};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 1;
     char why[SKEIN_WHY_BYTES] = "usage: quic_protocol TEXT...";
     int result = 1;
     if (argc < 2 || skein_runtime_run(&options, run, argv + 1, &result, why) < 0)

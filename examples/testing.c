@@ -24,8 +24,11 @@ static int
 load(const char *url, uint64_t *out_p50_ns, char why[SKEIN_LOAD_WHY_BYTES])
 {
     struct skein_load_request request = {.url = url};
-    struct skein_load_options options = {
-        .duration_ns = 100 * MS, .connection_count = 10, .rate = 200, .timeout_ns = 30000 * MS};
+    struct skein_load_options options = SKEIN_LOAD_OPTIONS_INIT;
+    options.duration_ns = 100 * MS;
+    options.connection_count = 10;
+    options.rate = 200;
+    options.timeout_ns = 30000 * MS;
     struct skein_load_target *target;
     struct skein_load_result result;
     int rc = skein_load_target_open(&target, &request, why);
@@ -44,7 +47,9 @@ static void
 test_slow_link(struct test *test)
 {
     struct skein_addr addr = skein_rig_addr(test->rig, "web");
-    struct skein_netem_proxy_options options = {.listen = addr, .server = addr};
+    struct skein_netem_proxy_options options = SKEIN_NETEM_PROXY_OPTIONS_INIT;
+    options.listen = addr;
+    options.server = addr;
     struct skein_netem *proxy;
     char url[64], why[SKEIN_NETEM_WHY_BYTES];
     uint64_t p50_ns = 0;
@@ -72,8 +77,12 @@ static int
 run(void *arg)
 {
     struct test *test = arg;
-    struct skein_fault_options faults = {
-        .seed = 1, .round_count = 2, .hold_ns = 50 * MS, .after = still_serves, .arg = test};
+    struct skein_fault_options faults = SKEIN_FAULT_OPTIONS_INIT;
+    faults.seed = 1;
+    faults.round_count = 2;
+    faults.hold_ns = 50 * MS;
+    faults.after = still_serves;
+    faults.arg = test;
     faults.faults = 1u << SKEIN_FAULT_KILL | 1u << SKEIN_FAULT_PAUSE;
     test_slow_link(test);
     return skein_fault_run(test->rig, &faults, test->report);
@@ -91,7 +100,9 @@ main(int argc, char **argv)
     const char *const command[] = {argv[1], "{host}:{port}", NULL};
     struct skein_rig_service web = {"web", command, .probe = "GET / HTTP/1.0\r\n\r\n",
                                     .expect = " 200 "};
-    struct skein_runtime_options one_shard = {.shard_count = 1};
+    struct skein_runtime_options one_shard = SKEIN_RUNTIME_OPTIONS_INIT;
+    one_shard.shard_count = 1;
+    one_shard.pin = false; /* several of these processes may share a machine */
     int rc = -1;
     test.report = skein_report_open("web");
     if (skein_rig_add(test.rig, &web) < 0 || skein_rig_start(test.rig, NULL) < 0)

@@ -30,13 +30,14 @@ three_nodes_start(struct three_nodes *nodes, unsigned i)
 {
     char data_dir[256], why[SKEIN_REPLICA_WHY_BYTES];
     snprintf(data_dir, sizeof data_dir, "%s/%u", nodes->dir, i + 1);
-    struct skein_replica_options options = {.cluster_name = "example",
-                                            .node = i + 1,
-                                            .peers = nodes->peers,
-                                            .data_dir = data_dir,
-                                            .machine = nodes->machine,
-                                            .tick_ns = SECOND_NS / 50,
-                                            .segment_bytes = 1 << 20};
+    struct skein_replica_options options = SKEIN_REPLICA_OPTIONS_INIT;
+    options.cluster_name = "example";
+    options.node = i + 1;
+    options.peers = nodes->peers;
+    options.data_dir = data_dir;
+    options.machine = nodes->machine;
+    options.tick_ns = SECOND_NS / 50;
+    options.segment_bytes = 1 << 20;
     int rc = skein_replica_open(&nodes->node[i], &options, why);
     if (rc < 0)
         fprintf(stderr, "node %u: %s\n", i + 1, why);
@@ -69,7 +70,9 @@ three_nodes_open(struct three_nodes *nodes, const struct skein_machine_ops *mach
 static inline int
 three_nodes_run(int argc, char **argv, int (*main_fn)(void *arg))
 {
-    struct skein_runtime_options options = {.shard_count = 1};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 1;
+    options.pin = false; /* several of these processes may share a machine */
     char why[SKEIN_WHY_BYTES] = "usage: DIR PORT";
     int result = 64;
     if (argc != 3 || skein_runtime_run(&options, main_fn, argv, &result, why) < 0)

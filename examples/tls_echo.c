@@ -40,11 +40,13 @@ echo(void *tls, struct skein_stream *stream, const struct skein_addr *peer)
 static int
 serve(struct skein_tls *tls, struct skein_tls_error *error)
 {
-    struct skein_listener_options options = {
-        .endpoint = endpoint, .serve_stream = echo, .arg = tls};
+    struct skein_listener_options options = SKEIN_LISTENER_OPTIONS_INIT;
+    options.endpoint = endpoint;
+    options.serve_stream = echo;
+    options.arg = tls;
     struct skein_listener *listener;
     struct skein_signal signal;
-    int rc = skein_listener_start(&listener, &options);
+    int rc = skein_listener_start_why(&listener, &options, error->text);
     if (rc < 0)
         return rc;
     fprintf(stderr, "listening on port %u\n", skein_listener_port(listener));
@@ -77,15 +79,18 @@ static int
 run(void *arg)
 {
     char **argv = arg;
-    struct skein_tls_options server = {.certificate = {.chain_file = argv[3], .key_file = argv[4]}};
-    struct skein_tls_options client = {.ca_file = argv[3]};
-    struct skein_tls_error error;
+    struct skein_tls_options server = SKEIN_TLS_OPTIONS_INIT;
+    server.certificate.chain_file = argv[3];
+    server.certificate.key_file = argv[4];
+    struct skein_tls_options client = SKEIN_TLS_OPTIONS_INIT;
+    client.ca_file = argv[3];
+    struct skein_tls_error error = {SKEIN_TLS_OK};
     struct skein_tls *tls = NULL;
-    int rc = skein_tls_open(&tls, signals ? &server : &client, &error);
+    int rc = skein_tls_open_why(&tls, signals ? &server : &client, error.text);
     if (rc == 0)
         rc = signals ? serve(tls, &error) : send_line(tls, argv[4], argv[5], &error);
     if (rc < 0)
-        fprintf(stderr, "tls_echo: %s\n", error.failure ? error.text : skein_error_text(rc));
+        fprintf(stderr, "tls_echo: %s\n", error.text[0] ? error.text : skein_error_text(rc));
     skein_tls_close(tls);
     return rc < 0;
 }

@@ -41,18 +41,21 @@ greet(void *tls, struct skein_stream *stream, const struct skein_addr *peer)
 }
 
 static int
-open_with_key(struct skein_tls **out_tls, char **argv, struct skein_tls_error *error)
+open_with_key(struct skein_tls **out_tls, char **argv, char why[SKEIN_WHY_BYTES])
 {
     struct skein_key key;
     struct skein_public_key client = {{0}};
     struct skein_tls_pin pin;
     int rc = skein_public_key_parse(&client, argv[3], strlen(argv[3]));
     if (rc == 0)
-        rc = skein_key_load(&key, argv[2]);
+        rc = skein_key_load_why(&key, argv[2], why);
     memcpy(pin.bytes, client.bytes, sizeof(pin.bytes));
-    struct skein_tls_options options = {.key = &key, .pins = &pin, .pin_count = 1};
+    struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
+    options.key = &key;
+    options.pins = &pin;
+    options.pin_count = 1;
     if (rc == 0)
-        rc = skein_tls_open(out_tls, &options, error);
+        rc = skein_tls_open_why(out_tls, &options, why);
     skein_key_wipe(&key);
     return rc;
 }
@@ -62,23 +65,27 @@ run(void *arg)
 {
     char **argv = arg;
     /* Giving a server authorities is what makes it require client certificates. */
-    struct skein_tls_options options = {.certificate = {.chain_file = argv[2], .key_file = argv[3]},
-                                        .ca_file = argv[4]};
-    struct skein_tls_error error = {SKEIN_TLS_OK};
+    struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
+    options.certificate.chain_file = argv[2];
+    options.certificate.key_file = argv[3];
+    options.ca_file = argv[4];
+    char why[SKEIN_WHY_BYTES] = "";
     struct skein_tls *tls = NULL;
     struct skein_listener *listener = NULL;
     struct skein_signal signal;
-    int rc = argv[4] ? skein_tls_open(&tls, &options, &error) : open_with_key(&tls, argv, &error);
-    struct skein_listener_options listen = {
-        .endpoint = endpoint, .serve_stream = greet, .arg = tls};
+    int rc = argv[4] ? skein_tls_open_why(&tls, &options, why) : open_with_key(&tls, argv, why);
+    struct skein_listener_options listen = SKEIN_LISTENER_OPTIONS_INIT;
+    listen.endpoint = endpoint;
+    listen.serve_stream = greet;
+    listen.arg = tls;
     if (rc == 0)
-        rc = skein_listener_start(&listener, &listen);
+        rc = skein_listener_start_why(&listener, &listen, why);
     if (rc == 0) {
         fprintf(stderr, "listening on port %u\n", skein_listener_port(listener));
         rc = skein_signals_next(signals, &signal, SKEIN_NEVER);
     }
     if (rc < 0)
-        fprintf(stderr, "tls_mutual: %s\n", error.failure ? error.text : skein_error_text(rc));
+        fprintf(stderr, "tls_mutual: %s\n", why[0] ? why : skein_error_text(rc));
     skein_listener_stop(listener);
     skein_tls_close(tls);
     return rc < 0;

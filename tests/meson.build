@@ -8,6 +8,7 @@
 #   threads          also under the thread sanitizer
 if build_tests
   bash = find_program('bash')
+  subdir('api')
   subdir('config')
   subdir('conformance')
   subdir('net')

@@ -11,9 +11,10 @@
 #define SECOND_NS 1000000000ull
 
 static void
-report(const char *what, int code, struct skein_rpc_call *call)
+report(const char *what, struct skein_rpc_call *call)
 {
-    printf("%s: %s %s\n", what, skein_rpc_code_name(code), skein_rpc_status_message(call));
+    printf("%s: %s %s\n", what, skein_rpc_code_name(skein_rpc_status(call)),
+           skein_rpc_status_message(call));
     skein_rpc_close(call);
 }
 
@@ -22,10 +23,10 @@ unary(struct skein_rpc_channel *channel, const Example__Note *note, uint64_t tim
 {
     struct skein_rpc_call *call;
     Example__Note *answer;
-    int code = example_echo_say_call(channel, note, &answer, &call, skein_deadline_in(timeout_ns));
-    if (code == SKEIN_RPC_OK)
+    int rc = example_echo_say_request(channel, note, &answer, &call, skein_deadline_in(timeout_ns));
+    if (rc == 0)
         printf("%s\n", answer->text);
-    report("Say", code, call);
+    report("Say", call);
 }
 
 static void
@@ -40,7 +41,8 @@ stream(struct skein_rpc_channel *channel, const struct skein_rpc_method *method,
     (void)!skein_rpc_end_sending(call); /* a failure shows in the status */
     while (skein_rpc_recv(call, &answer) == 1)
         printf("%u\n", ((Example__Note *)answer)->count);
-    report(method->path, skein_rpc_finish(call), call);
+    (void)!skein_rpc_wait(call); /* likewise */
+    report(method->path, call);
 }
 
 static int
@@ -50,9 +52,9 @@ main_fiber(void *arg)
     struct skein_rpc_channel *channel;
     struct skein_rpc_channel_options options = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
     options.compress = true;
-    int rc = skein_rpc_channel_open(&channel, argv[1], &options);
-    if (rc < 0) {
-        fprintf(stderr, "%s: %s\n", argv[1], skein_error_text(rc));
+    char why[SKEIN_WHY_BYTES];
+    if (skein_rpc_channel_open_why(&channel, argv[1], &options, why) < 0) {
+        fprintf(stderr, "%s\n", why);
         return 1;
     }
     Example__Note note = EXAMPLE__NOTE__INIT;
@@ -73,7 +75,8 @@ main_fiber(void *arg)
 int
 main(int argc, char **argv)
 {
-    const struct skein_runtime_options options = {.shard_count = 1};
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 1;
     char why[SKEIN_WHY_BYTES] = "usage: grpc_client HOST:PORT TEXT";
     int status = 1;
     if (argc != 3 || skein_runtime_run(&options, main_fiber, argv, &status, why) < 0)

@@ -135,7 +135,11 @@ add_routes(struct skein_http_router *router)
 static int64_t
 open_pool(void *arg)
 {
-    return skein_db_pool_open(&pools[skein_shard_index()], database_url, NULL, NULL);
+    char why[SKEIN_WHY_BYTES];
+    int rc = skein_db_pool_open_why(&pools[skein_shard_index()], database_url, NULL, why);
+    if (rc < 0)
+        fprintf(stderr, "notes: %s\n", why);
+    return rc;
 }
 
 static int64_t
@@ -149,16 +153,14 @@ static int
 migrate(void)
 {
     uint64_t deadline_ns = skein_deadline_in(60 * SECOND_NS);
-    struct skein_db_error error;
-    struct skein_db *db;
-    int rc = skein_db_open(&db, database_url, NULL, &error, deadline_ns);
-    if (rc == 0) {
+    char why[SKEIN_WHY_BYTES];
+    struct skein_db *db = NULL;
+    int rc = skein_db_open_why(&db, database_url, NULL, why, deadline_ns);
+    if (rc == 0)
         rc = skein_db_migrate(db, migrations, deadline_ns);
-        error = *skein_db_last_error(db);
-        skein_db_close(db);
-    }
     if (rc < 0)
-        fprintf(stderr, "notes: %s\n", error.text);
+        fprintf(stderr, "notes: %s\n", db ? skein_db_last_error(db)->text : why);
+    skein_db_close(db);
     return rc;
 }
 

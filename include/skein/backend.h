@@ -46,6 +46,8 @@ struct skein_backend_options {
     unsigned helper_count; /* helper threads, started on demand; 1 to 64, 0 means 2 */
 };
 
+#define SKEIN_BACKEND_OPTIONS_INIT SKEIN_ZEROED
+
 /* The backend that was chosen, and why. */
 struct skein_backend_choice {
     enum skein_backend_kind kind; /* never AUTO */

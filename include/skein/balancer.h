@@ -52,7 +52,7 @@ struct skein_balancer_options {
     enum skein_balancer_kind kind;
     uint32_t target_count_max; /* 1 to SKEIN_BALANCER_TARGETS_MAX */
     uint64_t seed;             /* for RANDOM_TWO's choices and IP_HASH's mapping */
-    uint64_t half_life_ns;     /* for RESPONSE_TIME; > 0 */
+    uint64_t half_life_ns;     /* for RESPONSE_TIME */
     uint64_t failure_ns;       /* for RESPONSE_TIME: the response time charged for a failure */
 };
 
@@ -84,9 +84,18 @@ struct skein_balancer;
 /*
  * skein_balancer_open - create a balancer without targets.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
+ * **Old form.** skein_balancer_open_why also says why it failed.
  */
 int skein_balancer_open(struct skein_balancer **out_balancer,
                         const struct skein_balancer_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_balancer_open_why - skein_balancer_open, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_balancer_open_why(struct skein_balancer **out_balancer,
+                            const struct skein_balancer_options *options,
+                            char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_balancer_close - free a balancer. @balancer may be NULL. */
 void skein_balancer_close(struct skein_balancer *balancer);

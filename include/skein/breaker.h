@@ -34,13 +34,13 @@ extern "C" {
 enum skein_breaker_state { SKEIN_BREAKER_CLOSED, SKEIN_BREAKER_OPEN, SKEIN_BREAKER_HALF_OPEN };
 
 struct skein_breaker_options {
-    uint64_t window_ns;         /* > 0; slides in steps of a tenth */
-    uint32_t call_count_min;    /* fewer calls in the window never open it; >= 1 */
+    uint64_t window_ns;         /* slides in steps of a tenth */
+    uint32_t call_count_min;    /* fewer calls in the window never open it */
     uint32_t failure_per_mille; /* 1 to 1000 */
-    uint64_t open_ns;           /* > 0 */
-    uint64_t open_ns_max;       /* >= open_ns */
-    uint32_t probe_count;       /* >= 1 */
-    uint32_t failure_run;       /* consecutive failures that open it; 0 disables this */
+    uint64_t open_ns;
+    uint64_t open_ns_max; /* >= open_ns */
+    uint32_t probe_count;
+    uint32_t failure_run; /* consecutive failures that open it; 0 disables this */
 };
 
 #define SKEIN_BREAKER_OPTIONS_INIT                                     \
@@ -122,9 +122,9 @@ void skein_breaker_metrics_remove(const struct skein_breaker *breaker);
 struct skein_adaptive_options {
     uint32_t quantile_per_mille; /* 1 to 999 */
     uint32_t factor_percent;     /* 100 to 10000 */
-    uint64_t timeout_ns_min;     /* > 0 */
-    uint64_t timeout_ns_max;     /* >= timeout_ns_min; used until 16 calls are observed */
-    uint32_t sample_count;       /* 32 to 1000000 */
+    uint64_t timeout_ns_min;
+    uint64_t timeout_ns_max; /* >= timeout_ns_min; used until 16 calls are observed */
+    uint32_t sample_count;   /* 32 to 1000000 */
 };
 
 #define SKEIN_ADAPTIVE_OPTIONS_INIT                \
@@ -163,11 +163,11 @@ uint64_t skein_adaptive_timeout_ns(const struct skein_adaptive *adaptive);
  */
 
 struct skein_retry_options {
-    uint32_t attempt_count_max; /* including the first attempt; >= 1 */
-    uint64_t delay_ns;          /* > 0 */
-    uint64_t delay_ns_max;      /* >= delay_ns */
-    uint32_t ratio_per_mille;   /* retries per thousand calls, 0 to 1000 */
-    uint32_t saved_count_max;   /* the largest and the initial balance, in retries; >= 1 */
+    uint32_t attempt_count_max; /* including the first attempt */
+    uint64_t delay_ns;
+    uint64_t delay_ns_max;    /* >= delay_ns */
+    uint32_t ratio_per_mille; /* retries per thousand calls, 0 to 1000 */
+    uint32_t saved_count_max; /* the largest and the initial balance, in retries */
 };
 
 #define SKEIN_RETRY_OPTIONS_INIT                \

@@ -84,6 +84,10 @@ int skein_map_reduce(int64_t (*map)(void *arg), void *arg,
                      int64_t (*reduce)(int64_t so_far, int64_t result), int64_t initial,
                      int64_t *out_value, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* skein_call_others - like skein_call_all, but skip this shard, whose result is 0. */
+int skein_call_others(int64_t (*fn)(void *arg), void *arg, int64_t *out_results,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* ---- one-way ---- */
 
 /*

@@ -278,6 +278,8 @@ struct skein_cluster_send_options {
     uint64_t timeout_ns; /* when to give up; 0 means 60 s; or SKEIN_NEVER */
 };
 
+#define SKEIN_CLUSTER_SEND_OPTIONS_INIT SKEIN_ZEROED
+
 /*
  * skein_cluster_send - queue a copy of a message for the member @to, which may be down now or be
  * this node. It waits for room until @deadline_ns. @options and @out_id may be NULL.

@@ -126,8 +126,8 @@ struct skein_db_error {
 enum skein_db_kind { SKEIN_DB_POSTGRES, SKEIN_DB_MYSQL, SKEIN_DB_SQLITE };
 
 struct skein_db_options {
-    uint32_t statement_count_max; /* cached prepared statements; >= 1 */
-    /* The wait for a cancellation or a rollback, after which the connection is dropped; > 0. */
+    uint32_t statement_count_max; /* cached prepared statements */
+    /* The wait for a cancellation or a rollback, after which the connection is dropped. */
     uint64_t cleanup_ns;
 };
 
@@ -147,9 +147,18 @@ struct skein_db_options {
  * database; -SKEIN_EIDENTITY if the login or the server's certificate is refused; -SKEIN_EREFUSED
  * if the database cannot be opened; -SKEIN_ECLOSED if the server cannot be reached; -SKEIN_EBUSY;
  * -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
+ * **Old form.** skein_db_open_why reports the text as other calls do.
  */
 int skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
                   struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_open_why - skein_db_open, with the cause of an error and its fix in @out_why, which may
+ * be NULL.
+ */
+int skein_db_open_why(struct skein_db **out_db, const char *url,
+                      const struct skein_db_options *options, char out_why[SKEIN_WHY_BYTES],
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_db_close - close a connection, which rolls back its transaction. @db may be NULL. */
 void skein_db_close(struct skein_db *db);
@@ -265,7 +274,7 @@ unsigned skein_db_depth(const struct skein_db *db);
 struct skein_db_pool_options {
     const char *name;        /* in the metrics: pool="NAME" */
     uint32_t conn_count_min; /* kept open even when idle */
-    uint32_t conn_count_max; /* >= 1 */
+    uint32_t conn_count_max;
     uint32_t waiter_count_max;
     uint64_t idle_ns_max;     /* close after idling this long, down to conn_count_min */
     uint64_t lifetime_ns_max; /* close an older connection once it is idle */
@@ -285,10 +294,19 @@ struct skein_db_pool_options {
  * skein_db_pool_open - create a pool without connecting. Strings are copied, and @options and
  * @out_error may be NULL. **Returns** 0; -SKEIN_EINVALID for a bad option, an unknown kind of URL
  * or an in-memory database; -EOPNOTSUPP; or an error of skein_pool_open.
+ * **Old form.** skein_db_pool_open_why reports the text as other calls do.
  */
 int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
                        const struct skein_db_pool_options *options,
                        struct skein_db_error *out_error) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_pool_open_why - skein_db_pool_open, with the cause of an error and its fix in @out_why,
+ * which may be NULL.
+ */
+int skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
+                           const struct skein_db_pool_options *options,
+                           char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_db_pool_close - wait for all connections to be released, and free the pool or NULL. */
 void skein_db_pool_close(struct skein_db_pool *pool);

@@ -72,9 +72,9 @@ struct skein_dns_options {
     uint16_t port; /* the port of resolv.conf's servers */
     /* The wait for one server, doubled in each round. 0 means resolv.conf's value, or 5 s. */
     uint64_t timeout_ns;
-    uint32_t attempt_count;   /* rounds; 0 means resolv.conf's value, or 2 */
-    uint32_t cache_count_max; /* >= 1 */
-    uint32_t query_count_max; /* >= 1 */
+    uint32_t attempt_count; /* rounds; 0 means resolv.conf's value, or 2 */
+    uint32_t cache_count_max;
+    uint32_t query_count_max;
     uint64_t ttl_ns_max;      /* the longest that an answer is cached */
     uint64_t negative_ns_max; /* the same for a negative answer */
 };
@@ -89,9 +89,17 @@ struct skein_dns_options {
  * skein_dns_open - create a resolver and read its files. Either may be missing. Suspends.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; -SKEIN_ETOOBIG if a file exceeds 1
  * MiB; or an error of skein_file_pread.
+ * **Old form.** skein_dns_open_why also says why it failed.
  */
 int skein_dns_open(struct skein_dns **out_dns,
                    const struct skein_dns_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_dns_open_why - skein_dns_open, with the cause of an error and its fix in @out_why, which
+ * may be NULL.
+ */
+int skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
+                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_dns_close - free a resolver that has no call in progress. @dns may be NULL. */
 void skein_dns_close(struct skein_dns *dns);

@@ -22,6 +22,20 @@ extern "C" {
 /* Marks a result that the caller must check. */
 #define SKEIN_MUST_CHECK __attribute__((warn_unused_result))
 
+/* The size of a message with the cause of an error and its fix, for an `out_why` argument. */
+#define SKEIN_WHY_BYTES 256
+/* Some calls write longer messages. A buffer of this size suits every `out_why`. */
+#define SKEIN_WHY_BYTES_MAX 512
+
+/* The value of the _INIT macro of an option struct whose defaults are all zero, in C and C++. */
+/* clang-format off */
+#ifdef __cplusplus
+#define SKEIN_ZEROED {}
+#else
+#define SKEIN_ZEROED {0}
+#endif
+/* clang-format on */
+
 enum skein_error {
     SKEIN_ECANCELED = 4097, /* the fiber or the operation was cancelled */
     SKEIN_ETIMEDOUT,        /* the deadline passed first */

@@ -33,6 +33,8 @@ struct skein_file_stream_options {
     uint32_t flags;
 };
 
+#define SKEIN_FILE_STREAM_OPTIONS_INIT SKEIN_ZEROED
+
 /* ---- reading ---- */
 
 struct skein_file_reader;

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "skein/error.h"
 #include "skein/fiber.h"
 
 #ifdef __cplusplus
@@ -44,17 +45,40 @@ struct skein_group;
 
 struct skein_group_options {
     const char *name; /* 1 to SKEIN_GROUP_NAME_BYTES_MAX bytes; copied; unique on the shard */
-    uint32_t shares;  /* 1 to SKEIN_GROUP_SHARES_MAX */
+    uint32_t shares;  /* up to SKEIN_GROUP_SHARES_MAX; 0 means 1000 */
     struct skein_group *parent; /* or NULL; a parent must be top-level and have no fibers */
 };
+
+#define SKEIN_GROUP_OPTIONS_INIT \
+    {                            \
+        NULL, 1000, NULL         \
+    }
 
 /*
  * skein_group_open - create a scheduling group on the current shard.
  * **Returns** 0; -SKEIN_EINVALID for a bad option or parent; -SKEIN_EEXIST if the name is taken;
  * -SKEIN_EAGAIN at the shard's group_count_max.
+ * **Old form.** skein_group_open_why also says why it failed.
  */
 int skein_group_open(struct skein_group **out_group,
                      const struct skein_group_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_group_open_why - skein_group_open, with the cause of an error and its fix in @out_why,
+ * which may be NULL.
+ */
+int skein_group_open_why(struct skein_group **out_group, const struct skein_group_options *options,
+                         char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_group_open_all - create a top-level group on every shard of the runtime, so that calls
+ * between shards stay in it. Each shard gets its own with skein_group_find. It suspends, and
+ * ignores cancellation. @out_why may be NULL.
+ * **Returns** 0, or an error of skein_group_open or skein_call, in which case no shard has a new
+ * group.
+ */
+int skein_group_open_all(const char *name, uint32_t shares,
+                         char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_group_close - free a group that has no fibers or nested groups and is not a preset.
@@ -86,6 +110,12 @@ struct skein_group *skein_group_self(void);
 
 /* skein_group_name - get a group's name. */
 const char *skein_group_name(const struct skein_group *group);
+
+/* skein_group_set_data - attach a value of yours to a group. The group does not own it. */
+void skein_group_set_data(struct skein_group *group, void *data);
+
+/* skein_group_data - get the value of skein_group_set_data, or NULL. */
+void *skein_group_data(const struct skein_group *group);
 
 /* skein_group_set_shares - change a group's shares, starting with its next time slice. */
 void skein_group_set_shares(struct skein_group *group, uint32_t shares);

@@ -2,6 +2,7 @@
 #ifndef SKEIN_HTTP_CLIENT_H
 #define SKEIN_HTTP_CLIENT_H
 
+#include "skein/error.h"
 #include "skein/http.h"
 #include "skein/pool.h"
 
@@ -78,9 +79,18 @@ struct skein_http_client_options {
  * skein_http_client_open - @options may be NULL. No connection is made yet. **Runs on** a fiber.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend or proxy is malformed;
  * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it; an error of skein_tls_open, which is logged.
+ * **Old form.** skein_http_client_open_why also says why it failed.
  */
 int skein_http_client_open(struct skein_http_client **out_client,
                            const struct skein_http_client_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_http_client_open_why - skein_http_client_open, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_http_client_open_why(struct skein_http_client **out_client,
+                               const struct skein_http_client_options *options,
+                               char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* skein_http_client_close - close all connections, after all exchanges were closed. @client may be
  * NULL. Suspends, also in a cancelled fiber. */
 void skein_http_client_close(struct skein_http_client *client);

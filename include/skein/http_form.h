@@ -2,6 +2,7 @@
 #ifndef SKEIN_HTTP_FORM_H
 #define SKEIN_HTTP_FORM_H
 
+#include "skein/error.h"
 #include "skein/http.h"
 
 #ifdef __cplusplus
@@ -137,6 +138,8 @@ struct skein_http_cookie_options {
     bool http_only;     /* hidden from scripts */
     enum skein_http_same_site same_site;
 };
+
+#define SKEIN_HTTP_COOKIE_OPTIONS_INIT SKEIN_ZEROED
 
 /*
  * skein_http_set_cookie - add a Set-Cookie header to the response. @options may be NULL.

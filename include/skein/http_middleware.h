@@ -2,6 +2,7 @@
 #ifndef SKEIN_HTTP_MIDDLEWARE_H
 #define SKEIN_HTTP_MIDDLEWARE_H
 
+#include "skein/error.h"
 #include "skein/http.h"
 
 #ifdef __cplusplus
@@ -42,6 +43,8 @@ struct skein_http_cors_options {
     uint32_t max_age_s;          /* for which browsers keep a preflight; 0: their default */
 };
 
+#define SKEIN_HTTP_CORS_OPTIONS_INIT SKEIN_ZEROED
+
 /* skein_http_cors - middleware: answer preflight requests and add the CORS headers for allowed
  * origins. Add it before authentication, because preflights carry no credentials. */
 int skein_http_cors(struct skein_http_exchange *x, void *cors_options);
@@ -54,6 +57,8 @@ struct skein_http_auth_options {
     bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
     void *arg;
 };
+
+#define SKEIN_HTTP_AUTH_OPTIONS_INIT SKEIN_ZEROED
 
 /* skein_http_bearer_auth, skein_http_basic_auth - middleware: answer 401 unless the Authorization
  * header has accepted credentials. The comparison takes constant time. */
@@ -70,14 +75,25 @@ struct skein_http_limiter_options {
     const char *key_header;
 };
 
+#define SKEIN_HTTP_LIMITER_OPTIONS_INIT SKEIN_ZEROED
+
 /*
  * skein_http_limiter_open - the state of a rate limit, shared by all shards. It has a fixed size of
  * 512 KiB: clients are hashed to 65,536 buckets and share the limit if they collide. Needs no
  * shard.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
+ * **Old form.** skein_http_limiter_open_why also says why it failed.
  */
 int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
                             const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_http_limiter_open_why - skein_http_limiter_open, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
+                                const struct skein_http_limiter_options *options,
+                                char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* skein_http_limiter_close - after its servers have stopped. @limiter may be NULL. */
 void skein_http_limiter_close(struct skein_http_limiter *limiter);
 /* skein_http_rate_limit - middleware: answer 429, with Retry-After, to a client over the limit. */
@@ -92,6 +108,8 @@ struct skein_http_files_options {
     const char *index;         /* the file that a directory stands for; NULL: "index.html" */
     const char *cache_control; /* NULL: no such header */
 };
+
+#define SKEIN_HTTP_FILES_OPTIONS_INIT SKEIN_ZEROED
 
 /*
  * skein_http_serve_files - a handler for static files, with ETags, conditional requests and byte

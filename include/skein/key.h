@@ -56,8 +56,16 @@ int skein_key_from_seed(struct skein_key *out_key,
  * `openssl genpkey -algorithm ed25519` write. **Runs on** a fiber, suspends.
  * **Returns** 0; -SKEIN_EFORMAT if the file holds no unencrypted private key; -SKEIN_EINVALID if
  * the key is not Ed25519; an error of skein_file_load.
+ * **Old form.** skein_key_load_why also says why it failed.
  */
 int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK;
+
+/*
+ * skein_key_load_why - skein_key_load, with the cause of an error and its fix in @out_why, which
+ * may be NULL.
+ */
+int skein_key_load_why(struct skein_key *out_key, const char *path,
+                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_key_store - write @key durably to a new PEM file with mode 0600. After a crash the file is
@@ -66,7 +74,10 @@ int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK
  */
 int skein_key_store(const struct skein_key *key, const char *path) SKEIN_MUST_CHECK;
 
-/* skein_key_error_text - describe an error of skein_key_load for a person. A static string. */
+/*
+ * skein_key_error_text - describe an error of skein_key_load for a person. A static string.
+ * **Old form.** skein_key_load_why gives this text, with the path.
+ */
 const char *skein_key_error_text(int code);
 
 /* skein_key_sign - sign @count bytes. */

@@ -210,6 +210,8 @@ struct skein_linear_options {
     bool explain; /* search for the smallest part that is not linearizable */
 };
 
+#define SKEIN_LINEAR_OPTIONS_INIT SKEIN_ZEROED
+
 /* Filled by skein_linear_check. */
 struct skein_linear_result {
     enum skein_linear_verdict verdict;

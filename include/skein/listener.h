@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "skein/error.h"
 #include "skein/net.h"
 #include "skein/runtime.h"
 #include "skein/stream.h"
@@ -44,14 +45,25 @@ struct skein_listener_options {
     void (*serve_stream)(void *arg, struct skein_stream *stream, const struct skein_addr *peer);
 };
 
+#define SKEIN_LISTENER_OPTIONS_INIT SKEIN_ZEROED
+
 /*
  * skein_listener_start - start listening on every shard. Runs in a fiber of a runtime and suspends.
  * **Returns** 0; an error of skein_net_listen (without `share`, -EADDRINUSE even if the port's
  * owner would share it); -SKEIN_EINVALID for a Unix path or more than 15 options; -SKEIN_EAGAIN or
  * -ENOMEM if no fiber can be spawned.
+ * **Old form.** skein_listener_start_why also says why it failed.
  */
 int skein_listener_start(struct skein_listener **out_listener,
                          const struct skein_listener_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_listener_start_why - skein_listener_start, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_listener_start_why(struct skein_listener **out_listener,
+                             const struct skein_listener_options *options,
+                             char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_listener_port - get the port that the listener is bound to. */
 uint16_t skein_listener_port(const struct skein_listener *listener);

@@ -87,6 +87,8 @@ struct skein_metrics_options {
     uint32_t family_series_max; /* with one name; 0 means 1000 */
 };
 
+#define SKEIN_METRICS_OPTIONS_INIT SKEIN_ZEROED
+
 /* skein_metrics_open - create a registry. @options may be NULL. */
 struct skein_metrics *skein_metrics_open(const struct skein_metrics_options *options);
 
@@ -149,6 +151,11 @@ struct skein_histogram_options {
     uint64_t highest; /* at least 2 * lowest; larger values are clamped and counted */
     uint8_t digits;   /* 1 to 4 */
 };
+
+#define SKEIN_HISTOGRAM_OPTIONS_INIT \
+    {                                \
+        1, 3600000000000ull, 2       \
+    }
 
 /*
  * skein_histogram_open - create a histogram.

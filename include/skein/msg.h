@@ -340,6 +340,8 @@ struct skein_msg_zmtp_options {
     const char *routing_id; /* overrides the socket's routing_id on this endpoint */
 };
 
+#define SKEIN_MSG_ZMTP_OPTIONS_INIT SKEIN_ZEROED
+
 /* Zero selects the default of every field. */
 struct skein_msg_endpoint_options {
     enum skein_msg_dialect dialect; /* connect: the dialect to speak */

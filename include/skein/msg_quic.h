@@ -2,6 +2,7 @@
 #ifndef SKEIN_MSG_QUIC_H
 #define SKEIN_MSG_QUIC_H
 
+#include "skein/error.h"
 #include "skein/msg.h"
 #include "skein/quic.h"
 
@@ -32,6 +33,8 @@ struct skein_msg_quic_options {
      * acknowledge what was written. 0 means 5 s. */
     uint64_t drain_ns;
 };
+
+#define SKEIN_MSG_QUIC_OPTIONS_INIT SKEIN_ZEROED
 
 #ifdef __cplusplus
 }

@@ -2,6 +2,7 @@
 #ifndef SKEIN_MSG_TLS_H
 #define SKEIN_MSG_TLS_H
 
+#include "skein/error.h"
 #include "skein/msg.h"
 #include "skein/tls.h"
 
@@ -29,6 +30,8 @@ struct skein_msg_tls_options {
     struct skein_tls_peer server;        /* whom a dialer expects; a NULL name means HOST */
     const struct skein_net_options *net; /* may be NULL */
 };
+
+#define SKEIN_MSG_TLS_OPTIONS_INIT SKEIN_ZEROED
 
 #ifdef __cplusplus
 }

@@ -128,7 +128,7 @@ int skein_net_get(int handle, enum skein_socket_option_name name,
 struct skein_net_options {
     const struct skein_socket_option *options; /* applied before binding or connecting */
     int option_count;
-    int backlog; /* listen: > 0 */
+    int backlog; /* for listening; 0 means 128 */
     /* When listening on a Unix path, replace a socket file that has no listener. Any other existing
      * file always causes -EADDRINUSE. */
     bool replace_stale;

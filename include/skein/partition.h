@@ -2,6 +2,7 @@
 #ifndef SKEIN_PARTITION_H
 #define SKEIN_PARTITION_H
 
+#include "skein/error.h"
 #include "skein/replica.h"
 
 #ifdef __cplusplus
@@ -90,6 +91,8 @@ struct skein_partitions_options {
     bool (*admit)(void *arg, uint32_t node, const struct skein_public_key *key);
     void *admit_arg;
 };
+
+#define SKEIN_PARTITIONS_OPTIONS_INIT SKEIN_ZEROED
 
 struct skein_partitions;
 

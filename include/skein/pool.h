@@ -40,13 +40,13 @@ struct skein_pool;
 
 struct skein_pool_options {
     uint32_t conn_count_min; /* kept open even when idle */
-    uint32_t conn_count_max; /* idle and in use; >= 1 and >= conn_count_min */
+    uint32_t conn_count_max; /* idle and in use; >= conn_count_min */
     uint32_t waiter_count_max;
     uint32_t target_count_max; /* 1 to SKEIN_BALANCER_TARGETS_MAX */
-    uint64_t idle_ns_max;      /* close after idling this long, down to conn_count_min; > 0 */
-    uint64_t lifetime_ns_max;  /* close an older connection once it is idle; > 0 */
-    uint64_t connect_ns_max;   /* the timeout of one attempt or check; > 0 */
-    uint64_t check_ns;         /* the interval for idle connections and down targets; > 0 */
+    uint64_t idle_ns_max;      /* close after idling this long, down to conn_count_min */
+    uint64_t lifetime_ns_max;  /* close an older connection once it is idle */
+    uint64_t connect_ns_max;   /* the timeout of one attempt or check */
+    uint64_t check_ns;         /* the interval for idle connections and down targets */
     uint64_t trust_ns;         /* skip the liveness check if idle for less than this */
     enum skein_balancer_kind balancer;
     struct skein_breaker_options breaker; /* for each target */
@@ -85,9 +85,17 @@ struct skein_pool_conn {
 /*
  * skein_pool_open - create a pool without targets, and start its maintenance fiber.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; or an error of skein_spawn.
+ * **Old form.** skein_pool_open_why also says why it failed.
  */
 int skein_pool_open(struct skein_pool **out_pool,
                     const struct skein_pool_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_pool_open_why - skein_pool_open, with the cause of an error and its fix in @out_why, which
+ * may be NULL.
+ */
+int skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_options *options,
+                        char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_pool_add - add a target. **Returns** 0, or an error of skein_balancer_add. */
 int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,

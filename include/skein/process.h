@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "skein/error.h"
 #include "skein/fiber.h"
 
 #ifdef __cplusplus
@@ -73,6 +74,8 @@ struct skein_child_options {
     int parent_death_signal; /* sent when the starting thread exits; 0 means none */
 };
 
+#define SKEIN_CHILD_OPTIONS_INIT SKEIN_ZEROED
+
 /* How a child ended. */
 struct skein_child_status {
     bool exited; /* true: `code` is the exit status; false: it is the fatal signal */
@@ -86,9 +89,17 @@ struct skein_child_status {
  * thread for some 100 us until the program is loaded.
  * **Returns** 0; -ENOENT, -EACCES and the like for the program, its directory or a stream; -EAGAIN,
  * -EMFILE or -ENOMEM at a limit; -ENOSYS in the simulator.
+ * **Old form.** skein_child_open_why also says why it failed.
  */
 int skein_child_open(struct skein_child **out_child,
                      const struct skein_child_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_child_open_why - skein_child_open, with the cause of an error and its fix in @out_why,
+ * which may be NULL.
+ */
+int skein_child_open_why(struct skein_child **out_child, const struct skein_child_options *options,
+                         char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_child_pid - get the child's process id. */
 pid_t skein_child_pid(const struct skein_child *child);

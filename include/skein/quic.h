@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "skein/error.h"
 #include "skein/key.h"
 #include "skein/stream.h"
 #include "skein/tls.h"
@@ -94,21 +95,24 @@ struct skein_quic_options {
     uint32_t packet_bytes;
 };
 
-/* clang-format off */
-#ifdef __cplusplus
-#define SKEIN_QUIC_OPTIONS_INIT {}
-#else
-#define SKEIN_QUIC_OPTIONS_INIT {0}
-#endif
-/* clang-format on */
+#define SKEIN_QUIC_OPTIONS_INIT SKEIN_ZEROED
 
 /*
  * skein_quic_open - open an endpoint on @local. Port 0 picks a free one. The address [::] serves
  * IPv4 and IPv6. **Runs on** a fiber, suspends.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; an error of skein_datagram_open.
+ * **Old form.** skein_quic_open_why also says why it failed.
  */
 int skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
                     const struct skein_quic_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_quic_open_why - skein_quic_open, with the cause of an error and its fix in @out_why, which
+ * may be NULL.
+ */
+int skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
+                        const struct skein_quic_options *options,
+                        char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_quic_close - wait until the peers have acknowledged everything that was written, but not
@@ -287,6 +291,8 @@ struct skein_quic_pool_options {
     uint32_t connection_count_max; /* 1024 */
 };
 
+#define SKEIN_QUIC_POOL_OPTIONS_INIT SKEIN_ZEROED
+
 /* skein_quic_pool_open - @options may be NULL. Does not fail. */
 struct skein_quic_pool *skein_quic_pool_open(struct skein_quic *quic,
                                              const struct skein_quic_pool_options *options);
@@ -325,6 +331,8 @@ struct skein_quic_relay_options {
     uint64_t burst_bytes;      /* a quarter of a second's worth, and at least 16 KiB */
 };
 
+#define SKEIN_QUIC_RELAY_OPTIONS_INIT SKEIN_ZEROED
+
 struct skein_quic_relay_stats {
     uint64_t client_count; /* registered now */
     uint64_t forwarded_count, forwarded_bytes;
@@ -332,10 +340,21 @@ struct skein_quic_relay_stats {
     uint64_t limited_count, unknown_count, malformed_count, overflow_count;
 };
 
-/* skein_quic_relay_open - serve as a relay on @quic. @options may be NULL.
- * **Returns** 0; -SKEIN_EINVALID without raw keys or on a shared port; as skein_quic_listen. */
+/*
+ * skein_quic_relay_open - serve as a relay on @quic. @options may be NULL. **Returns** 0;
+ * -SKEIN_EINVALID without raw keys or on a shared port; as skein_quic_listen.
+ * **Old form.** skein_quic_relay_open_why also says why it failed.
+ */
 int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                           const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_quic_relay_open_why - skein_quic_relay_open, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                              const struct skein_quic_relay_options *options,
+                              char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* skein_quic_relay_stats_read - get the relay's statistics. */
 void skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                                  struct skein_quic_relay_stats *out_stats);

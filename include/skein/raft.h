@@ -123,6 +123,8 @@ struct skein_raft_options {
     size_t entry_count;
 };
 
+#define SKEIN_RAFT_OPTIONS_INIT SKEIN_ZEROED
+
 /*
  * skein_raft_open - create a core, as a follower. It copies what it needs from @options.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; -SKEIN_ECORRUPT if the stored state

@@ -166,6 +166,8 @@ struct skein_replica_options {
     const char *peer_listen;
 };
 
+#define SKEIN_REPLICA_OPTIONS_INIT SKEIN_ZEROED
+
 struct skein_replica;
 
 struct skein_option;

@@ -2,6 +2,7 @@
 #ifndef SKEIN_RPC_H
 #define SKEIN_RPC_H
 
+#include "skein/error.h"
 #include "skein/http.h"
 #include "skein/http_client.h"
 
@@ -28,7 +29,7 @@ extern "C" {
  *     http_options.arg = server;
  *
  *     call = skein_rpc_open(channel, &echo_method, deadline_ns);
- *     code = skein_rpc_unary(call, &request, &response);
+ *     rc = skein_rpc_request(call, &request, &response);
  *     skein_rpc_close(call);
  *
  * A call belongs to one shard and has one deadline, which every function on it obeys. One fiber may
@@ -66,6 +67,25 @@ enum skein_rpc_code {
 
 /* skein_rpc_code_name - "OK", "NOT_FOUND" and so on; "UNKNOWN" for a number that is no code. */
 const char *skein_rpc_code_name(int code);
+
+/*
+ * skein_rpc_code_error - convert a status to an error code.
+ * **Returns** 0 for OK, or:
+ * - -SKEIN_ECANCELED: CANCELLED.
+ * - -SKEIN_ETIMEDOUT: DEADLINE_EXCEEDED.
+ * - -SKEIN_EINVALID: INVALID_ARGUMENT, OUT_OF_RANGE.
+ * - -SKEIN_ENOTFOUND: NOT_FOUND.
+ * - -SKEIN_EEXIST: ALREADY_EXISTS.
+ * - -SKEIN_EREFUSED: PERMISSION_DENIED, FAILED_PRECONDITION.
+ * - -SKEIN_EBUSY: RESOURCE_EXHAUSTED, ABORTED.
+ * - -SKEIN_EIDENTITY: UNAUTHENTICATED.
+ * - -SKEIN_ECORRUPT: DATA_LOSS.
+ * - -SKEIN_EPROTO: INTERNAL.
+ * - -EOPNOTSUPP: UNIMPLEMENTED.
+ * - -ENOTCONN: UNAVAILABLE.
+ * - -SKEIN_EUNKNOWN: UNKNOWN, and any other number.
+ */
+int skein_rpc_code_error(int code);
 
 /* ---- codecs and methods ---- */
 
@@ -262,9 +282,18 @@ struct skein_rpc_channel_options {
  * "HOST:PORT", "dns:///HOST:PORT", "unix:PATH", "unix:///PATH" or "unix-abstract:NAME". No
  * connection is made yet. @options may be NULL. **Runs on** a fiber.
  * **Returns** 0; -SKEIN_EINVALID for a malformed target; an error of skein_http_client_open.
+ * **Old form.** skein_rpc_channel_open_why also says why it failed.
  */
 int skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
                            const struct skein_rpc_channel_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_channel_open_why - skein_rpc_channel_open, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *target,
+                               const struct skein_rpc_channel_options *options,
+                               char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* skein_rpc_channel_close - close the channel, after all its calls. @channel may be NULL. Suspends.
  */
 void skein_rpc_channel_close(struct skein_rpc_channel *channel);
@@ -284,17 +313,42 @@ void skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait);
  * UNAVAILABLE it is repeated with backoff, within the retry budget, if it is certain that no server
  * executed it or if the method is idempotent.
  * **Returns** the status code. *@out_response is NULL unless that is SKEIN_RPC_OK.
+ * **Old form.** A failure is positive here, so `rc < 0` misses it; use skein_rpc_request.
  */
 int skein_rpc_unary(struct skein_rpc_call *call, const void *request,
                     void **out_response) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_request - skein_rpc_unary, with the result of skein_rpc_code_error, so that a failure
+ * is negative. skein_rpc_status and skein_rpc_status_message have the details.
+ * **Returns** 0 or a negative code. *@out_response is NULL after a failure.
+ */
+int skein_rpc_request(struct skein_rpc_call *call, const void *request,
+                      void **out_response) SKEIN_MUST_CHECK;
 
 /* skein_rpc_end_sending - tell the server that the client's stream of requests has ended.
  * **Returns** as skein_rpc_send. */
 int skein_rpc_end_sending(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
 
-/* skein_rpc_finish - end sending, discard further messages and wait for the end of the call. The
- * last message that was received stays valid. **Returns** the status code. */
+/*
+ * skein_rpc_finish - end sending, discard further messages and wait for the end of the call. The
+ * last message that was received stays valid. **Returns** the status code.
+ * **Old form.** A failure is positive here, so `rc < 0` misses it; use skein_rpc_wait.
+ */
 int skein_rpc_finish(struct skein_rpc_call *call);
+
+/*
+ * skein_rpc_wait - skein_rpc_finish, with the result of skein_rpc_code_error, so that a failure is
+ * negative.
+ * **Returns** 0 or a negative code.
+ */
+int skein_rpc_wait(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_status - get the status of a client's call.
+ * **Returns** an enum skein_rpc_code; -SKEIN_EAGAIN if the call has not ended.
+ */
+int skein_rpc_status(const struct skein_rpc_call *call);
 
 /* skein_rpc_status_message - the text that came with the status, or "". It may be any bytes that
  * the peer chose. */

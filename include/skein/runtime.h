@@ -44,9 +44,6 @@ extern "C" {
  *     skein_log_set_sink(&sink);
  */
 
-/* The size of a message with the cause of an error and its fix. */
-#define SKEIN_WHY_BYTES 256
-
 /*
  * Poll for up to 200 us on bare metal, or 2 ms on a virtual machine, where waking costs more.
  * Shards that share processors or are not pinned do not poll.

@@ -74,6 +74,17 @@ int skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *
                              void *arg, int64_t *out_results,
                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* skein_service_invoke_others - like skein_service_invoke_all, but skip this shard. */
+int skein_service_invoke_others(struct skein_service *service,
+                                int64_t (*fn)(void *local, void *arg), void *arg,
+                                int64_t *out_results, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_service_map_reduce - like skein_map_reduce, with @map(instance, @arg). */
+int skein_service_map_reduce(struct skein_service *service, int64_t (*map)(void *local, void *arg),
+                             void *arg, int64_t (*reduce)(int64_t so_far, int64_t result),
+                             int64_t initial, int64_t *out_value,
+                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /*
  * skein_service_stop - stop every instance and free the service. Call it on the shard that started
  * the service, from a fiber outside the service. It suspends and ignores cancellation. @service may

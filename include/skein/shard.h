@@ -49,6 +49,8 @@ struct skein_shard_options {
     struct skein_chaos *chaos;       /* for tests; borrowed; NULL: none */
 };
 
+#define SKEIN_SHARD_OPTIONS_INIT SKEIN_ZEROED
+
 /* skein_shard_open - create a shard for this thread, without making it current. **Returns** 0. */
 int skein_shard_open(struct skein_shard **out_shard,
                      const struct skein_shard_options *options) SKEIN_MUST_CHECK;
@@ -153,6 +155,8 @@ struct skein_stack_pool_options {
      * fiber ends. */
     bool measure;
 };
+
+#define SKEIN_STACK_POOL_OPTIONS_INIT SKEIN_ZEROED
 
 #define SKEIN_STACK_NAME_BYTES 32
 

@@ -94,6 +94,14 @@ int skein_stream_writev(struct skein_stream *stream, struct iovec *iov, int iov_
 int skein_stream_shutdown(struct skein_stream *stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
+ * skein_stream_copy - write everything from @from to @to, until @from ends. Neither is shut down or
+ * closed.
+ * **Returns** the number of bytes, or an error of skein_stream_read or skein_stream_write.
+ */
+int64_t skein_stream_copy(struct skein_stream *to, struct skein_stream *from,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
  * skein_stream_close - close and free the stream, also in a cancelled fiber. It never waits for the
  * peer. No other call on the stream may be in progress. @stream may be NULL.
  */
@@ -194,6 +202,14 @@ ssize_t skein_stream_reader_peek(struct skein_stream_reader *reader, size_t coun
 
 /* skein_stream_reader_skip - consume @count of the bytes last peeked at. Does not suspend. */
 void skein_stream_reader_skip(struct skein_stream_reader *reader, size_t count);
+
+/*
+ * skein_stream_reader_discard - drop the next @count bytes, whether or not they have arrived. After
+ * an error, an unknown part of them is gone.
+ * **Returns** 0; -ENODATA if the stream ended first; or an error of skein_stream_read.
+ */
+int skein_stream_reader_discard(struct skein_stream_reader *reader, uint64_t count,
+                                uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
  * skein_stream_reader_until - consume everything up to and including the next @last.

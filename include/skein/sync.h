@@ -113,6 +113,7 @@ struct skein_semaphore {
     struct skein_list waiters;
     uint64_t units;
     bool closed;
+    uint64_t debt; /* consumed beyond `units`, which is 0 until releases have repaid it */
 };
 
 /* skein_semaphore_init - initialize a semaphore with @units. */
@@ -134,6 +135,12 @@ bool skein_semaphore_try_acquire(struct skein_semaphore *semaphore,
                                  uint64_t units) SKEIN_MUST_CHECK;
 
 /*
+ * skein_semaphore_consume - take @units at once, even if they are not available, to account for
+ * what is in use already. Waiters proceed only after releases have covered the difference.
+ */
+void skein_semaphore_consume(struct skein_semaphore *semaphore, uint64_t units);
+
+/*
  * skein_semaphore_release - add @units, which need not have been acquired. It also works outside a
  * fiber.
  */
@@ -141,6 +148,15 @@ void skein_semaphore_release(struct skein_semaphore *semaphore, uint64_t units);
 
 /* skein_semaphore_close - make waiting and future acquires fail with -SKEIN_ECLOSED. */
 void skein_semaphore_close(struct skein_semaphore *semaphore);
+
+/*
+ * skein_semaphore_available - get the free units, which are negative after skein_semaphore_consume
+ * has taken too many. It saturates at the limits of its type.
+ */
+int64_t skein_semaphore_available(const struct skein_semaphore *semaphore);
+
+/* skein_semaphore_waiter_count - count the waiting fibers, in linear time. */
+size_t skein_semaphore_waiter_count(const struct skein_semaphore *semaphore);
 
 /* ---- gate ---- */
 
@@ -159,6 +175,15 @@ int skein_gate_enter(struct skein_gate *gate) SKEIN_MUST_CHECK;
 
 /* skein_gate_leave - end an operation. */
 void skein_gate_leave(struct skein_gate *gate);
+
+/*
+ * skein_gate_check - let a long operation ask whether it should end early.
+ * **Returns** 0; -SKEIN_ECLOSED if the gate is closed.
+ */
+int skein_gate_check(const struct skein_gate *gate) SKEIN_MUST_CHECK;
+
+/* skein_gate_count - count the operations that have entered and not left. */
+uint64_t skein_gate_count(const struct skein_gate *gate);
 
 /*
  * skein_gate_close - close the gate and wait for all operations to end. The gate stays closed
@@ -229,6 +254,7 @@ struct skein_abort {
     struct skein_list subscriptions;
     struct skein_waitq q;
     bool requested;
+    int reason; /* of skein_abort_request_with; 0 means -SKEIN_ECANCELED */
 };
 
 /* A function to call or a fiber to cancel on abort. The subscriber owns it, often on its stack. */
@@ -247,6 +273,18 @@ void skein_abort_init(struct skein_abort *abort_source);
  * callback must not suspend.
  */
 void skein_abort_request(struct skein_abort *abort_source);
+
+/*
+ * skein_abort_request_with - like skein_abort_request, with a negative code as the reason. Only the
+ * first request counts.
+ */
+void skein_abort_request_with(struct skein_abort *abort_source, int reason);
+
+/*
+ * skein_abort_check - ask whether the abort was requested.
+ * **Returns** 0 if not; else the reason of skein_abort_request_with, or -SKEIN_ECANCELED.
+ */
+int skein_abort_check(const struct skein_abort *abort_source) SKEIN_MUST_CHECK;
 
 /*
  * skein_abort_subscribe - call @fn(@arg) when the abort is requested.
@@ -268,6 +306,16 @@ void skein_abort_unsubscribe(struct skein_abort_subscription *subscription);
 
 /* skein_abort_wait - wait until the abort is requested. */
 int skein_abort_wait(struct skein_abort *abort_source, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_abort_run - run @fn(@arg) in a new fiber that the abort cancels, and wait for it. This
+ * makes any wait abortable, and unlike skein_abort_attach it leaves the caller uncancelled. The
+ * fiber has a small stack, and shares the caller's deadline and cancellation.
+ * **Returns** the result of @fn, with the result of skein_abort_check in place of -SKEIN_ECANCELED;
+ * that result without calling @fn, if the abort was already requested; or an error of skein_spawn.
+ */
+int skein_abort_run(struct skein_abort *abort_source, int (*fn)(void *arg),
+                    void *arg) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -2,6 +2,7 @@
 #ifndef SKEIN_TELEMETRY_H
 #define SKEIN_TELEMETRY_H
 
+#include "skein/error.h"
 #include "skein/metrics.h"
 #include "skein/trace.h"
 
@@ -105,9 +106,18 @@ struct skein_telemetry_options {
  * **Ownership**: takes the exporter, and closes it also on failure.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; -SKEIN_EEXIST if the shard already
  * exports traces; an error of skein_spawn.
+ * **Old form.** skein_telemetry_open_why also says why it failed.
  */
 int skein_telemetry_open(struct skein_telemetry **out_telemetry,
                          const struct skein_telemetry_options *options) SKEIN_MUST_CHECK;
+
+/*
+ * skein_telemetry_open_why - skein_telemetry_open, with the cause of an error and its fix in
+ * @out_why, which may be NULL.
+ */
+int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
+                             const struct skein_telemetry_options *options,
+                             char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_telemetry_open_otlp - start exporting by OTLP, as the standard OTEL_* variables say. Unless

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "skein/error.h"
 #include "skein/key.h"
 #include "skein/stream.h"
 
@@ -132,21 +133,23 @@ struct skein_tls_options {
     uint32_t handshake_count_max;
 };
 
-/* clang-format off */
-#ifdef __cplusplus
-#define SKEIN_TLS_OPTIONS_INIT {}
-#else
-#define SKEIN_TLS_OPTIONS_INIT {0}
-#endif
-/* clang-format on */
+#define SKEIN_TLS_OPTIONS_INIT SKEIN_ZEROED
 
 /*
  * skein_tls_open - make a context. **Runs on** a fiber, and suspends to read files.
  * **Returns** 0; -SKEIN_EINVALID if options contradict each other, a file is not what it should be
  * or a key does not match its certificate; an error of skein_file_load.
+ * **Old form.** skein_tls_open_why reports the text as other calls do.
  */
 int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
                    struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
+
+/*
+ * skein_tls_open_why - skein_tls_open, with the cause of an error and its fix in @out_why, which
+ * may be NULL.
+ */
+int skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
+                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_tls_reload - read the context's files again. New handshakes use the new contents, and

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/usage.h"
 #include "sim/linear/internal.h"
 
 #define KIND(k) (1u << SKEIN_LINEAR_##k)
@@ -48,6 +49,7 @@ skein_linear_model_find(const char *name)
 void
 skein_linear_state_set(struct skein_linear_state *out_state, const void *data, size_t count)
 {
+    OBJECT_CHECK_LENT(out_state);
     out_state->id = data ? value_intern(out_state->values, data, count) : VALUE_ABSENT;
 }
 

@@ -3,7 +3,7 @@
 core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/mailbox.c', 'smp/mailbox_group.c',
   'smp/mailbox_idle.c', 'smp/mailbox_inbox.c', 'smp/mailbox_port.c', 'smp/placement.c', 'mem/heap.c',
   'mem/heap_budget.c', 'mem/heap_chunk.c', 'mem/heap_huge.c', 'smp/runtime.c',
-  'smp/runtime_main.c', 'smp/runtime_thread.c', 'smp/service.c',
+  'smp/runtime_main.c', 'smp/runtime_thread.c', 'smp/group_all.c', 'smp/service.c',
   'mem/slice.c', 'mem/slice_chain.c', 'mem/slice_travel.c')
 
 # Backends and files.
@@ -37,7 +37,7 @@ if cc.has_header('elfutils/libdwfl.h')
   core_args += ['-DSKEIN_LIBDW=1']
 endif
 core_lib = static_library('skein_core', core_sync, core_future, core_shards, core_sched,
-  'owner.c', 'fiber/exceptions.c', 'io/await.c', 'sched/chaos.c', 'fiber/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
+  'owner.c', 'why.c', 'fiber/exceptions.c', 'io/await.c', 'sched/chaos.c', 'fiber/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
   'process/log_stderr.c', 'fiber/overflow.c', 'fiber/scope.c', 'sched/shard.c', 'sched/shard_metrics.c', 'fiber/stack.c',
   'fiber/stack_metrics.c', 'fiber/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
   backend_sources, 'trace/span.c', 'trace/traceparent.c',

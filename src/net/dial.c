@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "net/dns/dns_internal.h"
 #include "skein/fiber.h"
@@ -166,19 +167,31 @@ begin_names(struct dial *dial)
     return 0;
 }
 
+static struct skein_dial_options
+dial_options_complete(const struct skein_dial_options *options)
+{
+    static const struct skein_dial_options usual = SKEIN_DIAL_OPTIONS_INIT;
+    struct skein_dial_options own = options ? *options : usual;
+    if (!own.stagger_ns) { /* sparse */
+        OPTION_DEFAULT(resolution_ns);
+    }
+    OPTION_DEFAULT(stagger_ns);
+    return own;
+}
+
 static int
 run_race(struct dial *dial, const struct skein_dial_options *options,
          struct skein_dial_info *out_info, uint64_t deadline_ns)
 {
-    static const struct skein_dial_options usual = SKEIN_DIAL_OPTIONS_INIT;
+    const struct skein_dial_options own = dial_options_complete(options);
     uint64_t begin_ns = skein_now_ns();
-    dial->options = options ? options : &usual;
     dial->deadline_ns = skein_deadline_nearest(deadline_ns);
     dial->last_side = 1;
     dial->v4_begins_ns = UINT64_MAX;
     dial->winner = -1;
-    if (dial->options->stagger_ns < STAGGER_NS_MIN || dial->options->stagger_ns > STAGGER_NS_MAX)
+    if (own.stagger_ns < STAGGER_NS_MIN || own.stagger_ns > STAGGER_NS_MAX)
         return -SKEIN_EINVALID;
+    dial->options = &own;
     skein_scope_init(&dial->scope);
     skein_waitq_init(&dial->changed);
     int rc = dial->name ? begin_names(dial) : 0;
@@ -191,6 +204,7 @@ run_race(struct dial *dial, const struct skein_dial_options *options,
         dial->info.resolved_ns -= begin_ns;
     if (out_info)
         *out_info = dial->info;
+    dial->options = NULL;
     return dial->winner >= 0 ? dial->winner : rc;
 }
 

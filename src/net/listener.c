@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/smp/mailbox_board.h"
+#include "core/why.h"
 #include "skein/file.h"
 #include "skein/listener.h"
 #include "skein/metrics.h"
@@ -375,8 +376,11 @@ skein_listener_start(struct skein_listener **out_listener,
                   "the options need one handler; set either `serve` or `serve_stream`");
     USAGE_REQUIRE(options->option_count >= 0,
                   "`option_count` is negative; set it to the number of options");
-    if (options->endpoint.is_unix || options->option_count > OPTION_COUNT_MAX)
-        return -SKEIN_EINVALID;
+    if (options->endpoint.is_unix)
+        return why_fail(-SKEIN_EINVALID,
+                        "a listener takes a TCP address; for a Unix socket, use skein_net_listen");
+    if (options->option_count > OPTION_COUNT_MAX)
+        return why_fail(-SKEIN_EINVALID, "option_count is at most %d", (int)OPTION_COUNT_MAX);
     struct skein_listener *listener = mem_zalloc(sizeof(*listener));
     OBJECT_OPEN(listener);
     listener->count = skein_shard_count();
@@ -403,6 +407,16 @@ skein_listener_start(struct skein_listener **out_listener,
     }
     *out_listener = listener;
     return 0;
+}
+
+int
+skein_listener_start_why(struct skein_listener **out_listener,
+                         const struct skein_listener_options *options,
+                         char out_why[SKEIN_WHY_BYTES])
+{
+    char text[SKEIN_ENDPOINT_TEXT_BYTES];
+    return WHY_EXPLAIN(out_why, skein_listener_start(out_listener, options), "cannot listen on %s",
+                       skein_net_format(&options->endpoint, text));
 }
 
 uint16_t

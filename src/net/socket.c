@@ -33,8 +33,10 @@ int
 skein_net_listen(const struct skein_endpoint *endpoint, const struct skein_net_options *options)
 {
     struct skein_unix_addr unix_addr;
-    options = options ? options : &no_options;
-    if (options->backlog <= 0)
+    struct skein_net_options own = options ? *options : no_options;
+    own.backlog = own.backlog ? own.backlog : no_options.backlog;
+    options = &own;
+    if (options->backlog < 0)
         return -SKEIN_EINVALID;
     struct backend_op op = op_for(BACKEND_LISTEN, endpoint, options, &unix_addr);
     return (int)await_op(&op, SKEIN_NEVER);

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "obs/metric.h"
 
@@ -63,14 +64,26 @@ slot_high(const struct skein_histogram *h, uint32_t slot)
     return slot_low(h, slot + 1) - 1;
 }
 
+static struct skein_histogram_options
+histogram_options_complete(const struct skein_histogram_options *options)
+{
+    static const struct skein_histogram_options usual = SKEIN_HISTOGRAM_OPTIONS_INIT;
+    struct skein_histogram_options own = options ? *options : usual;
+    OPTION_DEFAULT(lowest);
+    OPTION_DEFAULT(highest);
+    OPTION_DEFAULT(digits);
+    return own;
+}
+
 int
 skein_histogram_open(struct skein_histogram **out_histogram,
                      const struct skein_histogram_options *options)
 {
+    const struct skein_histogram_options own = histogram_options_complete(options);
+    options = &own;
     static const uint64_t steps_wanted[] = {0, 20, 200, 2000, 20000};
-    if (options->digits < 1 || options->digits > 4 || options->lowest < 1 ||
-        options->lowest > UINT64_MAX / 4 || options->highest < 2 * options->lowest ||
-        options->highest > (uint64_t)1 << 62)
+    if (options->digits > 4 || options->lowest > UINT64_MAX / 4 ||
+        options->highest < 2 * options->lowest || options->highest > (uint64_t)1 << 62)
         return -SKEIN_EINVALID;
     struct skein_histogram shape = {
         .magic = HISTOGRAM_MAGIC,

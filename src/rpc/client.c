@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Channels, and one call on a client. */
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
+#include "core/why.h"
 #include "rpc/client.h"
 #include "rpc/gzip.h"
 #include "rpc/text.h"
@@ -24,22 +27,36 @@ unix_address_of(const char *target, char *out, size_t out_bytes)
     return true;
 }
 
+static struct skein_rpc_channel_options
+rpc_channel_options_complete(const struct skein_rpc_channel_options *options)
+{
+    static const struct skein_rpc_channel_options usual = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
+    struct skein_rpc_channel_options own = options ? *options : usual;
+    OPTION_DEFAULT(message_bytes_max);
+    return own;
+}
+
 int
 skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
                        const struct skein_rpc_channel_options *options)
 {
+    const struct skein_rpc_channel_options own = rpc_channel_options_complete(options);
+    options = &own;
     char address[RPC_TARGET_BYTES_MAX + sizeof("unix:@")];
     const char *backend = address, *host = http_skip_prefix(target, "dns:///");
     bool is_unix = unix_address_of(target, address, sizeof(address));
     host = is_unix ? "localhost" : host ? host : target;
-    if (!host[0] || strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n") ||
-        (is_unix && options && (options->http.backend_count > 0 || options->http.connect)))
-        return -SKEIN_EINVALID;
+    if (!host[0] || strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n"))
+        return why_fail(-SKEIN_EINVALID,
+                        "the target is HOST:PORT, dns:///HOST:PORT, unix:PATH or "
+                        "unix-abstract:NAME, not \"%.100s\"",
+                        target);
+    if (is_unix && (options->http.backend_count > 0 || options->http.connect))
+        return why_fail(-SKEIN_EINVALID, "a Unix target excludes http.backends and http.connect");
     struct skein_rpc_channel *channel = mem_zalloc(sizeof(*channel));
     OBJECT_OPEN(channel);
     channel->shard = skein_shard_current();
-    channel->options =
-        options ? *options : (struct skein_rpc_channel_options)SKEIN_RPC_CHANNEL_OPTIONS_INIT;
+    channel->options = *options;
     struct skein_http_client_options http = channel->options.http;
     http.protocol = SKEIN_HTTP_2;
     http.decompress = false;
@@ -52,14 +69,23 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
     }
     snprintf(channel->origin, sizeof(channel->origin), "http%s://%s", http.tls ? "s" : "", host);
     skein_budget_init(&channel->memory, NULL, UINT64_MAX);
-    int rc = skein_retry_init(&channel->retry, &http.pool.retry);
-    if (rc == 0)
-        rc = skein_http_client_open(&channel->http, &http);
+    int rc = skein_http_client_open(&channel->http, &http);
+    /* The client has checked these options. */
+    skein_assert(rc < 0 || skein_retry_init(&channel->retry, &http.pool.retry) == 0);
     if (rc < 0)
         mem_free(channel);
     else
         *out_channel = channel;
     return rc;
+}
+
+int
+skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *target,
+                           const struct skein_rpc_channel_options *options,
+                           char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_rpc_channel_open(out_channel, target, options),
+                       "cannot open a channel to %s", target);
 }
 
 void
@@ -293,6 +319,51 @@ skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_res
     }
     *out_response = call->code == SKEIN_RPC_OK ? call->message : NULL;
     return call->code;
+}
+
+int
+skein_rpc_code_error(int code)
+{
+    static const int errors[] = {
+        [SKEIN_RPC_CANCELLED] = -SKEIN_ECANCELED,
+        [SKEIN_RPC_UNKNOWN] = -SKEIN_EUNKNOWN,
+        [SKEIN_RPC_INVALID_ARGUMENT] = -SKEIN_EINVALID,
+        [SKEIN_RPC_DEADLINE_EXCEEDED] = -SKEIN_ETIMEDOUT,
+        [SKEIN_RPC_NOT_FOUND] = -SKEIN_ENOTFOUND,
+        [SKEIN_RPC_ALREADY_EXISTS] = -SKEIN_EEXIST,
+        [SKEIN_RPC_PERMISSION_DENIED] = -SKEIN_EREFUSED,
+        [SKEIN_RPC_RESOURCE_EXHAUSTED] = -SKEIN_EBUSY,
+        [SKEIN_RPC_FAILED_PRECONDITION] = -SKEIN_EREFUSED,
+        [SKEIN_RPC_ABORTED] = -SKEIN_EBUSY,
+        [SKEIN_RPC_OUT_OF_RANGE] = -SKEIN_EINVALID,
+        [SKEIN_RPC_UNIMPLEMENTED] = -EOPNOTSUPP,
+        [SKEIN_RPC_INTERNAL] = -SKEIN_EPROTO,
+        [SKEIN_RPC_UNAVAILABLE] = -ENOTCONN,
+        [SKEIN_RPC_DATA_LOSS] = -SKEIN_ECORRUPT,
+        [SKEIN_RPC_UNAUTHENTICATED] = -SKEIN_EIDENTITY,
+    };
+    return (unsigned)code < BASE_COUNT_OF(errors) ? errors[code] : -SKEIN_EUNKNOWN;
+}
+
+int
+skein_rpc_request(struct skein_rpc_call *call, const void *request, void **out_response)
+{
+    OBJECT_CHECK(call);
+    return skein_rpc_code_error(skein_rpc_unary(call, request, out_response));
+}
+
+int
+skein_rpc_wait(struct skein_rpc_call *call)
+{
+    OBJECT_CHECK(call);
+    return skein_rpc_code_error(skein_rpc_finish(call));
+}
+
+int
+skein_rpc_status(const struct skein_rpc_call *call)
+{
+    OBJECT_CHECK(call);
+    return call->code == RPC_UNDECIDED ? -SKEIN_EAGAIN : call->code;
 }
 
 void

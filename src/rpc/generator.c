@@ -88,6 +88,26 @@ read_method(struct pb_bytes descriptor)
     return m;
 }
 
+/* A client's function for a unary method. */
+static void
+print_stub(struct output *out, const char *prefix, const struct method *m, const char *suffix,
+           const char *function, const char *comment)
+{
+    print(&out->header, "/* %s */\n", comment);
+    for (int in_source = 0; in_source < 2; in_source++)
+        print(in_source ? &out->source : &out->header,
+              "%s%s_%s_%s(struct skein_rpc_channel *channel, const %s *request,\n"
+              "    %s **out_response, struct skein_rpc_call **out_call, uint64_t deadline_ns)%s\n",
+              in_source ? "\nint\n" : "int ", prefix, m->lower, suffix, m->request, m->response,
+              in_source ? "" : ";");
+    print(&out->source,
+          "{\n    void *response;\n    *out_call = skein_rpc_open(channel, &%s_%s_method, "
+          "deadline_ns);\n"
+          "    int rc = %s(*out_call, request, &response);\n"
+          "    *out_response = response;\n    return rc;\n}\n",
+          prefix, m->lower, function);
+}
+
 /* Its constant, its client stub, the adapter to its typed handler, and that handler's member. */
 static void
 print_method(struct output *out, struct wire_writer *members, const char *service,
@@ -122,20 +142,10 @@ print_method(struct output *out, struct wire_writer *members, const char *servic
           prefix, m.lower, prefix, m.lower, m.lower, m.client_streams ? "" : "request, ");
     if (m.client_streams || m.server_streams)
         return;
-    print(&out->header,
-          "/* Call it; close *out_call, which owns the response. Returns the status code. */\n");
-    for (int in_source = 0; in_source < 2; in_source++)
-        print(in_source ? &out->source : &out->header,
-              "%s%s_%s_call(struct skein_rpc_channel *channel, const %s *request,\n"
-              "    %s **out_response, struct skein_rpc_call **out_call, uint64_t deadline_ns)%s\n",
-              in_source ? "\nint\n" : "int ", prefix, m.lower, m.request, m.response,
-              in_source ? "" : ";");
-    print(&out->source,
-          "{\n    void *response;\n    *out_call = skein_rpc_open(channel, &%s_%s_method, "
-          "deadline_ns);\n"
-          "    int code = skein_rpc_unary(*out_call, request, &response);\n"
-          "    *out_response = response;\n    return code;\n}\n",
-          prefix, m.lower);
+    print_stub(out, prefix, &m, "request", "skein_rpc_request",
+               "Call it; close *out_call, which owns the response. Returns 0 or a negative code.");
+    print_stub(out, prefix, &m, "call", "skein_rpc_unary",
+               "Old form: the same, but returns the status code, which is never negative.");
 }
 
 static void

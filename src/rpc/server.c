@@ -2,6 +2,7 @@
 #include "rpc/server.h"
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
 
 static void
@@ -14,13 +15,23 @@ add_service(struct skein_rpc_server *server, struct pb_bytes name)
     server->services[server->service_count++] = (struct rpc_service){.name = name};
 }
 
+static struct skein_rpc_server_options
+rpc_server_options_complete(const struct skein_rpc_server_options *options)
+{
+    static const struct skein_rpc_server_options usual = SKEIN_RPC_SERVER_OPTIONS_INIT;
+    struct skein_rpc_server_options own = options ? *options : usual;
+    OPTION_DEFAULT(message_bytes_max);
+    return own;
+}
+
 struct skein_rpc_server *
 skein_rpc_server_open(const struct skein_rpc_server_options *options)
 {
+    const struct skein_rpc_server_options own = rpc_server_options_complete(options);
+    options = &own;
     struct skein_rpc_server *server = mem_zalloc(sizeof(*server));
     OBJECT_OPEN(server);
-    server->options =
-        options ? *options : (struct skein_rpc_server_options)SKEIN_RPC_SERVER_OPTIONS_INIT;
+    server->options = *options;
     add_service(server, pb_text(""));
     if (server->options.health)
         rpc_health_add(server);

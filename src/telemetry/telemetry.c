@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The fibers that hand spans and metrics to an exporter. */
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/owner.h"
 #include "core/trace/trace.h"
+#include "core/why.h"
 #include "skein/call.h"
 #include "skein/log.h"
 #include "skein/shard.h"
@@ -177,19 +179,39 @@ start_tracing(struct skein_telemetry *telemetry)
     return start(telemetry, "telemetry-spans", run_spans);
 }
 
-static bool
-is_valid(const struct skein_telemetry_options *options)
+static int
+check(const struct skein_telemetry_options *options)
 {
-    return options->sample_ratio >= 0 && options->sample_ratio <= 1 &&
-           options->queue_spans_max >= 1 && options->queue_spans_max <= QUEUE_SPANS_MAX &&
-           options->batch_spans_max >= 1 && options->span_delay_ns && options->span_timeout_ns &&
-           options->metric_interval_ns && options->metric_timeout_ns;
+    if (!(options->sample_ratio >= 0 && options->sample_ratio <= 1))
+        return why_fail(-SKEIN_EINVALID, "sample_ratio is 0 to 1");
+    if (options->queue_spans_max > QUEUE_SPANS_MAX)
+        return why_fail(-SKEIN_EINVALID, "queue_spans_max is at most 1048576");
+    return 0;
+}
+
+static struct skein_telemetry_options
+telemetry_options_complete(const struct skein_telemetry_options *options)
+{
+    static const struct skein_telemetry_options usual = SKEIN_TELEMETRY_OPTIONS_INIT;
+    struct skein_telemetry_options own = options ? *options : usual;
+    if (!own.queue_spans_max) { /* sparse */
+        OPTION_DEFAULT(sample_ratio);
+    }
+    OPTION_DEFAULT(queue_spans_max);
+    OPTION_DEFAULT(batch_spans_max);
+    OPTION_DEFAULT(span_delay_ns);
+    OPTION_DEFAULT(span_timeout_ns);
+    OPTION_DEFAULT(metric_interval_ns);
+    OPTION_DEFAULT(metric_timeout_ns);
+    return own;
 }
 
 int
 skein_telemetry_open(struct skein_telemetry **out_telemetry,
                      const struct skein_telemetry_options *options)
 {
+    const struct skein_telemetry_options own = telemetry_options_complete(options);
+    options = &own;
     struct skein_telemetry *telemetry = mem_alloc(sizeof(*telemetry));
     *telemetry = (struct skein_telemetry){.shard = skein_shard_current(),
                                           .options = *options,
@@ -201,7 +223,7 @@ skein_telemetry_open(struct skein_telemetry **out_telemetry,
     skein_waitq_init(&telemetry->changed);
     skein_waitq_init(&telemetry->tracer.filled);
     open_metrics(telemetry);
-    int rc = is_valid(options) ? 0 : -SKEIN_EINVALID;
+    int rc = check(options);
     if (rc == 0 && options->exporter.export_spans)
         rc = start_tracing(telemetry);
     if (rc == 0 && options->exporter.export_metrics && skein_shard_index() == 0)
@@ -211,6 +233,15 @@ skein_telemetry_open(struct skein_telemetry **out_telemetry,
     else
         *out_telemetry = telemetry;
     return rc;
+}
+
+int
+skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
+                         const struct skein_telemetry_options *options,
+                         char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_telemetry_open(out_telemetry, options),
+                       "cannot start telemetry");
 }
 
 void

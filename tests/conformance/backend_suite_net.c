@@ -90,7 +90,7 @@ backend_suite_options(struct backend_suite_run *run)
     CHECK(check, skein_net_connect(&at, &options, soon()) == -SKEIN_EINVALID);
     CHECK(check, skein_net_listen(&loopback, &options) == -SKEIN_EINVALID);
     CHECK(check, skein_datagram_open(&loopback, NULL, &options) == -SKEIN_EINVALID);
-    options.backlog = 0;
+    options.backlog = -1;
     CHECK(check, skein_net_listen(&loopback, &options) == -SKEIN_EINVALID);
     /* Ends agree about who they are. */
     struct skein_endpoint local, peer;

@@ -349,8 +349,9 @@ bounds_hold(struct check *check)
     struct scene scene;
     char name[64];
     struct skein_dns *dns;
-    options.cache_count_max = 0;
+    options.attempt_count = 101;
     CHECK(check, skein_dns_open(&dns, &options) == -SKEIN_EINVALID);
+    options.attempt_count = 0;
     options.cache_count_max = 5;
     options.query_count_max = 1;
     if (!set_up(&scene, check, &options))

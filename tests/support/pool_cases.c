@@ -184,15 +184,13 @@ static void
 bad_options(struct check *check)
 {
     struct skein_pool *pool = NULL;
-    struct skein_pool_options rows[6];
+    struct skein_pool_options rows[4];
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
         rows[i] = usual();
-    rows[0].conn_count_max = 0;
-    rows[1].conn_count_min = 9;
-    rows[2].target_count_max = 0;
-    rows[3].idle_ns_max = 0;
-    rows[4].breaker.probe_count = 0;
-    rows[5].retry.attempt_count_max = 0;
+    rows[0].conn_count_min = 9;
+    rows[1].target_count_max = SKEIN_BALANCER_TARGETS_MAX + 1;
+    rows[2].breaker.failure_per_mille = 1001;
+    rows[3].retry.ratio_per_mille = 1001;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
         CHECK(check, skein_pool_open(&pool, &rows[i]) == -SKEIN_EINVALID);
     CHECK(check, pool == NULL);

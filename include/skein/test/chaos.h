@@ -81,6 +81,8 @@ struct skein_fault_options {
     void *arg;
 };
 
+#define SKEIN_FAULT_OPTIONS_INIT SKEIN_ZEROED
+
 /*
  * skein_fault_run - inject and heal one fault in each round, and add the round to @report, which
  * may be NULL. A round fails if a callback fails, or if a service ends by itself or does not

@@ -77,6 +77,8 @@ struct skein_netem_proxy_options {
     uint64_t seed;
 };
 
+#define SKEIN_NETEM_PROXY_OPTIONS_INIT SKEIN_ZEROED
+
 /*
  * skein_netem_open_proxy - forward connections or datagrams to a server, over a link between the
  * hosts "client" and "server". It needs no privilege. UDP gets every fault. TCP gets delay, jitter

@@ -104,6 +104,8 @@ int
 skein_backend_open(struct backend **out_backend, const struct skein_backend_options *options,
                    struct skein_backend_choice *out_choice)
 {
+    static const struct skein_backend_options usual = SKEIN_BACKEND_OPTIONS_INIT;
+    options = options ? options : &usual;
     unsigned helper_count = options->helper_count ? options->helper_count : HELPER_COUNT_DEFAULT;
     *out_choice = (struct skein_backend_choice){.kind = options->kind};
     int rc;

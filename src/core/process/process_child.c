@@ -13,6 +13,7 @@
 #include "core/io/await.h"
 #include "core/backend/quiet.h"
 #include "core/internal.h"
+#include "core/why.h"
 #include "skein/file.h"
 #include "skein/process.h"
 
@@ -249,6 +250,14 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
     stats->children_live++;
     *out_child = child;
     return 0;
+}
+
+int
+skein_child_open_why(struct skein_child **out_child, const struct skein_child_options *options,
+                     char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_child_open(out_child, options), "cannot run %s",
+                       options->path);
 }
 
 pid_t

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/sched/run_queue.h"
 #include "core/internal.h"
+#include "core/why.h"
 #include "skein/metrics.h"
 
 static const struct {
@@ -194,16 +195,30 @@ skein_group_open(struct skein_group **out_group, const struct skein_group_option
     struct skein_shard *shard = current();
     size_t bytes = options->name ? strlen(options->name) : 0;
     OBJECT_CHECK_OR_NULL(options->parent);
-    if (bytes == 0 || bytes > SKEIN_GROUP_NAME_BYTES_MAX || options->shares == 0 ||
-        options->shares > SKEIN_GROUP_SHARES_MAX || !parent_ok(options->parent))
-        return -SKEIN_EINVALID;
+    if (bytes == 0 || bytes > SKEIN_GROUP_NAME_BYTES_MAX)
+        return why_fail(-SKEIN_EINVALID, "set the name of the group, with 1 to %d bytes",
+                        SKEIN_GROUP_NAME_BYTES_MAX);
+    if (options->shares > SKEIN_GROUP_SHARES_MAX)
+        return why_fail(-SKEIN_EINVALID, "shares is at most %u", SKEIN_GROUP_SHARES_MAX);
+    if (!parent_ok(options->parent))
+        return why_fail(-SKEIN_EINVALID, "the parent must be a top-level group without fibers");
     if (find(shard, options->name))
         return -SKEIN_EEXIST;
     if (shard->sched.group_count >= shard->sched.group_count_max)
-        return -SKEIN_EAGAIN;
+        return why_fail(-SKEIN_EAGAIN, "the shard has too many groups; raise group_count_max");
     end_single(shard);
-    *out_group = make(shard, options->name, options->shares, options->parent);
+    *out_group = make(shard, options->name,
+                      options->shares ? options->shares : presets[SKEIN_PRIORITY_NORMAL].shares,
+                      options->parent);
     return 0;
+}
+
+int
+skein_group_open_why(struct skein_group **out_group, const struct skein_group_options *options,
+                     char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_group_open(out_group, options),
+                       "cannot open the scheduling group %s", options->name ? options->name : "");
 }
 
 void
@@ -283,6 +298,21 @@ skein_group_name(const struct skein_group *group)
 {
     OBJECT_CHECK(group);
     return group->name;
+}
+
+void
+skein_group_set_data(struct skein_group *group, void *data)
+{
+    OBJECT_CHECK(group);
+    OWNER_CHECK(group->shard);
+    group->data = data;
+}
+
+void *
+skein_group_data(const struct skein_group *group)
+{
+    OBJECT_CHECK(group);
+    return group->data;
 }
 
 void

@@ -45,6 +45,7 @@ struct skein_group {
     uint64_t ready_since_ns;   /* active, has not run since it woke; 0: otherwise */
     uint64_t starved_since_ns; /* active, has run since; 0: otherwise */
     struct io_class io;
+    void *data; /* skein_group_set_data */
     struct skein_group_stats stats;
     struct skein_list link; /* every group of the shard */
     char name[SKEIN_GROUP_NAME_BYTES_MAX + 1];

@@ -112,7 +112,6 @@ refuse(struct fixture *f)
         {NULL, 1, NULL},
         {"", 1, NULL},
         {"a name of more than thirty-one bytes", 1, NULL},
-        {"a", 0, NULL},
         {"a", SKEIN_GROUP_SHARES_MAX + 1, NULL},
         {"a", 1, child},
         {"a", 1, busy},

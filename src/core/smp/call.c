@@ -173,6 +173,19 @@ skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64
     return (int)rc;
 }
 
+struct others {
+    unsigned caller;
+    int64_t (*fn)(void *arg);
+    void *arg;
+};
+
+static int64_t
+unless_caller(void *arg)
+{
+    const struct others *others = arg;
+    return skein_shard_index() == others->caller ? 0 : others->fn(others->arg);
+}
+
 int
 skein_map_reduce(int64_t (*map)(void *arg), void *arg,
                  int64_t (*reduce)(int64_t so_far, int64_t result), int64_t initial,
@@ -188,4 +201,11 @@ skein_map_reduce(int64_t (*map)(void *arg), void *arg,
     if (rc == 0)
         *out_value = value;
     return rc;
+}
+
+int
+skein_call_others(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64_t deadline_ns)
+{
+    struct others others = {skein_shard_index(), fn, arg};
+    return skein_call_all(unless_caller, &others, out_results, deadline_ns);
 }

@@ -227,6 +227,8 @@ int
 skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(void *arg), void *arg,
                   int *out_result, char out_why[SKEIN_WHY_BYTES])
 {
+    static const struct skein_runtime_options usual = SKEIN_RUNTIME_OPTIONS_INIT;
+    options = options ? options : &usual;
     USAGE_REQUIRE(
         skein_shard_current() == NULL,
         "this thread is already a shard; start one runtime, from main, and spawn fibers in it");

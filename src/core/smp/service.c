@@ -244,6 +244,25 @@ skein_service_invoke_all(struct skein_service *service, int64_t (*fn)(void *loca
     return skein_call_all(invoke_here, &invocation, out_results, deadline_ns);
 }
 
+int
+skein_service_invoke_others(struct skein_service *service, int64_t (*fn)(void *local, void *arg),
+                            void *arg, int64_t *out_results, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(service);
+    struct invocation invocation = {.service = service, .fn = fn, .arg = arg};
+    return skein_call_others(invoke_here, &invocation, out_results, deadline_ns);
+}
+
+int
+skein_service_map_reduce(struct skein_service *service, int64_t (*map)(void *local, void *arg),
+                         void *arg, int64_t (*reduce)(int64_t so_far, int64_t result),
+                         int64_t initial, int64_t *out_value, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(service);
+    struct invocation invocation = {.service = service, .fn = map, .arg = arg};
+    return skein_map_reduce(invoke_here, &invocation, reduce, initial, out_value, deadline_ns);
+}
+
 void
 skein_service_stop(struct skein_service *service)
 {

@@ -34,6 +34,25 @@ skein_abort_request(struct skein_abort *abort_source)
     skein_wake_all(&abort_source->q);
 }
 
+void
+skein_abort_request_with(struct skein_abort *abort_source, int reason)
+{
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
+    USAGE_REQUIRE(reason < 0, "the reason is no error code; pass a negative one");
+    if (!abort_source->requested)
+        abort_source->reason = reason;
+    skein_abort_request(abort_source);
+}
+
+int
+skein_abort_check(const struct skein_abort *abort_source)
+{
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
+    if (!abort_source->requested)
+        return 0;
+    return abort_source->reason ? abort_source->reason : -SKEIN_ECANCELED;
+}
+
 bool
 skein_abort_subscribe(struct skein_abort *abort_source,
                       struct skein_abort_subscription *subscription, void (*fn)(void *arg),
@@ -75,4 +94,29 @@ skein_abort_wait(struct skein_abort *abort_source, uint64_t deadline_ns)
     USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
     chaos_point();
     return abort_source->requested ? 0 : wait_counted(&abort_source->q, WAIT_ABORT, deadline_ns);
+}
+
+static void
+cancel_scope(void *scope)
+{
+    skein_scope_cancel(scope);
+}
+
+int
+skein_abort_run(struct skein_abort *abort_source, int (*fn)(void *arg), void *arg)
+{
+    USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
+    struct skein_abort_subscription subscription;
+    struct skein_scope scope;
+    struct skein_task task;
+    skein_scope_init(&scope);
+    skein_scope_set_deadline(&scope, skein_deadline_ns());
+    if (!skein_abort_subscribe(abort_source, &subscription, cancel_scope, &scope))
+        return skein_abort_check(abort_source);
+    int rc = skein_task_spawn(&task, &scope, "abortable", fn, arg, SKEIN_STACK_SMALL);
+    skein_scope_join(&scope);
+    skein_abort_unsubscribe(&subscription);
+    if (rc == 0)
+        rc = task.result;
+    return rc == -SKEIN_ECANCELED && abort_source->requested ? skein_abort_check(abort_source) : rc;
 }

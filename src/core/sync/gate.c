@@ -33,6 +33,20 @@ skein_gate_leave(struct skein_gate *gate)
 }
 
 int
+skein_gate_check(const struct skein_gate *gate)
+{
+    USAGE_NOT_NULL(gate);
+    return gate->closed ? -SKEIN_ECLOSED : 0;
+}
+
+uint64_t
+skein_gate_count(const struct skein_gate *gate)
+{
+    USAGE_NOT_NULL(gate);
+    return gate->inside_count;
+}
+
+int
 skein_gate_close(struct skein_gate *gate, uint64_t deadline_ns)
 {
     USAGE_NOT_NULL(gate);

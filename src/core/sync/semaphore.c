@@ -24,7 +24,7 @@ hand_out(struct skein_semaphore *semaphore)
     while (!list_is_empty(&semaphore->waiters)) {
         struct skein_fiber *fiber = LIST_ENTRY(semaphore->waiters.next, struct skein_fiber, link);
         const struct wish *wish = fiber->interrupt_arg;
-        if (wish->units > semaphore->units)
+        if (wish->units > semaphore->units || semaphore->debt > 0)
             return;
         semaphore->units -= wish->units;
         fiber_ready(fiber, 0);
@@ -43,10 +43,22 @@ bool
 skein_semaphore_try_acquire(struct skein_semaphore *semaphore, uint64_t units)
 {
     USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
-    if (semaphore->closed || !list_is_empty(&semaphore->waiters) || units > semaphore->units)
+    if (semaphore->closed || !list_is_empty(&semaphore->waiters) || units > semaphore->units ||
+        semaphore->debt > 0)
         return false;
     semaphore->units -= units;
     return true;
+}
+
+void
+skein_semaphore_consume(struct skein_semaphore *semaphore, uint64_t units)
+{
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
+    uint64_t paid = units < semaphore->units ? units : semaphore->units;
+    USAGE_REQUIRE(units - paid <= UINT64_MAX - semaphore->debt,
+                  "the units overflow; release what was consumed");
+    semaphore->units -= paid;
+    semaphore->debt += units - paid;
 }
 
 int
@@ -71,7 +83,9 @@ skein_semaphore_release(struct skein_semaphore *semaphore, uint64_t units)
     USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     USAGE_REQUIRE(units <= UINT64_MAX - semaphore->units,
                   "the units overflow; release only what was acquired");
-    semaphore->units += units;
+    uint64_t repaid = units < semaphore->debt ? units : semaphore->debt;
+    semaphore->debt -= repaid;
+    semaphore->units += units - repaid;
     hand_out(semaphore);
 }
 
@@ -82,4 +96,23 @@ skein_semaphore_close(struct skein_semaphore *semaphore)
     semaphore->closed = true;
     while (!list_is_empty(&semaphore->waiters))
         fiber_ready(LIST_ENTRY(semaphore->waiters.next, struct skein_fiber, link), -SKEIN_ECLOSED);
+}
+
+int64_t
+skein_semaphore_available(const struct skein_semaphore *semaphore)
+{
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
+    if (semaphore->debt > 0)
+        return semaphore->debt > INT64_MAX ? INT64_MIN : -(int64_t)semaphore->debt;
+    return semaphore->units > INT64_MAX ? INT64_MAX : (int64_t)semaphore->units;
+}
+
+size_t
+skein_semaphore_waiter_count(const struct skein_semaphore *semaphore)
+{
+    USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
+    size_t count = 0;
+    list_for_each (link, &semaphore->waiters)
+        count++;
+    return count;
 }

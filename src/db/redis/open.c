@@ -2,6 +2,7 @@
 /* A client's life, and its URL. */
 #include <stdio.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
@@ -63,11 +64,8 @@ configure(struct skein_redis *redis, const char *text, struct skein_redis_reply 
     static const char *const known[] = {"db", "cacert", "cert", "key", NULL};
     const struct skein_redis_options *options = &redis->options;
     struct db_url *url = &redis->url;
-    if ((options->protocol != 2 && options->protocol != 3) || !options->connect_ns ||
-        !options->silence_ns || !options->queue_bytes_max || !options->reply_bytes_max)
-        return redis_fail(reply, -SKEIN_EINVALID,
-                          "protocol is 2 or 3, and no limit may be 0; start from "
-                          "SKEIN_REDIS_OPTIONS_INIT");
+    if (options->protocol != 2 && options->protocol != 3)
+        return redis_fail(reply, -SKEIN_EINVALID, "the option `protocol` is 2 or 3");
     const char *why = db_url_parse(url, text);
     if (why)
         return malformed(reply, why);
@@ -99,14 +97,29 @@ connect_first(struct skein_redis *redis, struct skein_redis_reply *reply, uint64
     return rc == -SKEIN_EAGAIN && node->replica ? 0 : rc;
 }
 
+static struct skein_redis_options
+redis_options_complete(const struct skein_redis_options *options)
+{
+    static const struct skein_redis_options usual = SKEIN_REDIS_OPTIONS_INIT;
+    struct skein_redis_options own = options ? *options : usual;
+    if (!own.connect_ns) { /* sparse */
+        OPTION_DEFAULT(retry_ns);
+    }
+    OPTION_DEFAULT(protocol);
+    OPTION_DEFAULT(connect_ns);
+    OPTION_DEFAULT(silence_ns);
+    OPTION_DEFAULT(queue_bytes_max);
+    OPTION_DEFAULT(reply_bytes_max);
+    return own;
+}
+
 struct skein_redis *
 redis_new(const struct skein_redis_options *options)
 {
-    static const struct skein_redis_options defaults = SKEIN_REDIS_OPTIONS_INIT;
     struct skein_redis *redis = mem_zalloc(sizeof(*redis));
     OBJECT_OPEN(redis);
     redis->shard = skein_shard_current();
-    redis->options = options ? *options : defaults;
+    redis->options = redis_options_complete(options);
     redis->dns = redis->options.dns;
     redis->session =
         (struct redis_session){.absent = !redis->options.sessions, .oldest = 1, .next = 1};

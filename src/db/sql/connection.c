@@ -2,8 +2,10 @@
 /* Opening and closing connections, and the cache of prepared statements. */
 #include <errno.h>
 
+#include "base/options.h"
 #include "core/owner.h"
 #include "core/process/plugin.h"
+#include "core/why.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
 
@@ -37,14 +39,20 @@ static const struct {
     {"sqlite:", "sqlite", SQLITE},
 };
 
-int
-db_check_target(const char *url, const struct skein_db_options *options,
-                const struct db_driver **out_driver, struct skein_db_error *out_error)
+struct skein_db_options
+db_options_complete(const struct skein_db_options *options)
 {
-    if (options->statement_count_max == 0 || options->cleanup_ns == 0)
-        return db_error_set(out_error, -SKEIN_EINVALID,
-                            "statement_count_max and cleanup_ns must not be 0; start from "
-                            "SKEIN_DB_OPTIONS_INIT");
+    static const struct skein_db_options usual = SKEIN_DB_OPTIONS_INIT;
+    struct skein_db_options own = options ? *options : usual;
+    OPTION_DEFAULT(statement_count_max);
+    OPTION_DEFAULT(cleanup_ns);
+    return own;
+}
+
+int
+db_check_target(const char *url, const struct db_driver **out_driver,
+                struct skein_db_error *out_error)
+{
     for (size_t i = 0; i < BASE_COUNT_OF(schemes); i++) {
         if (strncmp(url, schemes[i].prefix, strlen(schemes[i].prefix)) != 0)
             continue;
@@ -130,11 +138,11 @@ int
 skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
               struct skein_db_error *out_error, uint64_t deadline_ns)
 {
-    static const struct skein_db_options defaults = SKEIN_DB_OPTIONS_INIT;
+    const struct skein_db_options own = db_options_complete(options);
+    options = &own;
     const struct db_driver *driver = NULL;
     char *trimmed = db_url_trim(url ? url : "");
-    options = options ? options : &defaults;
-    int rc = db_check_target(trimmed, options, &driver, out_error);
+    int rc = db_check_target(trimmed, &driver, out_error);
     if (!driver) {
         mem_free(trimmed);
         return rc;
@@ -144,6 +152,15 @@ skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_o
     if (rc == 0)
         *out_db = db;
     return rc;
+}
+
+int
+skein_db_open_why(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
+                  char out_why[SKEIN_WHY_BYTES], uint64_t deadline_ns)
+{
+    struct skein_db_error error;
+    int rc = skein_db_open(out_db, url, options, &error, deadline_ns);
+    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
 }
 
 void

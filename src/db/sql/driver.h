@@ -157,9 +157,10 @@ void db_set_columns(struct skein_db *db, size_t count);
 int db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* db_check_target - find the driver for a trimmed @url, and check @options. */
-int db_check_target(const char *url, const struct skein_db_options *options,
-                    const struct db_driver **out_driver,
+int db_check_target(const char *url, const struct db_driver **out_driver,
                     struct skein_db_error *out_error) SKEIN_MUST_CHECK;
+/* db_options_complete - @options, which may be NULL, with defaults in place of zeros. */
+struct skein_db_options db_options_complete(const struct skein_db_options *options);
 /* db_enter - begin a call. Unless it fails, it is paired with db_leave. */
 int db_enter(struct skein_db *db, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* db_resume - the same for a call that continues the running statement. */

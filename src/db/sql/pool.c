@@ -2,8 +2,10 @@
 /* Pools of database connections, on skein_pool. */
 #include <poll.h>
 
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "core/why.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
 #include "net/pool/pool_internal.h"
@@ -109,7 +111,7 @@ start(struct skein_db_pool *pool, const struct skein_db_pool_options *options,
       struct skein_db_error *out_error)
 {
     const struct db_driver *driver = NULL;
-    int rc = db_check_target(pool->url, &options->db, &driver, out_error);
+    int rc = db_check_target(pool->url, &driver, out_error);
     if (!driver)
         return rc;
     if (driver->kind == SKEIN_DB_SQLITE &&
@@ -119,9 +121,7 @@ start(struct skein_db_pool *pool, const struct skein_db_pool_options *options,
     struct skein_pool_options translated = translate(pool, options);
     rc = skein_pool_open(&pool->pool, &translated);
     if (rc == -SKEIN_EINVALID)
-        return db_error_set(out_error, rc,
-                            "conn_count_max must be at least 1 and conn_count_min, and no time may "
-                            "be 0; start from SKEIN_DB_POOL_OPTIONS_INIT");
+        return db_error_set(out_error, rc, "conn_count_min exceeds conn_count_max");
     if (rc == 0) {
         pool->pool->connector = &connector;
         rc =
@@ -130,16 +130,34 @@ start(struct skein_db_pool *pool, const struct skein_db_pool_options *options,
     return rc < 0 ? db_error_set(out_error, rc, "%s", skein_error_text(rc)) : 0;
 }
 
+static struct skein_db_pool_options
+db_pool_options_complete(const struct skein_db_pool_options *options)
+{
+    static const struct skein_db_pool_options usual = SKEIN_DB_POOL_OPTIONS_INIT;
+    struct skein_db_pool_options own = options ? *options : usual;
+    if (!own.check_ns) { /* sparse */
+        OPTION_DEFAULT(waiter_count_max);
+    }
+    OPTION_DEFAULT(name);
+    OPTION_DEFAULT(conn_count_max);
+    OPTION_DEFAULT(idle_ns_max);
+    OPTION_DEFAULT(lifetime_ns_max);
+    OPTION_DEFAULT(connect_ns_max);
+    OPTION_DEFAULT(check_ns);
+    own.db = db_options_complete(&own.db);
+    return own;
+}
+
 int
 skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
                    const struct skein_db_pool_options *options, struct skein_db_error *out_error)
 {
-    static const struct skein_db_pool_options defaults = SKEIN_DB_POOL_OPTIONS_INIT;
-    options = options ? options : &defaults;
+    const struct skein_db_pool_options own = db_pool_options_complete(options);
+    options = &own;
     struct skein_db_pool *pool = mem_zalloc(sizeof(*pool));
     OBJECT_OPEN(pool);
     pool->url = db_url_trim(url ? url : "");
-    pool->name = mem_strdup(options->name ? options->name : defaults.name);
+    pool->name = mem_strdup(options->name);
     pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
     pool->db_options = options->db;
     int rc = start(pool, options, out_error);
@@ -152,6 +170,15 @@ skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
                              &label, 1);
     *out_pool = pool;
     return 0;
+}
+
+int
+skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
+                       const struct skein_db_pool_options *options, char out_why[SKEIN_WHY_BYTES])
+{
+    struct skein_db_error error;
+    int rc = skein_db_pool_open(out_pool, url, options, &error);
+    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
 }
 
 void

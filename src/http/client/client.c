@@ -7,8 +7,11 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/owner.h"
+#include "core/why.h"
 #include "http/h2/h2.h"
+#include "net/pool/options.h"
 #include "skein/dns.h"
 #include "skein/log.h"
 #include "skein/tls.h"
@@ -27,7 +30,7 @@ open_context(struct skein_tls **out_tls, struct skein_tls_options options,
     if (rc < 0)
         skein_log(SKEIN_LOG_ERROR, "http", "cannot set up TLS", "error=%s",
                   skein_log_quote(quoted, sizeof(quoted), error.text, strlen(error.text)));
-    return rc;
+    return rc < 0 ? why_fail(rc, "%s", error.text) : 0;
 }
 
 static int
@@ -54,28 +57,46 @@ http_client_tls(struct http_origin *origin, struct skein_tls **out_tls)
     return rc;
 }
 
-static bool
-options_hold(const struct skein_http_client_options *options)
+static const char *
+fault_of(const struct skein_http_client_options *options)
 {
-    struct skein_retry_budget retry;
-    const struct skein_pool_options *pool = &options->pool;
     const char *agent = options->user_agent;
-    return options->protocol <= SKEIN_HTTP_2 && options->origin_count_max > 0 &&
-           options->head_bytes_max >= 256 && options->head_bytes_max <= 1 << 20 &&
-           options->backend_count <= pool->target_count_max && pool->name &&
-           pool->conn_count_max > 0 && pool->idle_ns_max > 0 && pool->connect_ns_max > 0 &&
-           (!agent || http_value_span(agent, strlen(agent)) == strlen(agent)) &&
-           skein_retry_init(&retry, &pool->retry) == 0;
+    if (options->protocol > SKEIN_HTTP_2)
+        return "protocol is no enum skein_http_protocol";
+    if (options->head_bytes_max < 256 || options->head_bytes_max > 1 << 20)
+        return "head_bytes_max is 256 to 1048576";
+    if (options->backend_count > options->pool.target_count_max)
+        return "backend_count exceeds pool.target_count_max";
+    if (agent && http_value_span(agent, strlen(agent)) != strlen(agent))
+        return "user_agent has a control character";
+    return pool_options_fault(&options->pool);
+}
+
+static struct skein_http_client_options
+http_client_options_complete(const struct skein_http_client_options *options)
+{
+    static const struct skein_http_client_options usual = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    struct skein_http_client_options own = options ? *options : usual;
+    if (!own.origin_count_max) { /* sparse */
+        OPTION_DEFAULT(redirect_count_max);
+        OPTION_DEFAULT(body_bytes_max);
+    }
+    OPTION_DEFAULT(origin_count_max);
+    OPTION_DEFAULT(head_bytes_max);
+    own.pool = pool_options_complete(&own.pool);
+    return own;
 }
 
 int
 skein_http_client_open(struct skein_http_client **out_client,
                        const struct skein_http_client_options *options)
 {
-    static const struct skein_http_client_options defaults = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
-    options = options ? options : &defaults;
-    if (!options_hold(options))
-        return -SKEIN_EINVALID;
+    const struct skein_http_client_options own = http_client_options_complete(options);
+    options = &own;
+    OBJECT_CHECK_OR_NULL(options->dns);
+    const char *fault = fault_of(options);
+    if (fault)
+        return why_fail(-SKEIN_EINVALID, "%s", fault);
     if (options->protocol == SKEIN_HTTP_2 && !h2_available)
         return -EOPNOTSUPP;
     struct skein_http_client *client = mem_zalloc(sizeof(*client));
@@ -95,9 +116,14 @@ skein_http_client_open(struct skein_http_client **out_client,
     client->user_agent = agent[0] ? mem_strdup(agent) : NULL;
     bool direct = options->backend_count > 0 || options->connect;
     int rc = direct ? 0 : http_proxies_init(&client->proxies, options);
+    if (rc < 0)
+        why_fail(
+            rc,
+            "a proxy, in the options or the environment, is http://[USER:PASSWORD@]HOST[:PORT]");
     for (uint32_t i = 0; i < options->backend_count; i++)
         if (!http_backend_parse(options->backends[i], &client->backends[i]))
-            rc = -SKEIN_EINVALID;
+            rc = why_fail(-SKEIN_EINVALID, "a backend is HOST:PORT or unix:PATH, not \"%.100s\"",
+                          options->backends[i]);
     /* The caller's TLS options are only borrowed for this call. */
     if (rc == 0 && options->tls)
         rc = skein_once_run(&client->tls_opened, open_tls, client, SKEIN_NEVER);
@@ -107,6 +133,15 @@ skein_http_client_open(struct skein_http_client **out_client,
     }
     *out_client = client;
     return 0;
+}
+
+int
+skein_http_client_open_why(struct skein_http_client **out_client,
+                           const struct skein_http_client_options *options,
+                           char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_http_client_open(out_client, options),
+                       "cannot open the HTTP client");
 }
 
 static void

@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "core/owner.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
@@ -179,10 +180,6 @@ fault_of(const struct skein_http_server_options *options)
 {
     if (!options->handler)
         return "the option `handler` is not set";
-    if (!options->name || options->connection_count_max == 0 || options->stream_count_max == 0 ||
-        options->memory_bytes_max == 0 || options->idle_ns == 0 || options->head_ns == 0 ||
-        options->body_ns == 0 || options->write_ns == 0)
-        return "a limit, a timeout or the name is 0; begin with SKEIN_HTTP_SERVER_OPTIONS_INIT";
     if (options->head_bytes_max < 256 || options->head_bytes_max > 1 << 20)
         return "the option `head_bytes_max` must be 256 to 1048576";
     if (options->tls && options->stack == SKEIN_STACK_TINY)
@@ -204,11 +201,33 @@ open_tls(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
     return rc;
 }
 
+static struct skein_http_server_options
+http_server_options_complete(const struct skein_http_server_options *options)
+{
+    static const struct skein_http_server_options usual = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    struct skein_http_server_options own = options ? *options : usual;
+    if (!own.name) { /* sparse */
+        OPTION_DEFAULT(body_bytes_max);
+    }
+    OPTION_DEFAULT(name);
+    OPTION_DEFAULT(connection_count_max);
+    OPTION_DEFAULT(stream_count_max);
+    OPTION_DEFAULT(head_bytes_max);
+    OPTION_DEFAULT(memory_bytes_max);
+    OPTION_DEFAULT(idle_ns);
+    OPTION_DEFAULT(head_ns);
+    OPTION_DEFAULT(body_ns);
+    OPTION_DEFAULT(write_ns);
+    return own;
+}
+
 int
 skein_http_server_start(struct skein_http_server **out_server,
                         const struct skein_http_server_options *options,
                         char out_why[SKEIN_WHY_BYTES])
 {
+    const struct skein_http_server_options own = http_server_options_complete(options);
+    options = &own;
     char unwanted[SKEIN_WHY_BYTES];
     char *why = out_why ? out_why : unwanted;
     const char *fault = fault_of(options);

@@ -6,6 +6,7 @@
 
 #include "base/base64.h"
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/sha1.h"
 #include "base/usage.h"
 #include "base/wire.h"
@@ -18,8 +19,6 @@
 #define KEY_TEXT_BYTES BASE64_TEXT_BYTES(NONCE_BYTES)
 #define ACCEPT_TEXT_BYTES BASE64_TEXT_BYTES(SHA1_BYTES)
 #define OWN_HEADER_COUNT 6
-
-static const struct skein_ws_options defaults = SKEIN_WS_OPTIONS_INIT;
 
 static void
 accept_text(const char *key, char out[ACCEPT_TEXT_BYTES])
@@ -114,15 +113,30 @@ agree(struct skein_http_exchange *x, const struct skein_ws_options *options,
     return skein_http_set_header(x, "Sec-WebSocket-Extensions", answer);
 }
 
+static struct skein_ws_options
+ws_options_complete(const struct skein_ws_options *options)
+{
+    static const struct skein_ws_options usual = SKEIN_WS_OPTIONS_INIT;
+    struct skein_ws_options own = options ? *options : usual;
+    if (!own.write_ns) { /* sparse */
+        OPTION_DEFAULT(queue_bytes_max);
+        OPTION_DEFAULT(ping_ns);
+    }
+    OPTION_DEFAULT(message_bytes_max);
+    OPTION_DEFAULT(write_ns);
+    return own;
+}
+
 int
 skein_ws_accept(struct skein_http_exchange *x, const struct skein_ws_options *options,
                 struct skein_ws **out_ws)
 {
     OBJECT_CHECK(x);
+    const struct skein_ws_options own = ws_options_complete(options);
+    options = &own;
     struct ws_agreement agreement = {.is_client = false};
     struct skein_stream *stream;
     char accept[ACCEPT_TEXT_BYTES];
-    options = options ? options : &defaults;
     int rc = check_request(x, options);
     if (rc < 0)
         return rc;
@@ -214,12 +228,13 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
                  uint64_t deadline_ns)
 {
     OBJECT_CHECK(client);
+    const struct skein_ws_options own = ws_options_complete(options);
+    options = &own;
     struct ws_agreement agreement = {.is_client = true};
     struct skein_http_exchange *x;
     struct skein_stream *stream;
     uint8_t nonce[NONCE_BYTES];
     char key[KEY_TEXT_BYTES];
-    options = options ? options : &defaults;
     if (out_status)
         *out_status = 0;
     if (strncasecmp(request->url, "ws://", 5) != 0 && strncasecmp(request->url, "wss://", 6) != 0) {

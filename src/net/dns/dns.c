@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
+#include "core/why.h"
 #include "net/dns/dns_internal.h"
 #include "net/metrics.h"
 
@@ -12,12 +14,32 @@
 
 /* ---- opening ---- */
 
+static struct skein_dns_options
+dns_options_complete(const struct skein_dns_options *options)
+{
+    static const struct skein_dns_options usual = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns_options own = options ? *options : usual;
+    if (!own.cache_count_max) { /* sparse */
+        OPTION_DEFAULT(resolv_conf_path);
+        OPTION_DEFAULT(hosts_path);
+        OPTION_DEFAULT(ttl_ns_max);
+        OPTION_DEFAULT(negative_ns_max);
+    }
+    OPTION_DEFAULT(port);
+    OPTION_DEFAULT(cache_count_max);
+    OPTION_DEFAULT(query_count_max);
+    return own;
+}
+
 int
 skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *options)
 {
-    if (options->server_count > DNS_SERVERS_MAX || options->cache_count_max == 0 ||
-        options->query_count_max == 0 || options->attempt_count > 100)
-        return -SKEIN_EINVALID;
+    const struct skein_dns_options own = dns_options_complete(options);
+    options = &own;
+    if (options->server_count > DNS_SERVERS_MAX)
+        return why_fail(-SKEIN_EINVALID, "server_count is at most %d", (int)DNS_SERVERS_MAX);
+    if (options->attempt_count > 100)
+        return why_fail(-SKEIN_EINVALID, "attempt_count is at most 100");
     struct skein_dns *dns = mem_zalloc(sizeof(*dns));
     OBJECT_OPEN(dns);
     dns->shard = skein_shard_current();
@@ -41,6 +63,14 @@ skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *optio
     dns_metrics_open(dns);
     *out_dns = dns;
     return 0;
+}
+
+int
+skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
+                   char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_dns_open(out_dns, options),
+                       "cannot read the resolver's resolv_conf_path or hosts_path");
 }
 
 void

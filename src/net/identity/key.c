@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/why.h"
 #include "net/identity/digest.h"
 #include "net/identity/key_der.h"
 #include "skein/fiber.h"
@@ -130,6 +131,14 @@ skein_key_load(struct skein_key *out_key, const char *path)
     explicit_bzero(data, count);
     skein_free(data);
     return rc;
+}
+
+int
+skein_key_load_why(struct skein_key *out_key, const char *path, char out_why[SKEIN_WHY_BYTES])
+{
+    int rc = skein_key_load(out_key, path);
+    return WHY_EXPLAIN(out_why,
+                       rc < 0 ? why_fail(rc, "%s: %s", path, skein_key_error_text(rc)) : rc, "key");
 }
 
 static size_t

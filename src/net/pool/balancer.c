@@ -4,15 +4,33 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/options.h"
 #include "base/usage.h"
+#include "core/why.h"
+
+static struct skein_balancer_options
+balancer_options_complete(const struct skein_balancer_options *options)
+{
+    static const struct skein_balancer_options usual = SKEIN_BALANCER_OPTIONS_INIT;
+    struct skein_balancer_options own = options ? *options : usual;
+    if (!own.half_life_ns) { /* sparse */
+        OPTION_DEFAULT(failure_ns);
+    }
+    OPTION_DEFAULT(target_count_max);
+    OPTION_DEFAULT(half_life_ns);
+    return own;
+}
 
 int
 skein_balancer_open(struct skein_balancer **out_balancer,
                     const struct skein_balancer_options *options)
 {
-    if (options->kind > SKEIN_BALANCER_RESPONSE_TIME || options->target_count_max < 1 ||
-        options->target_count_max > SKEIN_BALANCER_TARGETS_MAX || options->half_life_ns == 0)
-        return -SKEIN_EINVALID;
+    const struct skein_balancer_options own = balancer_options_complete(options);
+    options = &own;
+    if (options->kind > SKEIN_BALANCER_RESPONSE_TIME)
+        return why_fail(-SKEIN_EINVALID, "the balancer's kind is no enum skein_balancer_kind");
+    if (options->target_count_max > SKEIN_BALANCER_TARGETS_MAX)
+        return why_fail(-SKEIN_EINVALID, "target_count_max is at most 1024");
     struct skein_balancer *balancer =
         mem_zalloc(sizeof(*balancer) + options->target_count_max * sizeof(struct balancer_target));
     OBJECT_OPEN(balancer);
@@ -20,6 +38,14 @@ skein_balancer_open(struct skein_balancer **out_balancer,
     prng_init(&balancer->prng, options->seed);
     *out_balancer = balancer;
     return 0;
+}
+
+int
+skein_balancer_open_why(struct skein_balancer **out_balancer,
+                        const struct skein_balancer_options *options, char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_balancer_open(out_balancer, options),
+                       "cannot open the balancer");
 }
 
 void

@@ -63,13 +63,9 @@ bad_input_is_refused(void **state)
     struct skein_balancer *balancer = NULL;
     struct skein_target_status status;
     struct skein_pick pick = {.epoch = 77};
-    options.target_count_max = 0;
-    assert_int_equal(skein_balancer_open(&balancer, &options), -SKEIN_EINVALID);
     options.target_count_max = SKEIN_BALANCER_TARGETS_MAX + 1;
     assert_int_equal(skein_balancer_open(&balancer, &options), -SKEIN_EINVALID);
     options.target_count_max = 2;
-    options.half_life_ns = 0;
-    assert_int_equal(skein_balancer_open(&balancer, &options), -SKEIN_EINVALID);
     assert_null(balancer);
     options.half_life_ns = 1;
     assert_int_equal(skein_balancer_open(&balancer, &options), 0);

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "net/pool/options.h"
 
 #define BUCKETS SKEIN_BREAKER_BUCKET_COUNT
 
@@ -30,9 +31,9 @@ skein_breaker_init(struct skein_breaker *breaker, const struct skein_breaker_opt
                    uint64_t now_ns)
 {
     USAGE_NOT_NULL(breaker);
-    if (options->window_ns == 0 || options->call_count_min == 0 || options->failure_per_mille < 1 ||
-        options->failure_per_mille > 1000 || options->open_ns == 0 ||
-        options->open_ns_max < options->open_ns || options->probe_count == 0)
+    const struct skein_breaker_options own = breaker_options_complete(options);
+    options = &own;
+    if (options->failure_per_mille > 1000 || options->open_ns_max < options->open_ns)
         return -SKEIN_EINVALID;
     *breaker = (struct skein_breaker){.options = *options, .next_open_ns = options->open_ns};
     forget_calls(breaker, now_ns);

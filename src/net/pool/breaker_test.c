@@ -44,15 +44,11 @@ bad_options_are_refused(void **state)
     struct skein_breaker breaker;
     struct skein_adaptive adaptive;
     struct skein_retry_budget budget;
-    struct skein_breaker_options b[6];
+    struct skein_breaker_options b[2];
     for (size_t i = 0; i < BASE_COUNT_OF(b); i++)
         b[i] = breaker_options;
-    b[0].window_ns = 0;
-    b[1].call_count_min = 0;
-    b[2].failure_per_mille = 1001;
-    b[3].open_ns = 0;
-    b[4].open_ns_max = b[4].open_ns - 1;
-    b[5].probe_count = 0;
+    b[0].failure_per_mille = 1001;
+    b[1].open_ns_max = b[1].open_ns - 1;
     for (size_t i = 0; i < BASE_COUNT_OF(b); i++)
         assert_int_equal(skein_breaker_init(&breaker, &b[i], 0), -SKEIN_EINVALID);
     struct skein_adaptive_options a = SKEIN_ADAPTIVE_OPTIONS_INIT;
@@ -64,7 +60,7 @@ bad_options_are_refused(void **state)
     assert_int_equal(skein_adaptive_init(&adaptive, &a), -SKEIN_EINVALID);
     struct skein_retry_options r = SKEIN_RETRY_OPTIONS_INIT;
     assert_int_equal(skein_retry_init(&budget, &r), 0);
-    r.attempt_count_max = 0;
+    r.ratio_per_mille = 1001;
     assert_int_equal(skein_retry_init(&budget, &r), -SKEIN_EINVALID);
 }
 

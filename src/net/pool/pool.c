@@ -3,33 +3,28 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/why.h"
 #include "net/metrics.h"
+#include "net/pool/options.h"
 #include "net/pool/pool_internal.h"
 
 /* Closing says what it waits for after this long. */
 #define CLOSE_PATIENCE_NS UINT64_C(3000000000)
 
-static bool
-options_hold(const struct skein_pool_options *options)
-{
-    return options->conn_count_max >= 1 && options->conn_count_min <= options->conn_count_max &&
-           options->idle_ns_max > 0 && options->lifetime_ns_max > 0 &&
-           options->connect_ns_max > 0 && options->check_ns > 0 && options->net.backlog > 0 &&
-           options->name;
-}
-
 int
 skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *options)
 {
+    const struct skein_pool_options own = pool_options_complete(options);
+    options = &own;
     struct skein_balancer_options balancing = SKEIN_BALANCER_OPTIONS_INIT;
-    struct skein_breaker breaker;
     struct skein_retry_budget retry;
     balancing.kind = options->balancer;
     balancing.target_count_max = options->target_count_max;
     balancing.seed = skein_random();
-    if (!options_hold(options) || skein_breaker_init(&breaker, &options->breaker, 0) < 0 ||
-        skein_retry_init(&retry, &options->retry) < 0)
-        return -SKEIN_EINVALID;
+    const char *fault = pool_options_fault(options);
+    if (fault)
+        return why_fail(-SKEIN_EINVALID, "%s", fault);
+    skein_assert(skein_retry_init(&retry, &options->retry) == 0);
     struct skein_balancer *balancer;
     int rc = skein_balancer_open(&balancer, &balancing);
     if (rc < 0)
@@ -54,6 +49,13 @@ skein_pool_open(struct skein_pool **out_pool, const struct skein_pool_options *o
     owner_hold_acquire(&pool->hold, "skein_pool_close");
     *out_pool = pool;
     return 0;
+}
+
+int
+skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_options *options,
+                    char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_pool_open(out_pool, options), "cannot open the pool");
 }
 
 /* ---- targets ---- */

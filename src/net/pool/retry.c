@@ -2,20 +2,36 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "net/pool/options.h"
 #include "skein/breaker.h"
 
 /* Fewer calls than these say nothing about the next one. */
 #define KNOWN_COUNT_MIN 16
 
+static struct skein_adaptive_options
+adaptive_options_complete(const struct skein_adaptive_options *options)
+{
+    static const struct skein_adaptive_options usual = SKEIN_ADAPTIVE_OPTIONS_INIT;
+    struct skein_adaptive_options own = options ? *options : usual;
+    OPTION_DEFAULT(quantile_per_mille);
+    OPTION_DEFAULT(factor_percent);
+    OPTION_DEFAULT(timeout_ns_min);
+    OPTION_DEFAULT(timeout_ns_max);
+    OPTION_DEFAULT(sample_count);
+    return own;
+}
+
 int
 skein_adaptive_init(struct skein_adaptive *adaptive, const struct skein_adaptive_options *options)
 {
     USAGE_NOT_NULL(adaptive);
-    if (options->quantile_per_mille < 1 || options->quantile_per_mille > 999 ||
-        options->factor_percent < 100 || options->factor_percent > 10000 ||
-        options->timeout_ns_min == 0 || options->timeout_ns_max < options->timeout_ns_min ||
+    const struct skein_adaptive_options own = adaptive_options_complete(options);
+    options = &own;
+    if (options->quantile_per_mille > 999 || options->factor_percent < 100 ||
+        options->factor_percent > 10000 || options->timeout_ns_max < options->timeout_ns_min ||
         options->sample_count < 2 * KNOWN_COUNT_MIN || options->sample_count > 1000000)
         return -SKEIN_EINVALID;
     *adaptive = (struct skein_adaptive){.options = *options};
@@ -95,9 +111,9 @@ int
 skein_retry_init(struct skein_retry_budget *budget, const struct skein_retry_options *options)
 {
     USAGE_NOT_NULL(budget);
-    if (options->attempt_count_max == 0 || options->delay_ns == 0 ||
-        options->delay_ns_max < options->delay_ns || options->ratio_per_mille > 1000 ||
-        options->saved_count_max == 0)
+    const struct skein_retry_options own = retry_options_complete(options);
+    options = &own;
+    if (options->delay_ns_max < options->delay_ns || options->ratio_per_mille > 1000)
         return -SKEIN_EINVALID;
     *budget = (struct skein_retry_budget){.options = *options,
                                           .saved_milli = options->saved_count_max * 1000ull};

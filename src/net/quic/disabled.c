@@ -3,6 +3,8 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
+#include "core/why.h"
 #include "skein/quic.h"
 
 int
@@ -10,6 +12,14 @@ skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
                 const struct skein_quic_options *options)
 {
     return -EOPNOTSUPP;
+}
+
+int
+skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
+                    const struct skein_quic_options *options, char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_quic_open(out_quic, local, options),
+                       "cannot open a QUIC endpoint on UDP port %u", local->port);
 }
 
 void
@@ -161,6 +171,16 @@ skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *qu
                       const struct skein_quic_relay_options *options)
 {
     skein_unreachable();
+}
+
+int
+skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                          const struct skein_quic_relay_options *options,
+                          char out_why[SKEIN_WHY_BYTES])
+{
+    OBJECT_CHECK(quic);
+    return WHY_EXPLAIN(out_why, skein_quic_relay_open(out_relay, quic, options),
+                       "cannot open the relay");
 }
 
 void

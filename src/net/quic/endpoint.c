@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
+#include "core/why.h"
 #include "net/addr.h"
 #include "net/quic/internal.h"
 #include "skein/file.h"
@@ -137,10 +138,19 @@ int
 skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
                 const struct skein_quic_options *given)
 {
+    OBJECT_CHECK_OR_NULL(given->tls);
+    OBJECT_CHECK_OR_NULL(given->shards);
     struct skein_quic_options options = *given;
     struct skein_addr bound;
+    if (!options.tls)
+        return why_fail(-SKEIN_EINVALID, "set the option `tls`, from skein_tls_open_why");
     if (!complete_options(&options))
-        return -SKEIN_EINVALID;
+        return why_fail(-SKEIN_EINVALID,
+                        "a size is out of range: stream_window_bytes is at least 1024, "
+                        "connection_window_bytes at least %zu, both at most %zu; budget_bytes is "
+                        "at least %zu; packet_bytes is 1200 to 32000",
+                        (size_t)QUIC_WINDOW_BYTES_MIN, (size_t)WINDOW_BYTES_MAX,
+                        (size_t)(4 * QUIC_WINDOW_BYTES_MIN));
     int socket = open_socket(local, options.shards != NULL, &bound);
     if (socket < 0)
         return socket;
@@ -158,6 +168,14 @@ skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
     }
     *out_quic = quic;
     return 0;
+}
+
+int
+skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
+                    const struct skein_quic_options *options, char out_why[SKEIN_WHY_BYTES])
+{
+    return WHY_EXPLAIN(out_why, skein_quic_open(out_quic, local, options),
+                       "cannot open a QUIC endpoint on UDP port %u", local->port);
 }
 
 void

@@ -2,6 +2,7 @@
 /* A relay: it forwards datagrams between the keys that are connected to it. */
 #include "base/usage.h"
 #include "base/wire.h"
+#include "core/why.h"
 #include "net/addr.h"
 #include "net/quic/internal.h"
 #include "net/quic/relay_wire.h"
@@ -173,7 +174,8 @@ skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *qu
     OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     if (quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
-        return -SKEIN_EINVALID;
+        return why_fail(-SKEIN_EINVALID,
+                        "a relay needs an endpoint with a raw key and without `shards`");
     int rc = skein_quic_listen(quic, RELAY_PROTOCOL);
     if (rc < 0)
         return rc;
@@ -199,6 +201,16 @@ skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *qu
     quic->ref_count++;
     *out_relay = relay;
     return 0;
+}
+
+int
+skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                          const struct skein_quic_relay_options *options,
+                          char out_why[SKEIN_WHY_BYTES])
+{
+    OBJECT_CHECK(quic);
+    return WHY_EXPLAIN(out_why, skein_quic_relay_open(out_relay, quic, options),
+                       "cannot open the relay");
 }
 
 void

@@ -69,6 +69,23 @@ skein_stream_reader_skip(struct skein_stream_reader *reader, size_t count)
     reader->begin += count;
 }
 
+int
+skein_stream_reader_discard(struct skein_stream_reader *reader, uint64_t count,
+                            uint64_t deadline_ns)
+{
+    USAGE_INITIALIZED(reader, data, "skein_stream_reader_init");
+    while (count > 0) {
+        const void *data;
+        ssize_t n = skein_stream_reader_peek(reader, 1, &data, deadline_ns);
+        if (n <= 0)
+            return n < 0 ? (int)n : -ENODATA;
+        size_t dropped = count < (uint64_t)n ? (size_t)count : (size_t)n;
+        skein_stream_reader_skip(reader, dropped);
+        count -= dropped;
+    }
+    return 0;
+}
+
 ssize_t
 skein_stream_reader_until(struct skein_stream_reader *reader, char last, const char **out_text,
                           uint64_t deadline_ns)

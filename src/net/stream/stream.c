@@ -5,6 +5,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/mem.h"
 #include "core/owner.h"
 
 void
@@ -100,4 +101,23 @@ skein_stream_socket(struct skein_stream *stream)
 {
     USAGE_INITIALIZED(stream, ops, "skein_stream_connect or skein_stream_init");
     return stream->ops->socket ? stream->ops->socket(stream) : -EOPNOTSUPP;
+}
+
+#define COPY_BYTES 65536
+
+int64_t
+skein_stream_copy(struct skein_stream *to, struct skein_stream *from, uint64_t deadline_ns)
+{
+    STREAM_CHECK(to);
+    STREAM_CHECK(from);
+    char *buffer = mem_alloc(COPY_BYTES);
+    int64_t total = 0;
+    ssize_t n;
+    while ((n = skein_stream_read(from, buffer, COPY_BYTES, deadline_ns)) > 0) {
+        total += n;
+        if ((n = skein_stream_write(to, buffer, (size_t)n, deadline_ns)) < 0)
+            break;
+    }
+    mem_free(buffer);
+    return n < 0 ? n : total;
 }

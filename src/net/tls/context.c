@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/why.h"
 
 #define HANDSHAKE_TIMEOUT_NS UINT64_C(10000000000)
 #define HANDSHAKE_COUNT 1024
@@ -164,6 +165,15 @@ skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *optio
         tls_system_trust_preload();
     *out_tls = tls;
     return 0;
+}
+
+int
+skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
+                   char out_why[SKEIN_WHY_BYTES])
+{
+    struct skein_tls_error error;
+    int rc = skein_tls_open(out_tls, options, &error);
+    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "TLS");
 }
 
 struct tls_credentials *

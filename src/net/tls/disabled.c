@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "core/why.h"
 #include "net/identity/digest.h"
 #include "net/tls/expiry.h"
 #include "net/tls/secret.h"
@@ -49,6 +50,14 @@ skein_key_load(struct skein_key *out_key, const char *path)
 }
 
 int
+skein_key_load_why(struct skein_key *out_key, const char *path, char out_why[SKEIN_WHY_BYTES])
+{
+    int rc = skein_key_load(out_key, path);
+    return WHY_EXPLAIN(out_why,
+                       rc < 0 ? why_fail(rc, "%s: %s", path, skein_key_error_text(rc)) : rc, "key");
+}
+
+int
 skein_key_store(const struct skein_key *key, const char *path)
 {
     return -EOPNOTSUPP;
@@ -77,6 +86,15 @@ skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *optio
         snprintf(out_error->text, sizeof(out_error->text), "%s", skein_key_error_text(-EOPNOTSUPP));
     }
     return -EOPNOTSUPP;
+}
+
+int
+skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
+                   char out_why[SKEIN_WHY_BYTES])
+{
+    struct skein_tls_error error;
+    int rc = skein_tls_open(out_tls, options, &error);
+    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "TLS");
 }
 
 int

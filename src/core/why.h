@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_WHY_H
+#define CORE_WHY_H
+
+#include "skein/error.h"
+
+/*
+ * Error text for the released open functions that have no `out_why`. The `_why` form of such a
+ * function lends its buffer to the running fiber and calls the released form, so that a cause which
+ * is found in a lower layer reaches the caller as well.
+ */
+
+/* WHY_EXPLAIN - evaluate @call. If it fails without a cause, @out_why gets the formatted context
+ * and the text of the code. @out_why may be NULL. */
+#define WHY_EXPLAIN(out_why, call, ...) (why_begin(out_why), why_end((call), __VA_ARGS__))
+
+void why_begin(char out_why[SKEIN_WHY_BYTES]);
+__attribute__((format(printf, 2, 3))) int why_end(int rc, const char *format, ...);
+
+/* why_fail - record the cause of a failure, if a caller wants it and has none yet. Returns @rc. */
+__attribute__((format(printf, 2, 3))) int why_fail(int rc, const char *format, ...);
+
+#endif
