@@ -45,7 +45,6 @@ struct skein_source {
 void
 skein_reply_put(struct skein_reply *reply, const void *data, size_t count)
 {
-    OBJECT_CHECK_LENT(reply);
     if (reply)
         wire_put_raw(reply->out, data, count);
 }
