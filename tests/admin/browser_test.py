@@ -118,9 +118,10 @@ def standbys_moves_and_slow_commands(browser):
         shoot(page, "slow")
 
         page.get_by_role("link", name="Overview").click()
-        cluster.api(1, "POST", "partitions/rebalance", {"partitions": 2, "replicas": 2, "bytes_per_second": 131072})
-        expect(page.locator("#ranges .badge", has_text="stable")).to_have_count(2)
+        cluster.api(1, "POST", "partitions/rebalance", {"partitions": 3, "replicas": 2})
+        expect(page.locator("#ranges tbody tr").nth(2)).to_be_visible()
         expect(page.locator("#map-state")).to_contain_text("settled")
+        cluster.api(1, "POST", "partitions/rebalance", {"bytes_per_second": 65536})
         moved = cluster.api(1, "GET", "partitions")["partitions"][0]
         [target] = {1, 2, 3} - set(moved["voters"])
         cluster.api(1, "POST", "partitions/move", {"partition": moved["id"], "from": moved["voters"][0], "to": target})
