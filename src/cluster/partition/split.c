@@ -37,7 +37,7 @@ struct split {
     struct partition child;
     struct raft_entry *tail; /* applied by the parent, and not yet fed */
     size_t tail_count, tail_capacity, tail_bytes;
-    uint64_t tapped_index, copied_index, child_term;
+    uint64_t tap_begin_index, tapped_index, copied_index, child_term;
     uint32_t child_generation;
     struct skein_waitq grown;
     bool broken;
@@ -65,6 +65,7 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
         split->broken = give_up(split, -SKEIN_EAGAIN, "the parent has raised its edition");
     if (split->broken || entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0)
         return;
+    skein_assert(split->tail_count == 0 || split->tail[split->tail_count - 1].index < entry->index);
     mem_grow(&split->tail, &split->tail_capacity, split->tail_count, sizeof *split->tail);
     split->tail[split->tail_count] = *entry;
     split->tail[split->tail_count++].data = bytes_ref(entry->data);
@@ -75,11 +76,13 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
 static void
 drop_tail(struct split *split, size_t count)
 {
+    skein_assert(count <= split->tail_count);
     for (size_t i = 0; i < count; i++) {
         split->tail_bytes -= split->tail[i].data.count;
         bytes_unref(&split->tail[i].data);
     }
     split->tail_count -= count;
+    skein_assert((split->tail_count == 0) == (split->tail_bytes == 0));
     if (split->tail_count)
         memmove(split->tail, split->tail + count, split->tail_count * sizeof *split->tail);
 }
@@ -106,6 +109,8 @@ copy_checkpoint(struct split *split, const char *path)
     int rc = replica_backup(split->replica, skein_deadline_in(CHECKPOINT_NS), &file);
     if (rc < 0)
         return rc;
+    /* Otherwise the entries between the two would be neither copied nor fed. */
+    skein_assert(file.index >= split->tap_begin_index);
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     int handle =
         skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
@@ -178,6 +183,7 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
                                           : -SKEIN_ETIMEDOUT;
     if (rc < 0 || !replica_leads(replica) || raft_term(replica->raft) != term)
         return -SKEIN_EUNKNOWN;
+    skein_assert(replica->applied_index >= index);
     wire_put_u64(reply, term);
     wire_put_u32(reply, fence_generation(replica));
     return 0;
@@ -189,6 +195,7 @@ feed(struct split *split)
 {
     struct wire_writer out = {0};
     size_t count = 0;
+    skein_assert(split->replica->fence.tap == &split->tap);
     wire_put_u64(&out, split->child_term);
     for (; split->child_term && count < split->tail_count; count++) {
         const struct raft_entry *entry = &split->tail[count];
@@ -274,6 +281,8 @@ edit_commit(struct partition_map *map, void *arg)
     const struct split *split = arg;
     if (!is_pending(map, split->child.id))
         return partition_map_find(map, split->child.id) ? 0 : -SKEIN_ECANCELED;
+    /* The child has all up to the fence, and the parent takes no more writes of the old map. */
+    skein_assert(split->child_generation > split->child.generation);
     partition_map_commit_split(map);
     return 1;
 }
@@ -299,11 +308,12 @@ carry_out(struct split *split, const char *dir)
     rc = fence_raise(replica, split->child.generation, skein_deadline_in(STEP_NS));
     if (rc < 0 || replica->load || replica->fence.tap)
         return give_up(split, rc < 0 ? rc : -SKEIN_EBUSY, "the parent is not ready");
-    split->tapped_index = replica->applied_index;
+    split->tap_begin_index = split->tapped_index = replica->applied_index;
     replica->fence.tap = &split->tap;
     rc = found_child(split, dir);
     if (rc == 0)
         rc = feed_until_fenced(split);
+    skein_assert(replica->fence.tap == &split->tap);
     replica->fence.tap = NULL;
     drop_tail(split, split->tail_count);
     if (rc == 0)
@@ -334,6 +344,7 @@ split_main(void *arg)
     /* If this fiber was cancelled before it could abort, the next one does. */
     if (is_pending(shard->map, split->child.id))
         split->parent->split_id = 0;
+    skein_assert(split->tail_count == 0);
     mem_free(dir);
     mem_free(split->tail);
     mem_free(split);
