@@ -54,6 +54,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_TWO_OWNERS] = "two-owners",
     [MUTATION_LOST_TAIL] = "lost-tail",
     [MUTATION_STALE_MAP] = "stale-map",
+    [MUTATION_SPOP_DIFFERS] = "spop-differs",
 };
 
 const char *

@@ -61,6 +61,7 @@ enum mutation {
     MUTATION_TWO_OWNERS,         /* a partition takes writes for keys that it has handed over */
     MUTATION_LOST_TAIL,          /* a split leaves the last entries before the fence behind */
     MUTATION_STALE_MAP,          /* a partition answers reads that were routed by an older map */
+    MUTATION_SPOP_DIFFERS,       /* SPOP removes another member on each replica */
     MUTATION_COUNT
 };
 

@@ -3,6 +3,7 @@
  * because the tree finds them by rank. */
 #include <stdlib.h>
 
+#include "base/mutation.h"
 #include "kv/machine/collection.h"
 
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
@@ -171,6 +172,8 @@ KV_EXEC_COMMAND(spop)
         return;
     /* Every member must draw the same elements, so the seed is replicated state. */
     uint64_t state = kv_keyspace_mix(exec->keys->time_ms ^ kv_keyspace_hash(argv[1])) + set.count;
+    if (mutation_on(MUTATION_SPOP_DIFFERS))
+        state += (uintptr_t)exec->keys; /* an address, which is each machine's own */
     uint64_t count = (uint64_t)wanted < set.count ? (uint64_t)wanted : set.count;
     if (count == 0 && argc == 2) {
         kv_exec_null(exec);
