@@ -45,7 +45,7 @@ pins: deps-build deps-fuzz  ## refresh the seeds that the mutation gate tries fi
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-coverage: deps-build  ## the lines and branches that SEEDS=100 simulations reach, by folder
+coverage: deps-build deps-test  ## the lines and branches that SEEDS=100 simulations reach, by folder
 	@tools/coverage --runs $(SEEDS)
 
 mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which the simulator misses

@@ -83,6 +83,8 @@ struct sim_plan {
     bool upgrade;           /* it begins with nodes of the former build (upgrade.c) */
     bool keys;              /* members have keys, rotate them and join with tickets (keys.c) */
     bool commands;          /* further clients send every command (sim/commands/commands.h) */
+    bool api;               /* and call the management API, which the nodes then serve */
+    bool leaks;             /* an orderly end must free everything, and the run ends with one */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;
@@ -485,6 +487,8 @@ void sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority);
 void sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns);
 /* sim_oracle_memory - @bytes_max: of the node that used most. */
 void sim_oracle_memory(struct sim_cluster *cluster, uint64_t bytes_max);
+/* sim_oracle_leaks - the process of @host has ended in order. */
+void sim_oracle_leaks(struct sim_cluster *cluster, const struct sim_host *host);
 /* sim_oracle_history - what the clients saw can be ordered, and was enough. @report: why not;
  * NULL: nowhere. */
 void sim_oracle_history(struct sim_cluster *cluster, FILE *report);

@@ -270,9 +270,12 @@ node_main(void *arg)
     struct process process = {.node = node};
     struct kv_node_options options;
     struct sim_groups *groups = NULL;
+    struct kv_admin api = {0};
     if (node->tool)
         return run_tool(node);
     sim_node_options(node, &options);
+    if (node->cluster->plan.api)
+        kv_admin_init(&api, &options);
     int rc = node->cluster->plan.discovery
                  ? sim_discovery_seat(node, &options.replica, &process.pilot)
                  : 0;
@@ -280,6 +283,8 @@ node_main(void *arg)
         rc = sim_node_open(node, &options, process.pilot, &process.kv);
     if (rc == 0)
         rc = sim_groups_serve(&groups, &options, kv_node_replica(process.kv), node->why);
+    if (rc == 0 && node->cluster->plan.api)
+        rc = sim_commands_serve_api(node, &api, process.kv);
     if (rc < 0)
         return die(node, rc);
     node->kv = process.kv;
@@ -298,6 +303,7 @@ node_main(void *arg)
     skein_scope_join(&scope);
     node->kv = NULL;
     sim_groups_stop(groups);
+    kv_admin_close(&api);
     kv_node_stop(process.kv);
     sim_discovery_close(process.pilot);
     return code;
@@ -365,6 +371,7 @@ static void
 on_host_exit(struct sim_host *host, int result)
 {
     struct sim_cluster *cluster = host->world->owner;
+    sim_oracle_leaks(cluster, host);
     process_ended(&cluster->nodes[host->number - 1], result);
 }
 

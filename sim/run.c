@@ -19,6 +19,7 @@
 #define UPGRADE_SEED UINT64_C(0x75706772616465)
 #define BALANCE_SEED UINT64_C(0x62616c616e6365)
 #define FEATURES_SEED UINT64_C(0x66656174757265)
+#define SHUTDOWN_NS (30 * SIM_SECOND)
 #define CONVERGE_NS (40 * SIM_SECOND)
 
 static uint64_t
@@ -415,6 +416,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
 {
     collect_features(cluster, result);
     result->checked_ops = skein_linear_checked_count(cluster->history);
+    result->compared_count = sim_commands_checked_count(cluster);
     result->failed_ops = cluster->failed_count;
     result->unknown_ops = cluster->unknown_count;
     result->once_ops = cluster->once_count;
@@ -460,6 +462,29 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
     }
 }
 
+/* Every node gets SIGTERM, and must end. */
+static void
+run_shutdown(struct sim_cluster *cluster)
+{
+    uint64_t until_ns = cluster->world.now_ns + SHUTDOWN_NS;
+    uint32_t running = 1;
+    while (running && cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
+        running = 0;
+        for (struct sim_node *node = cluster->nodes;
+             node < cluster->nodes + cluster->plan.node_count; node++) {
+            node->held_down = true;
+            running = node->stop_asked && sim_node_up(node) ? node->host->number : running;
+            if (!node->stop_asked && sim_node_up(node) && node->kv) {
+                running = node->host->number;
+                sim_node_stop(node);
+            }
+        }
+        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
+    }
+    if (running)
+        sim_violation(cluster, SIM_LIVENESS, "node %u does not stop", running);
+}
+
 void
 sim_run(const struct sim_run_options *options, struct sim_run_result *out_result)
 {
@@ -477,6 +502,8 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     if (cluster.verdict != SIM_PASSED && options->log)
         sim_describe_replicas(&cluster);
     collect(&cluster, out_result);
+    if (cluster.plan.leaks)
+        run_shutdown(&cluster);
     if (cluster.verdict != SIM_SAFETY)
         check_history_too(&cluster, options->report);
     sim_oracle_memory(&cluster, out_result->memory_bytes_max);

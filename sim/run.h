@@ -46,6 +46,7 @@ struct sim_run_result {
     uint64_t once_ops, once_attempts; /* writes in sessions that were done, and how often sent */
     uint64_t reads[4];                /* answered ones, by enum replica_level */
     uint64_t simulated_ns, event_count, trace_hash;
+    uint64_t compared_count; /* replies and states, with those of an unreplicated machine */
     uint64_t member_changes;
     uint64_t write_gap_ns_max; /* the longest time without any write acknowledged */
     uint64_t write_ns_max;     /* that an acknowledged write took, while faults may happen */

@@ -75,6 +75,10 @@ static const struct row rows[] = {
     {"replicas", KIND_NUMBER, IN_PLAN(replica_count), 1, 3, 1, "of each partition, at first"},
     {"commands", KIND_SWITCH, IN_PLAN(commands), 0, 1, 1,
      "further clients send every command, checked against an unreplicated machine"},
+    {"api", KIND_SWITCH, IN_PLAN(api), 0, 1, 1,
+     "those clients also call the management API; commands goes with it"},
+    {"leaks", KIND_SWITCH, IN_PLAN(leaks), 0, 1, 1,
+     "all nodes stop in the end, and one that stops must free its memory and files"},
     {"balance", KIND_NUMBER, IN_PLAN(balance_load), 0, 1000000, 1,
      "requests a second for which a group's leader moves; 0: never"},
     {"tick-ms", KIND_NUMBER, IN_PLAN(tick_ns), 5, 1000, SIM_MS, "a heartbeat"},
@@ -243,6 +247,7 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     if (plan->keys || plan->discovery || plan->witness)
         plan->upgrade = false;
     plan->link_tcp = needs_tcp || plan->upgrade || (plan->link_tcp && !plan->keys);
+    plan->commands |= plan->api;
     if (plan->latency_ns_max < plan->latency_ns_min)
         plan->latency_ns_max = plan->latency_ns_min;
 }

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What tools/coverage and tools/mutants share: the measured sources, and the simulator's runs."""
+import itertools
 import pathlib
 import shlex
 
@@ -18,7 +19,12 @@ def sources(folder: str) -> list[str]:
     return sorted(str(p.relative_to(ROOT)) for p in paths if not p.name.endswith("_test.c"))
 
 
-def runs(count: int, only: str = "") -> list[list[str]]:
-    """The arguments of `count` runs, of the kinds whose flags contain `only`."""
-    kinds = [shlex.split(line) for line in lines_of("sim-runs") if only in line]
-    return [["sim", *kinds[i % len(kinds)], "--seed", str(i + 1)] for i in range(count)]
+def runs(count: int, only: str = "") -> list[tuple[str, list[str]]]:
+    """The kind and the command of `count` runs, of the kinds that contain `only`."""
+    kinds = [line for line in lines_of("sim-runs") if only in line]
+    return [(kind, shlex.split(kind.replace("SEED", str(seed))))
+            for seed, kind in zip(range(1, count + 1), itertools.cycle(kinds))]
+
+
+def programs() -> list[str]:
+    return sorted({line.split()[0] for line in lines_of("sim-runs")})

@@ -6,6 +6,7 @@
 #include "sim/commands/reference.h"
 
 #define EXCHANGE_COUNT_MAX 24
+#define SIM_API_PORT 8080
 /* What a node is told that its disk has left. */
 #define SIM_FREE_BYTES ((uint64_t)1 << 30)
 
@@ -26,6 +27,7 @@ struct command_client {
     uint64_t sequence;        /* makes tokens and messages unique */
     bool may_destroy;         /* the other workloads have ended, so their keys may go too */
     uint32_t huge_count_left; /* of collections that take long to read */
+    char api_cursor[2 * SIM_WORD_BYTES], observer_token[4 * SIM_WORD_BYTES]; /* or empty */
 };
 
 /* Commands that are sent together, and what came back. Zeroed: empty. */
@@ -91,5 +93,11 @@ void turn_script(struct command_client *client);
 void turn_shortage(struct command_client *client);
 void turn_pubsub(struct command_client *client);
 void turn_blocking(struct command_client *client);
+void turn_model(struct command_client *client);
+
+/* ---- turn_api.c, turn_export.c ---- */
+
+void turn_api(struct command_client *client);
+void turn_export(struct command_client *client);
 
 #endif

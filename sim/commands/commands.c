@@ -8,7 +8,7 @@
 
 #define CLIENT_COUNT 2
 #define SEED UINT64_C(0x636f6d6d616e6473)
-#define THINK_NS_MAX (200 * SIM_MS)
+#define THINK_NS_MAX (100 * SIM_MS)
 #define RECONNECT_ONE_IN 25
 #define LAST_TURN_COUNT 30
 
@@ -23,7 +23,7 @@ static const struct {
     uint32_t weight;
 } turns[] = {{turn_pipeline, 160}, {turn_transaction, 40}, {turn_in_script, 30}, {turn_wild, 30},
              {turn_fill, 20},      {turn_script, 10},      {turn_pubsub, 6},     {turn_blocking, 6},
-             {turn_shortage, 3},   {turn_long_read, 1}};
+             {turn_shortage, 3},   {turn_long_read, 1},    {turn_model, 24},     {turn_export, 2}};
 
 /* Each connection has a database, a protocol and a level of reads of its own. */
 static void
@@ -64,6 +64,8 @@ take_turn(struct command_client *client)
     client->generator.mixes_tags = client_below(client, 8) == 0;
     if (client->line.stream)
         turns[chosen].run(client);
+    if (client->cluster->plan.api && client->line.node && client_below(client, 2))
+        turn_api(client);
 }
 
 /* FLUSHALL and the eviction of any key come when all other keys have been read for the last time.
@@ -90,7 +92,7 @@ client_main(void *arg)
     /* They rest once the faults have ended: a quiet cluster shows little, and costs as much. */
     while (!cluster->workload_stopping &&
            skein_sleep(skein_deadline_in(cluster->faults_on ? client_below(client, THINK_NS_MAX)
-                                                            : 2 * THINK_NS_MAX)) == 0)
+                                                            : 4 * THINK_NS_MAX)) == 0)
         take_turn(client);
     if (client == cluster->commands->clients && !sim_plan_has_operator(&cluster->plan))
         take_last_turns(client);
@@ -131,6 +133,17 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
     /* The first release had scripts, in an interpreter of its own. */
     if (options->replica.edition_max.machine == 1)
         options->replica.edition_max.machine = KV_EDITION_SCRIPT;
+}
+
+int
+sim_commands_serve_api(struct sim_node *node, struct kv_admin *api, struct kv_node *kv)
+{
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
+    char listen[32];
+    snprintf(listen, sizeof(listen), "0.0.0.0:%u", SIM_API_PORT);
+    options.http_listen = listen;
+    options.trust_network = true;
+    return kv_admin_open(api, kv, options, node->why);
 }
 
 void

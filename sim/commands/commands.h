@@ -2,6 +2,7 @@
 #ifndef SIM_COMMANDS_H
 #define SIM_COMMANDS_H
 
+#include "kv/admin.h"
 #include "sim/cluster.h"
 
 /*
@@ -10,6 +11,7 @@
  *
  *   generate.c   random commands, from the command table
  *   reference.c  unreplicated machines, against which replies and states are compared
+ *   model.lua    a second implementation of most commands, which runs as a script
  *   commands.c   the clients, and what they do in turn
  *   exchange.c   their connections
  *   turn_*.c     what each kind of turn sends and checks
@@ -22,6 +24,9 @@ void sim_commands_close(struct sim_cluster *cluster);
 /* sim_commands_on_start - complete the options of a process on @host. */
 void sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
                            struct kv_node_options *options);
+/* sim_commands_serve_api - with plan.api, once @kv is open. **Returns** as kv_admin_open. */
+int sim_commands_serve_api(struct sim_node *node, struct kv_admin *api,
+                           struct kv_node *kv) SKEIN_MUST_CHECK;
 /* sim_commands_spawn - on the clients' host. They end when the workload stops. */
 void sim_commands_spawn(struct sim_cluster *cluster, struct skein_scope *scope);
 bool sim_commands_done(const struct sim_cluster *cluster);

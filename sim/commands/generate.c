@@ -315,17 +315,74 @@ sim_generate_fill(struct sim_generator *generator, uint32_t count, struct sim_re
 {
     static const struct {
         const char *context, *head, *element;
-    } kinds[] = {{"list", "RPUSH key", "many"},
-                 {"set", "SADD key", "many"},
-                 {"set", "SADD key", "number"},
-                 {"hash", "HSET key", "many value"},
-                 {"sorted-set", "ZADD key", "score many"},
-                 {"hyperloglog", "PFADD key", "number number number number"},
-                 {"geo", "GEOADD key", "longitude latitude many"}};
-    size_t kind = below(generator, BASE_COUNT_OF(kinds));
+    } kinds[] = {{"string", "'set key value", ""},
+                 {"stream", "'xadd key * field value", ""},
+                 {"list", "'rpush key", "element"},
+                 {"set", "'sadd key", "member"},
+                 {"hash", "'hset key", "field value"},
+                 {"sorted-set", "'zadd key", "score member"},
+                 {"sorted-set", "'zadd key", "1 member"},
+                 {"geo", "'geoadd key", "longitude latitude member"},
+                 {"list", "'rpush key", "many"},
+                 {"set", "'sadd key", "many"},
+                 {"set", "'sadd key", "number"},
+                 {"hash", "'hset key", "many value"},
+                 {"sorted-set", "'zadd key", "score many"},
+                 {"hyperloglog", "'pfadd key", "number number number number"},
+                 {"geo", "'geoadd key", "longitude latitude many"}};
+    const size_t small_kind_count = 8;
+    size_t kind =
+        count <= SIM_SMALL_FILL_COUNT
+            ? below(generator, small_kind_count)
+            : small_kind_count + below(generator, BASE_COUNT_OF(kinds) - small_kind_count);
     sim_generate_syntax(generator, kinds[kind].context, kinds[kind].head, request);
     while (count-- > 0)
         sim_generate_syntax(generator, kinds[kind].context, kinds[kind].element, request);
+}
+
+static void
+add_number(struct sim_request *request, uint32_t number)
+{
+    char text[12];
+    snprintf(text, sizeof(text), "%u", number);
+    sim_request_word(request, text);
+}
+
+void
+sim_generate_checked(struct sim_generator *generator, uint32_t count, struct sim_request *request)
+{
+    generator->mixes_tags = false;
+    sim_request_word(request, "EVAL");
+    sim_request_word(request, sim_model_script);
+    sim_generate_syntax(generator, "", "1 key", request);
+    while (count > 0) {
+        const struct kv_command *command =
+            generator->commands[below(generator, generator->command_count)];
+        struct sim_request inner = {0};
+        if (command->kind == KV_LOCAL || command->script || command->publishes)
+            continue;
+        if (below(generator, SIM_SMALL_FILL_ONE_IN) == 0)
+            sim_generate_fill(generator, SIM_SMALL_FILL_COUNT, &inner);
+        else
+            sim_generate(generator, command, &inner);
+        command = kv_command_find(inner.argv[0]);
+        struct kv_key_range keys = kv_command_arity_ok(command, inner.argc)
+                                       ? kv_command_keys(command, inner.argv, inner.argc)
+                                       : (struct kv_key_range){.step = 1};
+        if (kv_key_count(keys) > 0) {
+            sim_request_word(request, command->kind == KV_WRITE ? "w" : "r");
+            add_number(request, kv_key_count(keys));
+            add_number(request, inner.argc);
+            for (uint32_t i = 0; i < kv_key_count(keys) + inner.argc; i++) {
+                struct kv_arg arg =
+                    inner
+                        .argv[i < kv_key_count(keys) ? kv_key_at(keys, i) : i - kv_key_count(keys)];
+                sim_request_add(request, arg.data, arg.count);
+            }
+            count--;
+        }
+        sim_request_deinit(&inner);
+    }
 }
 
 void

@@ -55,12 +55,18 @@ void sim_generate(struct sim_generator *generator, const struct kv_command *comm
  * documentation, such as "list", and a name. */
 void sim_generate_syntax(struct sim_generator *generator, const char *context, const char *syntax,
                          struct sim_request *request);
-/* sim_generate_fill - a command that adds @count elements to a collection. */
+/* sim_generate_fill - a command that adds @count elements to a collection. A small fill has those
+ * that other commands name, which would mostly meet empty keys without it. */
+#define SIM_SMALL_FILL_COUNT 5
+#define SIM_SMALL_FILL_ONE_IN 4
 void sim_generate_fill(struct sim_generator *generator, uint32_t count,
                        struct sim_request *request);
 /* sim_generate_repair - a command that deletes a key of the wrong type, or creates a missing
  * consumer group. Most commands would fail without these. False if none is needed. */
 bool sim_generate_repair(struct sim_generator *generator, struct sim_request *request);
+/* sim_generate_checked - an EVAL of model.lua, which checks @count commands and replies "ok". */
+void sim_generate_checked(struct sim_generator *generator, uint32_t count,
+                          struct sim_request *request);
 /* sim_generate_mistake - drop, add, or replace an argument. */
 void sim_generate_mistake(struct sim_generator *generator, struct sim_request *request);
 void sim_generator_learn(struct sim_generator *generator, const struct sim_request *request,
@@ -85,5 +91,6 @@ extern const char *const sim_other_scripts[];
 extern const size_t sim_other_script_count;
 extern const char *const sim_libraries[];
 extern const size_t sim_library_count;
+extern const char sim_model_script[]; /* model.lua */
 
 #endif

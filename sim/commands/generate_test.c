@@ -1,10 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The generator makes sense of every command: on a machine, each succeeds now and then. */
+/*
+ * The generator makes sense of every command: on a machine, each succeeds now and then. The model
+ * agrees with that machine.
+ *
+ *     sim_generate_test [SEED [SCRIPTS]]
+ */
 #include "sim/commands/generate.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -14,6 +20,9 @@
 #include "kv/machine/machine.h"
 
 #define ROUND_COUNT 300
+#define BEGIN_MS UINT64_C(1767225600000)
+
+static uint64_t seed = 1, script_count = 60;
 
 /* **Returns** whether the reply is no error. */
 static bool
@@ -27,13 +36,28 @@ run(void *machine, struct sim_generator *generator, const struct sim_request *re
     kv_batch_require(&batch, KV_EDITION);
     kv_batch_add(&batch, request->argv, request->argc);
     struct replica_command command = {.time_ms = generator->wall_ms++,
+                                      .edition = KV_EDITION,
                                       .data = bytes_copy(batch.data, batch.count)};
+    const struct replica_resolver_ops *resolver = kv_machine_ops.resolver;
+    if (resolver->is_needed(command.data, KV_EDITION)) {
+        batch.count = 0;
+        resolver->begin(machine);
+        (void)resolver->resolve(machine, &command, REPLICA_RESOLVE_NEEDED | REPLICA_RESOLVE_LONG,
+                                &batch);
+        resolver->end(machine);
+        bytes_unref(&command.data);
+        command.data = bytes_copy(batch.data, batch.count);
+    }
     kv_machine_ops.apply(machine, &command, &out);
     assert_int_equal(redis_scan(&scan, (const char *)out.data, out.count, KV_REPLY_BYTES_MAX), 1);
     assert_int_equal(scan.position, out.count);
     assert_int_equal(redis_build(&scan, (const char *)out.data, &reply), 0);
     sim_generator_learn(generator, request, &reply);
     bool succeeded = reply.type != SKEIN_REDIS_ERROR;
+    if (sim_request_is(request, 1, sim_model_script) && strcmp(reply.data, "ok") != 0) {
+        print_error("the model disagrees: %s\n", reply.data);
+        succeeded = false;
+    }
     skein_redis_reply_deinit(&reply);
     bytes_unref(&command.data);
     wire_writer_deinit(&batch);
@@ -55,7 +79,7 @@ every_command_succeeds(void **state)
     uint32_t successes[SIM_COMMANDS_MAX] = {0};
     void *machine;
     sim_generator_init(&generator, 1);
-    generator.wall_ms = UINT64_C(1767225600000);
+    generator.wall_ms = BEGIN_MS;
     assert_int_equal(kv_machine_ops.open(&machine, "", NULL), 0);
     for (size_t i = 0; i < ROUND_COUNT * generator.command_count; i++) {
         size_t row = prng_below(&generator.random, generator.command_count);
@@ -79,9 +103,46 @@ every_command_succeeds(void **state)
                      generator.commands[row]->name);
 }
 
-int
-main(void)
+static void
+the_model_agrees(void **state)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_succeeds)};
+    struct sim_generator generator;
+    uint32_t failure_count = 0;
+    void *machine;
+    sim_generator_init(&generator, seed);
+    generator.wall_ms = BEGIN_MS;
+    assert_int_equal(kv_machine_ops.open(&machine, "", NULL), 0);
+    for (uint64_t i = 0; i < script_count; i++) {
+        struct sim_request request = {0};
+        for (int j = 0; j < 100; j++) {
+            const struct kv_command *command =
+                generator.commands[prng_below(&generator.random, generator.command_count)];
+            if (j == 0)
+                sim_generate_fill(&generator, 100, &request);
+            else if (!needs_node(command) && kv_command_has_keys(command) &&
+                     !sim_generate_repair(&generator, &request))
+                sim_generate(&generator, command, &request);
+            if (j > 0 && request.argc > 0 && prng_chance(&generator.random, 1, 10))
+                sim_generate_mistake(&generator, &request);
+            if (request.argc > 0)
+                (void)run(machine, &generator, &request);
+            sim_request_deinit(&request);
+        }
+        sim_generate_checked(&generator, 100, &request);
+        failure_count += !run(machine, &generator, &request);
+        sim_request_deinit(&request);
+    }
+    kv_machine_ops.close(machine);
+    sim_generator_deinit(&generator);
+    assert_int_equal(failure_count, 0);
+}
+
+int
+main(int argc, char **argv)
+{
+    seed = argc > 1 ? strtoull(argv[1], NULL, 10) : seed;
+    script_count = argc > 2 ? strtoull(argv[2], NULL, 10) : script_count;
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_succeeds),
+                                       cmocka_unit_test(the_model_agrees)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 /* Enough for kv_machine_is_long_read. */
 #define HUGE_COUNT "21000"
 #define MESSAGE_COUNT 4
+#define MODEL_COMMAND_COUNT 150
 #define TEXT_BYTES 48
 
 static void
@@ -64,19 +65,36 @@ turn_long_read(struct command_client *client)
     exchange_deinit(&exchange);
 }
 
+/* Sends the one script of @exchange, which must reply "ok". */
+static void
+run_check(struct command_client *client, struct exchange *exchange, const char *what)
+{
+    /* A node whose allocations fail may abort any script. */
+    if (client_run(client, exchange) && !reply_is(exchange->replies, "ok") &&
+        !reply_is_trouble(exchange->replies) && !strstr(exchange->replies->data, " memory"))
+        sim_violation(client->cluster, SIM_SAFETY, "%s: %s", what, exchange->replies->data);
+    exchange_deinit(exchange);
+}
+
+void
+turn_model(struct command_client *client)
+{
+    struct exchange exchange = {0};
+    if (client->cluster->plan.upgrade) /* the first release's interpreter cannot run it */
+        return;
+    sim_generate_checked(&client->generator, MODEL_COMMAND_COUNT, exchange_next(&exchange));
+    run_check(client, &exchange, "the model disagrees");
+}
+
 void
 turn_script(struct command_client *client)
 {
     struct exchange exchange = {0};
-    size_t which = client_below(client, sim_checking_script_count);
-    EXCHANGE_ADD(&exchange, "EVAL", sim_checking_scripts[which], "1", "{1}script");
-    /* The first release's interpreter knows too little for some of them. */
-    bool may_fail = client->cluster->plan.upgrade && which >= SIM_FROZEN_SCRIPT_COUNT;
-    if (client_run(client, &exchange) && !may_fail && !reply_is(exchange.replies, "ok") &&
-        !reply_is_trouble(exchange.replies) && !strstr(exchange.replies->data, "memory"))
-        sim_violation(client->cluster, SIM_SAFETY, "script %zu of sim_checking_scripts fails: %s",
-                      which, exchange.replies->data);
-    exchange_deinit(&exchange);
+    size_t count =
+        client->cluster->plan.upgrade ? SIM_FROZEN_SCRIPT_COUNT : sim_checking_script_count;
+    EXCHANGE_ADD(&exchange, "EVAL", sim_checking_scripts[client_below(client, count)], "1",
+                 "{1}script");
+    run_check(client, &exchange, "one of sim_checking_scripts fails");
 }
 
 /* ---- shortage ---- */

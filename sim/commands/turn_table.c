@@ -63,6 +63,10 @@ client_generate(struct command_client *client, bool is_plain, struct sim_request
 {
     if (is_plain && sim_generate_repair(&client->generator, request))
         return;
+    if (client_below(client, SIM_SMALL_FILL_ONE_IN) == 0) {
+        sim_generate_fill(&client->generator, SIM_SMALL_FILL_COUNT, request);
+        return;
+    }
     for (;; sim_request_deinit(request)) {
         const struct kv_command *command =
             draw_command(client, client_below(client, is_plain ? LOCAL_ONE_IN : 2) == 0);
@@ -120,7 +124,7 @@ void
 turn_pipeline(struct command_client *client)
 {
     struct exchange exchange = {0};
-    for (uint64_t left = 1 + client_below(client, 10); left > 0; left--)
+    for (uint64_t left = 1 + client_below(client, EXCHANGE_COUNT_MAX); left > 0; left--)
         client_generate(client, true, exchange_next(&exchange));
     (void)client_run(client, &exchange);
     exchange_deinit(&exchange);
@@ -156,7 +160,7 @@ turn_transaction(struct command_client *client)
     }
     uint32_t first = exchange.count;
     EXCHANGE_ADD(&exchange, "MULTI");
-    for (uint64_t left = client_below(client, 7); left > 0; left--)
+    for (uint64_t left = client_below(client, 12); left > 0; left--)
         client_generate(client, true, exchange_next(&exchange));
     EXCHANGE_ADD(&exchange, "EXEC");
     if (exchange_run(client, &exchange))
@@ -200,6 +204,8 @@ turn_wild(struct command_client *client)
         return;
     for (uint64_t left = 1 + client_below(client, 3); left > 0 && line.stream; left--) {
         struct exchange exchange = {0};
+        if (*client->observer_token && client_below(client, 4) == 0)
+            EXCHANGE_ADD(&exchange, "AUTH", client->observer_token);
         for (uint64_t i = client_below(client, 3); i > 0; i--)
             sim_generate_syntax(&client->generator, "",
                                 openings[client_below(client, BASE_COUNT_OF(openings))],

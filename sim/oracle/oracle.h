@@ -23,7 +23,7 @@
  *   oracle_durability.c    a node that comes back has what it had acknowledged, if committed
  *   oracle_forgery.c       forged messages are counted, not believed
  *   oracle_history.c       the clients' history is linearizable, and long enough
- *   oracle_memory.c        a node's memory is bounded
+ *   oracle_memory.c        a node's memory is bounded, and freed when it stops
  *   oracle_progress.c      no client is stuck while a majority is healed
  *   oracle_removal.c       whoever ends as removed has a vote in no group
  *   oracle_one_cluster.c   no second cluster serves, unless an operator has recovered the first

@@ -345,8 +345,9 @@ int
 main(int argc, char **argv)
 {
     uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 8;
+    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     bool passed = true;
-    for (uint64_t seed = 1; seed <= count; seed++)
+    for (uint64_t seed = first; seed < first + count; seed++)
         passed &= passes(seed);
     return passed ? 0 : 1;
 }

@@ -133,8 +133,9 @@ struct sim_host {
      * nothing that it does until then leaves it. */
     bool dying;
     struct sim_event exhausted_event;
-    size_t arena_bytes_max; /* high-water mark, sampled */
-    size_t leaked_bytes;    /* what the last life that ended by itself had not freed */
+    size_t arena_bytes_max;   /* high-water mark, sampled */
+    size_t leaked_bytes;      /* what the last life that ended by itself had not freed */
+    size_t leaked_file_count; /* or closed */
     /* Of its first shard, when chaos_on; the others have its seed. The world's shuffle turns it on.
      */
     struct skein_chaos chaos;
