@@ -105,3 +105,11 @@ endif
 if get_option('fuzz')
   subdir('fuzz')
 endif
+
+# Every command and every management operation, in the simulator.
+foreach name, args : {
+  'commands': ['--seeds', '3', '--set', 'commands=on,leaks=on'],
+  'api': ['--seeds', '2', '--everything', '--set', 'api=on,leaks=on'],
+}
+  test('sim/' + name, skein_exe, args: ['sim', '--jobs', '1'] + args, suite: 'long', timeout: 300)
+endforeach
