@@ -2,22 +2,12 @@
 #ifndef KV_BACKUP_EXPORT_H
 #define KV_BACKUP_EXPORT_H
 
-#include "base/list.h"
-#include "base/wire.h"
-#include "replica/replica.h"
-#include "skein/fiber.h"
+#include "cluster/partition/transfer.h"
 
 /*
  * All partitions of the store as one RDB file (docs/design/0010-backups.md).
- *
- *   a replica's snapshot --PARTITION_SERVE--> temporary file on the asking node --> sink
- *   (source.c)                                (export.c)
- *
- * The temporary file holds one partition, so that it can be fetched again when its source goes
- * away.
+ * Each partition comes by a transfer (cluster/partition/transfer.h).
  */
-
-struct partition_shard;
 
 /* ---- the node that was asked (export.c) ---- */
 
@@ -46,29 +36,13 @@ int kv_export_save(struct partition_shard *shard, uint64_t timeout_ns, const cha
 
 /* ---- the nodes that hold the partitions (source.c) ---- */
 
-/* The transfers of one shard. They end with their replicas, so there is nothing to free. */
-struct kv_sources {
-    struct skein_list list;
-    uint32_t count;
-    struct skein_waitq changed;
-};
-void kv_sources_init(struct kv_sources *sources);
+extern const struct transfer_source_ops kv_source_ops;
 
-/* kv_sources_serve - answer a request whose first byte was KV_SERVE_EXPORT, as
- * partition_hooks.serve does. @request lacks that byte. */
-int kv_sources_serve(struct kv_sources *sources, struct partition_shard *shard, uint32_t id,
-                     struct replica *replica, struct bytes request, struct wire_writer *reply,
-                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-/*
- * The requests, which are safe to repeat:
- *
- *   OPEN  u8 1 | u8 parts | u32 generation | u16 first slot | u16 last slot  ->  u32 node | u64 id
- *   READ  u8 2 | u64 id | u64 offset                       ->  u8 1 at the end | RDB records, if
- * any
- */
-enum kv_source_op { KV_SOURCE_OPEN = 1, KV_SOURCE_READ = 2 };
 /* The registry comes alone, from the root's first group. */
-enum kv_source_part { KV_SOURCE_KEYS = 1, KV_SOURCE_FUNCTIONS = 2, KV_SOURCE_REGISTRY = 4 };
+enum kv_source_part {
+    KV_SOURCE_KEYS = 1,
+    KV_SOURCE_FUNCTIONS = 2,
+    KV_SOURCE_REGISTRY = TRANSFER_ROOT
+};
 
 #endif

@@ -38,8 +38,8 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
     case KV_SERVE_ROLE:
         return serve_role(replica, reply);
     case KV_SERVE_EXPORT:
-        return kv_sources_serve(&shard->sources, shard->partitions, id, replica,
-                                bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
+        return transfer_serve(&shard->sources, shard->partitions, id, replica,
+                              bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
     case KV_SERVE_AUDIT:
         return serve_audit(shards, &in);
     default:

@@ -142,7 +142,7 @@ open_shard(void *arg)
     shard->shards = shards;
     list_init(&shard->cells);
     kv_long_reads_init(&shard->long_reads);
-    kv_sources_init(&shard->sources);
+    transfer_sources_init(&shard->sources, &kv_source_ops);
     return 0;
 }
 

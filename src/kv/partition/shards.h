@@ -40,7 +40,7 @@ struct kv_shard {
     struct kv_face *face; /* NULL once it is closed */
     struct skein_list cells;
     struct kv_long_reads long_reads;
-    struct kv_sources sources;
+    struct transfer_sources sources;
 };
 
 #define KV_SHORT_NODES_MAX 32u

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_TRANSFER_H
+#define PARTITION_TRANSFER_H
+
+#include "base/list.h"
+#include "cluster/partition/node.h"
+#include "replica/snapshot/throttle.h"
+#include "skein/fiber.h"
+
+/*
+ * The content of one partition at one instant, for the node that assembles a backup
+ * (docs/design/0010-backups.md). The partitions must be ranges of hash slots.
+ *
+ *   a fiber beside a replica --PARTITION_SERVE--> a temporary file on the asking node
+ *   (transfer_source.c)                           (transfer_fetch.c)
+ *
+ * The requests begin with a byte of the owner's choice, and are safe to repeat:
+ *
+ *   OPEN  u8 1 | u8 parts | u32 generation | u16 first slot | u16 last slot  ->  u32 node | u64 id
+ *   READ  u8 2 | u64 id | u64 offset                         ->  u8 1 at the end | bytes, if any
+ */
+
+enum transfer_op { TRANSFER_OPEN = 1, TRANSFER_READ = 2 };
+
+#define TRANSFER_PIECE_BYTES ((size_t)256 << 10)
+/* These `parts` come from the root's first group, whatever it owns. All others are the owner's. */
+#define TRANSFER_ROOT 4
+
+struct transfer_request {
+    uint8_t parts;
+    uint32_t generation;
+    uint16_t first_slot, last_slot;
+};
+
+/* ---- the nodes that hold the partitions ---- */
+
+/* The transfers of one shard. They end with their replicas, so there is nothing to free. */
+struct transfer_sources {
+    const struct transfer_source_ops *ops;
+    struct skein_list list;
+    uint32_t count;
+    struct skein_waitq changed;
+};
+
+struct transfer_source {
+    struct replica *replica;
+    struct transfer_request request;
+
+    /* The rest is private. */
+    struct skein_list link;
+    struct transfer_sources *sources;
+    uint64_t id, asked_ns;
+    struct bytes piece; /* on offer; it begins at `offset` */
+    uint64_t offset;
+    bool finished, closed;
+    int failure;
+};
+
+struct transfer_source_ops {
+    size_t bytes; /* of the owner's struct, which begins with a struct transfer_source */
+    /* The replica has the request's generation and every acknowledged write. It must not suspend,
+     * and may be NULL, as may `release`. */
+    void (*capture)(struct transfer_source *source);
+    /* Give all content to transfer_offer. It is cancelled if the replica closes. */
+    int (*write)(struct transfer_source *source);
+    void (*release)(struct transfer_source *source);
+};
+
+void transfer_sources_init(struct transfer_sources *sources, const struct transfer_source_ops *ops);
+
+/* transfer_serve - answer a request, without its first byte, as partition_hooks.serve does. */
+int transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, uint32_t id,
+                   struct replica *replica, struct bytes request, struct wire_writer *reply,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* transfer_offer - suspend until the asking node has taken these bytes. **Returns** 0;
+ * -SKEIN_ETIMEDOUT if it is gone; -SKEIN_ECANCELED. */
+int transfer_offer(struct transfer_source *source, const void *data, size_t count) SKEIN_MUST_CHECK;
+
+/* ---- the asking node ---- */
+
+struct transfer_fetch {
+    struct partition_shard *shard;
+    uint8_t service;     /* the first byte of each request */
+    uint64_t timeout_ns; /* of one call; a partition is given up after a few of them */
+    bool awaits_pruning; /* wait until a partition has nothing but its own keys */
+    /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
+    int (*tick)(struct transfer_fetch *fetch);
+    char *why; /* 512 bytes; set by the failures that no retry helps against */
+
+    /* The temporary file. A partition is put at `begin`, and has `bytes`. */
+    uint64_t begin, bytes;
+    int file;
+    struct throttle throttle; /* on a data node, which has no replica to share one with */
+};
+
+/* These suspend, and return 0 or an error. */
+
+/* transfer_fetch_open - create the temporary file. Close @fetch in either case. */
+int transfer_fetch_open(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
+/* transfer_fetch_one - fetch the partition that begins at @slot, through splits, moves and
+ * failures.
+ * @out_next_slot: where the next one begins, or SKEIN_PARTITION_SLOT_COUNT. */
+int transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
+                       uint32_t *out_next_slot) SKEIN_MUST_CHECK;
+/* transfer_fetch_read - read from the temporary file, at the rate that this node may send. */
+int transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count,
+                        uint64_t offset) SKEIN_MUST_CHECK;
+/* transfer_fetch_close - @rc is the outcome of the whole backup, which `why` then explains. */
+void transfer_fetch_close(struct transfer_fetch *fetch, int rc);
+
+#endif

@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The asking side of a transfer. The temporary file lets it start a partition again when its source
+ * goes away. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/partition/transfer.h"
+#include "disk/explain.h"
+#include "replica/snapshot/backup.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+/* A partition is given up if it does not answer for this many timeouts, or if this many transfers
+ * of it break off. */
+#define TIMEOUT_COUNT 3u
+#define BREAK_COUNT_MAX 8u
+
+/* One transfer. */
+struct part {
+    struct transfer_request request;
+    uint32_t id;
+    bool pruning;
+    uint32_t node; /* that sends it; 0 until it is open */
+    uint64_t source;
+};
+
+/* ---- the temporary file ---- */
+
+static int
+spool_failed(struct transfer_fetch *fetch, int rc)
+{
+    const struct partition_options *options = partition_shard_options(fetch->shard);
+    return disk_explain(rc, "cannot use a temporary file for the backup in",
+                        options->replica.data_dir, fetch->why);
+}
+
+/* It has no name, so it disappears with the process. */
+int
+transfer_fetch_open(struct transfer_fetch *fetch)
+{
+    const struct partition_options *options = partition_shard_options(fetch->shard);
+    char path[4096];
+    fetch->why[0] = '\0';
+    throttle_init(&fetch->throttle, options->replica.snapshot_bytes_per_second, skein_now_ns());
+    snprintf(path, sizeof path, "%.4000s/backup-%016" PRIx64 ".tmp", options->replica.data_dir,
+             skein_random());
+    skein_shield(true);
+    fetch->file =
+        skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_EXCLUSIVE, 0600);
+    int rc = fetch->file < 0 ? fetch->file : skein_file_unlink(path, 0);
+    skein_shield(false);
+    return rc < 0 ? spool_failed(fetch, rc) : 0;
+}
+
+int
+transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count, uint64_t offset)
+{
+    const struct partition_options *options = partition_shard_options(fetch->shard);
+    ssize_t n = skein_file_pread(fetch->file, data, count, offset);
+    if (n != (ssize_t)count)
+        return spool_failed(fetch, n < 0 ? (int)n : -EIO);
+    if (options->root)
+        return replica_backup_pause(options->root, count);
+    uint64_t wait_ns = throttle_take(&fetch->throttle, count, skein_now_ns());
+    return wait_ns ? skein_sleep(skein_deadline_in(wait_ns)) : 0;
+}
+
+void
+transfer_fetch_close(struct transfer_fetch *fetch, int rc)
+{
+    if (rc < 0 && (skein_cancelled() || !fetch->why[0]))
+        snprintf(fetch->why, 512, "the backup was interrupted (%s)", skein_error_name(rc));
+    if (fetch->file >= 0)
+        skein_close(fetch->file);
+}
+
+/* ---- fetching one partition ---- */
+
+static int
+tick(struct transfer_fetch *fetch)
+{
+    return fetch->tick ? fetch->tick(fetch) : 0;
+}
+
+/* Frees @request. */
+static int
+call(struct transfer_fetch *fetch, const struct part *part, struct wire_writer *request,
+     struct bytes *out_reply)
+{
+    struct partition_call one = {
+        .op = PARTITION_SERVE,
+        .partition = part->id,
+        .node = part->node,
+        .call = {.kind = REPLICA_READ, .command = bytes_borrow(request->data, request->count)}};
+    partition_call_all(fetch->shard, &one, 1, skein_deadline_in(fetch->timeout_ns));
+    wire_writer_deinit(request);
+    *out_reply = one.call.reply;
+    return one.call.status;
+}
+
+static int
+open_source(struct transfer_fetch *fetch, struct part *part)
+{
+    struct wire_writer request = {0};
+    struct bytes reply;
+    wire_put_u8(&request, fetch->service);
+    wire_put_u8(&request, TRANSFER_OPEN);
+    wire_put_u8(&request, part->request.parts);
+    wire_put_u32(&request, part->request.generation);
+    wire_put_u16(&request, part->request.first_slot);
+    wire_put_u16(&request, part->request.last_slot);
+    int rc = call(fetch, part, &request, &reply);
+    if (rc < 0)
+        return rc;
+    struct wire_reader in = wire_reader_of(reply.data, reply.count);
+    part->node = wire_get_u32(&in);
+    part->source = wire_get_u64(&in);
+    rc = wire_done(&in) ? 0 : -SKEIN_EPROTO;
+    bytes_unref(&reply);
+    return rc;
+}
+
+/* **Returns** 1 at the end, else 0 or an error. */
+static int
+read_source(struct transfer_fetch *fetch, const struct part *part)
+{
+    struct wire_writer request = {0};
+    struct bytes reply;
+    wire_put_u8(&request, fetch->service);
+    wire_put_u8(&request, TRANSFER_READ);
+    wire_put_u64(&request, part->source);
+    wire_put_u64(&request, fetch->bytes);
+    int rc = call(fetch, part, &request, &reply);
+    if (rc < 0)
+        return rc;
+    rc = reply.count == 0 ? -SKEIN_EPROTO : reply.data[0] != 0;
+    if (rc == 0 && reply.count > 1) {
+        rc = skein_file_pwrite(fetch->file, reply.data + 1, reply.count - 1,
+                               fetch->begin + fetch->bytes, 0);
+        fetch->bytes += reply.count - 1;
+        if (rc < 0)
+            spool_failed(fetch, rc);
+    }
+    bytes_unref(&reply);
+    return rc == 0 ? tick(fetch) : rc;
+}
+
+/* Partitions never merge, so the slot after one partition begins another in every later map. */
+static struct part
+part_at(const struct partition_map *map, uint8_t parts, uint32_t slot)
+{
+    if (parts == TRANSFER_ROOT)
+        return (struct part){.request.parts = parts};
+    struct partition_bound at = partition_bound_of_number((uint64_t)slot << PARTITION_SLOT_SHIFT);
+    const struct partition *owner = partition_map_owner(map, &at);
+    struct skein_partition_range range = partition_range(map, owner);
+    uint64_t end = range.endless ? SKEIN_PARTITION_SLOT_COUNT
+                                 : partition_bound_number(&range.end) >> PARTITION_SLOT_SHIFT;
+    return (struct part){.request = {parts, owner->generation, (uint16_t)slot, (uint16_t)(end - 1)},
+                         .id = owner->id,
+                         .pruning = owner->pruning};
+}
+
+static int
+give_up(struct transfer_fetch *fetch, const struct part *part, int rc)
+{
+    if (!partition_shard_map(fetch->shard))
+        snprintf(fetch->why, 512,
+                 "this node has no partition map yet; try again when it has joined");
+    else if (part->request.parts == TRANSFER_ROOT)
+        snprintf(fetch->why, 512, "the root is unavailable (%s); try again when it has a leader",
+                 skein_error_name(rc));
+    else if (part->pruning && fetch->awaits_pruning)
+        snprintf(fetch->why, 512,
+                 "partition %" PRIu32
+                 " is still dropping the keys of a split; try again when it is stable",
+                 part->id);
+    else
+        snprintf(fetch->why, 512,
+                 "partition %" PRIu32
+                 " (slots %u-%u) is unavailable (%s); try again when a majority "
+                 "of its replicas is up",
+                 part->id, part->request.first_slot, part->request.last_slot, skein_error_name(rc));
+    return rc;
+}
+
+int
+transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
+                   uint32_t *out_next_slot)
+{
+    struct partition_shard *shard = fetch->shard;
+    uint64_t patience_ns = TIMEOUT_COUNT * fetch->timeout_ns;
+    uint64_t until_ns = skein_deadline_in(patience_ns);
+    for (uint32_t break_count = 0;;) {
+        const struct partition_map *map = partition_shard_map(shard);
+        uint32_t epoch = map ? map->epoch : 0;
+        struct part part = map ? part_at(map, parts, slot) : (struct part){0};
+        fetch->bytes = 0;
+        *out_next_slot = part.request.last_slot + 1u;
+        int rc = -SKEIN_ENOLEADER;
+        if (map)
+            rc = part.pruning && fetch->awaits_pruning ? -SKEIN_EMOVED : open_source(fetch, &part);
+        while (rc == 0)
+            rc = read_source(fetch, &part);
+        if (rc == 1)
+            return 0;
+        if (fetch->why[0] || skein_cancelled())
+            return rc;
+        if (part.node && ++break_count < BREAK_COUNT_MAX)
+            until_ns = skein_deadline_in(patience_ns);
+        if (break_count == BREAK_COUNT_MAX || skein_now_ns() >= until_ns)
+            return give_up(fetch, &part, rc);
+        if ((rc = tick(fetch)) < 0 || (rc = partition_await_map(shard, epoch, SKEIN_NEVER)) < 0)
+            return rc;
+    }
+}
