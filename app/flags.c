@@ -44,10 +44,7 @@ open_permanently(const struct skein_config_schema *schema)
 bool
 flags_wants_help(int argc, char **argv)
 {
-    for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++)
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)
-            return true;
-    return false;
+    return node_wants_help(argc, argv);
 }
 
 static enum flags_outcome

@@ -84,3 +84,10 @@ if jansson.found()
   example_notes = executable('db_notes', 'notes/notes.c', include_directories: example_inc,
     dependencies: [http, db])
 endif
+
+install_subdir('job_queue', install_dir: get_option('datadir') / 'doc/skein/examples')
+job_queue_sources = files('job_queue/queue.c', 'job_queue/service.c')
+example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
+  include_directories: example_inc, dependencies: node)
+example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_queue_sources,
+  include_directories: example_inc, dependencies: [node, sim_user])

@@ -28,6 +28,7 @@ if build_tests
   subdir('inject')
   subdir('kit')
   subdir('misuse')
+  subdir('node')
   subdir('operations')
   if have_tls
     subdir('tls')

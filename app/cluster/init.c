@@ -26,7 +26,7 @@ cluster_init(struct cluster *cluster)
         return 0;
     }
     printf("%s is node %u of the new cluster \"%s\"; start it, and every other node, with: skein "
-           "serve --join ...\n",
+           "serve --join ... (or your own service with --join)\n",
            options->data_dir, options->node, options->cluster_name);
     return 0;
 }

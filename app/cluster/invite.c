@@ -28,7 +28,7 @@ print_ticket(const struct cluster *cluster, const char *answer)
     puts(text);
     fprintf(stderr,
             "skein cluster: this ticket admits node %u once, within %" PRIu64
-            " s. Keep it secret, and run: skein serve --ticket TICKET\n",
+            " s. Keep it secret, and run: skein serve --ticket TICKET (or your own service)\n",
             ticket.invited.node, cluster->options.valid_s);
     return 0;
 }

@@ -7,8 +7,11 @@
 
 #include "app/cluster/cluster.h"
 #include "app/log/check.h"
+#include "app/snapshot/origin.h"
 #include "cluster/partition/owner.h"
 #include "kv/machine/machine.h"
+#include "node/machine.h"
+#include "replica/recovery/machine_name.h"
 #include "replica/replica.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/error.h"
@@ -57,7 +60,7 @@ print_holding(const struct rescue_report *report)
 }
 
 static void
-print_warning(const struct cluster *cluster)
+print_warning(void)
 {
     printf("\nNothing was changed. A recovery makes this node the only voter of a new cluster that "
            "begins with\nwhat is listed above. WRITES THAT WERE ACKNOWLEDGED MAY BE LOST: those "
@@ -66,9 +69,7 @@ print_warning(const struct cluster *cluster)
            "wait for it.\n"
            "  - Look at every node that is left, and recover the one with the highest LAST TERM, "
            "among those with\n    the highest LAST INDEX. Empty the others' directories.\n"
-           "  - Never start a lost node with its old directory again.\n"
-           "To do it: skein cluster recover --data %s --accept-loss\n",
-           cluster->options.data_dir);
+           "  - Never start a lost node with its old directory again.\n");
 }
 
 static void
@@ -204,6 +205,38 @@ refuses_directory(const char *data_dir)
     return what != NULL;
 }
 
+/* A directory that was restored and never started records no state machine. */
+static bool
+has_foreign_checkpoint(const char *data_dir)
+{
+    struct skein_names names = {0};
+    char path[4200];
+    bool found = false;
+    (void)!skein_file_list(data_dir, &names);
+    for (size_t i = 0; i < names.count && !found; i++) {
+        const char *dot = strrchr(names.names[i], '.');
+        snprintf(path, sizeof path, "%.4000s/%.100s", data_dir, names.names[i]);
+        found = dot && strcmp(dot, ".skc") == 0 && snapshot_origin(path).kind == SNAPSHOT_OTHER;
+    }
+    skein_names_deinit(&names);
+    return found;
+}
+
+/* A recovery applies the log, which takes the state machine's code. @machine is NULL for the store.
+ */
+static void
+print_command(FILE *to, const char *lead, const char *data_dir, const char *machine)
+{
+    size_t prefix_bytes = strlen(NODE_MACHINE_PREFIX);
+    if (!machine)
+        fprintf(to, "%s: skein cluster recover --data %s --accept-loss\n", lead, data_dir);
+    else if (strncmp(machine, NODE_MACHINE_PREFIX, prefix_bytes) == 0)
+        fprintf(to, "%s, run the program of the service \"%s\": PROGRAM recover %s --accept-loss\n",
+                lead, machine + prefix_bytes, data_dir);
+    else
+        fprintf(to, "%s, call skein_replica_recover in the program of its state machine\n", lead);
+}
+
 int
 cluster_recover(struct cluster *cluster)
 {
@@ -214,12 +247,22 @@ cluster_recover(struct cluster *cluster)
             print_replicas(data_dir, false);
         return 1;
     }
+    char name[MACHINE_NAME_BYTES] = "";
+    bool is_foreign = machine_name_read(data_dir, name) ? strcmp(name, kv_machine_ops.name) != 0
+                                                        : has_foreign_checkpoint(data_dir);
+    struct replica_machine_ops foreign = snapshot_skipping_machine(name);
+    if (is_foreign && cluster->options.accept_loss) {
+        print_command(stderr, "skein cluster: this is not a store's directory; to recover it",
+                      data_dir, name);
+        return 1;
+    }
     bool on_disk = has_table(data_dir);
     struct kv_machine_config machine = {
         .store = on_disk ? KV_STORE_LMDB : KV_STORE_MEMORY, .data_dir = data_dir, .out_why = why};
     const struct rescue_options options = {.data_dir = data_dir,
-                                           .machine_ops =
-                                               on_disk ? &kv_machine_disk_ops : &kv_machine_ops,
+                                           .machine_ops = is_foreign ? &foreign
+                                                          : on_disk  ? &kv_machine_disk_ops
+                                                                     : &kv_machine_ops,
                                            .machine_config = &machine,
                                            .confirmed = cluster->options.accept_loss};
     struct rescue_report report;
@@ -235,7 +278,9 @@ cluster_recover(struct cluster *cluster)
         if (options.confirmed)
             print_done(cluster, &report);
         else
-            print_warning(cluster);
+            print_warning();
+        if (!options.confirmed)
+            print_command(stdout, "To do it", data_dir, is_foreign ? foreign.name : NULL);
         if (report.map_epoch)
             print_partitions(&report);
     }

@@ -11,6 +11,7 @@
 #include "app/flags.h"
 #include "app/manage/manage.h"
 #include "app/output.h"
+#include "app/snapshot/origin.h"
 #include "app/snapshot/rdb.h"
 #include "app/world.h"
 #include "base/mem.h"
@@ -18,6 +19,7 @@
 #include "kv/backup/format.h"
 #include "net/addr.h"
 #include "replica/membership/witness.h"
+#include "replica/recovery/machine_name.h"
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -83,10 +85,10 @@ static const struct flags_command snapshot_command = {
     .summary = "save, verify, restore or load a backup",
     .details = "save writes the cluster's state to FILE atomically. verify reads and checks all\n"
                "of FILE. restore creates the data directory of a new cluster's first node. Start\n"
-               "that node with skein serve, then start the other nodes on empty directories;\n"
-               "they join by themselves. load writes a backup's keys and functions to a running\n"
-               "cluster of any kind. verify, restore and load also take an RDB file of Redis or\n"
-               "Valkey.\n"
+               "that node with skein serve, or with the program of your own service, then start\n"
+               "the other nodes on empty directories; they join by themselves. load writes a\n"
+               "backup's keys and functions to a running store of any kind. verify, restore and\n"
+               "load also take an RDB file of Redis or Valkey.\n"
                "\n"
                "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
     .rows = rows,
@@ -488,34 +490,29 @@ restore(const struct snapshot_options *options)
     char why[512] = "";
     struct progress progress = progress_begin();
     struct backup_progress report = {show_progress, &progress};
-    char groups[32] = "";
-    struct backup_restore target = {options->path,
-                                    options->data_dir,
-                                    options->cluster_name,
-                                    options->node,
-                                    &report,
-                                    options->reset_clock ? kv_machine_set_snapshot_time : NULL};
+    struct backup_restore target = {options->path, options->data_dir, options->cluster_name,
+                                    options->node, &report,           options->reset_clock};
     if (snapshot_is_rdb(options->path))
         return snapshot_import_rdb(&target, options->group_count, options->without_keys,
                                    options->json);
     if (options->without_keys)
         return refuse_checkpoint(options, "--without-keys");
+    struct snapshot_origin origin = snapshot_origin(options->path);
+    if (origin.kind == SNAPSHOT_STORE)
+        target.set_time = kv_machine_set_snapshot_time;
     int rc = backup_check_unpartitioned(options->path, why);
     if (rc == 0)
         rc = backup_restore(&target, &info, &group_count, why);
     progress_end(&progress);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
-    if (group_count > 1)
-        snprintf(groups, sizeof groups, " --groups %" PRIu32, group_count);
+    /* No other program will then open the directory. */
+    if (origin.kind == SNAPSHOT_SERVICE)
+        machine_name_write(options->data_dir, origin.machine);
     if (options->json)
         print_info(options, &info, group_count);
     else
-        printf("restored index %" PRIu64
-               " to %s; start it with: skein serve --node %u --cluster %s "
-               "--data %s%s --peers ...\n" SNAPSHOT_DISCOVER_HINT,
-               info.snapshot.index, options->data_dir, options->node, options->cluster_name,
-               options->data_dir, groups);
+        snapshot_print_start(&origin, &target, info.snapshot.index, group_count);
     return 0;
 }
 
@@ -528,6 +525,12 @@ load(const struct snapshot_options *options)
     const struct snapshot_load job = {options->path, &options->nodes, options->timeout_ns,
                                       options->replace, &report};
     char why[512] = "";
+    enum snapshot_kind kind = snapshot_origin(options->path).kind;
+    if (kind == SNAPSHOT_SERVICE || kind == SNAPSHOT_OTHER)
+        return failed(-SKEIN_EREFUSED,
+                      "load writes keys to the store, and this is the backup of another state "
+                      "machine; use skein snapshot restore",
+                      "");
     int rc = snapshot_load(&job, &import, why);
     progress_end(&progress);
     if (rc == 0)

@@ -67,6 +67,7 @@ struct skein_option {
     bool secret;         /* the value is masked in listings, messages and logs */
     bool live;           /* may change at run time (skein_config_set, skein_config_reload) */
     const char *notes;   /* further sentences for the manual, or NULL */
+    bool yields;         /* the row is ignored if another row has its name */
 };
 
 /* Expands to the field_offset and field_bytes of a positional row initializer. */

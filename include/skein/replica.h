@@ -164,6 +164,11 @@ struct skein_replica_options {
     /* Where to listen for peers, as "address:port" or "name:port", if that differs from this node's
      * entry in peers, as behind NAT or in a container. NULL: at that entry. */
     const char *peer_listen;
+    /* Files that are read in place of `key`, `previous_key` and `ticket`, where those are NULL. */
+    const char *key_file, *previous_key_file, *ticket_file;
+    /* Refuse to start with corruption that peers cannot repair in place, instead of setting the
+     * state aside and joining as a new replica. */
+    bool refuse_damaged;
 };
 
 #define SKEIN_REPLICA_OPTIONS_INIT SKEIN_ZEROED
@@ -176,7 +181,9 @@ struct skein_option;
 /*
  * skein_replica_option_rows - write rows for skein/config.h that fill a struct
  * skein_replica_options, with the names, defaults and limits of `skein serve`: --node, --peers,
- * --data, --cluster, --join and the tuning options.
+ * --data, --cluster, --join, --key, --ticket, --peer-transport, --peer-listen and their like, and
+ * the tuning options. Where a row of yours has one of the names from --key on, yours counts.
+ * skein/node.h has all options of `skein serve`.
  * @out_rows: has room for SKEIN_REPLICA_OPTION_ROWS_MAX rows.
  * @offset: of that struct within your settings.
  * **Returns** the number of rows.

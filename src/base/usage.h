@@ -79,6 +79,7 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(msgt, "skein_msgt_open", "skein_msgt_close")                                              \
     X(msgt_pending, "skein_msgt_request_start", "skein_msgt_request_end")                       \
     X(netem, "skein_netem_open", "skein_netem_close")                                           \
+    X(node, "skein_node_open", "skein_node_close")                                              \
     X(parcel, "skein_bytes_pack", "skein_bytes_unpack or skein_parcel_drop")                    \
     X(partitions, "skein_partitions_open", "skein_partitions_stop")                             \
     X(pool, "skein_pool_open", "skein_pool_close")                                              \

@@ -7,6 +7,23 @@
 #include "base/usage.h"
 #include "base/utf8.h"
 #include "config/internal.h"
+#include "config/rows.h"
+
+/* The table stays the caller's unless a row has to go. */
+static void
+drop_shadowed_rows(struct skein_config *config, const struct skein_config_schema *schema)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < schema->option_count; i++)
+        count += !option_is_shadowed(schema, i);
+    if (count == schema->option_count)
+        return;
+    config->schema.options = config->rows = mem_alloc(count * sizeof *config->rows);
+    config->schema.option_count = 0;
+    for (size_t i = 0; i < schema->option_count; i++)
+        if (!option_is_shadowed(schema, i))
+            config->rows[config->schema.option_count++] = schema->options[i];
+}
 
 struct skein_config *
 skein_config_open(const struct skein_config_schema *schema)
@@ -14,6 +31,7 @@ skein_config_open(const struct skein_config_schema *schema)
     struct skein_config *config = mem_zalloc(sizeof(*config));
     OBJECT_OPEN(config);
     config->schema = *schema;
+    drop_shadowed_rows(config, schema);
     config->slots = mem_zalloc(schema->option_count * sizeof(struct slot));
     return config;
 }
@@ -31,6 +49,7 @@ skein_config_close(struct skein_config *config)
     text_pool_deinit(&config->reloaded);
     text_pool_deinit(&config->applied);
     mem_free(config->flags);
+    mem_free(config->rows);
     mem_free(config->slots);
     OBJECT_CLOSE(config);
     mem_free(config);

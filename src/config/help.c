@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "config/internal.h"
+#include "config/rows.h"
 
 #define HELP_COLUMNS 70
 #define ROFF_COLUMNS 90
@@ -34,6 +35,8 @@ skein_config_print_help(const struct skein_config_schema *schema, FILE *to)
 {
     for (size_t i = 0; i < schema->option_count; i++) {
         const struct skein_option *option = &schema->options[i];
+        if (option_is_shadowed(schema, i))
+            continue;
         char variable[CONFIG_NAME_BYTES] = "", facts[512];
         if (schema->env_prefix)
             config_env_name(schema->env_prefix, option, variable);
@@ -98,6 +101,8 @@ skein_config_print_manual(const struct skein_config_schema *schema, FILE *to)
 {
     for (size_t i = 0; i < schema->option_count; i++) {
         const struct skein_option *option = &schema->options[i];
+        if (option_is_shadowed(schema, i))
+            continue;
         char text[512], low[24], high[24];
         fputs(".TP\n", to);
         snprintf(text, sizeof(text), "--%s", option->name);

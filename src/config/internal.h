@@ -42,8 +42,9 @@ struct flag {
 struct skein_config {
     uint64_t magic; /* base/usage.h */
     struct skein_config_schema schema;
-    struct slot *slots; /* one for each option */
-    struct flag *flags; /* in the order of the command line */
+    struct skein_option *rows; /* a copy of the table without the rows that yield; or NULL */
+    struct slot *slots;        /* one for each option */
+    struct flag *flags;        /* in the order of the command line */
     size_t flag_count, flag_capacity;
     bool has_bad_flags;           /* so it is unknown which options were meant to be set */
     const char *path;             /* of the file, or NULL */

@@ -33,3 +33,13 @@ option_copy_live(const struct skein_option *rows, size_t count, size_t offset, v
             memcpy((char *)to + at, (const char *)from + at, row->field_bytes);
     }
 }
+
+bool
+option_is_shadowed(const struct skein_config_schema *schema, size_t index)
+{
+    const struct skein_option *row = &schema->options[index];
+    for (size_t i = 0; row->yields && i < schema->option_count; i++)
+        if (!schema->options[i].yields && strcmp(schema->options[i].name, row->name) == 0)
+            return true;
+    return false;
+}

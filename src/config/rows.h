@@ -14,4 +14,7 @@ void option_fill_defaults(const struct skein_option *rows, size_t count, void *s
 void option_copy_live(const struct skein_option *rows, size_t count, size_t offset, void *to,
                       const void *from, size_t bytes);
 
+/* option_is_shadowed - whether the row at @index yields to another of its name. */
+bool option_is_shadowed(const struct skein_config_schema *schema, size_t index);
+
 #endif

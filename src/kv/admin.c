@@ -279,14 +279,11 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     admin->number = server->node;
     if (!server->replica)
         return kv_audit_start(&admin->audit, node);
-    int rc = admin_open(&admin->admin, server->replica, &options, out_why);
-    if (rc == 0)
-        admin_use_partitions(admin->admin, face->partitions);
-    if (rc == 0)
-        admin_set_partitioned_backup(admin->admin, save_partitions);
-    if (rc == 0)
+    int rc = node_replicas_manage(kv_node_replicas(node), &options, save_partitions, admin,
+                                  &admin->admin, out_why);
+    if (admin->admin)
         admin_use_store(admin->admin, &kv_dashboard);
-    if (rc == 0)
+    if (admin->admin)
         admin_on_failure(admin->admin, count_failure);
     face->admin = admin->admin;
     return rc;

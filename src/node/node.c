@@ -258,9 +258,12 @@ node_wait(struct node *node, char out_why[512])
         rc = skein_wait(&node->ended, SKEIN_NEVER);
     if (!node->failure)
         return rc;
-    stop_watching(node);
-    node->failure =
-        node_discovery_on_end(node->settings, node->replicas->root, node->failure, node->why);
+    if (!node->has_ended) {
+        node->has_ended = true;
+        stop_watching(node);
+        node->failure =
+            node_discovery_on_end(node->settings, node->replicas->root, node->failure, node->why);
+    }
     memcpy(out_why, node->why, sizeof node->why);
     return node->failure;
 }

@@ -62,7 +62,7 @@ struct node {
     struct node_scrape *scrape; /* NULL without a port for metrics alone */
     struct skein_scope watch;
     struct skein_waitq ended;
-    bool is_open, is_interrupted, is_stopping;
+    bool is_open, is_interrupted, has_ended, is_stopping;
     int failure;
     char why[512];
 };

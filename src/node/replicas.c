@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/replicas.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -92,6 +93,24 @@ node_replicas_open_partitions(struct node_replicas *replicas,
         host.self.peer.key = options->key->public_key;
     replicas->link = NULL;
     return partition_host_open(&replicas->host, &host, out_why);
+}
+
+int
+node_replicas_manage(struct node_replicas *replicas, const struct skein_admin_options *options,
+                     admin_backup_fn *save, void *save_arg, struct skein_admin **out_admin,
+                     char out_why[512])
+{
+    if (!replicas->root)
+        return 0;
+    int rc = admin_open(out_admin, replicas->root, options, out_why);
+    if (rc == 0 && replicas->host) {
+        admin_use_partitions(*out_admin, partition_host_shard(replicas->host));
+        admin_set_partitioned_backup(*out_admin, save, save_arg);
+    }
+    if (rc != -EOPNOTSUPP || options->http_listen)
+        return rc;
+    out_why[0] = '\0';
+    return 0;
 }
 
 int

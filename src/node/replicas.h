@@ -2,6 +2,7 @@
 #ifndef NODE_REPLICAS_H
 #define NODE_REPLICAS_H
 
+#include "cluster/admin/admin.h"
 #include "replica/membership/peers.h"
 #include "replica/replica.h"
 #include "cluster/partition/load.h"
@@ -55,6 +56,13 @@ int node_replicas_open_partitions(struct node_replicas *replicas,
                                   const struct node_partition_options *options,
                                   const struct partition_hooks *hooks, void *owner,
                                   char out_why[512]) SKEIN_MUST_CHECK;
+
+/* node_replicas_manage - open the management API, with the partitions and their backup by @save.
+ * *@out_admin stays as it is on a data node, and in a build without the API unless HTTP is asked
+ * for. Close it before the replicas stop. **Returns** as skein_admin_open. */
+int node_replicas_manage(struct node_replicas *replicas, const struct skein_admin_options *options,
+                         admin_backup_fn *save, void *save_arg, struct skein_admin **out_admin,
+                         char out_why[512]) SKEIN_MUST_CHECK;
 
 /* node_replicas_wait - suspend until a replica has failed. **Returns** its error, with @out_why;
  * -SKEIN_ECANCELED. */

@@ -51,16 +51,6 @@ parse_peer_listen(const struct skein_option *row, const char *text, void *field,
 }
 
 static int
-parse_priority(const struct skein_option *row, const char *text, void *field, char out_why[256])
-{
-    uint32_t *rank = field;
-    int rc = skein_option_number(row, text, field, out_why);
-    if (rc == 0)
-        *rank = REPLICA_RANK_MAX - *rank;
-    return rc;
-}
-
-static int
 parse_backend(const struct skein_option *row, const char *text, void *field, char out_why[256])
 {
     int rc = skein_backend_kind_parse(text, field);
@@ -74,17 +64,6 @@ parse_peers(const struct skein_option *row, const char *text, void *field, char 
 {
     struct node_settings *settings = BASE_CONTAINER_OF(field, struct node_settings, peers);
     return node_names_parse(text, &settings->peers, &settings->names, out_why);
-}
-
-static int
-parse_transport(const struct skein_option *row, const char *text, void *field, char out_why[256])
-{
-    bool tls = strcmp(text, "tls") == 0;
-    *(enum skein_peer_transport *)field = tls ? SKEIN_PEER_TLS : SKEIN_PEER_QUIC;
-    if (tls || strcmp(text, "quic") == 0)
-        return 0;
-    snprintf(out_why, 256, "one of quic, tls");
-    return -SKEIN_EINVALID;
 }
 
 static int
@@ -164,7 +143,7 @@ static const struct skein_option common_rows[] = {
     {"peer-transport", "NAME", NULL,
      "How a node with a key dials its peers: quic (the default), or tls over TCP for networks that "
      "block UDP. It accepts both.",
-     parse_transport, FIELD(keys.transport)},
+     replica_parse_transport, FIELD(keys.transport)},
     {"migrate-to-keys", NULL, NULL,
      "Also talk plaintext, until every member has been restarted with its key. For moving a "
      "running cluster to keys without an outage.",
@@ -231,7 +210,7 @@ static const struct skein_option common_rows[] = {
     {"priority", "N", "4",
      "Leadership priority, 0 to 4. The available voter with the highest priority becomes leader: "
      "the others start elections later, and transfer leadership to it once it has caught up.",
-     parse_priority, FIELD(replica.election_rank), 0, REPLICA_RANK_MAX,
+     replica_parse_priority, FIELD(replica.election_rank), 0, REPLICA_RANK_MAX,
      .notes = "Each step below 4 delays a node's candidacy by two election timeouts. A node of low "
               "priority still votes, and leads if no other node can."},
     {"cluster", "NAME", "skein",

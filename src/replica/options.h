@@ -89,6 +89,10 @@
 
 /* replica_parse_segment - a size in whole blocks of the log. */
 skein_option_parse_fn replica_parse_segment;
+/* replica_parse_priority - 0 to REPLICA_RANK_MAX, into a rank: the other way round. */
+skein_option_parse_fn replica_parse_priority;
+/* replica_parse_transport - "quic" or "tls", into an enum skein_peer_transport. */
+skein_option_parse_fn replica_parse_transport;
 
 /* replica_options_default - give each of those options that is 0 the default of its row. */
 void replica_options_default(struct replica_options *options);

@@ -295,6 +295,33 @@ a_replica_takes_its_options_from_the_table(void **state)
     skein_config_close(loaded);
 }
 
+static void
+a_replicas_rows_take_tickets_and_yield_to_a_programs_own(void **state)
+{
+    struct service {
+        const char *key;
+        struct skein_replica_options replica;
+    } service = {0};
+    struct skein_option rows[SKEIN_REPLICA_OPTION_ROWS_MAX + 1];
+    size_t count = skein_replica_option_rows(rows, offsetof(struct service, replica));
+    rows[count++] = (struct skein_option){
+        "key", "FILE", NULL, "", skein_option_text, SKEIN_OPTION_FIELD(struct service, key)};
+    char words[][32] = {"--ticket=t", "--data=d", "--key=k", "--peer-transport=tls",
+                        "--peer-listen=db:7101"};
+    struct skein_config *loaded =
+        skein_config_open(&(struct skein_config_schema){.options = rows, .option_count = count});
+    assert_int_equal(skein_config_load(loaded, 5,
+                                       (char *[]){words[0], words[1], words[2], words[3], words[4]},
+                                       &service, NULL),
+                     0);
+    assert_string_equal(service.key, "k");
+    assert_null(service.replica.key_file);
+    assert_string_equal(service.replica.ticket, "t");
+    assert_string_equal(service.replica.peer_listen, "db:7101");
+    assert_int_equal(service.replica.peer_transport, SKEIN_PEER_TLS);
+    skein_config_close(loaded);
+}
+
 static int
 return_status(void *arg, char out_detail[256])
 {
@@ -342,6 +369,7 @@ main(void)
         cmocka_unit_test(changes_are_all_or_nothing),
         cmocka_unit_test(a_reload_applies_only_live_options),
         cmocka_unit_test(a_replica_takes_its_options_from_the_table),
+        cmocka_unit_test(a_replicas_rows_take_tickets_and_yield_to_a_programs_own),
         cmocka_unit_test(readiness_includes_liveness),
     };
     if (!mkdtemp(folder) || chdir(folder) != 0)

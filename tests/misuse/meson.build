@@ -2,7 +2,7 @@
 # What a new user gets wrong, and what a user may rely on instead.
 if have_cluster and have_redis
   test('misuse/messages', executable('misuse_test', 'misuse_test.c', 'rules.c', 'subjects.c',
-      dependencies: [sim_user, admin, cluster, config, db, msg, partition, redis, replica, rpc,
+      dependencies: [sim_user, admin, cluster, config, db, msg, node, partition, redis, replica, rpc,
         telemetry, testkit]), suite: 'unit', timeout: 180)
 endif
 test('misuse/replica', executable('misuse_replica_test', 'replica_test.c',

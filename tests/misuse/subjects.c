@@ -16,6 +16,7 @@
 #include "skein/http_middleware.h"
 #include "skein/linear.h"
 #include "skein/msg_thread.h"
+#include "skein/node.h"
 #include "skein/partition.h"
 #include "skein/quic.h"
 #include "skein/raft.h"
@@ -228,6 +229,18 @@ open_replica(void)
     return the.replica;
 }
 
+static struct skein_node *
+open_node(void)
+{
+    static char flags[][32] = {"--node=1", "--peers=1=10.0.0.1:7101", "--data=/data",
+                               "--allow-plaintext"};
+    const struct skein_node_options options = {&counter_ops, &machine};
+    struct skein_node *node;
+    ok(skein_node_open(&node, &options, 4, (char *[]){flags[0], flags[1], flags[2], flags[3]},
+                       why));
+    return node;
+}
+
 static struct skein_shard *
 open_shard(void)
 {
@@ -255,7 +268,7 @@ open_shard(void)
 #define SUBJECTS(X) \
     X(admin, IN_SIMULATOR, \
       ok(skein_admin_open(&o, open_replica(), DEFAULTS(admin, ADMIN), why)), \
-      skein_admin_url(o), skein_admin_close(o); skein_replica_stop(the.replica, SOON), ) \
+      skein_admin_url(o), skein_admin_close(o), skein_replica_stop(the.replica, SOON)) \
     X(balancer, ON_SHARDS, ok(skein_balancer_open(&o, DEFAULTS(balancer, BALANCER))), \
       USE(skein_balancer_add(o, (struct skein_target_id){1}, 1)), skein_balancer_close(o), ) \
     X(child, ON_SHARDS, \
@@ -325,6 +338,8 @@ open_shard(void)
     X(netem, ON_SHARDS, struct skein_addr addr = loopback; addr.port = 1; \
       ok(skein_netem_open_proxy(&o, OPTIONS(netem_proxy, loopback, addr), &addr, why)), \
       skein_netem_host(o, 0), skein_netem_close(o), ) \
+    X(node, IN_SIMULATOR, o = open_node(), \
+      USE(skein_node_write(o, "k", 1, "x", 1, NULL, 0)), skein_node_close(o), ) \
     X(parcel, ON_SHARDS, o = skein_bytes_pack(OUT(bytes)), \
       if (MISTAKEN) USE(skein_bytes_unpack(o, OUT(bytes))), skein_parcel_drop(o), ) \
     X(partitions, IN_SIMULATOR, ok(skein_partitions_open( \

@@ -14,11 +14,10 @@ int admin_open(struct skein_admin **out_admin, struct replica *replica,
 struct partition_shard;
 void admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard);
 
-/* Writes the backup of a partitioned cluster, like replica_backup_save. @arg is that of the
- * options. */
+/* Writes the backup of a partitioned cluster, like replica_backup_save. */
 typedef int admin_backup_fn(void *arg, const char *path, char out_why[512]);
 /* admin_set_partitioned_backup - without it, a partitioned cluster refuses to create backups. */
-void admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save);
+void admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save, void *arg);
 
 /* admin_anonymous_role - like access_anonymous_role, but also on a node without a registry. */
 enum skein_role admin_anonymous_role(struct skein_admin *admin);

@@ -89,6 +89,7 @@ struct skein_admin {
     char public_url[ADMIN_URL_BYTES]; /* the same with a host that others can use */
     char *backup_dir;
     admin_backup_fn *save_partitions; /* may be NULL */
+    void *save_arg;
     bool backup_running, closing;
     uint32_t command_count;         /* calls of SKEIN API in progress, which the close waits for */
     enum skein_role anonymous_role; /* as last seen, for while there is no registry */

@@ -219,9 +219,10 @@ admin_list_backups(struct admin_call *call)
 }
 
 void
-admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save)
+admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save, void *arg)
 {
     admin->save_partitions = save;
+    admin->save_arg = arg;
 }
 
 static void
@@ -248,7 +249,7 @@ write_backup(struct admin_call *call, const char *name)
     }
     rc = replica_backup_save(call->admin->replica, path, skein_deadline_in(CHECKPOINT_NS), why);
     if (rc == -SKEIN_EMOVED && call->admin->save_partitions)
-        rc = call->admin->save_partitions(call->admin->options.arg, path, why);
+        rc = call->admin->save_partitions(call->admin->save_arg, path, why);
     json_t *backup = rc == 0 ? describe_backup(call, name) : NULL;
     if (backup)
         admin_reply(call, backup);

@@ -27,7 +27,8 @@ struct skein_partitions {
     struct skein_replica adapter;
     struct replica *root;
     struct partition_host *host;
-    int lock; /* of the directory of a node without a root */
+    int lock;     /* of the directory of a node without a root */
+    bool is_lent; /* by partition_api_create; its cluster may have no map */
 };
 
 struct machine {
@@ -74,6 +75,10 @@ machine_apply(void *arg, const struct skein_command *command, struct skein_reply
         memcpy(&keep.end, data + 3 + sizeof keep.start, sizeof keep.end);
         keep.start.count &= SKEIN_PARTITION_BOUND_BYTES;
         keep.end.count &= SKEIN_PARTITION_BOUND_BYTES;
+        if (!machine->node->options.drop)
+            base_die(__FILE__, __LINE__,
+                     "the cluster is partitioned, and this program has no `drop`; run one that "
+                     "sets drop and merge in skein_node_options");
         uint8_t done = machine->node->options.drop(machine->user, &keep);
         skein_reply_put(reply, &done, 1);
     }
@@ -110,9 +115,10 @@ machine_close(void *arg)
     mem_free(machine);
 }
 
-static int
-prune(void *owner, struct replica *replica, uint32_t generation,
-      const struct skein_partition_range *keep, struct wire_writer *cursor, uint64_t deadline_ns)
+int
+partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
+                    const struct skein_partition_range *keep, struct wire_writer *cursor,
+                    uint64_t deadline_ns)
 {
     uint8_t command[DROP_BYTES] = {COMMAND_DROP, (uint8_t)keep->scheme, keep->endless};
     memcpy(command + 3, &keep->start, sizeof keep->start);
@@ -142,10 +148,9 @@ static const char *
 objection(const struct skein_partitions_options *options)
 {
     const struct skein_machine_ops *ops = options->replica.machine;
-    if (!ops || !ops->open || !ops->apply || !ops->query || !ops->snapshot_save ||
-        !ops->snapshot_load || !ops->close || !options->drop)
+    if (!api_machine_is_whole(ops) || !options->drop)
         return "the machine's six callbacks and `drop` are all required";
-    if (options->replica.group_count > 1 || options->replica.ticket)
+    if (options->replica.group_count > 1 || options->replica.ticket || options->replica.ticket_file)
         return "group_count and ticket cannot be used with partitions";
     if ((unsigned)options->scheme > SKEIN_PARTITION_RANGES)
         return "there is no such scheme";
@@ -191,7 +196,7 @@ read_peers(const struct skein_partitions_options *given, struct partition_option
 static int
 start(struct skein_partitions *node, char out_why[512])
 {
-    static const struct partition_hooks hooks = {.prune = prune, .admit = admit};
+    static const struct partition_hooks hooks = {.prune = partition_api_prune, .admit = admit};
     const struct skein_partitions_options *given = &node->options;
     struct skein_replica_options wrapped = given->replica;
     struct partition_options options = {.key = wrapped.key,
@@ -222,6 +227,20 @@ start(struct skein_partitions *node, char out_why[512])
     return rc < 0 ? rc : partition_host_open(&node->host, &options, out_why);
 }
 
+static struct skein_partitions *
+create(const struct skein_partitions_options *options)
+{
+    struct skein_partitions *node = mem_zalloc(sizeof *node);
+    OBJECT_OPEN(node);
+    node->options = *options;
+    node->user_ops = *options->replica.machine;
+    node->ops = (struct skein_machine_ops){
+        node->user_ops.name, machine_open, machine_apply, machine_query,
+        machine_save,        machine_load, machine_close, node->user_ops.edition};
+    node->lock = -1;
+    return node;
+}
+
 int
 skein_partitions_open(struct skein_partitions **out_node,
                       const struct skein_partitions_options *options,
@@ -232,15 +251,13 @@ skein_partitions_open(struct skein_partitions **out_node,
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", why);
         return -SKEIN_EINVALID;
     }
-    struct skein_partitions *node = mem_zalloc(sizeof *node);
-    OBJECT_OPEN(node);
-    node->options = *options;
-    node->user_ops = *options->replica.machine;
-    node->ops = (struct skein_machine_ops){
-        node->user_ops.name, machine_open, machine_apply, machine_query,
-        machine_save,        machine_load, machine_close, node->user_ops.edition};
-    node->lock = -1;
-    int rc = start(node, out_why);
+    struct skein_partitions *node = create(options);
+    struct api_files files;
+    int rc = api_files_load(&files, &node->options.replica, out_why);
+    if (rc == 0)
+        rc = start(node, out_why);
+    node->options.replica.key = node->options.replica.previous_key = NULL; /* they were copied */
+    api_files_deinit(&files);
     if (rc < 0)
         skein_partitions_stop(node, 0);
     else
@@ -254,6 +271,8 @@ skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
     OBJECT_CHECK_OR_NULL(node);
     if (!node)
         return;
+    USAGE_REQUIRE(!node->is_lent,
+                  "the handle is that of skein_node_partitions; call skein_node_close instead");
     if (node->host)
         partition_host_stop(node->host, deadline_ns);
     if (node->root)
@@ -290,7 +309,61 @@ skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_REPLI
     return code > 0 ? (int)-code : 0;
 }
 
+/* ---- a handle for replicas that another module has opened ---- */
+
+struct skein_partitions *
+partition_api_create(const struct skein_partitions_options *options,
+                     const struct replica_machine_ops **out_ops, void **out_config)
+{
+    struct skein_partitions *node = create(options);
+    node->is_lent = true;
+    api_adapt(&node->adapter, &node->ops, node);
+    *out_ops = &node->adapter.inner_ops;
+    *out_config = &node->adapter;
+    return node;
+}
+
+void
+partition_api_attach(struct skein_partitions *node, struct replica *root,
+                     struct partition_host *host)
+{
+    node->root = node->adapter.replica = root;
+    node->host = host;
+    if (root)
+        api_attach(&node->adapter);
+}
+
+void
+partition_api_free(struct skein_partitions *node)
+{
+    OBJECT_CLOSE(node);
+    mem_free(node->adapter.groups);
+    mem_free(node);
+}
+
+void *
+partition_api_user_machine(void *inner)
+{
+    return ((struct machine *)api_user_machine(inner))->user;
+}
+
+bool
+partition_api_is_lent(const struct skein_partitions *node)
+{
+    return node->is_lent;
+}
+
 /* ---- commands ---- */
+
+/* Until there is a map, the root has all keys. Requests to it name generation 0, so once it has
+ * been split they fail with -SKEIN_EMOVED, and their callers wait for the map. */
+static struct skein_replica *
+root_without_map(struct skein_partitions *node)
+{
+    bool asks_root =
+        node->is_lent && node->root && !partition_shard_map(partition_host_shard(node->host));
+    return asks_root ? &node->adapter : NULL;
+}
 
 static struct bytes
 wrap(const void *command, size_t count)
@@ -302,17 +375,29 @@ wrap(const void *command, size_t count)
     return bytes_of(buf, 1 + count);
 }
 
-ssize_t
-skein_partitions_request(struct skein_partitions *node,
-                         const struct skein_partition_request *request, void *reply,
-                         size_t capacity, uint64_t deadline_ns)
+static ssize_t
+ask_root(struct skein_replica *root, const struct skein_partition_request *request, void *reply,
+         size_t capacity, uint64_t deadline_ns)
 {
-    OBJECT_CHECK(node);
+    struct bytes command = wrap(request->command, request->command_bytes);
+    ssize_t n;
+    if (request->session)
+        n = skein_session_write(root, request->session, request->sequence, command.data,
+                                command.count, reply, capacity, deadline_ns);
+    else if (request->write)
+        n = skein_replica_write(root, command.data, command.count, reply, capacity, deadline_ns);
+    else
+        n = skein_replica_read_at(root, request->level, request->stale_ns, command.data,
+                                  command.count, reply, capacity, deadline_ns);
+    bytes_unref(&command);
+    return n;
+}
+
+static ssize_t
+route(struct skein_partitions *node, const struct skein_partition_request *request, void *reply,
+      size_t capacity, uint64_t deadline_ns)
+{
     struct partition_shard *shard = partition_host_shard(node->host);
-    bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
-    if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
-        (request->session && (!request->write || bad_sequence)))
-        return -SKEIN_EINVALID;
     int rc = 0;
     while (!partition_shard_map(shard) && rc == 0)
         rc = partition_await_map(shard, 0, deadline_ns);
@@ -332,6 +417,26 @@ skein_partitions_request(struct skein_partitions *node,
     bytes_unref(&call.reply);
     bytes_unref(&call.command);
     return n;
+}
+
+ssize_t
+skein_partitions_request(struct skein_partitions *node,
+                         const struct skein_partition_request *request, void *reply,
+                         size_t capacity, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
+    if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
+        (request->session && (!request->write || bad_sequence)))
+        return -SKEIN_EINVALID;
+    struct skein_replica *root = root_without_map(node);
+    ssize_t n = root ? ask_root(root, request, reply, capacity, deadline_ns) : -SKEIN_EMOVED;
+    if (n != -SKEIN_EMOVED)
+        return n;
+    n = route(node, request, reply, capacity, deadline_ns);
+    /* The root may have applied an earlier attempt of a write in a session. */
+    bool is_certain = n >= 0 || n == -SKEIN_EREPEATED || n == -SKEIN_ECANCELED;
+    return root && request->session && !is_certain ? -SKEIN_EUNKNOWN : n;
 }
 
 ssize_t
@@ -366,17 +471,49 @@ visit_reply(void *arg, struct bytes reply)
     visitor->visit(visitor->arg, reply.data, reply.count);
 }
 
+/* The reply's size is not known ahead, so a long one is asked for again. */
+static int
+visit_root(struct skein_replica *root, const struct skein_partition_request *request,
+           const struct visitor *visitor, uint64_t deadline_ns)
+{
+    for (size_t capacity = 4096;;) {
+        void *reply = mem_alloc(capacity);
+        ssize_t n = ask_root(root, request, reply, capacity, deadline_ns);
+        bool is_cut = n > (ssize_t)capacity;
+        if (n >= 0 && !is_cut)
+            visitor->visit(visitor->arg, reply, (size_t)n);
+        mem_free(reply);
+        if (!is_cut)
+            return n < 0 ? (int)n : 0;
+        capacity = 2 * (size_t)n;
+    }
+}
+
 int
 skein_partitions_read_all(struct skein_partitions *node, const void *command, size_t count,
                           void (*visit)(void *arg, const void *reply, size_t reply_bytes),
                           void *arg, uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
+    const struct skein_partition_request request = {.command = command, .command_bytes = count};
+    struct skein_replica *root = root_without_map(node);
+    int rc = root ? visit_root(root, &request, &(struct visitor){visit, arg}, deadline_ns)
+                  : -SKEIN_EMOVED;
+    if (rc != -SKEIN_EMOVED)
+        return rc;
     struct replica_call call = {.kind = REPLICA_READ, .command = wrap(command, count)};
-    int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
-                                 &(struct visitor){visit, arg}, deadline_ns);
+    rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
+                             &(struct visitor){visit, arg}, deadline_ns);
     bytes_unref(&call.command);
     return rc;
+}
+
+/* Sessions change in any generation. A read that succeeds afterwards shows that the change precedes
+ * every split, so that all partitions inherit it. */
+static int
+check_unsplit(struct skein_replica *root, int rc, uint64_t deadline_ns)
+{
+    return rc < 0 ? rc : (int)skein_replica_read(root, NULL, 0, NULL, 0, deadline_ns);
 }
 
 int
@@ -384,6 +521,12 @@ skein_partitions_session_open(struct skein_partitions *node, uint64_t ttl_ms, ui
                               uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
+    struct skein_replica *root = root_without_map(node);
+    int rc = root ? check_unsplit(root, skein_session_open(root, ttl_ms, out_session, deadline_ns),
+                                  deadline_ns)
+                  : -SKEIN_EMOVED;
+    if (rc != -SKEIN_EMOVED)
+        return rc;
     return partition_session_open(partition_host_shard(node->host), ttl_ms, deadline_ns,
                                   out_session);
 }
@@ -393,6 +536,12 @@ skein_partitions_session_close(struct skein_partitions *node, uint64_t session,
                                uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
+    struct skein_replica *root = root_without_map(node);
+    int rc = root
+                 ? check_unsplit(root, skein_session_close(root, session, deadline_ns), deadline_ns)
+                 : -SKEIN_EMOVED;
+    if (rc != -SKEIN_EMOVED)
+        return rc;
     return partition_session_close(partition_host_shard(node->host), session, deadline_ns);
 }
 

@@ -7,11 +7,12 @@
 #include "cluster/partition/node.h"
 
 static int
-read_map(struct partition_shard *shard, uint64_t deadline_ns, struct partition_map **out_map)
+read_map(struct skein_partitions *node, uint64_t deadline_ns, struct partition_map **out_map)
 {
+    struct partition_shard *shard = partition_api_shard(node);
     int rc;
     while ((rc = partition_read_map(shard, deadline_ns, out_map)) == -SKEIN_ENOTFOUND &&
-           (rc = partition_await_map(shard, 0, deadline_ns)) == 0)
+           !partition_api_is_lent(node) && (rc = partition_await_map(shard, 0, deadline_ns)) == 0)
         continue;
     return rc;
 }
@@ -48,7 +49,7 @@ skein_partitions_list(struct skein_partitions *node, struct skein_partitions_sta
     OBJECT_CHECK(node);
     struct partition_shard *shard = partition_api_shard(node);
     struct partition_map *map;
-    int rc = read_map(shard, deadline_ns, &map);
+    int rc = read_map(node, deadline_ns, &map);
     if (rc < 0)
         return rc;
     *out_status = (struct skein_partitions_status){.epoch = map->epoch,
@@ -76,9 +77,12 @@ skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *k
 {
     OBJECT_CHECK(node);
     struct partition_map *map;
-    int rc = read_map(partition_api_shard(node), deadline_ns, &map);
+    int rc = read_map(node, deadline_ns, &map);
     if (rc < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "cannot read the map: %s", skein_error_text(rc));
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "cannot read the map: %s",
+                 rc == -SKEIN_ENOTFOUND
+                     ? "the cluster is not partitioned; call skein_partitions_set_policy first"
+                     : skein_error_text(rc));
         return rc;
     }
     struct partition_bound at = partition_position(map->scheme, key, key ? key_bytes : 0);

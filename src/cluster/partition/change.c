@@ -225,6 +225,11 @@ int
 partition_change(struct partition_shard *shard, const struct partition_change *change,
                  uint64_t deadline_ns, char out_why[512])
 {
+    const char *objection = partition_shard_options(shard)->hooks->objection;
+    if (objection) {
+        snprintf(out_why, 512, "%s", objection);
+        return -SKEIN_EREFUSED;
+    }
     struct edit edit = {.change = change};
     struct check check = {shard->host, &edit, deadline_ns};
     /* Only shard 0 knows which nodes are up. */

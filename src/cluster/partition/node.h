@@ -57,6 +57,8 @@ struct partition_hooks {
      * the replica closes. Both may be NULL. */
     bool (*is_long_read)(const struct replica_call *call);
     void (*read_long)(void *owner, struct replica_call *call, uint64_t deadline_ns);
+    /* Why partition_change refuses every change; usually NULL. */
+    const char *objection;
 };
 
 struct partition_options {
@@ -223,6 +225,27 @@ char *partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since);
  * partition_owner_check. **Returns** a handle to close at the end, or an error with @out_why. */
 int partition_lock_directory(const struct replica_options *options,
                              char out_why[512]) SKEIN_MUST_CHECK;
+
+/* ---- the handle of skein/partition.h (api.c) ---- */
+
+/* partition_api_create - a handle for replicas that the caller opens, with @out_ops and @out_config
+ * as their machine. Only the machine and `drop` of @options count. */
+struct skein_partitions *partition_api_create(const struct skein_partitions_options *options,
+                                              const struct replica_machine_ops **out_ops,
+                                              void **out_config);
+/* partition_api_attach - on shard 0: make it usable. @root may be NULL. */
+void partition_api_attach(struct skein_partitions *node, struct replica *root,
+                          struct partition_host *host);
+/* partition_api_free - after those replicas have stopped. */
+void partition_api_free(struct skein_partitions *node);
+/* partition_api_is_lent - whether it is such a handle, whose cluster need not have a map. */
+bool partition_api_is_lent(const struct skein_partitions *node);
+/* partition_api_user_machine - the user's state behind an instance of that machine. */
+void *partition_api_user_machine(void *inner);
+/* partition_api_prune - its hook `prune`. */
+int partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
+                        const struct skein_partition_range *keep, struct wire_writer *cursor,
+                        uint64_t deadline_ns);
 /* partition_api_shard - the current shard's part of a node of skein/partition.h. */
 struct partition_shard *partition_api_shard(struct skein_partitions *node);
 

@@ -247,6 +247,34 @@ kv_machine_set_snapshot_time(uint8_t *head, uint64_t time_ms)
     wire_store(head + 1, time_ms, 8);
 }
 
+bool
+kv_machine_is_snapshot(const uint8_t *data, size_t count, bool is_all)
+{
+    struct wire_reader in = wire_reader_of(data, count);
+    const uint8_t *head = wire_get_raw(&in, SNAPSHOT_HEAD_BYTES);
+    if (!head || (head[0] != SNAPSHOT_PLAIN && head[0] != SNAPSHOT_EXTENDED))
+        return false;
+    uint32_t fields_bytes = head[0] == SNAPSHOT_EXTENDED ? wire_get_u32(&in) : 0;
+    if (fields_bytes > SNAPSHOT_FIELDS_BYTES_MAX)
+        return false;
+    (void)wire_get_raw(&in, fields_bytes);
+    /* The framing of store/table_stream.h must hold as far as it can be seen. */
+    uint64_t entry_count = 0;
+    for (uint64_t left; (left = wire_get_u32(&in)) > 0 && !in.failed;) {
+        for (; left > 0; entry_count++) {
+            uint64_t key_bytes = wire_get_u32(&in), bytes = key_bytes + wire_get_u32(&in);
+            if (in.failed)
+                return !is_all;
+            if (key_bytes > STORE_KEY_BYTES_MAX || 8 + bytes > left)
+                return false;
+            (void)wire_get_raw(&in, bytes);
+            left -= 8 + bytes;
+        }
+    }
+    bool adds_up = wire_get_u64(&in) == entry_count && wire_done(&in);
+    return in.failed ? !is_all : adds_up;
+}
+
 int
 kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
 {

@@ -96,6 +96,9 @@ bool kv_machine_reclaim(void *machine, size_t node_count);
  */
 void kv_machine_close_slowly(void *machine);
 
+/* kv_machine_is_snapshot - whether these bytes look like the start of the store's snapshot, or with
+ * @is_all like a whole one, and not like another machine's. */
+bool kv_machine_is_snapshot(const uint8_t *data, size_t count, bool is_all);
 /* kv_machine_set_snapshot_time - replace the log time in the first 9 bytes of a snapshot. */
 void kv_machine_set_snapshot_time(uint8_t *head, uint64_t time_ms);
 

@@ -140,12 +140,19 @@ adapter_save(void *machine, struct replica_sink *inner)
     return rc < 0 ? rc : released;
 }
 
+int
+api_load_with(int (*load)(void *machine, struct skein_source *source), void *machine,
+              struct replica_source *inner)
+{
+    struct skein_source source = {inner};
+    return load(machine, &source);
+}
+
 static int
 adapter_load(void *machine, struct replica_source *inner)
 {
     struct adapter *adapter = machine;
-    struct skein_source source = {inner};
-    return adapter->ops->snapshot_load(adapter->machine, &source);
+    return api_load_with(adapter->ops->snapshot_load, adapter->machine, inner);
 }
 
 static void
@@ -165,11 +172,27 @@ static const struct replica_machine_ops adapter_ops = {.open = adapter_open,
 
 static const char not_whole[] = "a machine has six callbacks, and one is missing";
 
-static bool
-is_whole(const struct skein_machine_ops *ops)
+bool
+api_machine_is_whole(const struct skein_machine_ops *ops)
 {
     return ops && ops->open && ops->apply && ops->query && ops->snapshot_save &&
            ops->snapshot_load && ops->close;
+}
+
+void
+api_adapt(struct skein_replica *replica, const struct skein_machine_ops *ops, void *config)
+{
+    replica->ops = ops;
+    replica->inner_ops = adapter_ops;
+    replica->inner_ops.name = ops->name;
+    replica->inner_ops.edition = ops->edition;
+    replica->config = config;
+}
+
+void *
+api_user_machine(void *inner)
+{
+    return ((struct adapter *)inner)->machine;
 }
 
 static int
@@ -187,7 +210,7 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
         what = "this node's number is not among the peers";
     else if (!options->data_dir || !options->data_dir[0])
         what = "there is no data directory";
-    else if (!is_whole(options->machine))
+    else if (!api_machine_is_whole(options->machine))
         what = not_whole;
     else if (options->tick_ns &&
              (options->tick_ns < MS_NS || options->tick_ns > REPLICA_TICK_MS_MAX * MS_NS))
@@ -222,11 +245,7 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
     int rc = check(options, peers, out_why);
     if (rc < 0)
         return rc;
-    replica->ops = options->machine;
-    replica->inner_ops = adapter_ops;
-    replica->inner_ops.name = options->machine->name;
-    replica->inner_ops.edition = options->machine->edition;
-    replica->config = options->machine_config;
+    api_adapt(replica, options->machine, options->machine_config);
     struct link_tcp_options link = {.cluster_name = options->cluster_name,
                                     .node = options->node,
                                     .peers = peers->list,
@@ -247,6 +266,7 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
                                     .machine_config = replica,
                                     .election_rank = options->election_rank,
                                     .join = options->join,
+                                    .refuse_damaged = options->refuse_damaged,
                                     .scrub_period_ns = UINT64_C(86400000000000)}; /* a day */
     replica_options_tune(&inner, options);
     struct replica_peer listen = {0};
@@ -266,8 +286,8 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
     return 0;
 }
 
-static struct skein_replica *
-with_groups(struct skein_replica *replica)
+void
+api_attach(struct skein_replica *replica)
 {
     uint32_t count = replica_group_count(replica->replica);
     replica->groups = count > 1 ? mem_zalloc((count - 1) * sizeof *replica) : NULL;
@@ -276,12 +296,11 @@ with_groups(struct skein_replica *replica)
             (struct skein_replica){.replica = replica_group(replica->replica, i), .node = replica};
         OBJECT_OPEN(&replica->groups[i - 1]);
     }
+    OBJECT_OPEN(replica);
     replica->node = replica;
     replica->group_count = count;
     replica->shard = skein_shard_current();
     replica->shard_index = skein_shard_index();
-    owner_hold_acquire(&replica->hold, "skein_replica_stop");
-    return replica;
 }
 
 static int
@@ -290,17 +309,19 @@ open_checked(struct skein_replica **out_replica, const struct skein_replica_opti
              char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
-    OBJECT_OPEN(replica);
     struct replica_options inner;
     int rc = api_prepare(replica, options, peers, &inner, out_why);
     inner.ticket = ticket;
     if (rc == 0)
         rc = replica_open(&replica->replica, &inner, out_why);
-    if (rc < 0)
+    if (rc < 0) {
         mem_free(replica);
-    else
-        *out_replica = with_groups(replica);
-    return rc;
+        return rc;
+    }
+    api_attach(replica);
+    owner_hold_acquire(&replica->hold, "skein_replica_stop");
+    *out_replica = replica;
+    return 0;
 }
 
 static int
@@ -327,20 +348,38 @@ open_invited(struct skein_replica **out_replica, const struct skein_replica_opti
     return rc;
 }
 
-int
-skein_replica_open(struct skein_replica **out_replica, const struct skein_replica_options *options,
-                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+static int
+open_loaded(struct skein_replica **out_replica, const struct skein_replica_options *options,
+            char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct replica_peers peers = {.count = 0};
     char reason[256] = "";
     if (options->ticket)
         return open_invited(out_replica, options, &peers, out_why);
-    int rc = replica_peers_parse(options->peers ? options->peers : "", &peers, reason);
+    if (!options->peers || !options->node) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES,
+                 "give this node's number (--node) and the peers (--peers), or a ticket");
+        return -SKEIN_EINVALID;
+    }
+    int rc = replica_peers_parse(options->peers, &peers, reason);
     if (rc < 0) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the peers are not %s", reason);
         return rc;
     }
     return open_checked(out_replica, options, &peers, (struct bytes){0}, out_why);
+}
+
+int
+skein_replica_open(struct skein_replica **out_replica, const struct skein_replica_options *options,
+                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct skein_replica_options loaded = *options;
+    struct api_files files;
+    int rc = api_files_load(&files, &loaded, out_why);
+    if (rc == 0)
+        rc = open_loaded(out_replica, &loaded, out_why);
+    api_files_deinit(&files);
+    return rc;
 }
 
 struct replica *
@@ -576,14 +615,12 @@ int
 skein_replica_recover(const char *data_dir, const struct skein_machine_ops *machine,
                       void *machine_config, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    if (!is_whole(machine)) {
+    if (!api_machine_is_whole(machine)) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", not_whole);
         return -SKEIN_EINVALID;
     }
-    struct skein_replica stand_in = {
-        .ops = machine, .inner_ops = adapter_ops, .config = machine_config};
-    stand_in.inner_ops.name = machine->name;
-    stand_in.inner_ops.edition = machine->edition;
+    struct skein_replica stand_in = {0};
+    api_adapt(&stand_in, machine, machine_config);
     const struct rescue_options options = {.data_dir = data_dir,
                                            .machine_ops = &stand_in.inner_ops,
                                            .machine_config = &stand_in,
@@ -605,6 +642,8 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
             .function = API_STOP, .replica = replica, .deadline_ns = deadline_ns});
         return;
     }
+    USAGE_REQUIRE(!replica->replica->host->on_side,
+                  "the replica's management API is still open; call skein_admin_close first");
     replica->stopping = true;
     replica_stop(replica->replica, deadline_ns);
     skein_shield(true);

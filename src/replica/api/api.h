@@ -34,6 +34,30 @@ int api_prepare(struct skein_replica *replica, const struct skein_replica_option
                 const struct replica_peers *peers, struct replica_options *out_options,
                 char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+/* What the files of struct skein_replica_options hold (api_files.c). */
+struct api_files {
+    struct skein_key key, previous_key;
+    void *ticket;
+};
+/* api_files_load - read the files that @options name, and point @options at the content. Suspends.
+ * Call api_files_deinit in either case. */
+int api_files_load(struct api_files *files, struct skein_replica_options *options,
+                   char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+void api_files_deinit(struct api_files *files);
+
+/* api_machine_is_whole - whether @ops, which may be NULL, has all its callbacks. */
+bool api_machine_is_whole(const struct skein_machine_ops *ops);
+/* api_adapt - make the inner_ops of @replica, with itself as their config, run the user's machine.
+ */
+void api_adapt(struct skein_replica *replica, const struct skein_machine_ops *ops, void *config);
+/* api_attach - make @replica, whose `replica` was opened on this shard, usable as a handle. */
+void api_attach(struct skein_replica *replica);
+/* api_user_machine - the user's state behind an instance of inner_ops. */
+void *api_user_machine(void *inner);
+/* api_load_with - call a user's function that reads a snapshot. */
+int api_load_with(int (*load)(void *machine, struct skein_source *source), void *machine,
+                  struct replica_source *inner);
+
 /* api_replica - what is behind a handle of skein/replica.h. **Runs on** the replica's shard. */
 struct replica *api_replica(const struct skein_replica *replica);
 

@@ -40,6 +40,19 @@ machine_name_check(const char *dir, const char *name, bool *out_missing, char ou
     return same ? 0 : -SKEIN_EIDENTITY;
 }
 
+bool
+machine_name_read(const char *dir, char out_name[MACHINE_NAME_BYTES])
+{
+    struct bytes stored = {0};
+    char why[512];
+    if (smallfile_read(dir, FILE_NAME, magic, FILE_VERSION, FILE_BYTES_MAX, &stored, why) < 0)
+        return false;
+    snprintf(out_name, MACHINE_NAME_BYTES, "%.*s", (int)stored.count,
+             stored.count ? (const char *)stored.data : "");
+    bytes_unref(&stored);
+    return true;
+}
+
 void
 machine_name_write(const char *dir, const char *name)
 {

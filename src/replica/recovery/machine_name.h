@@ -20,6 +20,10 @@
 int machine_name_check(const char *dir, const char *name, bool *out_missing,
                        char out_why[512]) SKEIN_MUST_CHECK;
 
+/* machine_name_read - **Returns** false if the directory records no name. */
+#define MACHINE_NAME_BYTES 65
+bool machine_name_read(const char *dir, char out_name[MACHINE_NAME_BYTES]);
+
 /* machine_name_write - write the file. A failure is logged only, so that a full disk still opens.
  */
 void machine_name_write(const char *dir, const char *name);

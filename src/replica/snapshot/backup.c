@@ -8,6 +8,7 @@
 
 #include "base/mem.h"
 #include "disk/explain.h"
+#include "replica/control/registry.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state.h"
@@ -232,13 +233,13 @@ write_group(const struct backup_restore *restore, struct walk *walk,
     info.note_bytes = 0; /* the roster was the old cluster's */
     memcpy(info.cluster, identity->map.cluster, 16);
     uint64_t now_ms = skein_wall_ns() / 1000000;
-    bool rewinds = restore->set_time && info.time_ms > now_ms;
+    bool rewinds = restore->resets_clock && info.time_ms > now_ms;
     if (rewinds)
         info.time_ms = now_ms;
     int rc = checkpoint_create(&writer, dir, &info);
     if (rc < 0)
         return rc;
-    if (rewinds)
+    if (rewinds && restore->set_time)
         rc = rewind_time(&(struct rewind){{copy_through}, reader, writer, restore, now_ms});
     if (rc == 0)
         rc = walk_content(walk, reader, writer);
@@ -359,9 +360,9 @@ copy_rows(struct store_table *from, struct store_table *to)
     struct store_cursor *cursor = from->ops->cursor_open(from, NULL, "", 0);
     struct bytes key, value;
     int rc;
-    while ((rc = from->ops->cursor_next(cursor, &key, &value)) == 0 &&
-           (rc = to->ops->put(to, key.data, key.count, value)) == 0)
-        continue;
+    while ((rc = from->ops->cursor_next(cursor, &key, &value)) == 0)
+        if (registry_owns(key, value) && (rc = to->ops->put(to, key.data, key.count, value)) < 0)
+            break;
     from->ops->cursor_close(cursor);
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
@@ -419,4 +420,28 @@ backup_create(const struct backup_restore *restore, const struct backup_state *s
     if (rc == 0)
         rc = identity_write(restore->data_dir, &identity);
     return rc < 0 ? disk_explain(rc, "cannot write the state to", restore->data_dir, out_why) : 0;
+}
+
+int
+backup_write(const char *path, const struct backup_state *state, const uint8_t cluster[16],
+             char out_why[512])
+{
+    struct identity identity = {.map = {.ids = {genesis_raft_id(1, 1)}, .count = 1}};
+    char dir[4096], file[4096 + 64];
+    skein_assert(state->group_count == 1);
+    memcpy(identity.map.cluster, cluster, sizeof identity.map.cluster);
+    if (snprintf(dir, sizeof dir, "%s.parts", path) >= 4000)
+        return disk_explain(-ENAMETOOLONG, "cannot write the backup", path, out_why);
+    /* A checkpoint chooses its own name, so it gets a directory beside the backup. */
+    int rc = skein_file_mkdir(dir, 0700);
+    if (rc < 0 && rc != -EEXIST)
+        return disk_explain(rc, "cannot create", dir, out_why);
+    checkpoint_path(dir, 1, file, sizeof file);
+    if ((rc = create_group(state, 0, dir, &identity)) == 0)
+        rc = skein_file_rename_durable(file, path);
+    skein_shield(true);
+    (void)!skein_file_unlink(file, 0);
+    (void)!skein_file_unlink(dir, SKEIN_FILE_DIRECTORY);
+    skein_shield(false);
+    return rc < 0 ? disk_explain(rc, "cannot write the backup", path, out_why) : 0;
 }

@@ -72,14 +72,21 @@ int backup_verify(const char *path, const struct backup_progress *progress,
  * of a partitioned cluster. Otherwise 0, also for a file that backup_verify would refuse. */
 int backup_check_unpartitioned(const char *path, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* backup_read_state - call @read with a reader at the start of the state machine's bytes, of the
+ * first group in @path. **Returns** its result, or as checkpoint_open with @out_why. */
+typedef int backup_state_fn(void *arg, const struct checkpoint_info *info,
+                            struct checkpoint_reader *reader);
+int backup_read_state(const char *path, backup_state_fn *read, void *arg,
+                      char out_why[512]) SKEIN_MUST_CHECK;
+
 struct backup_restore {
     const char *path;     /* the backup */
     const char *data_dir; /* absent, or without a node's state */
     const char *cluster_name;
     uint32_t node; /* the first node of the new cluster; the others join it */
     const struct backup_progress *progress; /* NULL: nobody asks */
-    /* If set, log time that is ahead of this machine's clock is set back to it. The function does
-     * the same to the first BACKUP_HEAD_BYTES of the state machine's snapshot. */
+    bool resets_clock; /* log time that is ahead of this machine's clock is set back to it */
+    /* Does the same to the first BACKUP_HEAD_BYTES of the state machine's snapshot; may be NULL. */
     void (*set_time)(uint8_t *head, uint64_t time_ms);
 };
 #define BACKUP_HEAD_BYTES 9
@@ -104,10 +111,13 @@ struct backup_state {
     uint32_t group_count;
     uint16_t edition; /* of the machine, that the state needs */
     uint64_t time_ms;
-    struct store_table *registry; /* its rows are copied; may be NULL */
+    struct store_table *registry; /* the registry's rows in it are copied; may be NULL */
 };
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,
                   char out_why[512]) SKEIN_MUST_CHECK;
+/* backup_write - a backup of @state, which has one group, at @path, whole or not at all. */
+int backup_write(const char *path, const struct backup_state *state, const uint8_t cluster[16],
+                 char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

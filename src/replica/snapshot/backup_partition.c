@@ -55,6 +55,31 @@ is_partition(const char *path, struct checkpoint_part part, char why[512])
 }
 
 int
+backup_read_state(const char *path, backup_state_fn *read, void *arg, char out_why[512])
+{
+    static const struct replica_machine_ops ops = {.snapshot_load = skip_machine};
+    struct checkpoint_set *set = mem_alloc(sizeof *set);
+    struct file_source source = {.base.read = read_file};
+    struct checkpoint_info info;
+    struct sessions *sessions = NULL;
+    int rc = checkpoint_set_open(path, set, out_why);
+    if (rc == 0)
+        rc = checkpoint_open_part(&source.reader, path, set->parts[0], NULL, &info, out_why);
+    mem_free(set);
+    if (rc < 0)
+        return rc;
+    if ((rc = sessions_open(&sessions)) == 0)
+        rc = sessions_load(sessions, &ops, NULL, &source.base);
+    sessions_close(sessions);
+    if (rc == 0)
+        rc = read(arg, &info, source.reader);
+    if (rc < 0)
+        snprintf(out_why, 512, "%.300s: %s", path, skein_error_text(rc));
+    checkpoint_close(source.reader);
+    return rc;
+}
+
+int
 backup_check_unpartitioned(const char *path, char out_why[512])
 {
     struct checkpoint_set *set = mem_alloc(sizeof *set);

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_SNAPSHOT_ORIGIN_H
+#define APP_SNAPSHOT_ORIGIN_H
+
+#include "node/machine.h"
+#include "replica/snapshot/backup.h"
+
+/* Whose state machine a backup holds. Only the store's is part of this program. */
+
+enum snapshot_kind {
+    SNAPSHOT_UNREADABLE, /* whoever reads the file next says why */
+    SNAPSHOT_STORE,
+    SNAPSHOT_SERVICE, /* of skein/node.h */
+    SNAPSHOT_OTHER    /* of skein/replica.h */
+};
+
+struct snapshot_origin {
+    enum snapshot_kind kind;
+    char machine[sizeof NODE_MACHINE_PREFIX + NODE_NAME_BYTES_MAX]; /* of a service */
+};
+
+/* snapshot_origin - look at the start of the state in the checkpoint @path. Suspends. */
+struct snapshot_origin snapshot_origin(const char *path);
+
+/* snapshot_print_start - say how to start the node that was restored to @target. */
+void snapshot_print_start(const struct snapshot_origin *origin, const struct backup_restore *target,
+                          uint64_t index, uint32_t group_count);
+
+/* snapshot_skipping_machine - a machine that keeps nothing, to inspect the directory of @name. */
+struct replica_machine_ops snapshot_skipping_machine(const char *name);
+
+#endif

@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_NODE_H
+#define SKEIN_NODE_H
+
+#include "skein/admin.h"
+#include "skein/config.h"
+#include "skein/partition.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * A whole node for your own state machine, with all that `skein serve` has beside its store: flags,
+ * variables and files, formation by peers, tickets or discovery, keys, automatic replacement,
+ * witnesses, partitions, backups, metrics, the management API and the dashboard.
+ *
+ *     struct skein_node_options options = SKEIN_NODE_OPTIONS_INIT;
+ *     options.machine = &machine;
+ *     options.start = open_my_port;
+ *     options.stop = close_my_port;
+ *     return skein_node_main(&options, argc, argv);
+ *
+ * Your handlers then call skein_node_write and skein_node_read, on any shard of any node. The
+ * machine is that of skein/replica.h. Its name, of 1 to 32 letters, digits, "-", "_" and ".", is
+ * the service's. See docs/library/services.md and examples/job_queue.
+ */
+
+struct skein_node;
+
+/* In all fields but `machine`, 0 selects the default. What they point to must outlive the node. */
+struct skein_node_options {
+    const struct skein_machine_ops *machine;
+    void *machine_config; /* shared between threads once there are partitions */
+
+    /* With both of these the service can be partitioned, also later in its life. `drop` is that of
+     * skein/partition.h. `merge` is like snapshot_load, but adds the snapshot to the state, which
+     * has none of its keys. It joins the partitions of a backup when that is restored. */
+    bool (*drop)(void *machine, const struct skein_partition_range *keep);
+    int (*merge)(void *machine, struct skein_source *source);
+    /* count_bytes - about how large the state is. It must be quick. Without it, partitions are
+     * split and placed by their requests alone, and --split-bytes has no effect. */
+    uint64_t (*count_bytes)(void *machine);
+
+    /* The following callbacks run on shard 0, get `arg`, and may be NULL. */
+    void *arg;
+    /* start - begin to serve clients at @listen, which is the "address:port" of --listen. It may
+     * suspend. Return the port that was bound, 0 if there is none, or a negative code with a line
+     * in
+     * @out_why. */
+    int (*start)(void *arg, struct skein_node *node, const char *listen,
+                 char out_why[SKEIN_REPLICA_WHY_BYTES]);
+    /* stop - undo a successful `start`: finish the requests in flight until @deadline_ns, and
+     * return when no call on the node is in progress. */
+    void (*stop)(void *arg, uint64_t deadline_ns);
+    /* manage - adjust the options of the management API, such as its callbacks and `health`. */
+    void (*manage)(void *arg, struct skein_admin_options *options);
+    /* on_change - options that are `live` have changed, in `settings` too. It must not suspend. */
+    void (*on_change)(void *arg);
+
+    /* Your own options, beside the node's. They overwrite `settings` before the machine is opened.
+     */
+    const struct skein_option *options;
+    size_t option_count;
+    void *settings;
+    size_t settings_bytes;
+    const char *env_prefix; /* "JOBS_" makes JOBS_DATA of --data; NULL ignores the environment */
+};
+
+#define SKEIN_NODE_OPTIONS_INIT                                                            \
+    {                                                                                      \
+        NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, 0, NULL \
+    }
+
+/*
+ * skein_node_main - a complete program that runs one node, as `skein serve` does. It answers
+ * --help, starts the runtime, logs to standard error, exports telemetry, reloads its file on
+ * SIGHUP, and stops gracefully on SIGTERM or SIGINT. "PROGRAM recover DIR --accept-loss" runs
+ * skein_node_recover.
+ * **Runs on** the main thread, before any other exists. **Returns** the exit status: 0; 1 after a
+ * failure; 64 for a bad command line.
+ */
+int skein_node_main(const struct skein_node_options *options, int argc, char **argv);
+
+/*
+ * skein_node_open - start a node in a runtime of your own, or in the simulator. It suspends until
+ * the node knows its number and peers, which with --discover takes until the cluster has formed or
+ * needs this node. There may be no leader yet.
+ * @argc, @argv: the flags, without a program's name, and without those of the process: --shards,
+ * --backend, --gather-us and --io-properties. The strings must outlive the node.
+ * **Runs on** shard 0, in a fiber with a stack of SKEIN_STACK_LARGE, such as the main function.
+ * **Returns** 0, or with a line in @out_why: -SKEIN_EINVALID for a bad option or flag;
+ * -SKEIN_ECANCELED; an error of skein_replica_open, of skein_admin_open or of `start`.
+ */
+int skein_node_open(struct skein_node **out_node, const struct skein_node_options *options,
+                    int argc, char **argv, char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_wait - suspend until the node stops serving. Close it then. **Runs on** shard 0.
+ * **Returns** -SKEIN_ECANCELED, or with a line in @out_why: -SKEIN_EREMOVED if it was removed from
+ * the cluster and should stay down; any other error if it should be opened again, such as a disk's.
+ */
+int skein_node_wait(struct skein_node *node, char out_why[SKEIN_REPLICA_WHY_BYTES]);
+
+/*
+ * skein_node_close - call `stop`, transfer leadership, and free @node, which may be NULL. Each step
+ * has --shutdown-timeout-ms. No skein_node_wait may be in progress. **Runs on** shard 0, suspends.
+ */
+void skein_node_close(struct skein_node *node);
+
+/*
+ * skein_node_write, skein_node_read - run one command on the leader, within --command-timeout-ms as
+ * it was at the start. @key selects the partition, so the command may touch only data of keys with
+ * the same hash slot. Both run in a fiber on any shard, and suspend.
+ * **Returns** the same as skein_replica_write; -EOPNOTSUPP on a witness of an unpartitioned
+ * cluster.
+ */
+ssize_t skein_node_write(struct skein_node *node, const void *key, size_t key_bytes,
+                         const void *command, size_t count, void *reply,
+                         size_t capacity) SKEIN_MUST_CHECK;
+ssize_t skein_node_read(struct skein_node *node, const void *key, size_t key_bytes,
+                        const void *command, size_t count, void *reply,
+                        size_t capacity) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_partitions - get a handle for skein/partition.h: deadlines, sessions, read levels,
+ * queries of all keys, and the map. Commands and sessions also work while the cluster is not
+ * partitioned, and skein_partitions_list then returns -SKEIN_ENOTFOUND. The node owns the handle.
+ */
+struct skein_partitions *skein_node_partitions(struct skein_node *node);
+
+/* skein_node_admin - get the management API, for skein_admin_publish and skein_admin_url. The node
+ * owns it. **Returns** NULL during `start`, on a data node, and in a build without it. */
+struct skein_admin *skein_node_admin(struct skein_node *node);
+
+/*
+ * skein_node_backup - write the state of all partitions atomically to the local file @path, for
+ * `skein snapshot restore`. It holds every write acknowledged before the call, and each partition
+ * as of one instant. **Runs on** shard 0 of a member that is no witness, suspends.
+ * **Returns** 0, or with a line in @out_why: -EOPNOTSUPP on another node; an error of
+ * skein_replica_backup.
+ */
+int skein_node_backup(struct skein_node *node, const char *path,
+                      char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* skein_node_recover - like skein_replica_recover, for the directory of a stopped node.
+ * **Acknowledged writes may be lost.** Suspends. */
+int skein_node_recover(const struct skein_node_options *options, const char *data_dir,
+                       char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,302 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein/node.h: from options and flags to a node, as a call or as a whole program. */
+#include <stdio.h>
+#include <string.h>
+#include <sysexits.h>
+
+#include "base/mem.h"
+#include "config/rows.h"
+#include "node/process.h"
+#include "node/runtime.h"
+#include "node/service.h"
+#include "replica/recovery/quorum_rescue.h"
+#include "skein/call.h"
+
+/* ---- the table of options ---- */
+
+static int
+check_rows(const struct skein_node_options *options, const struct skein_config_schema *schema,
+           char out_why[512])
+{
+    size_t node_count = schema->option_count - options->option_count;
+    for (size_t i = 0; i < options->option_count; i++) {
+        const struct skein_option *own = &options->options[i];
+        const char *problem = NULL;
+        if (!options->settings || own->field_offset + own->field_bytes > options->settings_bytes)
+            problem = "lies outside options.settings; set that and settings_bytes";
+        for (size_t k = 0; k < node_count; k++)
+            if (strcmp(own->name, schema->options[k].name) == 0)
+                problem = "is one of every node; give yours another name";
+        if (problem) {
+            snprintf(out_why, 512, "the option --%.100s %s", own->name, problem);
+            return -SKEIN_EINVALID;
+        }
+    }
+    return 0;
+}
+
+static void
+destroy(struct skein_node *user)
+{
+    node_machine_deinit(&user->machine);
+    skein_config_close(user->node.settings->config);
+    mem_free(user->node.settings);
+    mem_free(user->rows);
+    OBJECT_CLOSE(user);
+    mem_free(user);
+}
+
+static int
+create(struct skein_node **out_user, const struct skein_node_options *options, unsigned sets,
+       struct skein_config_schema *out_schema, char out_why[512])
+{
+    int rc = node_machine_check(options, out_why);
+    if (rc < 0)
+        return rc;
+    struct skein_node *user = mem_zalloc(sizeof *user);
+    OBJECT_OPEN(user);
+    user->options = *options;
+    user->rows = mem_alloc((NODE_ROW_COUNT_MAX + options->option_count) * sizeof *user->rows);
+    *out_schema = node_schema(user->rows, sets | (options->drop ? NODE_ROWS_PARTITIONS : 0),
+                              options->options, options->option_count, NODE_OWN_SETTINGS_AT);
+    out_schema->env_prefix = options->env_prefix;
+    out_schema->settings_bytes = NODE_OWN_SETTINGS_AT + options->settings_bytes;
+    user->node.settings = mem_zalloc(out_schema->settings_bytes);
+    user->node.settings->config = skein_config_open(out_schema);
+    node_service_init(user);
+    if ((rc = check_rows(options, out_schema, out_why)) < 0)
+        destroy(user);
+    else
+        *out_user = user;
+    return rc;
+}
+
+static int
+load(struct skein_node *user, int argc, char **argv)
+{
+    const struct skein_node_options *options = &user->options;
+    struct node_settings *settings = user->node.settings;
+    int rc = skein_config_load(settings->config, argc, argv, settings, NULL);
+    if (rc == 0 && options->settings)
+        memcpy(options->settings, (char *)settings + NODE_OWN_SETTINGS_AT, options->settings_bytes);
+    return rc;
+}
+
+/* ---- a node in the caller's runtime ---- */
+
+static void
+take_log_levels(const struct node_settings *settings)
+{
+    struct skein_config_entry entry;
+    if (skein_config_get(settings->config, "log-level", &entry) == 0 &&
+        entry.source > SKEIN_CONFIG_DEFAULT)
+        (void)!skein_log_set_levels(&settings->log_levels);
+}
+
+static void
+stop(struct skein_node *user)
+{
+    skein_shield(true);
+    if (node_stop(&user->node, NULL, NULL) < 0)
+        usage_fail("skein_node_close",
+                   "the node did not stop; make the `stop` of skein_node_options return by its "
+                   "deadline, and end every call on the node before skein_node_close");
+    skein_shield(false);
+}
+
+int
+skein_node_open(struct skein_node **out_node, const struct skein_node_options *options, int argc,
+                char **argv, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct skein_config_schema schema;
+    struct skein_node *user;
+    out_why[0] = '\0';
+    if (skein_shard_index() != 0) {
+        snprintf(out_why, 512, "call skein_node_open on shard 0");
+        return -SKEIN_EINVALID;
+    }
+    int rc = create(&user, options, 0, &schema, out_why);
+    if (rc < 0)
+        return rc;
+    node_init(&user->node);
+    if ((rc = load(user, argc, argv)) < 0) {
+        snprintf(out_why, 512, "%s", skein_config_problem(user->node.settings->config, 0));
+    } else {
+        take_log_levels(user->node.settings);
+        rc = node_find_place(&user->node, NULL, out_why);
+    }
+    if (rc == 0)
+        rc = node_start(&user->node, out_why);
+    if (rc < 0) {
+        if (!out_why[0])
+            snprintf(out_why, 512, "cannot open the node: %s", skein_error_text(rc));
+        stop(user);
+        destroy(user);
+        return rc;
+    }
+    owner_hold_acquire(&user->hold, "skein_node_close");
+    *out_node = user;
+    return 0;
+}
+
+int
+skein_node_wait(struct skein_node *node, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    node->waiter_count++;
+    int rc = node_wait(&node->node, out_why);
+    node->waiter_count--;
+    return rc;
+}
+
+void
+skein_node_close(struct skein_node *node)
+{
+    OBJECT_CHECK_OR_NULL(node);
+    if (!node)
+        return;
+    OWNER_CHECK(node->shard);
+    USAGE_REQUIRE(node->hold.close_function,
+                  "the node is not from skein_node_open; skein_node_main closes its own at "
+                  "SIGTERM, and `start` ends one by returning an error");
+    USAGE_REQUIRE(node->waiter_count == 0,
+                  "a fiber is in skein_node_wait; cancel and join it first");
+    stop(node);
+    owner_hold_release(&node->hold);
+    destroy(node);
+}
+
+ssize_t
+skein_node_write(struct skein_node *node, const void *key, size_t key_bytes, const void *command,
+                 size_t count, void *reply, size_t capacity)
+{
+    OBJECT_CHECK(node);
+    return skein_partitions_write(skein_node_partitions(node), key, key_bytes, command, count,
+                                  reply, capacity, skein_deadline_in(node->timeout_ns));
+}
+
+ssize_t
+skein_node_read(struct skein_node *node, const void *key, size_t key_bytes, const void *command,
+                size_t count, void *reply, size_t capacity)
+{
+    OBJECT_CHECK(node);
+    return skein_partitions_read(skein_node_partitions(node), key, key_bytes, command, count, reply,
+                                 capacity, skein_deadline_in(node->timeout_ns));
+}
+
+struct skein_partitions *
+skein_node_partitions(struct skein_node *node)
+{
+    OBJECT_CHECK(node);
+    return node->machine.partitions;
+}
+
+struct skein_admin *
+skein_node_admin(struct skein_node *node)
+{
+    OBJECT_CHECK(node);
+    return node->node.admin;
+}
+
+int
+skein_node_recover(const struct skein_node_options *options, const char *data_dir,
+                   char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct node_machine machine;
+    struct rescue_report report;
+    int rc = node_machine_check(options, out_why);
+    if (rc < 0)
+        return rc;
+    node_machine_init(&machine, options);
+    const struct rescue_options rescue = {.data_dir = data_dir,
+                                          .machine_ops = &machine.ops,
+                                          .machine_config = &machine,
+                                          .confirmed = true};
+    rc = rescue_run(&rescue, &report, out_why);
+    rescue_report_deinit(&report);
+    node_machine_deinit(&machine);
+    return rc;
+}
+
+/* ---- a whole program ---- */
+
+struct recovery {
+    const struct skein_node_options *options;
+    const char *program, *dir;
+};
+
+static int
+recover_main(void *arg)
+{
+    const struct recovery *recovery = arg;
+    char why[512];
+    if (skein_node_recover(recovery->options, recovery->dir, why) < 0) {
+        fprintf(stderr, "%s: %s\n", recovery->program, why);
+        return 1;
+    }
+    printf("recovered: this node is the only voter of a new cluster; start it as before, and add "
+           "the others\n");
+    return 0;
+}
+
+/* The machine may need the service's own options, so the node's usual flags may follow. */
+static int
+recover(struct skein_node *user, const char *program, int argc, char **argv)
+{
+    const struct skein_node_options *options = &user->options;
+    struct recovery recovery = {options, program, argc > 0 ? argv[0] : NULL};
+    struct skein_backend_choice choice;
+    if (argc < 2 || strcmp(argv[1], "--accept-loss") != 0) {
+        fprintf(stderr,
+                "usage: %s recover DIR --accept-loss [OPTION...]\n"
+                "Acknowledged writes may be lost. First see: skein cluster recover --data DIR\n",
+                program);
+        return EX_USAGE;
+    }
+    if (options->settings)
+        option_fill_defaults(options->options, options->option_count, options->settings);
+    if (argc > 2 && load(user, argc - 2, argv + 2) < 0) {
+        node_print_problems(program, user->node.settings->config);
+        return EX_USAGE;
+    }
+    return node_run_one_shard(program, user->node.settings->backend, &choice, recover_main,
+                              &recovery);
+}
+
+static int
+print_help(const char *program, const struct skein_config_schema *schema)
+{
+    printf("usage: %s --node N --peers LIST --data DIR [OPTION...]\n"
+           "       %s --discover SOURCES --expect N --secret-file FILE [OPTION...]\n"
+           "       %s --ticket TICKET [OPTION...]\n"
+           "       %s recover DIR --accept-loss [OPTION...]\n\n",
+           program, program, program, program);
+    skein_config_print_help(schema, stdout);
+    printf("  --help, -h\n      This text.\n");
+    return 0;
+}
+
+int
+skein_node_main(const struct skein_node_options *options, int argc, char **argv)
+{
+    const char *slash = strrchr(argv[0], '/'), *program = slash ? slash + 1 : argv[0];
+    struct skein_config_schema schema;
+    struct skein_node *user;
+    char why[512];
+    int status = EX_USAGE;
+    if (create(&user, options, NODE_ROWS_PROCESS, &schema, why) < 0) {
+        fprintf(stderr, "%s: %s\n", program, why);
+        return 1;
+    }
+    if (node_wants_help(argc - 1, argv + 1))
+        status = print_help(program, &schema);
+    else if (argc > 1 && strcmp(argv[1], "recover") == 0)
+        status = recover(user, program, argc - 2, argv + 2);
+    else if (load(user, argc - 1, argv + 1) == 0)
+        status = node_process_run(&user->node, program);
+    else
+        node_print_problems(program, user->node.settings->config);
+    destroy(user);
+    return status;
+}

@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/backup.h"
+
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "node/machine.h"
+#include "replica/control/control.h"
+#include "replica/control/fence.h"
+#include "replica/snapshot/backup.h"
+#include "replica/state.h"
+#include "skein/shard.h"
+#include "store/view.h"
+
+#define PARTS_STATE 1
+#define HEAD_BYTES 10u
+
+/* ---- the nodes that hold the partitions ---- */
+
+static int
+offer_state(void *source, const struct checkpoint_info *info, struct checkpoint_reader *reader)
+{
+    uint8_t *piece = mem_alloc(TRANSFER_PIECE_BYTES);
+    size_t count = HEAD_BYTES;
+    wire_store(piece, info->time_ms, 8);
+    wire_store(piece + 8, edition_unpack(info->edition).machine, 2);
+    int rc = 0;
+    while (rc == 0 && (rc = transfer_offer(source, piece, count)) == 0)
+        rc = checkpoint_read_some(reader, piece, TRANSFER_PIECE_BYTES, &count);
+    mem_free(piece);
+    return rc == -SKEIN_EEOF ? checkpoint_finish(reader) : rc;
+}
+
+/* A user's machine expects one snapshot_save at a time, so the state comes from a checkpoint. */
+static int
+write_state(struct transfer_source *source)
+{
+    struct replica *replica = source->replica;
+    struct replica_backup_file file;
+    char path[4096], why[512];
+    int rc = replica_backup(replica, SKEIN_NEVER, &file);
+    if (rc < 0)
+        return rc;
+    /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
+    if (replica->load || fence_generation(replica) != source->request.generation)
+        rc = -SKEIN_EMOVED;
+    checkpoint_path(replica->dir, file.index, path, sizeof path);
+    if (rc == 0)
+        rc = backup_read_state(path, offer_state, source, why);
+    replica_backup_close(replica, &file);
+    return rc;
+}
+
+const struct transfer_source_ops node_source_ops = {sizeof(struct transfer_source),
+                                                    .write = write_state};
+
+/* ---- the node that was asked ---- */
+
+/* All partitions lie in the temporary file, because the checkpoint's header depends on them all. */
+struct backup {
+    struct transfer_fetch fetch;
+    const char *name;
+    uint64_t time_ms;
+    uint16_t edition;
+    uint32_t count;
+    uint64_t bytes[SKEIN_PARTITION_COUNT_MAX];
+    uint8_t piece[TRANSFER_PIECE_BYTES];
+};
+
+static int
+fetch_all(struct backup *backup)
+{
+    struct transfer_fetch *fetch = &backup->fetch;
+    for (uint32_t slot = 0; slot < SKEIN_PARTITION_SLOT_COUNT; fetch->begin += fetch->bytes) {
+        uint8_t head[HEAD_BYTES];
+        int rc = transfer_fetch_one(fetch, PARTS_STATE, slot, &slot);
+        if (rc == 0 && (fetch->bytes < HEAD_BYTES || backup->count == SKEIN_PARTITION_COUNT_MAX))
+            rc = -SKEIN_EPROTO;
+        if (rc < 0 || (rc = transfer_fetch_read(fetch, head, sizeof head, fetch->begin)) < 0)
+            return rc;
+        /* Log time must not go back for any key. */
+        if (wire_load(head, 8) > backup->time_ms)
+            backup->time_ms = wire_load(head, 8);
+        if (wire_load(head + 8, 2) > backup->edition)
+            backup->edition = (uint16_t)wire_load(head + 8, 2);
+        backup->bytes[backup->count++] = fetch->bytes - HEAD_BYTES;
+    }
+    return 0;
+}
+
+static int
+save_parts(void *arg, struct replica_sink *sink)
+{
+    struct backup *backup = arg;
+    uint64_t at = 0;
+    int rc = node_snapshot_put_head(sink, backup->name, backup->count);
+    for (uint32_t i = 0; i < backup->count && rc == 0; i++) {
+        uint64_t left = backup->bytes[i];
+        wire_store(backup->piece, left, 8);
+        rc = sink->write(sink, backup->piece, 8);
+        for (at += HEAD_BYTES; left > 0 && rc == 0;) {
+            size_t count = left < TRANSFER_PIECE_BYTES ? (size_t)left : TRANSFER_PIECE_BYTES;
+            rc = transfer_fetch_read(&backup->fetch, backup->piece, count, at);
+            if (rc == 0)
+                rc = sink->write(sink, backup->piece, count);
+            at += count;
+            left -= count;
+        }
+    }
+    return rc;
+}
+
+static int
+write_file(struct backup *backup, struct replica *root, const char *path)
+{
+    static const struct replica_machine_ops ops = {.snapshot_save = save_parts};
+    int rc = control_catch_up(root, skein_deadline_in(backup->fetch.timeout_ns));
+    if (rc < 0 || !control_registry(root)) {
+        snprintf(backup->fetch.why, 512, "the root is unavailable; try again when it has a leader");
+        return rc < 0 ? rc : -SKEIN_EBUSY;
+    }
+    const struct backup_state state = {.ops = &ops,
+                                       .machines = (void *[]){backup},
+                                       .group_count = 1,
+                                       .edition = backup->edition,
+                                       .time_ms = backup->time_ms,
+                                       .registry = store_view_open(control_registry(root))};
+    rc = backup_write(path, &state, root->host->identity.map.cluster, backup->fetch.why);
+    state.registry->ops->close(state.registry);
+    return rc;
+}
+
+int
+node_backup_save(struct partition_shard *shard, const char *name, uint64_t timeout_ns,
+                 const char *path, char out_why[512])
+{
+    struct backup *backup = mem_zalloc(sizeof *backup);
+    backup->name = name;
+    backup->fetch = (struct transfer_fetch){.shard = shard,
+                                            .service = NODE_SERVE_BACKUP,
+                                            .timeout_ns = timeout_ns,
+                                            .awaits_pruning = true,
+                                            .why = out_why};
+    int rc = transfer_fetch_open(&backup->fetch);
+    if (rc == 0)
+        rc = fetch_all(backup);
+    if (rc == 0)
+        rc = write_file(backup, partition_shard_options(shard)->root, path);
+    transfer_fetch_close(&backup->fetch, rc);
+    mem_free(backup);
+    return rc;
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_BACKUP_H
+#define NODE_BACKUP_H
+
+#include "cluster/partition/transfer.h"
+
+/*
+ * The backup of a partitioned service (docs/design/0048-one-node.md). It is the checkpoint of an
+ * unpartitioned cluster, whose snapshot has one part for each partition (node/machine.h). So it is
+ * verified and restored like any other, without the service's code.
+ *
+ * A transfer is:  u64 log time | u16 the machine's edition | the machine's snapshot
+ */
+
+/* The first byte of a PARTITION_SERVE request. */
+#define NODE_SERVE_BACKUP 0
+
+extern const struct transfer_source_ops node_source_ops;
+
+/* node_backup_save - a backup at @path, complete or not at all. It runs on shard 0 of a member with
+ * data, and suspends. @name: the service's. @timeout_ns: of one call to another node. */
+int node_backup_save(struct partition_shard *shard, const char *name, uint64_t timeout_ns,
+                     const char *path, char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif

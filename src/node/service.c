@@ -1,0 +1,242 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "cluster/admin/admin.h"
+#include "config/rows.h"
+#include "net/addr.h"
+#include "replica/control/control.h"
+#include "replica/options.h"
+#include "replica/recovery/machine_name.h"
+#include "replica/snapshot/backup.h"
+#include "skein/call.h"
+
+#define BACKUP_NS UINT64_C(600000000000)
+
+static struct skein_node *
+user_of(void *node)
+{
+    return BASE_CONTAINER_OF(node, struct skein_node, node);
+}
+
+/* ---- the partitions' hooks ---- */
+
+static int
+prune(void *owner, struct replica *replica, uint32_t generation,
+      const struct skein_partition_range *keep, struct wire_writer *cursor, uint64_t deadline_ns)
+{
+    const struct skein_node *user = owner;
+    return user->options.drop
+               ? partition_api_prune(NULL, replica, generation, keep, cursor, deadline_ns)
+               : -EOPNOTSUPP;
+}
+
+static int
+serve(void *owner, uint32_t id, struct replica *replica, struct bytes request,
+      struct wire_writer *reply, uint64_t deadline_ns)
+{
+    struct skein_node *user = owner;
+    struct node_shard *here = &user->shards[skein_shard_index()];
+    if (request.count == 0 || request.data[0] != NODE_SERVE_BACKUP)
+        return -SKEIN_EPROTO;
+    if (!here->partitions)
+        return -SKEIN_ENOTLEADER;
+    return transfer_serve(&here->sources, here->partitions, id, replica,
+                          bytes_borrow(request.data + 1, request.count - 1), reply, deadline_ns);
+}
+
+static void
+on_map(void *owner, struct partition_shard *shard)
+{
+    struct skein_node *user = owner;
+    struct node_shard *here = &user->shards[skein_shard_index()];
+    if (!here->partitions)
+        transfer_sources_init(&here->sources, &node_source_ops);
+    here->partitions = shard;
+}
+
+/* ---- opening ---- */
+
+static int
+check_directory(struct node *node, char out_why[512])
+{
+    const struct node_settings *settings = node->settings;
+    int rc =
+        machine_name_check(settings->replica.data_dir, user_of(node)->machine.name, NULL, out_why);
+    return rc < 0 ? rc
+                  : node_directory_check(&settings->replica, settings->partitions.is_data_node,
+                                         out_why);
+}
+
+static int
+open_replicas(struct skein_node *user, char out_why[512])
+{
+    static const struct partition_hooks hooks = {
+        .prune = prune, .serve = serve, .on_map = on_map, .count_bytes = node_machine_count_bytes};
+    static const struct partition_hooks without_drop = {
+        .prune = prune,
+        .serve = serve,
+        .on_map = on_map,
+        .objection = "this service cannot be partitioned: its program sets neither drop nor merge "
+                     "in skein_node_options"};
+    struct node_settings *settings = user->node.settings;
+    int rc = node_replicas_open(&user->replicas, &settings->replica,
+                                settings->partitions.is_data_node, out_why);
+    if (rc < 0)
+        return rc;
+    if (settings->partitions.is_data_node) /* it has no root that would record this */
+        machine_name_write(settings->replica.data_dir, user->machine.name);
+    if (user->options.start)
+        node_replicas_advertise(&user->replicas, &settings->advertise, &settings->listen);
+    user->shards = mem_zalloc(skein_shard_count() * sizeof *user->shards);
+    rc = node_replicas_open_partitions(&user->replicas, &settings->partitions,
+                                       user->options.drop ? &hooks : &without_drop, user, out_why);
+    if (rc == 0)
+        partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
+    return rc;
+}
+
+static int
+start_port(struct skein_node *user, char out_why[512])
+{
+    const struct skein_node_options *options = &user->options;
+    const struct node_settings *settings = user->node.settings;
+    char listen[NET_ADDR_TEXT_BYTES];
+    if (!options->start)
+        return 0;
+    out_why[0] = '\0';
+    int port =
+        options->start(options->arg, user, net_addr_format(&settings->listen, listen), out_why);
+    if (port < 0 && !out_why[0])
+        snprintf(out_why, 512, "cannot serve at %s: %s", listen, skein_error_text(port));
+    if (port <= 0)
+        return port;
+    user->node.addr = settings->listen;
+    user->node.addr.port = (uint16_t)port;
+    node_replicas_advertise(&user->replicas, &settings->advertise, &user->node.addr);
+    return 0;
+}
+
+static int
+stop_replicas(void *node, uint64_t deadline_ns)
+{
+    struct skein_node *user = user_of(node);
+    node_replicas_stop(&user->replicas, deadline_ns);
+    mem_free(user->shards);
+    user->shards = NULL;
+    return 0;
+}
+
+static int
+open_service(struct node *node, char out_why[512])
+{
+    struct skein_node *user = user_of(node);
+    struct replica_options *replica = &node->settings->replica;
+    int rc = check_directory(node, out_why);
+    if (rc < 0) {
+        replica->link->ops->stop(replica->link);
+        return rc;
+    }
+    replica->machine_ops = &user->machine.ops;
+    replica->machine_config = &user->machine;
+    user->shard = skein_shard_current();
+    user->timeout_ns = node->settings->command_timeout_ns;
+    node->replicas = &user->replicas;
+    if ((rc = open_replicas(user, out_why)) < 0 || (rc = start_port(user, out_why)) < 0) {
+        skein_shield(true);
+        (void)stop_replicas(node, skein_deadline_in(NODE_STOP_NS));
+        skein_shield(false);
+    }
+    return rc;
+}
+
+/* ---- management ---- */
+
+static int
+save_partitions(void *arg, const char *path, char out_why[512])
+{
+    struct skein_node *user = arg;
+    return node_backup_save(partition_host_shard(user->replicas.host), user->options.machine->name,
+                            user->node.settings->command_timeout_ns, path, out_why);
+}
+
+int
+skein_node_backup(struct skein_node *node, const char *path, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica *root = node->replicas.root;
+    if (!root || control_is_witness(root)) {
+        snprintf(out_why, 512, "a witness or a data node makes no backup; ask another member");
+        return -EOPNOTSUPP;
+    }
+    int rc = replica_backup_save(root, path, skein_deadline_in(BACKUP_NS), out_why);
+    return rc == -SKEIN_EMOVED ? save_partitions(node, path, out_why) : rc;
+}
+
+static int
+manage(struct node *node, struct skein_admin_options *options, char out_why[512])
+{
+    struct skein_node *user = user_of(node);
+    if (user->options.manage)
+        user->options.manage(user->options.arg, options);
+    return node_replicas_manage(&user->replicas, options, save_partitions, user, &node->admin,
+                                out_why);
+}
+
+static void
+update(struct node *node)
+{
+    struct skein_node *user = user_of(node);
+    const struct skein_node_options *options = &user->options;
+    if (user->replicas.root)
+        replica_update(user->replicas.root, &node->settings->replica);
+    option_copy_live(options->options, options->option_count, 0, options->settings,
+                     (char *)node->settings + NODE_OWN_SETTINGS_AT, options->settings_bytes);
+    if (options->on_change)
+        options->on_change(options->arg);
+}
+
+/* ---- stopping ---- */
+
+static int
+stop_port(void *node, uint64_t deadline_ns)
+{
+    const struct skein_node_options *options = &user_of(node)->options;
+    if (options->stop)
+        options->stop(options->arg, deadline_ns);
+    return 0;
+}
+
+static int
+stop_admin(void *arg, uint64_t deadline_ns)
+{
+    struct node *node = arg;
+    struct skein_admin *admin = node->admin;
+    node->admin = NULL;
+    skein_admin_close(admin);
+    return 0;
+}
+
+void
+node_service_init(struct skein_node *user)
+{
+    static const struct node_stop stops[] = {
+        {SKEIN_SHUTDOWN_DRAIN, "clients", stop_port},
+        {SKEIN_SHUTDOWN_METRICS, "management", stop_admin},
+        {SKEIN_SHUTDOWN_SHARDS, "replica", stop_replicas},
+    };
+    node_machine_init(&user->machine, &user->options);
+    user->service = (struct node_service){.name = user->options.machine->name,
+                                          .files = &user->machine.ops,
+                                          .check_directory = check_directory,
+                                          .open = open_service,
+                                          .manage = manage,
+                                          .update = update,
+                                          .stops = stops,
+                                          .stop_count = BASE_COUNT_OF(stops)};
+    user->node.service = &user->service;
+}

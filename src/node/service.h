@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_SERVICE_H
+#define NODE_SERVICE_H
+
+#include "core/owner.h"
+#include "node/backup.h"
+#include "node/machine.h"
+#include "node/node.h"
+
+/* What a service keeps on each shard, once that has a partition map. */
+struct node_shard {
+    struct partition_shard *partitions;
+    struct transfer_sources sources;
+};
+
+/* The node of skein/node.h: a user's state machine and port as a struct node_service. */
+struct skein_node {
+    uint64_t magic; /* base/usage.h */
+    struct node node;
+    struct node_service service;
+    struct skein_node_options options;
+    struct skein_option *rows;
+    struct node_machine machine;
+    struct node_replicas replicas;
+    struct node_shard *shards;
+    uint64_t timeout_ns;       /* read on all shards, so it never changes */
+    struct skein_shard *shard; /* shard 0, from the start of the service on */
+    struct owner_hold hold;
+    uint32_t waiter_count;
+};
+
+/* Where the user's settings lie behind the node's. */
+#define NODE_OWN_SETTINGS_AT ((sizeof(struct node_settings) + 15) & ~(size_t)15)
+
+/* node_service_init - set up `service` and `machine`, once `options` and the settings are there. */
+void node_service_init(struct skein_node *user);
+
+#endif

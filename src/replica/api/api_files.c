@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keys and tickets that the options name by their files. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "replica/api/api.h"
+#include "replica/keys/ticket.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+
+static int
+load_key(const char *path, struct skein_key *key, const struct skein_key **option,
+         char out_why[512])
+{
+    if (!path || *option)
+        return 0;
+    int rc = skein_key_load(key, path);
+    if (rc < 0)
+        snprintf(out_why, 512, "the key file %.300s: %s", path, skein_key_error_text(rc));
+    else
+        *option = key;
+    return rc;
+}
+
+static int
+load_ticket(struct api_files *files, struct skein_replica_options *options, char out_why[512])
+{
+    void *data;
+    size_t bytes;
+    int rc = skein_file_load(options->ticket_file, 4 * TICKET_TEXT_BYTES, &data, &bytes);
+    if (rc < 0) {
+        snprintf(out_why, 512, "the ticket file %.300s: %s", options->ticket_file,
+                 skein_error_text(rc));
+        return rc;
+    }
+    options->ticket = files->ticket = mem_zalloc(bytes + 1);
+    if (bytes)
+        memcpy(files->ticket, data, bytes);
+    skein_free(data);
+    return 0;
+}
+
+int
+api_files_load(struct api_files *files, struct skein_replica_options *options,
+               char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    *files = (struct api_files){0};
+    int rc = load_key(options->key_file, &files->key, &options->key, out_why);
+    if (rc == 0)
+        rc = load_key(options->previous_key_file, &files->previous_key, &options->previous_key,
+                      out_why);
+    if (rc == 0 && options->ticket_file && !options->ticket)
+        rc = load_ticket(files, options, out_why);
+    return rc;
+}
+
+void
+api_files_deinit(struct api_files *files)
+{
+    skein_key_wipe(&files->key);
+    skein_key_wipe(&files->previous_key);
+    mem_free(files->ticket);
+}

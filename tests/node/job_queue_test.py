@@ -1,0 +1,197 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: the job queue of examples/ has what `skein serve` has, and `skein` manages it.
+
+    job_queue_test.py SKEIN JOBS life|offline
+"""
+import http.client
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "admin"))
+from harness import ENVIRONMENT, PATIENCE, Cluster, until  # noqa: E402
+
+SKEIN, JOBS = (os.path.abspath(path) for path in sys.argv[1:3])
+QUEUES = [f"queue-{i}" for i in range(12)]
+
+
+class Queue(Cluster):
+    """Nodes that find each other by gossip, unless they are given --peers or a ticket."""
+
+    def __init__(self, count, *flags):
+        super().__init__(SKEIN, count, *flags)
+
+    def start(self, node, *flags):
+        secret = self.dir / "secret"
+        if not secret.exists():
+            secret.write_text(os.urandom(32).hex())
+        flags = [*self.flags, *flags]
+        if "--peers" not in flags and "--ticket" not in flags:
+            seeds = ",".join(f"127.0.0.1:{self.base + 150 + n}" for n in (1, 2, 3))
+            flags += ["--discover", f"seeds:{seeds}", "--expect", "3", "--secret-file", secret,
+                      "--gossip", f"127.0.0.1:{self.base + 150 + node}",
+                      "--peer-listen", f"127.0.0.1:{self.base + 100 + node}"]
+        with open(self.dir / f"{node}.log", "ab") as log:
+            self.processes[node] = subprocess.Popen(
+                [JOBS, "--data", self.dir / str(node), "--listen", f"127.0.0.1:{self.base + node}",
+                 *self.http_flags(node), "--segment-bytes", "1M", "--shards", "2",
+                 "--command-timeout-ms", "20s", *flags], stderr=log, env=ENVIRONMENT)
+
+    def alone(self):
+        return ["--node", "1", "--peers", f"1={self.peer(1)}", "--key", self.key_file(1)]
+
+    def ask(self, node, method, target, body=None):
+        """The status and text of an answer that the state machine gave."""
+        def attempt():
+            connection = http.client.HTTPConnection("127.0.0.1", self.base + node, PATIENCE)
+            try:
+                connection.request(method, target, body)
+                response = connection.getresponse()
+                return response.status < 500 and (response.status, response.read().decode())
+            finally:
+                connection.close()
+        return until(attempt, f"node {node} answers {method} {target}")
+
+    def add(self, node, name):
+        for queue in QUEUES:
+            assert self.ask(node, "PUT", f"/{queue}?job={name}", f"for {queue}") == (200, "")
+
+    def expect(self, node, count):
+        for queue in QUEUES:
+            assert self.ask(node, "GET", f"/{queue}") == (200, str(count)), queue
+
+    def manage(self, node, *words):
+        return self.run(*words, "--connect", self.url(node)).stdout
+
+    def voters(self, node):
+        members = self.api(node, "GET", "cluster")["members"]
+        return {member["node"] for member in members if member["role"] == "voter"}
+
+    def number(self, node):
+        return self.api(node, "GET", "cluster")["node"]
+
+
+def jobs(*words, variables=None):
+    return subprocess.run([JOBS, *map(str, words)], capture_output=True, text=True, check=False,
+                          timeout=PATIENCE, env={**ENVIRONMENT, **(variables or {})})
+
+
+def life():
+    with Queue(3, "--replace-after-ms", "3s") as old:
+        old.add(1, "first")
+        assert b"<html" in old.http(2, "GET", "/").body
+        assert b"skein_replica_term" in old.http(2, "GET", "/metrics").body
+
+        old.start(4)
+        lost = old.number(3)
+        old.stop(3)
+        old.await_ready(4)
+        wanted = {old.number(node) for node in (1, 2, 4)}
+        until(lambda: old.voters(1) == wanted, f"the standby replaces node {lost}")
+        old.add(4, "second")
+
+        old.manage(1, "cluster", "rebalance", "--partitions", "4", "--timeout-ms", "100s")
+        layout = old.api(2, "GET", "partitions")
+        assert len(layout["partitions"]) >= 4, layout
+        old.add(2, "third")
+        old.expect(4, 3)
+
+        old.api(1, "POST", "access/tokens", {"name": "kept", "role": "observer"})
+        old.manage(2, "snapshot", "save", old.dir / "backup")
+        old.add(1, "too-late")
+        backup = (old.dir / "backup").read_bytes()
+
+    with Queue(0) as new:
+        (new.dir / "backup").write_bytes(backup)
+        new.run("snapshot", "restore", new.dir / "backup", "--data", new.dir / "1")
+        for node in (1, 2, 3):
+            new.start(node)
+        for node in (1, 2, 3):
+            new.await_ready(node)
+        new.expect(3, 3)
+        assert "kept" in json.dumps(new.api(2, "GET", "access"))
+        new.manage(1, "cluster", "rebalance", "--partitions", "2", "--timeout-ms", "100s")
+        new.expect(2, 3)
+        for queue in QUEUES:
+            status, text = new.ask(2, "POST", f"/{queue}?lease_ms=1")
+            assert status == 200 and text.endswith(f" for {queue}"), text
+
+
+def command_line():
+    glue = [HERE.parents[1] / "examples/job_queue" / name for name in ("queue.h", "service.c", "main.c")]
+    assert sum(len(path.read_text().splitlines()) for path in glue) <= 60
+    shown = jobs("--help")
+    assert shown.returncode == 0 and "--discover" in shown.stdout and "JOBS_DATA" in shown.stdout
+    assert "--maxmemory" not in shown.stdout
+    for words, variables, text in [([], {}, "--node N is required; see: jobs --help"),
+                                   ([], {"JOBS_NODE": "x"}, "JOBS_NODE"),
+                                   (["--maxmemory", "1G"], {}, "--maxmemory"),
+                                   (["recover", "dir"], {}, "--accept-loss")]:
+        done = jobs(*words, variables=variables)
+        assert done.returncode == 64 and text in done.stderr, done
+
+
+def stored_backup(cluster):
+    """The sample has four partitions, and three jobs in each queue."""
+    sample, data = HERE / "job_queue_sample.backup", cluster.dir / "1"
+    cluster.run("snapshot", "verify", sample)
+    loaded = cluster.run("snapshot", "load", sample, "--connect", f"127.0.0.1:{cluster.base}", check=False)
+    assert loaded.returncode == 1 and "another state machine" in loaded.stderr, loaded
+    advice = cluster.run("snapshot", "restore", sample, "--data", data, "--reset-clock").stdout
+    assert '"jobs"' in advice and "skein serve" not in advice, advice
+    store = cluster.run("serve", *cluster.alone(), "--data", data, "--listen", "127.0.0.1:0", check=False)
+    assert store.returncode == 1 and "node/jobs" in store.stderr, store
+
+
+def bare_backup(cluster):
+    """The sample is of skein/replica.h: 1,000 counters, which begin like a store's state."""
+    data = cluster.dir / "bare"
+    advice = cluster.run("snapshot", "restore", HERE / "counter_sample.backup", "--data", data,
+                         "--reset-clock").stdout
+    assert "the program that made the backup" in advice and "skein serve" not in advice, advice
+    assert "LAST INDEX" in cluster.run("cluster", "recover", "--data", data).stdout
+
+
+def offline():
+    command_line()
+    with Queue(0) as cluster:
+        bare_backup(cluster)
+        stored_backup(cluster)
+        settings = cluster.dir / "jobs.toml"
+        settings.write_text("checkpoints-kept = 1\n")
+        cluster.start(1, *cluster.alone(), "--config", settings)
+        cluster.expect(1, 3)
+        assert cluster.ask(1, "PUT", "/a?job=" + "x" * 32, "b")[0] == 400
+        assert cluster.ask(1, "POST", "/queue-0?lease_ms=60000") == (200, "first for queue-0")
+        assert cluster.ask(1, "POST", "/queue-0") == (200, "second for queue-0")
+        assert cluster.ask(1, "DELETE", "/queue-0?job=none")[0] == 404
+
+        settings.write_text("checkpoints-kept = 2\n")
+        cluster.processes[1].send_signal(signal.SIGHUP)
+        until(lambda: "changed=1" in cluster.log(1), "the file is reloaded")
+
+        ticket = cluster.manage(1, "cluster", "invite", f"2=127.0.0.1:{cluster.base + 102}").strip()
+        cluster.start(2, "--ticket", ticket)
+        until(lambda: cluster.voters(1) == {1, 2}, "the invited node votes")
+        cluster.add(2, "fourth")
+        cluster.stop(2)
+        cluster.stop(1)
+        shutil.rmtree(cluster.dir / "2")
+
+        data = cluster.dir / "1"
+        report = cluster.run("cluster", "recover", "--data", data).stdout
+        assert "LAST INDEX" in report and f"recover {data} --accept-loss" in report, report
+        assert cluster.run("cluster", "recover", "--data", data, "--accept-loss", check=False).returncode == 1
+        cluster.run("log", "verify", data)
+        assert jobs("recover", data, "--accept-loss").returncode == 0
+        cluster.start(1, *cluster.alone())
+        cluster.expect(1, 4)
+
+
+{"life": life, "offline": offline}[sys.argv[3]]()
