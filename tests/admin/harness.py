@@ -142,6 +142,9 @@ class Cluster:
     def resp(self, node):
         return Resp(self.base + node)
 
+    def server(self):
+        return [self.skein, "serve"]
+
     def http_flags(self, node):
         return ["--http", str(self.base + 200 + node)]
 
@@ -149,7 +152,7 @@ class Cluster:
         peers = ",".join(f"{n}={self.peer(n)}" for n in sorted({*range(1, self.count + 1), node}))
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
-                [self.skein, "serve", "--node", str(node), "--peers", peers,
+                [*self.server(), "--node", str(node), "--peers", peers,
                  "--data", self.dir / str(node), "--listen", f"127.0.0.1:{self.base + node}",
                  *self.http_flags(node), "--segment-bytes", "1M",
                  "--command-timeout-ms", "20000", *(["--key", self.key_file(node)] * self.keyed),

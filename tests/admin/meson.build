@@ -15,6 +15,8 @@ admin_paths_test = find_program('paths_test.py')
 test('admin/paths', admin_paths_test, args: [skein_exe, 'rows'], suite: 'program', timeout: 300)
 test('admin/actions', admin_paths_test, args: [skein_exe, 'replies', 'actions'],
   suite: ['program', 'long'], timeout: 600)
+test('admin/service', admin_paths_test, args: [skein_exe, 'service'], depends: example_job_queue,
+  env: {'SERVICE': example_job_queue.full_path()}, suite: ['program', 'long'], timeout: 600)
 foreach release : ['0.1.0', '0.2.0']
   test('admin/release_' + release, find_program('../compat/run.sh'), depends: skein_exe,
     args: [meson.project_build_root(), 'with', release, admin_paths_test.full_path(),

@@ -4,7 +4,7 @@
 SKEIN commands keep their released replies, and the command lines and nodes of all releases
 understand each other.
 
-    paths_test.py SKEIN CASE...        the case `release` needs $RELEASED_SKEIN
+    paths_test.py SKEIN CASE...        `release` needs $RELEASED_SKEIN, and `service` $SERVICE
 """
 import json
 import os
@@ -289,5 +289,30 @@ def actions():
         partitions(runs[1:])
 
 
+class Service(Cluster):
+    def server(self):
+        return [os.environ["SERVICE"]]
+
+
+def service():
+    """A service of skein/node.h has no RESP port, and the command line needs none."""
+    with Service(SKEIN, 3) as cluster:
+        token = cluster.api(1, "POST", "access/tokens", {"name": "t", "role": "admin"})["token"]
+        runs = [runner(SKEIN, "--connect", ",".join(paths(cluster, node)[path] for node in (1, 2, 3)),
+                       "--token", token) for path in ("http", "quic")]
+        for run in runs:
+            manage(run)
+            succeed(run, "cluster", "can-stop", 1, "--wait")
+        partitions(runs)
+        for run in runs:
+            succeed(run, "snapshot", "save", cluster.dir / "backup")
+            cluster.run("snapshot", "verify", cluster.dir / "backup")
+            for command in (["top"], ["events", "--no-follow"], ["metrics"], ["api", "get-config"]):
+                assert succeed(run, *command)
+        first = json.loads(succeed(runs[0], "cluster", "partitions", "--json"))["partitions"][0]
+        assert "settled with" in succeed(runs[1], "cluster", "split", first["id"])
+
+
 for case in sys.argv[2:]:
-    {"rows": rows, "replies": replies, "release": release, "actions": actions}[case]()
+    {"rows": rows, "replies": replies, "release": release, "actions": actions,
+     "service": service}[case]()
