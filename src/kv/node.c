@@ -53,7 +53,7 @@ open_face(struct kv_node *node, char out_why[512])
     face.cluster_name = options->replica.cluster_name;
     face.deferred = node->shards != NULL;
     face.gather_cells = node->shards ? kv_shards_gather : NULL;
-    face.interrupt_cells = node->shards ? kv_cells_interrupt : NULL;
+    face.visit_cells = node->shards ? kv_cells_visit : NULL;
     face.on_close = node->shards ? kv_shards_forget_face : NULL;
     face.owner = node->shards;
     face.group_count = group_count;
@@ -217,6 +217,8 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     kv_resources_fit(&node->options.resources, &fitted);
     if (node->replicas.root)
         replica_update(node->replicas.root, &fitted);
+    if (node->replicas.host)
+        partition_host_update(node->replicas.host, &fitted);
     if (node->shards)
         atomic_store(&node->shards->event_mask, face->event_mask);
     kv_face_recall(node->face);

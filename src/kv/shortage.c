@@ -322,24 +322,30 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
         replica_want_checkpoint(replica_group(shortage->replica, i));
 }
 
+/* Until then, the next split or move would use the memory again. */
 static bool
-has_map(const struct kv_shortage *shortage)
+is_settled(const struct kv_shortage *shortage)
 {
     struct partition_shard *partitions =
         shortage->shards ? shortage->shards->of[0]->partitions : NULL;
-    return !shortage->replica || (partitions && partition_shard_map(partitions));
+    const struct partition_map *map = partitions ? partition_shard_map(partitions) : NULL;
+    return !map || partition_map_is_settled(map);
 }
 
 /* After the checkpoint that the loss has caused, so that the log's memory is free too. It stops the
- * node for a while, and with partitions every split and move would cause it. */
+ * node for a while. */
 static void
 trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
 {
-    if (has_map(shortage) || !has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) ||
-        stats->on_disk || now_ns - shortage->compacted_ns < COMPACT_GAP_NS ||
-        !shortage->resources.trim_heap)
+    if (!has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) ||
+        !is_settled(shortage) || stats->on_disk ||
+        now_ns - shortage->compacted_ns < COMPACT_GAP_NS || !shortage->resources.trim_heap)
         return;
-    replica_expect_work(shortage->replica, shortage->peak_memory_bytes / TRIM_BYTES_PER_MS);
+    uint64_t ms = shortage->peak_memory_bytes / TRIM_BYTES_PER_MS;
+    if (shortage->shards)
+        kv_cells_expect_work(shortage->shards, ms);
+    if (shortage->replica)
+        replica_expect_work(shortage->replica, ms);
     shortage->peak_memory_bytes = stats->table.memory_bytes;
     shortage->resources.trim_heap();
 }

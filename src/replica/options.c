@@ -67,13 +67,18 @@ replica_options_tune(struct replica_options *options, const struct skein_replica
 }
 
 void
+replica_options_copy_live(struct replica_options *to, const struct replica_options *from)
+{
+    option_copy_live(tuning_rows, BASE_COUNT_OF(tuning_rows), 0, to, from, sizeof *from);
+}
+
+void
 replica_update(struct replica *replica, const struct replica_options *options)
 {
     struct host *host = replica->host;
     if (host->options.snapshot_bytes_per_second != options->snapshot_bytes_per_second)
         throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
-    option_copy_live(tuning_rows, BASE_COUNT_OF(tuning_rows), 0, &host->options, options,
-                     sizeof *options);
+    replica_options_copy_live(&host->options, options);
     host->options.keep_log_bytes = options->keep_log_bytes / host->group_count;
     skein_wake_one(&host->checkpoints.wake); /* it may be waiting out the old interval */
 }

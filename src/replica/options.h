@@ -102,6 +102,8 @@ struct skein_replica_options;
 void replica_options_tune(struct replica_options *options,
                           const struct skein_replica_options *given);
 
+/* replica_options_copy_live - those that can change at run time. */
+void replica_options_copy_live(struct replica_options *to, const struct replica_options *from);
 /* replica_update - apply the `live` ones of @options to a running replica. It does not suspend. */
 void replica_update(struct replica *replica, const struct replica_options *options);
 

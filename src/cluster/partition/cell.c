@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
+#include "replica/options.h"
 #include "replica/state.h"
 #include "skein/file.h"
 
@@ -93,12 +94,27 @@ at_most(uint64_t value, uint64_t limit)
     return value < limit ? value : limit;
 }
 
+void
+cells_update(struct partition_shard *shard, const struct replica_options *options)
+{
+    struct replica_options *own = &shard->cell_options;
+    replica_options_copy_live(own, options);
+    own->segment_bytes = at_most(own->segment_bytes, SEGMENT_BYTES_MAX);
+    own->checkpoint_log_bytes = at_most(own->checkpoint_log_bytes, CHECKPOINT_LOG_BYTES_MAX);
+    own->keep_log_bytes = at_most(own->keep_log_bytes, KEEP_LOG_BYTES_MAX);
+    list_for_each (link, &shard->cells) {
+        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        if (cell->replica && !cell->is_home)
+            replica_update(cell->replica, own);
+    }
+}
+
 static int
 open_replica(struct cell *cell, const struct partition *partition, bool is_founder,
              char out_why[512])
 {
     const struct partition_options *given = &cell->shard->host->options;
-    struct replica_options options = given->replica;
+    struct replica_options options = cell->shard->cell_options;
     struct replica_peer peers[PARTITION_HOLDERS_MAX] = {cell_peer(cell->shard->node)};
     char name[32];
     snprintf(name, sizeof name, "partition-%u", cell->id);
@@ -117,9 +133,6 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     options.election_rank = 0;
     options.balance_load = 0;
     options.ticket = (struct bytes){0};
-    options.segment_bytes = at_most(options.segment_bytes, SEGMENT_BYTES_MAX);
-    options.checkpoint_log_bytes = at_most(options.checkpoint_log_bytes, CHECKPOINT_LOG_BYTES_MAX);
-    options.keep_log_bytes = at_most(options.keep_log_bytes, KEEP_LOG_BYTES_MAX);
     options.link = cell_link_open(cell, &options);
     struct replica *replica = NULL;
     bool is_copy = partition == &cell->shard->map->split.child;
@@ -206,7 +219,7 @@ has_outdated_peers(const struct cell *cell)
 static void
 follow_rate(struct cell *cell)
 {
-    const struct replica_options *options = &cell->shard->host->options.replica;
+    const struct replica_options *options = &cell->shard->cell_options;
     const struct partition *partition = cell_partition(cell, cell->shard->map);
     struct throttle *throttle = &cell->replica->host->snapshot_throttle;
     uint64_t rate = cell->shard->map->policy.move_bytes_per_second;

@@ -184,6 +184,8 @@ open_shard(void *arg)
     skein_scope_init(&shard->serving);
     for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++)
         list_init(&shard->calls[i]);
+    shard->cell_options = host->options.replica;
+    cells_update(shard, &host->options.replica);
     host->shards[shard->index] = shard;
     int rc = mesh_init(shard);
     if (rc < 0)
@@ -266,6 +268,44 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
     else
         *out_host = host;
     return rc;
+}
+
+struct update {
+    struct partition_host *host;
+    const struct replica_options *options;
+};
+
+static int64_t
+update_shard(void *arg)
+{
+    const struct update *update = arg;
+    cells_update(partition_host_shard(update->host), update->options);
+    return 0;
+}
+
+/* In a fiber of the agent, so that the host stops only after it. */
+static void
+update_main(void *arg)
+{
+    struct partition_host *host = arg;
+    while (host->has_update) {
+        struct replica_options options = host->update;
+        host->has_update = false;
+        for (unsigned i = 0; i < host->shard_count; i++)
+            partition_on_shard(i, update_shard, &(struct update){host, &options});
+    }
+    host->is_updating = false;
+}
+
+void
+partition_host_update(struct partition_host *host, const struct replica_options *options)
+{
+    skein_assert(skein_shard_index() == 0);
+    host->update = *options;
+    host->has_update = true;
+    if (!host->is_updating)
+        host->is_updating = skein_spawn(&host->agent, "partition-update", update_main, host,
+                                        SKEIN_STACK_LARGE) == 0;
 }
 
 struct stop {

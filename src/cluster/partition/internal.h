@@ -69,6 +69,7 @@ struct partition_shard {
     struct partition_host *host;
     unsigned index;
     uint32_t node;
+    struct replica_options cell_options; /* the host's template, as last reloaded */
     struct partition_map *map;
     struct skein_waitq map_changed;
     bool stopping;
@@ -114,6 +115,8 @@ struct partition_host {
     uint32_t silent_count;
     /* The maps that polls were last answered with, by epoch: the bases of the next deltas. */
     struct partition_map *sent_maps[8];
+    struct replica_options update; /* reloaded options on their way to the shards */
+    bool has_update, is_updating;
     bool wants_whole_map; /* a delta did not fit this node's */
 };
 
@@ -193,6 +196,8 @@ int directory_serve(struct partition_host *host, uint32_t from, enum partition_o
 /* ---- cell.c ---- */
 /* cells_follow_map - start a cell for each partition that the map puts on this shard. */
 void cells_follow_map(struct partition_shard *shard);
+/* cells_update - take @options as this shard's template, also for the cells that run. */
+void cells_update(struct partition_shard *shard, const struct replica_options *options);
 /* cell_find - the cell of partition @id that is running, or NULL. */
 struct cell *cell_find(struct partition_shard *shard, uint32_t id);
 /* cell_partition - its entry in @map, or NULL if that does not list this cell. */

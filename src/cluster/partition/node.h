@@ -89,6 +89,9 @@ struct partition_options {
 int partition_host_open(struct partition_host **out_host, const struct partition_options *options,
                         char out_why[512]) SKEIN_MUST_CHECK;
 void partition_host_stop(struct partition_host *host, uint64_t deadline_ns);
+/* partition_host_update - replica_update for all cells, soon. Runs on shard 0, and does not
+ * suspend. */
+void partition_host_update(struct partition_host *host, const struct replica_options *options);
 /* partition_host_failure - 0, or why one of its cells has failed. Runs on any shard. */
 int partition_host_failure(struct partition_host *host, char out_why[512]);
 /* partition_host_note_lost_files - report all replicas as empty, as a restart would find them. */

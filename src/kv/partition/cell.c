@@ -238,25 +238,52 @@ kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey)
         partition_on_shard(i, survey_shard, &(struct visit){shards, survey});
 }
 
-struct interruption {
+struct tour {
     struct kv_shards *shards;
-    bool found;
+    kv_visit_cell_fn *visit;
+    void *arg;
 };
 
 static int64_t
-interrupt_shard(void *arg)
+visit_shard(void *arg)
 {
-    struct interruption *interruption = arg;
-    list_for_each (link, &kv_shard_here(interruption->shards)->cells)
-        interruption->found |= replica_interrupt(LIST_ENTRY(link, struct kv_cell, link)->replica);
+    const struct tour *tour = arg;
+    list_for_each (link, &kv_shard_here(tour->shards)->cells) {
+        const struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
+        if (!cell->is_home)
+            tour->visit(tour->arg, cell->id, cell->replica);
+    }
     return 0;
 }
 
-bool
-kv_cells_interrupt(void *shards)
+void
+kv_cells_visit(void *shards, kv_visit_cell_fn *visit, void *arg)
 {
-    struct interruption interruption = {.shards = shards};
-    for (unsigned i = 0; i < interruption.shards->count; i++)
-        partition_on_shard(i, interrupt_shard, &interruption);
-    return interruption.found;
+    struct tour tour = {shards, visit, arg};
+    for (unsigned i = 0; i < tour.shards->count; i++)
+        partition_on_shard(i, visit_shard, &tour);
+}
+
+struct notice {
+    struct kv_shards *shards;
+    uint64_t ms;
+};
+
+/* The replicas of a shard announce long work together, so any of them will do. */
+static int64_t
+announce(void *arg)
+{
+    const struct notice *notice = arg;
+    const struct kv_shard *shard = kv_shard_here(notice->shards);
+    if (!list_is_empty(&shard->cells))
+        replica_expect_work(LIST_ENTRY(shard->cells.next, struct kv_cell, link)->replica,
+                            notice->ms);
+    return 0;
+}
+
+void
+kv_cells_expect_work(struct kv_shards *shards, uint64_t ms)
+{
+    for (unsigned i = 0; i < shards->count; i++)
+        partition_on_shard(i, announce, &(struct notice){shards, ms});
 }

@@ -99,8 +99,10 @@ struct kv_survey {
 };
 /* kv_cells_survey - on shard 0. Suspends. */
 void kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey);
-/* kv_cells_interrupt - for kv_face_options. */
-bool kv_cells_interrupt(void *shards);
+/* kv_cells_visit - for kv_face_options. It omits the root's Raft groups. */
+void kv_cells_visit(void *shards, kv_visit_cell_fn *visit, void *arg);
+/* kv_cells_expect_work - replica_expect_work for all shards, which share the heap. Suspends. */
+void kv_cells_expect_work(struct kv_shards *shards, uint64_t ms);
 void kv_cells_adopt_root(struct kv_shard *shard, struct replica *root);
 void kv_cells_release_root(struct kv_shard *shard);
 /* The hooks of the same names. */

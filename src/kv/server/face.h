@@ -59,6 +59,9 @@ enum kv_redis_mode {
     KV_REDIS_CLUSTER
 };
 
+/* It must not suspend. */
+typedef void kv_visit_cell_fn(void *arg, uint32_t id, struct replica *replica);
+
 struct kv_face_options {
     struct replica *replica; /* of the root, borrowed; NULL on a data node and on other shards */
     uint32_t node;
@@ -69,8 +72,8 @@ struct kv_face_options {
     bool deferred;                             /* nobody is accepted before kv_face_accept */
     /* Sums the statistics of this node's cells. Suspends. It may be NULL. */
     void (*gather_cells)(void *owner, struct kv_machine_stats *out_stats);
-    /* As replica_interrupt, for all cells. Suspends. It may be NULL. */
-    bool (*interrupt_cells)(void *owner);
+    /* Calls @visit for each of them in turn, on its own shard. Suspends. It may be NULL. */
+    void (*visit_cells)(void *owner, kv_visit_cell_fn *visit, void *arg);
     void (*on_close)(void *owner); /* on the face's shard, also for each worker; may be NULL */
     void *owner;
     /* 0, 1: all keys are @replica's; up to KV_GROUPS_MAX: they belong to so many groups of its

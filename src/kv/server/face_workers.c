@@ -16,7 +16,7 @@ open_worker(void *arg)
         kv_face_create(&(struct kv_face_options){.node = given->node,
                                                  .is_member = given->is_member,
                                                  .redis_mode = given->redis_mode,
-                                                 .interrupt_cells = given->interrupt_cells,
+                                                 .visit_cells = given->visit_cells,
                                                  .on_close = given->on_close,
                                                  .owner = given->owner,
                                                  .group_count = given->group_count,

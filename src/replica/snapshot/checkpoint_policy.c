@@ -20,7 +20,9 @@ growth_wanted(const struct replica *replica)
 {
     uint64_t least = replica->host->options.checkpoint_log_bytes;
     uint64_t file = persist_is_machines(replica) ? 0 : replica->checkpoint.file_bytes;
-    return file > LARGE_BYTES && file / 4 > least ? file / 4 : least;
+    /* A node has many partitions, which are large together. */
+    bool is_large = file > LARGE_BYTES || replica->host->options.is_partition;
+    return is_large && file / 4 > least ? file / 4 : least;
 }
 
 bool

@@ -23,8 +23,8 @@
  * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. The
  * role is leader then when the node leads any of them.
  *
- * In a partitioned cluster, keys and memory are those of this node's replicas, and the figures of
- * Raft are the root's. A data node has none of the latter, and its role is `data`.
+ * In a partitioned cluster, keys, memory and counts are those of this node's replicas, each of
+ * which has a line in the section `partitions`. A data node has no group 0, and its role is `data`.
  */
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -419,25 +419,49 @@ skein_traffic(struct wire_writer *text, const struct view *view)
 }
 
 static void
-skein_groups(struct wire_writer *text, const struct view *view)
+put_replica(struct wire_writer *text, const char *kind, uint32_t id, struct replica *replica)
 {
     struct replica_status status;
     struct kv_machine_stats machine;
+    replica_status(replica, &status);
+    kv_machine_stats(replica_machine(replica), &machine);
+    kv_local_printf(
+        text,
+        "%s_%u:role=%s,leader=%u,term=%" PRIu64 ",commit=%" PRIu64 ",applied=%" PRIu64
+        ",checkpoint=%" PRIu64 ",keys=%" PRIu64 ",voters=%" PRIu32 ",load=%" PRIu64 "\r\n",
+        kind, id, raft_role_name(status.raft.role), status.leader_node, status.raft.hard_state.term,
+        status.raft.hard_state.commit, status.raft.applied, status.checkpoint_index,
+        machine.key_count, raft_config_count(&status.raft.config, RAFT_VOTER), status.load);
+}
+
+static void
+skein_groups(struct wire_writer *text, const struct view *view)
+{
     kv_local_printf(text, "groups:%u\r\ngroups_led:%u\r\nleaders_moved:%" PRIu64 "\r\n",
                     view->face->group_count, view->led_count, view->status.leaders_moved);
-    for (uint32_t i = 0; i < view->face->group_count; i++) {
-        struct replica *replica = kv_face_group(view->face, i);
-        replica_status(replica, &status);
-        kv_machine_stats(replica_machine(replica), &machine);
-        const struct raft_config *config = &status.raft.config;
-        kv_local_printf(
-            text,
-            "group_%u:role=%s,leader=%u,term=%" PRIu64 ",commit=%" PRIu64 ",applied=%" PRIu64
-            ",checkpoint=%" PRIu64 ",keys=%" PRIu64 ",voters=%" PRIu32 ",load=%" PRIu64 "\r\n",
-            i, raft_role_name(status.raft.role), status.leader_node, status.raft.hard_state.term,
-            status.raft.hard_state.commit, status.raft.applied, status.checkpoint_index,
-            machine.key_count, raft_config_count(config, RAFT_VOTER), status.load);
-    }
+    for (uint32_t i = 0; i < view->face->group_count; i++)
+        put_replica(text, "group", i, kv_face_group(view->face, i));
+}
+
+/* A script cannot suspend, so it sees only the root. */
+static void
+visit_cells(const struct view *view, kv_visit_cell_fn *visit, void *arg)
+{
+    const struct kv_face_options *options = &view->face->options;
+    if (!view->for_script && view->face->layout->epoch && options->visit_cells)
+        options->visit_cells(options->owner, visit, arg);
+}
+
+static void
+put_cell(void *text, uint32_t id, struct replica *replica)
+{
+    put_replica(text, "partition", id, replica);
+}
+
+static void
+info_partitions(struct wire_writer *text, const struct view *view)
+{
+    visit_cells(view, put_cell, text);
 }
 
 static void
@@ -494,12 +518,13 @@ static const struct section {
     {"keyspace", "Keyspace", info_keyspace},
     {"commandstats", "Commandstats", info_commandstats},
     {"skein", "Skein", info_skein},
+    {"partitions", "Partitions", info_partitions},
 };
 
 static bool
 section_wanted(const struct section *section, const struct kv_arg *names, uint32_t count)
 {
-    bool by_default = section->put != info_commandstats;
+    bool by_default = section->put != info_commandstats && section->put != info_partitions;
     for (uint32_t i = 0; i < count; i++)
         if (kv_local_is(&names[i], section->name) || kv_local_is(&names[i], "all") ||
             (by_default && kv_local_is(&names[i], "default")) ||
@@ -521,6 +546,17 @@ add_counts(struct replica_status *to, const struct replica_status *from)
     to->repairing |= from->repairing;
     to->raft.log_bytes += from->raft.log_bytes;
     to->raft.dropped += from->raft.dropped;
+}
+
+/* A cell has a log of its own, unlike the root's groups. */
+static void
+add_cell_counts(void *arg, uint32_t id, struct replica *replica)
+{
+    struct replica_status *sum = arg, status;
+    replica_status(replica, &status);
+    add_counts(sum, &status);
+    sum->log_writes += status.log_writes;
+    sum->log_write_bytes += status.log_write_bytes;
 }
 
 /* The first group's figures, with the counts of all. */
@@ -546,6 +582,7 @@ look(struct view *view)
         else
             add_counts(&view->status, &status);
     }
+    visit_cells(view, add_cell_counts, &view->status);
     kv_group_stats(view->face->options.replica, view->face->group_count, &view->machine);
     kv_stats_add(&view->machine, &view->face->cell_stats);
     view->commands = mem_alloc(sizeof(*view->commands));

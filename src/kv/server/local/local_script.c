@@ -135,15 +135,21 @@ script_flush(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 }
 
 static void
+interrupt_cell(void *out_found, uint32_t id, struct replica *replica)
+{
+    *(bool *)out_found |= replica_interrupt(replica);
+}
+
+static void
 script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_face *face = local->face;
     bool found = false;
     /* Without a connection the command comes from a transaction's batch, and cannot suspend. */
-    if (local->conn && face->layout->epoch)
-        found = face->options.interrupt_cells(face->options.owner);
-    else if (local->conn && face->options.replica)
+    if (local->conn && face->options.replica)
         found = replica_interrupt(face->options.replica);
+    if (local->conn && face->layout->epoch)
+        face->options.visit_cells(face->options.owner, interrupt_cell, &found);
     if (found)
         kv_reply_simple(local->out, "OK");
     else
