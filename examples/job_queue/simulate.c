@@ -72,9 +72,10 @@ ask(struct skein_http_client *client, const char *method, unsigned queue, long j
 static int
 run_client(struct skein_sim *sim, void *arg)
 {
-    struct skein_http_client *client;
+    struct skein_http_client *client = NULL;
     long added[QUEUE_COUNT] = {0};
-    int rc = skein_http_client_open(&client, NULL);
+    char why[SKEIN_WHY_BYTES_MAX];
+    int rc = skein_http_client_open_why(&client, NULL, why);
     for (unsigned i = 0; rc == 0 && (!skein_sim_calm(sim) || i < 4 * QUEUE_COUNT); i++) {
         ask(client, "PUT", i % QUEUE_COUNT, added[i % QUEUE_COUNT]++);
         skein_sleep(skein_deadline_in(SECOND_NS / 20));
@@ -84,8 +85,7 @@ run_client(struct skein_sim *sim, void *arg)
         if (count != added[queue])
             skein_sim_fail(sim, "q%u has %ld of %ld jobs", queue, count, added[queue]);
     }
-    if (rc == 0)
-        skein_http_client_close(client);
+    skein_http_client_close(client);
     return rc;
 }
 

@@ -67,10 +67,7 @@ struct skein_node_options {
     const char *env_prefix; /* "JOBS_" makes JOBS_DATA of --data; NULL ignores the environment */
 };
 
-#define SKEIN_NODE_OPTIONS_INIT                                                            \
-    {                                                                                      \
-        NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, 0, NULL \
-    }
+#define SKEIN_NODE_OPTIONS_INIT SKEIN_ZEROED
 
 /*
  * skein_node_main - a complete program that runs one node, as `skein serve` does. It answers

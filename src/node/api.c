@@ -108,8 +108,8 @@ int
 skein_node_open(struct skein_node **out_node, const struct skein_node_options *options, int argc,
                 char **argv, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    struct skein_config_schema schema;
-    struct skein_node *user;
+    struct skein_config_schema schema = {0};
+    struct skein_node *user = NULL;
     out_why[0] = '\0';
     if (skein_shard_index() != 0) {
         snprintf(out_why, 512, "call skein_node_open on shard 0");
@@ -281,8 +281,8 @@ int
 skein_node_main(const struct skein_node_options *options, int argc, char **argv)
 {
     const char *slash = strrchr(argv[0], '/'), *program = slash ? slash + 1 : argv[0];
-    struct skein_config_schema schema;
-    struct skein_node *user;
+    struct skein_config_schema schema = {0};
+    struct skein_node *user = NULL;
     char why[512];
     int status = EX_USAGE;
     if (create(&user, options, NODE_ROWS_PROCESS, &schema, why) < 0) {

@@ -125,7 +125,7 @@ load(const struct instance *instance, struct replica_source *source, unsigned de
      bool *has_state)
 {
     char name[NODE_NAME_BYTES_MAX + 1];
-    uint32_t part_count;
+    uint32_t part_count = 0;
     int rc = depth < DEPTH_MAX ? node_snapshot_get_head(source, name, &part_count) : -SKEIN_EFORMAT;
     if (rc < 0 || part_count == 0)
         return rc < 0 ? rc : load_one(instance, source, has_state);

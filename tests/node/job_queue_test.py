@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the job queue of examples/ has what `skein serve` has, and `skein` manages it.
 
-    job_queue_test.py SKEIN JOBS life|offline
+    job_queue_test.py SKEIN JOBS life|offline|data_node
 """
 import http.client
 import json
@@ -37,10 +37,12 @@ class Queue(Cluster):
             flags += ["--discover", f"seeds:{seeds}", "--expect", "3", "--secret-file", secret,
                       "--gossip", f"127.0.0.1:{self.base + 150 + node}",
                       "--peer-listen", f"127.0.0.1:{self.base + 100 + node}"]
+        if "--data-node" not in flags:
+            flags += self.http_flags(node)
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
                 [JOBS, "--data", self.dir / str(node), "--listen", f"127.0.0.1:{self.base + node}",
-                 *self.http_flags(node), "--segment-bytes", "1M", "--shards", "2",
+                 "--segment-bytes", "1M", "--shards", "2",
                  "--command-timeout-ms", "20s", *flags], stderr=log, env=ENVIRONMENT)
 
     def alone(self):
@@ -194,4 +196,23 @@ def offline():
         cluster.expect(1, 4)
 
 
-{"life": life, "offline": offline}[sys.argv[3]]()
+def data_node():
+    with Queue(0) as cluster:
+        cluster.start(1, *cluster.alone())
+        cluster.add(1, "first")
+        cluster.manage(1, "cluster", "rebalance", "--partitions", "2", "--replicas", "1")
+        cluster.manage(1, "cluster", "attach", f"2={cluster.peer(2)}")
+        cluster.start(2, "--node", "2", "--peers", f"1={cluster.peer(1)},2={cluster.peer(2)}",
+                      "--key", cluster.key_file(2), "--data-node")
+        cluster.add(2, "second")
+        cluster.manage(1, "cluster", "drain", "1", "--timeout-ms", "100s")
+        cluster.manage(1, "snapshot", "save", cluster.dir / "backup")
+        for node in (2, 1):
+            assert cluster.stop(node, signal.SIGTERM) == 0
+        shutil.rmtree(cluster.dir / "1")
+        cluster.run("snapshot", "restore", cluster.dir / "backup", "--data", cluster.dir / "1")
+        cluster.start(1, *cluster.alone())
+        cluster.expect(1, 2)
+
+
+{"life": life, "offline": offline, "data_node": data_node}[sys.argv[3]]()

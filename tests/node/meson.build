@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
-test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: 'unit', timeout: 180)
+# A simulated crash cannot free what jansson has allocated, which a sanitizer would report.
+test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
+  timeout: 180)
 test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
 
 if have_cluster and have_quic and jansson.found()
-  foreach scenario, tier : {'life': ['long'], 'offline': []}
+  foreach scenario : ['life', 'data_node', 'offline']
     test('node/job_queue_' + scenario, find_program('job_queue_test.py'),
-      args: [skein_exe, example_job_queue, scenario], suite: ['program'] + tier, timeout: 600)
+      args: [skein_exe, example_job_queue, scenario], suite: ['program', 'long'], timeout: 600)
   endforeach
 endif

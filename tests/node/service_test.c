@@ -119,7 +119,8 @@ struct site {
 
 static struct check check;
 static void (*body)(struct site *site, uint32_t number);
-static bool done;
+static uint32_t done_count;
+static bool others_may_close;
 static uint64_t acknowledged[KEY_COUNT];
 
 static uint64_t
@@ -220,14 +221,14 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     site.options.start = start;
     site.options.stop = stop;
     body(&site, number);
-    done |= number == 1;
+    done_count++;
     return skein_sleep(SKEIN_NEVER);
 }
 
 static int
 workload_main(struct skein_sim *sim, void *arg)
 {
-    while (!done)
+    while (done_count < *(const uint32_t *)arg)
         skein_sleep(skein_deadline_in(SECOND_NS / 10));
     return 0;
 }
@@ -241,10 +242,12 @@ simulate(void (*one)(struct site *, uint32_t), uint32_t node_count, uint64_t see
                                               .shard_count = 2,
                                               .node_main = node_main,
                                               .workload_main = workload_main,
+                                              .arg = &node_count,
                                               .faults_ns = 1};
     check = (struct check){0};
     body = one;
-    done = false;
+    done_count = 0;
+    others_may_close = false;
     memset(acknowledged, 0, sizeof acknowledged);
     assert_int_equal(skein_sim_run(&options, &result), 0);
     assert_string_equal(result.why, "");
@@ -298,7 +301,63 @@ mistakes_are_named(void **state)
     simulate(mistakes_body, 1, 1);
 }
 
+/* tests/node/job_queue_test.py has the program that starts. */
+static void
+a_program_refuses_before_it_starts(void **state)
+{
+    struct skein_node_options options = SKEIN_NODE_OPTIONS_INIT;
+    char words[][16] = {"program", "--node=0"}, *argv[] = {words[0], words[1], NULL};
+    assert_int_equal(skein_node_main(&options, 2, argv), 1);
+    options.machine = &counters_ops;
+    assert_int_equal(skein_node_main(&options, 2, argv), 64);
+}
+
 /* ---- one node ---- */
+
+static void
+wait_for_cancel(void *arg)
+{
+    struct site *site = arg;
+    CHECK(&check, skein_node_wait(site->node, site->why) == -SKEIN_ECANCELED);
+}
+
+static void
+stay_standby(void *arg)
+{
+    struct site *site = arg;
+    int rc = open_site(site, "--discover seeds:10.0.0.1:7301 --expect 3 --secret-file secret");
+    CHECK(&check, (rc == -SKEIN_ECANCELED || rc == -EOPNOTSUPP) && site->why[0]);
+}
+
+static void
+cancel_soon(void (*fn)(void *arg), struct site *site)
+{
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    CHECK(&check, skein_spawn(&scope, "waiter", fn, site, SKEIN_STACK_LARGE) == 0);
+    skein_sleep(skein_deadline_in(5 * SECOND_NS));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+}
+
+static void
+cancel_body(struct site *site, uint32_t number)
+{
+    CHECK(&check, skein_file_store("secret", "sixteen bytes or more", 21, 0600) == 0);
+    cancel_soon(stay_standby, site);
+    CHECK(&check, site->start_count == 0);
+    if (!opened(site, open_site(site, ALONE "a")))
+        return;
+    cancel_soon(wait_for_cancel, site);
+    add_to_all(site);
+    skein_node_close(site->node);
+}
+
+static void
+waits_can_be_cancelled(void **state)
+{
+    simulate(cancel_body, 1, 1);
+}
 
 static void
 options_body(struct site *site, uint32_t number)
@@ -350,10 +409,10 @@ key_files_body(struct site *site, uint32_t number)
     struct skein_replica *replica;
     struct skein_key key;
     struct skein_public_key listed;
-    CHECK(&check, skein_replica_open(&replica, &options, site->why) == -ENOENT &&
-                      strstr(site->why, "key file"));
     if (skein_key_generate(&key) < 0) /* a build without TLS */
         return;
+    CHECK(&check, skein_replica_open(&replica, &options, site->why) == -ENOENT &&
+                      strstr(site->why, "key file"));
     CHECK(&check,
           skein_key_store(&key, "key") == 0 && skein_file_store("ticket", "none", 4, 0600) == 0);
     options.ticket_file = "ticket";
@@ -437,7 +496,7 @@ expect_restored(struct site *site, const struct saved *saved)
 {
     char dir[32];
     struct checkpoint_info info;
-    snprintf(dir, sizeof dir, "%s.data", saved->path);
+    snprintf(dir, sizeof dir, "%.15s.data", saved->path);
     const struct backup_restore target = {saved->path, dir, "restored", 1};
     if (!opened(site, backup_check_unpartitioned(saved->path, site->why)) ||
         !opened(site, backup_restore(&target, &info, &(uint32_t){0}, site->why)) ||
@@ -454,9 +513,14 @@ split_body(struct site *site, uint32_t number)
     static struct saved saved[6];
     struct skein_partitions_status status = {0};
     if (!opened(site,
-                open_site(site, "--node %u " THREE " --data a --command-timeout-ms 30s", number)) ||
-        number != 1)
+                open_site(site, "--node %u " THREE " --data a --command-timeout-ms 30s", number)))
         return;
+    while (number != 1 && !others_may_close)
+        skein_sleep(skein_deadline_in(SECOND_NS / 10));
+    if (number != 1) {
+        skein_node_close(site->node);
+        return;
+    }
     struct skein_partitions *partitions = skein_node_partitions(site->node);
     uint8_t key = 5;
     uint64_t first = 0, again = 0;
@@ -492,6 +556,7 @@ split_body(struct site *site, uint32_t number)
     CHECK(&check, again == first);
     CHECK(&check, skein_partitions_session_close(partitions, once.session, patient()) == 0);
     expect_sums(partitions);
+    others_may_close = true;
     skein_node_close(site->node);
     for (unsigned i = 0; i < 6; i++)
         expect_restored(site, &saved[i]);
@@ -576,6 +641,8 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(mistakes_are_named),
+        cmocka_unit_test(a_program_refuses_before_it_starts),
+        cmocka_unit_test(waits_can_be_cancelled),
         cmocka_unit_test(own_options_and_a_later_drop),
         cmocka_unit_test(a_replica_reads_key_files),
         cmocka_unit_test(splits_keep_sessions_and_backups_whole),
