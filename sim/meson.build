@@ -21,7 +21,7 @@ draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_pa
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 commands_sources = files('commands/commands.c', 'commands/exchange.c', 'commands/generate.c', 'commands/reference.c',
   'commands/scripts.c', 'commands/turn_special.c', 'commands/turn_table.c', 'commands/values.c',
-  'commands/turn_api.c', 'commands/turn_export.c')
+  'commands/turn_api.c', 'commands/turn_export.c', 'commands/turn_spread.c', 'commands/payloads.c')
 commands_sources += custom_target('model_script', input: 'commands/model.lua', output: 'model_script.c',
   command: [find_program('../tools/text-to-c'), 'sim_model_script', '@INPUT@'], capture: true)
 # Their replies are parsed as by the Redis client, also where that is not built.

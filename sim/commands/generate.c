@@ -125,10 +125,13 @@ put_key(struct making *making, struct wire_writer *out)
 
 /* Now and then with a changed byte under a correct checksum, which only the parser can refuse. */
 static void
-put_payload(struct sim_generator *generator, const struct wire_writer *payload,
-            struct wire_writer *out)
+put_payload(struct sim_generator *generator, bool of_key, struct wire_writer *out)
 {
-    wire_put_raw(out, payload->data, payload->count);
+    const struct wire_writer *learnt = of_key ? &generator->payload : &generator->libraries;
+    struct kv_arg payload = {learnt->data, learnt->count};
+    if (of_key && below(generator, 2))
+        payload = sim_redis_payloads[below(generator, sim_redis_payload_count)];
+    wire_put_raw(out, payload.data, payload.count);
     if (out->count <= PAYLOAD_FOOTER_BYTES || below(generator, 4) > 0)
         return;
     out->data[below(generator, out->count - PAYLOAD_FOOTER_BYTES)] ^= 1u << below(generator, 8);
@@ -154,7 +157,7 @@ put_escape(struct making *making, char letter, struct wire_writer *out)
     else if (letter == 'T')
         put_number(out, generator->wall_ms + below(generator, 3000));
     else if (letter == 'p' || letter == 'f')
-        put_payload(generator, letter == 'p' ? &generator->payload : &generator->libraries, out);
+        put_payload(generator, letter == 'p', out);
     else if (letter == 'w')
         for (uint64_t left = below(generator, 8) ? below(generator, 150) : 1200; left > 0; left--)
             wire_put_u8(out, (uint8_t)('a' + left % 7));

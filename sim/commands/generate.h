@@ -79,6 +79,11 @@ const char *sim_values_of(const char *context, const char *name);
 /* sim_syntax_of - the arguments of a command whose documentation leaves them open; else NULL. */
 const char *sim_syntax_of(const char *name);
 
+/* ---- payloads.c ---- */
+
+extern const struct kv_arg sim_redis_payloads[];
+extern const size_t sim_redis_payload_count;
+
 /* ---- scripts.c ---- */
 
 /* Scripts that check their own results and return "ok". They take one key, and delete it. The

@@ -196,6 +196,8 @@ turn_wild(struct command_client *client)
         "HELLO 3",
         "MULTI",
         "MONITOR",
+        "CLIENT CAPA REDIRECT",
+        "CLUSTER <SLOTS|SHARDS|NODES>",
         "PSUBSCRIBE '*",
         "CLIENT TRACKING ON [BCAST [PREFIX prefix]+|OPTIN|OPTOUT] [NOLOOP]",
         "CONFIG SET 'notify-keyspace-events KEA"};
