@@ -137,10 +137,7 @@ struct skein_cluster_options {
     void *arg;
 };
 
-#define SKEIN_CLUSTER_OPTIONS_INIT \
-    {                              \
-        NULL                       \
-    }
+#define SKEIN_CLUSTER_OPTIONS_INIT SKEIN_ZEROED
 
 /* ---- opening and closing ---- */
 

@@ -296,10 +296,7 @@ struct skein_msg_options {
     bool latest_only;
 };
 
-#define SKEIN_MSG_OPTIONS_INIT \
-    {                          \
-        NULL                   \
-    }
+#define SKEIN_MSG_OPTIONS_INIT SKEIN_ZEROED
 
 /* ---- options of an endpoint ---- */
 
@@ -358,10 +355,7 @@ struct skein_msg_endpoint_options {
     const char *peer_routing_id;
 };
 
-#define SKEIN_MSG_ENDPOINT_OPTIONS_INIT \
-    {                                   \
-        SKEIN_MSG_DIALECT_MSG           \
-    }
+#define SKEIN_MSG_ENDPOINT_OPTIONS_INIT SKEIN_ZEROED
 
 /* ---- opening and closing ---- */
 

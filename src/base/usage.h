@@ -122,7 +122,6 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(linear_state, "the model's step callback", NULL)   \
     X(partition_range, "the drop callback", NULL)        \
     X(prop, "the property callback", NULL)               \
-    X(reply, "the apply or query callback", NULL)        \
     X(rpc_buffer, "the encode callback", NULL)           \
     X(sim, "node_main or workload_main", NULL)           \
     X(sink, "the snapshot_save callback", NULL)          \

@@ -60,6 +60,7 @@ struct skein_fiber {
     struct fiber_local *locals;       /* the last set first */
     struct skein_fiber *host;         /* whose stack holds its scope; NULL: unknown, or nobody's */
     uint32_t hosted_count;            /* fibers whose host this one is */
+    uint32_t mutex_count;             /* of struct skein_mutex that it holds */
     char *why;                        /* core/why.h */
 };
 

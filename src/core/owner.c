@@ -126,21 +126,23 @@ report_leftovers(struct skein_timer_node *timer)
 void
 owner_check_holds(struct skein_shard *shard)
 {
-    char text[TEXT_BYTES];
-    if (shard->fiber_count == 1)
-        return;
-    if (list_is_empty(&shard->holds)) {
-        /* They may yet end by themselves. */
+    list_for_each (link, &shard->holds) {
+        const struct owner_hold *hold = LIST_ENTRY(link, struct owner_hold, link);
+        if (hold->buffers && shard->fiber_count == 1)
+            usage_warn(hold->close_function,
+                       "the main function returned without this call, so buffered data is lost; "
+                       "call %s before returning",
+                       hold->close_function);
+        if (!hold->buffers && shard->fiber_count > 1)
+            usage_fail(hold->close_function,
+                       "the main function returned without this call, so the shard would never "
+                       "finish; call %s before returning",
+                       hold->close_function);
+    }
+    /* Other fibers may yet end by themselves. */
+    if (shard->fiber_count > 1)
         timer_arm(&shard->timers, &shard->leftover_timer, skein_deadline_in(LEFTOVER_NS),
                   report_leftovers);
-        return;
-    }
-    const char *function = LIST_ENTRY(shard->holds.next, struct owner_hold, link)->close_function;
-    snprintf(text, sizeof(text),
-             "the main function returned without calling %s, so the shard would never finish; "
-             "call %s before returning",
-             function, function);
-    base_die(__FILE__, __LINE__, text);
 }
 
 void

@@ -2,6 +2,8 @@
 #ifndef CORE_OWNER_H
 #define CORE_OWNER_H
 
+#include <stdbool.h>
+
 #include "base/usage.h"
 #include "skein/list.h"
 #include "skein/shard.h"
@@ -44,6 +46,7 @@ __attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
 struct owner_hold {
     struct skein_list link;
     const char *close_function; /* a literal */
+    bool buffers; /* it has no fibers, but loses data unless it is closed; that gets a warning */
 };
 
 void owner_hold_acquire(struct owner_hold *hold, const char *close_function);

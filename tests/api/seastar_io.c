@@ -135,8 +135,8 @@ output_is_buffered(void)
     EXPECT(skein_stream_read(ends[1], text, 7, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
     EXPECT(skein_stream_writer_flush(&writer, SKEIN_NEVER) == 0 &&
            skein_stream_shutdown(ends[0], SKEIN_NEVER) == 0);
-    EXPECT(skein_stream_read(ends[1], text, 7, SKEIN_NEVER) == 3 &&
-           skein_stream_read(ends[1], text, 7, SKEIN_NEVER) == 0);
+    EXPECT(skein_stream_read(ends[1], text, 7, SKEIN_NEVER) == 3);
+    EXPECT(skein_stream_read(ends[1], text, 7, SKEIN_NEVER) == 0);
     EXPECT(skein_stream_write(ends[1], "z", 1, SKEIN_NEVER) == 0 &&
            skein_stream_read(ends[0], text, 7, SKEIN_NEVER) == 1);
     skein_stream_close(ends[0]);

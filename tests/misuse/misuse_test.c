@@ -226,9 +226,6 @@ is_explained(const char *name, const char *mistake, const struct misuse *misuse)
     if (expected && message && strstr(message, expected) && strstr(message, "; ") &&
         !strstr(message, "assertion"))
         return true;
-    /* The address sanitizer sees the read of a freed object's magic first. */
-    if (expected && strstr(said, "AddressSanitizer") && strstr(said, "use-after-"))
-        return true;
     printf("%s, %s: expected \"%s\"; got status %#x and \"%s\"\n", name, mistake,
            expected ? expected : "no message", status, said);
     fflush(stdout);

@@ -9,7 +9,9 @@
 #include "core/backend.h"
 #include "skein/call.h"
 #include "skein/channel.h"
+#include "skein/db.h"
 #include "skein/file.h"
+#include "skein/file_stream.h"
 #include "skein/future.h"
 #include "skein/group.h"
 #include "skein/listener.h"
@@ -221,6 +223,19 @@ pool_closed_first(void *arg)
     return 0;
 }
 
+static int
+released_connection(void *arg)
+{
+    struct skein_db_pool *pool;
+    struct skein_db *db;
+    /* An empty name is a temporary database. */
+    if (skein_db_pool_open(&pool, "sqlite:file:?mode=rwc", NULL, NULL) < 0)
+        _exit(NOT_APPLICABLE);
+    skein_assert(skein_db_acquire(pool, &db, NULL, SKEIN_NEVER) == 0);
+    skein_db_release(db);
+    return (int)skein_db_exec(db, "SELECT 1", NULL, 0, SKEIN_NEVER);
+}
+
 static struct skein_replica *
 open_replica(void)
 {
@@ -421,6 +436,9 @@ open_group(void)
     X(lock_twice, "not recursive", \
       skein_mutex_init(&z.mutex); USE(skein_mutex_lock(&z.mutex, 0)); \
       USE(skein_mutex_lock(&z.mutex, 0))) \
+    X(left_locked, "call skein_mutex_unlock on every path", skein_mutex_init(&z.mutex); \
+      USE(skein_mutex_lock(&z.mutex, 0))) \
+    X(writer_not_closed, "buffered data is lost", skein_file_writer_open(STDOUT_FILENO, NULL)) \
     X(read_unlock_unheld, "no read lock is held", \
       skein_rwlock_init(&z.rwlock); skein_rwlock_read_unlock(&z.rwlock)) \
     X(gate_left_twice, "leave once for each", \
@@ -454,6 +472,7 @@ const struct misuse misuses[] = {
     {foreign_future, ON_SHARDS, "skein_future_wait was called on an object that belongs"},
     {foreign_pool, ON_SHARDS, "skein_pool_acquire was called on an object that belongs"},
     {foreign_socket, ON_SHARDS, "call skein_socket_release on the first shard"},
+    {released_connection, ON_SHARDS, "get another with skein_db_acquire"},
     {unclosed_pool, ON_SHARDS, "call skein_pool_close before returning"},
     {unstopped_listener, ON_SHARDS, "skein_listener_stop before returning"},
     {pool_closed_first, IN_SIMULATOR, "call skein_pool_release or skein_db_release before"},

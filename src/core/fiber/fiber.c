@@ -22,6 +22,11 @@ fiber_main(void *arg)
             fiber->name);
     if (fiber->locals)
         fiber_locals_destroy(fiber);
+    if (fiber->mutex_count > 0)
+        usage_warn("skein_mutex_lock",
+                   "fiber \"%s\" returned with a mutex locked, which nobody can unlock now; call "
+                   "skein_mutex_unlock on every path",
+                   fiber->name);
     if (fiber->hosted_count > 0)
         owner_check_scopes();
     fiber->state = FIBER_DONE;

@@ -10,6 +10,7 @@
 
 struct skein_file_writer {
     uint64_t magic; /* base/usage.h */
+    struct owner_hold hold;
     struct skein_shard *shard;
     struct stream_blocks blocks;
     uint64_t offset; /* of the block being filled */
@@ -24,6 +25,8 @@ skein_file_writer_open(int handle, const struct skein_file_stream_options *optio
 {
     struct skein_file_writer *writer = mem_zalloc(sizeof(*writer));
     OBJECT_OPEN(writer);
+    owner_hold_acquire(&writer->hold, "skein_file_writer_close");
+    writer->hold.buffers = true;
     writer->shard = skein_shard_current();
     stream_blocks_open(&writer->blocks, handle, options);
     writer->offset = options ? options->offset : 0;
@@ -168,6 +171,7 @@ skein_file_writer_close(struct skein_file_writer *writer)
         skein_shield(false);
     }
     stream_blocks_close(&writer->blocks);
+    owner_hold_release(&writer->hold);
     OBJECT_CLOSE(writer);
     mem_free(writer);
     return rc;

@@ -19,6 +19,7 @@ skein_mutex_try_lock(struct skein_mutex *mutex)
         return false;
     skein_assert(list_is_empty(&mutex->q.waiters));
     mutex->owner = fiber_self();
+    mutex->owner->mutex_count++;
     return true;
 }
 
@@ -43,10 +44,12 @@ skein_mutex_unlock(struct skein_mutex *mutex)
     USAGE_REQUIRE(mutex->owner == fiber_self(),
                   "this fiber does not hold the mutex; call skein_mutex_lock in the same fiber "
                   "first, and check its result");
+    mutex->owner->mutex_count--;
     mutex->owner = NULL;
     if (list_is_empty(&mutex->q.waiters))
         return;
     /* Handed over, so that nobody overtakes a fiber that has been waiting. */
     mutex->owner = LIST_ENTRY(mutex->q.waiters.next, struct skein_fiber, link);
+    mutex->owner->mutex_count++;
     skein_wake_one(&mutex->q);
 }

@@ -159,6 +159,11 @@ int db_error_set(struct skein_db_error *error, int code, const char *format, ...
 /* db_check_target - find the driver for a trimmed @url, and check @options. */
 int db_check_target(const char *url, const struct db_driver **out_driver,
                     struct skein_db_error *out_error) SKEIN_MUST_CHECK;
+/* A released connection stays open in its pool, so its magic does not give it away. */
+#define DB_CHECK_HELD(db)                           \
+    USAGE_REQUIRE(!(db)->pool || (db)->lease.owned, \
+                  "the connection was released to its pool; get another with skein_db_acquire")
+
 /* db_options_complete - @options, which may be NULL, with defaults in place of zeros. */
 struct skein_db_options db_options_complete(const struct skein_db_options *options);
 /* db_enter - begin a call. Unless it fails, it is paired with db_leave. */

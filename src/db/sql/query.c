@@ -153,6 +153,7 @@ skein_db_exec(struct skein_db *db, const char *sql, const struct skein_db_value 
               size_t param_count, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -197,6 +198,7 @@ skein_db_get(struct skein_db *db, const char *sql, const struct skein_db_value *
              size_t param_count, struct skein_db_row *out_row, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -213,6 +215,7 @@ skein_db_query(struct skein_db *db, const char *sql, const struct skein_db_value
                size_t param_count, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -252,6 +255,7 @@ int
 skein_db_prepare(struct skein_db *db, const char *sql, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     struct db_statement *statement;
     int rc = db_enter(db, deadline_ns);
@@ -265,6 +269,7 @@ int
 skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     int rc = db_enter(db, deadline_ns);
     if (rc < 0)
@@ -360,6 +365,7 @@ skein_db_batch(struct skein_db *db, struct skein_db_step *steps, size_t count,
                skein_db_row_fn *on_row, void *arg, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     const struct batch batch = {steps, count, on_row, arg};
     if (db->driver->pipeline || db->depth > 0 || db->driver->in_transaction(db))

@@ -37,6 +37,7 @@ int
 skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     if (flags >= BASE_COUNT_OF(db->driver->begin_sql) || (flags && db->depth > 0))
         return db_fail(db, -SKEIN_EINVALID, "unknown flags, or flags for a savepoint");
@@ -62,6 +63,7 @@ int
 skein_db_commit(struct skein_db *db, uint64_t deadline_ns)
 {
     OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     if (db->depth == 0)
         return db_fail(db, -SKEIN_EINVALID, "there is no transaction to commit");
