@@ -3,6 +3,8 @@
 import itertools
 import pathlib
 import shlex
+import subprocess
+import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 FOLDERS = ("src/raft", "src/disk", "src/replica", "src/cluster", "src/kv")
@@ -28,3 +30,12 @@ def runs(count: int, only: str = "") -> list[tuple[str, list[str]]]:
 
 def programs() -> list[str]:
     return sorted({line.split()[0] for line in lines_of("sim-runs")})
+
+
+def build(tree: pathlib.Path, kind: str, folder: pathlib.Path, jobs: int, targets: list[str]) -> None:
+    """Builds in a folder of tools/configure. It prints only what fails."""
+    for command in ([str(tree / "tools/configure"), kind, str(folder)],
+                    ["ninja", "--quiet", "-j", str(jobs), "-C", str(folder), *targets]):
+        ended = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+        if ended.returncode != 0:
+            sys.exit(ended.stdout[-4000:])

@@ -134,7 +134,8 @@ put_payload(struct sim_generator *generator, bool of_key, struct wire_writer *ou
     wire_put_raw(out, payload.data, payload.count);
     if (out->count <= PAYLOAD_FOOTER_BYTES || below(generator, 4) > 0)
         return;
-    out->data[below(generator, out->count - PAYLOAD_FOOTER_BYTES)] ^= 1u << below(generator, 8);
+    uint64_t bit = below(generator, 8 * (out->count - PAYLOAD_FOOTER_BYTES));
+    out->data[bit / 8] ^= 1u << bit % 8;
     wire_store(out->data + out->count - 8, rdb_crc64(0, out->data, out->count - 8), 8);
 }
 

@@ -1,0 +1,393 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a Raft group that uses only skein/raft.h stays safe, and recovers, under a random schedule
+ * of crashes, slow disks, and lost, repeated and reordered messages. It also takes the options and
+ * calls that the store never uses. The core is pure, so it needs no simulated machines.
+ *
+ *     sim_raft_test [COUNT [FIRST_SEED]]
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+#include "base/prng.h"
+#include "skein/raft.h"
+
+#define NODE_COUNT 5
+#define FOUNDER_COUNT 3
+#define WITNESS NODE_COUNT
+#define STEP_COUNT 20000
+/* With the smallest limits, a follower catches up by one entry for each round trip. */
+#define RECOVERY_STEPS_MAX (20 * STEP_COUNT)
+#define INDEX_MAX 4096
+#define WRITE_COUNT_MAX 4
+#define PACKET_COUNT_MAX 64
+#define ENTRY_BYTES_MAX 96
+
+struct stored {
+    struct skein_raft_entry entry;
+    uint8_t data[ENTRY_BYTES_MAX];
+};
+
+struct node {
+    struct skein_raft *raft;
+    uint64_t id, life, applied;
+    struct skein_raft_ready writes[WRITE_COUNT_MAX]; /* taken, and not yet durable */
+    size_t write_count;
+    /* Its disk. */
+    struct skein_raft_hard_state hard_state;
+    struct skein_raft_snapshot snapshot;
+    struct stored log[INDEX_MAX];
+    uint64_t last_index;
+};
+
+struct packet {
+    uint64_t from, to, life, snapshot_index;
+    void *data;
+    size_t bytes;
+};
+
+struct group {
+    struct prng random;
+    uint64_t seed;
+    struct skein_raft_options options;
+    struct node nodes[NODE_COUNT];
+    struct packet packets[PACKET_COUNT_MAX];
+    size_t packet_count;
+    uint64_t isolated; /* a node's id, or 0 */
+    /* What the oracles know. */
+    struct stored committed[INDEX_MAX];
+    uint64_t commit, leaders[INDEX_MAX], read_count;
+};
+
+static void
+require(const struct group *group, bool holds, const char *what)
+{
+    if (holds)
+        return;
+    printf("seed %" PRIu64 ": %s; replay: sim_raft_test 1 %" PRIu64 "\n", group->seed, what,
+           group->seed);
+    exit(1);
+}
+
+static uint64_t
+below(struct group *group, uint64_t limit)
+{
+    return prng_below(&group->random, limit);
+}
+
+static void
+store(struct stored *log, const struct skein_raft_entry *entry)
+{
+    skein_assert(entry->index < INDEX_MAX && entry->bytes <= ENTRY_BYTES_MAX);
+    struct stored *stored = &log[entry->index];
+    stored->entry = *entry;
+    stored->entry.data = stored->data;
+    if (entry->bytes > 0)
+        memcpy(stored->data, entry->data, entry->bytes);
+}
+
+static void
+stop(struct node *node)
+{
+    skein_raft_close(node->raft);
+    while (node->write_count > 0)
+        skein_raft_release(&node->writes[--node->write_count]);
+}
+
+static void
+start(struct group *group, struct node *node)
+{
+    struct skein_raft_options options = group->options;
+    struct skein_raft_entry *entries = mem_alloc(INDEX_MAX * sizeof(*entries));
+    options.id = node->id;
+    options.seed = prng_next(&group->random);
+    options.hard_state = node->hard_state;
+    options.snapshot = node->snapshot;
+    options.applied = node->applied = node->snapshot.index;
+    options.entries = entries;
+    for (uint64_t index = node->snapshot.index + 1; index <= node->last_index; index++)
+        entries[options.entry_count++] = node->log[index].entry;
+    node->life++;
+    require(group, skein_raft_open(&node->raft, &options) == 0, "a node refuses its own disk");
+    mem_free(entries);
+}
+
+static void
+complete_write(struct node *node)
+{
+    struct skein_raft_ready *ready = node->writes;
+    if (ready->snapshot.index) {
+        node->snapshot = ready->snapshot;
+        node->last_index = ready->snapshot.index;
+    }
+    for (size_t i = 0; i < ready->entry_count; i++) {
+        store(node->log, &ready->entries[i]);
+        node->last_index = ready->entries[i].index;
+    }
+    if (ready->hard_state_changed)
+        node->hard_state = ready->hard_state;
+    skein_raft_written(node->raft, ready->write);
+    skein_raft_release(ready);
+    memmove(ready, ready + 1, --node->write_count * sizeof(*ready));
+}
+
+static void
+apply(struct group *group, struct node *node, const struct skein_raft_entry *entry)
+{
+    require(group, entry->index == ++node->applied, "entries are applied out of order");
+    const struct skein_raft_entry *first = &group->committed[entry->index].entry;
+    bool has_data = entry->type != SKEIN_RAFT_ENTRY_WITNESSED;
+    if (!first->index ||
+        (has_data && first->type == SKEIN_RAFT_ENTRY_WITNESSED && first->term == entry->term))
+        store(group->committed, entry);
+    require(
+        group,
+        first->term == entry->term &&
+            (!has_data || (first->type == entry->type && first->bytes == entry->bytes &&
+                           (!entry->bytes || memcmp(first->data, entry->data, entry->bytes) == 0))),
+        "two nodes apply different entries at one index");
+    require(group, has_data || node->id == WITNESS, "a full member got an entry without its data");
+    group->commit = entry->index > group->commit ? entry->index : group->commit;
+    skein_raft_applied(node->raft, entry);
+}
+
+static void
+deliver(struct group *group, size_t at, bool is_lost, bool is_kept)
+{
+    struct packet packet = group->packets[at];
+    struct node *from = &group->nodes[packet.from - 1], *to = &group->nodes[packet.to - 1];
+    is_lost |= packet.from == group->isolated || packet.to == group->isolated;
+    if (!is_lost)
+        (void)!skein_raft_receive(to->raft, packet.from, packet.data, packet.bytes);
+    if (is_kept)
+        return;
+    if (from->life == packet.life && packet.snapshot_index)
+        skein_raft_snapshot_sent(from->raft, packet.to, !is_lost);
+    else if (is_lost && below(group, 4) == 0)
+        skein_raft_unreachable(from->raft, packet.to);
+    mem_free(packet.data);
+    memmove(&group->packets[at], &group->packets[at + 1],
+            (--group->packet_count - at) * sizeof(packet));
+}
+
+static void
+take(struct group *group, struct node *node)
+{
+    struct skein_raft_ready ready;
+    struct skein_raft_status status;
+    skein_raft_take(node->raft, &ready);
+    for (const struct skein_raft_send *send = ready.sends; send < ready.sends + ready.send_count;
+         send++) {
+        if (group->packet_count == PACKET_COUNT_MAX)
+            deliver(group, 0, true, false);
+        group->packets[group->packet_count++] =
+            (struct packet){node->id,
+                            send->to,
+                            node->life,
+                            send->snapshot_index,
+                            memcpy(mem_alloc(send->bytes), send->data, send->bytes),
+                            send->bytes};
+    }
+    if (ready.snapshot.index) {
+        require(group, ready.snapshot.index > node->applied, "a snapshot takes a node back");
+        node->applied = ready.snapshot.index;
+    }
+    for (size_t i = 0; i < ready.apply_count; i++)
+        apply(group, node, &ready.apply[i]);
+    /* The upper half of a read's context is what had been applied anywhere when it began. */
+    for (size_t i = 0; i < ready.read_count; i++)
+        require(group, ready.reads[i].index >= ready.reads[i].context >> 32, "a read is stale");
+    if (ready.write)
+        node->writes[node->write_count++] = ready;
+    else
+        skein_raft_release(&ready);
+    skein_raft_status(node->raft, &status);
+    require(group,
+            status.id == node->id && status.applied <= status.hard_state.commit &&
+                status.hard_state.commit <= status.last_index,
+            "a status contradicts itself");
+    if (status.role != SKEIN_RAFT_LEADER)
+        return;
+    uint64_t *leader = &group->leaders[status.hard_state.term % INDEX_MAX];
+    require(group, node->id != WITNESS && (!*leader || *leader == node->id),
+            "a term has a wrong leader");
+    *leader = node->id;
+}
+
+static void
+compact(struct group *group, struct node *node)
+{
+    struct skein_raft_snapshot point;
+    skein_raft_snapshot_point(node->raft, &point);
+    if (node->write_count > 0 || point.index <= node->snapshot.index ||
+        point.index > node->last_index)
+        return;
+    require(group, point.term == group->committed[point.index].entry.term,
+            "a snapshot has a wrong term");
+    node->snapshot = point;
+    node->hard_state.commit =
+        point.index > node->hard_state.commit ? point.index : node->hard_state.commit;
+    skein_raft_compact(node->raft, &point, below(group, 4));
+}
+
+static void
+change_members(struct group *group, struct node *node)
+{
+    static const enum skein_raft_change_type types[] = {SKEIN_RAFT_ADD_VOTER, SKEIN_RAFT_ADD_VOTER,
+                                                        SKEIN_RAFT_ADD_LEARNER, SKEIN_RAFT_REMOVE};
+    struct skein_raft_change changes[2];
+    uint32_t count = 1 + (uint32_t)below(group, 2);
+    uint64_t index, term;
+    for (uint32_t i = 0; i < count; i++) {
+        /* Two founders always vote, so that the group can recover. */
+        changes[i] =
+            (struct skein_raft_change){types[below(group, 4)], 3 + below(group, NODE_COUNT - 2)};
+        if (changes[i].member == WITNESS && changes[i].type != SKEIN_RAFT_REMOVE)
+            changes[i].type = SKEIN_RAFT_ADD_WITNESS;
+    }
+    uint64_t dice = below(group, 6);
+    if (dice < 2)
+        (void)!skein_raft_change_joint(node->raft, changes, count, dice, &index, &term);
+    else if (dice < 4)
+        (void)!skein_raft_change(node->raft, changes, count, &index, &term);
+    else
+        (void)!skein_raft_leave_joint(node->raft, &index, &term);
+}
+
+static void
+propose(struct group *group, struct node *node)
+{
+    uint64_t data[] = {prng_next(&group->random), 0}, index, term;
+    (void)!skein_raft_propose(node->raft, data, 1 + below(group, sizeof(data)), &index, &term);
+}
+
+static void
+disturb(struct group *group, struct node *node)
+{
+    struct skein_raft_progress progress;
+    uint64_t other = 1 + below(group, NODE_COUNT), dice = below(group, 100);
+    if (dice < 30) {
+        propose(group, node);
+    } else if (dice < 50) {
+        (void)!skein_raft_read(node->raft, group->commit << 32 | ++group->read_count);
+    } else if (dice < 62) {
+        change_members(group, node);
+    } else if (dice < 72) {
+        compact(group, node);
+    } else if (dice < 82 && group->packet_count > 0) {
+        deliver(group, below(group, group->packet_count), dice % 2, dice % 5 == 0);
+    } else if (dice < 90 && skein_raft_progress(node->raft, other, &progress) == 0) {
+        const struct node *member = &group->nodes[other - 1];
+        require(group,
+                other == node->id || progress.match <= member->last_index ||
+                    member->hard_state.term > node->hard_state.term,
+                "a leader counts what is not durable");
+    } else if (dice == 90) {
+        stop(node);
+        start(group, node);
+    } else if (dice == 91) {
+        group->isolated = below(group, 2) ? other : 0;
+    } else if (dice == 92) {
+        (void)!skein_raft_transfer(node->raft, other);
+    } else if (dice == 93 && below(group, 4) == 0) {
+        (below(group, 2) ? skein_raft_campaign : skein_raft_forget_leader)(node->raft);
+    } else if (dice == 94 && skein_raft_asleep(node->raft)) {
+        skein_raft_wake(node->raft);
+    }
+}
+
+static void
+step(struct group *group, bool is_disturbed)
+{
+    struct node *node = &group->nodes[below(group, NODE_COUNT)];
+    uint64_t dice = below(group, 20);
+    if (dice < 1)
+        skein_raft_tick(node->raft);
+    else if (dice < 4 && is_disturbed)
+        disturb(group, node);
+    else if (dice < 9 && node->write_count > 0)
+        complete_write(node);
+    else if (dice >= 9 && group->packet_count > 0)
+        deliver(group, 0, false, false);
+    if (node->write_count < WRITE_COUNT_MAX && skein_raft_has_ready(node->raft))
+        take(group, node);
+}
+
+static void
+describe(const struct node *node)
+{
+    struct skein_raft_status status;
+    skein_raft_status(node->raft, &status);
+    printf("node %" PRIu64 ": role=%d leader=%" PRIu64 " term=%" PRIu64 " applied=%" PRIu64
+           " commit=%" PRIu64 " last=%" PRIu64 " wants_snapshot=%d members=",
+           node->id, (int)status.role, status.leader, status.hard_state.term, status.applied,
+           status.hard_state.commit, status.last_index, status.wants_snapshot);
+    for (uint32_t i = 0; i < status.members.count; i++)
+        printf("%" PRIu64 "/%u ", status.members.ids[i], status.members.roles[i]);
+    printf("\n");
+}
+
+/* Once all is healed, the founders who always vote apply further entries. */
+static void
+recover(struct group *group)
+{
+    uint64_t wanted = group->commit + 3;
+    group->isolated = 0;
+    for (int i = 0; group->nodes[0].applied < wanted || group->nodes[1].applied < wanted; i++) {
+        for (size_t n = 0; i == RECOVERY_STEPS_MAX && n < NODE_COUNT; n++)
+            describe(&group->nodes[n]);
+        require(group, i < RECOVERY_STEPS_MAX, "the group does not recover");
+        step(group, false);
+        while (group->packet_count > PACKET_COUNT_MAX / 4) /* a full network loses messages */
+            deliver(group, 0, false, false);
+        struct node *node = &group->nodes[below(group, NODE_COUNT)];
+        if (i % 500 == 0) {
+            skein_raft_wake(node->raft);
+            propose(group, node);
+        }
+    }
+}
+
+static void
+run(uint64_t seed)
+{
+    struct group *group = mem_zalloc(sizeof(*group));
+    group->seed = seed;
+    prng_init(&group->random, seed);
+    group->options.quiesce_ticks = below(group, 3) ? 0 : 2;
+    group->options.append_bytes_max = below(group, 2) * 20;
+    group->options.inflight_count_max = (uint32_t)below(group, 3);
+    group->options.uncommitted_bytes_max = below(group, 2) * 100;
+    group->options.apply_bytes_max = below(group, 2) * 30;
+    group->options.forward_proposals = below(group, 2);
+    for (uint64_t i = 0; i < NODE_COUNT; i++) {
+        group->nodes[i].id = i + 1;
+        if (i < FOUNDER_COUNT)
+            group->nodes[i].snapshot.members = (struct skein_raft_members){
+                {1, 2, 3}, {SKEIN_RAFT_VOTER, SKEIN_RAFT_VOTER, SKEIN_RAFT_VOTER}, FOUNDER_COUNT};
+        start(group, &group->nodes[i]);
+    }
+    for (int i = 0; i < STEP_COUNT; i++)
+        step(group, true);
+    recover(group);
+    while (group->packet_count > 0)
+        deliver(group, 0, true, false);
+    for (size_t i = 0; i < NODE_COUNT; i++)
+        stop(&group->nodes[i]);
+    printf("seed %" PRIu64 ": passed, %" PRIu64 " entries\n", seed, group->commit);
+    mem_free(group);
+}
+
+int
+main(int argc, char **argv)
+{
+    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 30;
+    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+    for (uint64_t seed = first; seed < first + count; seed++)
+        run(seed);
+    return 0;
+}
