@@ -122,8 +122,8 @@ endforeach
 libskein_script = configure_file(input: 'packaging/libskein.so.in', output: 'libskein.so',
   configuration: {'PARTS': ' '.join(linked_sonames)}, install: true, install_dir: get_option('libdir'))
 libskein = shared_library('skein', 'packaging/all_parts.c', name_suffix: 'so.' + soversion,
-  link_with: linked_parts, link_args: ['-Wl,--no-as-needed', linked_paths],
-  install_rpath: own_rpath, install: true)
+  link_depends: linked_parts, link_args: ['-Wl,--no-as-needed', linked_paths],
+  build_rpath: '$ORIGIN', install_rpath: own_rpath, install: true)
 libskein_files = [libskein]
 foreach name, library : shared_parts
   libskein_files += library
