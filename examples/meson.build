@@ -91,3 +91,9 @@ example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
   include_directories: example_inc, dependencies: node)
 example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_queue_sources,
   include_directories: example_inc, dependencies: [node, sim_user])
+install_subdir('libuv', install_dir: get_option('datadir') / 'doc/skein/examples')
+libuv = dependency('libuv', required: false)
+if libuv.found() and build_tests
+  test('examples/libuv', executable('libuv_guest', 'libuv/guest.c', include_directories: example_inc,
+    dependencies: [core, libuv]), suite: 'program')
+endif

@@ -140,8 +140,7 @@ int skein_spawn_at(enum skein_priority priority, struct skein_scope *scope, cons
 
 /*
  * skein_should_yield - check whether the running fiber has used its quota and should call
- * skein_yield. The check costs two loads and a branch: it reads a flag set by a timer, which is
- * armed only while the function is in use. It is always false in the simulator.
+ * skein_yield. The check reads the monotonic clock. It is always false in the simulator.
  */
 bool skein_should_yield(void);
 

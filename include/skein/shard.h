@@ -68,11 +68,32 @@ void skein_shard_start(struct skein_shard *shard, int (*main_fn)(void *arg), voi
 int skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg);
 
 /*
- * skein_shard_turn - run the shard until no fiber is ready. The shard is current only during the
- * call.
- * **Returns** the monotonic time of the next timer, or UINT64_MAX if there is none.
+ * skein_shard_turn - run ready fibers and due timers, and complete the I/O that has finished,
+ * without ever waiting. It returns when nothing is left to do, or after about a millisecond of
+ * work. The shard is current only during the call. With it, a shard runs inside another event loop
+ * (examples/libuv/guest.c): call it once after skein_shard_start, and then whenever
+ * skein_shard_descriptor is readable or the returned time has come. Open, turn and close the shard
+ * and its backend on one thread.
+ * **Returns** when to call it again at the latest, on CLOCK_MONOTONIC, or SKEIN_NEVER.
  */
 uint64_t skein_shard_turn(struct skein_shard *shard);
+
+/*
+ * skein_shard_descriptor - get a descriptor that is readable when the shard needs a turn. Ask
+ * before the first turn. The backend owns it: only poll it, and stop before the backend is closed.
+ * **Returns** the descriptor; -EOPNOTSUPP in the simulator, and for the poll backend off Linux; or
+ * -EMFILE.
+ */
+int skein_shard_descriptor(struct skein_shard *shard) SKEIN_MUST_CHECK;
+
+/*
+ * skein_shard_spawn - start @fn(@arg) as a fiber in skein_shard_scope, from the shard's thread but
+ * outside a turn, such as from a callback of another event loop. It makes the descriptor readable,
+ * and the fiber runs in the next turn. @name is borrowed.
+ * **Returns** 0; -SKEIN_ECLOSED if the main function has returned; or an error of skein_spawn.
+ */
+int skein_shard_spawn(struct skein_shard *shard, const char *name, void (*fn)(void *arg),
+                      void *arg) SKEIN_MUST_CHECK;
 
 /* skein_shard_finished - check whether the main function has returned, and if so get its result. */
 bool skein_shard_finished(const struct skein_shard *shard, int *out_result);

@@ -222,6 +222,11 @@ struct backend_ops {
     void (*wake)(struct backend *backend);
     /* Every op is complete. NULL in the simulator: the world closes it. */
     void (*close)(struct backend *backend);
+    /* For a shard inside another event loop; both NULL in the simulator. `descriptor` returns one
+     * that is readable when wait has something to deliver, or -errno. `may_rest` follows a wait:
+     * it returns false if wait must be called again before anybody sleeps on that descriptor. */
+    int (*descriptor)(struct backend *backend);
+    bool (*may_rest)(struct backend *backend);
 };
 
 /* Every implementation begins with this. */

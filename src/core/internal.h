@@ -8,6 +8,7 @@
 #include "core/owner.h"
 #include "core/sched/group.h"
 #include "skein/fiber.h"
+#include "core/fiber/sanitizer.h"
 #include "core/fiber/stack.h"
 #include "core/sched/timer.h"
 #include "core/sched/watch.h"
@@ -62,6 +63,7 @@ struct skein_fiber {
     uint32_t hosted_count;            /* fibers whose host this one is */
     uint32_t mutex_count;             /* of struct skein_mutex that it holds */
     char *why;                        /* core/why.h */
+    struct fiber_sanitizer sanitizer;
 };
 
 #ifdef CONTEXT_TAIL
@@ -228,9 +230,14 @@ fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)
     fiber->state = FIBER_RUNNING;
     shard->running = fiber;
     *shard->errno_at = fiber->saved_errno;
-    context_resume(&shard->scheduler, &fiber->context);
+    if (__builtin_expect(sanitizer_present, 0))
+        sanitizer_resume(shard, fiber);
+    else
+        context_resume(&shard->scheduler, &fiber->context);
     fiber = shard->running;
     skein_assert(fiber->magic == FIBER_MAGIC);
+    if (shard->watch.skip_count && --shard->watch.skip_count == 0)
+        watch_read_clock(shard, fiber->name);
     if (fiber->state == FIBER_DONE) {
         shard->running = NULL;
         fiber_end(fiber);

@@ -38,7 +38,7 @@ if cc.has_header('elfutils/libdwfl.h')
 endif
 core_lib = static_library('skein_core', core_sync, core_future, core_shards, core_sched,
   'owner.c', 'why.c', 'fiber/exceptions.c', 'io/await.c', 'sched/chaos.c', 'fiber/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
-  'process/log_stderr.c', 'fiber/overflow.c', 'fiber/scope.c', 'sched/shard.c', 'sched/shard_metrics.c', 'fiber/stack.c',
+  'process/log_stderr.c', 'fiber/overflow.c', 'fiber/sanitizer.c', 'fiber/scope.c', 'sched/shard.c', 'sched/shard_metrics.c', 'fiber/stack.c',
   'fiber/stack_metrics.c', 'fiber/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
   backend_sources, 'trace/span.c', 'trace/traceparent.c',
   'fiber/switch_aarch64.S', 'fiber/switch_x86_64.S',
@@ -51,7 +51,7 @@ core = declare_dependency(link_with: core_lib, include_directories: inc,
 if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']
   core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/uring_prepare', 'backend/splice'] : []
-  core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/watch']
+  core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/guest', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers
     test('core/' + fs.name(t),

@@ -8,6 +8,8 @@ test('install', bash, args: [files('install_test.sh'), build_root],
   depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('parts', bash, args: [files('parts_test.sh'), build_root],
   depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
+test('sanitizers', bash, args: [files('sanitizers_test.sh'), build_root],
+  depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('fresh', bash, args: files('fresh_test.sh'), suite: ['program', 'long', 'unsanitized'],
   timeout: 900, priority: 1)
 test('container', bash, args: files('../machine/container_test.sh'),

@@ -94,8 +94,18 @@ close_epoll(struct backend *backend)
     mem_free(epoll);
 }
 
-static const struct ready_poller poller = {
-    .name = "epoll", .close = close_epoll, .watch = watch, .forget = forget, .sleep = sleep_for};
+static int
+descriptor(struct ready *ready)
+{
+    return epoll_of(ready)->epoll_fd;
+}
+
+static const struct ready_poller poller = {.name = "epoll",
+                                           .close = close_epoll,
+                                           .watch = watch,
+                                           .forget = forget,
+                                           .sleep = sleep_for,
+                                           .descriptor = descriptor};
 
 int
 epoll_open(struct backend **out_backend, unsigned helper_count)

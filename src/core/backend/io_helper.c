@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "core/backend/io_plain.h"
-#include "core/fiber/overflow.h"
+#include "core/smp/thread.h"
 
 void
 helper_announce(int event_fd)
@@ -72,18 +72,12 @@ helper_deinit(struct helper_pool *pool)
     pthread_mutex_destroy(&pool->lock);
 }
 
-/* Signals are for the shards' threads. */
 static int
 start_thread(struct helper_pool *pool)
 {
-    sigset_t before;
-    signals_block(&before);
-    int rc = pthread_create(&pool->threads[pool->started_count], NULL, helper_main, pool);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (rc != 0)
-        return -rc;
-    pool->started_count++;
-    return 0;
+    int rc = thread_start(&pool->threads[pool->started_count], helper_main, pool);
+    pool->started_count += rc == 0;
+    return rc;
 }
 
 int

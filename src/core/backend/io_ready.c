@@ -403,6 +403,24 @@ on_wake(struct backend *backend)
 
 /* ---- life ---- */
 
+static int
+on_descriptor(struct backend *backend)
+{
+    struct ready *ready = ready_of(backend);
+    return ready->poller->descriptor(ready);
+}
+
+static bool
+on_may_rest(struct backend *backend)
+{
+    struct ready *ready = ready_of(backend);
+    if (!list_is_empty(&ready->done))
+        return false;
+    if (ready->poller->rest)
+        ready->poller->rest(ready);
+    return true;
+}
+
 static const struct backend_ops ready_ops = {
     .now_ns = on_now_ns,
     .boot_ns = on_boot_ns,
@@ -413,6 +431,8 @@ static const struct backend_ops ready_ops = {
     .cancel = on_cancel,
     .wait = on_wait,
     .wake = on_wake,
+    .descriptor = on_descriptor,
+    .may_rest = on_may_rest,
 };
 
 int

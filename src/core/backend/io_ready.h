@@ -44,6 +44,10 @@ struct ready_poller {
     void (*forget)(struct ready *ready, struct ready_slot *slot);
     /* Sleep until an event, or @timeout_ns (SKEIN_NEVER: without end); ready_on_event for each. */
     void (*sleep)(struct ready *ready, uint64_t timeout_ns);
+    /* A descriptor that is readable when `sleep` would return at once, or -errno. */
+    int (*descriptor)(struct ready *ready);
+    /* Somebody is about to sleep on that descriptor. May be NULL. */
+    void (*rest)(struct ready *ready);
 };
 
 struct ready {

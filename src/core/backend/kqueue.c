@@ -101,8 +101,18 @@ close_kqueue(struct backend *backend)
     mem_free(queue);
 }
 
-static const struct ready_poller poller = {
-    .name = "kqueue", .close = close_kqueue, .watch = watch, .forget = forget, .sleep = sleep_for};
+static int
+descriptor(struct ready *ready)
+{
+    return kqueue_of(ready)->fd;
+}
+
+static const struct ready_poller poller = {.name = "kqueue",
+                                           .close = close_kqueue,
+                                           .watch = watch,
+                                           .forget = forget,
+                                           .sleep = sleep_for,
+                                           .descriptor = descriptor};
 
 int
 kqueue_open(struct backend **out_backend, unsigned helper_count)

@@ -4,6 +4,10 @@
 #include <errno.h>
 #include <poll.h>
 #include <time.h>
+#include <unistd.h>
+#ifdef __linux__
+#include <sys/epoll.h>
+#endif
 
 #include "base/have.h"
 #include "base/mem.h"
@@ -16,6 +20,8 @@ struct poll_backend {
     size_t watched_count, watched_capacity;
     struct pollfd *entries; /* one for each of `watched`, made anew each time */
     size_t entry_capacity;
+    int mirror_fd;         /* stands for the entries in another event loop; -1 until one asks */
+    size_t mirrored_count; /* it holds the first so many entries */
 };
 
 static struct poll_backend *
@@ -65,10 +71,58 @@ make_entries(struct poll_backend *own)
     return count;
 }
 
+#ifdef __linux__
+/* poll has no descriptor of its own, so an epoll set mirrors the entries while the shard rests. */
+static int
+descriptor(struct ready *ready)
+{
+    struct poll_backend *own = poll_of(ready);
+    if (own->mirror_fd < 0)
+        own->mirror_fd = epoll_create1(EPOLL_CLOEXEC);
+    return own->mirror_fd < 0 ? -errno : own->mirror_fd;
+}
+
+static void
+end_rest(struct poll_backend *own)
+{
+    while (own->mirrored_count > 0)
+        (void)epoll_ctl(own->mirror_fd, EPOLL_CTL_DEL, own->entries[--own->mirrored_count].fd,
+                        NULL);
+}
+
+static void
+on_rest(struct ready *ready)
+{
+    struct poll_backend *own = poll_of(ready);
+    if (own->mirror_fd < 0)
+        return;
+    end_rest(own);
+    own->mirrored_count = make_entries(own);
+    for (size_t i = 0; i < own->mirrored_count; i++) {
+        struct epoll_event event = {.events = (uint16_t)own->entries[i].events};
+        (void)epoll_ctl(own->mirror_fd, EPOLL_CTL_ADD, own->entries[i].fd, &event);
+    }
+}
+#else
+static int
+descriptor(struct ready *ready)
+{
+    return -EOPNOTSUPP;
+}
+
+static void
+end_rest(struct poll_backend *own)
+{
+}
+
+#define on_rest NULL
+#endif
+
 static void
 sleep_for(struct ready *ready, uint64_t timeout_ns)
 {
     struct poll_backend *own = poll_of(ready);
+    end_rest(own);
     size_t count = make_entries(own);
 #if HAVE_PPOLL
     struct timespec ts = {.tv_sec = (time_t)(timeout_ns / 1000000000u),
@@ -90,18 +144,26 @@ close_poll(struct backend *backend)
 {
     struct poll_backend *own = poll_of(ready_of(backend));
     ready_deinit(&own->ready);
+    if (own->mirror_fd >= 0)
+        close(own->mirror_fd);
     mem_free(own->watched);
     mem_free(own->entries);
     mem_free(own);
 }
 
-static const struct ready_poller poller = {
-    .name = "poll", .close = close_poll, .watch = watch, .forget = forget, .sleep = sleep_for};
+static const struct ready_poller poller = {.name = "poll",
+                                           .close = close_poll,
+                                           .watch = watch,
+                                           .forget = forget,
+                                           .sleep = sleep_for,
+                                           .descriptor = descriptor,
+                                           .rest = on_rest};
 
 int
 poll_open(struct backend **out_backend, unsigned helper_count)
 {
     struct poll_backend *own = mem_zalloc(sizeof(*own));
+    own->mirror_fd = -1;
     int rc = ready_init(&own->ready, &poller, helper_count);
     if (rc < 0) {
         mem_free(own->watched);

@@ -476,6 +476,38 @@ on_wake(struct backend *backend)
     helper_announce(uring->event_fd);
 }
 
+/* The ring's own descriptor would not do: deferred work does not make it readable. */
+static int
+on_descriptor(struct backend *backend)
+{
+    struct uring *uring = uring_of(backend);
+    if (uring->host_fd >= 0)
+        return uring->host_fd;
+    int fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    int rc = fd < 0 ? -errno : io_uring_register_eventfd(&uring->ring, fd);
+    if (rc < 0 && fd >= 0)
+        close(fd);
+    if (rc == 0)
+        uring->host_fd = fd;
+    return rc < 0 ? rc : fd;
+}
+
+static bool
+on_may_rest(struct backend *backend)
+{
+    struct uring *uring = uring_of(backend);
+    eventfd_t count;
+    /* Cleared first: whatever the checks below miss signals it again. */
+    if (uring->host_fd >= 0)
+        (void)eventfd_read(uring->host_fd, &count);
+    unsigned flags = IORING_SQ_TASKRUN | IORING_SQ_CQ_OVERFLOW;
+    return list_is_empty(&uring->done) && list_is_empty(&uring->waiting) &&
+           list_is_empty(&uring->due_streams) && list_is_empty(&uring->uncancelled) &&
+           !uring->event_due && io_uring_sq_ready(&uring->ring) == 0 &&
+           io_uring_cq_ready(&uring->ring) == 0 &&
+           !(IO_URING_READ_ONCE(*uring->ring.sq.kflags) & flags);
+}
+
 static const struct backend_ops uring_ops = {
     .name = "io_uring",
     .now_ns = on_now_ns,
@@ -488,6 +520,8 @@ static const struct backend_ops uring_ops = {
     .wait = on_wait,
     .wake = on_wake,
     .close = uring_close,
+    .descriptor = on_descriptor,
+    .may_rest = on_may_rest,
 };
 
 /* The best the kernel has; -EINVAL means that it does not know a flag. */
@@ -538,6 +572,7 @@ uring_open(struct backend **out_backend, unsigned helper_count)
     uring->magic = URING_MAGIC;
     uring->ring = ring;
     uring->event_fd = event_fd;
+    uring->host_fd = -1;
     list_init(&uring->waiting);
     list_init(&uring->done);
     list_init(&uring->uncancelled);
@@ -588,6 +623,8 @@ uring_close(struct backend *backend)
     splice_deinit(&uring->pipes);
     io_uring_queue_exit(&uring->ring);
     close(uring->event_fd);
+    if (uring->host_fd >= 0)
+        close(uring->host_fd);
     overflow_unwatch(uring->signal_stack);
     uring->magic = 0;
     mem_free(uring);

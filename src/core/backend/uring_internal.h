@@ -158,7 +158,8 @@ struct uring {
     struct skein_list uncancelled; /* in the ring; the cancel request found no entry */
     uint64_t op_count;             /* submitted and not yet completed */
     int event_fd;
-    bool event_due;                /* to be armed when an entry is free */
+    int host_fd;    /* the ring signals it for another event loop; -1 until one asks */
+    bool event_due; /* to be armed when an entry is free */
     struct uring_stream **streams; /* by descriptor */
     size_t stream_capacity;
     struct skein_list due_streams;    /* ARM_DUE, STOP_DUE */

@@ -87,6 +87,8 @@ fiber_drop(struct skein_fiber *fiber)
     fiber->group->stats.fibers--;
     list_remove(&fiber->shard_link);
     context_deinit(&fiber->context);
+    if (sanitizer_present)
+        sanitizer_drop(fiber);
     fiber->magic = 0;
     stack_release(fiber->stack, fiber->name);
 }

@@ -14,6 +14,8 @@
 #include "core/backend/quiet.h"
 #include "core/internal.h"
 #include "core/why.h"
+#include "core/smp/thread.h"
+#include "obs/log.h"
 #include "skein/file.h"
 #include "skein/process.h"
 
@@ -65,6 +67,7 @@ prepare_child(const struct launch *launch)
     for (int number = 1; number < NSIG; number++)
         sigaction(number, &fresh, NULL);
     sigemptyset(&none);
+    thread_unpin();
     if (options->group && setpgid(0, 0) < 0)
         return errno;
     if (options->parent_death_signal) {
@@ -228,8 +231,11 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
     USAGE_REQUIRE(options->path != NULL, "`options->path` is NULL; it is required, so set it");
     USAGE_REQUIRE(options->argv != NULL && options->argv[0] != NULL,
                   "`argv` is empty; begin it with the name of the program");
-    if (skein_shard_backend()->ops->virtual_time)
+    if (skein_shard_backend()->ops->virtual_time) {
+        obs_log(OBS_ERROR, "sim", "a child process cannot be simulated",
+                "fix=\"run that code in node_main\"");
         return -ENOSYS;
+    }
     /* execve's arguments are not const, and not changed. */
     launch.argv = (char *const *)(uintptr_t)options->argv;
     launch.envp = options->envp ? (char *const *)(uintptr_t)options->envp : environ;

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "core/backend/descriptor.h"
 #include "core/internal.h"
+#include "obs/log.h"
 #include "skein/file.h"
 #include "skein/process.h"
 
@@ -132,8 +133,10 @@ int
 skein_signals_open(struct skein_signals **out_signals, const int *numbers, size_t count)
 {
     sigset_t set, before;
-    if (skein_shard_current() && skein_shard_backend()->ops->virtual_time)
+    if (skein_shard_current() && skein_shard_backend()->ops->virtual_time) {
+        obs_log(OBS_INFO, "sim", "signals are not simulated", "fix=\"go on without them\"");
         return -ENOSYS;
+    }
     sigemptyset(&set);
     for (size_t i = 0; i < count; i++)
         if (!number_ok(numbers[i]) || sigaddset(&set, numbers[i]) < 0)

@@ -378,10 +378,13 @@ bool
 skein_should_yield(void)
 {
     struct skein_shard *shard = shard_current;
-    uint32_t word = atomic_load_explicit(&shard->watch.word, memory_order_relaxed);
-    if (__builtin_expect(word == WATCH_RUN, 1))
-        return false;
-    if (word == WATCH_ASK)
-        watch_ask(shard);
-    return word == WATCH_YIELD;
+    struct shard_watch *watch = &shard->watch;
+    /* A timer would be cheaper to ask, but its signal would cut a later blocking call short. */
+    if (watch->used_up || shard->backend->ops->virtual_time)
+        return watch->used_up;
+    uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);
+    if (watch->until_ns == 0)
+        watch->until_ns = now_ns + SKEIN_GROUP_QUOTA_NS;
+    watch->used_up = now_ns >= watch->until_ns;
+    return watch->used_up;
 }

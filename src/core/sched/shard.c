@@ -15,6 +15,8 @@
 #define STALL_NS_DEFAULT UINT64_C(25000000)
 /* Rounds in one skein_shard_turn: fibers that only yield must not hold the caller for ever. */
 #define TURN_ROUND_COUNT_MAX 1024
+/* After so long a turn begins no further round, so that a program's own loop gets its share. */
+#define TURN_HOSTED_NS UINT64_C(1000000)
 
 __thread struct skein_shard *shard_current;
 
@@ -108,22 +110,59 @@ skein_shard_turn(struct skein_shard *shard)
     struct exceptions outer = enter_thread(shard);
     if (shard->port)
         port_awake(shard->port);
-    uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);
+    const struct backend_ops *ops = shard->backend->ops;
+    /* The simulator delivers completions by itself; a program's own loop leaves that to the turn.
+     */
+    bool hosted = ops->may_rest != NULL, rests = false;
+    if (hosted)
+        watch_attach(shard);
+    uint64_t now_ns = ops->now_ns(shard->backend), begun_ns = now_ns;
     shard->coarse_now_ns = now_ns;
-    for (int round = 0; round < TURN_ROUND_COUNT_MAX; round++) {
+    for (int round = 0; round < TURN_ROUND_COUNT_MAX && !rests; round++) {
         shard->stats.turns++;
+        watch_begin(shard);
         sched_run_round(shard);
+        watch_end(shard);
         bool moved = shard->port && port_turn(shard->port);
         now_ns = shard->backend->ops->now_ns(shard->backend);
         shard->coarse_now_ns = now_ns;
         timer_fire_due(&shard->timers, now_ns);
-        if (sched_is_idle(shard) && !moved && (!shard->port || port_rest(shard->port)))
+        if (hosted)
+            ops->wait(shard->backend, 0);
+        rests = sched_is_idle(shard) && !moved && (!shard->port || port_rest(shard->port)) &&
+                (!hosted || ops->may_rest(shard->backend));
+        if (hosted && now_ns - begun_ns >= TURN_HOSTED_NS)
             break;
     }
-    uint64_t next_ns = sched_is_idle(shard) ? timer_next_ns(&shard->timers) : now_ns;
+    bool idle = hosted ? rests : sched_is_idle(shard);
+    /* The descriptor says so too, for a loop whose timers are coarse. */
+    if (hosted && !idle)
+        ops->wake(shard->backend);
+    uint64_t next_ns = idle ? timer_next_ns(&shard->timers) : now_ns;
     *shard->exceptions = outer;
     shard_set_current(previous);
     return next_ns;
+}
+
+int
+skein_shard_descriptor(struct skein_shard *shard)
+{
+    OBJECT_CHECK(shard);
+    const struct backend_ops *ops = shard->backend->ops;
+    return ops->descriptor ? ops->descriptor(shard->backend) : -EOPNOTSUPP;
+}
+
+int
+skein_shard_spawn(struct skein_shard *shard, const char *name, void (*fn)(void *arg), void *arg)
+{
+    OBJECT_CHECK(shard);
+    USAGE_REQUIRE(shard->started, "the shard has no main fiber; call skein_shard_start first");
+    if (shard->fiber_count == 0 || shard->root_scope.cancelled)
+        return -SKEIN_ECLOSED;
+    int rc = fiber_spawn(shard, &shard->root_scope, name, fn, arg, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        shard->backend->ops->wake(shard->backend);
+    return rc;
 }
 
 static void
@@ -133,13 +172,9 @@ wait_for_something(struct skein_shard *shard)
     if (shard->port && !port_idle(shard->port, timer_next_ns(&shard->timers)))
         return;
     uint64_t begun_ns = ops->now_ns(shard->backend);
-    watch_set_sleeping(&shard->watch, true);
-    watch_rest(shard, shard->watch.slept_ns);
     ops->wait(shard->backend, timer_next_ns(&shard->timers));
-    watch_set_sleeping(&shard->watch, false);
     uint64_t slept_ns = ops->now_ns(shard->backend) - begun_ns;
     shard->stats.sleep_ns += slept_ns;
-    shard->watch.slept_ns = slept_ns;
     if (shard->port)
         port_slept(shard->port, slept_ns);
 }
@@ -152,14 +187,12 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
     struct skein_shard *previous = shard_set_current(shard);
     const struct backend_ops *ops = shard->backend->ops;
     struct exceptions outer = enter_thread(shard);
-    shard->watch.watch = watch_open(shard, shard->stall_ns == SKEIN_NEVER ? 0 : shard->stall_ns);
+    watch_attach(shard);
+    watch_begin(shard);
     int result = 0;
     for (;;) {
-        if (watch_is_off(&shard->watch) && !sched_is_idle(shard))
-            watch_arm(shard);
         sched_run_round(shard);
-        if (atomic_load_explicit(&shard->watch.stalled, memory_order_relaxed))
-            watch_take_stall(shard);
+        watch_end(shard);
         if (skein_shard_finished(shard, &result))
             break;
         shard->stats.turns++;
@@ -169,11 +202,11 @@ skein_shard_run(struct skein_shard *shard, int (*main_fn)(void *arg), void *arg)
         else
             ops->wait(shard->backend, 0);
         shard->coarse_now_ns = 0;
+        watch_begin(shard);
         if (shard->timers.count > 0)
             timer_fire_due(&shard->timers, skein_coarse_now_ns());
     }
-    watch_close(shard->watch.watch);
-    shard->watch.watch = NULL;
+    watch_detach(shard);
     *shard->exceptions = outer;
     shard_set_current(previous);
     return result;
@@ -200,6 +233,7 @@ skein_shard_close(struct skein_shard *shard)
                   "skein_shard_abandon");
     USAGE_REQUIRE(shard != shard_current,
                   "the shard is running; close it after skein_shard_run has returned");
+    watch_detach(shard);
     pool_close(shard->pool);
     io_limiter_close(shard);
     sched_deinit(shard);

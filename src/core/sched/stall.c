@@ -118,16 +118,26 @@ resolve(void *arg)
 }
 
 static void
+log_report(const struct report *report)
+{
+    char quoted[TEXT_BYTES + 64], name[96];
+    obs_log(
+        OBS_WARN, "stall", "a turn took long",
+        "at_least_ms=%" PRIu64 " fiber=%s unreported=%" PRIu64 " frames=%s%s",
+        report->stall.at_least_ns / MS_NS,
+        obs_quote(name, sizeof(name), report->fiber, strlen(report->fiber)), report->suppressed,
+        obs_quote(quoted, sizeof(quoted), report->text, strlen(report->text)),
+        report->stall.frame_count
+            ? ""
+            : " hint=\"it blocked, or the machine is busy; run blocking calls with skein_work\"");
+}
+
+static void
 report_main(void *arg)
 {
     struct report *report = arg;
-    char quoted[TEXT_BYTES + 64], name[96];
     (void)skein_work(resolve, report);
-    obs_log(OBS_WARN, "stall", "a turn took long",
-            "at_least_ms=%" PRIu64 " fiber=%s unreported=%" PRIu64 " frames=%s",
-            report->stall.at_least_ns / MS_NS,
-            obs_quote(name, sizeof(name), report->fiber, strlen(report->fiber)), report->suppressed,
-            obs_quote(quoted, sizeof(quoted), report->text, strlen(report->text)));
+    log_report(report);
     mem_free(report);
 }
 
@@ -154,11 +164,19 @@ stall_report(struct skein_shard *shard, struct stall_budget *budget, const struc
 {
     if (!budget_allows(budget, now_ns))
         return;
-    struct report *report = mem_zalloc(sizeof(*report));
-    report->stall = *stall;
-    report->suppressed = budget->suppressed;
-    strncpy(report->fiber, stall->fiber ? stall->fiber : "none", sizeof(report->fiber) - 1);
+    struct report now = {.stall = *stall, .suppressed = budget->suppressed};
+    strncpy(now.fiber, stall->fiber ? stall->fiber : "none", sizeof(now.fiber) - 1);
     budget->suppressed = 0;
+    /* In the simulator a fiber or an allocation would make the run depend on real time, and a
+     * shard that has finished runs no more fibers. */
+    if (stall->frame_count == 0 || shard->backend->ops->virtual_time || shard->fiber_count == 0) {
+        if (stall->frame_count > 0)
+            resolve(&now);
+        log_report(&now);
+        return;
+    }
+    struct report *report = mem_alloc(sizeof(*report));
+    *report = now;
     int rc = fiber_spawn(shard, &shard->root_scope, "stall report", report_main, report,
                          SKEIN_STACK_SMALL);
     if (rc < 0)

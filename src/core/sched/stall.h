@@ -10,8 +10,9 @@
  * The stall detector: a turn of the shard that takes longer than a threshold is reported with the
  * backtrace of where it was.
  *
- * The signal of the watch looks at the turn every half threshold. It only notes addresses (what a
- * signal handler may do); when the turn is over they are resolved on a helper thread and logged,
+ * The signal of the watch looks at the turn every half threshold of CPU time. It only notes
+ * addresses (what a signal handler may do); when the turn is over they are resolved on a helper
+ * thread and logged,
  *
  *     warn stall "a turn took long" at_least_ms=31 fiber=client frames="parse (resp.c:88) < ..."
  *
@@ -30,10 +31,8 @@ struct skein_shard;
 
 /* What a signal noted. */
 struct stall {
-    uint64_t seen_ns;       /* when the turn was first seen */
-    uint64_t at_least_ns;   /* how long it has taken since */
-    uint64_t turn;          /* its number */
-    uint64_t look_after_ns; /* the next look, from seen_ns */
+    uint64_t at_least_ns;   /* how long the turn has taken */
+    uint64_t look_after_ns; /* the next look, from its beginning */
     const char *fiber;      /* NULL: none ran */
     size_t frame_count;
     void *frames[STALL_FRAMES_MAX];

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -20,26 +21,33 @@
 #define RUNNING_ON_VALGRIND 0
 #endif
 
-#if HAVE_THREAD_TIMERS
-
-#include <sys/syscall.h>
-
-#define WATCH_SIGNAL SIGURG
-/* After so long a sleep the next will be long, too: then a system call is cheaper than a wake. */
-#define REST_NS 5000000u
-#ifndef sigev_notify_thread_id
-#define sigev_notify_thread_id _sigev_un._tid
-#endif
+#define WATCH_READS_MAX 256
+#define WATCH_SKIP_COUNT 32
 
 struct watch {
-    struct skein_shard *shard;
-    timer_t timer;
     uint64_t stall_ns;
-    _Atomic uint64_t fires_ns;          /* when armed */
-    const char *stack_low, *stack_high; /* the thread's own */
-    struct stall stall;                 /* the signal's until the turn is over */
-    bool lost;                          /* the turn that goes on was written about */
+    uint64_t tick_ns; /* of the coarse clock */
     struct stall_budget budget;
+    bool reporting;
+
+    /* Shared with the signal, which runs on the same thread and only while `shard` is set. */
+    struct skein_shard *volatile shard;
+    uint64_t begun_ns;
+    struct stall stall; /* frame_count is 0 until the signal has looked */
+    bool lost;          /* the turn that goes on was written about */
+
+    uint64_t read_ns;    /* what the clock said last */
+    uint32_t read_count; /* how often it has said so */
+    bool skipping;       /* several fibers run between two readings */
+    bool never_skip;     /* a stall went without a name, so the next one must get it */
+    uint64_t longest_ns; /* between two readings in this turn */
+    const char *longest_name;
+
+#if HAVE_THREAD_TIMERS
+    bool has_timer;
+    timer_t timer;
+    const char *stack_low, *stack_high; /* the thread's own */
+#endif
 };
 
 static const struct skein_metric rows[] = {
@@ -49,34 +57,45 @@ static const struct skein_metric rows[] = {
      SKEIN_COUNTER, SKEIN_FIELD(struct watch, budget.total_suppressed)},
 };
 
+#ifndef CLOCK_MONOTONIC_COARSE
+#define CLOCK_MONOTONIC_COARSE CLOCK_MONOTONIC
+#endif
+
 static uint64_t
 clock_ns(void)
 {
     struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-static void
-arm(struct watch *watch, uint64_t now_ns, uint64_t delay_ns)
+/* A difference of two readings may be a tick too long. */
+static uint64_t
+at_least_ns(const struct watch *watch, uint64_t difference_ns)
 {
-    struct itimerspec when = {.it_value = {.tv_sec = (time_t)(delay_ns / 1000000000u),
-                                           .tv_nsec = (long)(delay_ns % 1000000000u)}};
-    if (delay_ns == 0)
-        when.it_value.tv_nsec = 1;
-    atomic_store_explicit(&watch->shard->watch.armed, true, memory_order_relaxed);
-    atomic_store_explicit(&watch->fires_ns, now_ns + delay_ns, memory_order_relaxed);
-    timer_settime(watch->timer, 0, &when, NULL);
+    return difference_ns > watch->tick_ns ? difference_ns - watch->tick_ns : 0;
 }
 
+#if HAVE_THREAD_TIMERS
+
+#include <sys/syscall.h>
+
+#define WATCH_SIGNAL SIGURG
+#define PERIOD_NS_MIN 1000000u
+#ifndef sigev_notify_thread_id
+#define sigev_notify_thread_id _sigev_un._tid
+#endif
+
 static void
-look(struct watch *watch, uint64_t now_ns, void *machine)
+look(struct watch *watch, const struct skein_shard *shard, void *machine)
 {
-    struct skein_shard *shard = watch->shard;
     struct stall *stall = &watch->stall;
+    uint64_t taken_ns = at_least_ns(watch, clock_ns() - watch->begun_ns);
+    if (taken_ns < stall->look_after_ns)
+        return;
     const struct skein_fiber *fiber = shard->running;
     const char *low = watch->stack_low, *high = watch->stack_high;
-    stall->at_least_ns = now_ns - stall->seen_ns;
+    stall->at_least_ns = taken_ns;
     stall->look_after_ns *= 2;
     stall->fiber = fiber ? fiber->name : NULL;
     if (fiber) {
@@ -84,43 +103,10 @@ look(struct watch *watch, uint64_t now_ns, void *machine)
         high = low + fiber->stack->usable_bytes;
     }
     stall->frame_count = stall_frames(machine, low, high, stall->frames);
-    atomic_store_explicit(&shard->watch.stalled, true, memory_order_relaxed);
-    if (stall->at_least_ns >= STALL_LOST_NS && !watch->lost) {
+    if (taken_ns >= STALL_LOST_NS && !watch->lost) {
         watch->lost = true;
         stall_write(stall);
     }
-}
-
-/* Returns how long until the next look. */
-static uint64_t
-watch_stall(struct watch *watch, uint64_t now_ns, void *machine)
-{
-    struct stall *stall = &watch->stall;
-    const volatile uint64_t *turns = &watch->shard->stats.turns;
-    if (atomic_load_explicit(&watch->shard->watch.stalled, memory_order_relaxed) &&
-        stall->turn != *turns)
-        return watch->stall_ns / 2; /* not yet taken: leave it as it is */
-    if (stall->turn != *turns || stall->seen_ns == 0) {
-        *stall =
-            (struct stall){.turn = *turns, .seen_ns = now_ns, .look_after_ns = watch->stall_ns};
-        watch->lost = false;
-    } else if (now_ns - stall->seen_ns >= stall->look_after_ns) {
-        look(watch, now_ns, machine);
-    }
-    return watch->stall_ns / 2;
-}
-
-/* Returns how long until the quota ends; UINT64_MAX: none runs. */
-static uint64_t
-watch_quota(struct shard_watch *watch, uint64_t now_ns)
-{
-    if (atomic_load_explicit(&watch->word, memory_order_relaxed) != WATCH_RUN)
-        return UINT64_MAX;
-    uint64_t until_ns = atomic_load_explicit(&watch->until_ns, memory_order_relaxed);
-    if (now_ns < until_ns)
-        return until_ns - now_ns;
-    atomic_store_explicit(&watch->word, WATCH_YIELD, memory_order_relaxed);
-    return UINT64_MAX;
 }
 
 static void
@@ -128,18 +114,8 @@ on_signal(int number, siginfo_t *info, void *machine)
 {
     int saved_errno = errno;
     struct watch *watch = info->si_code == SI_TIMER ? info->si_value.sival_ptr : NULL;
-    if (!watch)
-        return;
-    atomic_store_explicit(&watch->shard->watch.armed, false, memory_order_relaxed);
-    if (!atomic_load_explicit(&watch->shard->watch.sleeping, memory_order_relaxed)) {
-        uint64_t now_ns = clock_ns();
-        uint64_t next_ns = watch_quota(&watch->shard->watch, now_ns);
-        uint64_t stall_ns = watch->stall_ns ? watch_stall(watch, now_ns, machine) : UINT64_MAX;
-        if (stall_ns < next_ns)
-            next_ns = stall_ns;
-        if (next_ns != UINT64_MAX)
-            arm(watch, now_ns, next_ns);
-    }
+    if (watch && watch->shard)
+        look(watch, watch->shard, machine);
     errno = saved_errno;
 }
 
@@ -183,32 +159,28 @@ find_stack(struct watch *watch)
     pthread_attr_destroy(&attributes);
 }
 
-struct watch *
-watch_open(struct skein_shard *shard, uint64_t stall_ns)
+static void
+start_timer(struct watch *watch)
 {
-    if (shard->backend->ops->virtual_time || RUNNING_ON_VALGRIND || !take_signal())
-        return NULL;
-    struct watch *watch = mem_zalloc(sizeof(*watch));
-    watch->shard = shard;
-    watch->stall_ns = stall_ns;
-    find_stack(watch);
     struct sigevent event = {.sigev_notify = SIGEV_THREAD_ID,
                              .sigev_signo = WATCH_SIGNAL,
                              .sigev_value.sival_ptr = watch};
     event.sigev_notify_thread_id = (pid_t)syscall(SYS_gettid);
-    if (timer_create(CLOCK_MONOTONIC, &event, &watch->timer) < 0) {
-        mem_free(watch);
-        return NULL;
-    }
+    if (!take_signal() || timer_create(CLOCK_THREAD_CPUTIME_ID, &event, &watch->timer) < 0)
+        return;
+    watch->has_timer = true;
+    find_stack(watch);
     set_blocked(false);
-    (void)!skein_metrics_add(shard->metrics, watch, rows, BASE_COUNT_OF(rows), NULL, 0);
-    return watch;
+    uint64_t period_ns = watch->stall_ns / 2 > PERIOD_NS_MIN ? watch->stall_ns / 2 : PERIOD_NS_MIN;
+    struct timespec period = {.tv_sec = (time_t)(period_ns / 1000000000u),
+                              .tv_nsec = (long)(period_ns % 1000000000u)};
+    timer_settime(watch->timer, 0, &(struct itimerspec){period, period}, NULL);
 }
 
-void
-watch_close(struct watch *watch)
+static void
+stop_timer(struct watch *watch)
 {
-    if (!watch)
+    if (!watch->has_timer)
         return;
     struct timespec now = {0};
     sigset_t set;
@@ -220,102 +192,125 @@ watch_close(struct watch *watch)
     while (sigtimedwait(&set, NULL, &now) > 0)
         ;
     set_blocked(false);
-    atomic_store_explicit(&watch->shard->watch.armed, false, memory_order_relaxed);
-    skein_metrics_remove(watch->shard->metrics, watch);
-    mem_free(watch);
-}
-
-void
-watch_ask(struct skein_shard *shard)
-{
-    struct shard_watch *own = &shard->watch;
-    if (!own->watch)
-        return;
-    uint64_t now_ns = clock_ns();
-    uint64_t until_ns = atomic_load_explicit(&own->until_ns, memory_order_relaxed);
-    if (until_ns == 0)
-        until_ns = now_ns + SKEIN_GROUP_QUOTA_NS;
-    atomic_store_explicit(&own->until_ns, until_ns, memory_order_relaxed);
-    atomic_store_explicit(&own->word, WATCH_RUN, memory_order_relaxed);
-    /* When it fires before, it arms itself for the rest. */
-    if (!atomic_load_explicit(&own->armed, memory_order_relaxed) ||
-        atomic_load_explicit(&own->watch->fires_ns, memory_order_relaxed) > until_ns)
-        arm(own->watch, now_ns, until_ns > now_ns ? until_ns - now_ns : 0);
-}
-
-void
-watch_arm(struct skein_shard *shard)
-{
-    struct watch *watch = shard->watch.watch;
-    if (watch->stall_ns)
-        arm(watch, clock_ns(), watch->stall_ns / 2);
-}
-
-void
-watch_rest(struct skein_shard *shard, uint64_t slept_ns)
-{
-    struct watch *watch = shard->watch.watch;
-    struct itimerspec never = {0};
-    if (slept_ns < REST_NS || !watch ||
-        !atomic_load_explicit(&shard->watch.armed, memory_order_relaxed))
-        return;
-    timer_settime(watch->timer, 0, &never, NULL);
-    atomic_store_explicit(&shard->watch.armed, false, memory_order_relaxed);
-}
-
-void
-watch_take_stall(struct skein_shard *shard)
-{
-    struct watch *watch = shard->watch.watch;
-    struct stall stall = watch->stall;
-    uint64_t now_ns = clock_ns();
-    atomic_store_explicit(&shard->watch.stalled, false, memory_order_relaxed);
-    if (now_ns - stall.seen_ns > stall.at_least_ns)
-        stall.at_least_ns = now_ns - stall.seen_ns;
-    stall_report(shard, &watch->budget, &stall, now_ns);
 }
 
 #else
 
-/* Without a timer that signals one thread, no stall is seen, and each question reads the clock. */
-
-struct watch *
-watch_open(struct skein_shard *shard, uint64_t stall_ns)
+static void
+start_timer(struct watch *watch)
 {
-    return NULL;
 }
 
-void
-watch_ask(struct skein_shard *shard)
+static void
+stop_timer(struct watch *watch)
 {
-    struct shard_watch *own = &shard->watch;
-    if (shard->backend->ops->virtual_time || RUNNING_ON_VALGRIND)
-        return;
-    uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);
-    if (own->until_ns == 0)
-        own->until_ns = now_ns + SKEIN_GROUP_QUOTA_NS;
-    else if (now_ns >= own->until_ns)
-        own->word = WATCH_YIELD;
+}
+
+#endif
+
+struct watch *
+watch_open(uint64_t stall_ns)
+{
+    if (stall_ns == SKEIN_NEVER || RUNNING_ON_VALGRIND)
+        return NULL;
+    struct watch *watch = mem_zalloc(sizeof(*watch));
+    struct timespec tick = {0};
+    clock_getres(CLOCK_MONOTONIC_COARSE, &tick);
+    watch->stall_ns = stall_ns;
+    watch->tick_ns = (uint64_t)tick.tv_nsec;
+    start_timer(watch);
+    return watch;
 }
 
 void
 watch_close(struct watch *watch)
 {
+    if (!watch)
+        return;
+    stop_timer(watch);
+    mem_free(watch);
 }
 
 void
-watch_arm(struct skein_shard *shard)
+watch_attach(struct skein_shard *shard)
 {
+    if (shard->watch.watch || shard->backend->ops->virtual_time)
+        return;
+    struct watch *watch = shard->watch.watch = watch_open(shard->stall_ns);
+    if (watch)
+        (void)!skein_metrics_add(shard->metrics, watch, rows, BASE_COUNT_OF(rows), NULL, 0);
 }
 
 void
-watch_rest(struct skein_shard *shard, uint64_t slept_ns)
+watch_detach(struct skein_shard *shard)
 {
+    /* A simulated shard has borrowed the watch of its world. */
+    if (!shard->watch.watch || shard->backend->ops->virtual_time)
+        return;
+    skein_metrics_remove(shard->metrics, shard->watch.watch);
+    watch_close(shard->watch.watch);
+    shard->watch.watch = NULL;
 }
 
 void
-watch_take_stall(struct skein_shard *shard)
+watch_begin(struct skein_shard *shard)
 {
+    struct watch *watch = shard->watch.watch;
+    if (!watch)
+        return;
+    watch->begun_ns = watch->read_ns = clock_ns();
+    watch->stall.look_after_ns = watch->stall_ns;
+    watch->stall.frame_count = 0;
+    watch->lost = watch->skipping = false;
+    watch->longest_ns = watch->read_count = 0;
+    shard->watch.skip_count = 1;
+    atomic_signal_fence(memory_order_seq_cst);
+    watch->shard = shard;
 }
 
-#endif
+void
+watch_read_clock(struct skein_shard *shard, const char *name)
+{
+    struct watch *watch = shard->watch.watch;
+    uint64_t now_ns = clock_ns(), gap_ns = now_ns - watch->read_ns;
+    if (gap_ns > watch->longest_ns) {
+        watch->longest_ns = gap_ns;
+        watch->longest_name = watch->skipping ? "unknown" : name;
+        watch->never_skip |= watch->skipping && gap_ns > watch->stall_ns;
+    }
+    watch->read_count = gap_ns ? 0 : watch->read_count + 1;
+    watch->read_ns = now_ns;
+    watch->skipping = watch->read_count > WATCH_READS_MAX && !watch->never_skip;
+    shard->watch.skip_count = watch->skipping ? WATCH_SKIP_COUNT : 1;
+}
+
+void
+watch_end(struct skein_shard *shard)
+{
+    struct watch *watch = shard->watch.watch;
+    if (!watch)
+        return;
+    watch->shard = NULL;
+    atomic_signal_fence(memory_order_seq_cst);
+    watch_read_clock(shard, NULL);
+    shard->watch.skip_count = 0;
+    struct stall *stall = &watch->stall;
+    stall->at_least_ns = at_least_ns(watch, watch->read_ns - watch->begun_ns);
+    if (stall->at_least_ns < watch->stall_ns)
+        return;
+    /* After a fiber has blocked, the signal may find the next one, which is not to blame. */
+    bool mostly_one = watch->longest_ns > stall->at_least_ns / 2;
+    if (stall->frame_count == 0 || (mostly_one && watch->longest_name != stall->fiber)) {
+        stall->fiber = watch->longest_name;
+        stall->frame_count = 0;
+    }
+    watch->reporting = true;
+    stall_report(shard, &watch->budget, stall, watch->read_ns);
+    watch->reporting = false;
+}
+
+bool
+watch_is_reporting(const struct watch *watch)
+{
+    return watch && watch->reporting;
+}

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <time.h>
 
 #include <cmocka.h>
 
@@ -87,10 +88,11 @@ run(void (*body)(struct fixture *f), struct skein_shard_options options)
 __attribute__((noinline)) static void
 compute_for_long(uint64_t duration_ns)
 {
-    uint64_t end_ns = skein_now_ns() + duration_ns;
+    /* CPU time, which the backtrace depends on, however busy the machine is. */
+    clock_t end = clock() + (clock_t)(duration_ns / 1000);
     volatile uint64_t sum = 0;
-    while (skein_now_ns() < end_ns)
-        for (int i = 0; i < 1000; i++)
+    while (clock() < end)
+        for (int i = 0; i < 1000000; i++)
             sum += (uint64_t)i;
 }
 
@@ -123,7 +125,7 @@ hog(void *arg)
 }
 
 /* How well they share is measured by bench/groups, on a quiet machine; here both get slices, of a
- * length that only the timer's signal can have given them. */
+ * length that only the quota can have given them. */
 static void
 two_groups(struct fixture *f)
 {

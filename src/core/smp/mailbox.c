@@ -38,6 +38,8 @@ mailbox_flush(struct mailbox_out *out)
         mailbox_reclaim(out);
     uint64_t room = MAILBOX_SLOT_COUNT - (out->tail - out->reclaimed);
     uint32_t count = room < out->batch_count ? (uint32_t)room : out->batch_count;
+    if (sanitizer_present)
+        sanitizer_release(out->ring->slots);
     for (uint32_t i = count; i-- > 0;) {
         if (out->batch[i].stamp == MAILBOX_MESSAGE)
             out->home_count++;
@@ -54,6 +56,8 @@ uint32_t
 mailbox_reclaim(struct mailbox_out *out)
 {
     uint64_t head = __atomic_load_n(&out->ring->head, __ATOMIC_ACQUIRE);
+    if (sanitizer_present)
+        sanitizer_acquire(&out->ring->head);
     uint32_t count = (uint32_t)(head - out->reclaimed);
     skein_assert(count <= MAILBOX_SLOT_COUNT);
     /* A message that goes home may push, flush and reclaim: that moves `reclaimed`, too. */

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "base/assert.h"
+#include "core/fiber/sanitizer.h"
 
 /*
  * One direction between two shards: a ring with one writer and one reader.
@@ -138,6 +139,8 @@ mailbox_take(struct mailbox_in *in, struct mailbox_item *out_item)
         .stamp = stamp & 0xff,
     };
     in->head++;
+    if (__builtin_expect(sanitizer_present, 0))
+        sanitizer_acquire(in->ring->slots);
     return true;
 }
 
@@ -145,6 +148,8 @@ mailbox_take(struct mailbox_in *in, struct mailbox_item *out_item)
 static inline void
 mailbox_release(struct mailbox_in *in)
 {
+    if (__builtin_expect(sanitizer_present, 0))
+        sanitizer_release(&in->ring->head);
     __atomic_store_n(&in->ring->head, in->head, __ATOMIC_RELEASE);
 }
 

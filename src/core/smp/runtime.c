@@ -104,6 +104,7 @@ shard_thread(void *arg)
     struct launch *launch = mine->launch;
     if (mine->log.write)
         skein_log_set_sink(&mine->log);
+    launch_note_unpinned(launch->pin ? launch->unpinned : NULL);
     int rc = open_shard(mine);
     skein_assert(rc == 0 || launch->rc != 0);
     launch_meet(launch);
@@ -123,6 +124,7 @@ shard_thread(void *arg)
         launch_meet(launch);
     }
     close_shard(mine);
+    launch_note_unpinned(NULL);
     return NULL;
 }
 
@@ -248,6 +250,7 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
                                 launch.count == 1 ? PORT_FENCE_BOTH : PORT_FENCE_MEMBARRIER);
     struct launch_affinity before;
     launch_affinity_save(&before);
+    launch.unpinned = &before;
     copy_sink(&launch);
     start_threads(&launch);
     shard_thread(&launch.shards[0]);

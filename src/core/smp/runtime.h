@@ -20,6 +20,7 @@
  */
 
 struct launch;
+struct launch_affinity;
 
 struct launch_shard {
     struct launch *launch;
@@ -47,6 +48,7 @@ struct launch {
     struct launch_shard *shards;
     struct skein_runtime *runtime;
     bool pin;
+    const struct launch_affinity *unpinned; /* the calling thread's, before the run */
     uint64_t idle_poll_ns;
     unsigned quiet_count; /* shard 0's */
     pthread_mutex_t lock; /* of the rest */
@@ -87,6 +89,8 @@ struct launch_affinity {
 
 void launch_affinity_save(struct launch_affinity *affinity);
 void launch_affinity_restore(const struct launch_affinity *affinity);
+/* launch_note_unpinned - what thread_unpin restores on this thread; borrowed, or NULL. */
+void launch_note_unpinned(const struct launch_affinity *affinity);
 /* launch_idle_poll_ns - the longest window of idle polling that suits this machine. */
 uint64_t launch_idle_poll_ns(void);
 /* launch_preempted_count - how often the calling thread had to make way for another one. */

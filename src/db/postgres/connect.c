@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "core/backend/descriptor.h"
-#include "core/fiber/overflow.h"
+#include "core/smp/thread.h"
 #include "core/io/work.h"
 #include "db/postgres/internal.h"
 #include "skein/file.h"
@@ -222,11 +222,8 @@ postgres_cancel(struct skein_db *db)
     pthread_t thread;
     rc = -SKEIN_ENOMEM;
     if (request && cancel) {
-        sigset_t before;
         *request = (struct cancel_request){cancel, ends[1]};
-        signals_block(&before);
-        rc = -pthread_create(&thread, NULL, send_cancel, request);
-        pthread_sigmask(SIG_SETMASK, &before, NULL);
+        rc = thread_start(&thread, send_cancel, request);
     }
     if (rc == 0) {
         pthread_detach(thread);

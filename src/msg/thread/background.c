@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/smp/thread.h"
 #include "msg/transport/fork.h"
 #include "skein/fiber.h"
 
@@ -105,14 +106,7 @@ thread_main(void *arg)
 static int
 start(struct background *background, char out_why[SKEIN_WHY_BYTES])
 {
-    /* The program's signals are delivered to its own threads. */
-    sigset_t blocked, before;
-    sigfillset(&blocked);
-    sigdelset(&blocked, SIGSEGV);
-    sigdelset(&blocked, SIGBUS);
-    pthread_sigmask(SIG_BLOCK, &blocked, &before);
-    int rc = -pthread_create(&background->thread, NULL, thread_main, background);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    int rc = thread_start(&background->thread, thread_main, background);
     if (rc < 0) {
         snprintf(out_why, SKEIN_WHY_BYTES, "cannot start a thread: %s", skein_error_text(rc));
         return rc;

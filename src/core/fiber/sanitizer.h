@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_SANITIZER_H
+#define CORE_SANITIZER_H
+
+#include <stdbool.h>
+
+/*
+ * A program may be built with a sanitizer while the library is not. The sanitizer's functions are
+ * then found through weak references, and told about stacks, switches and messages between shards.
+ * A library that is itself built with one tells it in core/fiber/context.h instead.
+ */
+
+struct skein_shard;
+struct skein_fiber;
+
+struct fiber_sanitizer {
+    void *state; /* ASan's fake stack, or TSan's fiber */
+    bool has_run;
+};
+
+/* Set before main. */
+extern bool sanitizer_present;
+
+/* sanitizer_resume - context_resume, with the sanitizer told. */
+void sanitizer_resume(struct skein_shard *shard, struct skein_fiber *fiber);
+/* sanitizer_drop - @fiber will not run again, and its stack will be reused. */
+void sanitizer_drop(struct skein_fiber *fiber);
+/* sanitizer_release, sanitizer_acquire - what this thread did before a release of @address happens
+ * before what another does after an acquire of it. TSan does not see the library's atomics. */
+void sanitizer_release(const void *address);
+void sanitizer_acquire(const void *address);
+
+#endif
