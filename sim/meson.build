@@ -11,7 +11,7 @@ sim_world = declare_dependency(link_with: sim_world_lib, include_directories: in
   dependencies: [base, obs, core])
 
 # What users get: their own programs on simulated machines (skein/sim.h).
-sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_settings.c',
+sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_settings.c',
   include_directories: inc)
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])
 libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
@@ -48,6 +48,9 @@ if build_tests
     test('sim/' + t, executable('sim_' + t + '_test', 'world' / t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
+  test('sim/user_log', executable('sim_user_log_test', 'user/user_log_test.c',
+    c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [sim_user, http, db, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')
   foreach t : ['commands/generate', 'oracle/oracle', 'oracle/oracle_fire', 'settings']

@@ -38,6 +38,14 @@ extern "C" {
  * entropy, files and sockets only from the runtime, start no threads, and let no order depend on
  * addresses. A crash discards memory from skein_alloc, but not from malloc. A failed assertion ends
  * the real process, so run each seed in its own process to continue past one.
+ *
+ * Log lines (skein/log.h) go to the sink of the thread that calls skein_sim_run, with its levels,
+ * and end with sim_node and sim_time. They also appear in the trace, from level info if there is no
+ * sink, but not in trace_hash. Stack overflows and misuse are reported as in the real runtime. A
+ * turn of more than 100 ms of real time is logged as a stall, to the sink alone.
+ *
+ * What cannot be simulated is refused, with a message: child processes, signals and SQL databases.
+ * TLS gives the same trace with certificates too, but checks their dates against the real clock.
  */
 
 #define SKEIN_SIM_NODES_MAX 15

@@ -127,6 +127,7 @@ open_world(struct skein_sim *sim)
     struct sim_world *world = &sim->world;
     sim_world_open(world, options->seed, options->trace);
     world->owner = sim;
+    user_diagnostics_open(sim);
     world->event_count_max = EVENTS_PER_SECOND_MAX * (options->time_ns_max / SIM_SECOND + 1);
     struct sim_net_options *net = sim_net_options(world->net);
     net->latency_ns_max = options->latency_ns_max;
@@ -136,6 +137,7 @@ open_world(struct skein_sim *sim)
         *node = (struct user_node){.sim = sim, .number = i + 1};
         node->restart_event = (struct sim_event){.fire = on_restart, .owner = node};
         node->host = sim_host_add(world, sim_disk_open(world));
+        user_diagnostics_add(sim, node->host);
         node->host->shard_count = options->shard_count;
         node->host->main_fn = node_main;
         node->host->main_arg = node;
@@ -143,6 +145,7 @@ open_world(struct skein_sim *sim)
         sim_host_start(node->host);
     }
     sim->workload = sim_host_add(world, NULL);
+    user_diagnostics_add(sim, sim->workload);
     sim->workload->shard_count = 1;
     sim->workload->main_fn = workload_main;
     sim->workload->main_arg = sim;
@@ -164,6 +167,7 @@ close_world(struct skein_sim *sim)
     sim_event_cancel(world, &sim->fault_event);
     for (uint32_t i = 0; i < sim->options.node_count; i++)
         sim_event_cancel(world, &sim->nodes[i].restart_event);
+    user_diagnostics_close(sim);
     sim_world_close(world);
 }
 

@@ -22,6 +22,8 @@ struct skein_sim {
     struct sim_host *workload;
     struct sim_event fault_event, calm_event;
     bool calm, done, failed;
+    struct skein_log_sink *sink; /* the calling thread's; may be NULL */
+    void *signal_stack;
     /* May change the machine, such as its disk, while it is down. NULL for users' programs. */
     void (*before_restart)(struct user_node *node);
 };
@@ -32,6 +34,11 @@ void user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_
 
 /* user_log - print the log lines of all machines from now on. */
 void user_log(struct skein_sim *sim);
+
+/* user_log.c: before the first machine is added, for each machine, and after the last turn. */
+void user_diagnostics_open(struct skein_sim *sim);
+void user_diagnostics_add(struct skein_sim *sim, struct sim_host *host);
+void user_diagnostics_close(struct skein_sim *sim);
 
 void user_faults_start(struct skein_sim *sim);
 /* user_faults_end - all is mended. */

@@ -210,6 +210,7 @@ open_shard(struct sim_world *world, struct backend *backend)
         .backend = backend, .stacks = world->stacks, .chaos = host->chaos_on ? chaos : NULL};
     if (skein_shard_open(&shard, &options) < 0)
         base_die(__FILE__, __LINE__, "a simulated shard could not be opened");
+    shard->watch.watch = world->watch;
     return shard;
 }
 

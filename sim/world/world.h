@@ -149,6 +149,7 @@ struct sim_host {
 };
 
 struct sim_world {
+    struct watch *watch; /* lent to every shard; NULL: stalls are not looked for */
     uint64_t now_ns;
     uint64_t event_count, event_count_max;
     struct sim_queue queue;

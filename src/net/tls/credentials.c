@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
+#include "net/tls/steady.h"
 #include "net/tls/secret.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -99,7 +100,8 @@ parse_chain(struct tls_chain *chain, const struct tls_input *certificates,
                                 "the private key in %s does not match the first "
                                 "certificate in %s",
                                 key->name, certificates->name);
-    return 0;
+    rc = tls_steady_key(&chain->key);
+    return rc < 0 ? unusable(key, "a private key", rc, error) : 0;
 }
 
 static int

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "net/tls/context.h"
+#include "net/tls/steady.h"
 
 #define DAY_S ((time_t)24 * 60 * 60)
 
@@ -28,6 +29,20 @@ describe(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key, const char *name)
                                                      GNUTLS_FSAN_SET);
 }
 
+/* A certificate of one length gives one trace in the simulator. */
+static int
+sign(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key)
+{
+    for (;;) {
+        char signature[128];
+        size_t bytes = sizeof(signature);
+        int rc = gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
+        rc = rc ? rc : gnutls_x509_crt_get_signature(crt, signature, &bytes);
+        if (rc < 0 || bytes == tls_usual_signature_bytes(256))
+            return rc;
+    }
+}
+
 int
 tls_self_sign(const char *name, gnutls_datum_t *out_certificate, gnutls_datum_t *out_key)
 {
@@ -38,7 +53,7 @@ tls_self_sign(const char *name, gnutls_datum_t *out_certificate, gnutls_datum_t 
     rc = rc ? rc : gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA, curve, 0);
     rc = rc ? rc : gnutls_x509_crt_init(&crt);
     rc = rc ? rc : describe(crt, key, name);
-    rc = rc ? rc : gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
+    rc = rc ? rc : sign(crt, key);
     rc = rc ? rc : gnutls_x509_crt_export2(crt, GNUTLS_X509_FMT_PEM, out_certificate);
     rc = rc ? rc : gnutls_x509_privkey_export2(key, GNUTLS_X509_FMT_PEM, out_key);
     gnutls_x509_crt_deinit(crt);

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The runtime's diagnostics for a simulated program: its log lines, and stalls. */
+#include <inttypes.h>
+
+#include "core/fiber/overflow.h"
+#include "core/sched/watch.h"
+#include "sim/user/user.h"
+
+/* Real time. It is longer than the runtime's threshold, because simulations run side by side. */
+#define STALL_NS (100 * SIM_MS)
+
+static void
+write_line(void *owner, const char *line, uint64_t line_bytes)
+{
+    struct sim_host *host = owner;
+    struct sim_world *world = host->world;
+    struct skein_sim *sim = world->owner;
+    uint64_t seconds = world->now_ns / SIM_SECOND, rest_ns = world->now_ns % SIM_SECOND;
+    int bytes = (int)line_bytes - 1;
+    /* Lines stay out of the hash, so that the level of logging does not change it. */
+    if (world->trace.file && !watch_is_reporting(world->watch))
+        fprintf(world->trace.file, "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " log %.*s\n", seconds,
+                rest_ns, host->number, bytes, line);
+    if (!sim->sink)
+        return;
+    char text[1200];
+    int count = snprintf(text, sizeof(text),
+                         "%.*s sim_node=%" PRIu32 " sim_time=%" PRIu64 ".%09" PRIu64 "\n", bytes,
+                         line, host->number, seconds, rest_ns);
+    skein_assert(count > 0 && (size_t)count < sizeof(text));
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    sim->sink->write(sim->sink->owner, text, (uint64_t)count);
+    mem_arena_set_current(arena);
+}
+
+void
+user_diagnostics_open(struct skein_sim *sim)
+{
+    sim->sink = skein_log_set_sink(NULL);
+    skein_log_set_sink(sim->sink);
+    sim->signal_stack = overflow_watch();
+    sim->world.watch = watch_open(STALL_NS);
+}
+
+void
+user_diagnostics_add(struct skein_sim *sim, struct sim_host *host)
+{
+    if (!sim->sink && !sim->options.trace)
+        return;
+    host->sink.write = write_line;
+    host->sink.level = sim->sink ? sim->sink->level : SKEIN_LOG_INFO;
+    if (sim->sink) {
+        host->sink.levels = sim->sink->levels;
+        host->sink.lines_per_second = sim->sink->lines_per_second;
+    }
+}
+
+void
+user_diagnostics_close(struct skein_sim *sim)
+{
+    watch_close(sim->world.watch);
+    sim->world.watch = NULL;
+    overflow_unwatch(sim->signal_stack);
+}
