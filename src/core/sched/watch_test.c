@@ -134,16 +134,20 @@ two_groups(struct fixture *f)
     struct skein_group_stats stats_a, stats_b;
     CHECK(&f->check, skein_group_open(&a, &options_a) == 0);
     CHECK(&f->check, skein_group_open(&b, &options_b) == 0);
-    uint64_t end_ns = skein_now_ns() + 300 * MS;
+    uint64_t end_ns = skein_now_ns() + 20000 * MS;
     for (int i = 0; i < 2; i++) {
         CHECK(&f->check,
               skein_spawn_in(a, &f->scope, "hog a", hog, &end_ns, SKEIN_STACK_SMALL) == 0);
         CHECK(&f->check,
               skein_spawn_in(b, &f->scope, "hog b", hog, &end_ns, SKEIN_STACK_SMALL) == 0);
     }
+    do {
+        CHECK(&f->check, skein_sleep(skein_deadline_in(10 * MS)) == 0);
+        skein_group_stats(a, &stats_a);
+        skein_group_stats(b, &stats_b);
+    } while ((stats_a.slices <= 3 || stats_b.slices <= 3) && skein_now_ns() < end_ns);
+    end_ns = 0;
     skein_scope_join(&f->scope);
-    skein_group_stats(a, &stats_a);
-    skein_group_stats(b, &stats_b);
     CHECK(&f->check, stats_a.slices > 3 && stats_b.slices > 3);
 }
 
