@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rows of misuse_test.c for structs in the caller's memory, and for the rules of single calls.
  */
+#include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -227,12 +229,19 @@ static int
 released_connection(void *arg)
 {
     struct skein_db_pool *pool;
-    struct skein_db *db;
-    /* An empty name is a temporary database. */
-    if (skein_db_pool_open(&pool, "sqlite:file:?mode=rwc", NULL, NULL) < 0)
+    struct skein_db *db = NULL;
+    char folder[256], url[300];
+    snprintf(folder, sizeof(folder), "%s/misuse-XXXXXX",
+             getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
+    skein_assert(mkdtemp(folder));
+    snprintf(url, sizeof(url), "sqlite:%s/db", folder);
+    int rc = skein_db_pool_open(&pool, url, NULL, NULL);
+    if (rc == 0 && (rc = skein_db_acquire(pool, &db, NULL, SKEIN_NEVER)) == 0)
+        skein_db_release(db);
+    skein_assert(skein_file_remove_tree(folder) == 0);
+    if (rc == -EOPNOTSUPP)
         _exit(NOT_APPLICABLE);
-    skein_assert(skein_db_acquire(pool, &db, NULL, SKEIN_NEVER) == 0);
-    skein_db_release(db);
+    skein_assert(rc == 0);
     return (int)skein_db_exec(db, "SELECT 1", NULL, 0, SKEIN_NEVER);
 }
 
