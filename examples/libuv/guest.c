@@ -82,9 +82,10 @@ on_tick(uv_timer_t *timer)
 int
 main(void)
 {
-    struct skein_shard_options options = {.stacks = skein_stack_pool_open()};
+    struct skein_shard_options options = SKEIN_SHARD_OPTIONS_INIT;
+    options.stacks = skein_stack_pool_open();
     struct skein_backend_choice choice;
-    int rc = skein_backend_open(&options.backend, &(struct skein_backend_options){0}, &choice);
+    int rc = skein_backend_open(&options.backend, NULL, &choice);
     if (rc == 0)
         rc = skein_shard_open(&shard, &options);
     int fd = rc < 0 ? rc : skein_shard_descriptor(shard);

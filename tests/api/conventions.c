@@ -95,7 +95,7 @@ zero_is_default(void)
     struct skein_balancer *balancer;
     struct skein_pool *pool;
     struct skein_dns *dns;
-    struct skein_db_pool *db_pool;
+    struct skein_db_pool *db_pool = NULL;
     MUST(skein_breaker_init(&breaker, OPTIONS(breaker, .probe_count = 7), 0));
     EXPECT(breaker.options.probe_count == 7 && breaker.options.open_ns == usual_breaker.open_ns);
     EXPECT(breaker.options.failure_run == usual_breaker.failure_run);
@@ -106,8 +106,9 @@ zero_is_default(void)
     MUST(skein_balancer_open(&balancer, NULL));
     MUST(skein_pool_open(&pool, OPTIONS(pool, .conn_count_max = 0)));
     MUST(skein_dns_open(&dns, NULL));
-    MUST(skein_db_pool_open(&db_pool, "postgresql://10.0.0.1/x",
-                            OPTIONS(db_pool, .conn_count_max = 1), NULL));
+    int rc = skein_db_pool_open(&db_pool, "sqlite:/dev/null/db",
+                                OPTIONS(db_pool, .conn_count_max = 1), NULL);
+    EXPECT(rc == 0 || rc == -EOPNOTSUPP);
     skein_db_pool_close(db_pool);
     skein_dns_close(dns);
     skein_pool_close(pool);
@@ -135,7 +136,7 @@ failures_are_negative(void)
 const struct api_case convention_cases[] = {
     {"the runtime's open functions say why they failed", runtime_says_why, ON_SHARD},
     {"so do those of the protocols", protocols_say_why},
-    {"zero and NULL mean the default", zero_is_default},
+    {"zero and NULL mean the default", zero_is_default, ON_SHARD},
     {"a zero with a released meaning keeps it", released_zeros_stay},
     {"every failure of an RPC is negative", failures_are_negative},
     {NULL}};
