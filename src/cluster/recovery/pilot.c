@@ -267,6 +267,8 @@ pilot_open(struct pilot **out_pilot, const struct pilot_options *options,
     struct skein_cluster_options cluster = options->cluster;
     struct identity identity;
     bool is_first = is_first_node(options->data_dir, &identity);
+    bool is_born = identity_read(options->data_dir, &identity, out_why) == 0 &&
+                   identity.state != GENESIS_UNBORN;
     snprintf(dir, sizeof dir, "%s/cluster", options->data_dir);
     if (!is_first && exists(options->data_dir, "identity") && !exists(dir, SEAT_FILE))
         return cluster_explain(
@@ -288,6 +290,10 @@ pilot_open(struct pilot **out_pilot, const struct pilot_options *options,
     }
     if (pilot->seat.kind == SEAT_VACATED) /* its partitions went with the rest */
         pilot->options.kept_node = 0;
+    /* In the first tags already, or an emptied founder would take a seat as if Raft were yet to
+     * start. After a recovery of the root, nobody would admit it then. */
+    if (is_born && is_seated(pilot))
+        memcpy(pilot->cluster_id, identity.map.cluster, CLUSTER_ID_BYTES);
     pilot->cluster->on_topic = on_topic;
     pilot->cluster->topic_arg = pilot;
     /* Until the replica is open, a node with a seat may be anything but a spare. */
