@@ -57,6 +57,24 @@ struct sim_rates {
     uint32_t memory_error;
 };
 
+/* What the operator does (operator/operator.h). */
+enum sim_task {
+    SIM_TASK_SPLIT,
+    SIM_TASK_MOVE,
+    SIM_TASK_DRAIN,
+    SIM_TASK_SCALE,
+    SIM_TASK_ATTACH,
+    SIM_TASK_DETACH,
+    SIM_TASK_BACKUP,
+    SIM_TASK_EMPTY_DISK,
+    SIM_TASK_WRONG_FLAGS,
+    SIM_TASK_LONE_START,
+    SIM_TASK_RECOVER_ROOT,
+    SIM_TASK_RECOVER_PARTITION,
+    SIM_TASK_COUNT
+};
+const char *sim_task_name(enum sim_task task);
+
 /* What the seed decides about a run. */
 struct sim_plan {
     uint64_t seed;
@@ -71,6 +89,8 @@ struct sim_plan {
     bool witness;             /* the last founder is one */
     bool discovery;           /* the founders find each other by gossip (node_discovery.c) */
     uint32_t lmdb_per_mille;  /* of the nodes keep their keys in LMDB (lmdb.c) */
+    bool replaces;            /* with discovery, standbys take the places of dead voters */
+    uint32_t task_per_mille[SIM_TASK_COUNT]; /* of the occasions for a task of upkeep.c are taken */
     uint32_t replica_count, read_replica_count, partition_count; /* the first policy */
     bool partitions_by_flag;   /* the nodes' options ask for the first map, not the operator */
     uint32_t midway_per_mille; /* of the looks at an operation of several steps depose its leader */
@@ -119,23 +139,6 @@ sim_plan_member_count(const struct sim_plan *plan)
     return plan->node_count - plan->data_node_count;
 }
 
-/* What the operator has done (operator/operator.h). */
-enum sim_task {
-    SIM_TASK_SPLIT,
-    SIM_TASK_MOVE,
-    SIM_TASK_DRAIN,
-    SIM_TASK_SCALE,
-    SIM_TASK_ATTACH,
-    SIM_TASK_DETACH,
-    SIM_TASK_BACKUP,
-    SIM_TASK_EMPTY_DISK,
-    SIM_TASK_WRONG_FLAGS,
-    SIM_TASK_RECOVER_ROOT,
-    SIM_TASK_RECOVER_PARTITION,
-    SIM_TASK_COUNT
-};
-const char *sim_task_name(enum sim_task task);
-
 struct partition;
 struct partition_map;
 struct pilot;
@@ -157,6 +160,7 @@ struct sim_node {
     bool spare;     /* no member, its disk empty: waits to be added (members.c) */
     bool older;     /* of the former build: it speaks the oldest version of the protocol only */
     bool replaced;  /* its disk was wiped, and the cluster has not taken the new one in yet */
+    bool lone;      /* it was emptied, and is by mistake told of no other node */
     uint64_t last_boot;
     uint64_t exits, crashes, refusals;
     char data_dir[16];
@@ -291,6 +295,8 @@ void sim_node_options(struct sim_node *node, struct kv_node_options *out_options
 /* sim_node_open - its link, and then the node. @pilot may be NULL. **Returns** as kv_node_open. */
 int sim_node_open(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot,
                   struct kv_node **out_kv) SKEIN_MUST_CHECK;
+/* sim_node_lose_disk - crash it, and start it again soon with an empty disk. */
+void sim_node_lose_disk(struct sim_node *node);
 /* sim_node_retire - @node is down and belongs to the cluster no more: it is a spare machine. */
 void sim_node_retire(struct sim_node *node);
 /* sim_node_repairing - its log was damaged and its peers are making it whole, in any group. */

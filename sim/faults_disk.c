@@ -107,8 +107,7 @@ wipe(struct sim_node *node)
 {
     if (!sim_faults_may_lose(node) || !node->kv)
         return false;
-    sim_node_crash(node, true, sim_faults_restart_ns(node->cluster));
-    sim_node_replace_disk(node);
+    sim_node_lose_disk(node);
     return true;
 }
 

@@ -132,6 +132,12 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     if (plan->keys)
         sim_keys_on_start(node, &options->replica);
     sim_commands_on_start(node->cluster, node->host, options);
+    if (node->lone) {
+        options->replica.peers += node->host->number - 1;
+        options->replica.peer_count = 1;
+        options->replica.join = false;
+        options->partitions.policy = (struct skein_partition_policy){0};
+    }
 }
 
 static int
@@ -143,6 +149,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct pilot *
                                     .peers = replica->peers,
                                     .peer_count = replica->peer_count,
                                     .queue_bytes_max = 16u << 20,
+                                    .awaits_members = !pilot,
                                     .versions = sim_upgrade_versions(node)};
     if (!node->cluster->plan.link_tcp) {
         replica->link = sim_link_open(&node->cluster->links, node->host, replica->peer_count);
@@ -332,6 +339,20 @@ process_ended(struct sim_node *node, int code)
     sim_trace_text(&cluster->world.trace, node->host->number, "node.exit", "%s %s",
                    skein_error_name(code), code ? node->why : "in order");
     cluster->keys.tickets_refused += code == -SKEIN_EREFUSED;
+    if (code == -SKEIN_EIDENTITY && node->lone) { /* the operator notices, and begins again */
+        node->lone = false;
+        sim_node_lose_disk(node);
+        return;
+    }
+    /* With its old directory it would come back under a new number, which no machine has here. */
+    if (code == -SKEIN_EREMOVED && cluster->plan.replaces) {
+        cluster->member_changes++;
+        sim_oracle_removed(node);
+        sim_node_lose_disk(node);
+        node->replaced = false;
+        node->late = true;
+        return;
+    }
     if (code == -SKEIN_EREMOVED && sim_node_is_data_node(node)) {
         sim_node_retire(node);
         return;
@@ -468,4 +489,15 @@ sim_node_retire(struct sim_node *node)
     node->replaced = false;
     node->spare = node->held_down = true;
     sim_trace_text(&node->cluster->world.trace, node->host->number, "members", "spare again");
+}
+
+void
+sim_node_lose_disk(struct sim_node *node)
+{
+    struct sim_cluster *cluster = node->cluster;
+    const struct replica *root = sim_node_group(node, 0);
+    node->late |= root && root->roster.count > 0 && cluster->members; /* the founders may be gone */
+    sim_node_crash(node, true, 0);
+    sim_node_replace_disk(node);
+    start_later(node, sim_faults_restart_ns(cluster));
 }

@@ -12,6 +12,7 @@
 #include "cluster/recovery/pilot.h"
 
 #define GOSSIP_PORT 7301
+#define REPLACE_AFTER_NS SIM_SECOND
 #define SEAT_NS (100 * SIM_MS)
 
 bool
@@ -29,18 +30,21 @@ open_pilot(struct sim_node *node, const struct replica_options *replica, struct 
     for (uint32_t i = 1; i <= plan->founder_count; i++)
         snprintf(seeds + strlen(seeds), sizeof seeds - strlen(seeds), "%s10.0.0.%u:%d",
                  i > 1 ? "," : "", i, GOSSIP_PORT);
-    const struct pilot_options options = {.cluster = {.cluster_name = replica->cluster_name,
-                                                      .secret = "a secret of the simulator",
-                                                      .key = &node->secret,
-                                                      .listen = listen,
-                                                      .discover = seeds,
-                                                      .expect_count = plan->founder_count,
-                                                      .witness = replica->witness},
-                                          .data_dir = replica->data_dir,
-                                          .machine_ops = &kv_machine_disk_ops,
-                                          .peer_port = SIM_PEER_PORT,
-                                          .kept_node = node->host->number,
-                                          .voter_count = plan->founder_count};
+    const struct pilot_options options = {
+        .cluster = {.cluster_name = replica->cluster_name,
+                    .secret = "a secret of the simulator",
+                    .key = &node->secret,
+                    .listen = listen,
+                    .discover = seeds,
+                    .expect_count = node->late && plan->replaces ? 0 : plan->founder_count,
+                    .witness = replica->witness},
+        .data_dir = replica->data_dir,
+        .machine_ops = &kv_machine_disk_ops,
+        .peer_port = SIM_PEER_PORT,
+        .kept_node = node->host->number,
+        .voter_count = plan->founder_count,
+        .wants_data = plan->replaces && node->host->number == plan->node_count,
+        .replace_after_ns = plan->replaces ? REPLACE_AFTER_NS : 0};
     return pilot_open(out_pilot, &options, node->why);
 }
 

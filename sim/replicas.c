@@ -82,7 +82,8 @@ sim_leader_of(struct sim_cluster *cluster, uint32_t group)
     uint64_t term = 0;
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         const struct replica *replica = sim_node_group(&cluster->nodes[i], group);
-        if (replica && replica_leads(replica) && raft_term(replica->raft) > term) {
+        if (replica && !cluster->nodes[i].lone && replica_leads(replica) &&
+            raft_term(replica->raft) > term) {
             leader = &cluster->nodes[i];
             term = raft_term(replica->raft);
         }

@@ -68,7 +68,7 @@ static void
 change_members(struct sim_plan *plan)
 {
     plan->founder_count = 3;
-    plan->node_count = plan->partitions ? 5 : 6;
+    plan->node_count = plan->partitions || plan->replaces ? 5 : 6;
     plan->weights[SIM_FAULT_FLIP] = plan->weights[SIM_FAULT_WIPE] = 0;
     plan->weights[SIM_FAULT_MISDIRECT] = plan->weights[SIM_FAULT_ROT] = 0;
     plan->weights[SIM_FAULT_REPAIR_ELECTION] = 0;
@@ -97,7 +97,7 @@ draw_balance(const struct sim_plan *plan)
 static void
 draw_features(struct sim_plan *plan, const struct sim_run_options *options)
 {
-    static const uint64_t midways[] = {0, 50, 200, 500}, stale_tails[] = {0, 700, 900, 900};
+    static const uint64_t midways[] = {0, 50, 200, 500}, stale_tails[] = {600, 800, 900};
     static const uint64_t replicas[] = {1, 2, 3, 3, 3, 3, 3, 3}, lmdbs[] = {0, 0, 500, 1000};
     struct prng random;
     prng_init(&random, plan->seed ^ FEATURES_SEED);
@@ -108,6 +108,12 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
     plan->partition_count = (uint32_t)prng_range(&random, 1, 3);
     plan->partitions_by_flag = prng_chance(&random, 1, 3);
     plan->data_node_count = (uint32_t)prng_range(&random, 1, 2);
+    plan->task_per_mille[SIM_TASK_DETACH] = options->everything ? 500 : 50;
+    plan->task_per_mille[SIM_TASK_EMPTY_DISK] = 700;
+    plan->task_per_mille[SIM_TASK_WRONG_FLAGS] = 300;
+    plan->task_per_mille[SIM_TASK_LONE_START] = 700;
+    plan->task_per_mille[SIM_TASK_RECOVER_ROOT] = 150;
+    plan->task_per_mille[SIM_TASK_RECOVER_PARTITION] = 1000;
     if (options->everything) {
         plan->upkeep = true;
         plan->partitions = prng_chance(&random, 2, 3);
@@ -116,6 +122,7 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
         plan->discovery = prng_chance(&random, 1, 8);
         plan->keys = prng_chance(&random, 1, 6);
         plan->lmdb_per_mille = (uint32_t)pick(&random, lmdbs, BASE_COUNT_OF(lmdbs));
+        plan->partitions &= !(plan->discovery && plan->members);
     }
     plan->members |= options->members;
     plan->partitions |= options->partitions;
@@ -127,7 +134,7 @@ count_nodes(struct sim_plan *plan, const struct sim_run_options *options)
 {
     if (!plan->partitions || plan->discovery)
         plan->data_node_count = 0;
-    if (plan->members) {
+    if (plan->members || plan->replaces) {
         change_members(plan);
         plan->node_count += plan->data_node_count;
     } else if (plan->data_node_count) {
@@ -135,7 +142,7 @@ count_nodes(struct sim_plan *plan, const struct sim_run_options *options)
         plan->founder_count = plan->node_count < 3 ? plan->node_count : 3;
         plan->data_node_count = plan->node_count - plan->founder_count;
     }
-    plan->witness &= plan->founder_count >= 3 && !plan->members;
+    plan->witness &= plan->founder_count >= 3 && !plan->members && !plan->replaces;
 }
 
 /* Partitions split and move, and an operator gets things done, only between the faults. */
@@ -275,7 +282,8 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     sim_keys_open(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
-        node->spare = node->late = node->held_down = i >= cluster->plan.founder_count;
+        node->late = i >= cluster->plan.founder_count;
+        node->spare = node->held_down = node->late && !cluster->plan.replaces;
         if (!node->spare)
             sim_node_start(node);
     }
@@ -322,7 +330,8 @@ run_liveness(struct sim_cluster *cluster)
     /* Which of the nodes make a majority changes from moment to moment; and all have to be there
      * for a cluster to begin. */
     uint32_t founders = (1u << cluster->plan.founder_count) - 1;
-    if (cluster->members || cluster->plan.witness || (cluster->born & founders) != founders)
+    if (cluster->members || cluster->plan.replaces || cluster->plan.witness ||
+        (cluster->born & founders) != founders)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);
@@ -394,10 +403,14 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
     const struct {
         const char *name;
         bool on;
-    } features[] = {{"partitions", plan->partitions}, {"upkeep", plan->upkeep},
-                    {"members", plan->members},       {"witness", plan->witness},
-                    {"discovery", plan->discovery},   {"keys", plan->keys},
-                    {"upgrade", plan->upgrade},       {"lmdb", plan->lmdb_per_mille > 0},
+    } features[] = {{"partitions", plan->partitions},
+                    {"upkeep", plan->upkeep},
+                    {"members", plan->members || plan->replaces},
+                    {"witness", plan->witness},
+                    {"discovery", plan->discovery},
+                    {"keys", plan->keys},
+                    {"upgrade", plan->upgrade},
+                    {"lmdb", plan->lmdb_per_mille > 0},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(features); i++)

@@ -464,6 +464,122 @@ a_log_is_not_cut_at_a_name_that_can_vanish(void **state)
     assert_int_equal(result.verdict, SIM_PASSED);
 }
 
+struct everything_seen {
+    uint64_t tasks[SIM_TASK_COUNT], midway_seeds, stale_tail_seeds;
+    char features[4096];
+};
+
+static void
+on_everything(void *owner, uint64_t seed, const struct sim_run_result *result)
+{
+    struct everything_seen *seen = owner;
+    size_t at = strlen(seen->features);
+    for (int task = 0; task < SIM_TASK_COUNT; task++)
+        seen->tasks[task] += result->tasks[task];
+    seen->midway_seeds += result->midway_elections > 0;
+    seen->stale_tail_seeds += result->stale_tails > 0;
+    snprintf(seen->features + at, sizeof seen->features - at, "%s,", result->features);
+    if (result->verdict != SIM_PASSED)
+        print_error("seed %d: %s\n", (int)seed, result->reason);
+}
+
+static bool
+has_seen_everything(const struct everything_seen *seen)
+{
+    static const char *const features[] = {"partitions", "members", "witness", "keys", "lmdb"};
+    bool all = !sim_discovery_is_built() || strstr(seen->features, "discovery");
+    for (size_t i = 0; i < BASE_COUNT_OF(features); i++)
+        all = all && strstr(seen->features, features[i]);
+    for (int task = 0; task < SIM_TASK_COUNT; task++)
+        all = all && seen->tasks[task] > 0;
+    return all;
+}
+
+/* It takes seeds until all has happened, so that a change to the random draws does no harm. */
+static void
+the_operator_does_everything(void **state)
+{
+    struct everything_seen seen = {0};
+    struct sim_sweep_result sum;
+    struct sim_sweep_options options = {.run.everything = true,
+                                        .first_seed = 1,
+                                        .seed_count = 4,
+                                        .job_count = 2,
+                                        .on_result = on_everything,
+                                        .owner = &seen};
+    for (; !has_seen_everything(&seen); options.first_seed += options.seed_count) {
+        assert_in_range(options.first_seed, 1, 100);
+        assert_int_equal(sim_sweep(&options, &sum), 0);
+        assert_int_equal(sum.failed, 0);
+    }
+}
+
+static void
+rare_schedules_are_common(void **state)
+{
+    struct everything_seen seen = {0};
+    struct sim_sweep_result sum;
+    struct sim_sweep_options options = {.run.client_count = 3,
+                                        .first_seed = 1,
+                                        .seed_count = 10,
+                                        .job_count = 2,
+                                        .on_result = on_everything,
+                                        .owner = &seen};
+    assert_int_equal(sim_sweep(&options, &sum), 0);
+    assert_int_equal(sum.failed, 0);
+    assert_in_range(seen.midway_seeds, 5, 10);
+    assert_in_range(seen.stale_tail_seeds, 4, 10);
+}
+
+static void
+run_with(const char *settings, uint64_t seed, struct sim_run_result *out_result)
+{
+    struct sim_run_options options = {.seed = seed, .seconds = SECONDS, .client_count = 3};
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_settings_list(&options.settings, settings, why), 0);
+    sim_run(&options, out_result);
+    assert_string_equal(out_result->reason, "");
+}
+
+/* GnuTLS has random numbers of its own, and LMDB its own files. Neither may show. */
+static void
+foreign_libraries_keep_a_run_deterministic(void **state)
+{
+    static const char *const settings[] = {"partitions=on,upkeep=on,keys=on,lmdb=on",
+                                           "partitions=on,discovery=on"};
+    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++) {
+        struct sim_run_result first, second;
+        run_with(settings[i], 1, &first);
+        run_with(settings[i], 1, &second);
+        assert_int_equal(first.trace_hash, second.trace_hash);
+    }
+}
+
+/* In these seeds a write in a session has an unknown outcome, and its next attempt reaches the
+ * witness. Its "not applied" was taken for the outcome of the write. */
+static void
+a_witness_speaks_only_of_its_own_attempt(void **state)
+{
+    struct sim_run_result result;
+    for (uint64_t seed = 1; seed <= 4; seed++)
+        run_with("witness=on", seed, &result);
+}
+
+/* The emptied founders saw the survivor before it had opened its replica, took founders' seats, and
+ * waited for a bootstrap that never came. */
+static void
+emptied_founders_rejoin_a_recovered_root(void **state)
+{
+    struct sim_run_result result;
+    uint64_t recoveries = 0;
+    for (uint64_t seed = 1; recoveries < 4; seed++) {
+        assert_in_range(seed, 1, 30);
+        run_with("discovery=on,upkeep=on,recover-root=on,empty-disk=off,wrong-flags=off", seed,
+                 &result);
+        recoveries += result.tasks[SIM_TASK_RECOVER_ROOT];
+    }
+}
+
 int
 main(void)
 {
@@ -480,6 +596,11 @@ main(void)
         cmocka_unit_test(a_cluster_is_upgraded),
         cmocka_unit_test(members_have_keys),
         cmocka_unit_test(a_log_is_not_cut_at_a_name_that_can_vanish),
+        cmocka_unit_test(the_operator_does_everything),
+        cmocka_unit_test(rare_schedules_are_common),
+        cmocka_unit_test(foreign_libraries_keep_a_run_deterministic),
+        cmocka_unit_test(a_witness_speaks_only_of_its_own_attempt),
+        cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_run_is_drawn),

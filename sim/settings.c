@@ -70,8 +70,21 @@ static const struct row rows[] = {
     {"members", KIND_SWITCH, IN_PLAN(members), 0, 1, 1, "an operator changes the members"},
     {"witness", KIND_SWITCH, IN_PLAN(witness), 0, 1, 1, "one founder holds no data; ends upgrade"},
     {"discovery", KIND_SWITCH, IN_PLAN(discovery), 0, 1, 1,
-     "the nodes find each other by gossip; ends members, keys and upgrade"},
+     "the nodes find each other by gossip, and with members replace the dead; ends keys and "
+     "upgrade"},
     {"lmdb", KIND_RATE, IN_PLAN(lmdb_per_mille), 0, 1000, 1000, "nodes whose keys are in LMDB"},
+    {"detach", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_DETACH]), 0, 1000, 1000,
+     "occasions for this task that the operator takes"},
+    {"empty-disk", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_EMPTY_DISK]), 0, 1000, 1000,
+     "occasions for this task that the operator takes"},
+    {"wrong-flags", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_WRONG_FLAGS]), 0, 1000, 1000,
+     "occasions for this task that the operator takes"},
+    {"lone-start", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_LONE_START]), 0, 1000, 1000,
+     "occasions for this task that the operator takes"},
+    {"recover-root", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_RECOVER_ROOT]), 0, 1000, 1000,
+     "occasions for this task that the operator takes"},
+    {"recover-partition", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_RECOVER_PARTITION]), 0, 1000,
+     1000, "occasions for this task that the operator takes"},
     {"replicas", KIND_NUMBER, IN_PLAN(replica_count), 1, 3, 1, "of each partition, at first"},
     {"commands", KIND_SWITCH, IN_PLAN(commands), 0, 1, 1,
      "further clients send every command, checked against an unreplicated machine"},
@@ -240,8 +253,10 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     /* Partitions and gossip share the real link's port, and only connections have versions. */
     bool needs_tcp = plan->partitions || plan->discovery;
     plan->discovery &= sim_discovery_is_built();
-    if (plan->discovery)
+    if (plan->discovery) {
+        plan->replaces = plan->members && !plan->partitions;
         plan->members = plan->keys = false;
+    }
     if (needs_tcp && !sim_discovery_is_built())
         plan->keys = false;
     if (plan->keys || plan->discovery || plan->witness)

@@ -16,8 +16,8 @@ const char *
 sim_task_name(enum sim_task task)
 {
     static const char *const names[SIM_TASK_COUNT] = {
-        "split",  "move",       "drain",       "scale",        "attach",           "detach",
-        "backup", "empty-disk", "wrong-flags", "recover-root", "recover-partition"};
+        "split",  "move",       "drain",       "scale",      "attach",       "detach",
+        "backup", "empty-disk", "wrong-flags", "lone-start", "recover-root", "recover-partition"};
     return names[task];
 }
 
@@ -56,12 +56,20 @@ operator_act(struct sim_operator *admin, void (*act)(void *arg), void *arg)
     (void)!skein_sleep(skein_deadline_in(SIM_MS));
 }
 
+static bool
+should_serve(const struct sim_node *node)
+{
+    const struct replica *root = sim_node_group(node, 0);
+    return root ? root->phase == REPLICA_RUNNING && !sim_node_is_witness(node) && !node->lone
+                : sim_node_map(node) != NULL;
+}
+
 /* One of the first @count machines; mostly one that serves. */
 static uint32_t
 draw_node(const struct sim_cluster *cluster, uint32_t count)
 {
     const struct sim_node *node = NULL;
-    for (int i = 0; i < 8 && (!node || !node->kv || sim_node_is_witness(node)); i++)
+    for (int i = 0; i < 8 && (!node || !should_serve(node)); i++)
         node = &cluster->nodes[skein_random() % count];
     return node->host->number;
 }

@@ -248,9 +248,7 @@ strike_partitions(void *arg)
         if (!(victims >> (i + 1) & 1))
             continue;
         sim_trace_text(&cluster->world.trace, i + 1, "fault", "a disk is lost");
-        sim_node_crash(node, true, sim_faults_restart_ns(cluster));
-        sim_node_replace_disk(node);
-        node->late |= cluster->plan.members;
+        sim_node_lose_disk(node);
     }
 }
 

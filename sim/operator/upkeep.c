@@ -30,22 +30,15 @@ is_in_service(struct sim_node *node)
 static void
 wipe(void *arg)
 {
-    struct sim_node *node = arg;
-    struct sim_cluster *cluster = node->cluster;
-    sim_node_crash(node, false, 0);
-    sim_node_replace_disk(node);
-    node->late |= cluster->plan.members; /* the founders may all have left */
-    sim_event_at(&cluster->world, &node->restart_event,
-                 cluster->world.now_ns + sim_faults_restart_ns(cluster));
+    sim_node_lose_disk(arg);
 }
 
 /* Only the cluster's own answer protects the data here. A witness counts for that answer, but has
  * no copy. */
 static bool
-empty_disk(struct sim_operator *admin)
+empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node))
 {
     const struct sim_plan *plan = &admin->cluster->plan;
-    struct sim_node *node = draw_node(admin);
     char reply[OPERATOR_REPLY_BYTES];
     if (!is_in_service(node) || (plan->witness && !sim_node_is_witness(node)) ||
         (plan->partitions && plan->replica_count < 3))
@@ -53,13 +46,38 @@ empty_disk(struct sim_operator *admin)
     operator_ask(admin, reply, "SKEIN CAN-STOP %u", node->host->number);
     if (strcmp(reply, "OK") != 0)
         return false;
-    operator_act(admin, wipe, node);
+    operator_act(admin, act, node);
     while (node->replaced && !node->spare)
         operator_nap(POLL_NS);
     return true;
 }
 
+static bool
+empty_disk(struct sim_operator *admin)
+{
+    return empty(admin, draw_node(admin), wipe);
+}
+
 /* ---- wrong flags ---- */
+
+static void
+wipe_and_isolate(void *arg)
+{
+    struct sim_node *node = arg;
+    sim_node_lose_disk(node);
+    node->lone = true;
+}
+
+/* An emptied member whose --peers lists only itself must not found a second cluster. It can know
+ * better only if the members dial it, so this waits for the end of the faults. */
+static bool
+start_alone(struct sim_operator *admin)
+{
+    const struct sim_plan *plan = &admin->cluster->plan;
+    struct sim_node *node = draw_node(admin);
+    return plan->link_tcp && !plan->discovery && !plan->upgrade && !sim_node_is_data_node(node) &&
+           !sim_node_is_witness(node) && empty(admin, node, wipe_and_isolate);
+}
 
 /* **Returns** the flag that is wrong now. */
 static const char *
@@ -195,26 +213,31 @@ may_begin(struct sim_cluster *cluster)
     return true;
 }
 
+/* Where the cluster replaces members by itself, no task could be the only one. */
+static bool
+takes(struct sim_cluster *cluster, enum sim_task task)
+{
+    return !cluster->plan.replaces && skein_random() % 1000 < cluster->plan.task_per_mille[task] &&
+           may_begin(cluster);
+}
+
 void
 operator_upkeep_main(void *arg)
 {
     static const struct {
         enum sim_task task;
-        uint32_t per_mille; /* of the times that it is drawn, it is tried */
         const char *doing;
         bool (*run)(struct sim_operator *admin);
-    } tasks[] = {
-        {SIM_TASK_DETACH, 500, "detach a node", detach},
-        {SIM_TASK_EMPTY_DISK, 1000, "bring an emptied node back", empty_disk},
-        {SIM_TASK_WRONG_FLAGS, 300, "restart a node", give_wrong_flags},
-        {SIM_TASK_RECOVER_ROOT, 100, "recover the root", operator_recover_root},
-        {SIM_TASK_RECOVER_PARTITION, 1000, "recover a partition", operator_recover_partitions}};
+    } tasks[] = {{SIM_TASK_DETACH, "detach a node", detach},
+                 {SIM_TASK_EMPTY_DISK, "bring an emptied node back", empty_disk},
+                 {SIM_TASK_WRONG_FLAGS, "restart a node", give_wrong_flags},
+                 {SIM_TASK_RECOVER_ROOT, "recover the root", operator_recover_root},
+                 {SIM_TASK_RECOVER_PARTITION, "recover a partition", operator_recover_partitions}};
     struct sim_operator *admin = arg;
     struct sim_cluster *cluster = admin->cluster;
     for (operator_nap(8 * SIM_SECOND); cluster->faults_on; operator_nap(3 * POLL_NS)) {
         size_t i = cluster->plan.upkeep ? skein_random() % BASE_COUNT_OF(tasks) : 0;
-        if (!may_begin(cluster) ||
-            skein_random() % (cluster->plan.upkeep ? 1000 : 10000) >= tasks[i].per_mille)
+        if (!takes(cluster, tasks[i].task))
             continue;
         admin->task = tasks[i].doing;
         bool done = tasks[i].run(admin);
@@ -222,6 +245,11 @@ operator_upkeep_main(void *arg)
         admin->counts[tasks[i].task] += done;
         if (done)
             operator_nap(4 * SIM_SECOND);
+    }
+    if (cluster->plan.upkeep && takes(cluster, SIM_TASK_LONE_START)) {
+        admin->task = "keep an emptied node from founding a cluster";
+        admin->counts[SIM_TASK_LONE_START] += start_alone(admin);
+        admin->task = NULL;
     }
     admin->fiber_count--;
 }

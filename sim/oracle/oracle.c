@@ -89,7 +89,7 @@ has_joined(struct sim_cluster *cluster, const struct sim_node *node, uint32_t gr
     for (uint32_t i = 0; i < sim_plan_member_count(&cluster->plan); i++) {
         const struct sim_node *other = &cluster->nodes[i];
         const struct replica *others = sim_node_group(other, group);
-        if (cluster->members && !roster_find(members_roster(replica), i + 1))
+        if (cluster->members && members_find(replica, i + 1) < 0)
             continue;
         if (!others || other->exited)
             return false;
@@ -123,7 +123,7 @@ has_its_partitions(struct sim_cluster *cluster, const struct sim_node *node)
 static void
 note_joined(struct sim_cluster *cluster, struct sim_node *node)
 {
-    bool joined = node->replaced;
+    bool joined = node->replaced && !node->lone;
     uint32_t group_count = sim_node_is_data_node(node) ? 0 : cluster->plan.group_count;
     for (uint32_t group = 0; group < group_count && joined; group++)
         joined = has_joined(cluster, node, group);

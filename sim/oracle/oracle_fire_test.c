@@ -11,7 +11,9 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "kv/machine/keyspace.h"
 #include "replica/host.h"
+#include "sim/operator/operator.h"
 #include "sim/oracle/oracle.h"
 #include "sim/workload.h"
 
@@ -272,6 +274,106 @@ a_history_is_wrong_or_too_short(void **state)
     scene_close(scene);
 }
 
+/* Whether the other oracles apply to a replica of the cluster whose id begins with @id. */
+static bool
+belongs(struct scene *scene, uint8_t id, bool serves)
+{
+    scene->replica_host.identity.map.cluster[1] = id;
+    return oracle_one_cluster(&scene->view, serves);
+}
+
+static void
+a_second_cluster_serves(void **state)
+{
+    struct scene *scene = scene_open();
+    struct sim_operator admin = {.recovers = true};
+    assert_true(belongs(scene, 1, true));
+    assert_false(belongs(scene, 2, false));
+    assert_int_equal(found(scene), SIM_PASSED);
+    assert_false(belongs(scene, 2, true));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    /* A recovery founds one, and what was known of the old log is forgotten. */
+    scene->cluster.admin = &admin;
+    oracle_seen_at(scene->view.known, 9)->node = 1;
+    assert_true(belongs(scene, 2, true));
+    assert_int_equal(scene->view.known->applied_count, 0);
+    assert_false(belongs(scene, 1, true));
+    assert_int_equal(found(scene), SIM_PASSED);
+    admin.recovers = false;
+    assert_false(belongs(scene, 3, true));
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+an_acknowledged_write_disappears(void **state)
+{
+    struct scene *scene = scene_open();
+    struct oracle_ledger ledger = {.possible[7] = 6};
+    oracle_ledger_reply(&scene->cluster, &ledger, 7, 1, 5);
+    oracle_ledger_reply(&scene->cluster, &ledger, 7, ledger.acknowledged[7], 5);
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_ledger_reply(&scene->cluster, &ledger, 7, ledger.acknowledged[7], 4);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    oracle_ledger_reply(&scene->cluster, &ledger, 7, ledger.acknowledged[7], 7);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
+static void
+a_backup_lacks_a_write(void **state)
+{
+    struct scene *scene = scene_open();
+    const struct oracle_ledger before = {.acknowledged[31] = 5, .possible[31] = 5};
+    const struct oracle_ledger after = {.acknowledged[31] = 7, .possible[31] = 8};
+    for (uint64_t value = 4; value <= 9; value++) {
+        const uint64_t values[ORACLE_LEDGER_KEYS] = {[31] = value};
+        oracle_ledger_backup(&scene->cluster, &before, &after, values);
+        assert_int_equal(found(scene), value >= 5 && value <= 8 ? SIM_PASSED : SIM_SAFETY);
+    }
+    scene_close(scene);
+}
+
+static void
+a_partition_keeps_anothers_key(void **state)
+{
+    const struct kv_arg key = {(const uint8_t *)"key", 3};
+    struct scene *scene = scene_open();
+    struct kv_slots slots = kv_slots_of(key);
+    assert_int_equal(kv_machine_ops.open(&scene->replica.machine, "", NULL), 0);
+    oracle_ownership(&scene->view, KV_SLOTS_NONE);
+    kv_keyspace_put(kv_machine_keys(scene->replica.machine), key, key, key, 0);
+    oracle_ownership(&scene->view, slots);
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_ownership(&scene->view, (struct kv_slots){0, slots.first - 1});
+    assert_int_equal(found(scene), SIM_SAFETY);
+    oracle_ownership(&scene->view, KV_SLOTS_NONE);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    kv_machine_ops.close(scene->replica.machine);
+    scene_close(scene);
+}
+
+static void
+a_ready_node_lacks_its_data(void **state)
+{
+    struct scene *scene = scene_open();
+    look(scene, 1, RAFT_FOLLOWER, "1");
+    assert_true(belongs(scene, 1, true));
+    oracle_seen_at(scene->view.known, 9)->node = 2;
+    sim_oracle_on_start(scene->view.node);
+    oracle_seen_at(scene->view.known, 12)->node = 2; /* it may lag behind later writes */
+    scene->replica.applied_index = 9;
+    oracle_ready(&scene->view);
+    assert_int_equal(found(scene), SIM_PASSED);
+    scene->replica.applied_index = 8;
+    oracle_ready(&scene->view);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene->view.replica = NULL;
+    oracle_ready(&scene->view);
+    assert_int_equal(found(scene), SIM_SAFETY);
+    scene_close(scene);
+}
+
 int
 main(void)
 {
@@ -287,6 +389,11 @@ main(void)
         cmocka_unit_test(a_voter_ends_as_removed),
         cmocka_unit_test(memory_and_clients_are_watched),
         cmocka_unit_test(a_history_is_wrong_or_too_short),
+        cmocka_unit_test(a_second_cluster_serves),
+        cmocka_unit_test(an_acknowledged_write_disappears),
+        cmocka_unit_test(a_backup_lacks_a_write),
+        cmocka_unit_test(a_partition_keeps_anothers_key),
+        cmocka_unit_test(a_ready_node_lacks_its_data),
     };
     return cmocka_run_group_tests_name("oracle_fire", tests, NULL, NULL);
 }
