@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Groups with nothing to do sleep: see raft_asleep. */
+#include "raft/quiesce.h"
+
 #include "raft/internal.h"
 
 bool
@@ -20,6 +22,16 @@ raft_wake(struct raft *raft)
     /* The leader beats at once, and then has a whole timeout to hear of its quorum. */
     raft->heartbeat_elapsed = raft->options.heartbeat_ticks;
     raft->election_elapsed = 0;
+}
+
+void
+raft_wake_to_ask(struct raft *raft, uint64_t id)
+{
+    struct raft_progress *peer = raft_peer(raft, id);
+    if (!raft_asleep(raft) || !peer)
+        return;
+    peer->recent_active = false;
+    raft_wake(raft);
 }
 
 static bool

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a group with nothing to do sends nothing and counts no time; anything that happens to it
  * wakes it, and a leader that dies asleep is replaced as soon as the driver says so. */
+#include "raft/quiesce.h"
 #include "tests/support/raft_test_util.h"
 
 static void
@@ -48,6 +49,24 @@ test_sleeps_and_says_nothing(void **state)
     assert_int_equal(net.filtered, 0);
     assert_int_equal(testnet_leader(&net), 1);
     assert_int_equal(raft_term(net.nodes[1].raft), 1);
+    testnet_deinit(&net);
+}
+
+static void
+test_a_sleeper_finds_out_who_has_gone(void **state)
+{
+    struct testnet net;
+    struct raft_status status;
+    begin(&net, 3);
+    testnet_tick(&net, 15);
+    testnet_crash(&net, 3);
+    for (uint64_t id = 2; id <= 3; id++) {
+        assert_true(raft_asleep(net.nodes[1].raft));
+        raft_wake_to_ask(net.nodes[1].raft, id);
+        testnet_tick(&net, 15);
+        raft_status(net.nodes[1].raft, &status);
+        assert_int_equal(raft_status_peer(&status, id)->recent_active, id == 2);
+    }
     testnet_deinit(&net);
 }
 
@@ -213,6 +232,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_sleeps_and_says_nothing),
+        cmocka_unit_test(test_a_sleeper_finds_out_who_has_gone),
         cmocka_unit_test(test_never_unless_wanted),
         cmocka_unit_test(test_work_wakes),
         cmocka_unit_test(test_steady_work_keeps_awake),

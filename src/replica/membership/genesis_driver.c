@@ -3,6 +3,7 @@
 #include "skein/shard.h"
 #include "obs/log.h"
 #include "raft/confchange.h"
+#include "raft/quiesce.h"
 #include "replica/peer/hint.h"
 #include "replica/recovery/lost_quorum.h"
 #include "replica/membership/cluster_id.h"
@@ -163,8 +164,12 @@ let_in(struct replica *replica, uint64_t applicant)
         members_on_applicant(replica, applicant))
         return;
     int old = members_find(replica, replica_raft_node(applicant));
-    if (old >= 0 && answers(replica, replica->config.ids[old]))
-        return; /* it was emptied just now, or its number is given twice: twin.h */
+    /* It was emptied just now, its number is given twice (twin.h), or the group has slept since. */
+    if (old >= 0 && answers(replica, replica->config.ids[old])) {
+        raft_wake_to_ask(replica->raft, replica->config.ids[old]);
+        replica_signal(replica);
+        return;
+    }
     if (old >= 0 && replica->config.roles[old] == RAFT_LEARNER && witness_is(applicant))
         return; /* the operator has to remove the learner first */
     enum raft_change_type add =
