@@ -249,6 +249,26 @@ a_move_to_the_last_spare_node_ends_if_that_dies(void **state)
     partition_map_unref(map);
 }
 
+/* Node 1 is removed while the partition moves off node 2, and only its read replica's node is left.
+ */
+static void
+a_read_replica_replaces_a_voter_that_blocks_a_move(void **state)
+{
+    struct partition_map *map = cluster_of(1, 3, 0);
+    (void)settle(map);
+    add_nodes(map, 4, 4, 0);
+    struct partition *one = &map->partitions[map->count - 1];
+    one->holders[one->holder_count++] = (struct partition_holder){4, PARTITION_LEARNER, map->epoch};
+    partition_holder(one, 2)->role = PARTITION_LEAVING;
+    one->moving = true;
+    partition_map_node(map, 1)->flags = PARTITION_NODE_GONE;
+    partition_map_node(map, 2)->flags |= PARTITION_NODE_DRAINING;
+    assert_true(partition_plan(map, health, NULL));
+    assert_int_equal(partition_holder(one, 1)->role, PARTITION_LEAVING);
+    assert_int_equal(partition_holder(one, 4)->role, PARTITION_VOTER);
+    partition_map_unref(map);
+}
+
 static void
 a_node_is_needed_while_a_majority_depends_on_it(void **state)
 {
@@ -563,6 +583,7 @@ main(void)
         cmocka_unit_test(replicas_and_leaders_spread_over_shards),
         cmocka_unit_test(a_lost_majority_blocks_no_other_repair),
         cmocka_unit_test(a_move_to_the_last_spare_node_ends_if_that_dies),
+        cmocka_unit_test(a_read_replica_replaces_a_voter_that_blocks_a_move),
         cmocka_unit_test(a_node_is_needed_while_a_majority_depends_on_it),
         cmocka_unit_test(a_map_that_went_back_is_noticed),
         cmocka_unit_test(the_stored_form)};

@@ -334,6 +334,21 @@ has_usable_leaver(const struct planner *p, const struct partition *partition)
     return false;
 }
 
+/* Makes a voter of a read replica. **Returns** false if there is none on a usable node. */
+static bool
+promote_reader(const struct planner *p, struct partition *partition)
+{
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        uint32_t place = place_of(p, partition->holders[i].node);
+        if (partition->holders[i].role == PARTITION_LEARNER && is_eligible(p, place) &&
+            is_up(p, place)) {
+            partition->holders[i].role = PARTITION_VOTER;
+            return true;
+        }
+    }
+    return false;
+}
+
 /* One step towards the wanted number of replicas in @role, all on eligible nodes. */
 static bool
 repair(const struct planner *p, struct partition *partition, uint8_t role)
@@ -355,6 +370,12 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
     int to = barred || count < p->wanted[role]
                  ? best_node(p, partition, role, barred ? worst->node : 0)
                  : -1;
+    /* A read replica would give up its node only after the move, which may wait for this voter. */
+    if (barred && to < 0 && role == PARTITION_VOTER && partition->moving &&
+        count <= p->wanted[role] && promote_reader(p, partition)) {
+        retire_holder(partition, worst);
+        return true;
+    }
     /* If it is down and only a leaving node can replace it, the move ends without both of them, and
      * that node then returns. */
     bool is_blocked =
