@@ -122,6 +122,7 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
         plan->discovery = prng_chance(&random, 1, 8);
         plan->keys = prng_chance(&random, 1, 6);
         plan->lmdb_per_mille = (uint32_t)pick(&random, lmdbs, BASE_COUNT_OF(lmdbs));
+        plan->commands = prng_chance(&random, 1, 3);
         plan->partitions &= !(plan->discovery && plan->members);
     }
     plan->members |= options->members;
@@ -411,6 +412,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"keys", plan->keys},
                     {"upgrade", plan->upgrade},
                     {"lmdb", plan->lmdb_per_mille > 0},
+                    {"commands", plan->commands},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(features); i++)

@@ -580,6 +580,27 @@ emptied_founders_rejoin_a_recovered_root(void **state)
     }
 }
 
+/* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
+ * never admitted the new one. */
+static void
+a_sleeping_root_admits_an_emptied_member(void **state)
+{
+    struct sim_run_options options = {.seconds = 20, .client_count = 3, .quiesce = true};
+    struct sim_run_result result;
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_faults_parse("none", &options.faults_off), 0);
+    assert_int_equal(
+        sim_settings_list(&options.settings,
+                          "partitions=on,upkeep=on,replicas=3,empty-disk=on,detach=off,"
+                          "wrong-flags=off,recover-root=off,recover-partition=off",
+                          why),
+        0);
+    for (options.seed = 1; options.seed <= 3; options.seed++) {
+        sim_run(&options, &result);
+        assert_string_equal(result.reason, "");
+    }
+}
+
 int
 main(void)
 {
@@ -601,6 +622,7 @@ main(void)
         cmocka_unit_test(foreign_libraries_keep_a_run_deterministic),
         cmocka_unit_test(a_witness_speaks_only_of_its_own_attempt),
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
+        cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_run_is_drawn),

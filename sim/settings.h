@@ -20,7 +20,7 @@
  * settings of one name counts.
  */
 
-#define SIM_SETTINGS_MAX 64
+#define SIM_SETTINGS_MAX 96
 #define SIM_SETTINGS_WHY_BYTES SETTING_WHY_BYTES
 
 struct sim_setting {
