@@ -101,7 +101,9 @@ migrate_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_
         !kv_commands_of_small(keys, key, &migration->sink))
         kv_commands_of_large(keys, key, &migration->sink);
     describe(kv_machine_keys(migration->machine), key, &after);
-    if (before.count != after.count || memcmp(before.data, after.data, before.count) != 0)
+    skein_assert(before.data);
+    if (!after.data || before.count != after.count ||
+        memcmp(before.data, after.data, before.count) != 0)
         sim_violation(migration->client->cluster, SIM_SAFETY, "a migration changes the key %.*s",
                       (int)key.count, (const char *)key.data);
     wire_writer_deinit(&before);
