@@ -11,10 +11,12 @@ trap 'rm -rf "$dir"' EXIT
 printf '[suppress_function]\nsymbol_name_regexp = ^skein__\n[suppress_variable]\nsymbol_name_regexp = ^skein__\n' \
     >"$dir/internal"
 soname() { objdump -p "$1" | awk '$1 == "SONAME" { print $2 }'; }
-# functions LIBRARY: what a program finds through it, also in the parts of Skein that it loads.
+# functions LIBRARY: those that it exports. libskein.so.N stands for the parts that it loads.
 functions() {
-    { echo "$1" && LD_LIBRARY_PATH=${1%/*} ldd "$1" | awk '/libskein/ { print $3 }'; } |
-        xargs -d '\n' nm -D --defined-only | grep -oP ' \Kskein_[a-z]\w*' | sort -u
+    {
+        echo "$1"
+        [[ ${1##*/} != libskein.so.* ]] || LD_LIBRARY_PATH=${1%/*} ldd "$1" | awk '/libskein/ { print $3 }'
+    } | xargs -d '\n' nm -D --defined-only | grep -oP ' \Kskein_[a-z]\w*' | sort -u
 }
 faults=0 compared=0
 fault() { echo "FAULT: $*"; faults=$((faults + 1)); }
