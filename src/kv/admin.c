@@ -16,35 +16,10 @@
 
 /* ---- the RESP port ---- */
 
-static bool
-log_in(struct kv_guard *guard, const struct kv_face *face, struct kv_arg token,
-       struct kv_user *out_user)
-{
-    struct access_record record;
-    if (!face->options.replica ||
-        access_token_check(face->options.replica, (const char *)token.data, token.count, &record) <
-            0)
-        return false;
-    /* The rights only have to let through whatever the role allows. */
-    *out_user = (struct kv_user){.rights = KV_RIGHTS_ADMIN, .token_id = record.id};
-    snprintf(out_user->name, sizeof(out_user->name), "%.*s", KV_USER_NAME_BYTES_MAX, record.name);
-    BASE_CONTAINER_OF(guard, struct kv_admin, guard)->has_token_clients = true;
-    return true;
-}
-
 static enum skein_role
-role_of(const struct kv_face *face, uint64_t token_id)
+reported_role(struct kv_guard *guard)
 {
-    struct kv_admin *admin = BASE_CONTAINER_OF(face->options.guard, struct kv_admin, guard);
-    enum skein_role role = SKEIN_ROLE_ADMIN; /* of a cluster that has not formed yet */
-    if (!face->options.replica)
-        return admin->node ? kv_node_anonymous_role(admin->node) : SKEIN_ROLE_NONE;
-    if (token_id)
-        return access_token_role(face->options.replica, token_id);
-    if (admin->admin)
-        return admin_anonymous_role(admin->admin);
-    (void)access_anonymous_role(face->options.replica, &role);
-    return role;
+    return admin_anonymous_role(BASE_CONTAINER_OF(guard, struct kv_admin, guard)->admin);
 }
 
 static void
@@ -69,34 +44,22 @@ audit_for(struct kv_guard *guard, const struct kv_audit_record *record)
     return admin->admin != NULL;
 }
 
-/* A subscriber or a blocked client sends no further command that could be refused. */
-static void
-end_revoked_clients(struct kv_face *face)
-{
-    if (!control_registry(face->options.replica))
-        return;
-    list_for_each (link, &face->conns) {
-        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        if (conn->user.token_id && role_of(face, conn->user.token_id) == SKEIN_ROLE_NONE)
-            kv_conn_end(conn);
-    }
-}
-
 /* ---- the callbacks of skein/admin.h; the server is gone while the node stops ---- */
 
 static enum skein_role
 check_password(void *arg, const char *name, const char *password)
 {
     const struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
-    if (!face || !face->access.has_passwords)
-        return SKEIN_ROLE_NONE;
+    struct kv_login login;
     name = name[0] ? name : KV_USER_DEFAULT;
-    const struct kv_user *user =
-        kv_users_find(&face->access.users, (struct kv_arg){(const uint8_t *)name, strlen(name)},
-                      (struct kv_arg){(const uint8_t *)password, strlen(password)});
-    return !user                             ? SKEIN_ROLE_NONE
-           : user->rights == KV_RIGHTS_ADMIN ? SKEIN_ROLE_ADMIN
-                                             : SKEIN_ROLE_OBSERVER;
+    if (!face || !kv_access_check_password(
+                     face, (struct kv_arg){(const uint8_t *)name, strlen(name)},
+                     (struct kv_arg){(const uint8_t *)password, strlen(password)}, &login))
+        return SKEIN_ROLE_NONE;
+    /* Any password is right for an open node's "default", which therefore proves nothing. */
+    enum skein_role role = login.proof == KV_BY_DEFAULT ? SKEIN_ROLE_NONE : kv_login_role(&login);
+    bytes_unref(&login.rules);
+    return role;
 }
 
 /* One counter covers all ports, so that one alert does. */
@@ -138,8 +101,6 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     snprintf(admin->warning, sizeof(admin->warning), "%s", usage->warning ? usage->warning : "");
     kv_access_describe_troubles(&face->access, admin->warning, sizeof(admin->warning));
     usage->warning = admin->warning[0] ? admin->warning : NULL;
-    if (admin->has_token_clients)
-        end_revoked_clients(face);
 }
 
 /* As on the RESP port, a write that finds no room never enters the log. */
@@ -253,7 +214,7 @@ save_partitions(void *arg, const char *path, char out_why[512])
 void
 kv_admin_init(struct kv_admin *admin, struct kv_node_options *options)
 {
-    *admin = (struct kv_admin){.guard = {log_in, role_of, audit, audit_for}};
+    *admin = (struct kv_admin){.guard = {reported_role, audit, audit_for}};
     kv_audit_init(&admin->audit);
     options->guard = &admin->guard;
 }

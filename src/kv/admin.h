@@ -15,10 +15,9 @@ struct kv_admin {
     uint32_t number;
     char warning[768];
     uint64_t key_call_count;
-    bool has_token_clients; /* since the start */
 };
 
-/* kv_admin_init - make the node of @options enforce roles from its first client on. */
+/* kv_admin_init - make the node of @options audit from its first client on. */
 void kv_admin_init(struct kv_admin *admin, struct kv_node_options *options);
 
 /* kv_admin_open - @options: what concerns HTTP and backups; the rest comes from the node. Suspends.

@@ -15,7 +15,8 @@
  *   1   what there was before there were editions
  *   2   SET ... IFEQ; WATCH; EVAL, whose commands are carried out by this edition's rules
  *   3   the commands whose row says so: data types, databases, blocking, scripts in real Lua
- *   5   what Redis 7.4 adds, and the corrected behaviour of the rows that are marked `revised`
+ *   5   what Redis 7.4 adds, and the corrected behaviour of the rows that are marked `revised`;
+ *       the users of ACL SETUSER
  *
  * Whoever adds a command, an option of one, or another meaning adds an edition here, and a case to
  * kv_edition_of; the face then refuses it (NOTYET) until every node of the cluster reads it.
@@ -27,6 +28,7 @@
 #define KV_EDITION_WATCH 2u
 #define KV_EDITION_TYPES 3u
 #define KV_EDITION_FIELDS 5u
+#define KV_EDITION_USERS 5u
 
 /* kv_edition_of - the edition that a command needs, 1 to KV_EDITION. */
 uint8_t kv_edition_of(const struct kv_arg *argv, uint32_t argc);

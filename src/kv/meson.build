@@ -22,7 +22,7 @@ kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn/conn
   'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'audit.c', 'directory.c', 'node.c', 'node_metrics.c',
   'route.c', 'settings.c', 'script/script_cache.c')
 kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
-kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/rights.c', 'server/users.c')
+kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_face_sources += files('partition/cell.c', 'partition/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
@@ -38,7 +38,7 @@ if not have_redis # caller.c needs the client even if the library leaves it out
   endforeach
 endif
 kv_face_sources += files('dashboard/browse.c', 'dashboard/report.c')
-kv_face_sources += files('admin.c', 'server/guard.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
+kv_face_sources += files('admin.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
@@ -48,6 +48,9 @@ kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_funct
 kv_face_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
   'server/local/local_dispatch.c', 'server/local/local_docs.c', 'server/local/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
 kv_face_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
+
+kv_machine_sources += files('acl/rules.c')
+kv_face_sources += files('acl/account.c', 'acl/rulebook.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
 
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/acl/rulebook.h"
 #include "kv/directory.h"
 #include "kv/expire.h"
 #include "kv/long_read.h"
@@ -34,11 +35,22 @@ struct kv_node {
     struct skein_scope expirer_scope;
     struct node_replicas replicas;
     struct kv_shards *shards;
+    struct kv_rulebook *rulebook;
     struct kv_face *face;
     struct kv_expirer expirer;
     struct kv_shortage shortage;
     struct kv_long_reads long_reads;
 };
+
+/* Before the first client, and on a data node after its partitions have started. */
+static int
+follow_users(struct kv_node *node, char out_why[512])
+{
+    int rc = kv_rulebook_start(node->rulebook, node->face);
+    if (rc < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc;
+}
 
 static int
 open_face(struct kv_node *node, char out_why[512])
@@ -66,6 +78,7 @@ open_face(struct kv_node *node, char out_why[512])
     face.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
     kv_long_reads_init(&node->long_reads);
     face.guard = options->guard;
+    face.rulebook = node->rulebook = kv_rulebook_open(face.replica, options->replica.data_dir);
     face.long_reads = &node->long_reads;
     face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
     int rc = face.shortage
@@ -74,6 +87,8 @@ open_face(struct kv_node *node, char out_why[512])
                  : 0;
     if (rc == 0)
         rc = kv_face_open(&node->face, &face, out_why);
+    if (rc == 0 && !node->shards)
+        rc = follow_users(node, out_why);
     if (rc < 0 || !node->replicas.root)
         return rc;
     for (uint32_t i = 0; i < group_count; i++)
@@ -120,6 +135,8 @@ start_shards(struct kv_node *node, char out_why[512])
     if (rc == 0 && face->options.shortage &&
         (rc = skein_spawn(&face->scope, "evictor", evict_for_others, face, SKEIN_STACK_SMALL)) < 0)
         snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    if (rc == 0)
+        rc = follow_users(node, out_why);
     return rc < 0 ? rc : kv_face_accept(face, out_why);
 }
 
@@ -230,12 +247,6 @@ kv_node_replica(struct kv_node *node)
     return node->replicas.root;
 }
 
-enum skein_role
-kv_node_anonymous_role(const struct kv_node *node)
-{
-    return node->shards ? node->shards->anonymous_role : SKEIN_ROLE_NONE;
-}
-
 struct partition_shard *
 kv_node_partitions(struct kv_node *node)
 {
@@ -309,6 +320,7 @@ kv_node_close(struct kv_node *node)
 {
     skein_assert(!node->face && !node->replicas.root);
     skein_metrics_remove(skein_shard_metrics(), &node->shortage);
+    kv_rulebook_close(node->rulebook);
     mem_free(node);
 }
 

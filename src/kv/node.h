@@ -57,8 +57,6 @@ int kv_node_open(struct kv_node **out_node, const struct kv_node_options *option
 void kv_node_update(struct kv_node *node, const struct kv_node_options *options);
 /* kv_node_replica - the root's; NULL on a data node. */
 struct replica *kv_node_replica(struct kv_node *node);
-/* kv_node_anonymous_role - on a data node, that of clients who have not logged in. */
-enum skein_role kv_node_anonymous_role(const struct kv_node *node);
 /* kv_node_face - the RESP server; NULL from kv_node_drain on. */
 struct kv_face *kv_node_face(struct kv_node *node);
 /* kv_node_partitions - those of shard 0, until kv_node_stop_replica; NULL without partitions. */

@@ -53,12 +53,35 @@ access_record_name(const char *prefix, const char *text, char out[ACCESS_RECORD_
     return out;
 }
 
+struct access_view
+access_view_of(const struct replica *replica)
+{
+    return (struct access_view){control_registry(replica), replica_log_time_ms(replica)};
+}
+
+/* The role of the user @prefix @name if it has all of @flags, and @otherwise if there is no user.
+ */
+static enum skein_role
+user_role(struct store_table *registry, const char *prefix, const char *name, unsigned flags,
+          enum skein_role otherwise)
+{
+    char record_name[ACCESS_RECORD_NAME_BYTES];
+    struct bytes value = {0};
+    int count = snprintf(record_name, sizeof(record_name), ACCESS_USERS "%s%s", prefix, name);
+    if (count >= (int)sizeof(record_name) || !registry_get(registry, record_name, &value))
+        return otherwise;
+    bool is_usable = value.count >= 3 && value.data[0] == ACCESS_USER_VERSION &&
+                     value.data[1] <= SKEIN_ROLE_ADMIN && (value.data[2] & flags) == flags;
+    enum skein_role role = is_usable ? value.data[1] : SKEIN_ROLE_NONE;
+    bytes_unref(&value);
+    return role;
+}
+
 /* A record that cannot be read grants nothing. */
 static int
-find(const struct replica *replica, const char *prefix, const char *text,
+find(struct store_table *registry, const char *prefix, const char *text,
      struct access_record *out_record)
 {
-    struct store_table *registry = control_registry(replica);
     char name[ACCESS_RECORD_NAME_BYTES];
     struct bytes value = {0};
     if (!registry)
@@ -102,18 +125,31 @@ access_token_make(struct access_record *record, char out_token[ACCESS_TOKEN_TEXT
 
 /* Log time keeps a node whose clock is behind from extending a token's life. */
 static int
-find_token(const struct replica *replica, const char *id, struct access_record *out_record)
+find_token(struct access_view view, const char *id, struct access_record *out_record)
 {
-    int rc = find(replica, ACCESS_TOKENS, id, out_record);
-    uint64_t wall_s = skein_wall_ns() / 1000000000, log_s = replica_log_time_ms(replica) / 1000;
+    int rc = find(view.registry, ACCESS_TOKENS, id, out_record);
+    uint64_t wall_s = skein_wall_ns() / 1000000000, log_s = view.log_time_ms / 1000;
     if (rc == 0 && (out_record->expiry_s <= wall_s || out_record->expiry_s <= log_s))
         return -SKEIN_ETIMEDOUT;
     return rc;
 }
 
+static enum skein_role
+token_role(struct access_view view, const struct access_record *token)
+{
+    return user_role(view.registry, ACCESS_OF_TOKEN, token->name, ACCESS_USER_ON, token->role);
+}
+
 int
 access_token_check(const struct replica *replica, const char *token, size_t count,
                    struct access_record *out_record)
+{
+    return access_view_check_token(access_view_of(replica), token, count, out_record);
+}
+
+int
+access_view_check_token(struct access_view view, const char *token, size_t count,
+                        struct access_record *out_record)
 {
     const size_t prefix_bytes = strlen(ACCESS_TOKEN_PREFIX);
     char id[ACCESS_ID_TEXT_BYTES] = "", claims[ACCESS_TOKEN_TEXT_BYTES];
@@ -130,22 +166,29 @@ access_token_check(const struct replica *replica, const char *token, size_t coun
         signature[i] = (uint8_t)(high << 4 | low);
     }
     memcpy(id, token + prefix_bytes, ID_DIGITS);
-    int rc = find_token(replica, id, out_record);
+    int rc = find_token(view, id, out_record);
     if (rc < 0)
         return rc;
     bool genuine = format_claims(out_record, claims) == claims_bytes &&
                    memcmp(claims, token, claims_bytes) == 0 &&
                    skein_public_key_verify(&out_record->key, claims, claims_bytes, signature);
+    out_record->role = token_role(view, out_record);
     return genuine ? 0 : -SKEIN_EINVALID;
 }
 
 enum skein_role
 access_token_role(const struct replica *replica, uint64_t id)
 {
+    return access_view_token_role(access_view_of(replica), id);
+}
+
+enum skein_role
+access_view_token_role(struct access_view view, uint64_t id)
+{
     struct access_record record;
     char text[ACCESS_ID_TEXT_BYTES];
     snprintf(text, sizeof(text), "%016" PRIx64, id);
-    return find_token(replica, text, &record) == 0 ? record.role : SKEIN_ROLE_NONE;
+    return find_token(view, text, &record) == 0 ? token_role(view, &record) : SKEIN_ROLE_NONE;
 }
 
 static bool
@@ -165,18 +208,29 @@ access_key_role(const struct replica *replica, const struct skein_public_key *ke
 {
     char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     struct access_record record;
-    int rc = find(replica, ACCESS_KEYS, skein_public_key_format(key, text), &record);
+    struct store_table *registry = control_registry(replica);
+    int rc = find(registry, ACCESS_KEYS, skein_public_key_format(key, text), &record);
     if (rc == 0)
-        return record.role;
+        return user_role(registry, ACCESS_OF_KEY, record.name, ACCESS_USER_ON, record.role);
     return rc == -SKEIN_ENOTFOUND && is_member(replica, key) ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE;
+}
+
+enum skein_role
+access_view_anonymous_role(struct access_view view)
+{
+    struct access_record record;
+    return find(view.registry, ACCESS_ANONYMOUS, "", &record) == 0 ? record.role : SKEIN_ROLE_ADMIN;
 }
 
 bool
 access_anonymous_role(const struct replica *replica, enum skein_role *out_role)
 {
-    struct access_record record;
-    int rc = find(replica, ACCESS_ANONYMOUS, "", &record);
-    if (rc != -SKEIN_EAGAIN)
-        *out_role = rc == 0 ? record.role : SKEIN_ROLE_ADMIN;
-    return rc != -SKEIN_EAGAIN;
+    struct access_view view = access_view_of(replica);
+    if (!view.registry)
+        return false;
+    enum skein_role role = access_view_anonymous_role(view);
+    enum skein_role ceiling =
+        user_role(view.registry, "", "default", ACCESS_USER_ON | ACCESS_USER_NOPASS, role);
+    *out_role = ceiling < role ? ceiling : role;
+    return true;
 }

@@ -12,6 +12,10 @@
  *   "anonymous"      the highest role of a client without credentials
  *   "key/" KEY       a grant to a public key
  *   "token/" ID      a token
+ *   "user/" NAME     a user of the store: u8 version | u8 role | u8 flags | the store's part
+ *
+ * The role of the user "token:NAME" or "key:NAME" replaces that of the tokens or grants of this
+ * name, and the user "default" limits the anonymous role.
  *
  * A token is "skein1.ID.ROLE.EXPIRY.SIGNATURE". It is signed with a key of its own, whose secret
  * half is then erased, so neither the replicated state nor a backup can produce it.
@@ -26,8 +30,17 @@
 #define ACCESS_ANONYMOUS "anonymous"
 #define ACCESS_KEYS "key/"
 #define ACCESS_TOKENS "token/"
+#define ACCESS_USERS "user/"
 
-/* The value of each of the three kinds of record. Fields that a kind does not need are zero. */
+#define ACCESS_OF_TOKEN "token:"
+#define ACCESS_OF_KEY "key:"
+#define ACCESS_OF_CERTIFICATE "cert:"
+#define ACCESS_USER_VERSION 1
+#define ACCESS_USER_ON 1u
+#define ACCESS_USER_NOPASS 2u
+
+/* The value of each of the first three kinds of record. Fields that a kind does not need are zero.
+ */
 struct access_record {
     enum skein_role role;
     uint64_t id, created_s, expiry_s;
@@ -61,6 +74,18 @@ enum skein_role access_token_role(const struct replica *replica, uint64_t id);
 enum skein_role access_key_role(const struct replica *replica, const struct skein_public_key *key);
 /* access_anonymous_role - **Returns** false while the node has no registry. */
 bool access_anonymous_role(const struct replica *replica, enum skein_role *out_role);
+
+/* The same for a node that has only a copy of the records. */
+struct access_view {
+    struct store_table *registry; /* NULL: there is none */
+    uint64_t log_time_ms;
+};
+struct access_view access_view_of(const struct replica *replica);
+int access_view_check_token(struct access_view view, const char *token, size_t count,
+                            struct access_record *out_record) SKEIN_MUST_CHECK;
+enum skein_role access_view_token_role(struct access_view view, uint64_t id);
+/* access_view_anonymous_role - as set-anonymous has set it, whatever the user "default" may do. */
+enum skein_role access_view_anonymous_role(struct access_view view);
 
 /* Failed logins after which a connection is closed, on any port. */
 #define ACCESS_FAILED_LOGINS_MAX 32

@@ -219,7 +219,8 @@ refuse(struct admin_call *call, int rc)
     call->admin->audit.denied_count++;
     if (rc < 0 || (caller->kind == ADMIN_BY_KEY && caller->role == SKEIN_ROLE_NONE))
         admin_count_failed_login(call);
-    if (rc < 0 || strcmp(call->operation->method, "GET") != 0)
+    if (rc < 0 || strcmp(call->operation->method, "GET") != 0 ||
+        call->operation->flags & ADMIN_AUDITED_READ)
         admin_audit_log(call);
 }
 
@@ -229,11 +230,13 @@ admin_authorize(struct admin_call *call)
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
     bool is_client =
-        (call->operation->flags & ADMIN_AS_CLIENT) && caller->kind == ADMIN_BY_PASSWORD;
+        (call->operation->flags & ADMIN_AS_CLIENT) &&
+        (caller->kind == ADMIN_BY_PASSWORD || (caller->kind == ADMIN_BY_TOKEN && caller->secret));
     enum skein_role needed = is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
     int rc = identify(admin, caller);
     bool allowed = rc == 0 && caller->role >= needed;
-    bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY);
+    bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||
+                      (rc < 0 && caller->kind == ADMIN_BY_PASSWORD);
     bool privileged = allowed && call->operation->role > SKEIN_ROLE_MONITOR;
     if (privileged && control_is_witness(admin->replica)) {
         rc = -SKEIN_EAGAIN;
@@ -283,7 +286,7 @@ admin_run(struct admin_call *call)
     operation->run(call);
     if (operation->flags & ADMIN_SELF_AUDITED)
         admin_audit_log(call);
-    else if (strcmp(operation->method, "GET") != 0)
+    else if (strcmp(operation->method, "GET") != 0 || operation->flags & ADMIN_AUDITED_READ)
         admin_audit_call(call);
 }
 

@@ -86,7 +86,7 @@ store(struct admin_call *call, const char *prefix, const char *text,
     int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
     wire_writer_deinit(&value);
     if (rc == -SKEIN_EAGAIN)
-        admin_fail(call, 409, "refused", "the cluster has %u tokens and grants; revoke some",
+        admin_fail(call, 409, "refused", "the cluster has %u tokens, grants and users; revoke some",
                    REGISTRY_RECORD_COUNT_MAX);
     else if (rc < 0)
         admin_fail_with(call, rc, rc == -SKEIN_ENOTFOUND ? "there is no such token or grant" : "");

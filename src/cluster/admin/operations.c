@@ -168,7 +168,8 @@ const struct admin_operation admin_operations[] = {
      "Write a backup on this node, with every write acknowledged so far.", 0,
      {BACKUP(false, "; made from the time by default")}},
     {"download-backup", "GET", V1 "/backups/{name}", ADMIN, 200, NULL, admin_download_backup,
-     "Download a backup, for skein snapshot restore.", ADMIN_GIVES_BYTES, {BACKUP(true, "")}},
+     "Download a backup, for skein snapshot restore.", ADMIN_GIVES_BYTES | ADMIN_AUDITED_READ,
+     {BACKUP(true, "")}},
     {"delete-backup", "DELETE", V1 "/backups/{name}", ADMIN, 204, NULL, admin_delete_backup,
      "Delete a backup.", 0, {BACKUP(true, "")}},
 

@@ -2,6 +2,7 @@
 #include "kv/command/batch.h"
 
 #include "kv/edition.h"
+#include "kv/machine/exec.h"
 #include "skein/error.h"
 
 /* Where the count stands; the commands follow. */
@@ -10,6 +11,7 @@
 #define CONTEXT_SHIFT 24
 #define CONTEXT_RESP3 0x10u
 #define CONTEXT_ADMIN 0x20u
+#define CONTEXT_RULES 0x40u
 
 bool
 kv_limits_ok(const struct kv_limits *limits)
@@ -50,6 +52,22 @@ kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc)
     kv_batch_add_in(out, (struct kv_context){0}, argv, argc);
 }
 
+/* The server has judged the arguments, which name all that any other command touches. */
+static bool
+needs_rules(struct kv_arg name)
+{
+    const struct kv_command *command = kv_data_command_find(name);
+    return command && (command->counts_keys || command->lists_keys);
+}
+
+static void
+put_argument(struct wire_writer *out, struct kv_arg argument)
+{
+    skein_assert(argument.count <= UINT32_MAX);
+    wire_put_u32(out, (uint32_t)argument.count);
+    wire_put_raw(out, argument.data, argument.count);
+}
+
 void
 kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,
                 uint32_t argc)
@@ -60,16 +78,19 @@ kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct
     kv_batch_require(out, kv_edition_of(argv, argc));
     if (context.db)
         kv_batch_require(out, KV_EDITION_TYPES);
+    bool has_rules = context.rules.count > 0 && needs_rules(argv[0]);
+    if (has_rules)
+        kv_batch_require(out, KV_EDITION_USERS);
     /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
     bool resp3 = context.resp3 && out->data[0] >= KV_EDITION_TYPES;
     bool admin = context.admin && out->data[0] >= KV_EDITION_FIELDS;
-    uint32_t bits = context.db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0);
-    wire_put_u32(out, argc | bits << CONTEXT_SHIFT);
-    for (uint32_t i = 0; i < argc; i++) {
-        skein_assert(argv[i].count <= UINT32_MAX);
-        wire_put_u32(out, (uint32_t)argv[i].count);
-        wire_put_raw(out, argv[i].data, argv[i].count);
-    }
+    uint32_t bits = context.db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0) |
+                    (has_rules ? CONTEXT_RULES : 0);
+    wire_put_u32(out, (argc + has_rules) | bits << CONTEXT_SHIFT);
+    for (uint32_t i = 0; i < argc; i++)
+        put_argument(out, argv[i]);
+    if (has_rules)
+        put_argument(out, context.rules);
     wire_store(out->data + COUNT_OFFSET, wire_load(out->data + COUNT_OFFSET, 4) + 1, 4);
 }
 
@@ -106,13 +127,16 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
     if (!reader->left)
         return wire_done(&reader->in) ? -SKEIN_ENOTFOUND : -SKEIN_EPROTO;
     uint32_t argc = wire_get_u32(&reader->in), context = argc >> CONTEXT_SHIFT;
+    bool has_rules = false;
     if (reader->edition >= KV_EDITION_TYPES &&
-        context < 2 * (reader->edition >= KV_EDITION_FIELDS ? CONTEXT_ADMIN : CONTEXT_RESP3)) {
+        context < 2 * (reader->edition >= KV_EDITION_FIELDS ? CONTEXT_RULES : CONTEXT_RESP3)) {
         reader->context = (struct kv_context){context % KV_DB_COUNT, (context & CONTEXT_RESP3) != 0,
                                               (context & CONTEXT_ADMIN) != 0};
         argc -= context << CONTEXT_SHIFT;
+        has_rules = context & CONTEXT_RULES;
     }
-    if (reader->in.failed || !argc || argc > KV_ARGC_MAX || argc > wire_left(&reader->in) / 4)
+    if (reader->in.failed || argc <= has_rules || argc - has_rules > KV_ARGC_MAX ||
+        argc > wire_left(&reader->in) / 4)
         return -SKEIN_EPROTO;
     if (argc > *argv_capacity) {
         *argv = mem_realloc(*argv, argc * sizeof(**argv));
@@ -128,6 +152,8 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
     if (in.failed)
         return -SKEIN_EPROTO;
     reader->left--;
+    if (has_rules)
+        reader->context.rules = (*argv)[--argc];
     *out_argc = argc;
     return 0;
 }

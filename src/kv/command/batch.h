@@ -19,7 +19,8 @@
  *
  * From edition 3 on, the top byte of argc is the command's context: its database in the low four
  * bits, and then whether its reply may use RESP3's maps, sets and doubles. From edition 5 on, the
- * next bit says that an admin sent it, whose script may call FLUSHDB.
+ * next bit says that an admin sent it, whose script may call FLUSHDB. The bit after that says that
+ * the last argument is none, but the rules of the user who sent it (kv/acl/rules.h).
  *
  * The reply to a batch is the RESP2 replies of its commands, one after another, ready to be sent.
  * Each command is atomic; a batch is applied without another batch in between.
@@ -55,6 +56,7 @@ struct kv_context {
     uint8_t db;
     bool resp3;
     bool admin;
+    struct kv_arg rules; /* empty: no limit. Only scripts and listings of keys take them along */
 };
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,

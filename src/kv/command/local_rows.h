@@ -10,7 +10,8 @@
  */
 /* clang-format off */
 ROW("acl", acl, -2, "noscript loading stale", NO_KEYS, SERVER,
-    "<WHOAMI|USERS|LIST|GETUSER|CAT|DRYRUN|GENPASS|LOG> [arg]+", "Describe the users.",
+    "<SETUSER|DELUSER|GETUSER|LIST|USERS|WHOAMI|CAT|DRYRUN|GENPASS|LOG> [arg]+",
+    "Manage the users and their rules.",
     SUBCOMMANDS({"cat genpass help whoami", READ_ONLY},
                 {"dryrun load save users", ADMIN},
                 {"getuser list log", ADMIN | READS_ALL},
@@ -111,7 +112,7 @@ ROW("sentinel", sentinel, -2, "noscript loading stale", NO_KEYS, SERVER, "subcom
 ROW("skein", skein, -2, "admin noscript loading stale no_multi", NO_KEYS, SERVER,
     "subcommand [arg]+", "Manage the cluster, sessions and read levels.",
     .categories = EVERYTHING | MANAGEMENT,
-    SUBCOMMANDS({"help leader slot", READ_ONLY | OBSERVER},
+    SUBCOMMANDS({"api help leader slot", READ_ONLY | OBSERVER},
                 {"can-stop members partitions", READ_ONLY | OBSERVER | MANAGEMENT},
                 {"read", KV_ACL_CONNECTION | READ_ONLY},
                 {"once session", KV_ACL_CONNECTION | READ_WRITE},

@@ -141,10 +141,8 @@ connect_pipe(struct reader *reader, struct kv_face *face)
     conn->is_internal = true;
     conn->wants_redirects = false;
     snprintf(conn->name, sizeof(conn->name), "key-browser");
-    if (!reader->browse->secret) {
-        conn->user.rights = KV_RIGHTS_ADMIN;
-        kv_conn_leave_guests(conn);
-    }
+    if (!reader->browse->secret)
+        kv_conn_log_in_for_api(conn);
     return 0;
 }
 

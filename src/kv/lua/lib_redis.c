@@ -111,7 +111,7 @@ redis_acl_check_cmd(lua_State *state)
     const char *why = take_arguments(state);
     if (why)
         return raise_error(state, why);
-    int permitted = vm->run->permits(vm->run, vm->argv[0]);
+    int permitted = vm->run->permits(vm->run, vm->argv, (uint32_t)lua_gettop(state));
     if (permitted < 0)
         return raise_error(state, "ERR Invalid command passed to redis.acl_check_cmd()");
     lua_pushboolean(state, permitted);

@@ -42,7 +42,7 @@ struct kv_lua_run {
     struct kv_arg (*call)(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc,
                           bool resp3);
     /* For redis.acl_check_cmd: 1 if call would execute the command, 0 if not, -1 if unknown. */
-    int (*permits)(struct kv_lua_run *run, struct kv_arg name);
+    int (*permits)(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc);
     /* NULL, or called every few milliseconds on the caller's stack. It may suspend, and may move
      * the deadline. True stops the script. */
     bool (*pause)(struct kv_lua_run *run);

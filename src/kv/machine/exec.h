@@ -35,6 +35,7 @@ struct kv_exec {
     const struct kv_command *command;
     bool resp3; /* replies may use maps, sets and doubles; nulls are converted by the server */
     bool admin; /* its client is one */
+    struct kv_arg rules;            /* of its client, as in struct kv_context */
     struct kv_scripting *scripting; /* NULL within a script */
     uint64_t waiter; /* the client of this command can wait; 0: blocking commands do not block */
 };
@@ -111,6 +112,8 @@ uint64_t kv_exec_clamp(int64_t start, int64_t stop, uint64_t size, uint64_t *out
 bool kv_exec_get_string(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *out_entry);
 bool kv_exec_open(struct kv_exec *exec, struct kv_object *object, struct kv_arg key,
                   enum kv_type type);
+/* kv_exec_may_list - whether the reply may name @key. */
+bool kv_exec_may_list(const struct kv_exec *exec, struct kv_arg key);
 /* kv_exec_delete - remove a key, with the event "del". Returns whether it existed. */
 bool kv_exec_delete(struct kv_exec *exec, struct kv_arg key);
 /* kv_exec_elements_ok - kv_exec_sizes_ok for the key and every argument from @first on. */

@@ -137,6 +137,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
         machine->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
         exec.admin = reader.context.admin;
+        exec.rules = reader.context.rules;
         if (!machine->replaces || !kv_machine_replace(machine, &exec, &reader, argc))
             run_command(machine, &exec, argc, may_write);
         machine->keys.command_count += may_write;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PARTITION_SERVE requests. Their first byte is an enum kv_service. */
-#include "cluster/admin/access.h"
+#include "kv/acl/rulebook.h"
 #include "kv/audit.h"
 #include "kv/partition/shards.h"
 #include "kv/partition/wait.h"
@@ -42,6 +42,10 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
                               bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
     case KV_SERVE_AUDIT:
         return serve_audit(shards, &in);
+    case KV_SERVE_RECORDS:
+        return kv_rulebook_serve_records(replica, &in, reply, deadline_ns);
+    case KV_SERVE_UPDATE:
+        return kv_rulebook_serve_update(replica, &in, reply, deadline_ns);
     default:
         return -SKEIN_EPROTO;
     }

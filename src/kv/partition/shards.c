@@ -110,28 +110,6 @@ kv_shards_forget_face(void *shards)
     kv_shard_here(shards)->face = NULL;
 }
 
-/* ---- once a second ---- */
-
-static void
-fetch_role(struct kv_shards *shards)
-{
-    uint8_t service = KV_SERVE_ROLE;
-    struct partition_call call = {
-        PARTITION_SERVE, 0, 0, {.kind = REPLICA_READ, .command = bytes_borrow(&service, 1)}};
-    partition_call_all(shards->of[0]->partitions, &call, 1, skein_deadline_in(SECOND_NS));
-    if (call.call.reply.count == 1 && call.call.reply.data[0] <= SKEIN_ROLE_ADMIN)
-        shards->anonymous_role = call.call.reply.data[0];
-    bytes_unref(&call.call.reply);
-}
-
-static void
-follow_role(void *shards)
-{
-    do
-        fetch_role(shards);
-    while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
-}
-
 /* ---- opening and closing ---- */
 
 static int64_t
@@ -185,11 +163,7 @@ kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_repl
     shards->host = replicas->host;
     for (unsigned i = 0; i < shards->count; i++)
         partition_on_shard(i, connect_shard, shards);
-    if (!replicas->root)
-        rc = skein_spawn(&shards->scope, "role", follow_role, shards, SKEIN_STACK_SMALL);
-    if (rc < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
-    return rc;
+    return 0;
 }
 
 void

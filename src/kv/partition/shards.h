@@ -56,7 +56,6 @@ struct kv_shards {
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
-    enum skein_role anonymous_role; /* on a data node: as the root last said */
     uint64_t room_bytes;            /* as kv/shortage.h last judged */
     uint8_t reported_shortage;
     uint64_t reported_ns;
@@ -129,7 +128,14 @@ uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_n
 /* ---- serve.c ---- */
 
 /* The first byte of a PARTITION_SERVE request. */
-enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE, KV_SERVE_EXPORT, KV_SERVE_AUDIT };
+enum kv_service {
+    KV_SERVE_WAIT,
+    KV_SERVE_ROLE,
+    KV_SERVE_EXPORT,
+    KV_SERVE_AUDIT,
+    KV_SERVE_RECORDS,
+    KV_SERVE_UPDATE
+};
 int kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
              struct wire_writer *reply, uint64_t deadline_ns);
 

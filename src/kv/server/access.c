@@ -193,15 +193,7 @@ reload_users(struct kv_face *face)
     kv_users_deinit(&access->users);
     access->users = users;
     access->has_seen_users = false;
-    unsigned ended_count = 0;
-    list_for_each (link, &face->conns) {
-        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        if (conn->user.rights != KV_RIGHTS_NONE && !conn->user.token_id &&
-            !kv_users_has(&users, &conn->user)) {
-            kv_conn_end(conn);
-            ended_count++;
-        }
-    }
+    unsigned ended_count = kv_access_review(face);
     obs_log(OBS_INFO, "kv", "users reloaded", "passwords=%zu clients_closed=%u", users.count,
             ended_count);
     if (users.count == 0)
@@ -297,6 +289,7 @@ kv_access_close(struct kv_face *face)
     for (size_t f = SKEIN_TLS_TRANSPORT; access->tls && f < SKEIN_TLS_FAILURE_COUNT; f++)
         skein_metrics_remove(metrics, &access->tls_stats.failure_counts[f]);
     skein_tls_close(access->tls);
+    wire_writer_deinit(&access->records);
     kv_users_deinit(&access->users);
     kv_users_deinit(&access->seen_users);
 }

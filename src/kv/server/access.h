@@ -2,6 +2,7 @@
 #ifndef KV_ACCESS_H
 #define KV_ACCESS_H
 
+#include "kv/server/login.h"
 #include "kv/server/users.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
@@ -9,7 +10,7 @@
 
 /*
  * Who may use a node's client ports: the TLS context and the users, both read from files that are
- * checked for changes once a second (access.c), and the rules for a connection (conn_access.c).
+ * checked for changes once a second (access.c), and the limits of a connection (conn_access.c).
  *
  * A connection is a guest until it has finished its TLS handshake and, if there are users,
  * authenticated. A guest gets one small buffer, a limited time and a limited number of errors, and
@@ -32,7 +33,7 @@ struct kv_access_options {
 
 struct kv_access {
     struct skein_tls *tls;    /* NULL without a TLS port */
-    bool has_passwords;       /* by its flags; if not, everybody is an admin */
+    bool has_passwords;       /* by its flags; if not, the user "default" decides */
     struct kv_users users;    /* that of --requirepass first; empty once the last is removed */
     struct skein_list guests; /* struct kv_conn, oldest first */
     uint32_t leaving_count;   /* guests that were dropped to make room and have not ended yet */
@@ -43,6 +44,9 @@ struct kv_access {
     bool has_seen_users;
     char password_failure[512], users_failure[512]; /* why that file is not in use, or "" */
     struct tls_watch tls_watch;
+    /* The cluster's records as the connections were last reviewed by them (conn_login.c). */
+    struct wire_writer records;
+    uint64_t records_version, generation;
     struct kv_acl_log *log; /* NULL until the first refusal; freed with mem_free */
 };
 
@@ -59,22 +63,8 @@ void kv_access_describe_troubles(const struct kv_access *access, char *text, siz
 /* kv_access_drop_guest - close the oldest guest. False if there is none. */
 bool kv_access_drop_guest(struct kv_face *face);
 
-/* kv_access_rights_of - KV_RIGHTS_NONE if there is no such user (local_acl.c). */
-enum kv_rights kv_access_rights_of(const struct kv_access *access, struct kv_arg name);
-
-/* kv_acl_log_add - note for ACL LOG that @user was refused @command, or with NULL a login. */
-void kv_acl_log_add(struct kv_conn *conn, struct kv_arg user, const struct kv_command *command);
-
-/* kv_conn_log_out - give the connection the rights of a new one. */
-void kv_conn_log_out(struct kv_conn *conn);
-/* kv_conn_log_in - false, with the error replied, if @name or @password is wrong. */
-bool kv_conn_log_in(struct kv_conn *conn, struct kv_arg name, struct kv_arg password);
 /* kv_conn_secure - run the TLS handshake, if the connection needs one. Suspends. */
 int kv_conn_secure(struct kv_conn *conn) SKEIN_MUST_CHECK;
-/* kv_conn_permit - the command just parsed as it may run, which for a read-only user turns EVAL
- * into EVAL_RO. False if it may not; then call kv_conn_deny, in the order of the replies. */
-bool kv_conn_permit(struct kv_conn *conn, const struct kv_command **command);
-void kv_conn_deny(struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_check_input - after the complete commands were handled: close a connection that sends TLS
  * to a plain port, or is a guest beyond its limits. */
 void kv_conn_check_input(struct kv_conn *conn);
@@ -82,7 +72,10 @@ void kv_conn_check_input(struct kv_conn *conn);
 void kv_conn_end(struct kv_conn *conn);
 /* kv_conn_kill - close the connection at once, even if it is blocked. */
 void kv_conn_kill(struct kv_conn *conn);
-/* kv_conn_leave_guests - does nothing if it is no guest. */
+/* kv_conn_count_refusal - close a guest after too many. */
+void kv_conn_count_refusal(struct kv_conn *conn);
+/* kv_conn_join_guests, kv_conn_leave_guests - calling either twice does nothing. */
+void kv_conn_join_guests(struct kv_conn *conn);
 void kv_conn_leave_guests(struct kv_conn *conn);
 
 #endif

@@ -58,11 +58,13 @@
 #define KV_CONN_MULTI_COMMANDS (1u << 20)
 struct kv_conn_multi {
     bool open, spoilt;
-    bool write;            /* there is a WRITE among the commands */
-    bool is_divisible;     /* conn_multi_mset.c */
-    uint8_t db;            /* after the queued SELECTs */
-    uint32_t count;        /* in the batch */
-    struct kv_slots slots; /* of all of them, if there are any */
+    bool is_outdated;                 /* the rules that judged its commands have changed since */
+    const struct kv_command *audited; /* the last flush among them; NULL: none */
+    bool write;                       /* there is a WRITE among the commands */
+    bool is_divisible;                /* conn_multi_mset.c */
+    uint8_t db;                       /* after the queued SELECTs */
+    uint32_t count;                   /* in the batch */
+    struct kv_slots slots;            /* of all of them, if there are any */
     struct wire_writer batch;
     /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
      */
@@ -91,7 +93,7 @@ struct kv_conn {
     struct skein_addr peer;
     struct skein_stream *stream;
     /* Its access (kv/server/access.h). */
-    struct kv_user user;
+    struct kv_login user;
     struct skein_list guest_link;
     uint64_t guest_until_ns; /* 0: it is no guest */
     uint32_t refusal_count;
@@ -142,7 +144,10 @@ struct kv_conn {
 static inline struct kv_context
 kv_conn_context(const struct kv_conn *conn)
 {
-    return (struct kv_context){.db = conn->db, .resp3 = conn->resp3};
+    struct kv_context context = {.db = conn->db, .resp3 = conn->resp3};
+    if (conn->user.preset == KV_PRESET_CUSTOM)
+        context.rules = kv_login_rules(&conn->user);
+    return context;
 }
 
 static inline struct replica_call
@@ -256,6 +261,8 @@ bool kv_conn_is_blocked(const struct kv_conn *conn);
 /* kv_conn_unblock - end the wait as a timeout or with an error. false: the client is not blocked.
  */
 bool kv_conn_unblock(struct kv_conn *conn, bool with_error);
+/* kv_conn_refuse_blocked - end a blocking command with NOPERM, unless it is being answered. */
+void kv_conn_refuse_blocked(struct kv_conn *conn);
 /* kv_conn_follow_layout - a blocked client whose partition has changed since @old attempts its
  * command again, because the replica that it waits at may see no further write. */
 void kv_conn_follow_layout(struct kv_conn *conn, const struct kv_layout *old);

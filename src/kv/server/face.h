@@ -95,9 +95,10 @@ struct kv_face_options {
     bool allow_plaintext;       /* peers that are not on loopback may be added */
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
-    struct kv_guard *guard;      /* kv/server/guard.h; NULL: there are no roles */
-    uint32_t event_mask;         /* of keyspace notifications (kv/server/pubsub.h) */
-    struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
+    struct kv_rulebook *rulebook; /* kv/acl/rulebook.h; NULL: there are only the files' users */
+    struct kv_guard *guard;       /* kv/server/guard.h; NULL: nothing is audited */
+    uint32_t event_mask;          /* of keyspace notifications (kv/server/pubsub.h) */
+    struct skein_config *config;  /* for CONFIG GET and SET; may be NULL */
 };
 
 struct kv_face_stats {
@@ -235,7 +236,8 @@ int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST
 bool kv_face_is_partitioned(const struct kv_face *face);
 /* kv_face_gather - on shard 0: refresh what the face knows of the other shards. Suspends. */
 void kv_face_gather(struct kv_face *face);
-/* kv_face_answer_script - INFO, PUBSUB or WAIT, from what this shard knows. Does not suspend. */
+/* kv_face_answer_script - INFO, PUBSUB or WAIT, from what this shard knows. A flush is only
+ * audited. Does not suspend. */
 void kv_face_answer_script(struct kv_face *face, const struct kv_arg *argv, uint32_t argc,
                            struct wire_writer *out);
 /* kv_face_count_command - statistics, at @now_ns. */

@@ -73,10 +73,12 @@ kv_notify_event(void *owner, char kind, const char *name, uint8_t db, struct kv_
     if (!pubsub->client_count || !(pubsub->event_mask & bit_of(kind)))
         return;
     struct kv_arg event = {(const uint8_t *)name, strlen(name)};
+    pubsub->event_key = &key;
     if (pubsub->event_mask & bit_of('K'))
         notify(pubsub, "keyspace", db, key, event);
     if (pubsub->event_mask & bit_of('E'))
         notify(pubsub, "keyevent", db, event, key);
+    pubsub->event_key = NULL;
 }
 
 static void

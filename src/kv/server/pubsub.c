@@ -187,6 +187,35 @@ kv_pubsub_remove_all(struct kv_conn *conn)
     wire_writer_deinit(&name);
 }
 
+bool
+kv_pubsub_is_allowed(struct kv_conn *conn)
+{
+    bool allowed = true;
+    for (enum kv_topic_kind kind = 0; conn->subscriber && kind < KV_TOPIC_KINDS; kind++) {
+        if (!conn->subscriber->counts[kind])
+            continue;
+        client_key(conn, kind, (struct kv_arg){0});
+        struct walk walk = walk_open(&conn->face->pubsub);
+        while (allowed && walk_next(&walk))
+            allowed = kv_rules_allow_channel(kv_login_rules(&conn->user),
+                                             (struct kv_arg){walk.key.data + CLIENT_HEAD_BYTES,
+                                                             walk.key.count - CLIENT_HEAD_BYTES},
+                                             kind == KV_PATTERN);
+        walk_close(&walk);
+    }
+    return allowed;
+}
+
+/* A subscriber may have logged in as another user since, and an event also reveals its key. */
+static bool
+may_receive(const struct walk *walk, struct kv_arg channel)
+{
+    const struct kv_conn *conn = walk_conn(walk);
+    const struct kv_arg *key = walk->pubsub->event_key;
+    return kv_rules_allow_channel(kv_login_rules(&conn->user), channel, false) &&
+           (!key || kv_conn_may_see_key(conn, *key));
+}
+
 void
 kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind,
                      void (*visit)(void *owner, struct kv_arg name), void *owner)
@@ -224,7 +253,7 @@ deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg c
     topic_key(pubsub, kind, &channel);
     struct walk walk = walk_open(pubsub);
     for (; walk_next(&walk); count++) {
-        if (!message)
+        if (!message || !may_receive(&walk, channel))
             continue;
         const struct kv_arg parts[] = {text_arg(kind == KV_CHANNEL ? "message" : "smessage"),
                                        channel, *message};
@@ -247,7 +276,7 @@ deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct k
         if (!kv_glob_match(pattern.data, pattern.count, channel.data, channel.count))
             continue;
         count++;
-        if (!message)
+        if (!message || !may_receive(&walk, channel))
             continue;
         const struct kv_arg parts[] = {text_arg("pmessage"), pattern, channel, *message};
         kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));

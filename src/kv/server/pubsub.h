@@ -34,8 +34,9 @@ struct kv_pubsub {
     uint64_t counts[KV_TOPIC_KINDS]; /* subscriptions */
     uint32_t client_count;           /* connections with any subscription */
     uint64_t outbox_bytes, outbox_bytes_max;
-    uint32_t event_mask;      /* notify-keyspace-events (notify.c) */
-    struct kv_conn *monitors; /* the first of a list */
+    uint32_t event_mask;            /* notify-keyspace-events (notify.c) */
+    const struct kv_arg *event_key; /* while a keyspace event is being delivered; else NULL */
+    struct kv_conn *monitors;       /* the first of a list */
     uint64_t delivered_count, overflow_count;
 };
 
@@ -62,6 +63,8 @@ void kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_a
 /* kv_pubsub_first - replace @out_name by one of the connection's topics; false if it has none. */
 bool kv_pubsub_first(struct kv_conn *conn, enum kv_topic_kind kind, struct wire_writer *out_name);
 void kv_pubsub_remove_all(struct kv_conn *conn);
+/* kv_pubsub_is_allowed - whether the rules of @conn allow all of its subscriptions. */
+bool kv_pubsub_is_allowed(struct kv_conn *conn);
 /* kv_pubsub_each_topic - visit each topic of @kind that has subscribers, once. */
 void kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind,
                           void (*visit)(void *owner, struct kv_arg name), void *owner);

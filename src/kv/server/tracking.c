@@ -170,6 +170,8 @@ send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
 {
     struct kv_conn *to = tracker->target ? tracker->target : tracker->conn;
     struct wire_writer *message = &to->face->tracking.message;
+    if (key && !(kv_conn_may_see_key(tracker->conn, *key) && kv_conn_may_see_key(to, *key)))
+        return;
     if (!to->resp3 && (to == tracker->conn || !kv_conn_subscriptions(to)))
         return;
     message->count = 0;

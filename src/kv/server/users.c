@@ -10,13 +10,6 @@
 
 #define HASH_PREFIX "sha256:"
 
-const char *
-kv_rights_name(enum kv_rights rights)
-{
-    static const char *const names[] = {"none", "read-only", "read-write", "admin"};
-    return names[rights];
-}
-
 static int
 refuse(char out_why[256], const char *why)
 {
@@ -126,9 +119,9 @@ int
 kv_users_add(struct kv_users *users, const struct kv_user *user, char out_why[256])
 {
     for (size_t i = 0; i < users->count; i++) {
-        if (strcmp(users->list[i].name, user->name) == 0 && users->list[i].rights != user->rights) {
+        if (strcmp(users->list[i].name, user->name) == 0 && users->list[i].preset != user->preset) {
             snprintf(out_why, 256, "the user %s already has %s rights", user->name,
-                     kv_rights_name(users->list[i].rights));
+                     kv_preset_name(users->list[i].preset));
             return -SKEIN_EINVALID;
         }
     }
@@ -144,7 +137,7 @@ kv_users_add(struct kv_users *users, const struct kv_user *user, char out_why[25
 int
 kv_users_add_default(struct kv_users *users, struct kv_arg password, char out_why[256])
 {
-    struct kv_user user = {.name = KV_USER_DEFAULT, .rights = KV_RIGHTS_ADMIN};
+    struct kv_user user = {.name = KV_USER_DEFAULT, .preset = KV_PRESET_ADMIN};
     int rc = hash_password(password, &user, out_why);
     return rc < 0 ? rc : kv_users_add(users, &user, out_why);
 }
@@ -169,17 +162,14 @@ parse_password(struct kv_arg text, struct kv_user *user, char out_why[256])
 static int
 parse_line(struct kv_users *users, struct kv_arg line, char out_why[256])
 {
-    struct kv_user user = {.rights = KV_RIGHTS_NONE};
+    struct kv_user user = {.preset = KV_PRESET_NONE};
     struct kv_arg name = take_word(&line), rights = take_word(&line);
-    for (enum kv_rights r = KV_RIGHTS_READ; r <= KV_RIGHTS_ADMIN; r++)
-        if (equals(rights, kv_rights_name(r)))
-            user.rights = r;
-    if (user.rights == KV_RIGHTS_NONE || line.count == 0)
+    for (enum kv_preset r = KV_PRESET_ADMIN; r <= KV_PRESET_READ_WRITE; r++)
+        if (equals(rights, kv_preset_name(r)))
+            user.preset = r;
+    if (user.preset == KV_PRESET_NONE || line.count == 0)
         return refuse(out_why, "expected NAME read-only|read-write|admin PASSWORD");
-    bool valid = name.count <= KV_USER_NAME_BYTES_MAX;
-    for (size_t i = 0; i < name.count && valid; i++)
-        valid = name.data[i] > ' ' && name.data[i] != 0x7f;
-    if (!valid)
+    if (!kv_account_name_ok(name))
         return refuse(out_why, "a name has at most 64 bytes and no control characters");
     memcpy(user.name, name.data, name.count);
     int rc = parse_password(line, &user, out_why);
@@ -228,11 +218,20 @@ kv_users_find(const struct kv_users *users, struct kv_arg name, struct kv_arg pa
     return found;
 }
 
+const struct kv_user *
+kv_users_named(const struct kv_users *users, struct kv_arg name)
+{
+    for (size_t i = 0; i < users->count; i++)
+        if (equals(name, users->list[i].name))
+            return &users->list[i];
+    return NULL;
+}
+
 bool
 kv_users_has(const struct kv_users *users, const struct kv_user *user)
 {
     for (size_t i = 0; i < users->count; i++)
-        if (users->list[i].rights == user->rights && strcmp(users->list[i].name, user->name) == 0 &&
+        if (users->list[i].preset == user->preset && strcmp(users->list[i].name, user->name) == 0 &&
             memcmp(users->list[i].password_digest, user->password_digest, DIGEST_BYTES) == 0)
             return true;
     return false;

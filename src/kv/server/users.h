@@ -2,11 +2,11 @@
 #ifndef KV_USERS_H
 #define KV_USERS_H
 
-#include "kv/command/command.h"
+#include "kv/acl/account.h"
 #include "net/identity/digest.h"
 
 /*
- * The users of a node and what each may do. Nothing here does I/O.
+ * The users of a node's flags and files, each with predefined rules. Nothing here does I/O.
  *
  * A users file has one line for each password, so a user may have two while one replaces the other:
  *
@@ -15,19 +15,12 @@
  *     ops     admin       sha256:<64 hexadecimal digits>
  */
 
-#define KV_USER_NAME_BYTES_MAX 64
-#define KV_PASSWORD_BYTES_MAX 512
 #define KV_USER_COUNT_MAX 1024
-#define KV_USER_DEFAULT "default"
-
-/* Each level includes the ones before it. */
-enum kv_rights { KV_RIGHTS_NONE, KV_RIGHTS_READ, KV_RIGHTS_WRITE, KV_RIGHTS_ADMIN };
 
 struct kv_user {
     char name[KV_USER_NAME_BYTES_MAX + 1];
-    enum kv_rights rights;
+    enum kv_preset preset;
     uint8_t password_digest[DIGEST_BYTES];
-    uint64_t token_id; /* not 0: no user, but the holder of a token (kv/server/guard.h) */
 };
 
 /* Zeroed memory is an empty table. */
@@ -57,13 +50,7 @@ const struct kv_user *kv_users_find(const struct kv_users *users, struct kv_arg 
 /* kv_users_has - whether @user is in the table with the same password and rights. */
 bool kv_users_has(const struct kv_users *users, const struct kv_user *user);
 
-const char *kv_rights_name(enum kv_rights rights);
-/* kv_command_read_only_name - what a read-only user's script command becomes; NULL if it is none.
- */
-const char *kv_command_read_only_name(const struct kv_command *command);
-/* kv_rights_needed - the least rights for a command, whose arity may be wrong. @command is NULL if
- * it is unknown. */
-enum kv_rights kv_rights_needed(const struct kv_command *command, const struct kv_arg *argv,
-                                uint32_t argc);
+/* kv_users_named - the first line of the user @name, or NULL. */
+const struct kv_user *kv_users_named(const struct kv_users *users, struct kv_arg name);
 
 #endif

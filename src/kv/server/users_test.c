@@ -53,9 +53,9 @@ good_files(void **state)
     assert_int_equal(kv_users_parse(&users, arg("# only a comment\n"), why), 0);
     assert_null(kv_users_find(&users, arg(""), arg("")));
     assert_int_equal(kv_users_parse(&users, arg(text), why), 0);
-    assert_int_equal(kv_users_find(&users, arg("zoë"), arg("#1 pass word"))->rights,
-                     KV_RIGHTS_READ);
-    assert_int_equal(kv_users_find(&users, arg("b"), arg("x"))->rights, KV_RIGHTS_ADMIN);
+    assert_int_equal(kv_users_find(&users, arg("zoë"), arg("#1 pass word"))->preset,
+                     KV_PRESET_READ_ONLY);
+    assert_int_equal(kv_users_find(&users, arg("b"), arg("x"))->preset, KV_PRESET_ADMIN);
     assert_non_null(kv_users_find(&users, arg("b"), arg("y")));
     assert_null(kv_users_find(&users, arg("zoë"), arg("x")));
     assert_null(kv_users_find(&users, arg("B"), arg("x")));

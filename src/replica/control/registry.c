@@ -18,9 +18,11 @@ _Static_assert(sizeof(struct registry_positions) == 8 + 16 * REGISTRY_JOURNAL_CO
 static bool
 is_valid(const struct registry_update *update)
 {
-    return update->action <= REGISTRY_DELETE && update->name.count <= REGISTRY_NAME_BYTES_MAX &&
+    size_t value_bytes_max =
+        update->action == REGISTRY_SWAP ? REGISTRY_SWAP_BYTES_MAX : REGISTRY_VALUE_BYTES_MAX;
+    return update->action <= REGISTRY_SWAP && update->name.count <= REGISTRY_NAME_BYTES_MAX &&
            (update->action == REGISTRY_KEEP) == (update->name.count == 0) &&
-           update->value.count <= REGISTRY_VALUE_BYTES_MAX &&
+           update->value.count <= value_bytes_max && update->expected.count <= value_bytes_max &&
            update->journal < REGISTRY_JOURNAL_COUNT &&
            update->note.count <= REGISTRY_NOTE_BYTES_MAX;
 }
@@ -51,11 +53,13 @@ registry_encode(struct wire_writer *out, const struct registry_update *update)
     wire_put_u64(out, update->expiry_ms);
     wire_put_u8(out, update->journal);
     put_text(out, update->note);
+    if (update->action == REGISTRY_SWAP)
+        put_text(out, update->expected);
     return true;
 }
 
-static bool
-decode(struct bytes encoded, struct registry_update *out_update)
+bool
+registry_decode(struct bytes encoded, struct registry_update *out_update)
 {
     struct wire_reader in = wire_reader_of(encoded.data, encoded.count);
     out_update->action = wire_get_u8(&in);
@@ -64,6 +68,7 @@ decode(struct bytes encoded, struct registry_update *out_update)
     out_update->expiry_ms = wire_get_u64(&in);
     out_update->journal = wire_get_u8(&in);
     out_update->note = get_text(&in);
+    out_update->expected = out_update->action == REGISTRY_SWAP ? get_text(&in) : (struct bytes){0};
     return wire_done(&in) && is_valid(out_update);
 }
 
@@ -135,14 +140,29 @@ expire(struct store_table *table, uint64_t time_ms)
     return count;
 }
 
+static bool
+has_value(struct store_table *table, const uint8_t *key, size_t key_bytes, struct bytes expected)
+{
+    struct bytes value = {0};
+    if (table->ops->get(table, key, key_bytes, &value) < 0)
+        return expected.count == 0;
+    bool same = expected.count > 0 && value.count == TIME_BYTES + expected.count &&
+                memcmp(value.data + TIME_BYTES, expected.data, expected.count) == 0;
+    bytes_unref(&value);
+    return same;
+}
+
 static int
 change_record(struct store_table *table, const struct registry_update *update, uint64_t time_ms)
 {
     uint8_t key[REGISTRY_KEY_BYTES_MAX];
     size_t key_bytes = record_key(key, update->name.data, update->name.count);
     uint32_t count = expire(table, time_ms);
+    bool swaps = update->action == REGISTRY_SWAP;
+    if (swaps && !has_value(table, key, key_bytes, update->expected))
+        return -SKEIN_ENOTFOUND;
     int removed = table->ops->remove(table, key, key_bytes);
-    if (update->action == REGISTRY_DELETE)
+    if (update->action == REGISTRY_DELETE || (swaps && update->value.count == 0))
         return removed;
     if (removed < 0 && count >= REGISTRY_RECORD_COUNT_MAX)
         return -SKEIN_EAGAIN;
@@ -174,11 +194,16 @@ int
 registry_apply(struct store_table *table, struct bytes encoded, uint64_t time_ms)
 {
     struct registry_update update;
-    if (!decode(encoded, &update))
+    if (!registry_decode(encoded, &update))
         return -SKEIN_EINVALID;
     int rc = update.action == REGISTRY_KEEP ? 0 : change_record(table, &update, time_ms);
-    if (rc == 0 && update.note.count)
+    if (rc == 0 && update.note.count) {
         append_note(table, update.journal, update.note, time_ms);
+    } else if (rc == 0 && update.action == REGISTRY_SWAP) {
+        struct registry_positions positions = registry_positions(table);
+        positions.last++;
+        put(table, POSITIONS, 1, bytes_copy(&positions, sizeof(positions)));
+    }
     return rc;
 }
 
@@ -204,6 +229,30 @@ registry_each(struct store_table *table, const char *prefix,
            memcmp(key.data, first, count) == 0)
         visit(arg, without_time(value));
     table->ops->cursor_close(cursor);
+}
+
+void
+registry_export(struct store_table *table, struct wire_writer *out)
+{
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
+    struct bytes key, value;
+    while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == RECORD) {
+        put_text(out, key);
+        put_text(out, value);
+    }
+    table->ops->cursor_close(cursor);
+}
+
+int
+registry_import(struct store_table *table, struct bytes records)
+{
+    for (struct wire_reader in = wire_reader_of(records.data, records.count); wire_left(&in);) {
+        struct bytes key = get_text(&in), value = get_text(&in);
+        if (in.failed || !registry_owns(key, value) || key.data[0] != RECORD)
+            return -SKEIN_ECORRUPT;
+        put(table, key.data, key.count, bytes_copy(value.data, value.count));
+    }
+    return 0;
 }
 
 struct registry_positions

@@ -22,6 +22,7 @@
 #define REGISTRY_NAME_BYTES_MAX 79u
 #define REGISTRY_KEY_BYTES_MAX (REGISTRY_NAME_BYTES_MAX + 1)
 #define REGISTRY_VALUE_BYTES_MAX 1024u
+#define REGISTRY_SWAP_BYTES_MAX 8192u /* of a value that REGISTRY_SWAP writes */
 #define REGISTRY_RECORD_COUNT_MAX 1024u
 #define REGISTRY_NOTE_BYTES_MAX 8192u
 #define REGISTRY_NOTE_COUNT_MAX 1024u /* in each journal */
@@ -29,7 +30,10 @@
 
 struct store_table;
 
-enum registry_action { REGISTRY_KEEP, REGISTRY_PUT, REGISTRY_DELETE };
+/* REGISTRY_SWAP replaces a record only if it still has the expected value, where an empty value
+ * stands for no record. It uses up a number even without a note. Version 0.2.0 refuses it, so the
+ * caller must know from an edition that no member runs that version. */
+enum registry_action { REGISTRY_KEEP, REGISTRY_PUT, REGISTRY_DELETE, REGISTRY_SWAP };
 
 /* One atomic change: a record, a note, or both. */
 struct registry_update {
@@ -37,15 +41,18 @@ struct registry_update {
     struct bytes name, value;
     uint64_t expiry_ms;
     uint8_t journal;
-    struct bytes note; /* empty: none */
+    struct bytes note;     /* empty: none */
+    struct bytes expected; /* with REGISTRY_SWAP */
 };
 
 /* registry_encode - **Returns** false if @update exceeds a limit. */
 bool registry_encode(struct wire_writer *out, const struct registry_update *update);
+/* registry_decode - the update has views into @encoded. False if it is malformed. */
+bool registry_decode(struct bytes encoded, struct registry_update *out_update);
 
 /* registry_apply - remove the expired records, then apply the encoded update or none of it.
  * **Returns** 0; -SKEIN_EINVALID if it is malformed; -SKEIN_ENOTFOUND if the record to delete does
- * not exist; -SKEIN_EAGAIN if there are too many records. */
+ * not exist, or that to swap has another value; -SKEIN_EAGAIN if there are too many records. */
 int registry_apply(struct store_table *table, struct bytes encoded,
                    uint64_t time_ms) SKEIN_MUST_CHECK;
 
@@ -54,6 +61,11 @@ bool registry_get(struct store_table *table, const char *name, struct bytes *out
 /* registry_each - visit the records whose names begin with @prefix. @visit borrows the value. */
 void registry_each(struct store_table *table, const char *prefix,
                    void (*visit)(void *arg, struct bytes value), void *arg);
+
+/* registry_export - append all records, each as u16 bytes | key | u16 bytes | value. */
+void registry_export(struct store_table *table, struct wire_writer *out);
+/* registry_import - put them into @table. **Returns** 0, or -SKEIN_ECORRUPT. */
+int registry_import(struct store_table *table, struct bytes records) SKEIN_MUST_CHECK;
 
 struct registry_positions {
     uint64_t last;

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/acl/rules.h"
+
 /* What stands around a bulk string. */
 #define BULK_FRAME_BYTES 32
 
@@ -23,6 +25,12 @@ kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct
         exec->out->count = start;
         kv_exec_reply_too_large(exec);
     }
+}
+
+bool
+kv_exec_may_list(const struct kv_exec *exec, struct kv_arg key)
+{
+    return exec->rules.count == 0 || kv_rules_reveal_key(exec->rules, key);
 }
 
 void

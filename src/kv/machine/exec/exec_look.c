@@ -22,6 +22,15 @@ mix(uint64_t x)
 
 /* The first key behind a place that nobody chose. What is drawn changes with every question, on
  * this node alone: nothing is written by it. */
+static bool
+next_listed(struct kv_exec *exec, struct keyspace_cursor *cursor, struct keyspace_item *out_item)
+{
+    while (kv_keyspace_cursor_next(cursor, out_item))
+        if (kv_exec_may_list(exec, out_item->key))
+            return true;
+    return false;
+}
+
 void
 kv_exec_cmd_randomkey(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
@@ -30,11 +39,11 @@ kv_exec_cmd_randomkey(struct kv_exec *exec, const struct kv_arg *argv, uint32_t 
     struct keyspace_item item;
     uint64_t place = mix(keys->time_ms + ++keys->drawn * UINT64_C(0x9e3779b97f4a7c15));
     kv_keyspace_cursor_open(keys, &cursor, place & KEYSPACE_HASH_MAX);
-    bool found = kv_keyspace_cursor_next(&cursor, &item);
+    bool found = next_listed(exec, &cursor, &item);
     if (!found) {
         kv_keyspace_cursor_close(&cursor);
         kv_keyspace_cursor_open(keys, &cursor, 0);
-        found = kv_keyspace_cursor_next(&cursor, &item);
+        found = next_listed(exec, &cursor, &item);
     }
     if (found)
         kv_exec_bulk(exec, item.key.data, item.key.count);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/acl/rules.h"
 #include "kv/command/publish.h"
 #include "kv/edition.h"
 #include "kv/machine/long_work.h"
@@ -17,6 +18,7 @@
  * these too add up to half of the limit. */
 #define SPARE_STEPS 100000u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
+#define QUOTED_BYTES_MAX 128
 #define WRITE_STEPS 200u
 #define WORKED_BYTES_PER_STEP 8u
 
@@ -83,7 +85,8 @@ run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
                             .edition = kv_script_edition(exec->edition, exec->group_edition),
                             .out = out,
                             .out_bytes_max = exec->limits->reply_bytes_max,
-                            .resp3 = resp3};
+                            .resp3 = resp3,
+                            .rules = exec->rules};
     kv_exec_run(&inner, command, argv, argc);
 }
 
@@ -150,7 +153,7 @@ asks_the_server(const struct kv_command *command)
            strcmp(command->name, "wait") == 0;
 }
 
-/* A write without keys, such as FLUSHALL, needs an admin's rights. */
+/* A write without keys, such as FLUSHALL, needs an admin's rights, or rules that allow it. */
 static bool
 is_callable(const struct kv_script_host *host, const struct kv_command *command)
 {
@@ -159,7 +162,44 @@ is_callable(const struct kv_script_host *host, const struct kv_command *command)
                strcmp(command->name, "ping") == 0 || strcmp(command->name, "echo") == 0 ||
                asks_the_server(command);
     return !command->script && (command->kind == KV_READ || kv_command_has_keys(command) ||
-                                command->spread == KV_SPREAD_ANYWHERE || host->exec->admin);
+                                command->spread == KV_SPREAD_ANYWHERE || host->exec->admin ||
+                                host->exec->rules.count > 0);
+}
+
+/* The server filters the names of channels for a connection, but knows no script's user. */
+static struct kv_verdict
+judge(const struct kv_script_host *host, const struct kv_request *given)
+{
+    struct kv_request request = *given;
+    if (host->exec->rules.count == 0)
+        return (struct kv_verdict){KV_ALLOWED};
+    if (strcmp(request.command->name, "pubsub") == 0 && request.argc > 1 &&
+        (kv_exec_is(request.argv[1], "channels") || kv_exec_is(request.argv[1], "shardchannels")))
+        request.categories |= KV_ACL_ALL_CHANNELS | KV_ACL_READS_ALL;
+    return kv_rules_check(host->exec->rules, &request);
+}
+
+/* False, with the error replied, if the user's rules refuse the command. */
+static bool
+is_permitted(struct kv_script_host *host, const struct kv_command *command,
+             const struct kv_arg *argv, uint32_t argc)
+{
+    const struct keyspace_listener *server = host->scripting->listener;
+    struct kv_request request = kv_request_of(command, argv, argc);
+    struct kv_verdict verdict = judge(host, &request);
+    char name[KV_REQUEST_NAME_BYTES];
+    if (verdict.refusal == KV_ALLOWED) {
+        if (request.categories & KV_ACL_AUDITED && server->answer) /* the server records it */
+            server->answer(server->owner, argv, argc, &host->scripting->reply);
+        return true;
+    }
+    struct kv_arg object = verdict.object;
+    if (verdict.refusal == KV_REFUSED_COMMAND)
+        object = (struct kv_arg){(const uint8_t *)name, strlen(kv_request_name(&request, name))};
+    kv_reply_errorf(&host->scripting->reply, "%s ('%.*s')", kv_script_refusals[verdict.refusal],
+                    object.count < QUOTED_BYTES_MAX ? (int)object.count : QUOTED_BYTES_MAX,
+                    (const char *)object.data);
+    return false;
 }
 
 static const char *
@@ -231,6 +271,8 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
     reply->count = 0;
     if (why)
         kv_reply_error(reply, why);
+    else if (!is_permitted(host, command, argv, argc))
+        skein_assert(reply->count > 0);
     else if (command->kind == KV_LOCAL)
         answer_local(host, command, argv, argc);
     else if (command->publishes)
@@ -241,12 +283,14 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
 }
 
 static int
-on_permits(struct kv_lua_run *run, struct kv_arg name)
+on_permits(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_command *command = kv_command_find(name);
+    const struct kv_command *command = kv_command_find(argv[0]);
     if (!command || command->internal)
         return -1;
-    return is_callable(host_of(run), command) && !(command->kind == KV_WRITE && run->read_only);
+    struct kv_request request = kv_request_of(command, argv, argc);
+    return is_callable(host_of(run), command) && !(command->kind == KV_WRITE && run->read_only) &&
+           judge(host_of(run), &request).refusal == KV_ALLOWED;
 }
 
 /* The time that other fibers take does not count against the script. */

@@ -122,7 +122,7 @@ kv_exec_cmd_keys(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     if (!pattern_ok(exec, pattern))
         return;
     if (is_literal(pattern)) {
-        if (kv_keyspace_has(exec->keys, pattern))
+        if (kv_exec_may_list(exec, pattern) && kv_keyspace_has(exec->keys, pattern))
             exec->too_large = !found_add(&found, pattern);
         found_reply(exec, &found);
         return;
@@ -130,7 +130,7 @@ kv_exec_cmd_keys(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     bool all = is_all(pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, 0);
     while (!exec->too_large && kv_keyspace_cursor_next(&cursor, &item)) {
-        if (all || matches(exec, pattern, item.key))
+        if ((all || matches(exec, pattern, item.key)) && kv_exec_may_list(exec, item.key))
             exec->too_large = !found_add(&found, item.key);
     }
     kv_keyspace_cursor_close(&cursor);
@@ -222,7 +222,8 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
         }
         seen++;
         bool wanted = (!scan->type || kv_exec_is(*scan->type, kv_type_name(item.type))) &&
-                      (all || matches(exec, scan->pattern, item.key));
+                      (all || matches(exec, scan->pattern, item.key)) &&
+                      kv_exec_may_list(exec, item.key);
         if (!wanted || found_add(found, item.key))
             continue;
         exec->too_large = group_count == 0;

@@ -11,7 +11,6 @@
 #include "kv/command/command.h"
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
-#include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
 #include "net/addr.h"
@@ -60,7 +59,7 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
     else if (kv_conn_is_session(argv, argc))
         kv_conn_session(conn, argv, argc);
     else
-        kv_guard_run(local, command, argv, argc);
+        kv_conn_run_local(local, command, argv, argc);
     kv_measure_end_command(&measure, conn);
     conn->face->command_stats.rows[kv_stats_row(command)].took_ns += skein_now_ns() - begun_ns;
 }
@@ -109,6 +108,8 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
     }
     if (kv_conn_multi_queue(conn, command, arity_ok, argv, argc))
         return 0;
+    if (arity_ok && command->kind == KV_LOCAL)
+        kv_conn_audit_early(conn, command, argv, argc);
     struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
     if (!command)
         kv_reply_unknown_command(local.out, argv, argc);
@@ -181,6 +182,8 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         if (command->blocks && kv_conn_may_block(command, argv, argc))
             return kv_conn_block(conn, kv_route(command, argv, argc), command);
     }
+    if (command->categories & KV_ACL_AUDITED)
+        kv_conn_audit_early(conn, command, argv, argc);
     if (conn->tracker)
         kv_tracking_note(conn, command, argv, argc);
     bool saves_spare = conn->face->layout->epoch && changes_functions(command, argv);
@@ -223,7 +226,8 @@ is_plain(const struct kv_command *command)
 {
     return command && (command->kind == KV_LOCAL
                            ? command->local == kv_local_ping
-                           : !command->blocks && !command->publishes && !command->script);
+                           : !command->blocks && !command->publishes && !command->script &&
+                                 !(command->categories & KV_ACL_AUDITED));
 }
 
 static void
@@ -263,9 +267,14 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         drop_http_client(conn);
         return 0;
     }
-    bool unrestricted = conn->user.rights == KV_RIGHTS_ADMIN && !conn->user.token_id && command &&
-                        command->kind != KV_LOCAL;
-    bool permitted = unrestricted || kv_conn_permit(conn, &command);
+    if (kv_conn_must_settle(conn, command)) {
+        int status = kv_turn_end(conn, turn);
+        if (status < 0 || !kv_conn_settle(conn, command))
+            return status;
+    }
+    bool permitted =
+        (conn->user.preset == KV_PRESET_ADMIN && command && command->kind != KV_LOCAL) ||
+        kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok && conn->face->pubsub.monitors && !strstr(command->flags, "admin"))
         kv_monitor_feed(conn);
@@ -309,7 +318,7 @@ handle_lent_command(struct kv_conn *conn, struct kv_turn *turn)
     const struct kv_resp *parser = &conn->parser;
     const struct kv_command *command = kv_command_find(parser->argv[0]);
     if (!is_plain(command) || !kv_command_arity_ok(command, parser->argc) ||
-        (conn->user.rights != KV_RIGHTS_ADMIN && !kv_conn_permit(conn, &command)) ||
+        (conn->user.preset != KV_PRESET_ADMIN && !kv_conn_permit(conn, &command)) ||
         needs_own_turn(conn, command) ||
         (kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) ||
         !kv_conn_has_room(conn, command, parser->argv, parser->argc)) {
@@ -347,6 +356,10 @@ handle_received(struct kv_conn *conn)
     int rc = 0;
     int parsed = 1;
     conn->executing = true;
+    if (!conn->loan) {
+        kv_access_follow(conn->face, false);
+        kv_conn_follow_rules(conn);
+    }
     while (!conn->closing && (!conn->face->stopping || turn.count)) {
         size_t consumed = 0;
         if (!conn->is_parsed)
@@ -511,6 +524,7 @@ conn_main(void *arg)
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     conn_buffer_deinit(conn);
+    bytes_unref(&conn->user.rules);
     kv_resp_deinit(&conn->parser);
     face->conn_count--;
     if (!conn->is_internal)

@@ -47,7 +47,7 @@ struct kv_block {
     struct bytes batch;
     uint64_t deadline_ns;
     bool has_waited, is_gone;
-    enum { NOT_UNBLOCKED, UNBLOCKED_TIMEOUT, UNBLOCKED_ERROR } unblocked;
+    enum { NOT_UNBLOCKED, UNBLOCKED_TIMEOUT, UNBLOCKED_ERROR, UNBLOCKED_BY_RULES } unblocked;
     struct skein_waitq waiting; /* the reading fiber waits here for has_waited */
 };
 
@@ -322,6 +322,9 @@ give_up(struct kv_block *block)
     }
     if (block->unblocked == UNBLOCKED_ERROR)
         kv_reply_error(conn_buffer_out(conn), "UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    else if (block->unblocked == UNBLOCKED_BY_RULES)
+        kv_reply_error(conn_buffer_out(conn),
+                       "NOPERM the rules of this user changed while it waited");
     else
         wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
     if (block->command->kind == KV_READ || skein_now_ns() >= block->deadline_ns)
@@ -426,6 +429,13 @@ kv_conn_unblock(struct kv_conn *conn, bool with_error)
     conn->block->unblocked = with_error ? UNBLOCKED_ERROR : UNBLOCKED_TIMEOUT;
     skein_wake_one(&conn->block->waiter.wake);
     return true;
+}
+
+void
+kv_conn_refuse_blocked(struct kv_conn *conn)
+{
+    conn->block->unblocked = UNBLOCKED_BY_RULES;
+    skein_wake_one(&conn->block->waiter.wake);
 }
 
 void

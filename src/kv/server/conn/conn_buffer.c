@@ -160,6 +160,8 @@ conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, 
 {
     const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
     size_t count = conn_buffer_pending(conn);
+    if (mark < count && command && command->counts_keys)
+        kv_acl_log_script(conn, bytes_borrow(data + mark, count - mark));
     if (mark < count)
         kv_stats_count_reply(&conn->face->command_stats, command,
                              bytes_borrow(data + mark, count - mark), rejected);

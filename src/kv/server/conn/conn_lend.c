@@ -6,6 +6,7 @@
  * of clients. While it sends only plain data commands, a copy of it on another shard takes over its
  * socket, buffers and parser, and its own fiber waits for them to come back.
  */
+#include "kv/acl/rulebook.h"
 #include "kv/server/conn.h"
 #include "kv/shortage.h"
 #include "net/tls/transport.h"
@@ -43,12 +44,15 @@ bool
 kv_conn_may_lend(const struct kv_conn *conn)
 {
     const struct kv_face *face = conn->face;
-    return conn->plain_count >= PLAIN_COUNT_MIN && face->worker_count > 0 &&
-           (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) && shard_for(conn) != 0 &&
-           !conn->guest_until_ns && !conn->user.token_id && !conn->subscriber &&
-           !conn->multi.open && !conn->watch && conn->replies == KV_REPLIES_ON && !conn->closing &&
-           !conn->is_internal && !face->stopping && !face->pubsub.monitors &&
-           !face->pause.until_ns && allowance_for(face) >= ALLOWANCE_BYTES_MIN;
+    const struct kv_rulebook *book = face->options.rulebook;
+    return conn->plain_count >= PLAIN_COUNT_MIN &&
+           (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
+           face->worker_count > 0 && (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) &&
+           shard_for(conn) != 0 && !conn->guest_until_ns && !conn->user.token_id &&
+           !conn->subscriber && !conn->multi.open && !conn->watch &&
+           conn->replies == KV_REPLIES_ON && !conn->closing && !conn->is_internal &&
+           !face->stopping && !face->pubsub.monitors && !face->pause.until_ns &&
+           allowance_for(face) >= ALLOWANCE_BYTES_MIN;
 }
 
 /* Detaches the socket from this shard, and keeps what the shard has received ahead. */

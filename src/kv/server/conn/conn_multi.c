@@ -6,7 +6,6 @@
 #include "kv/server/conn.h"
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
-#include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "resp/resp_reply.h"
 #include "skein/error.h"
@@ -129,8 +128,11 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             begin(conn);
         if (command->kind == KV_WRITE && !multi->write && !is_divisible)
             kv_tracking_mark(conn, &multi->batch);
-        kv_conn_batch_add(conn, &multi->batch, (struct kv_context){multi->db, conn->resp3}, command,
-                          argv, argc);
+        struct kv_context context = kv_conn_context(conn);
+        context.db = multi->db;
+        kv_conn_batch_add(conn, &multi->batch, context, command, argv, argc);
+        if (command->categories & KV_ACL_AUDITED)
+            multi->audited = command;
         multi->write = multi->write || command->kind == KV_WRITE;
     }
     conn->face->query_bytes += held_bytes(multi) - before;
@@ -214,6 +216,9 @@ kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
     if (multi->spoilt)
         kv_reply_error(local->out, "EXECABORT Transaction discarded because of previous errors.");
+    else if (multi->is_outdated)
+        kv_reply_error(local->out, "NOPERM the rules of this user changed after MULTI; the "
+                                   "transaction was discarded");
     else
         kv_reply_array(local->out, 0);
     kv_conn_multi_reset(local->conn);
@@ -225,7 +230,7 @@ kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_conn_multi *multi = &conn->multi;
     return command->local == kv_local_exec && multi->open && !multi->spoilt &&
-           (held_bytes(multi) > 0 || conn->watch);
+           !multi->is_outdated && (held_bytes(multi) > 0 || conn->watch);
 }
 
 /* The LOCAL commands of a transaction, which outlive it until its reply is made. */
@@ -263,7 +268,7 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
         if (local.out->count > end_max)
             kv_reply_too_large(local.out, &conn->face->options.limits);
         else
-            kv_guard_run(&local, kv_command_find(argv[0]), argv, argc);
+            kv_conn_run_local(&local, kv_command_find(argv[0]), argv, argc);
     }
     wire_put_raw(conn_buffer_out(conn), rest.at, wire_left(&rest));
     mem_free(argv);
@@ -283,6 +288,11 @@ submit(struct kv_conn *conn, const struct locals *locals)
         memcpy(buf->data, conn->multi.batch.data, bytes);
         batch = bytes_of(buf, bytes);
     }
+    const struct kv_command *audited = conn->multi.audited;
+    if (audited)
+        kv_conn_audit_early(conn, audited,
+                            &(struct kv_arg){(const uint8_t *)audited->name, strlen(audited->name)},
+                            1);
     kv_conn_multi_reset(conn);
     if (buf && conn->tracker)
         kv_tracking_note_batch(conn, batch);

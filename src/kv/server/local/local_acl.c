@@ -1,73 +1,54 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* ACL: the node's users (kv/server/users.h) in Redis' terms. It changes none of them. */
-#include <inttypes.h>
+/* ACL: the users of the cluster, and those of this node's files, in Redis' terms. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "kv/acl/rulebook.h"
+#include "kv/edition.h"
 #include "kv/server/local.h"
-#include "net/addr.h"
 #include "skein/shard.h"
 
 #define PASSWORD_BITS_MAX 4096
-/* As in Redis. */
-#define LOG_ENTRIES_MAX 128u
-#define LOG_GROUPING_MS 60000u
-#define LOG_COUNT_DEFAULT 10
-
-struct kv_acl_log {
-    struct refusal {
-        const struct kv_command *command; /* NULL: a login */
-        bool in_multi;
-        char user[KV_USER_NAME_BYTES_MAX + 1];
-        char client[NET_ADDR_TEXT_BYTES + 40];
-        uint64_t id, count, first_ms, last_ms;
-    } entries[LOG_ENTRIES_MAX]; /* newest first */
-    uint32_t count;
-    uint64_t next_id;
-};
-
-static const char *const rules[] = {[KV_RIGHTS_READ] = "+@all -@write -@admin",
-                                    [KV_RIGHTS_WRITE] = "+@all -@admin",
-                                    [KV_RIGHTS_ADMIN] = "+@all"};
-
-static bool
-is_named(const struct kv_user *user, struct kv_arg name)
-{
-    return strlen(user->name) == name.count && memcmp(user->name, name.data, name.count) == 0;
-}
+/* How long a description waits for this node to learn of a change that another has acknowledged. */
+#define LEARN_NS UINT64_C(500000000)
+#define NAME_BYTES (KV_USER_NAME_BYTES_MAX + 1)
+#define FROM_FILES                                                                                \
+    "ERR this user is defined by --requirepass or the file of --users-file, which is read again " \
+    "when it changes"
 
 static struct kv_arg
-name_of(const struct kv_user *user)
+arg_of(const char *text)
 {
-    return (struct kv_arg){(const uint8_t *)user->name, strlen(user->name)};
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
 }
 
-/* A node without users has the default user, who needs no password. */
-static const struct kv_user *
-user_at(const struct kv_access *access, size_t index)
+static bool
+is_named(struct kv_arg name, const char *text)
 {
-    static const struct kv_user anybody = {.name = KV_USER_DEFAULT, .rights = KV_RIGHTS_ADMIN};
-    if (!access->has_passwords)
-        return index == 0 ? &anybody : NULL;
-    return index < access->users.count ? &access->users.list[index] : NULL;
+    return name.count == strlen(text) && memcmp(name.data, text, name.count) == 0;
 }
 
-/* A user with several passwords has several rows, of which this is the first. */
-static const struct kv_user *
-find_user(const struct kv_access *access, struct kv_arg name)
+/* Without a leader, what this node knows has to do. */
+static void
+learn(struct kv_face *face)
 {
-    const struct kv_user *user;
-    for (size_t i = 0; (user = user_at(access, i)) && !is_named(user, name); i++)
-        continue;
-    return user;
+    struct kv_rulebook *book = face->options.rulebook;
+    if (book)
+        (void)book->sync(book, skein_deadline_in(LEARN_NS));
+    kv_access_follow(face, false);
 }
 
-enum kv_rights
-kv_access_rights_of(const struct kv_access *access, struct kv_arg name)
+/* Replies with @text, and empties it. */
+static void
+put_text(struct kv_local *local, struct wire_writer *text)
 {
-    const struct kv_user *user = find_user(access, name);
-    return user ? user->rights : KV_RIGHTS_NONE;
+    kv_reply_bulk(local->out, text->data, text->count);
+    wire_writer_deinit(text);
+    *text = (struct wire_writer){0};
 }
+
+/* ---- describing ---- */
 
 static void
 acl_whoami(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
@@ -75,53 +56,152 @@ acl_whoami(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_local_bulk(local, local->conn->user.name);
 }
 
-/* USERS and LIST. Digests of passwords are never shown. */
+static void
+add_name(struct wire_writer *names, struct kv_arg name)
+{
+    uint8_t *place = wire_put_space(names, NAME_BYTES);
+    memset(place, 0, NAME_BYTES);
+    memcpy(place, name.data, name.count);
+}
+
+static void
+add_name_of_record(void *names, struct bytes record)
+{
+    struct kv_account account;
+    if (kv_account_decode(record, &account))
+        add_name(names, account.name);
+}
+
+static int
+compare_names(const void *a, const void *b)
+{
+    return strcmp(a, b);
+}
+
+/* USERS and LIST. A name may come from several lines of a file and from the cluster. */
 static void
 acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_access *access = &local->face->access;
-    const struct kv_user *user;
-    struct wire_writer line = {0};
+    const struct kv_users *listed = &local->face->access.users;
+    struct kv_rulebook *book = local->face->options.rulebook;
+    struct wire_writer names = {0}, lines = {0}, line = {0};
     uint64_t count = 0;
-    for (size_t i = 0; (user = user_at(access, i)); i++)
-        count += find_user(access, name_of(user)) == user;
-    kv_reply_array(local->out, count);
-    for (size_t i = 0; (user = user_at(access, i)); i++) {
-        if (find_user(access, name_of(user)) != user)
+    learn(local->face);
+    add_name(&names, arg_of(KV_USER_DEFAULT));
+    for (size_t i = 0; i < listed->count; i++)
+        add_name(&names, arg_of(listed->list[i].name));
+    if (book && book->view(book).registry)
+        registry_each(book->view(book).registry, ACCESS_USERS, add_name_of_record, &names);
+    qsort(names.data, names.count / NAME_BYTES, NAME_BYTES, compare_names);
+    for (size_t at = 0; at < names.count; at += NAME_BYTES) {
+        const char *name = (const char *)names.data + at;
+        struct kv_account account;
+        if ((at > 0 && strcmp(name, name - NAME_BYTES) == 0) ||
+            !kv_access_find(local->face, arg_of(name), &account))
             continue;
         line.count = 0;
         if (kv_local_is(&argv[1], "users"))
-            kv_local_printf(&line, "%s", user->name);
+            wire_put_raw(&line, name, strlen(name));
         else
-            kv_local_printf(&line, "user %s on %s~* &* %s", user->name,
-                            access->has_passwords ? "" : "nopass ", rules[user->rights]);
-        kv_reply_bulk(local->out, line.data, line.count);
+            kv_account_describe(&account, &line);
+        kv_reply_bulk(&lines, line.data, line.count);
+        bytes_unref(&account.record);
+        count++;
     }
+    kv_reply_array(local->out, count);
+    wire_put_raw(local->out, lines.data, lines.count);
+    wire_writer_deinit(&names);
+    wire_writer_deinit(&lines);
     wire_writer_deinit(&line);
+}
+
+static void
+put_selector(struct kv_local *local, struct kv_arg selector)
+{
+    struct wire_writer text = {0};
+    kv_local_bulk(local, "commands");
+    kv_selector_describe_commands(selector, &text);
+    put_text(local, &text);
+    kv_local_bulk(local, "keys");
+    kv_selector_describe_keys(selector, &text);
+    put_text(local, &text);
+    kv_local_bulk(local, "channels");
+    kv_selector_describe_channels(selector, &text);
+    put_text(local, &text);
 }
 
 static void
 acl_getuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_user *user = find_user(&local->face->access, argv[2]);
-    bool open = !local->face->access.has_passwords;
-    if (!user) {
+    struct wire_writer text = {0};
+    struct kv_account account;
+    struct kv_arg selector;
+    uint64_t other_count = 0;
+    learn(local->face);
+    if (!kv_access_find(local->face, argv[2], &account)) {
         kv_reply_null(local->out);
         return;
     }
     kv_local_map(local, 6);
     kv_local_bulk(local, "flags");
-    kv_local_set(local, 1 + open);
-    kv_local_bulk(local, "on");
-    if (open)
+    kv_local_set(local, 1u + account.needs_no_password);
+    kv_local_bulk(local, account.is_on ? "on" : "off");
+    if (account.needs_no_password)
         kv_local_bulk(local, "nopass");
     kv_local_bulk(local, "passwords");
-    kv_reply_array(local->out, 0);
-    const char *const rest[] = {"commands", rules[user->rights], "keys", "~*", "channels",
-                                "&*",       "selectors"};
-    for (size_t i = 0; i < BASE_COUNT_OF(rest); i++)
-        kv_local_bulk(local, rest[i]);
-    kv_reply_array(local->out, 0);
+    kv_reply_array(local->out, account.digests.count / DIGEST_BYTES);
+    for (size_t n = 0; n < account.digests.count / DIGEST_BYTES; n++) {
+        kv_account_describe_digest(&account, n, &text);
+        put_text(local, &text);
+    }
+    for (struct kv_arg rest = account.rules; kv_rules_next_selector(&rest, &selector);)
+        other_count++;
+    kv_rules_next_selector(&account.rules, &selector);
+    put_selector(local, selector);
+    kv_local_bulk(local, "selectors");
+    kv_reply_array(local->out, other_count);
+    for (uint64_t n = 0; n < other_count; n++) {
+        kv_rules_next_selector(&account.rules, &selector);
+        kv_local_map(local, 3);
+        put_selector(local, selector);
+    }
+    bytes_unref(&account.record);
+}
+
+/* Appends the command, or those of its subcommands that are in @category. Returns how many. */
+static uint64_t
+list_in_category(const struct kv_command *command, uint32_t category, struct wire_writer *out)
+{
+    char name[KV_REQUEST_NAME_BYTES];
+    uint64_t count = 0;
+    if (!command->subcommands && kv_command_categories(command, NULL) & category) {
+        kv_reply_bulk(out, command->name, strlen(command->name));
+        count++;
+    }
+    for (const struct kv_subcommands *some = command->subcommands; some && some->names; some++) {
+        for (const char *names = some->names; *names;) {
+            const struct kv_arg argv[] = {arg_of(command->name), kv_subcommand_next(&names)};
+            struct kv_request request = kv_request_of(command, argv, 2);
+            if (!(request.categories & category))
+                continue;
+            kv_reply_bulk(out, name, strlen(kv_request_name(&request, name)));
+            count++;
+        }
+    }
+    return count;
+}
+
+static void
+put_category(struct kv_local *local, uint32_t category)
+{
+    const struct kv_command *command;
+    struct wire_writer names = {0};
+    uint64_t count = 0;
+    for (size_t i = 0; (command = kv_command_at(i)); i++)
+        count += list_in_category(command, category, &names);
+    kv_reply_array(local->out, count);
+    wire_put_raw(local->out, names.data, names.count);
+    wire_writer_deinit(&names);
 }
 
 static void
@@ -137,31 +217,48 @@ acl_cat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     } else if (category < 0) {
         kv_local_error_about(local, "ERR Unknown category '", &argv[2], "'");
     } else {
-        kv_local_command_names(local, UINT32_C(1) << category, NULL);
+        put_category(local, UINT32_C(1) << category);
     }
+}
+
+static void
+put_verdict(struct kv_local *local, const struct kv_account *account,
+            const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_request request;
+    struct wire_writer text = {0};
+    char name[KV_REQUEST_NAME_BYTES];
+    struct kv_verdict verdict = kv_access_judge(account->rules, command, argv, argc, &request);
+    if (verdict.refusal == KV_ALLOWED) {
+        kv_reply_simple(local->out, "OK");
+        return;
+    }
+    kv_local_printf(&text, "This user has no permissions to ");
+    if (verdict.refusal == KV_REFUSED_COMMAND) {
+        kv_local_printf(&text, "run the '%s' command", kv_request_name(&request, name));
+    } else {
+        kv_local_printf(&text, "access the '");
+        wire_put_raw(&text, verdict.object.data, verdict.object.count);
+        kv_local_printf(&text, "' %s", verdict.refusal == KV_REFUSED_KEY ? "key" : "channel");
+    }
+    put_text(local, &text);
 }
 
 static void
 acl_dryrun(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_user *user = find_user(&local->face->access, argv[2]);
     const struct kv_command *command = kv_command_find(argv[3]);
-    if (!user) {
+    struct kv_account account;
+    learn(local->face);
+    if (!kv_access_find(local->face, argv[2], &account))
         kv_local_error_about(local, "ERR User '", &argv[2], "' not found");
-    } else if (!command) {
+    else if (!command)
         kv_local_error_about(local, "ERR Command '", &argv[3], "' not found");
-    } else if (!kv_command_arity_ok(command, argc - 3)) {
+    else if (!kv_command_arity_ok(command, argc - 3))
         kv_reply_wrong_arity(local->out, command);
-    } else if (user->rights >= kv_rights_needed(command, argv + 3, argc - 3) ||
-               kv_command_read_only_name(command)) {
-        kv_reply_simple(local->out, "OK");
-    } else {
-        struct wire_writer text = {0};
-        kv_local_printf(&text, "User %s has no permissions to run the '%s' command", user->name,
-                        command->name);
-        kv_reply_bulk(local->out, text.data, text.count);
-        wire_writer_deinit(&text);
-    }
+    else
+        put_verdict(local, &account, command, argv + 3, argc - 3);
+    bytes_unref(&account.record);
 }
 
 static void
@@ -187,130 +284,157 @@ acl_genpass(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
 }
 
-static void
-acl_change(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+/* ---- changing ---- */
+
+/* Reads the user's newest record, edits it, and swaps it in unless it has changed meanwhile.
+ * Without
+ * @rules it deletes the user. **Returns** 0; 1 if there was nothing to change; -SKEIN_ENOTFOUND
+ * after a concurrent change; -SKEIN_EREFUSED with @out_why; an error of the replica. */
+static int
+try_change(struct kv_face *face, struct kv_arg name, const struct kv_arg *rules, uint32_t count,
+           uint64_t deadline_ns, char out_why[512])
 {
-    kv_reply_error(local->out, "ERR users are defined by the file of --users-file, which is read "
-                               "again when it changes");
+    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_account account;
+    struct wire_writer record = {0};
+    char record_name[ACCESS_RECORD_NAME_BYTES];
+    int rc = book->sync(book, deadline_ns);
+    if (rc < 0 || !book->view(book).registry)
+        return rc == 0 || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
+    if (!kv_access_find(face, name, &account))
+        account = (struct kv_account){.name = name};
+    if (rules && !kv_account_edit(&account, rules, count, &record, out_why))
+        rc = -SKEIN_EREFUSED;
+    else if (record.count == account.record.count &&
+             (!rules || memcmp(record.data, account.record.data, record.count) == 0))
+        rc = 1;
+    int bytes = snprintf(record_name, sizeof(record_name), ACCESS_USERS "%.*s", (int)name.count,
+                         (const char *)name.data);
+    const struct registry_update update = {.action = REGISTRY_SWAP,
+                                           .name = bytes_borrow(record_name, (size_t)bytes),
+                                           .value = bytes_borrow(record.data, record.count),
+                                           .expected = account.record};
+    if (rc == 0)
+        rc = book->update(book, &update, deadline_ns);
+    wire_writer_deinit(&record);
+    bytes_unref(&account.record);
+    return rc;
+}
+
+/* **Returns** as try_change. After a negative code the error has been replied. */
+static int
+change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, uint32_t count)
+{
+    struct kv_face *face = local->face;
+    struct kv_rulebook *book = face->options.rulebook;
+    uint64_t deadline_ns = skein_deadline_in(face->options.command_timeout_ns);
+    char why[512];
+    int rc;
+    if (!book) {
+        kv_reply_error(local->out, "ERR this node keeps no users");
+        return -SKEIN_EREFUSED;
+    }
+    /* An older node would neither apply the change nor enforce the rules. */
+    if (kv_conn_lacks_edition(local->conn, KV_EDITION_USERS))
+        return -SKEIN_EFORMAT;
+    do
+        rc = try_change(face, name, rules, count, deadline_ns, why);
+    while (rc == -SKEIN_ENOTFOUND && skein_now_ns() < deadline_ns);
+    if (rc == 0) /* a follower hears the outcome before it has applied the entry */
+        (void)book->sync(book, deadline_ns);
+    kv_access_follow(face, false);
+    if (rc == -SKEIN_EREFUSED)
+        kv_reply_error(local->out, why);
+    else if (rc == -SKEIN_EAGAIN)
+        kv_reply_errorf(local->out, "ERR the cluster has %u users, tokens and grants; remove some",
+                        REGISTRY_RECORD_COUNT_MAX);
+    else if (rc == -SKEIN_EFORMAT)
+        kv_reply_error(local->out, "NOTYET the first user needs every member to be up");
+    else if (rc < 0)
+        kv_conn_error(local->out, rc == -SKEIN_ENOTFOUND ? -SKEIN_EBUSY : rc, false,
+                      face->options.command_timeout_ns);
+    return rc;
+}
+
+static void
+acl_setuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_login *own = &local->conn->user;
+    bool was_kept = own->is_kept;
+    if (!kv_account_name_ok(argv[2])) {
+        kv_reply_error(local->out, argv[2].count == 0 || argv[2].count > KV_USER_NAME_BYTES_MAX
+                                       ? "ERR a user's name has 1 to 64 bytes"
+                                       : "ERR Usernames can't contain spaces or null characters");
+        return;
+    }
+    if (kv_users_named(&local->face->access.users, argv[2])) {
+        kv_reply_error(local->out, FROM_FILES);
+        return;
+    }
+    /* A script that closes the user "default" usually has more to do afterwards. */
+    own->is_kept |= own->proof != KV_BY_TOKEN && is_named(argv[2], own->name);
+    int rc = change(local, argv[2], argv + 3, argc - 3);
+    struct kv_account account;
+    bool has_access = kv_access_find(local->face, arg_of(own->name), &account) && account.is_on &&
+                      (own->proof != KV_BY_DEFAULT || account.needs_no_password);
+    bytes_unref(&account.record);
+    own->is_kept = was_kept || (own->is_kept && !has_access);
+    if (rc >= 0)
+        kv_reply_simple(local->out, "OK");
 }
 
 static void
 acl_deluser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
+    int64_t count = 0;
     for (uint32_t i = 2; i < argc; i++) {
-        if (find_user(&local->face->access, argv[i])) {
-            acl_change(local, argv, argc);
+        bool is_listed = kv_users_named(&local->face->access.users, argv[i]);
+        if (!is_listed && !is_named(argv[i], KV_USER_DEFAULT))
+            continue;
+        kv_reply_error(local->out,
+                       is_listed ? FROM_FILES : "ERR The 'default' user cannot be removed");
+        return;
+    }
+    for (uint32_t i = 2; i < argc; i++) {
+        int rc = kv_account_name_ok(argv[i]) ? change(local, argv[i], NULL, 0) : 1;
+        if (rc < 0)
             return;
-        }
+        count += rc == 0;
     }
-    kv_reply_integer(local->out, 0);
-}
-
-void
-kv_acl_log_add(struct kv_conn *conn, struct kv_arg user, const struct kv_command *command)
-{
-    struct kv_access *access = &conn->face->access;
-    struct kv_acl_log *log = access->log = access->log ? access->log : mem_zalloc(sizeof(*log));
-    uint64_t now_ms = skein_wall_ns() / 1000000;
-    struct refusal new = {command, conn->multi.open, .first_ms = now_ms, .last_ms = now_ms};
-    char peer[NET_ADDR_TEXT_BYTES];
-    /* An unknown name may be a password in the wrong place. */
-    if (command || find_user(access, user))
-        snprintf(new.user, sizeof(new.user), "%.*s", (int)user.count, (const char *)user.data);
-    else
-        snprintf(new.user, sizeof(new.user), "(unknown)");
-    snprintf(new.client, sizeof(new.client), "id=%" PRIu64 " addr=%s", conn->id,
-             net_addr_format(&conn->peer, peer));
-    uint32_t at = 0;
-    for (const struct refusal *old = log->entries; at < log->count; at++, old++)
-        if (old->command == command &&
-            old->in_multi == new.in_multi &&strcmp(old->user, new.user) == 0 &&
-            now_ms - old->last_ms < LOG_GROUPING_MS)
-            break;
-    if (at < log->count) {
-        new.id = log->entries[at].id;
-        new.count = log->entries[at].count;
-        new.first_ms = log->entries[at].first_ms;
-    } else {
-        new.id = log->next_id++;
-        log->count += log->count < LOG_ENTRIES_MAX;
-        at = log->count - 1;
-    }
-    new.count++;
-    memmove(log->entries + 1, log->entries, at * sizeof(new));
-    log->entries[0] = new;
+    kv_reply_integer(local->out, count);
 }
 
 static void
-put_refusal(struct kv_local *local, const struct refusal *refusal)
+acl_save(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    uint64_t now_ms = skein_wall_ns() / 1000000;
-    uint64_t age_ms = now_ms > refusal->last_ms ? now_ms - refusal->last_ms : 0;
-    const char *const texts[][2] = {{"reason", refusal->command ? "command" : "auth"},
-                                    {"context", refusal->in_multi ? "multi" : "toplevel"},
-                                    {"object", refusal->command ? refusal->command->name : "AUTH"},
-                                    {"username", refusal->user},
-                                    {"client-info", refusal->client}};
-    static const char *const names[] = {"count", "entry-id", "timestamp-created",
-                                        "timestamp-last-updated"};
-    const uint64_t numbers[] = {refusal->count, refusal->id, refusal->first_ms, refusal->last_ms};
-    char age[32];
-    kv_local_map(local, BASE_COUNT_OF(texts) + BASE_COUNT_OF(names) + 1);
-    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
-        kv_local_bulk(local, names[i]);
-        kv_reply_integer(local->out, (int64_t)numbers[i]);
-    }
-    for (size_t i = 0; i < BASE_COUNT_OF(texts); i++) {
-        kv_local_bulk(local, texts[i][0]);
-        kv_local_bulk(local, texts[i][1]);
-    }
-    kv_local_bulk(local, "age-seconds");
-    snprintf(age, sizeof(age), "%.3f", (double)age_ms / 1000);
-    if (local->conn->resp3)
-        kv_local_printf(local->out, ",%s\r\n", age);
-    else
-        kv_local_bulk(local, age);
+    kv_reply_simple(local->out, "OK");
 }
 
 static void
-acl_log(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+acl_load(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_acl_log *log = local->face->access.log;
-    int64_t wanted = LOG_COUNT_DEFAULT;
-    if (argc > 3) {
-        kv_local_wrong_arity(local, "acl", "log");
-    } else if (argc == 3 && kv_local_is(&argv[2], "reset")) {
-        if (log)
-            log->count = 0;
-        kv_reply_simple(local->out, "OK");
-    } else if (argc == 3 && !kv_resp_integer(argv[2].data, argv[2].count, &wanted)) {
-        kv_reply_error(local->out, "ERR value is not an integer or out of range");
-    } else {
-        uint32_t count = !log || wanted < 0    ? 0
-                         : wanted < log->count ? (uint32_t)wanted
-                                               : log->count;
-        kv_reply_array(local->out, count);
-        for (uint32_t i = 0; i < count; i++)
-            put_refusal(local, &log->entries[i]);
-    }
+    kv_reply_error(local->out, "ERR there is no ACL file: the users of ACL SETUSER are replicated, "
+                               "and the file of --users-file is read again when it changes");
 }
 
 void
 kv_local_acl(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    static const char refused[] = "Refused; edit the users file instead.";
     static const struct kv_subcommand rows[] = {
         {"cat", -2, acl_cat, "[<category>]", "List the categories, or the commands of one."},
-        {"deluser", -3, acl_deluser, "<username> ...", "Refused for a user who exists."},
+        {"deluser", -3, acl_deluser, "<username> ...",
+         "Delete users, and close their connections."},
         {"dryrun", -4, acl_dryrun, "<username> <command> [<arg> ...]",
          "Report whether the user may run the command."},
         {"genpass", -2, acl_genpass, "[<bits>]", "Generate a random password."},
         {"getuser", 3, acl_getuser, "<username>", "Describe a user."},
         {"list", 2, acl_users, "", "Describe all users."},
-        {"load", 2, acl_change, "", refused},
-        {"log", -2, acl_log, "[<count> | RESET]", "List the newest refused logins and commands."},
-        {"save", 2, acl_change, "", refused},
-        {"setuser", -3, acl_change, "<username> [<rule> ...]", refused},
+        {"load", 2, acl_load, "", "Refused, because there is no ACL file."},
+        {"log", -2, kv_local_acl_log, "[<count> | RESET]",
+         "List the newest refused logins and commands."},
+        {"save", 2, acl_save, "", "Accepted; every change is durable already."},
+        {"setuser", -3, acl_setuser, "<username> [<rule> ...]",
+         "Create or change a user of the cluster."},
         {"users", 2, acl_users, "", "List the names of all users."},
         {"whoami", 2, acl_whoami, "", "Return the user of this connection."}};
     kv_local_dispatch(local, "ACL", rows, BASE_COUNT_OF(rows), argv, argc);

@@ -191,7 +191,10 @@ parse_filter(struct kv_local *local, const struct kv_arg *option, struct filter 
         filter->local_addr = value;
     } else if (kv_local_is(option, "user")) {
         filter->user = value;
-        if (kv_access_rights_of(&local->face->access, *value) == KV_RIGHTS_NONE) {
+        struct kv_account account;
+        bool exists = kv_access_find(local->face, *value, &account);
+        bytes_unref(&account.record);
+        if (!exists) {
             kv_local_error_about(local, "ERR No such user '", value, "'");
             return false;
         }

@@ -56,7 +56,7 @@ NUMBER_GETTER(keepalive, face->options.keepalive_ns / 1000000000)
 static void
 get_password(const struct kv_face *face, char out[VALUE_BYTES])
 {
-    snprintf(out, VALUE_BYTES, "%s", face->access.has_passwords ? SKEIN_CONFIG_MASK : "");
+    snprintf(out, VALUE_BYTES, "%s", kv_access_is_open(face) ? "" : SKEIN_CONFIG_MASK);
 }
 
 static void
@@ -285,7 +285,7 @@ config_get(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
         count += put_if_wanted(&pairs, argv, argc, settings[i].name,
                                value_of(local->face, &settings[i], value));
-    bool sees_options = config && local->conn->user.rights == KV_RIGHTS_ADMIN;
+    bool sees_options = config && kv_login_role(&local->conn->user) >= SKEIN_ROLE_MONITOR;
     for (size_t i = 0; sees_options && skein_config_at(config, i, &entry); i++)
         if (!find_setting(entry.option->name))
             count += put_if_wanted(&pairs, argv, argc, entry.option->name,

@@ -142,17 +142,17 @@ run_own_syntax(struct kv_local *local, const struct admin_operation *operation, 
 static struct admin_caller
 caller_of(const struct kv_conn *conn)
 {
-    const struct kv_user *user = &conn->user;
+    const struct kv_login *user = &conn->user;
     struct admin_caller caller = {ADMIN_ANYBODY, "resp", .ceiling = SKEIN_ROLE_ADMIN};
     if (user->token_id) {
         caller.kind = ADMIN_BY_TOKEN;
         caller.token_id = user->token_id;
         snprintf(caller.name, sizeof(caller.name), "token:%s:%016llx", user->name,
                  (unsigned long long)user->token_id);
-    } else if (conn->face->access.has_passwords) {
+    } else if (user->proof != KV_BY_DEFAULT) {
         caller.kind = ADMIN_BY_LOGIN;
         caller.user = user->name;
-        caller.ceiling = user->rights == KV_RIGHTS_ADMIN ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_OBSERVER;
+        caller.ceiling = kv_login_role(user);
     }
     return caller;
 }

@@ -43,7 +43,7 @@ kv_monitor_feed(struct kv_conn *conn)
         put_quoted(&line, i < open_count ? argv[i] : redacted);
     wire_put_raw(&line, "\r\n", 2);
     for (struct kv_conn *to = conn->face->pubsub.monitors; to; to = to->subscriber->next_monitor)
-        if (to->user.rights == KV_RIGHTS_ADMIN) /* it may have logged in as another user since */
+        if (kv_conn_may_monitor(to)) /* its user or its rules may have changed since */
             kv_conn_push_raw(to, &line);
     wire_writer_deinit(&line);
 }

@@ -99,10 +99,25 @@ kv_conn_allowed_subscribed(const struct kv_command *command)
 
 struct listing {
     const struct kv_arg *pattern; /* NULL: all */
+    const struct kv_conn *asker;  /* NULL: anybody */
     bool names;                   /* false: only count */
     struct wire_writer text;
     uint64_t count;
 };
+
+/* The channel of a key's events names that key. */
+static bool
+may_list(const struct kv_conn *conn, struct kv_arg channel)
+{
+    static const char prefix[] = "__keyspace@";
+    bool names_key =
+        channel.count >= strlen(prefix) && memcmp(channel.data, prefix, strlen(prefix)) == 0;
+    const uint8_t *colon = names_key ? memchr(channel.data, ':', channel.count) : NULL;
+    size_t at = colon ? (size_t)(colon - channel.data) + 1 : 0;
+    return kv_rules_allow_channel(kv_login_rules(&conn->user), channel, false) &&
+           (!at ||
+            kv_conn_may_see_key(conn, (struct kv_arg){channel.data + at, channel.count - at}));
+}
 
 static void
 list_topic(void *owner, struct kv_arg name)
@@ -110,6 +125,8 @@ list_topic(void *owner, struct kv_arg name)
     struct listing *listing = owner;
     const struct kv_arg *pattern = listing->pattern;
     if (pattern && !kv_glob_match(pattern->data, pattern->count, name.data, name.count))
+        return;
+    if (listing->asker && !may_list(listing->asker, name))
         return;
     listing->count++;
     if (listing->names)
@@ -125,7 +142,8 @@ kind_of_subcommand(const struct kv_arg *name)
 static void
 pubsub_channels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct listing listing = {.pattern = argc > 2 ? &argv[2] : NULL, .names = true};
+    struct listing listing = {
+        .pattern = argc > 2 ? &argv[2] : NULL, .asker = local->conn, .names = true};
     if (argc > 3) {
         kv_reply_errorf(local->out,
                         "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try "

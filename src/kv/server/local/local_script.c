@@ -70,7 +70,7 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_con
         kv_batch_add_in(batch, context, publish.argv, BASE_COUNT_OF(publish.argv));
         return;
     }
-    context.admin = command->script && conn->user.rights == KV_RIGHTS_ADMIN;
+    context.admin = command->script && conn->user.preset == KV_PRESET_ADMIN;
     if ((command->revised || context.admin) && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
         kv_batch_require(batch, KV_EDITION_FIELDS);
     /* Until every node has real Lua, a script runs in the frozen interpreter. */
@@ -83,7 +83,11 @@ void
 kv_face_answer_script(struct kv_face *face, const struct kv_arg *argv, uint32_t argc,
                       struct wire_writer *out)
 {
-    kv_command_find(argv[0])->local(&(struct kv_local){.face = face, .out = out}, argv, argc);
+    const struct kv_command *command = kv_command_find(argv[0]);
+    if (command->kind == KV_LOCAL)
+        command->local(&(struct kv_local){.face = face, .out = out}, argv, argc);
+    else
+        kv_face_audit_script(face, command);
 }
 
 void

@@ -5,7 +5,6 @@
 #include <strings.h>
 
 #include "kv/edition.h"
-#include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 
@@ -193,16 +192,9 @@ kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
 void
 kv_local_auth(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    static const struct kv_arg nameless = {(const uint8_t *)KV_USER_DEFAULT,
-                                           sizeof(KV_USER_DEFAULT) - 1};
     if (argc > 3)
         kv_reply_error(local->out, "ERR syntax error");
-    else if (argc == 2 && !local->face->access.has_passwords &&
-             !kv_guard_is_token(local->face, argv[1]))
-        kv_reply_error(local->out,
-                       "ERR AUTH <password> called without any password configured for the "
-                       "default user. Are you sure your configuration is correct?");
-    else if (kv_conn_log_in(local->conn, argc == 3 ? argv[1] : nameless, argv[argc - 1]))
+    else if (kv_conn_log_in(local->conn, argc == 3 ? &argv[1] : NULL, argv[argc - 1]))
         kv_reply_simple(local->out, "OK");
 }
 
@@ -286,7 +278,7 @@ kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
     for (uint32_t i = 2; i < argc; i++) {
         if (kv_local_is(&argv[i], "auth") && i + 2 < argc) {
-            if (!kv_conn_log_in(local->conn, argv[i + 1], argv[i + 2]))
+            if (!kv_conn_log_in(local->conn, &argv[i + 1], argv[i + 2]))
                 return;
             i += 2;
             continue;
@@ -303,7 +295,7 @@ kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
             return;
         }
     }
-    if (local->conn->user.rights == KV_RIGHTS_NONE) {
+    if (local->conn->user.proof == KV_BY_NOTHING) {
         kv_conn_deny(local->conn, NULL);
         return;
     }

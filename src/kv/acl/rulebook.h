@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_RULEBOOK_H
+#define KV_RULEBOOK_H
+
+#include "cluster/admin/access.h"
+
+/*
+ * Where a node's server finds the cluster's users, tokens and anonymous role, which are records of
+ * the root's registry (docs/design/0061-access.md).
+ *
+ *   member:      its own registry, which follows the log
+ *   data node:   a copy, fetched from the root's leader every second
+ *
+ * Once there are users, either kind also keeps the records in a file. It goes by that file after a
+ * restart until it has caught up, so that a restart never opens a closed cluster.
+ *
+ * Everything runs on shard 0. The functions are pointers so that the server links without a
+ * replica.
+ */
+
+struct kv_face;
+
+struct kv_rulebook {
+    /* Its registry is NULL if the node has no records now. Do not keep it across a suspension. */
+    struct access_view (*view)(struct kv_rulebook *book);
+    /* Differs after every change of the view. */
+    uint64_t (*version)(struct kv_rulebook *book);
+    int (*check_token)(struct access_view view, const char *token, size_t count,
+                       struct access_record *out_record);
+    enum skein_role (*token_role)(struct access_view view, uint64_t id);
+    enum skein_role (*anonymous_role)(struct kv_rulebook *book);
+    /* These suspend. `sync` waits for every change that was acknowledged before the call, and
+     * returns as control_catch_up. `update` returns as control_update. */
+    int (*sync)(struct kv_rulebook *book, uint64_t deadline_ns);
+    int (*update)(struct kv_rulebook *book, const struct registry_update *update,
+                  uint64_t deadline_ns);
+    /* For a node that knows of no users, and has not caught up since it started: wait for that.
+     * **Returns** 0 if commands may go on, or why there is no leader to take them. */
+    int (*settle)(struct kv_rulebook *book, uint64_t deadline_ns);
+    bool is_settled;
+};
+
+/* kv_rulebook_open - read the file in @data_dir, if there is one. @root is NULL on a data node.
+ * Both are borrowed. Suspends. */
+struct kv_rulebook *kv_rulebook_open(struct replica *root, const char *data_dir);
+/* kv_rulebook_start - follow the root, and pass changes on to the connections of @face, in a fiber
+ * of its scope. **Returns** as skein_spawn. */
+int kv_rulebook_start(struct kv_rulebook *book, struct kv_face *face) SKEIN_MUST_CHECK;
+/* kv_rulebook_close - after the face. @book may be NULL. */
+void kv_rulebook_close(struct kv_rulebook *book);
+
+/* The root's side of KV_SERVE_RECORDS and KV_SERVE_UPDATE. They suspend. */
+int kv_rulebook_serve_records(struct replica *root, struct wire_reader *in,
+                              struct wire_writer *reply, uint64_t deadline_ns);
+int kv_rulebook_serve_update(struct replica *root, struct wire_reader *in,
+                             struct wire_writer *reply, uint64_t deadline_ns);
+
+#endif

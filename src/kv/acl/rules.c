@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/acl/rules.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "kv/command/glob.h"
+
+#define ITEM_HEAD_BYTES 3u
+#define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
+#define ALLOW(category) KV_RULE_ALLOW_CATEGORY, 1, 0, __builtin_ctz(category)
+#define ALL_DATA KV_RULE_KEYS, 1, 0, '*', KV_RULE_CHANNELS, 1, 0, '*'
+
+enum { READS = 1, WRITES = 2 };
+
+_Static_assert((int)KV_PRESET_ADMIN == (int)SKEIN_ROLE_ADMIN, "a role is a preset");
+
+static const struct {
+    const char *name;
+    size_t count;
+    uint8_t rules[12];
+} presets[] = {
+    [KV_PRESET_NONE] = {"none"},
+    [KV_PRESET_OBSERVER] = {"observer", 4, {ALLOW(KV_ACL_OBSERVER)}},
+    [KV_PRESET_MONITOR] = {"monitor", 4, {ALLOW(KV_ACL_MONITOR)}},
+    [KV_PRESET_MEMBER_MANAGER] = {"member-manager", 4, {ALLOW(KV_ACL_MEMBER_MANAGER)}},
+    [KV_PRESET_ADMIN] = {"admin", 12, {ALL_DATA, KV_RULE_ALLOW_CATEGORY, 1, 0, KV_RULE_ALL}},
+    [KV_PRESET_READ_ONLY] = {"read-only", 12, {ALL_DATA, ALLOW(KV_ACL_READ_ONLY)}},
+    [KV_PRESET_READ_WRITE] = {"read-write", 12, {ALL_DATA, ALLOW(KV_ACL_READ_WRITE)}},
+    [KV_PRESET_CUSTOM] = {"custom"},
+};
+
+const char *const kv_script_refusals[] = {
+    [KV_REFUSED_COMMAND] = "ERR The user executing the script can't run this command or subcommand",
+    [KV_REFUSED_KEY] = "ERR The user executing the script can't access at least one of the keys "
+                       "mentioned in the command arguments",
+    [KV_REFUSED_CHANNEL] = "ERR The user executing the script can't publish to the channel "
+                           "mentioned in the command"};
+
+struct kv_arg
+kv_preset_rules(enum kv_preset preset)
+{
+    return (struct kv_arg){presets[preset].rules, presets[preset].count};
+}
+
+const char *
+kv_preset_name(enum kv_preset preset)
+{
+    return presets[preset].name;
+}
+
+bool
+kv_rules_next(struct kv_arg *rules, struct kv_rule_item *out_item)
+{
+    if (rules->count < ITEM_HEAD_BYTES)
+        return false;
+    size_t count = wire_load(rules->data + 1, 2), bytes = ITEM_HEAD_BYTES + count;
+    if (bytes > rules->count)
+        return false;
+    *out_item = (struct kv_rule_item){rules->data[0], {rules->data + ITEM_HEAD_BYTES, count}};
+    *rules = (struct kv_arg){rules->data + bytes, rules->count - bytes};
+    return true;
+}
+
+bool
+kv_rules_next_selector(struct kv_arg *rules, struct kv_arg *out_selector)
+{
+    struct kv_rule_item item;
+    *out_selector = (struct kv_arg){rules->data, 0};
+    while (kv_rules_next(rules, &item)) {
+        if (item.kind == KV_RULE_SELECTOR)
+            return true;
+        out_selector->count += ITEM_HEAD_BYTES + item.text.count;
+    }
+    return false;
+}
+
+struct kv_request
+kv_request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    return (struct kv_request){command, kv_command_categories(command, argc > 1 ? &argv[1] : NULL),
+                               argv, argc};
+}
+
+const char *
+kv_request_name(const struct kv_request *request, char out[KV_REQUEST_NAME_BYTES])
+{
+    struct kv_arg sub = request->argc > 1 ? kv_subcommand_find(request->command, request->argv[1])
+                                          : (struct kv_arg){0};
+    snprintf(out, KV_REQUEST_NAME_BYTES, "%s%s%.*s", request->command->name, sub.count ? "|" : "",
+             (int)sub.count, sub.count ? (const char *)sub.data : "");
+    return out;
+}
+
+/* ---- one selector ---- */
+
+static bool
+is_word(struct kv_arg arg, struct kv_arg word)
+{
+    return arg.count == word.count &&
+           strncasecmp((const char *)arg.data, (const char *)word.data, word.count) == 0;
+}
+
+static bool
+is_star(struct kv_arg pattern)
+{
+    return pattern.count == 1 && pattern.data[0] == '*';
+}
+
+static bool
+matches(struct kv_arg pattern, struct kv_arg name)
+{
+    return is_star(pattern) || kv_glob_match(pattern.data, pattern.count, name.data, name.count);
+}
+
+static bool
+names_request(struct kv_arg text, const struct kv_request *request)
+{
+    size_t count = strlen(request->command->name);
+    if (text.count < count || memcmp(text.data, request->command->name, count) != 0)
+        return false;
+    return text.count == count ||
+           (text.data[count] == '|' && request->argc > 1 &&
+            is_word(request->argv[1],
+                    (struct kv_arg){text.data + count + 1, text.count - count - 1}));
+}
+
+static bool
+includes(struct kv_arg category, uint32_t categories)
+{
+    return category.count == 1 &&
+           (category.data[0] == KV_RULE_ALL ||
+            (category.data[0] < KV_CATEGORY_COUNT && categories >> category.data[0] & 1));
+}
+
+static bool
+allows_command(struct kv_arg selector, const struct kv_request *request)
+{
+    bool allowed = false;
+    for (struct kv_rule_item item; kv_rules_next(&selector, &item);) {
+        if (item.kind == KV_RULE_ALLOW_CATEGORY || item.kind == KV_RULE_DENY_CATEGORY) {
+            if (includes(item.text, request->categories))
+                allowed = item.kind == KV_RULE_ALLOW_CATEGORY;
+        } else if (item.kind == KV_RULE_ALLOW_COMMAND || item.kind == KV_RULE_DENY_COMMAND) {
+            if (names_request(item.text, request))
+                allowed = item.kind == KV_RULE_ALLOW_COMMAND;
+        }
+    }
+    return allowed;
+}
+
+static unsigned
+rights_of(enum kv_rule kind)
+{
+    return kind == KV_RULE_READ_KEYS    ? READS
+           : kind == KV_RULE_WRITE_KEYS ? WRITES
+           : kind == KV_RULE_KEYS       ? READS | WRITES
+                                        : 0;
+}
+
+/* As in Redis, one pattern must give all of @needed, and without any need, such as that of EXISTS,
+ * either right will do. A NULL @key stands for all keys. */
+static bool
+allows_key(struct kv_arg selector, const struct kv_arg *key, unsigned needed)
+{
+    for (struct kv_rule_item item; kv_rules_next(&selector, &item);) {
+        unsigned rights = rights_of(item.kind);
+        if (rights && (rights & needed) == needed &&
+            (key ? matches(item.text, *key) : is_star(item.text)))
+            return true;
+    }
+    return false;
+}
+
+/* Whether it is meant for some keys and not for the others. */
+static bool
+is_confined(struct kv_arg selector)
+{
+    struct kv_arg rest = selector;
+    for (struct kv_rule_item item; kv_rules_next(&rest, &item);)
+        if (rights_of(item.kind))
+            return !allows_key(selector, NULL, READS);
+    return false;
+}
+
+bool
+kv_rules_allow_channel(struct kv_arg rules, struct kv_arg channel, bool is_pattern)
+{
+    for (struct kv_rule_item item; kv_rules_next(&rules, &item);) {
+        if (item.kind != KV_RULE_CHANNELS)
+            continue;
+        if (is_pattern && !is_star(item.text)
+                ? item.text.count == channel.count &&
+                      memcmp(item.text.data, channel.data, channel.count) == 0
+                : matches(item.text, channel))
+            return true;
+    }
+    return false;
+}
+
+bool
+kv_rules_reveal_key(struct kv_arg rules, struct kv_arg key)
+{
+    return allows_key(rules, &key, READS);
+}
+
+/* The BY and GET of SORT build the names of other keys from the elements. */
+static bool
+sorts_by_other_keys(const struct kv_request *request)
+{
+    const struct kv_arg *argv = request->argv;
+    if (strncmp(request->command->name, "sort", 4) != 0)
+        return false;
+    for (uint32_t i = 3; i < request->argc; i++)
+        if ((is_word(argv[i - 1], ARG("by")) || is_word(argv[i - 1], ARG("get"))) &&
+            argv[i].count > 0 && memchr(argv[i].data, '*', argv[i].count))
+            return true;
+    return false;
+}
+
+static struct kv_verdict
+check_reach(struct kv_arg selector, const struct kv_request *request)
+{
+    uint32_t categories = request->categories;
+    unsigned needed = (categories & KV_ACL_READS_ALL || sorts_by_other_keys(request) ? READS : 0) |
+                      (categories & KV_ACL_WRITES_ALL ? WRITES : 0);
+    /* Whoever adds a member gets all data through it. */
+    bool changes_members = categories & KV_ACL_MEMBER_MANAGER && !(categories & KV_ACL_MONITOR);
+    if ((needed && !allows_key(selector, NULL, needed)) ||
+        (changes_members && is_confined(selector)))
+        return (struct kv_verdict){KV_REFUSED_KEY, ARG("*"), true};
+    if (categories & KV_ACL_ALL_CHANNELS && !kv_rules_allow_channel(selector, ARG("*"), true))
+        return (struct kv_verdict){KV_REFUSED_CHANNEL, ARG("*"), true};
+    return (struct kv_verdict){KV_ALLOWED};
+}
+
+static struct kv_verdict
+check_selector(struct kv_arg selector, const struct kv_request *request)
+{
+    const struct kv_command *command = request->command;
+    const struct kv_arg *argv = request->argv;
+    if (!allows_command(selector, request))
+        return (struct kv_verdict){KV_REFUSED_COMMAND};
+    if (!kv_command_arity_ok(command, request->argc)) /* it will not run */
+        return (struct kv_verdict){KV_ALLOWED};
+    struct kv_key_range keys = kv_command_keys(command, argv, request->argc);
+    for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++) {
+        unsigned use = kv_command_key_use(command, argv, request->argc, n);
+        unsigned needed = (use & KV_KEY_ACCESS ? READS : 0) |
+                          (use & (KV_KEY_UPDATE | KV_KEY_INSERT | KV_KEY_DELETE) ? WRITES : 0);
+        if (!(use & KV_KEY_NOT_KEY) && !allows_key(selector, &argv[kv_key_at(keys, n)], needed))
+            return (struct kv_verdict){KV_REFUSED_KEY, argv[kv_key_at(keys, n)]};
+    }
+    uint32_t end = command->channels == KV_CHANNELS_FIRST ? 2 : request->argc;
+    for (uint32_t i = 1; command->channels != KV_CHANNELS_NONE && i < end; i++)
+        if (!kv_rules_allow_channel(selector, argv[i], command->channels == KV_CHANNELS_PATTERNS))
+            return (struct kv_verdict){KV_REFUSED_CHANNEL, argv[i]};
+    return check_reach(selector, request);
+}
+
+/* ---- all selectors ---- */
+
+struct kv_verdict
+kv_rules_check(struct kv_arg rules, const struct kv_request *request)
+{
+    struct kv_verdict furthest = {KV_REFUSED_COMMAND};
+    for (bool has_more = true; has_more;) {
+        struct kv_arg selector;
+        has_more = kv_rules_next_selector(&rules, &selector);
+        struct kv_verdict verdict = check_selector(selector, request);
+        if (verdict.refusal == KV_ALLOWED)
+            return verdict;
+        if (verdict.refusal > furthest.refusal)
+            furthest = verdict;
+    }
+    return furthest;
+}
+
+enum skein_role
+kv_rules_role(struct kv_arg rules)
+{
+    const struct kv_arg proofs[][3] = {
+        [SKEIN_ROLE_MONITOR] = {ARG("config"), ARG("get"), ARG("*")},
+        [SKEIN_ROLE_MEMBER_MANAGER] = {ARG("skein"), ARG("add"), ARG("1")},
+        [SKEIN_ROLE_ADMIN] = {ARG("acl"), ARG("setuser"), ARG("name")}};
+    for (enum skein_role role = SKEIN_ROLE_ADMIN; role > SKEIN_ROLE_OBSERVER; role--) {
+        struct kv_request request =
+            kv_request_of(kv_command_find(proofs[role][0]), proofs[role], 3);
+        if (kv_rules_check(rules, &request).refusal == KV_ALLOWED)
+            return role;
+    }
+    return SKEIN_ROLE_OBSERVER;
+}

@@ -1,0 +1,402 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Proving an identity, and keeping its rules current (kv/server/login.h). */
+#include <stdio.h>
+#include <string.h>
+
+#include "kv/acl/rulebook.h"
+#include "kv/server/conn.h"
+#include "skein/shard.h"
+
+/* How long a login waits for this node to learn of a change that another has acknowledged. */
+#define LEARN_NS UINT64_C(500000000)
+
+static struct kv_arg
+arg_of(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+static bool
+begins(struct kv_arg text, const char *prefix)
+{
+    return text.count >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
+}
+
+static bool
+is_default(struct kv_arg name)
+{
+    return name.count == strlen(KV_USER_DEFAULT) && begins(name, KV_USER_DEFAULT);
+}
+
+static struct access_view
+view_of(const struct kv_face *face)
+{
+    struct kv_rulebook *book = face->options.rulebook;
+    return book ? book->view(book) : (struct access_view){0};
+}
+
+/* ---- finding a user ---- */
+
+static struct kv_account
+preset_account(struct kv_arg name, enum kv_preset preset)
+{
+    return (struct kv_account){
+        .name = name, .rules = kv_preset_rules(preset), .is_on = true, .preset = preset};
+}
+
+static bool
+find_record(const struct kv_face *face, const char *prefix, struct kv_arg name,
+            struct kv_account *out_account)
+{
+    struct store_table *registry = view_of(face).registry;
+    char record_name[ACCESS_RECORD_NAME_BYTES];
+    struct bytes record = {0};
+    *out_account = (struct kv_account){0};
+    if (!registry || !kv_account_name_ok(name) ||
+        strlen(prefix) + name.count > KV_USER_NAME_BYTES_MAX)
+        return false;
+    snprintf(record_name, sizeof(record_name), ACCESS_USERS "%.8s%.*s", prefix, (int)name.count,
+             (const char *)name.data);
+    if (!registry_get(registry, record_name, &record))
+        return false;
+    if (!kv_account_decode(record, out_account))
+        out_account->name = name;
+    return true;
+}
+
+bool
+kv_access_find(const struct kv_face *face, struct kv_arg name, struct kv_account *out_account)
+{
+    const struct kv_user *listed = kv_users_named(&face->access.users, name);
+    if (listed) {
+        *out_account = preset_account(arg_of(listed->name), listed->preset);
+        return true;
+    }
+    /* The flags only ever close a node, so no record opens one that has passwords. */
+    bool may_be_open = !face->access.has_passwords;
+    if (find_record(face, "", name, out_account)) {
+        out_account->needs_no_password &= may_be_open || !is_default(name);
+        return true;
+    }
+    if (!may_be_open || !is_default(name))
+        return false;
+    *out_account = preset_account(arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
+    out_account->needs_no_password = true;
+    return true;
+}
+
+bool
+kv_access_is_open(const struct kv_face *face)
+{
+    struct kv_account account;
+    bool is_open = kv_access_find(face, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
+                   account.needs_no_password;
+    bytes_unref(&account.record);
+    return is_open;
+}
+
+static void
+take_rules(struct kv_login *login, struct kv_account *account)
+{
+    login->preset = account->preset;
+    login->rules = account->preset == KV_PRESET_CUSTOM
+                       ? bytes_copy(account->rules.data, account->rules.count)
+                       : bytes_borrow(account->rules.data, account->rules.count);
+    bytes_unref(&account->record);
+}
+
+static struct kv_login
+login_of(enum kv_proof proof, struct kv_account *account)
+{
+    struct kv_login login = {.proof = proof};
+    skein_assert(account->name.count < sizeof(login.name));
+    memcpy(login.name, account->name.data, account->name.count);
+    take_rules(&login, account);
+    return login;
+}
+
+bool
+kv_access_check_password(const struct kv_face *face, struct kv_arg name, struct kv_arg password,
+                         struct kv_login *out_login)
+{
+    const struct kv_users *users = &face->access.users;
+    const struct kv_user *listed = users->count ? kv_users_find(users, name, password) : NULL;
+    struct kv_account account = {0};
+    /* These users hold the rules for other proofs, so their "nopass" must admit nobody. */
+    bool takes_password =
+        listed || !(begins(name, ACCESS_OF_TOKEN) || begins(name, ACCESS_OF_KEY) ||
+                    begins(name, ACCESS_OF_CERTIFICATE));
+    if (!takes_password || !kv_access_find(face, name, &account) ||
+        !(listed || kv_account_accepts(&account, password))) {
+        bytes_unref(&account.record);
+        return false;
+    }
+    bool is_anybody = account.needs_no_password && is_default(name);
+    *out_login = login_of(listed       ? KV_BY_FILE
+                          : is_anybody ? KV_BY_DEFAULT
+                                       : KV_BY_PASSWORD,
+                          &account);
+    if (listed)
+        memcpy(out_login->password_digest, listed->password_digest, DIGEST_BYTES);
+    return true;
+}
+
+enum skein_role
+kv_login_role(const struct kv_login *login)
+{
+    if (login->preset == KV_PRESET_CUSTOM)
+        return kv_rules_role(kv_login_rules(login));
+    return login->preset <= KV_PRESET_ADMIN ? (enum skein_role)login->preset : SKEIN_ROLE_OBSERVER;
+}
+
+/* A token has the rules of the user "token:NAME", or else those of its role. False if it is no
+ * longer valid. */
+static bool
+find_token_rules(const struct kv_face *face, struct kv_login *login)
+{
+    struct kv_account account;
+    enum skein_role role = face->options.rulebook->token_role(view_of(face), login->token_id);
+    if (role == SKEIN_ROLE_NONE)
+        return false;
+    if (!find_record(face, ACCESS_OF_TOKEN, arg_of(login->name), &account))
+        account = preset_account(arg_of(login->name), (enum kv_preset)role);
+    take_rules(login, &account);
+    return true;
+}
+
+static bool
+check_token(const struct kv_face *face, struct kv_arg token, struct kv_login *out_login)
+{
+    struct access_record record;
+    if (face->options.rulebook->check_token(view_of(face), (const char *)token.data, token.count,
+                                            &record) < 0)
+        return false;
+    *out_login = (struct kv_login){.proof = KV_BY_TOKEN, .token_id = record.id};
+    snprintf(out_login->name, sizeof(out_login->name), "%.*s", KV_USER_NAME_BYTES_MAX, record.name);
+    return find_token_rules(face, out_login);
+}
+
+/* What a connection is before any AUTH: its certificate's user, or "default", or a guest. */
+static struct kv_login
+implicit_login(const struct kv_conn *conn)
+{
+    struct skein_identity peer = {0};
+    struct kv_account account = {0};
+    if (conn->tls)
+        skein_stream_identity(conn->stream, &peer);
+    if (peer.name[0] &&
+        find_record(conn->face, ACCESS_OF_CERTIFICATE, arg_of(peer.name), &account)) {
+        if (account.is_on)
+            return login_of(KV_BY_CERTIFICATE, &account);
+    } else if (kv_access_find(conn->face, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
+               account.needs_no_password) {
+        return login_of(KV_BY_DEFAULT, &account);
+    }
+    bytes_unref(&account.record);
+    return (struct kv_login){.proof = KV_BY_NOTHING, .name = KV_USER_DEFAULT};
+}
+
+/* ---- logging in and out ---- */
+
+static void
+become(struct kv_conn *conn, struct kv_login login)
+{
+    bytes_unref(&conn->user.rules);
+    conn->user = login;
+    conn->user.generation = conn->face->access.generation;
+}
+
+void
+kv_conn_log_out(struct kv_conn *conn)
+{
+    become(conn, implicit_login(conn));
+    if (conn->user.proof == KV_BY_NOTHING)
+        kv_conn_join_guests(conn);
+}
+
+void
+kv_conn_log_in_for_api(struct kv_conn *conn)
+{
+    struct kv_account account = preset_account(arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
+    become(conn, login_of(KV_BY_API, &account));
+    kv_conn_leave_guests(conn);
+}
+
+static void
+refuse_login(struct kv_conn *conn, struct kv_arg name)
+{
+    struct kv_account account;
+    /* An unknown name may be a password in the wrong place. */
+    bool is_known = kv_access_find(conn->face, name, &account);
+    bytes_unref(&account.record);
+    access_log_failed_login("resp", &conn->peer);
+    conn->face->access.auth_failure_count++;
+    kv_acl_log_add(conn, &(struct kv_refused){KV_ALLOWED, is_known ? name : arg_of("(unknown)"),
+                                              arg_of("AUTH")});
+    kv_reply_error(conn_buffer_out(conn),
+                   "WRONGPASS invalid username-password pair or user is disabled.");
+    kv_conn_count_refusal(conn);
+}
+
+bool
+kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_arg password)
+{
+    struct kv_face *face = conn->face;
+    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_arg name = given_name ? *given_name : arg_of(KV_USER_DEFAULT);
+    struct kv_login login = {0};
+    bool is_token = book && begins(password, ACCESS_TOKEN_PREFIX);
+    bool ok = is_token && check_token(face, password, &login);
+    /* Without a leader, what this node knows has to do. */
+    if (!ok && book && (is_token || !kv_users_named(&face->access.users, name))) {
+        (void)book->sync(book, skein_deadline_in(LEARN_NS));
+        kv_access_follow(face, false);
+        ok = is_token && check_token(face, password, &login);
+    }
+    bool is_open = !ok && is_default(name) && kv_access_is_open(face);
+    if (is_open && !is_token && !given_name) {
+        kv_reply_error(conn_buffer_out(conn),
+                       "ERR AUTH <password> called without any password configured for the "
+                       "default user. Are you sure your configuration is correct?");
+        return false;
+    }
+    if (!ok && ((is_open && is_token) || !kv_access_check_password(face, name, password, &login))) {
+        refuse_login(conn, name);
+        return false;
+    }
+    become(conn, login);
+    kv_conn_leave_guests(conn);
+    return true;
+}
+
+/* ---- changes of the rules ---- */
+
+/* Replaces the rules of @login, which does not own its present ones. False: it is revoked. */
+static bool
+look_up_again(const struct kv_conn *conn, struct kv_login *login)
+{
+    const struct kv_face *face = conn->face;
+    struct kv_account account;
+    login->rules = (struct bytes){0};
+    if (login->proof == KV_BY_TOKEN)
+        return find_token_rules(face, login);
+    if (login->proof == KV_BY_DEFAULT && !login->is_kept) {
+        *login = implicit_login(conn);
+        return login->proof != KV_BY_NOTHING;
+    }
+    /* A user of the files has taken the name if the account is predefined now. */
+    bool is_valid = kv_access_find(face, arg_of(login->name), &account) &&
+                    (account.is_on || login->is_kept) &&
+                    (account.preset == KV_PRESET_CUSTOM || login->proof == KV_BY_DEFAULT);
+    take_rules(login, &account);
+    return is_valid;
+}
+
+/* What the connection began under its old rules must be allowed by the new ones. */
+static void
+apply_new_rules(struct kv_conn *conn)
+{
+    const struct kv_resp *parser = &conn->parser;
+    struct kv_request request;
+    if (!kv_pubsub_is_allowed(conn))
+        kv_conn_end(conn);
+    if (conn->multi.open)
+        conn->multi.is_outdated = true;
+    if (conn->watch)
+        kv_conn_assume_changed(conn);
+    if (conn->block &&
+        kv_access_judge(kv_login_rules(&conn->user), kv_command_find(parser->argv[0]), parser->argv,
+                        parser->argc, &request)
+                .refusal != KV_ALLOWED)
+        kv_conn_refuse_blocked(conn);
+}
+
+static bool
+has_file_password(const struct kv_conn *conn)
+{
+    struct kv_user user = {.preset = conn->user.preset};
+    memcpy(user.name, conn->user.name, sizeof(user.name));
+    memcpy(user.password_digest, conn->user.password_digest, DIGEST_BYTES);
+    return kv_users_has(&conn->face->access.users, &user);
+}
+
+/* Returns false if it has closed the connection. */
+static bool
+review(struct kv_conn *conn)
+{
+    struct kv_login login = conn->user;
+    if (conn->closing)
+        return true;
+    if (conn->is_lent) { /* the other shard is reading its rules */
+        kv_face_recall(conn->face);
+        return login.proof != KV_BY_FILE || has_file_password(conn);
+    }
+    conn->user.generation = conn->face->access.generation;
+    if (login.proof == KV_BY_NOTHING || login.proof == KV_BY_API ||
+        (login.proof == KV_BY_FILE ? has_file_password(conn) : !view_of(conn->face).registry))
+        return true;
+    if (login.proof == KV_BY_FILE || !look_up_again(conn, &login)) {
+        bytes_unref(&login.rules);
+        (conn->block ? kv_conn_kill : kv_conn_end)(conn);
+        return false;
+    }
+    bool has_changed = login.rules.count != conn->user.rules.count ||
+                       (login.rules.count > 0 &&
+                        memcmp(login.rules.data, conn->user.rules.data, login.rules.count) != 0);
+    become(conn, login);
+    if (has_changed)
+        apply_new_rules(conn);
+    return true;
+}
+
+void
+kv_conn_follow_rules(struct kv_conn *conn)
+{
+    if (conn->user.generation != conn->face->access.generation)
+        review(conn);
+}
+
+uint32_t
+kv_access_review(struct kv_face *face)
+{
+    uint32_t closed_count = 0;
+    face->access.generation++;
+    list_for_each (link, &face->conns)
+        closed_count += !review(LIST_ENTRY(link, struct kv_conn, link));
+    return closed_count;
+}
+
+/* Each audit record changes the registry's version too, which is no reason to visit every client.
+ */
+static bool
+have_records_changed(struct kv_face *face)
+{
+    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_access *access = &face->access;
+    struct wire_writer records = {0};
+    uint64_t version = book ? book->version(book) : 0;
+    if (version == 0 || version == access->records_version)
+        return false;
+    access->records_version = version;
+    registry_export(view_of(face).registry, &records);
+    bool has_changed =
+        records.count != access->records.count ||
+        (records.count > 0 && memcmp(records.data, access->records.data, records.count) != 0);
+    wire_writer_deinit(&access->records);
+    access->records = records;
+    return has_changed;
+}
+
+void
+kv_access_follow(struct kv_face *face, bool checks_tokens)
+{
+    if (have_records_changed(face)) {
+        kv_access_review(face);
+    } else if (checks_tokens && face->access.records.count > 0) {
+        list_for_each (link, &face->conns) {
+            struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+            if (conn->user.proof == KV_BY_TOKEN)
+                review(conn);
+        }
+    }
+}

@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Judging a connection's commands by its rules, and auditing them (kv/server/login.h). */
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "kv/acl/rulebook.h"
+#include "kv/server/guard.h"
+#include "kv/server/local.h"
+#include "skein/shard.h"
+
+#define ONCE_COMMAND_INDEX 4 /* SKEIN ONCE session sequence command */
+#define AUDIT_BYTES_MAX 2048
+#define ACTOR_BYTES (KV_USER_NAME_BYTES_MAX + 32)
+#define ROLE_CATEGORIES (KV_ACL_OBSERVER | KV_ACL_MONITOR | KV_ACL_MEMBER_MANAGER)
+
+static struct kv_arg
+arg_of(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+/* A subcommand of SKEIN that is a management operation needs the role of that operation. */
+static struct kv_request
+request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    static const uint32_t by_role[] = {
+        [SKEIN_ROLE_NONE] = ROLE_CATEGORIES | KV_ACL_READ_ONLY | KV_ACL_READ_WRITE,
+        [SKEIN_ROLE_OBSERVER] = ROLE_CATEGORIES | KV_ACL_READ_ONLY | KV_ACL_READ_WRITE,
+        [SKEIN_ROLE_MONITOR] = KV_ACL_MONITOR | KV_ACL_MEMBER_MANAGER,
+        [SKEIN_ROLE_MEMBER_MANAGER] = KV_ACL_MEMBER_MANAGER,
+        [SKEIN_ROLE_ADMIN] = KV_ACL_READS_ALL | KV_ACL_WRITES_ALL};
+    struct kv_request request = kv_request_of(command, argv, argc);
+    enum skein_role role;
+    bool changes;
+    if (command->local == kv_local_skein && kv_manage_rule(argv, argc, &role, &changes))
+        request.categories = by_role[role] | KV_ACL_SLOW | KV_ACL_MANAGEMENT |
+                             (role > SKEIN_ROLE_OBSERVER ? KV_ACL_ADMIN | KV_ACL_DANGEROUS : 0) |
+                             (changes ? KV_ACL_AUDITED : 0);
+    return request;
+}
+
+/* The write within SKEIN ONCE; NULL for any other command. */
+static const struct kv_command *
+inner_write(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (command->local != kv_local_skein || argc <= ONCE_COMMAND_INDEX ||
+        !kv_local_is(&argv[1], "once"))
+        return NULL;
+    const struct kv_command *inner = kv_command_find(argv[ONCE_COMMAND_INDEX]);
+    return inner && inner->kind == KV_WRITE ? inner : NULL;
+}
+
+struct kv_verdict
+kv_access_judge(struct kv_arg rules, const struct kv_command *command, const struct kv_arg *argv,
+                uint32_t argc, struct kv_request *out_request)
+{
+    *out_request = request_of(command, argv, argc);
+    /* Without its subcommand a command only reports that one is missing. */
+    if (command->kind == KV_LOCAL && (strstr(command->flags, "no_auth") ||
+                                      (command->subcommands && command->arity < -1 && argc < 2)))
+        return (struct kv_verdict){KV_ALLOWED};
+    struct kv_verdict verdict = kv_rules_check(rules, out_request);
+    const struct kv_command *inner = inner_write(command, argv, argc);
+    if (verdict.refusal != KV_ALLOWED || !inner)
+        return verdict;
+    *out_request = kv_request_of(inner, argv + ONCE_COMMAND_INDEX, argc - ONCE_COMMAND_INDEX);
+    return kv_rules_check(rules, out_request);
+}
+
+static enum kv_preset
+anonymous_role(const struct kv_face *face)
+{
+    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_guard *guard = face->options.guard;
+    if (!book)
+        return KV_PRESET_ADMIN;
+    bool is_reported = guard && face->admin && !book->view(book).registry;
+    return (enum kv_preset)(is_reported ? guard->reported_role(guard) : book->anonymous_role(book));
+}
+
+/* @out_preset: whose rules have decided. */
+static struct kv_verdict
+judge(const struct kv_conn *conn, const struct kv_command *command, struct kv_request *out_request,
+      enum kv_preset *out_preset)
+{
+    const struct kv_resp *parser = &conn->parser;
+    struct kv_verdict verdict = kv_access_judge(kv_login_rules(&conn->user), command, parser->argv,
+                                                parser->argc, out_request);
+    *out_preset = conn->user.preset;
+    if (verdict.refusal != KV_ALLOWED || conn->user.proof != KV_BY_DEFAULT ||
+        !(out_request->categories & KV_ACL_MANAGEMENT))
+        return verdict;
+    *out_preset = anonymous_role(conn->face);
+    return kv_rules_check(kv_preset_rules(*out_preset), out_request);
+}
+
+bool
+kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
+{
+    struct kv_request request;
+    enum kv_preset preset;
+    if (conn->user.proof == KV_BY_NOTHING)
+        return *command && strstr((*command)->flags, "no_auth");
+    if (!*command)
+        return true;
+    /* The machine then refuses any write that the script attempts. */
+    if (conn->user.preset == KV_PRESET_READ_ONLY && (*command)->counts_keys &&
+        !strstr((*command)->flags, "readonly")) {
+        char name[KV_REQUEST_NAME_BYTES];
+        snprintf(name, sizeof(name), "%s_ro", (*command)->name);
+        *command = kv_command_find(arg_of(name));
+        conn->parser.argv[0] = arg_of((*command)->name);
+    }
+    return judge(conn, *command, &request, &preset).refusal == KV_ALLOWED;
+}
+
+bool
+kv_conn_may_see_key(const struct kv_conn *conn, struct kv_arg key)
+{
+    return kv_rules_reveal_key(kv_login_rules(&conn->user), key);
+}
+
+bool
+kv_conn_may_monitor(const struct kv_conn *conn)
+{
+    const struct kv_arg name = arg_of("monitor");
+    struct kv_request request = kv_request_of(kv_command_find(name), &name, 1);
+    return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
+}
+
+/* ---- a node that has just started ---- */
+
+/* A stale read is answered from this node's own state, which is as old as its users. */
+bool
+kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_rulebook *book = conn->face->options.rulebook;
+    const struct kv_resp *parser = &conn->parser;
+    if (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
+        return false;
+    if (command->kind != KV_LOCAL)
+        return command->kind == KV_WRITE || conn->level != REPLICA_STALE;
+    return command->counts_keys || command->local == kv_local_sync ||
+           kv_conn_is_snapshot(parser->argv, parser->argc) ||
+           inner_write(command, parser->argv, parser->argc);
+}
+
+bool
+kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_face *face = conn->face;
+    struct kv_rulebook *book = face->options.rulebook;
+    uint64_t timeout_ns = face->options.command_timeout_ns;
+    /* The commands that arrived together share one timeout. */
+    int rc = book->settle(book, conn->active_ns + timeout_ns);
+    kv_access_follow(face, false);
+    if (conn->closing)
+        kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+    else if (rc < 0)
+        kv_conn_error(conn_buffer_out(conn), rc, command->kind == KV_READ, timeout_ns);
+    if (rc < 0 && conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    return rc == 0 && !conn->closing;
+}
+
+/* ---- the audit log ---- */
+
+static const char *
+actor_of(const struct kv_conn *conn, char out[ACTOR_BYTES])
+{
+    const struct kv_login *user = &conn->user;
+    if (user->proof == KV_BY_TOKEN)
+        snprintf(out, ACTOR_BYTES, "token:%s:%016" PRIx64, user->name, user->token_id);
+    else
+        snprintf(out, ACTOR_BYTES, "user:%s", user->name);
+    return user->proof == KV_BY_DEFAULT ? "anonymous" : out;
+}
+
+/* A value of CONFIG SET may be a secret. So may any rule that ACL SETUSER has not understood. */
+static bool
+is_secret(const struct kv_request *request, uint32_t index, bool done)
+{
+    struct kv_arg arg = request->argv[index];
+    if (request->command->local == kv_local_config)
+        return index > 1 && index % 2 == 1;
+    return request->command->local == kv_local_acl && index > 2 &&
+           (!done || arg.count == 0 || strchr("><#!", arg.data[0]));
+}
+
+static void
+audit(struct kv_face *face, const char *actor, const struct kv_request *request, bool done)
+{
+    struct kv_guard *guard = face->options.guard;
+    const struct kv_arg *argv = request->argv;
+    struct wire_writer text = {0};
+    char operation[KV_REQUEST_NAME_BYTES] = "";
+    if (!guard || !(request->categories & KV_ACL_AUDITED))
+        return;
+    for (size_t i = 0; request->command->name[i]; i++)
+        operation[i] = (char)toupper(request->command->name[i]);
+    for (uint32_t i = 1; i < request->argc && text.count + argv[i].count < AUDIT_BYTES_MAX; i++) {
+        if (is_secret(request, i, done))
+            continue;
+        wire_put_raw(&text, " ", i > 1);
+        wire_put_raw(&text, argv[i].data, argv[i].count);
+    }
+    guard->audit(guard, actor, operation, bytes_borrow(text.data, text.count), done);
+    wire_writer_deinit(&text);
+}
+
+/* The reply to these comes from a batch or is streamed, and what they did cannot be undone. */
+static bool
+is_audited_early(const struct kv_request *request)
+{
+    return request->command->kind != KV_LOCAL || request->command->local == kv_local_sync ||
+           kv_conn_is_snapshot(request->argv, request->argc);
+}
+
+void
+kv_conn_audit_early(struct kv_conn *conn, const struct kv_command *command,
+                    const struct kv_arg *argv, uint32_t argc)
+{
+    char actor[ACTOR_BYTES];
+    const struct kv_command *inner = inner_write(command, argv, argc);
+    struct kv_request request =
+        inner ? kv_request_of(inner, argv + ONCE_COMMAND_INDEX, argc - ONCE_COMMAND_INDEX)
+              : kv_request_of(command, argv, argc);
+    if (request.categories & KV_ACL_AUDITED && is_audited_early(&request))
+        audit(conn->face, actor_of(conn, actor), &request, true);
+}
+
+void
+kv_face_audit_script(struct kv_face *face, const struct kv_command *command)
+{
+    const struct kv_arg name = arg_of(command->name);
+    struct kv_request request = kv_request_of(command, &name, 1);
+    audit(face, "script", &request, true);
+}
+
+static bool
+begins(struct kv_arg text, const char *word)
+{
+    return text.count >= strlen(word) && memcmp(text.data, word, strlen(word)) == 0;
+}
+
+void
+kv_conn_run_local(struct kv_local *local, const struct kv_command *command,
+                  const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_request request = request_of(command, argv, argc);
+    char actor[ACTOR_BYTES];
+    size_t at = local->out->count;
+    command->local(local, argv, argc);
+    if (!(request.categories & KV_ACL_AUDITED) || is_audited_early(&request))
+        return;
+    const struct kv_arg reply = {local->out->data + at, local->out->count - at};
+    /* Clients try each node until one leads, which is no attempt worth recording. */
+    if (!begins(reply, "-NOTLEADER") && !begins(reply, "-BUSY"))
+        audit(local->face, actor_of(local->conn, actor), &request,
+              !begins(reply, "-") || begins(reply, "-UNKNOWN"));
+}
+
+/* ---- refusing ---- */
+
+static enum kv_preset
+least_role(uint32_t categories)
+{
+    return categories & KV_ACL_OBSERVER         ? KV_PRESET_OBSERVER
+           : categories & KV_ACL_MONITOR        ? KV_PRESET_MONITOR
+           : categories & KV_ACL_MEMBER_MANAGER ? KV_PRESET_MEMBER_MANAGER
+                                                : KV_PRESET_ADMIN;
+}
+
+static void
+explain(struct kv_conn *conn, const struct kv_request *request, struct kv_verdict verdict,
+        enum kv_preset preset)
+{
+    static const char head[] = "NOPERM this user has no permissions to";
+    struct wire_writer *out = conn_buffer_out(conn);
+    char name[KV_REQUEST_NAME_BYTES], actor[ACTOR_BYTES];
+    const char *what = verdict.refusal == KV_REFUSED_KEY ? "keys" : "channels";
+    bool may_write = request->categories & KV_ACL_READ_WRITE;
+    kv_request_name(request, name);
+    if (preset <= KV_PRESET_ADMIN)
+        kv_reply_errorf(
+            out, "%s run the '%s' command: it needs the role %s, and %s has the role %s", head,
+            request->command->name, kv_preset_name(least_role(request->categories)),
+            actor_of(conn, actor), kv_preset_name(preset));
+    else if (preset != KV_PRESET_CUSTOM)
+        kv_reply_errorf(out, "%s run the '%s' command: it needs %s rights, and %s has %s rights",
+                        head, request->command->name,
+                        kv_preset_name(may_write ? KV_PRESET_READ_WRITE : KV_PRESET_ADMIN),
+                        conn->user.name, kv_preset_name(preset));
+    else if (verdict.refusal == KV_REFUSED_COMMAND)
+        kv_reply_errorf(out, "%s run the '%s' command", head, name);
+    else if (verdict.needs_all)
+        kv_reply_errorf(out, "%s run the '%s' command: it needs access to all %s", head, name,
+                        what);
+    else
+        kv_reply_errorf(out, "%s access one of the %s used as arguments", head, what);
+}
+
+void
+kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
+{
+    char name[KV_REQUEST_NAME_BYTES], actor[ACTOR_BYTES];
+    struct kv_request request;
+    enum kv_preset preset;
+    conn->face->access.denied_count++;
+    if (conn->user.proof == KV_BY_NOTHING) {
+        kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+        kv_conn_count_refusal(conn);
+        return;
+    }
+    struct kv_verdict verdict = judge(conn, command, &request, &preset);
+    /* The rules may have changed while the commands before this one were running. */
+    if (verdict.refusal == KV_ALLOWED)
+        verdict.refusal = KV_REFUSED_COMMAND;
+    if (verdict.refusal == KV_REFUSED_COMMAND)
+        verdict.object = arg_of(kv_request_name(&request, name));
+    kv_acl_log_add(conn,
+                   &(struct kv_refused){verdict.refusal, arg_of(conn->user.name), verdict.object});
+    audit(conn->face, actor_of(conn, actor), &request, false);
+    explain(conn, &request, verdict, preset);
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+}
