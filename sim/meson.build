@@ -38,7 +38,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources,
   'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'oracle/oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'partitions/partitions_machine.c',
   'workload_bank.c', 'workload_call.c',
-  'workload_fields.c', 'workload_queue.c', 'workload_tracking.c',
+  'workload_fields.c', 'workload_queue.c', 'workload_tracking.c', 'workload_users.c',
   include_directories: inc, dependencies: lmdb, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_world, sim_user, linear, partition, kv, db, replica, base, have_cluster ? recovery : []])

@@ -391,6 +391,8 @@ work(struct sim_client *client)
             workload_fields_turn(client);
         else if (dice == 4 && skein_random() % 8 == 0)
             workload_tracking_turn(client);
+        else if (dice == 5 && !plain && client->group == 0 && skein_random() % 16 == 0)
+            workload_users_turn(client);
         else
             recorded_turn(client);
         if (skein_sleep(skein_deadline_in(skein_random() % cluster->plan.think_ns_max)) < 0)

@@ -92,6 +92,10 @@ void workload_fields_turn(struct sim_client *client);
 /* workload_tracking_turn - one tracked read, and a write of its key. */
 void workload_tracking_turn(struct sim_client *client);
 
+/* ---- workload_users.c ---- */
+/* workload_users_turn - one change of a user, who then tries to reach foreign keys. */
+void workload_users_turn(struct sim_client *client);
+
 /* ---- workload_queue.c ---- */
 /* workload_queue_turn - one push, blocking pop or audit on the client's connection. */
 void workload_queue_turn(struct sim_client *client);

@@ -139,7 +139,7 @@ def refusals(skein):
                 assert "NOPERM" in viewer.call(*command)
             log = [dict(zip(entry[::2], entry[1::2], strict=True)) for entry in admin.call("ACL", "LOG")]
             assert [(entry[b"object"], entry[b"username"], entry[b"count"]) for entry in log] == [
-                (b"client", b"viewer", 1), (b"set", b"viewer", 2), (b"acl", b"viewer", 1), (b"AUTH", b"(unknown)", 1)]
+                (b"client|pause", b"viewer", 1), (b"set", b"viewer", 2), (b"acl|log", b"viewer", 1), (b"AUTH", b"(unknown)", 1)]
             assert len(admin.call("ACL", "LOG", 2)) == 2
             assert admin.call("ACL", "LOG", "RESET") == OK and admin.call("ACL", "LOG") == []
 

@@ -153,7 +153,7 @@ def api_is_confined(cluster):
     assert is_refused(client(cluster, 1, token).call("GET", CANARY))
     cluster.api(1, "PUT", "access/grants/" + cluster.key("ops"), {"name": "ops", "role": "admin"})
     assert client(cluster).call("ACL", "SETUSER", "key:ops", "on", *TENANT[3:]) == OK
-    assert "needs the role" in cluster.run("api", "--connect", cluster.quic(1), "--key", cluster.key_file("ops"),
+    assert "needs the role" in cluster.run("api", "--connect", cluster.quic(1), "--client-key", cluster.key_file("ops"),
                                            "get-key", f"key={CANARY}", check=False).stderr
     paths = cluster.http(1, "GET", "/openapi.json").json["paths"]
     for headers in (basic("app1", "open-sesame"), bearer(token)):
@@ -212,6 +212,8 @@ def like_redis():
             faults = []
             for line in filter(str.strip, SCRIPT.replace("\n", ";").split(";")):
                 a, b = (one.call(*line.split()) for one in (ours, theirs))
+                if "GETUSER" in line and b:  # Skein's RESTORE always checks its payload
+                    b[1] = [flag for flag in b[1] if flag != b"sanitize-payload"]
                 if a != b and (is_exact or isinstance(a, Error) != isinstance(b, Error)):
                     faults.append((line, a, b))
             logs = [[[pairs(entry)[field] for field in (b"reason", b"context", b"object", b"username", b"count")]

@@ -7,6 +7,11 @@ test('admin/node', admin_api_test, args: [skein_exe, 'node', 'guarded'], suite: 
   timeout: 300)
 test('admin/insight', find_program('insight_test.py'),
   args: [skein_exe, 'open', 'guarded', 'standbys'], suite: ['program', 'long'], timeout: 600)
+acl_test = find_program('acl_test.py')
+test('admin/acl', acl_test, args: [skein_exe, 'confined', 'audited'], suite: ['program', 'long', 'sanitized'],
+  timeout: 600)
+test('admin/acl_cluster', acl_test, args: [skein_exe, 'everywhere'], suite: ['program', 'long'], timeout: 600)
+test('admin/acl_redis', acl_test, args: [skein_exe, 'like_redis'], suite: 'program', timeout: 300)
 test('admin/roles', find_program('roles_test.py'), args: skein_exe, suite: ['program', 'long'],
   timeout: 600)
 test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],

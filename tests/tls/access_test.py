@@ -162,6 +162,14 @@ def mutual_tls():
         expect(run(*openssl, *mine, "-sess_out", "ticket", text=script), 0, "TLSv1.2", r"\+PONG")
         expect(run(*openssl, *mine, "-sess_in", "ticket", text=script), 0, "Reused", r"\+PONG")
         expect(run(*openssl, text=script), 1, "alert")
+        name = run("openssl", "x509", "-in", "client.pem", "-noout", "-subject")[1].split("=")[-1].strip()
+        context = client_context()
+        context.load_cert_chain("client.pem", "client.key")
+        early = Client(node.port, context)
+        assert early("ACL", "SETUSER", f"cert:{name}", "on", "~own:*", "+@all") == "+OK"
+        for client in (early, Client(node.port, context)):
+            assert client("ACL", "WHOAMI") == f"cert:{name}" and client("GET", "own:k") is None
+            assert client("GET", "k").startswith("-NOPERM")
 
 
 def guests_make_room():

@@ -133,9 +133,9 @@ kv_command_has_keys(const struct kv_command *command)
 }
 
 /* The two halves of the table, each in alphabetical order. */
-extern const struct kv_command kv_data_commands[]; /* READ and WRITE: kv/command/command_data.c */
+extern const struct kv_command kv_data_commands[]; /* READ and WRITE: data_rows.h */
 extern const size_t kv_data_command_count;
-extern const struct kv_command kv_local_commands[]; /* LOCAL: kv/command/command_local.c */
+extern const struct kv_command kv_local_commands[]; /* LOCAL: local_rows.h */
 extern const size_t kv_local_command_count;
 
 /* kv_command_find - by name, any case; NULL: unknown. The machine's rows

@@ -1,0 +1,132 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: stored users stay readable, damaged records and rules allow nothing, the limits of a user
+ * hold, and a swap in the registry changes only the value that it expects. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "kv/acl/account.h"
+#include "replica/control/registry.h"
+#include "skein/error.h"
+#include "store/table.h"
+
+#define WORDS_MAX 16
+
+/* As version 0.3.0 stores them: a record, its swap in the log, and a node's copy of the records. */
+/* clang-format off */
+#define RECORD \
+    "\x01\x01\x01\x03" "app" "\x01" "0123456789abcdef0123456789abcdef" \
+    "\x07\x02\0a*" "\x05\x02\0r*" "\x06\x02\0w*" "\x08\x02\0c*" "\x01\x01\0\x01" "\x02\x01\0\x11" \
+    "\x03\x03\0set" "\x04\x04\0type" "\x09\0\0" "\x01\x01\0\xff"
+#define RECORD_BYTES "\x58\0"
+static const char swap[] = "\x03\x08\0user/app" RECORD_BYTES RECORD
+                           "\0\0\0\0\0\0\0\0" "\0" "\0\0" "\0\0";
+static const char copy[] = "\x09\0auser/app" "\x60\0" "\0\0\0\0\0\0\0\0" RECORD;
+/* clang-format on */
+
+static uint32_t
+split(const char *line, struct kv_arg out_words[WORDS_MAX])
+{
+    uint32_t count = 0;
+    while (*line)
+        out_words[count++] = kv_subcommand_next(&line);
+    return count;
+}
+
+static enum kv_refusal
+judge(struct kv_arg rules, const char *line)
+{
+    struct kv_arg argv[WORDS_MAX] = {{0}};
+    uint32_t argc = split(line, argv);
+    struct kv_request request = kv_request_of(kv_command_find(argv[0]), argv, argc);
+    return kv_rules_check(rules, &request).refusal;
+}
+
+static void
+damage_allows_nothing(void **state)
+{
+    struct kv_account account;
+    for (size_t count = 0; count < sizeof(RECORD) - 1; count++) {
+        bool is_read = kv_account_decode(bytes_borrow(RECORD, count), &account);
+        assert_true(is_read || !account.is_on);
+        assert_int_not_equal(judge(account.rules, "get other"), KV_ALLOWED);
+    }
+    assert_false(kv_account_decode(bytes_borrow("\x02\x04\x03\x01u\0", 6), &account));
+}
+
+static void
+rules_have_a_limit(void **state)
+{
+    static uint8_t pattern[REGISTRY_SWAP_BYTES_MAX] = "~";
+    const struct kv_account account = {.name = {(const uint8_t *)"u", 1}};
+    struct wire_writer record = {0};
+    char why[512];
+    memset(pattern + 1, 'a', sizeof(pattern) - 1);
+    assert_false(
+        kv_account_edit(&account, &(struct kv_arg){pattern, sizeof(pattern)}, 1, &record, why));
+    assert_non_null(strstr(why, "8 KiB"));
+    assert_true(kv_account_edit(&account, &(struct kv_arg){pattern, 8000}, 1, &record, why));
+    wire_writer_deinit(&record);
+}
+
+static void
+stored_user_is_read(void **state)
+{
+    static const char line[] =
+        "user app on #3031323334353637383961626364656630313233343536373839616263646566 ~a* %R~r* "
+        "%W~w* resetchannels &c* -@all +@read -@dangerous +set -type (resetchannels +@all)";
+    struct wire_writer text = {0};
+    struct kv_account account;
+    assert_true(kv_account_decode(bytes_borrow(RECORD, sizeof(RECORD) - 1), &account));
+    kv_account_describe(&account, &text);
+    wire_put_u8(&text, 0);
+    assert_string_equal((const char *)text.data, line);
+    assert_int_equal(judge(account.rules, "get r1"), KV_ALLOWED);
+    assert_int_equal(judge(account.rules, "set w1 v"), KV_ALLOWED);
+    assert_int_equal(judge(account.rules, "set w1 v ifeq old"), KV_REFUSED_KEY);
+    assert_int_equal(judge(account.rules, "type a"), KV_REFUSED_KEY);
+    assert_int_equal(judge(account.rules, "ping"), KV_ALLOWED);
+    wire_writer_deinit(&text);
+}
+
+static void
+swap_needs_the_expected_value(void **state)
+{
+    const struct registry_update removal = {.action = REGISTRY_SWAP,
+                                            .name = bytes_borrow("user/app", 8),
+                                            .expected = bytes_borrow(RECORD, sizeof(RECORD) - 1)};
+    struct wire_writer records = {0}, encoded = {0};
+    struct store_table *table;
+    assert_int_equal(store_memtable_open(&table), 0);
+    assert_int_equal(registry_apply(table, bytes_borrow(swap, sizeof(swap) - 1), 1), 0);
+    assert_int_equal(registry_apply(table, bytes_borrow(swap, sizeof(swap) - 1), 2),
+                     -SKEIN_ENOTFOUND);
+    registry_export(table, &records);
+    assert_int_equal(records.count, sizeof(copy) - 1);
+    assert_memory_equal(records.data, copy, records.count);
+    assert_true(registry_encode(&encoded, &removal));
+    struct bytes update = bytes_borrow(encoded.data, encoded.count);
+    assert_int_equal(registry_apply(table, update, 3), 0);
+    assert_int_equal(registry_apply(table, update, 4), -SKEIN_ENOTFOUND);
+    assert_int_equal(registry_positions(table).last, 2);
+    assert_int_equal(registry_import(table, bytes_borrow(copy, sizeof(copy) - 2)), -SKEIN_ECORRUPT);
+    assert_int_equal(registry_import(table, bytes_borrow(copy, sizeof(copy) - 1)), 0);
+    assert_int_equal(registry_apply(table, update, 5), 0);
+    table->ops->close(table);
+    wire_writer_deinit(&records);
+    wire_writer_deinit(&encoded);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(damage_allows_nothing), cmocka_unit_test(rules_have_a_limit),
+        cmocka_unit_test(stored_user_is_read), cmocka_unit_test(swap_needs_the_expected_value)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
