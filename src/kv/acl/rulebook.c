@@ -18,6 +18,7 @@
 #define FILE_BYTES_MAX (2 * (size_t)REGISTRY_RECORD_COUNT_MAX * REGISTRY_SWAP_BYTES_MAX)
 #define SECOND_NS UINT64_C(1000000000)
 #define LOOK_NS UINT64_C(250000000)
+#define RETRY_NS UINT64_C(20000000)
 #define NO_VERSION UINT64_MAX
 
 struct book {
@@ -258,20 +259,29 @@ static int
 settle(struct kv_rulebook *public, uint64_t deadline_ns)
 {
     struct book *book = book_of(public);
-    int rc = 0;
+    uint64_t could_serve_since_ns = SKEIN_NEVER;
     while (!public->is_settled) {
-        bool could_serve =
-            book->face->layout->epoch || (book->root && control_figures(book->root).leader);
-        uint64_t until_ns = skein_deadline_in(SECOND_NS);
-        if (skein_now_ns() >= deadline_ns)
+        uint64_t now_ns = skein_now_ns();
+        uint64_t until_ns = now_ns + SECOND_NS < deadline_ns ? now_ns + SECOND_NS : deadline_ns;
+        if (now_ns >= deadline_ns)
             return -SKEIN_ENOLEADER;
-        rc = catch_up(public, until_ns < deadline_ns ? until_ns : deadline_ns);
-        public->is_settled |= could_serve && rc != -SKEIN_ECANCELED;
-        /* After an immediate failure the command itself will fail too, and say why. */
-        if (rc < 0 && skein_now_ns() < until_ns && skein_now_ns() < deadline_ns)
-            break;
+        if (could_serve_since_ns == SKEIN_NEVER &&
+            (book->face->layout->epoch || (book->root && control_figures(book->root).leader)))
+            could_serve_since_ns = now_ns;
+        int rc = catch_up(public, until_ns);
+        if (rc == -SKEIN_ECANCELED || book->face->stopping)
+            return -SKEIN_ECLOSED;
+        /* A member that fails at once will fail the command too, which then says why. */
+        if (rc < 0 && skein_now_ns() < until_ns && book->root)
+            return 0;
+        if (rc < 0 && skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(RETRY_NS)) < 0)
+            return -SKEIN_ECLOSED;
+        now_ns = skein_now_ns();
+        if (could_serve_since_ns != SKEIN_NEVER &&
+            (now_ns - could_serve_since_ns >= SECOND_NS || now_ns >= deadline_ns))
+            public->is_settled = true;
     }
-    return rc == -SKEIN_ECANCELED ? -SKEIN_ECLOSED : 0;
+    return 0;
 }
 
 static void

@@ -281,6 +281,8 @@ void kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_
 /* SKEIN SNAPSHOT (conn_snapshot.c): the one command whose reply, a bulk string as long as the
  * state, is streamed. */
 bool kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_refuse_snapshot - reply that this node could not catch up, because of @rc. */
+void kv_conn_refuse_snapshot(struct kv_conn *conn, int rc);
 /* kv_conn_send_snapshot - everything this node has applied, as a checkpoint file, or an error
  * reply. Suspends. Negative: the connection is broken. */
 int kv_conn_send_snapshot(struct kv_conn *conn) SKEIN_MUST_CHECK;

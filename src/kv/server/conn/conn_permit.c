@@ -158,6 +158,8 @@ kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
     kv_access_follow(face, false);
     if (conn->closing)
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+    else if (rc < 0 && kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc))
+        kv_conn_refuse_snapshot(conn, rc);
     else if (rc < 0)
         kv_conn_error(conn_buffer_out(conn), rc, command->kind == KV_READ, timeout_ns);
     if (rc < 0 && conn->multi.open)

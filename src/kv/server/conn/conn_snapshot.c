@@ -182,10 +182,7 @@ send_snapshot(struct kv_conn *conn)
         return 0;
     }
     if (rc < 0) {
-        kv_reply_errorf(conn_buffer_out(conn),
-                        "ERR no majority confirms that this node has every write (%s); save again "
-                        "when there is a leader",
-                        skein_error_name(rc));
+        kv_conn_refuse_snapshot(conn, rc);
         return 0;
     }
     rc = take_all(conn->face, &backup);
@@ -201,6 +198,15 @@ send_snapshot(struct kv_conn *conn)
     for (uint32_t i = 0; i < backup.count; i++)
         replica_backup_close(conn->face->options.replica, &backup.files[i]);
     return moved ? send_partitions(conn) : rc;
+}
+
+void
+kv_conn_refuse_snapshot(struct kv_conn *conn, int rc)
+{
+    kv_reply_errorf(conn_buffer_out(conn),
+                    "ERR no majority confirms that this node has every write (%s); save again "
+                    "when there is a leader",
+                    skein_error_name(rc));
 }
 
 int
