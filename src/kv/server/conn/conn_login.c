@@ -176,6 +176,21 @@ check_token(const struct kv_face *face, struct kv_arg token, struct kv_login *ou
     return find_token_rules(face, out_login);
 }
 
+/* The first CN of a subject in the form of RFC 4514, where a backslash escapes a separator. */
+static struct kv_arg
+common_name(const char *subject)
+{
+    while (*subject) {
+        size_t count = 0;
+        while (subject[count] && subject[count] != ',' && subject[count] != '+')
+            count += subject[count] == '\\' && subject[count + 1] ? 2 : 1;
+        if (strncmp(subject, "CN=", 3) == 0)
+            return (struct kv_arg){(const uint8_t *)subject + 3, count - 3};
+        subject += count + (subject[count] != '\0');
+    }
+    return arg_of("");
+}
+
 /* What a connection is before any AUTH: its certificate's user, or "default", or a guest. */
 static struct kv_login
 implicit_login(const struct kv_conn *conn)
@@ -184,8 +199,7 @@ implicit_login(const struct kv_conn *conn)
     struct kv_account account = {0};
     if (conn->tls)
         skein_stream_identity(conn->stream, &peer);
-    if (peer.name[0] &&
-        find_record(conn->face, ACCESS_OF_CERTIFICATE, arg_of(peer.name), &account)) {
+    if (find_record(conn->face, ACCESS_OF_CERTIFICATE, common_name(peer.name), &account)) {
         if (account.is_on)
             return login_of(KV_BY_CERTIFICATE, &account);
     } else if (kv_access_find(conn->face, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
