@@ -5,6 +5,7 @@
 
 #include "app/commands.h"
 #include "app/flags.h"
+#include "core/backend/descriptor.h"
 
 struct command {
     const char *name;
@@ -83,6 +84,9 @@ main(int argc, char **argv)
 {
     /* A client that hangs up is an error code, not a signal. */
     signal(SIGPIPE, SIG_IGN);
+    /* If this was inherited as ignored, the kernel would discard the status of children. */
+    signal(SIGCHLD, SIG_DFL);
+    descriptor_hold_standard();
     if (argc < 2) {
         print_help(stderr);
         return FLAGS_EXIT_USAGE;

@@ -124,7 +124,8 @@ void skein_child_end_input(struct skein_child *child);
 
 /*
  * skein_child_wait - suspend until the child has ended. Later calls give the same status at once.
- * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
+ * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; -ECHILD if it has ended but its status is
+ * lost, because SIGCHLD is ignored or other code has called wait(2).
  */
 int skein_child_wait(struct skein_child *child, struct skein_child_status *out_status,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;

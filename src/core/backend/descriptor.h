@@ -18,6 +18,12 @@ int descriptor_pipe(int out_ends[2], bool nonblocking);
 /* descriptor_family - the address family of a socket. */
 int descriptor_family(int fd);
 
+/*
+ * descriptor_hold_standard - put /dev/null in the place of each closed standard stream. Otherwise a
+ * data file or socket would get that number, and receive whatever the program prints.
+ */
+void descriptor_hold_standard(void);
+
 /* A descriptor that any thread can make readable: an eventfd, or else a pipe. */
 struct wakeup {
     int read_fd, write_fd;

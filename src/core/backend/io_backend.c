@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/have.h"
 #include "base/usage.h"
+#include "core/backend/descriptor.h"
 #include "core/backend/epoll.h"
 #include "core/backend/kqueue.h"
 #include "core/backend/poll.h"
@@ -108,6 +109,7 @@ skein_backend_open(struct backend **out_backend, const struct skein_backend_opti
     options = options ? options : &usual;
     unsigned helper_count = options->helper_count ? options->helper_count : HELPER_COUNT_DEFAULT;
     *out_choice = (struct skein_backend_choice){.kind = options->kind};
+    descriptor_hold_standard();
     int rc;
     if (options->kind == SKEIN_BACKEND_AUTO) {
         rc = open_best(out_backend, helper_count, out_choice);

@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -43,6 +45,7 @@ struct skein_child {
     uint32_t call_count;
     struct skein_list writers; /* struct writer: those that wait for room in its input */
     bool ended;
+    bool status_lost; /* another wait took it, or the kernel because SIGCHLD is ignored */
     struct skein_child_status status;
 };
 
@@ -210,7 +213,9 @@ start(struct skein_child *child, struct launch *launch)
 #if HAVE_PIDFD
     if (rc == 0) {
         child->pidfd = (int)syscall(SYS_pidfd_open, child->pid, 0);
-        if (child->pidfd < 0) {
+        if (child->pidfd < 0 && errno == ESRCH) {
+            child->ended = child->status_lost = true;
+        } else if (child->pidfd < 0) {
             rc = -errno;
             kill(child->pid, SIGKILL);
             while (waitpid(child->pid, NULL, 0) < 0 && errno == EINTR)
@@ -221,6 +226,24 @@ start(struct skein_child *child, struct launch *launch)
     for (int i = 0; i < 3; i++)
         if (own[i])
             close_if(&launch->fds[i]);
+    return rc;
+}
+
+/* The code alone reads as if the program were missing, so name the other causes. */
+static int
+explain_failure(const struct skein_child_options *options, int rc)
+{
+    const char *directory = options->directory;
+    struct stat status;
+    if (rc != -ENOENT && rc != -ENOTDIR && rc != -EACCES)
+        return rc;
+    if (directory &&
+        (stat(directory, &status) < 0 || !S_ISDIR(status.st_mode) || access(directory, X_OK) < 0))
+        return why_fail(rc, "cannot enter the working directory %s to run %s: %s", directory,
+                        options->path, skein_error_text(rc));
+    if (rc == -ENOENT && !strchr(options->path, '/'))
+        return why_fail(rc, "cannot run %s: %s; PATH is not searched, so give the whole path",
+                        options->path, skein_error_text(rc));
     return rc;
 }
 
@@ -250,7 +273,7 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
         for (int i = 0; i < 3; i++)
             close_if(&child->pipes[i]);
         mem_free(child);
-        return rc;
+        return explain_failure(options, rc);
     }
     stats->children_started++;
     stats->children_live++;
@@ -388,8 +411,11 @@ reap(struct skein_child *child)
     if (child->ended)
         return true;
     id_t id = (id_t)(HAVE_PIDFD ? child->pidfd : child->pid);
-    if (waitid(HAVE_PIDFD ? WAIT_PIDFD : P_PID, id, &info, WEXITED | WNOHANG) < 0 ||
-        info.si_pid == 0)
+    if (waitid(HAVE_PIDFD ? WAIT_PIDFD : P_PID, id, &info, WEXITED | WNOHANG) < 0) {
+        child->ended = child->status_lost = errno == ECHILD;
+        return child->ended;
+    }
+    if (info.si_pid == 0)
         return false;
     child->ended = true;
     child->status = (struct skein_child_status){
@@ -417,6 +443,8 @@ skein_child_wait(struct skein_child *child, struct skein_child_status *out_statu
         if (rc < 0)
             return rc;
     }
+    if (child->status_lost)
+        return -ECHILD;
     if (out_status)
         *out_status = child->status;
     return 0;
@@ -450,7 +478,7 @@ skein_child_close(struct skein_child *child)
     if (!reap(child)) {
         (void)skein_child_kill(child, SIGKILL);
         int rc = skein_child_wait(child, NULL, SKEIN_NEVER);
-        skein_assert(rc == 0);
+        skein_assert(rc == 0 || rc == -ECHILD);
     }
     skein_shield(false);
     close_if(&child->pidfd);

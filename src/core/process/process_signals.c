@@ -141,6 +141,7 @@ skein_signals_open(struct skein_signals **out_signals, const int *numbers, size_
     for (size_t i = 0; i < count; i++)
         if (!number_ok(numbers[i]) || sigaddset(&set, numbers[i]) < 0)
             return -SKEIN_EINVALID;
+    descriptor_hold_standard();
     struct skein_signals *signals = mem_zalloc(sizeof(*signals));
     OBJECT_OPEN(signals);
     int rc = source_open(signals, &set);

@@ -5,6 +5,7 @@
  */
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -374,6 +375,13 @@ fail_to_start(struct fixture *f)
     CHECK(&f->check, skein_child_open(&child, &options) == -EBADF);
     CHECK(&f->check, child == NULL);
     CHECK(&f->check, skein_shard_current()->stats.children_failed == 4);
+    char why[SKEIN_WHY_BYTES];
+    options = (struct skein_child_options){.path = SH, .argv = argv, .directory = "/no/such"};
+    CHECK(&f->check, skein_child_open_why(&child, &options, why) == -ENOENT);
+    CHECK(&f->check, strstr(why, "working directory /no/such"));
+    options = (struct skein_child_options){.path = "sh", .argv = argv, .directory = "/"};
+    CHECK(&f->check, skein_child_open_why(&child, &options, why) == -ENOENT);
+    CHECK(&f->check, strstr(why, "PATH is not searched"));
 }
 
 static void
@@ -436,6 +444,58 @@ static void
 children_that_cannot_start_say_why(void **state)
 {
     run(fail_to_start);
+}
+
+static void
+lose_the_status(struct fixture *f)
+{
+    static const char *const argv[] = {"sh", "-c", "read line", NULL};
+    struct skein_child_options options = shell(argv);
+    struct skein_child_status status;
+    struct skein_child *child;
+    /* This one may be gone before the open returns. */
+    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check, skein_child_wait(child, &status, soon()) == -ECHILD);
+    skein_child_close(child);
+    options.streams[SKEIN_CHILD_STDIN] = SKEIN_CHILD_PIPE;
+    CHECK(&f->check, skein_child_open(&child, &options) == 0);
+    CHECK(&f->check,
+          skein_child_wait(child, &status, skein_deadline_in(SECOND / 100)) == -SKEIN_ETIMEDOUT);
+    skein_child_close(child);
+}
+
+static void
+children_end_when_sigchld_is_ignored(void **state)
+{
+    signal(SIGCHLD, SIG_IGN);
+    run(lose_the_status);
+    signal(SIGCHLD, SIG_DFL);
+}
+
+static void
+closed_standard_streams_are_not_reused(void **state)
+{
+    struct skein_backend_choice choice;
+    struct backend *backend = NULL;
+    int saved[3];
+    for (int i = 0; i < 3; i++)
+        saved[i] = fcntl(i, F_DUPFD_CLOEXEC, 3);
+    for (int i = 0; i < 3; i++)
+        close(i);
+    int rc = skein_backend_open(&backend, NULL, &choice);
+    skein_backend_close(backend);
+    int next = open("/dev/null", O_RDWR | O_CLOEXEC);
+    bool refused = write(STDERR_FILENO, "x", 1) < 0 && errno == EBADF;
+    close(next);
+    for (int i = 0; i < 3; i++) {
+        if (saved[i] < 0)
+            continue;
+        dup2(saved[i], i);
+        close(saved[i]);
+    }
+    assert_int_equal(rc, 0);
+    assert_true(next > STDERR_FILENO);
+    assert_true(refused);
 }
 
 static void
@@ -508,6 +568,8 @@ main(void)
         cmocka_unit_test(children_talk_and_end),
         cmocka_unit_test(children_that_cannot_start_say_why),
         cmocka_unit_test(children_can_be_killed),
+        cmocka_unit_test(children_end_when_sigchld_is_ignored),
+        cmocka_unit_test(closed_standard_streams_are_not_reused),
         cmocka_unit_test(virtual_worlds_have_no_processes),
         cmocka_unit_test(a_backtrace_names_the_callers),
     };

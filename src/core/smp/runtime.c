@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "core/backend/descriptor.h"
 #include "core/smp/runtime.h"
 
 #include <errno.h>
@@ -237,6 +238,7 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     struct launch launch = {
         .options = options, .main_fn = main_fn, .main_arg = arg, .why = out_why};
     out_why[0] = '\0';
+    descriptor_hold_standard(); /* before threads open files at the same time */
     int rc = check_options(options, out_why);
     if (rc == 0)
         rc = place(&launch, out_why);
