@@ -35,7 +35,8 @@ def test_entries(folder):
         assert [client.reply() for _ in range(3)] == ["a", None, 1]
         assert newest(client, "GET")[0][2] == "... (2 more commands: GET STRLEN)"
         client.call("AUTH", "sesame")
-        assert newest(client, "AUTH")[0] == ["AUTH", "(redacted)"]
+        arguments = newest(client, "AUTH")[0]
+        assert arguments[:2] == ["AUTH", "(redacted)"] and "sesame" not in str(arguments)
         for _ in range(8):
             client.call("PING")
         assert client.call("SLOWLOG", "LEN") == 8

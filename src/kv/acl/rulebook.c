@@ -22,7 +22,7 @@
 #define NO_VERSION UINT64_MAX
 
 struct book {
-    struct kv_rulebook public;
+    struct kv_rulebook base;
     struct replica *root;
     struct kv_face *face;
     const char *data_dir;
@@ -38,15 +38,15 @@ struct book {
 };
 
 static struct book *
-book_of(struct kv_rulebook *public)
+book_of(struct kv_rulebook *base)
 {
-    return BASE_CONTAINER_OF(public, struct book, public);
+    return BASE_CONTAINER_OF(base, struct book, base);
 }
 
 static struct access_view
-view(struct kv_rulebook *public)
+view(struct kv_rulebook *base)
 {
-    struct book *book = book_of(public);
+    struct book *book = book_of(base);
     struct access_view own = book->root ? access_view_of(book->root) : (struct access_view){0};
     if (book->copy && (!own.registry || !book->is_current))
         own.registry = book->copy;
@@ -54,10 +54,10 @@ view(struct kv_rulebook *public)
 }
 
 static uint64_t
-version(struct kv_rulebook *public)
+version(struct kv_rulebook *base)
 {
-    const struct book *book = book_of(public);
-    struct store_table *registry = view(public).registry;
+    const struct book *book = book_of(base);
+    struct store_table *registry = view(base).registry;
     if (!registry)
         return 0;
     return registry == book->copy ? 2 * book->copy_count + 1
@@ -66,10 +66,10 @@ version(struct kv_rulebook *public)
 
 /* A member without a registry has not formed its cluster yet. */
 static enum skein_role
-anonymous_role(struct kv_rulebook *public)
+anonymous_role(struct kv_rulebook *base)
 {
-    const struct book *book = book_of(public);
-    struct access_view now = view(public);
+    const struct book *book = book_of(base);
+    struct access_view now = view(base);
     return now.registry ? access_view_anonymous_role(now)
            : book->root ? SKEIN_ROLE_ADMIN
                         : book->old_role;
@@ -219,9 +219,9 @@ kv_rulebook_serve_update(struct replica *root, struct wire_reader *in, struct wi
 }
 
 static int
-update(struct kv_rulebook *public, const struct registry_update *change, uint64_t deadline_ns)
+update(struct kv_rulebook *base, const struct registry_update *change, uint64_t deadline_ns)
 {
-    struct book *book = book_of(public);
+    struct book *book = book_of(base);
     struct wire_writer request = {0};
     struct bytes reply;
     if (book->root)
@@ -242,25 +242,25 @@ update(struct kv_rulebook *public, const struct registry_update *change, uint64_
 /* ---- following the root ---- */
 
 static int
-catch_up(struct kv_rulebook *public, uint64_t deadline_ns)
+catch_up(struct kv_rulebook *base, uint64_t deadline_ns)
 {
-    struct book *book = book_of(public);
+    struct book *book = book_of(base);
     if (book->root && control_is_witness(book->root))
         return -SKEIN_ENOTFOUND;
     int rc = book->root ? control_catch_up(book->root, deadline_ns) : fetch(book, deadline_ns);
     if (rc == 0)
-    public->is_settled = book->is_current = true;
+        base->is_settled = book->is_current = true;
     return rc;
 }
 
 /* A node that stays behind a known leader, or whose partitions work without the root, must still
  * serve a cluster that has no users. So it waits only once, and for a second. */
 static int
-settle(struct kv_rulebook *public, uint64_t deadline_ns)
+settle(struct kv_rulebook *base, uint64_t deadline_ns)
 {
-    struct book *book = book_of(public);
+    struct book *book = book_of(base);
     uint64_t could_serve_since_ns = SKEIN_NEVER;
-    while (!public->is_settled) {
+    while (!base->is_settled) {
         uint64_t now_ns = skein_now_ns();
         uint64_t until_ns = now_ns + SECOND_NS < deadline_ns ? now_ns + SECOND_NS : deadline_ns;
         if (now_ns >= deadline_ns)
@@ -268,7 +268,7 @@ settle(struct kv_rulebook *public, uint64_t deadline_ns)
         if (could_serve_since_ns == SKEIN_NEVER &&
             (book->face->layout->epoch || (book->root && control_figures(book->root).leader)))
             could_serve_since_ns = now_ns;
-        int rc = catch_up(public, until_ns);
+        int rc = catch_up(base, until_ns);
         if (rc == -SKEIN_ECANCELED || book->face->stopping)
             return -SKEIN_ECLOSED;
         /* A member that fails at once will fail the command too, which then says why. */
@@ -279,7 +279,7 @@ settle(struct kv_rulebook *public, uint64_t deadline_ns)
         now_ns = skein_now_ns();
         if (could_serve_since_ns != SKEIN_NEVER &&
             (now_ns - could_serve_since_ns >= SECOND_NS || now_ns >= deadline_ns))
-            public->is_settled = true;
+            base->is_settled = true;
     }
     return 0;
 }
@@ -291,12 +291,12 @@ follow(void *arg)
     uint64_t saved_version = 0, ticks = 0;
     do {
         if (!book->root || (book->copy && !book->is_current))
-            (void)catch_up(&book->public, skein_deadline_in(SECOND_NS));
+            (void)catch_up(&book->base, skein_deadline_in(SECOND_NS));
         /* A token expires without a change, and its subscriber sends no command. */
         kv_access_follow(book->face, !book->root || ++ticks % (SECOND_NS / LOOK_NS) == 0);
-        struct store_table *registry = view(&book->public).registry;
-        if (registry && version(&book->public) != saved_version) {
-            saved_version = version(&book->public);
+        struct store_table *registry = view(&book->base).registry;
+        if (registry && version(&book->base) != saved_version) {
+            saved_version = version(&book->base);
             save(book, registry);
         }
     } while (skein_sleep(skein_deadline_in(book->root ? LOOK_NS : SECOND_NS)) == 0);
@@ -308,35 +308,35 @@ kv_rulebook_open(struct replica *root, const char *data_dir)
     struct book *book = mem_alloc(sizeof(*book));
     struct bytes records = {0};
     char why[512];
-    *book = (struct book){.public = {view, version, access_view_check_token, access_view_token_role,
-                                     anonymous_role, catch_up, update, settle},
+    *book = (struct book){.base = {view, version, access_view_check_token, access_view_token_role,
+                                   anonymous_role, catch_up, update, settle},
                           .root = root,
                           .data_dir = data_dir,
                           .copied_version = NO_VERSION};
     int rc = smallfile_read(data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX, &records,
                             why);
     if (rc == 0 && take_copy(book, records)) {
-        book->public.is_settled = book->has_file = true;
+        book->base.is_settled = book->has_file = true;
         book->file_checksum = crc32c(0, records.data, records.count);
     } else if (rc != -ENOENT) {
         obs_log(OBS_WARN, "kv", "ignoring an unreadable copy of the users", "file=%s", FILE_NAME);
     }
     bytes_unref(&records);
-    return &book->public;
+    return &book->base;
 }
 
 int
-kv_rulebook_start(struct kv_rulebook *public, struct kv_face *face)
+kv_rulebook_start(struct kv_rulebook *base, struct kv_face *face)
 {
-    struct book *book = book_of(public);
+    struct book *book = book_of(base);
     book->face = face;
     return skein_spawn(&face->scope, "rulebook", follow, book, SKEIN_STACK_LARGE);
 }
 
 void
-kv_rulebook_close(struct kv_rulebook *public)
+kv_rulebook_close(struct kv_rulebook *base)
 {
-    struct book *book = public ? book_of(public) : NULL;
+    struct book *book = base ? book_of(base) : NULL;
     if (book && book->copy)
         book->copy->ops->close(book->copy);
     mem_free(book);

@@ -56,7 +56,7 @@ struct kv_shards {
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
-    uint64_t room_bytes;            /* as kv/shortage.h last judged */
+    uint64_t room_bytes; /* as kv/shortage.h last judged */
     uint8_t reported_shortage;
     uint64_t reported_ns;
     struct {

@@ -306,7 +306,7 @@ try_change(struct kv_face *face, struct kv_arg name, const struct kv_arg *rules,
     if (rules && !kv_account_edit(&account, rules, count, &record, out_why))
         rc = -SKEIN_EREFUSED;
     else if (record.count == account.record.count &&
-             (!rules || memcmp(record.data, account.record.data, record.count) == 0))
+             (record.count == 0 || memcmp(record.data, account.record.data, record.count) == 0))
         rc = 1;
     int bytes = snprintf(record_name, sizeof(record_name), ACCESS_USERS "%.*s", (int)name.count,
                          (const char *)name.data);
