@@ -77,7 +77,9 @@ def skein_pulls(case, transport, listens):
 def both_send(case, transport, listens, mode, flag):
     nng_words = [flag, "--data", "from nng", *(REPEAT if mode == "bus" else [])]
     skein, nng = link(case, transport, listens, [mode, "--data", "from skein", *WAIT], nng_words)
-    assert (skein.finish(), nng.line()) == (["from nng"], '"from skein"')
+    got = skein.finish()
+    assert set(got) == {"from nng"} and (mode == "bus" or len(got) == 1), got
+    assert nng.line() == '"from skein"'
 
 
 def one_port(case, transport):
