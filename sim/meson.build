@@ -60,6 +60,8 @@ if build_tests
   test('sim/partitions', executable('sim_partitions_test', 'partitions/partitions_test.c',
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
+  test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
+    suite: ['unit', 'unsanitized'])
   test('sim/library', executable('sim_library_test', 'partitions/library_test.c', dependencies: sim),
     suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),

@@ -26,20 +26,21 @@ static uint64_t seed = 1, script_count = 60;
 
 /* **Returns** whether the reply is no error. */
 static bool
-run(void *machine, struct sim_generator *generator, const struct sim_request *request)
+run_in(uint8_t edition, void *machine, struct sim_generator *generator,
+       const struct sim_request *request)
 {
     const struct kv_limits limits = {1 << 16, 1 << 20, 1 << 24};
     struct wire_writer batch = {0}, out = {0};
     struct redis_scan scan = {0};
     struct skein_redis_reply reply;
     kv_batch_begin(&batch, &limits);
-    kv_batch_require(&batch, KV_EDITION);
+    kv_batch_require(&batch, edition);
     kv_batch_add(&batch, request->argv, request->argc);
     struct replica_command command = {.time_ms = generator->wall_ms++,
-                                      .edition = KV_EDITION,
+                                      .edition = edition,
                                       .data = bytes_copy(batch.data, batch.count)};
     const struct replica_resolver_ops *resolver = kv_machine_ops.resolver;
-    if (resolver->is_needed(command.data, KV_EDITION)) {
+    if (resolver->is_needed(command.data, edition)) {
         batch.count = 0;
         resolver->begin(machine);
         (void)resolver->resolve(machine, &command, REPLICA_RESOLVE_NEEDED | REPLICA_RESOLVE_LONG,
@@ -63,6 +64,12 @@ run(void *machine, struct sim_generator *generator, const struct sim_request *re
     wire_writer_deinit(&batch);
     wire_writer_deinit(&out);
     return succeeded;
+}
+
+static bool
+run(void *machine, struct sim_generator *generator, const struct sim_request *request)
+{
+    return run_in(KV_EDITION, machine, generator, request);
 }
 
 /* The server or the leader turns these into something else before a machine applies them. */
@@ -137,12 +144,35 @@ the_model_agrees(void **state)
     assert_int_equal(failure_count, 0);
 }
 
+static void
+the_checking_scripts_pass(void **state)
+{
+    struct sim_generator generator;
+    void *machine;
+    sim_generator_init(&generator, 1);
+    assert_int_equal(kv_machine_ops.open(&machine, "", NULL), 0);
+    for (size_t i = 0; i < SIM_FROZEN_SCRIPT_COUNT + sim_checking_script_count; i++) {
+        bool is_frozen = i < SIM_FROZEN_SCRIPT_COUNT;
+        struct sim_request request = {0};
+        sim_request_word(&request, "EVAL");
+        sim_request_word(&request,
+                         sim_checking_scripts[is_frozen ? i : i - SIM_FROZEN_SCRIPT_COUNT]);
+        sim_generate_syntax(&generator, "", "1 key", &request);
+        if (!run_in(is_frozen ? KV_EDITION_SCRIPT : KV_EDITION, machine, &generator, &request))
+            fail_msg("script %zu fails", i);
+        sim_request_deinit(&request);
+    }
+    kv_machine_ops.close(machine);
+    sim_generator_deinit(&generator);
+}
+
 int
 main(int argc, char **argv)
 {
     seed = argc > 1 ? strtoull(argv[1], NULL, 10) : seed;
     script_count = argc > 2 ? strtoull(argv[2], NULL, 10) : script_count;
     const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_succeeds),
-                                       cmocka_unit_test(the_model_agrees)};
+                                       cmocka_unit_test(the_model_agrees),
+                                       cmocka_unit_test(the_checking_scripts_pass)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

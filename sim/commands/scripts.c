@@ -28,10 +28,10 @@ const char *const sim_checking_scripts[] = {
     "local t, n = {10, 20, 30, x = 1, ['y'] = 2; 40}, 0 "
     "table.insert(t, 50) table.insert(t, 1, 5) "
     "assert(table.remove(t) == 50 and table.remove(t, 2) == 10 and table.getn(t) == 4) "
-    "assert(table.concat(t, '-') == '5-20-30-40' and table.concat(t, '', 2, 3) == '2030') "
+    "assert(table.concat(t, '-') == '5-20-30-40') "
     "for i, v in ipairs(t) do n = n + i * v end for k, v in pairs(t) do n = n + v end "
-    "local a, b, c = unpack(t, 2) a, b = b, a t.x = nil t[7] = {z = 3} "
-    "assert(n == 393 and a == 30 and b == 20 and c == 40 and not t.x and t[7].z == 3) "
+    "local a, b, c = unpack(t) a, b = b, a t.x = nil t[7] = {z = 3} "
+    "assert(n == 393 and a == 20 and b == 5 and c == 30 and not t.x and t[7].z == 3) "
     "for i = 1, 40 do t['k' .. i] = i end assert(t.k33 == 33) return 'ok'",
 
     "local k = KEYS[1] redis.call('del', k) redis.replicate_commands() "

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/admin/client.h"
+#include "cluster/admin/command.h"
 #include "cluster/admin/operation.h"
 #include "sim/commands/client.h"
 
@@ -168,6 +169,38 @@ may_answer(const struct admin_request *request, bool is_observer, int status)
            (status == 400 && has_arguments) || (status == 500 && (changes || has_arguments));
 }
 
+/* The same request as a SKEIN command, now and then with a mistake. */
+static void
+send_as_command(struct command_client *client, const struct admin_request *request,
+                bool is_observer)
+{
+    const struct admin_operation *operation = request->operation;
+    bool as_api = !operation->syntax.words || client_below(client, 2);
+    json_t *words = admin_command_write(operation, request->args, as_api), *word;
+    struct exchange exchange = {0};
+    struct line line;
+    size_t i;
+    if (is_observer)
+        EXCHANGE_ADD(&exchange, "AUTH", client->observer_token);
+    bool is_ready = line_open(client, &line, client->line.node) &&
+                    exchange_send(client, &line, &exchange) &&
+                    exchange_receive(client, &line, &exchange) &&
+                    (!is_observer || reply_is(exchange.replies, "OK"));
+    exchange_deinit(&exchange);
+    struct sim_request *command = exchange_next(&exchange);
+    sim_request_word(command, "SKEIN");
+    json_array_foreach(words, i, word) sim_request_word(command, json_string_value(word));
+    if (client_below(client, 4) == 0)
+        sim_generate_mistake(&client->generator, command);
+    if (is_ready && exchange_send(client, &line, &exchange) &&
+        exchange_receive(client, &line, &exchange) && exchange.reply_count != 1)
+        sim_violation(client->cluster, SIM_SAFETY, "%s as a command gets %zu replies",
+                      operation->name, exchange.reply_count);
+    exchange_deinit(&exchange);
+    line_close(&line);
+    json_decref(words);
+}
+
 void
 turn_api(struct command_client *client)
 {
@@ -188,6 +221,8 @@ turn_api(struct command_client *client)
         .args = draw_arguments(client, operation),
         .value = bytes_borrow("42", operation->flags & ADMIN_TAKES_BYTES ? 2 : 0),
         .follow = (operation->flags & ADMIN_FOLLOWS) && client_below(client, 2)};
+    if (client_below(client, 3) == 0)
+        send_as_command(client, &request, is_observer);
     struct admin_client *connection = admin_client_open(&options);
     struct admin_response *response;
     char why[512];

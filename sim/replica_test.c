@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a counter that uses only skein/replica.h, under the simulator's usual faults. Each
+ * acknowledged increment counts once, also if it is retried in a session, and no read is stale.
+ *
+ *     sim_replica_test [COUNT [FIRST_SEED]]
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "net/addr.h"
+#include "skein/fiber.h"
+#include "skein/proposal.h"
+#include "skein/replica.h"
+#include "skein/shard.h"
+#include "skein/sim.h"
+
+#define MS UINT64_C(1000000)
+#define CALL_NS (1000 * MS)
+#define NODE_COUNT 3
+#define PEER_PORT 7100
+#define ATTEMPT_COUNT_MAX 4
+#define CALM_COUNT 20
+
+/* Increments, of all nodes. */
+struct ledger {
+    uint64_t begun, acknowledged; /* the latter is the highest value that was returned */
+};
+
+static int
+counter_open(void **out_machine, void *config)
+{
+    *out_machine = mem_zalloc(sizeof(uint64_t));
+    return 0;
+}
+
+static void
+counter_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    if (reply)
+        skein_reply_put(reply, machine, sizeof(uint64_t));
+}
+
+static void
+counter_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    *(uint64_t *)machine += command->count;
+    counter_query(machine, command, reply);
+}
+
+static int
+counter_save(void *machine, struct skein_sink *sink)
+{
+    return skein_sink_put(sink, machine, sizeof(uint64_t));
+}
+
+static int
+counter_load(void *machine, struct skein_source *source)
+{
+    uint64_t value = 0;
+    int rc = skein_source_get(source, &value, sizeof(value));
+    *(uint64_t *)machine = rc < 0 ? 0 : value;
+    return rc;
+}
+
+static const struct skein_machine_ops counter = {
+    "counter", counter_open, counter_apply, counter_query, counter_save, counter_load, mem_free};
+
+static ssize_t
+increment_once(struct skein_replica *replica, uint64_t *out_value)
+{
+    uint64_t session;
+    ssize_t n = skein_session_open(replica, 60000, &session, skein_deadline_in(CALL_NS));
+    if (n < 0)
+        return n;
+    /* Repeating it even after success must change nothing. */
+    for (uint64_t left = 1 + skein_random() % ATTEMPT_COUNT_MAX; left > 0; left--)
+        n = skein_session_write(replica, session, 1, "+", 1, out_value, sizeof(*out_value),
+                                skein_deadline_in(CALL_NS));
+    (void)!skein_session_close(replica, session, skein_deadline_in(CALL_NS));
+    return n;
+}
+
+static void
+take_turn(struct skein_sim *sim, struct ledger *ledger, struct skein_replica *replica)
+{
+    const struct skein_proposal_metadata metadata = {.origin = "sim"};
+    uint64_t value = 0, dice = skein_random() % 7, deadline_ns = skein_deadline_in(CALL_NS);
+    bool writes = dice >= 4;
+    uint64_t least = ledger->acknowledged + writes;
+    ledger->begun += writes;
+    ssize_t n = dice < 3    ? skein_replica_read_at(replica, (enum skein_read_level)dice, 0, "?", 1,
+                                                    &value, 8, deadline_ns)
+                : dice == 3 ? skein_replica_read(replica, "?", 1, &value, 8, deadline_ns)
+                : dice == 4 ? skein_replica_write(replica, "+", 1, &value, 8, deadline_ns)
+                : dice == 5
+                    ? skein_replica_propose(replica, &metadata, "+", 1, &value, 8, deadline_ns)
+                    : increment_once(replica, &value);
+    if (n < 0)
+        return;
+    if (n != sizeof(value) || value < least || value > ledger->begun)
+        skein_sim_fail(sim, "the counter is %" PRIu64 ", and not %" PRIu64 " to %" PRIu64, value,
+                       least, ledger->begun);
+    ledger->acknowledged = value > ledger->acknowledged ? value : ledger->acknowledged;
+}
+
+static void
+look_after(struct skein_sim *sim, struct skein_replica *replica)
+{
+    struct skein_replica_status status;
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    skein_replica_status(replica, &status);
+    if (status.applied_index > status.commit_index || (status.leads && status.leader_node == 0))
+        skein_sim_fail(sim, "a status contradicts itself");
+    if (skein_random() % 50 == 0)
+        (void)!skein_replica_backup(replica, "/backup", skein_deadline_in(CALL_NS), why);
+}
+
+static int
+node_main(struct skein_sim *sim, uint32_t node, void *ledger)
+{
+    char peers[NODE_COUNT * (NET_ADDR_TEXT_BYTES + 4)], text[NET_ADDR_TEXT_BYTES];
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    struct skein_replica *replica;
+    size_t at = 0;
+    for (uint32_t i = 1; i <= NODE_COUNT; i++) {
+        struct skein_addr addr = skein_sim_addr(i, PEER_PORT);
+        at += (size_t)snprintf(peers + at, sizeof(peers) - at, "%s%u=%s", at ? "," : "", i,
+                               net_addr_format(&addr, text));
+    }
+    const struct skein_replica_options options = {.cluster_name = "sim",
+                                                  .node = node,
+                                                  .peers = peers,
+                                                  .data_dir = "/data",
+                                                  .machine = &counter,
+                                                  .segment_bytes = 64 << 10,
+                                                  .checkpoint_entries = 40,
+                                                  .keep_log_bytes = 1,
+                                                  .lease_drift_ppm = 100000};
+    if (skein_replica_open(&replica, &options, why) < 0)
+        return 1;
+    while (skein_replica_failure(replica, why) == 0 && skein_random() % 500 != 0 &&
+           skein_sleep(skein_deadline_in(skein_random() % (100 * MS))) == 0) {
+        take_turn(sim, ledger, skein_replica_group(replica, 0));
+        look_after(sim, replica);
+    }
+    skein_replica_stop(replica, skein_deadline_in(CALL_NS));
+    return 1; /* it is started again */
+}
+
+/* The run fails by its time limit unless the counter goes on once the faults have ended. */
+static int
+await_progress(struct skein_sim *sim, void *arg)
+{
+    const struct ledger *ledger = arg;
+    for (uint64_t wanted = UINT64_MAX; ledger->acknowledged < wanted;) {
+        if (wanted == UINT64_MAX && skein_sim_calm(sim))
+            wanted = ledger->acknowledged + CALM_COUNT;
+        if (skein_sleep(skein_deadline_in(100 * MS)) < 0)
+            return 1;
+    }
+    return 0;
+}
+
+int
+main(int argc, char **argv)
+{
+    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 3;
+    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+    for (uint64_t seed = first; seed < first + count; seed++) {
+        struct ledger ledger = {0};
+        struct skein_sim_result result;
+        const struct skein_sim_options options = {.seed = seed,
+                                                  .node_count = NODE_COUNT,
+                                                  .arg = &ledger,
+                                                  .node_main = node_main,
+                                                  .workload_main = await_progress,
+                                                  .faults = SKEIN_SIM_FAULTS_USUAL};
+        if (skein_sim_run(&options, &result) < 0 || result.verdict != SKEIN_SIM_PASSED) {
+            printf("seed %" PRIu64 ": %s; replay: sim_replica_test 1 %" PRIu64 "\n", seed,
+                   result.why, seed);
+            return 1;
+        }
+        printf("seed %" PRIu64 ": passed, the counter is %" PRIu64 "\n", seed, ledger.acknowledged);
+    }
+    return 0;
+}
