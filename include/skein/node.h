@@ -46,8 +46,7 @@ struct skein_node_options {
     void *arg;
     /* start - begin to serve clients at @listen, which is the "address:port" of --listen. It may
      * suspend. Return the port that was bound, 0 if there is none, or a negative code with a line
-     * in
-     * @out_why. */
+     * in @out_why. There may be no leader yet, and after an error `stop` is not called. */
     int (*start)(void *arg, struct skein_node *node, const char *listen,
                  char out_why[SKEIN_REPLICA_WHY_BYTES]);
     /* stop - undo a successful `start`: finish the requests in flight until @deadline_ns, and
@@ -58,8 +57,7 @@ struct skein_node_options {
     /* on_change - options that are `live` have changed, in `settings` too. It must not suspend. */
     void (*on_change)(void *arg);
 
-    /* Your own options, beside the node's. They overwrite `settings` before the machine is opened.
-     */
+    /* Your own options, which overwrite `settings` before the machine is opened. */
     const struct skein_option *options;
     size_t option_count;
     void *settings;
@@ -106,9 +104,10 @@ int skein_node_wait(struct skein_node *node, char out_why[SKEIN_REPLICA_WHY_BYTE
 void skein_node_close(struct skein_node *node);
 
 /*
- * skein_node_write, skein_node_read - run one command on the leader, within --command-timeout-ms as
- * it was at the start. @key selects the partition, so the command may touch only data of keys with
- * the same hash slot. Both run in a fiber on any shard, and suspend.
+ * skein_node_write, skein_node_read - run one command on the leader, within --command-timeout-ms.
+ * @key selects the partition, so the command may touch only data of keys with the same hash slot.
+ * The state machine gets only @command, which must therefore contain the key too. Both run in a
+ * fiber on any shard, and suspend.
  * **Returns** the same as skein_replica_write; -EOPNOTSUPP on a witness of an unpartitioned
  * cluster.
  */
@@ -127,7 +126,9 @@ ssize_t skein_node_read(struct skein_node *node, const void *key, size_t key_byt
 struct skein_partitions *skein_node_partitions(struct skein_node *node);
 
 /* skein_node_admin - get the management API, for skein_admin_publish and skein_admin_url. The node
- * owns it. **Returns** NULL during `start`, on a data node, and in a build without it. */
+ * owns it, and it belongs to shard 0. A handler on another shard publishes through skein_call,
+ * whose small stack is enough for that.
+ * **Returns** NULL during `start`, on a data node, and in a build without it. */
 struct skein_admin *skein_node_admin(struct skein_node *node);
 
 /*

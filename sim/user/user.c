@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <string.h>
 
 #include "base/usage.h"
 #include "sim/world/disk.h"
@@ -51,6 +52,9 @@ on_node_exit(struct sim_host *host, int result)
 {
     struct skein_sim *sim = host->world->owner;
     sim->result.exits++;
+    /* Once the faults are healed, a failure is the program's own. */
+    if (result != 0 && sim->calm)
+        sim->last_exit = (struct user_exit){host->number, result};
     restart_later(&sim->nodes[host->number - 1]);
 }
 
@@ -244,6 +248,20 @@ explain_loopback(struct skein_sim *sim)
              first, port);
 }
 
+/* A node that cannot start, as with a bad option, is restarted without end, and all that the user
+ * would see is a workload that does not end. */
+static void
+explain_exits(struct skein_sim *sim)
+{
+    const struct user_exit *last = &sim->last_exit;
+    size_t at = strlen(sim->result.why);
+    if (last->node == 0 || sim->result.verdict != SKEIN_SIM_LIVENESS)
+        return;
+    snprintf(sim->result.why + at, sizeof(sim->result.why) - at,
+             "; after the faults had ended, node_main of node %" PRIu32 " returned %d (%s)",
+             last->node, last->result, last->result < 0 ? skein_error_name(last->result) : "not 0");
+}
+
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
@@ -271,6 +289,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
                         : "something goes round in circles after %llu simulated seconds",
                  (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SIM_SECOND);
     }
+    explain_exits(&sim);
     explain_loopback(&sim);
     close_world(&sim);
     *out_result = sim.result;

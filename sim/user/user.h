@@ -14,10 +14,17 @@ struct user_node {
     struct sim_event restart_event;
 };
 
+/* A node_main that returned an error. */
+struct user_exit {
+    uint32_t node; /* 0: none has */
+    int result;
+};
+
 struct skein_sim {
     struct sim_world world;
     struct skein_sim_options options;
     struct skein_sim_result result;
+    struct user_exit last_exit;
     struct user_node nodes[SKEIN_SIM_NODES_MAX];
     struct sim_host *workload;
     struct sim_event fault_event, calm_event;

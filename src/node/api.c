@@ -22,7 +22,17 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
     for (size_t i = 0; i < options->option_count; i++) {
         const struct skein_option *own = &options->options[i];
         const char *problem = NULL;
-        if (!options->settings || own->field_offset + own->field_bytes > options->settings_bytes)
+        if (!own->name || !own->name[0] || own->name[0] == '-') {
+            snprintf(out_why, 512,
+                     "options.options[%zu] needs a name without dashes in front, such as "
+                     "\"workers\"; option_count counts no closing row",
+                     i);
+            return -SKEIN_EINVALID;
+        }
+        if (!own->parse || !own->help)
+            problem = "needs a help text and a parser, such as skein_option_text";
+        else if (!options->settings ||
+                 own->field_offset + own->field_bytes > options->settings_bytes)
             problem = "lies outside options.settings; set that and settings_bytes";
         for (size_t k = 0; k < node_count; k++)
             if (strcmp(own->name, schema->options[k].name) == 0)
@@ -53,6 +63,10 @@ create(struct skein_node **out_user, const struct skein_node_options *options, u
     int rc = node_machine_check(options, out_why);
     if (rc < 0)
         return rc;
+    if (options->option_count && !options->options) {
+        snprintf(out_why, 512, "options.option_count is set, but options.options is NULL");
+        return -SKEIN_EINVALID;
+    }
     struct skein_node *user = mem_zalloc(sizeof *user);
     OBJECT_OPEN(user);
     user->options = *options;
@@ -62,13 +76,14 @@ create(struct skein_node **out_user, const struct skein_node_options *options, u
     out_schema->env_prefix = options->env_prefix;
     out_schema->settings_bytes = NODE_OWN_SETTINGS_AT + options->settings_bytes;
     user->node.settings = mem_zalloc(out_schema->settings_bytes);
-    user->node.settings->config = skein_config_open(out_schema);
     node_service_init(user);
-    if ((rc = check_rows(options, out_schema, out_why)) < 0)
+    if ((rc = check_rows(options, out_schema, out_why)) < 0) {
         destroy(user);
-    else
-        *out_user = user;
-    return rc;
+        return rc;
+    }
+    user->node.settings->config = skein_config_open(out_schema);
+    *out_user = user;
+    return 0;
 }
 
 static int
@@ -167,13 +182,19 @@ skein_node_close(struct skein_node *node)
     destroy(node);
 }
 
+static uint64_t
+command_deadline(struct skein_node *node)
+{
+    return skein_deadline_in(atomic_load_explicit(&node->timeout_ns, memory_order_relaxed));
+}
+
 ssize_t
 skein_node_write(struct skein_node *node, const void *key, size_t key_bytes, const void *command,
                  size_t count, void *reply, size_t capacity)
 {
     OBJECT_CHECK(node);
     return skein_partitions_write(skein_node_partitions(node), key, key_bytes, command, count,
-                                  reply, capacity, skein_deadline_in(node->timeout_ns));
+                                  reply, capacity, command_deadline(node));
 }
 
 ssize_t
@@ -182,7 +203,7 @@ skein_node_read(struct skein_node *node, const void *key, size_t key_bytes, cons
 {
     OBJECT_CHECK(node);
     return skein_partitions_read(skein_node_partitions(node), key, key_bytes, command, count, reply,
-                                 capacity, skein_deadline_in(node->timeout_ns));
+                                 capacity, command_deadline(node));
 }
 
 struct skein_partitions *

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/node.h"
+#include "obs/log.h"
 #include "replica/api/api.h"
 
 #define MAGIC "SKEINND1"
@@ -115,8 +116,11 @@ load_one(const struct instance *instance, struct replica_source *source, bool *h
     *has_state = true;
     if (!merges)
         return machine->inner->snapshot_load(instance->inner, source);
-    if (!machine->merge)
+    if (!machine->merge) {
+        obs_log(OBS_ERROR, "serve", "the restored backup has several partitions", "fix=\"%s\"",
+                "run a program that sets drop and merge in skein_node_options");
         return -SKEIN_EFORMAT;
+    }
     return api_load_with(machine->merge, partition_api_user_machine(instance->inner), source);
 }
 

@@ -192,6 +192,7 @@ update(struct node *node)
 {
     struct skein_node *user = user_of(node);
     const struct skein_node_options *options = &user->options;
+    user->timeout_ns = node->settings->command_timeout_ns;
     if (user->replicas.root)
         replica_update(user->replicas.root, &node->settings->replica);
     option_copy_live(options->options, options->option_count, 0, options->settings,

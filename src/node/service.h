@@ -2,6 +2,8 @@
 #ifndef NODE_SERVICE_H
 #define NODE_SERVICE_H
 
+#include <stdatomic.h>
+
 #include "core/owner.h"
 #include "node/backup.h"
 #include "node/machine.h"
@@ -23,8 +25,8 @@ struct skein_node {
     struct node_machine machine;
     struct node_replicas replicas;
     struct node_shard *shards;
-    uint64_t timeout_ns;       /* read on all shards, so it never changes */
-    struct skein_shard *shard; /* shard 0, from the start of the service on */
+    _Atomic uint64_t timeout_ns; /* written on shard 0, and read on all */
+    struct skein_shard *shard;   /* shard 0, from the start of the service on */
     struct owner_hold hold;
     uint32_t waiter_count;
 };

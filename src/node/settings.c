@@ -221,10 +221,12 @@ static const struct skein_option common_rows[] = {
      "Use it only on a trusted network.",
      skein_option_switch, FIELD(allow_plaintext)},
     {"allow-unauthenticated", NULL, NULL,
-     "Allow a client port that is not on loopback although it needs no password and no "
-     "client certificate, and likewise the metrics port. --allow-plaintext implies this.",
+     "Serve --metrics and --http without credentials on addresses other than loopback, and "
+     "likewise "
+     "the client port of skein serve. --allow-plaintext implies this.",
      skein_option_switch, FIELD(allow_unauthenticated)},
-    {"allow-tls12", NULL, NULL, "Accept TLS 1.2 from clients as well as TLS 1.3.",
+    {"allow-tls12", NULL, NULL,
+     "Accept TLS 1.2 as well as TLS 1.3, at --http and at the client port of skein serve.",
      skein_option_switch, FIELD(allow_tls12)},
     {"command-timeout-ms", "MS", "5000",
      "How long a command waits for a leader and for its outcome.", skein_option_number,
@@ -258,7 +260,7 @@ static const struct skein_option common_rows[] = {
      skein_option_text, FIELD(admin.backup_dir)},
     {"log-level", "LEVELS", "info",
      "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
-     "info,raft=debug,kv=warn. Logs go to standard error, at most 100 lines per second for each "
+     "info,raft=debug,link=warn. Logs go to standard error, at most 100 lines per second for each "
      "event.",
      parse_levels, FIELD(log_levels), .live = true,
      .notes = "CONFIG SET loglevel changes it at run time. "

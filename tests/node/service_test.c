@@ -277,6 +277,14 @@ mistakes_body(struct site *site, uint32_t number)
     refuses(site, ALONE "a", -SKEIN_EINVALID, "settings_bytes");
     site->options.options = &(struct skein_option){"data", "X", NULL, "", skein_option_text};
     refuses(site, ALONE "a", -SKEIN_EINVALID, "another name");
+    site->options.options = &(struct skein_option){"--mine", "X", NULL, "", skein_option_text};
+    refuses(site, ALONE "a", -SKEIN_EINVALID, "options[0] needs a name without dashes");
+    site->options.options = &(struct skein_option){0};
+    refuses(site, ALONE "a", -SKEIN_EINVALID, "options[0] needs a name");
+    site->options.options = &(struct skein_option){"mine", "X", "x", ""};
+    refuses(site, ALONE "a", -SKEIN_EINVALID, "a parser");
+    site->options.options = NULL;
+    refuses(site, ALONE "a", -SKEIN_EINVALID, "options.options is NULL");
     site->options = good;
     refuses(site, "--data a", -SKEIN_EINVALID, "--node N is required");
     refuses(site, ALONE "a --shards 2", -SKEIN_EINVALID, "--shards");
@@ -398,6 +406,50 @@ static void
 own_options_and_a_later_drop(void **state)
 {
     simulate(options_body, 1, 1);
+}
+
+static void
+timeout_body(struct site *site, uint32_t number)
+{
+    const struct skein_setting shorter = {"command-timeout-ms", "100"};
+    site->options.manage = manage;
+    if (!opened(site, open_site(site, "--node 1 " THREE " --data a --command-timeout-ms 60s")))
+        return;
+    CHECK(&check, skein_config_set(site->config, &shorter, 1, site->why) == 0);
+    uint64_t limit_ns = skein_deadline_in(SECOND_NS);
+    CHECK(&check, skein_node_write(site->node, "", 1, "", 1, NULL, 0) == -SKEIN_ENOLEADER);
+    CHECK(&check, skein_now_ns() < limit_ns);
+    skein_node_close(site->node);
+}
+
+static void
+the_command_timeout_is_reloadable(void **state)
+{
+    simulate(timeout_body, 1, 1);
+}
+
+static int
+never_starts(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct site site = {.options = {.machine = &counters_ops}};
+    return open_site(&site, "--no-such-flag");
+}
+
+static void
+the_verdict_names_a_node_that_cannot_start(void **state)
+{
+    struct skein_sim_result result;
+    const struct skein_sim_options options = {.node_count = 1,
+                                              .node_main = never_starts,
+                                              .workload_main = workload_main,
+                                              .arg = &(uint32_t){1},
+                                              .faults_ns = 1,
+                                              .time_ns_max = 10 * SECOND_NS};
+    done_count = 0;
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    assert_int_equal(result.verdict, SKEIN_SIM_LIVENESS);
+    assert_non_null(strstr(result.why, "node_main of node 1 returned"));
+    assert_non_null(strstr(result.why, "EINVALID"));
 }
 
 /* The rows of skein_replica_option_rows name keys and tickets by their files. */
@@ -644,6 +696,8 @@ main(void)
         cmocka_unit_test(a_program_refuses_before_it_starts),
         cmocka_unit_test(waits_can_be_cancelled),
         cmocka_unit_test(own_options_and_a_later_drop),
+        cmocka_unit_test(the_command_timeout_is_reloadable),
+        cmocka_unit_test(the_verdict_names_a_node_that_cannot_start),
         cmocka_unit_test(a_replica_reads_key_files),
         cmocka_unit_test(splits_keep_sessions_and_backups_whole),
         cmocka_unit_test(a_large_partition_splits),

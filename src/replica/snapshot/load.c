@@ -73,8 +73,9 @@ read_file(struct replica *replica, const char *path, struct loaded *out_loaded, 
         snprintf(out_why, 512, "%s (the machine's state, %s)", why, skein_error_name(rc));
     else if (rc < 0)
         snprintf(out_why, 512,
-                 "%.300s: the state machine does not take its state (%s): it may be another "
-                 "program's, or a later build's",
+                 "%.280s: the state machine does not take its state (%s): it may be another "
+                 "program's or a later build's, or snapshot_load may not read exactly what "
+                 "snapshot_save wrote",
                  path, skein_error_name(rc));
     skein_shield(true);
     checkpoint_close(source.reader);
