@@ -2,7 +2,9 @@
 #include "app/flags.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/mem.h"
 #include "node/process.h"
@@ -27,6 +29,31 @@ flags_print_problems(const char *name, const struct skein_config *config)
     node_print_problems(program, config);
 }
 
+static bool
+is_api_url(const char *text)
+{
+    static const char *const schemes[] = {"http://", "https://", "quic://"};
+    for (size_t i = 0; text && i < BASE_COUNT_OF(schemes); i++)
+        if (strncasecmp(text, schemes[i], strlen(schemes[i])) == 0)
+            return true;
+    return false;
+}
+
+/* Some commands read --connect from a variable of their own, because SKEIN_CONNECT may name RESP
+ * ports. If that is unset and SKEIN_CONNECT names the management API, they use SKEIN_CONNECT. */
+static void
+share_connect(struct skein_option *row)
+{
+    if (strcmp(row->name, "connect") != 0 || !row->env || !is_api_url(getenv("SKEIN_CONNECT")))
+        return;
+    bool is_api = strcmp(row->env, "api") == 0;
+    if (!is_api && strcmp(row->env, "metrics") != 0) /* skein msg does not talk to nodes */
+        return;
+    const char *own = getenv(is_api ? "SKEIN_API" : "SKEIN_METRICS");
+    if (!own || !own[0])
+        row->env = NULL;
+}
+
 /* Options point into their configuration, so it lives as long as the process. */
 static struct skein_config *
 open_permanently(const struct skein_config_schema *schema)
@@ -34,9 +61,17 @@ open_permanently(const struct skein_config_schema *schema)
     static struct kept {
         struct kept *next;
         struct skein_config *config;
+        struct skein_option rows[];
     } *volatile all;
-    struct kept *kept = mem_alloc(sizeof(*kept));
-    *kept = (struct kept){all, skein_config_open(schema)};
+    struct kept *kept = mem_alloc(sizeof(*kept) + schema->option_count * sizeof(kept->rows[0]));
+    struct skein_config_schema own = *schema;
+    for (size_t i = 0; i < schema->option_count; i++) {
+        kept->rows[i] = schema->options[i];
+        share_connect(&kept->rows[i]);
+    }
+    own.options = kept->rows;
+    kept->config = skein_config_open(&own);
+    kept->next = all;
     all = kept;
     return kept->config;
 }

@@ -49,7 +49,7 @@ static const struct flags_row rows[] = {
      "The node's --metrics address, or an http://, https:// or quic:// address of its management "
      "API. The default is the first node of skein dev.",
      parse_connect, FLAGS_FIELD(struct metrics_options, addr),
-     /* Elsewhere SKEIN_CONNECT is where clients connect, and a list. */
+     /* SKEIN_CONNECT counts only if it holds URLs of the API (flags.c). */
      .env = "metrics"},
     {"format", "NAME", "prometheus", "prometheus, openmetrics, json, csv or influx.", parse_format,
      FLAGS_FIELD(struct metrics_options, format)},

@@ -84,14 +84,14 @@ ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
     struct manage_result result;
     json_t *cluster = manage_ask(at, "get-cluster", NULL, &result, deadline_ns);
     json_int_t number = admin_integer(cluster, "node"), leader = admin_integer(cluster, "leader");
-    json_int_t keys = 0;
+    json_t *keys = NULL;
     if (!cluster)
         return result.status < 0 ? result.status : -SKEIN_EPROTO;
     cluster_for_each (member, cluster, "members")
         if (admin_integer(member, "node") == number)
-            keys = admin_integer(member, "keys");
+            keys = json_object_get(member, "keys");
     json_object_update_new(node,
-                           json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:s}", "node", number,
+                           json_pack("{s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:O?,s:s}", "node", number,
                                      "phase", admin_text(cluster, "phase"), "role",
                                      leader == number ? "leader" : "follower", "leader", leader,
                                      "term", (json_int_t)admin_integer(cluster, "term"), "commit",
@@ -145,22 +145,23 @@ print_json(const struct status *status, json_t *nodes)
 static void
 print_row(const struct status *status, const json_t *node, int rc)
 {
-    char current[24] = "-", lag[24] = "-";
+    char current[24] = "-", lag[24] = "-", keys[24] = "-";
     struct cluster_tally tally = tally_of(status, node);
     if (tally.count > tally.unknown_count) {
         snprintf(current, sizeof(current), "%u/%u", tally.current_count, tally.count);
         snprintf(lag, sizeof(lag), "%" PRIu64, tally.lag_entries);
     }
+    if (!json_is_null(json_object_get(node, "keys"))) /* a service need not count any */
+        snprintf(keys, sizeof(keys), "%" PRId64, admin_integer(node, "keys"));
     if (rc < 0) {
         printf("%-15s %-4s %s\n", admin_text(node, "address"), "-", skein_error_text(rc));
         return;
     }
     printf("%-15s %-4" PRId64 " %-8s %-10s %-6" PRId64 " %-5" PRId64 " %-9" PRId64 " %-9" PRId64
-           " %-9" PRId64 " %-7s %s\n",
+           " %-9s %-7s %s\n",
            admin_text(node, "address"), admin_integer(node, "node"), admin_text(node, "phase"),
            admin_text(node, "role"), admin_integer(node, "leader"), admin_integer(node, "term"),
-           admin_integer(node, "commit"), admin_integer(node, "applied"),
-           admin_integer(node, "keys"), current, lag);
+           admin_integer(node, "commit"), admin_integer(node, "applied"), keys, current, lag);
 }
 
 static void
@@ -208,6 +209,22 @@ note_cluster(struct status *status, const json_t *node)
     }
 }
 
+/* A service's own port, and --http, accept a connection and then do not speak RESP. */
+static void
+suggest_api(const struct nodes *nodes, const int *results)
+{
+    bool is_foreign = false;
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        if (results[i] == 0)
+            return;
+        is_foreign |= results[i] == -SKEIN_ETIMEDOUT || results[i] == -SKEIN_EPROTO ||
+                      results[i] == -SKEIN_EEOF;
+    }
+    if (is_foreign && nodes->path == NODES_RESP)
+        fprintf(stderr, "skein status: no address answered as a store does; for another service, "
+                        "give its --http address as --connect http://HOST:PORT\n");
+}
+
 static int
 status_main(void *arg)
 {
@@ -232,10 +249,12 @@ status_main(void *arg)
     if (informant < NODES_MAX && !status->split)
         status->map = manage_ask(informant, "list-partitions", NULL, &result,
                                  skein_deadline_in(status->options.timeout_ns));
-    if (status->options.json)
+    if (status->options.json) {
         print_json(status, nodes);
-    else
+    } else {
         print_table(status, nodes, results);
+        suggest_api(&status->options.nodes, results);
+    }
     json_decref(nodes);
     json_decref(status->map);
     return status->has_leader && !status->split ? 0 : 1;

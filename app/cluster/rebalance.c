@@ -243,10 +243,9 @@ warn(const struct cluster *cluster, bool partitioned, uint32_t count)
     if (!partitioned)
         fprintf(stderr,
                 "skein cluster: this partitions the cluster, which cannot be undone.\n"
-                "  With more than one partition, transactions, scripts and multi-key commands such "
-                "as\n  RENAME fail with CROSSSLOT if their keys are in different partitions; keys "
-                "with the\n  same {tag} stay together. Older versions of Skein can no longer "
-                "join.\n");
+                "  Nothing is atomic across partitions; keys with the same {tag} stay together.\n"
+                "  In the store, transactions, scripts and multi-key commands then fail with\n"
+                "  CROSSSLOT across partitions. Older versions of Skein can no longer join.\n");
     else if (asked > 1 && asked - 1 < count)
         fprintf(stderr, "skein cluster: partitions never merge, so the cluster keeps its %u\n",
                 count);

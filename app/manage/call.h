@@ -5,7 +5,8 @@
 #include "app/manage/manage.h"
 #include "cluster/admin/client.h"
 
-/* The rows of a command that speaks HTTP by default. Elsewhere SKEIN_CONNECT names RESP ports. */
+/* The rows of a command that speaks HTTP by default. SKEIN_CONNECT may name RESP ports, so it
+ * counts here only if it holds URLs of the API (flags.c). */
 /* clang-format off */
 #define MANAGE_ROWS(type) \
     {"connect", "LIST", "http://127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203", \

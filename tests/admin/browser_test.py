@@ -7,6 +7,7 @@ nothing comes from outside; and a foreign page changes nothing.
     browser_test.py SKEIN [DIRECTORY FOR SCREENSHOTS]
 """
 import http.server
+import os
 import pathlib
 import shutil
 import subprocess
@@ -130,7 +131,24 @@ def standbys_moves_and_slow_commands(browser):
         page.close()
 
 
+class Service(Cluster):
+    def server(self):
+        return [os.environ["SERVICE"]]
+
+
+def a_service_has_only_the_overview(browser):
+    with Service(sys.argv[1], 1) as cluster:
+        page = browser.new_page()
+        page.goto(cluster.url(1))
+        expect(page.locator("#leader")).to_have_text("node 1")
+        expect(page.locator("nav a:visible")).to_have_text(["Overview"])
+        shoot(page, "service")
+        page.close()
+
+
 with sync_playwright() as playwright:
+    if "SERVICE" in os.environ:
+        a_service_has_only_the_overview(playwright.chromium.launch(executable_path=shutil.which("chromium")))
     standbys_moves_and_slow_commands(playwright.chromium.launch(executable_path=shutil.which("chromium")))
 
 with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwright() as playwright:

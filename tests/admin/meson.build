@@ -30,7 +30,8 @@ foreach release : ['0.1.0', '0.2.0']
 endforeach
 test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suite: 'soak',
   timeout: 1800)
-test('admin/browser', find_program('browser_test.py'), args: skein_exe, suite: 'soak', timeout: 600)
+test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends: example_job_queue,
+  env: {'SERVICE': example_job_queue.full_path()}, suite: 'soak', timeout: 600)
 foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']
   test('admin/credentials_' + case, find_program('credentials_test.py'),
     args: [skein_exe, http_examples['http_server'], case], suite: ['program', 'long'], timeout: 600)

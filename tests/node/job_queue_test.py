@@ -160,6 +160,32 @@ def bare_backup(cluster):
     assert "LAST INDEX" in cluster.run("cluster", "recover", "--data", data).stdout
 
 
+def one_variable_serves_every_command(cluster):
+    def skein(*words, connect=cluster.url(1), **variables):
+        return subprocess.run([SKEIN, *words], capture_output=True, text=True, check=False,
+                              timeout=PATIENCE, env={**ENVIRONMENT, "SKEIN_CONNECT": connect, **variables})
+
+    for words, text in [(["top", "--once"], "leader"),
+                        (["api", "get-cluster"], cluster.api(1, "GET", "cluster")["id"]),
+                        (["metrics"], "skein_replica_term")]:
+        done = until(lambda words=words: (done := skein(*words)).returncode == 0 and done, words)
+        assert text in done.stdout, done
+    nowhere = f"http://127.0.0.1:{cluster.base}"
+    assert skein("api", "get-cluster", connect=nowhere, SKEIN_API=cluster.url(1)).returncode == 0
+    done = skein("top", "--once", connect="http://no-port")
+    assert done.returncode == 64 and "SKEIN_CONNECT" in done.stderr, done
+
+    assert cluster.api(1, "GET", "cluster")["is_store"] is False
+
+    # A service has no keys, which differs from a key that is absent.
+    for words in (["get", "a"], ["del", "a"], ["set", "a", "b"]):
+        done = skein(*words)
+        assert done.returncode == 1 and "has no keys" in done.stderr, done
+    assert json.loads(skein("status", "--json", "--timeout-ms", "60s").stdout)["nodes"][0]["keys"] is None
+    done = skein("status", "--timeout-ms", "200", connect=f"127.0.0.1:{cluster.base + 1}")
+    assert done.returncode == 1 and "--connect http://" in done.stderr, done
+
+
 def offline():
     command_line()
     with Queue(0) as cluster:
@@ -173,6 +199,8 @@ def offline():
         assert cluster.ask(1, "POST", "/queue-0?lease_ms=60000") == (200, "first for queue-0")
         assert cluster.ask(1, "POST", "/queue-0") == (200, "second for queue-0")
         assert cluster.ask(1, "DELETE", "/queue-0?job=none")[0] == 404
+        cluster.await_ready(1)
+        one_variable_serves_every_command(cluster)
 
         settings.write_text("checkpoints-kept = 2\n")
         cluster.processes[1].send_signal(signal.SIGHUP)

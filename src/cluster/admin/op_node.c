@@ -206,7 +206,7 @@ call_keys(struct admin_call *call, struct skein_admin_key_call *key_call)
         if (strcmp(skein_proposal_priority_name(i), admin_text(call->args, "priority")) == 0)
             metadata.priority = i;
     if (!options->keys) {
-        admin_fail(call, 404, "not_found", "this service has no keys");
+        admin_fail(call, 409, "unsupported", "this service has no keys; use its own client");
         return;
     }
     key_call->key = admin_text(call->args, "key");

@@ -21,11 +21,13 @@ static const struct {
 } schemas[] = {
     {"Error", "`error` is a code for programs, such as no_leader or outcome_unknown.",
      "error:string message:string"},
-    {"Cluster", "`node` has answered. `health` is ok, degraded or unavailable.",
+    {"Cluster",
+     "`node` has answered. `health` is ok, degraded or unavailable. Only a store has slow commands "
+     "and keys to browse.",
      "name:string id:string node:integer phase:string health:string problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
-     "standbys:Standby[]"},
+     "standbys:Standby[] is_store:boolean"},
     {"Problem", "`severity` is warning or critical.",
      "severity:string node:integer? message:string"},
     {"Node", "A member. Its figures are null unless it has reported them in the last seconds.",

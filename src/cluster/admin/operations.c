@@ -92,7 +92,7 @@ const struct admin_operation admin_operations[] = {
      .syntax = {"PARTITIONS [<partition>]", .on_data_nodes = true}},
     {"rebalance", "POST", V1 "/partitions/rebalance", MANAGER, 202, "Map", admin_rebalance,
      "Even out the nodes' shares. The first use partitions the cluster, which cannot be undone: "
-     "multi-key commands may then fail with CROSSSLOT, and older versions cannot join.", 0,
+     "nothing is atomic across partitions, and older versions cannot join.", 0,
      {{"partitions", ADMIN_INTEGER, false, "The least number of partitions.", 0,
        SKEIN_PARTITION_COUNT_MAX},
       {"replicas", ADMIN_INTEGER, false, "Voters of each partition; 0 means every node, up to 7.",

@@ -307,6 +307,7 @@ admin_get_cluster(struct admin_call *call)
     json_object_set_new(cluster, "members", nodes);
     json_object_set_new(cluster, "partitions", partitions);
     json_object_set_new(cluster, "standbys", admin_describe_standbys(admin));
+    json_object_set_new(cluster, "is_store", json_boolean(admin->insight.store));
     admin_reply(call, cluster);
 }
 

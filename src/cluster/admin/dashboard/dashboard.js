@@ -285,6 +285,10 @@ function showCluster(cluster) {
   const up = cluster.members.filter((node) => node.reachable).length;
   showBanner(tone, verdict, cluster.problems);
   Object.assign(byId("content"), { hidden: false, className: "" });
+  // The slow log and the key browser are the store's; another service has only the overview.
+  for (const link of document.querySelectorAll("nav a")) {
+    link.hidden = cluster.is_store === false && link.hash !== "#overview";
+  }
   setText("name", cluster.name);
   setText("source", `as node ${cluster.node} sees it, at ${clock(state.seenAt)}`);
   setText("leader", cluster.leader ? `node ${cluster.leader}` : "none", cluster.leader ? "" : "critical");
