@@ -39,8 +39,8 @@
         "Write a checkpoint when the log has grown by this much.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in checkpoint_log_bytes), \
         64 << 10, UINT64_C(64) << 30, \
-        .notes = "With keys in LMDB, it also sets how much is buffered in memory between flushes. " \
-        "If the last checkpoint is larger than 256 MiB, the log must also have grown by " \
+        .notes = "With keys in LMDB, it also sets how much is buffered in memory between " \
+        "flushes. If the last checkpoint is larger than 256 MiB, the log must also have grown by " \
         "a quarter of its size. The log since the last checkpoint is also held in memory. With " \
         "several Raft groups, each gets an equal share of this limit, but at least 256 KiB."}, \
     {"checkpoint-entries", "N", "0", \
