@@ -302,6 +302,7 @@ def survive_each_failure(nodes, witness):
     data = [node for node in nodes if node is not witness]
     await_roles(data[0], {node.ip: "witness" if node is witness else "voter" for node in nodes})
     assert until("the witness", lambda: witness.call("GET", "a")).startswith("-WITNESS")
+    assert len(witness.call("SENTINEL", "MYID")) == 40
     writer = Writer(data, "a secret value " * 100)
     for role in ("witness", "leader", "follower", "leader"):
         writer.progress()

@@ -244,7 +244,10 @@ static void
 sentinel_sentinels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_places *shard = look(local);
-    kv_reply_array(local->out, shard->count - 1);
+    uint32_t other_count = 0; /* a witness is not among the places */
+    for (uint32_t i = 0; i < shard->count; i++)
+        other_count += !shard->places[i].is_self;
+    kv_reply_array(local->out, other_count);
     for (const struct kv_place *place = shard->places; place < shard->places + shard->count;
          place++)
         if (!place->is_self)
@@ -269,11 +272,9 @@ sentinel_ckquorum(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
 static void
 sentinel_myid(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_places *shard = look(local);
-    for (uint32_t i = 0; i < shard->count; i++)
-        if (shard->places[i].is_self)
-            kv_local_bulk(local, shard->places[i].id);
-    mem_free(shard);
+    char id[KV_PLACE_ID_DIGITS + 1];
+    snprintf(id, sizeof id, "%0*x", KV_PLACE_ID_DIGITS, local->face->options.node);
+    kv_local_bulk(local, id);
 }
 
 /* The leader chooses its successor. Another node says which one leads. */
