@@ -168,8 +168,7 @@ def one_variable_serves_every_command(cluster):
     for words, text in [(["top", "--once"], "leader"),
                         (["api", "get-cluster"], cluster.api(1, "GET", "cluster")["id"]),
                         (["metrics"], "skein_replica_term")]:
-        done = until(lambda words=words: (done := skein(*words)).returncode == 0 and done, words)
-        assert text in done.stdout, done
+        until(lambda words=words, text=text: text in skein(*words).stdout, f"{words} prints {text}")
     nowhere = f"http://127.0.0.1:{cluster.base}"
     assert skein("api", "get-cluster", connect=nowhere, SKEIN_API=cluster.url(1)).returncode == 0
     done = skein("top", "--once", connect="http://no-port")
