@@ -151,6 +151,19 @@ all_vote(const struct disaster *disaster)
                (uint32_t)__builtin_popcount(disaster->victims);
 }
 
+/* A recovered node looks for a rival first, so its cluster may grow before it serves. */
+static bool
+oracles_know_the_root(struct sim_cluster *cluster)
+{
+    for (uint32_t group = 0; group < cluster->plan.group_count; group++) {
+        const struct sim_node *leader = sim_leader_of(cluster, group);
+        if (!leader ||
+            oracle_lineage(sim_node_group(leader, group)) != oracle_known(cluster, group)->lineage)
+            return false;
+    }
+    return true;
+}
+
 bool
 operator_recover_root(struct sim_operator *admin)
 {
@@ -174,8 +187,8 @@ operator_recover_root(struct sim_operator *admin)
             operator_ask(admin, reply, "SKEIN SET%s", peers);
         operator_nap(2 * POLL_NS);
     }
-    /* The oracles must have seen the new cluster. */
-    (void)!skein_sleep(skein_deadline_in(POLL_NS));
+    while (!oracles_know_the_root(cluster))
+        operator_nap(POLL_NS);
     admin->recovers = false;
     return true;
 }
