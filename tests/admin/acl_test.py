@@ -258,7 +258,8 @@ def concurrent_changes_add_up(store):
 
 
 def is_closed_to_anybody(store, node):
-    return until(lambda: client(store, node), f"node {node} listens").call("GET", CANARY).startswith("NOAUTH")
+    """The listener of a killed node may outlive it for a moment, and then resets the connection."""
+    return until(lambda: client(store, node).call("GET", CANARY), f"node {node} answers").startswith("NOAUTH")
 
 
 def everywhere():

@@ -191,6 +191,18 @@ access_view_token_role(struct access_view view, uint64_t id)
     return find_token(view, text, &record) == 0 ? token_role(view, &record) : SKEIN_ROLE_NONE;
 }
 
+bool
+access_token_has_user(const struct replica *replica, uint64_t id)
+{
+    struct access_view view = access_view_of(replica);
+    struct access_record record;
+    char text[ACCESS_ID_TEXT_BYTES];
+    snprintf(text, sizeof(text), "%016" PRIx64, id);
+    return find_token(view, text, &record) == 0 &&
+           user_role(view.registry, ACCESS_OF_TOKEN, record.name, ACCESS_USER_ON,
+                     SKEIN_ROLE_NONE) != SKEIN_ROLE_NONE;
+}
+
 static bool
 is_member(const struct replica *replica, const struct skein_public_key *key)
 {

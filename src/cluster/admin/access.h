@@ -72,6 +72,8 @@ int access_token_check(const struct replica *replica, const char *token, size_t 
  * an admin unless a grant says otherwise. Without a registry, tokens and keys have no role. */
 enum skein_role access_token_role(const struct replica *replica, uint64_t id);
 enum skein_role access_key_role(const struct replica *replica, const struct skein_public_key *key);
+/* access_token_has_user - whether the rules of a user replace the role of that token. */
+bool access_token_has_user(const struct replica *replica, uint64_t id);
 /* access_anonymous_role - **Returns** false while the node has no registry. */
 bool access_anonymous_role(const struct replica *replica, enum skein_role *out_role);
 

@@ -224,16 +224,25 @@ refuse(struct admin_call *call, int rc)
         admin_audit_log(call);
 }
 
+/* The store judges a client that has rules, and logs it in with its own credentials. */
+static enum skein_role
+role_needed(const struct admin_call *call)
+{
+    const struct admin_caller *caller = &call->caller;
+    bool is_client = call->operation->flags & ADMIN_AS_CLIENT &&
+                     (caller->kind == ADMIN_BY_PASSWORD ||
+                      (caller->kind == ADMIN_BY_TOKEN && caller->secret &&
+                       access_token_has_user(call->admin->replica, caller->token_id)));
+    return is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
+}
+
 bool
 admin_authorize(struct admin_call *call)
 {
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
-    bool is_client =
-        (call->operation->flags & ADMIN_AS_CLIENT) &&
-        (caller->kind == ADMIN_BY_PASSWORD || (caller->kind == ADMIN_BY_TOKEN && caller->secret));
-    enum skein_role needed = is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
     int rc = identify(admin, caller);
+    enum skein_role needed = role_needed(call);
     bool allowed = rc == 0 && caller->role >= needed;
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||
                       (rc < 0 && caller->kind == ADMIN_BY_PASSWORD);
@@ -250,7 +259,7 @@ admin_authorize(struct admin_call *call)
             return false;
         }
     }
-    if (rc == 0 && caller->role >= needed)
+    if (rc == 0 && caller->role >= role_needed(call))
         return true;
     refuse(call, rc);
     return false;

@@ -50,7 +50,7 @@ enum admin_flag {
     ADMIN_GIVES_BYTES = 4,
     ADMIN_GIVES_TEXT = 8,
     ADMIN_FOLLOWS = 16,     /* can also be an endless stream of events */
-    ADMIN_AS_CLIENT = 1024, /* a password or a token needs no role: the store judges the reads */
+    ADMIN_AS_CLIENT = 1024, /* a user with rules needs no role: the store judges the reads */
     ADMIN_AUDITED_READ = 2048,
     ADMIN_SELF_AUDITED = 32
 };
