@@ -421,6 +421,17 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
 }
 
 /* A partition answers as the group of its number does, if the call has its generation. */
+/* The server asks for the partitions' editions on a timer, which must not count as a batch. */
+static bool
+asks_for_edition(struct bytes command)
+{
+    struct kv_batch_reader reader;
+    if (kv_batch_open(&reader, command) < 0)
+        return false;
+    wire_get_u32(&reader.in); /* argc */
+    return wire_get_u32(&reader.in) == 1 && wire_get_u8(&reader.in) == KV_INTERNAL_EDITION;
+}
+
 void
 partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
                    uint64_t deadline_ns)
@@ -428,7 +439,10 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     for (struct partition_call *one = calls; one < calls + count; one++) {
         one->call.replica = replica_group(NULL, one->partition);
         one->call.status = -SKEIN_EMOVED;
-        if (one->call.generation == partition_map_find(the_fake->map, one->partition)->generation)
+        if (asks_for_edition(one->call.command))
+            one->call.status = -SKEIN_ENOLEADER;
+        else if (one->call.generation ==
+                 partition_map_find(the_fake->map, one->partition)->generation)
             replica_submit_all(&one->call, 1, deadline_ns);
     }
 }
