@@ -33,6 +33,8 @@ on_map(void *owner, struct partition_shard *partitions)
     shard->partitions = partitions;
     if (!shard->face)
         return;
+    /* A saved map arrives while the host is still opening, and the face then asks for editions. */
+    shard->face->partitions = partitions;
     if (shard->face->layout->epoch == 0) {
         /* Data nodes do not see the root's log, so its messages are relayed too from now on. */
         list_for_each (link, &shard->cells)
