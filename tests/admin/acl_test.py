@@ -199,6 +199,20 @@ RESET; ACL DELUSER u u nobody; ACL GENPASS 0; ACL LOG x
 """
 
 
+def users_move_over(theirs, ours):
+    """The steps of docs/store/migration.md."""
+    for rules in ("web on >one ~web:* %R~shared:* &web:* +@read +@write -@dangerous -script|debug (+get ~x)",
+                  "ops on >two ~* &* +@all -module|load -cluster|reset", "default resetkeys ~public:*"):
+        assert theirs.call("ACL", "SETUSER", *rules.split()) == OK
+    for line in sorted(theirs.call("ACL", "LIST"), key=lambda line: line.startswith(b"user default ")):
+        _, name, *rules = line.split()
+        assert ours.call("ACL", "SETUSER", name, "reset", *rules) == OK, line
+    for line in ("GET web:a; GET public:a; AUTH web one; SET web:a 1; SET shared:a 1; GET shared:a; GET x; DEL x; "
+                 "KEYS *; AUTH ops one; AUTH ops two; GET web:a").split(";"):
+        a, b = (one.call(*line.split()) for one in (ours, theirs))
+        assert a == b or (is_refused(a) and is_refused(b)), (line, a, b)
+
+
 def like_redis():
     if not shutil.which("redis-server"):
         sys.exit(77)
@@ -226,7 +240,12 @@ def like_redis():
                 # Redis 7.0 gives HELP and MEMORY STATS no category.
                 faults += [(category, name) for name in differing & names[0] & names[1]
                            if not name.endswith((b"|help", b"|stats"))]
+            # A rule may name whatever Redis has, even if Skein lacks it.
+            for name in theirs.call("COMMAND", "LIST") if is_exact else []:
+                if ours.call("ACL", "SETUSER", "default", b"-" + name, b"+" + name, "+@all") != OK:
+                    faults.append(name)
             assert not faults, "\n".join(map(repr, faults))
+            users_move_over(theirs, ours)
         finally:
             server.kill()
 
@@ -328,6 +347,22 @@ def audited():
         token = cluster.api(1, "POST", "access/tokens", {"name": "root", "role": "admin"})["token"]
         cluster.run("api", "--connect", cluster.url(1), "--token", token, "set-anonymous", "role=observer")
         assert is_refused(client(cluster).call("ACL", "SETUSER", "me", "on", "nopass", "+@all"))
+
+
+def locked_out():
+    """The way back of docs/store/security.md."""
+    with Cluster(SKEIN, 1, keyed=False) as cluster:
+        admin = client(cluster)
+        assert admin.call("SET", CANARY, 1) == OK and admin.call("ACL", "SETUSER", "default", "reset") == OK
+        assert is_closed_to_anybody(cluster, 1)
+        (cluster.dir / "rescue").write_text("rescue admin toor\n")
+        cluster.stop(1)
+        cluster.start(1, "--users-file", cluster.dir / "rescue")
+        admin = until(lambda: client(cluster, 1, "rescue", "toor"), "the node listens")
+        assert admin.call("ACL", "SETUSER", "default", "reset", "on", "nopass", "~*", "&*", "+@all") == OK
+        cluster.stop(1)
+        cluster.start(1)
+        until(lambda: client(cluster).call("GET", CANARY) == b"1", "the cluster is open again")
 
 
 for case in sys.argv[2:]:

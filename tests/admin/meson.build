@@ -8,8 +8,8 @@ test('admin/node', admin_api_test, args: [skein_exe, 'node', 'guarded'], suite: 
 test('admin/insight', find_program('insight_test.py'),
   args: [skein_exe, 'open', 'guarded', 'standbys'], suite: ['program', 'long'], timeout: 600)
 acl_test = find_program('acl_test.py')
-test('admin/acl', acl_test, args: [skein_exe, 'confined', 'audited'], suite: ['program', 'long', 'sanitized'],
-  timeout: 600)
+test('admin/acl', acl_test, args: [skein_exe, 'confined', 'audited', 'locked_out'],
+  suite: ['program', 'long', 'sanitized'], timeout: 600)
 test('admin/acl_cluster', acl_test, args: [skein_exe, 'everywhere'], suite: ['program', 'long'], timeout: 600)
 test('admin/acl_redis', acl_test, args: [skein_exe, 'like_redis'], suite: 'program', timeout: 300)
 test('admin/roles', find_program('roles_test.py'), args: skein_exe, suite: ['program', 'long'],

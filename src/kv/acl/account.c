@@ -205,8 +205,16 @@ add_category(struct wire_writer *selector, bool allows, struct kv_arg name)
 static bool
 is_only_in_redis(struct kv_arg name)
 {
-    const char *names = "bgrewriteaof bgsave debug failover lolwut migrate pfdebug pfselftest "
-                        "psync replicaof shutdown slaveof waitaof";
+    const char *names =
+        "bgrewriteaof bgsave debug failover lolwut migrate pfdebug pfselftest psync replicaof "
+        "shutdown slaveof waitaof client|no-touch cluster|addslots cluster|addslotsrange "
+        "cluster|bumpepoch cluster|count-failure-reports cluster|countkeysinslot cluster|delslots "
+        "cluster|delslotsrange cluster|failover cluster|flushslots cluster|forget "
+        "cluster|getkeysinslot cluster|links cluster|meet cluster|myshardid cluster|replicas "
+        "cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch "
+        "cluster|setslot cluster|slaves cluster|slot-stats latency|doctor latency|graph "
+        "latency|histogram memory|doctor memory|help memory|malloc-stats memory|purge module|load "
+        "module|loadex module|unload object|help script|debug";
     while (*names)
         if (is_same(kv_subcommand_next(&names), name))
             return true;
@@ -230,7 +238,7 @@ add_command(struct wire_writer *selector, bool allows, struct kv_arg given)
     if (bar && name.count + 1 == text.count)
         return syntax_error;
     /* Without subcommands, "+select|0" allows one first argument. */
-    if (bar && command &&
+    if (bar && command && !is_only_in_redis(text) &&
         (command->subcommands ? !kv_subcommand_find(command, after(text, name.count + 1)).count
                               : !allows))
         return unknown_name;

@@ -159,11 +159,31 @@ parse_password(struct kv_arg text, struct kv_user *user, char out_why[256])
     return 0;
 }
 
+/* Whether @rest, which follows the word "user", is a name and Redis' rules. "user admin on >x ~*"
+ * also has the form of our lines, and would make an admin whose password is those rules. */
+static bool
+is_redis_user(struct kv_arg rest)
+{
+    bool has_switch = false, has_rule = false;
+    take_word(&rest);
+    while (rest.count > 0) {
+        struct kv_arg word = take_word(&rest);
+        has_switch |= equals(word, "on") || equals(word, "off");
+        has_rule |= (word.count > 1 && strchr(">#~%&+-", word.data[0])) || equals(word, "nopass") ||
+                    equals(word, "allkeys") || equals(word, "allcommands");
+    }
+    return has_switch && has_rule;
+}
+
 static int
 parse_line(struct kv_users *users, struct kv_arg line, char out_why[256])
 {
     struct kv_user user = {.preset = KV_PRESET_NONE};
-    struct kv_arg name = take_word(&line), rights = take_word(&line);
+    struct kv_arg name = take_word(&line);
+    if (equals(name, "user") && is_redis_user(line))
+        return refuse(out_why, "this is a user in Redis' ACL format; give its rules to ACL SETUSER "
+                               "instead. A line here is NAME read-only|read-write|admin PASSWORD");
+    struct kv_arg rights = take_word(&line);
     for (enum kv_preset r = KV_PRESET_ADMIN; r <= KV_PRESET_READ_WRITE; r++)
         if (equals(rights, kv_preset_name(r)))
             user.preset = r;

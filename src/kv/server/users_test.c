@@ -23,7 +23,10 @@ bad_files(void **state)
     static const char *const rows[][2] = {
         {"a admin hunter2\r\n\r\nb hunter2\r\n", "line 3: expected NAME"},
         {"a admin", "line 1: expected NAME"},
-        {"user a on >hunter2 +@all", "line 1: expected NAME"},
+        {"user a on >hunter2 +@all", "line 1: this is a user in Redis' ACL format"},
+        {"user admin on >hunter2 ~* +@all", "ACL SETUSER"},
+        {"\xef\xbb\xbfuser\tadmin\tallkeys\ton\tnopass\r\n", "ACL SETUSER"},
+        {"a admin x\nuser default off -@all", "line 2: this is a user in Redis'"},
         {"a admin nopass", "nopass"},
         {"a admin sha256:hunter2", "64 hexadecimal"},
         {"a admin hunter2\na read-only hunter2", "line 2: the user a already has admin"},
@@ -59,6 +62,8 @@ good_files(void **state)
     assert_non_null(kv_users_find(&users, arg("b"), arg("y")));
     assert_null(kv_users_find(&users, arg("zoë"), arg("x")));
     assert_null(kv_users_find(&users, arg("B"), arg("x")));
+    assert_int_equal(kv_users_parse(&users, arg("user admin on we go\nuser admin >#~"), why), 0);
+    assert_non_null(kv_users_find(&users, arg("user"), arg("on we go")));
     assert_null(kv_users_find(&users, arg(""), arg("")));
     kv_users_deinit(&users);
 }
