@@ -75,6 +75,35 @@ rules_have_a_limit(void **state)
 }
 
 static void
+fewer_keys_give_no_more_rights(void **state)
+{
+    static const struct {
+        const char *rules;
+        bool may_add;
+    } rows[] = {{"~* +@all", true},
+                {"+@member-manager", true},
+                {"+skein|add", true},
+                {"~a* +@all (+@member-manager)", true},
+                {"~a* +@member-manager", false},
+                {"~a* +@all resetkeys", false},
+                {"&chat +@admin", false},
+                {"%R~* +@all", false},
+                {"~a* +@all (+@all)", false}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct kv_account account = {.name = {(const uint8_t *)"u", 1}};
+        struct kv_arg words[WORDS_MAX];
+        struct wire_writer record = {0};
+        char why[512];
+        assert_true(kv_account_edit(&account, words, split(rows[i].rules, words), &record, why));
+        assert_true(kv_account_decode(bytes_borrow(record.data, record.count), &account));
+        assert_int_equal(judge(account.rules, "skein add 9") == KV_ALLOWED, rows[i].may_add);
+        assert_int_equal(kv_rules_role(account.rules) >= SKEIN_ROLE_MEMBER_MANAGER,
+                         rows[i].may_add);
+        wire_writer_deinit(&record);
+    }
+}
+
+static void
 stored_user_is_read(void **state)
 {
     static const char line[] =
@@ -127,6 +156,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(damage_allows_nothing), cmocka_unit_test(rules_have_a_limit),
-        cmocka_unit_test(stored_user_is_read), cmocka_unit_test(swap_needs_the_expected_value)};
+        cmocka_unit_test(fewer_keys_give_no_more_rights), cmocka_unit_test(stored_user_is_read),
+        cmocka_unit_test(swap_needs_the_expected_value)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -173,15 +173,22 @@ allows_key(struct kv_arg selector, const struct kv_arg *key, unsigned needed)
     return false;
 }
 
-/* Whether it is meant for some keys and not for the others. */
+/* Whoever adds a member can read and write all data through it. So that takes all keys, or else a
+ * selector without any keys that grants it by name: "+@all" must not gain it from "resetkeys". */
 static bool
-is_confined(struct kv_arg selector)
+may_change_members(struct kv_arg selector, const struct kv_request *request)
 {
     struct kv_arg rest = selector;
-    for (struct kv_rule_item item; kv_rules_next(&rest, &item);)
+    bool is_named = false;
+    for (struct kv_rule_item item; kv_rules_next(&rest, &item);) {
         if (rights_of(item.kind))
-            return !allows_key(selector, NULL, READS);
-    return false;
+            return allows_key(selector, NULL, READS | WRITES);
+        if (item.kind == KV_RULE_ALLOW_COMMAND)
+            is_named |= names_request(item.text, request);
+        else if (item.kind == KV_RULE_ALLOW_CATEGORY && item.text.count == 1)
+            is_named |= item.text.data[0] == __builtin_ctz(KV_ACL_MEMBER_MANAGER);
+    }
+    return is_named;
 }
 
 bool
@@ -225,10 +232,9 @@ check_reach(struct kv_arg selector, const struct kv_request *request)
     uint32_t categories = request->categories;
     unsigned needed = (categories & KV_ACL_READS_ALL || sorts_by_other_keys(request) ? READS : 0) |
                       (categories & KV_ACL_WRITES_ALL ? WRITES : 0);
-    /* Whoever adds a member gets all data through it. */
     bool changes_members = categories & KV_ACL_MEMBER_MANAGER && !(categories & KV_ACL_MONITOR);
     if ((needed && !allows_key(selector, NULL, needed)) ||
-        (changes_members && is_confined(selector)))
+        (changes_members && !may_change_members(selector, request)))
         return (struct kv_verdict){KV_REFUSED_KEY, ARG("*"), true};
     if (categories & KV_ACL_ALL_CHANNELS && !kv_rules_allow_channel(selector, ARG("*"), true))
         return (struct kv_verdict){KV_REFUSED_CHANNEL, ARG("*"), true};
