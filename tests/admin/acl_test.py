@@ -311,11 +311,11 @@ def everywhere():
                           for node in (1, 4)), "the nodes have saved their copies")
         for node in (1, 2, 3, 4):
             store.stop(node)
+        for path in filter(pathlib.Path.is_file, store.dir.rglob("*")):
+            assert b"open-sesame" not in path.read_bytes(), path
         store.start(1)
         store.start(4, "--data-node")
         assert is_closed_to_anybody(store, 1) and is_closed_to_anybody(store, 4)
-        for path in filter(pathlib.Path.is_file, store.dir.rglob("*")):
-            assert b"open-sesame" not in path.read_bytes(), path
         restored(store.dir / "backup", users)
 
 
