@@ -24,6 +24,12 @@ for sanitizer in address thread; do
     cc -g -fsanitize=$sanitizer -o $sanitizer "$here/sanitized.c" "${flags[@]}" || exit 1
     expect_silence ./$sanitizer
 done
+if pkg-config --exists skein-msg; then
+    cc -g -fsanitize=thread -o handover "$here/handover.c" "${flags[@]}" || exit 1
+    expect_silence ./handover
+    "${fixed[@]}" ./handover wrong >out 2>&1
+    grep -q 'data race' out || fault "a race between shards is not reported: $(head -n 5 out)"
+fi
 ASAN_OPTIONS=detect_stack_use_after_return=1 expect_silence ./address
 "${fixed[@]}" ./address wrong >out 2>&1
 grep -q stack-buffer-overflow out || fault "an overrun in a fiber is not reported: $(head -n 5 out)"

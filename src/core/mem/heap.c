@@ -337,6 +337,7 @@ push_remote(struct pool *pool, void *object)
     void *first = __atomic_load_n(&pool->remote, __ATOMIC_RELAXED);
     do {
         memcpy(object, &first, sizeof(first));
+        sanitizer_release(&pool->remote);
     } while (!__atomic_compare_exchange_n(&pool->remote, &first, object, true, __ATOMIC_RELEASE,
                                           __ATOMIC_RELAXED));
 }
@@ -345,6 +346,7 @@ void
 pool_take_remote(struct pool *pool)
 {
     void *object = __atomic_exchange_n(&pool->remote, NULL, __ATOMIC_ACQUIRE);
+    sanitizer_acquire(&pool->remote);
     while (object) {
         void *next;
         memcpy(&next, object, sizeof(next));

@@ -2,6 +2,7 @@
 #include "core/smp/mailbox_inbox.h"
 
 #include "base/mem.h"
+#include "core/fiber/sanitizer.h"
 
 void
 inbox_init(struct inbox *inbox, uint32_t count_max)
@@ -36,6 +37,7 @@ inbox_enter(struct inbox *inbox)
 void
 inbox_leave(struct inbox *inbox)
 {
+    sanitizer_release(&inbox->writer_count);
     __atomic_fetch_sub(&inbox->writer_count, 1, __ATOMIC_SEQ_CST);
 }
 
@@ -59,6 +61,7 @@ inbox_push(struct inbox *inbox, void (*fn)(void *arg), void *arg)
     }
     cell->fn = fn;
     cell->arg = arg;
+    sanitizer_release(inbox->cells);
     __atomic_store_n(&cell->sequence, position + 1, __ATOMIC_RELEASE);
     return 0;
 }
@@ -76,6 +79,7 @@ inbox_take(struct inbox *inbox, struct inbox_cell *out_cell)
     if (inbox_is_empty(inbox))
         return false;
     struct inbox_cell *cell = &inbox->cells[inbox->head & inbox->mask];
+    sanitizer_acquire(inbox->cells);
     *out_cell = (struct inbox_cell){.fn = cell->fn, .arg = cell->arg};
     __atomic_store_n(&cell->sequence, inbox->head + inbox->mask + 1, __ATOMIC_RELEASE);
     inbox->head++;
@@ -91,5 +95,7 @@ inbox_close(struct inbox *inbox)
 bool
 inbox_is_quiet(const struct inbox *inbox)
 {
-    return __atomic_load_n(&inbox->writer_count, __ATOMIC_SEQ_CST) == 0;
+    bool quiet = __atomic_load_n(&inbox->writer_count, __ATOMIC_SEQ_CST) == 0;
+    sanitizer_acquire(&inbox->writer_count);
+    return quiet;
 }

@@ -71,6 +71,7 @@ port_wake(struct shard_port *from, struct shard_port *to)
 void
 port_give_back(struct shard_port *home, struct port_return *node)
 {
+    sanitizer_release(&home->returned);
     node->next = __atomic_load_n(&home->returned, __ATOMIC_RELAXED);
     while (!__atomic_compare_exchange_n(&home->returned, &node->next, node, true, __ATOMIC_RELEASE,
                                         __ATOMIC_RELAXED))
@@ -173,6 +174,7 @@ take_returned(struct shard_port *port)
     if (!__atomic_load_n(&port->returned, __ATOMIC_RELAXED))
         return 0;
     struct port_return *newest = __atomic_exchange_n(&port->returned, NULL, __ATOMIC_ACQUIRE);
+    sanitizer_acquire(&port->returned);
     struct port_return *oldest = NULL;
     while (newest) {
         struct port_return *next = newest->next;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/fiber/sanitizer.h"
 #include "msg/trace.h"
 
 #define CHUNK_BYTES_MIN 1024
@@ -25,8 +26,11 @@ struct handoff_chunk {
 static void
 chunk_unref(struct handoff_chunk *chunk, size_t count)
 {
-    if (atomic_fetch_sub_explicit(&chunk->ref_count, count, memory_order_acq_rel) == count)
-        mem_free(chunk);
+    sanitizer_release(&chunk->ref_count);
+    if (atomic_fetch_sub_explicit(&chunk->ref_count, count, memory_order_acq_rel) != count)
+        return;
+    sanitizer_acquire(&chunk->ref_count);
+    mem_free(chunk);
 }
 
 static void

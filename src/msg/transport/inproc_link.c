@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "msg/transport/inproc.h"
+#include "core/fiber/sanitizer.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -52,8 +53,11 @@ side_of(struct skein_stream *stream)
 static void
 link_unref(struct msg_inproc_link *link)
 {
-    if (atomic_fetch_sub(&link->refs, 1) == 1)
-        mem_free(link);
+    sanitizer_release(&link->refs);
+    if (atomic_fetch_sub(&link->refs, 1) != 1)
+        return;
+    sanitizer_acquire(&link->refs);
+    mem_free(link);
 }
 
 /* ---- writing ---- */

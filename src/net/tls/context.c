@@ -6,6 +6,7 @@
 #include <sys/auxv.h>
 
 #include "base/list.h"
+#include "core/fiber/sanitizer.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/why.h"
@@ -243,8 +244,12 @@ void
 skein_tls_close(struct skein_tls *tls)
 {
     OBJECT_CHECK_OR_NULL(tls);
-    if (!tls || --tls->reference_count > 0)
+    if (!tls)
         return;
+    sanitizer_release(&tls->reference_count);
+    if (--tls->reference_count > 0)
+        return;
+    sanitizer_acquire(&tls->reference_count);
     skein_assert(list_is_empty(&tls->queues));
     for (size_t i = 0; i < tls->source_count; i++) {
         char *text = tls->sources[i].text;

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "net/identity/key_der.h"
+#include "core/fiber/sanitizer.h"
 #include "net/tls/context.h"
 #include "net/tls/steady.h"
 #include "net/tls/secret.h"
@@ -345,8 +346,12 @@ forget(gnutls_datum_t *secret)
 void
 tls_credentials_release(struct tls_credentials *c)
 {
-    if (!c || --c->reference_count > 0)
+    if (!c)
         return;
+    sanitizer_release(&c->reference_count);
+    if (--c->reference_count > 0)
+        return;
+    sanitizer_acquire(&c->reference_count);
     for (size_t i = 0; i < c->chain_count; i++) {
         for (unsigned j = 0; j < c->chains[i].count; j++)
             gnutls_pcert_deinit(&c->chains[i].certificates[j]);
