@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Goal: a binary that is linked to a released shared library keeps running. No function is ever
-# removed, and if abidiff finds a changed function or public type, the soname differs.
+# removed or given another type, and if abidiff finds a changed public type, the soname differs.
 #   PREFIX=where/make/install/put/it check-abi.sh
 set -uo pipefail
 here=${BASH_SOURCE%/*}
@@ -18,12 +18,25 @@ functions() {
         [[ ${1##*/} != libskein.so.* ]] || LD_LIBRARY_PATH=${1%/*} ldd "$1" | awk '/libskein/ { print $3 }'
     } | xargs -d '\n' nm -D --defined-only | grep -oP ' \Kskein_[a-z]\w*' | sort -u
 }
+includes() { find "$1/include" -name '*.h' -printf '#include <%P>\n' | sort; }
+# same_prototypes RELEASED: the compiler reads the release's prototypes after today's. That works
+# whichever library has a function now, and needs no debug information.
+same_prototypes() {
+    includes "$1" | gcc -I"$1/include" -fsyntax-only -aux-info "$dir/all" -x c - || return
+    grep -oP '/skein/\S+ \*/ \Kextern .*' "$dir/all" >"$dir/prototypes" || return
+    includes "$PREFIX" | cat - "$dir/prototypes" | gcc -I"$PREFIX/include" -fsyntax-only -x c -
+}
 faults=0 compared=0
 fault() { echo "FAULT: $*"; faults=$((faults + 1)); }
 
 for commit in "$here"/*/commit; do
     release=$(basename "${commit%/*}")
     released=$("$here/../../tools/build-release" "$release") || exit
+    if same_prototypes "$released" 2>"$dir/report"; then
+        echo "$release: $(wc -l <"$dir/prototypes") functions have kept their types"
+    else
+        fault "types differ from those of $release: $(grep -m 5 error "$dir/report")"
+    fi
     # 0.1.0 has only static libraries.
     while read -r old; do
         name=$(soname "$old") compared=$((compared + 1))
@@ -31,7 +44,7 @@ for commit in "$here"/*/commit; do
         [ -n "$new" ] || { fault "${name%.*} is not installed"; continue; }
         removed=$(comm -23 <(functions "$old") <(functions "$new"))
         [ -z "$removed" ] || fault "removed since $release: $(head -n 5 <<<"$removed")"
-        # libskein.so.N has no code, and so no types, since the library has parts.
+        # libskein.so.N has no code, so abidiff finds no types in it.
         [[ $name != libskein.so.* ]] || continue
         abidiff --no-added-syms --ignore-soname --leaf-changes-only --drop-private-types \
             --suppressions "$dir/internal" --headers-dir1 "$released/include" \

@@ -51,6 +51,13 @@ done
 link fibers "$here/../../examples/03_parallel_hash.c" shared skein
 [ "$(ldd fibers | wc -l)" -le 8 ] || fault "a program with only fibers loads $(ldd fibers)"
 
+# A link without pkg-config, as for the single library of 0.2.0.
+for mode in --as-needed --no-as-needed; do
+    cc -o plain "$here/../../examples/03_parallel_hash.c" -I"$prefix/include" -L"$lib" \
+        -Wl,$mode -lskein >out 2>&1 || fault "-lskein with $mode: $(head -n 3 out)"
+    ./plain 1 "$here/plugins.c" >out 2>&1 || fault "-lskein with $mode: $(head -n 3 out)"
+done
+
 # opens EXPECTED URL: the program prints the outcome and the libraries that it has loaded.
 opens() {
     local got
