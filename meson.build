@@ -65,8 +65,8 @@ if libraries_only
   subdir('packaging/portable')
   subdir_done()
 endif
-subdir('sim')
 subdir('testkit')
+subdir('sim')
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.

@@ -49,7 +49,8 @@ if build_tests
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   test('sim/user_log', executable('sim_user_log_test', 'user/user_log_test.c',
-    c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [sim_user, http, db, cmocka]),
+    c_args: (have_tls ? ['-DHAVE_TLS'] : []) + (have_msg ? ['-DHAVE_MSG'] : []),
+    dependencies: [sim_user, testkit, db, gnutls, cmocka]),
     suite: 'unit', protocol: 'exitcode')
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')

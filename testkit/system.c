@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "skein/fiber.h"
+#include "core/backend.h"
 
 #define SECOND UINT64_C(1000000000)
 
@@ -29,6 +30,12 @@ system_sleep(uint64_t ns)
     while (nanosleep(&left, &left) < 0 && errno == EINTR)
         ;
     return 0;
+}
+
+bool
+system_is_simulated(void)
+{
+    return skein_shard_current() && skein_shard_backend()->ops->virtual_time;
 }
 
 int

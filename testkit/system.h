@@ -3,6 +3,7 @@
 #define TESTKIT_SYSTEM_H
 
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <sys/socket.h>
 
@@ -16,6 +17,10 @@ uint64_t system_now_ns(void);
 /* system_sleep - suspend the fiber, or outside a shard the thread. Returns 0 or -SKEIN_ECANCELED.
  */
 int system_sleep(uint64_t ns);
+
+/* system_is_simulated - whether the caller runs in the simulator, which real threads and processes
+ * would escape. */
+bool system_is_simulated(void);
 
 /* system_thread_start - start a thread that takes none of the program's signals. Returns 0 or
  * -errno. */

@@ -44,8 +44,12 @@ extern "C" {
  * sink, but not in trace_hash. Stack overflows and misuse are reported as in the real runtime. A
  * turn of more than 100 ms of real time is logged as a stall, to the sink alone.
  *
- * What cannot be simulated is refused, with a message: child processes, signals and SQL databases.
- * TLS gives the same trace with certificates too, but checks their dates against the real clock.
+ * What cannot be simulated is refused, with a message: child processes, signals, SQL databases, and
+ * whatever needs a real thread (skein/msg_thread.h, a second runtime, a rig, a network emulator).
+ *
+ * TLS gives the same trace with certificates too. They expire by the machine's simulated wall
+ * clock, which starts on 1 January 2026. Their start dates are not checked, so that a certificate
+ * issued after that day works. Revocation lists are loaded by the real clock.
  */
 
 #define SKEIN_SIM_NODES_MAX 15

@@ -47,6 +47,10 @@ netem_new(struct skein_netem **out_netem, const char *const *names, size_t count
           char out_why[WHY_BYTES])
 {
     *out_netem = NULL;
+    if (system_is_simulated())
+        return FAIL_WITH(
+            -ENOSYS, out_why,
+            "the emulator's thread cannot be simulated; use the simulator's own faults");
     if (count < 1 || count > SKEIN_NETEM_HOST_COUNT_MAX)
         return FAIL_WITH(-SKEIN_EINVALID, out_why, "give a preset, or 1 to %d hosts",
                          SKEIN_NETEM_HOST_COUNT_MAX);

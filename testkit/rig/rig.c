@@ -18,6 +18,10 @@ int
 skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *options,
                char out_why[WHY_BYTES])
 {
+    *out_rig = NULL;
+    if (system_is_simulated())
+        return FAIL_WITH(-ENOSYS, out_why,
+                         "a rig's processes cannot be simulated; open it outside skein_sim_run");
     struct skein_rig *rig = mem_zalloc(sizeof(*rig));
     OBJECT_OPEN(rig);
     if (options)

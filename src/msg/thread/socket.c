@@ -6,12 +6,25 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "obs/log.h"
+#include "core/backend.h"
 #include "base/usage.h"
 #include "msg/socket.h"
+
+static bool
+is_simulated(void)
+{
+    return skein_shard_current() && skein_shard_backend()->ops->virtual_time;
+}
 
 bool
 msgt_enter_anyway(struct skein_msgt *socket)
 {
+    if (is_simulated()) {
+        obs_log(OBS_ERROR, "sim", "a socket for threads cannot be simulated",
+                "fix=\"use skein_msg_open\"");
+        return false;
+    }
     if (background_inherited(socket->background))
         return false;
     pthread_mutex_lock(&socket->lock);
@@ -147,7 +160,9 @@ skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
     char why[SKEIN_MSG_WHY_BYTES] = "";
     struct skein_msgt *socket = NULL;
     int rc = -SKEIN_EINVALID;
-    if (skein_shard_current()) {
+    if (is_simulated()) {
+        snprintf(why, sizeof(why), "a socket for threads cannot be simulated; use skein_msg_open");
+    } else if (skein_shard_current()) {
         snprintf(why, sizeof(why), "skein_msgt_open would block this shard; use skein_msg_open");
     } else {
         socket = socket_new(pattern);

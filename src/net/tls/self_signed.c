@@ -5,6 +5,7 @@
 
 #include "net/tls/context.h"
 #include "net/tls/steady.h"
+#include "skein/shard.h"
 
 #define DAY_S ((time_t)24 * 60 * 60)
 
@@ -13,8 +14,7 @@ describe(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key, const char *name)
 {
     uint8_t serial[16];
     unsigned name_bytes = (unsigned)strlen(name);
-    /* GnuTLS checks validity against the system's clock, also in the simulator. */
-    time_t now = time(NULL);
+    time_t now = tls_is_simulated() ? (time_t)(skein_wall_ns() / 1000000000) : time(NULL);
     int rc = gnutls_rnd(GNUTLS_RND_NONCE, serial, sizeof(serial));
     serial[0] = 1; /* positive, and without leading zeros */
     rc = rc ? rc : gnutls_x509_crt_set_version(crt, 3);

@@ -7,6 +7,12 @@
 /* Each try succeeds with a chance of at least a quarter. */
 #define TRY_COUNT_MAX 200
 
+bool
+tls_is_simulated(void)
+{
+    return skein_shard_current() && skein_shard_backend()->ops->virtual_time;
+}
+
 size_t
 tls_usual_signature_bytes(unsigned bits)
 {
@@ -39,8 +45,7 @@ release(gnutls_privkey_t outer, void *key)
 int
 tls_steady_key(gnutls_privkey_t *key)
 {
-    if (!skein_shard_current() || !skein_shard_backend()->ops->virtual_time ||
-        gnutls_privkey_get_pk_algorithm(*key, NULL) != GNUTLS_PK_ECDSA)
+    if (!tls_is_simulated() || gnutls_privkey_get_pk_algorithm(*key, NULL) != GNUTLS_PK_ECDSA)
         return 0;
     gnutls_privkey_t outer;
     int rc = gnutls_privkey_init(&outer);

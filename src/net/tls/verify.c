@@ -6,6 +6,7 @@
 
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
+#include "net/tls/steady.h"
 #include "skein/shard.h"
 
 /* Larger RSA keys make each signature check take long enough to stall a shard. */
@@ -75,6 +76,29 @@ explain_status(struct tls_session *session, unsigned status, const char *subject
     return tls_session_fail(session, failure, "the peer's certificate (%s) %s", subject, cause);
 }
 
+static bool
+has_expired(gnutls_x509_crt_t certificate)
+{
+    return gnutls_x509_crt_get_expiration_time(certificate) <
+           (time_t)(skein_wall_ns() / 1000000000);
+}
+
+/* GnuTLS knows only the real clock, so the simulator checks dates here. Start dates are left out:
+ * every simulation begins on one fixed day, and most certificates were issued after it. */
+static unsigned
+simulated_date_status(gnutls_x509_trust_list_t authorities, gnutls_x509_crt_t *chain,
+                      unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        gnutls_x509_crt_t authority;
+        if (has_expired(chain[i]))
+            return GNUTLS_CERT_EXPIRED;
+        if (gnutls_x509_trust_list_get_issuer(authorities, chain[i], &authority, 0) == 0)
+            return has_expired(authority) ? GNUTLS_CERT_EXPIRED : 0;
+    }
+    return 0;
+}
+
 static int
 check_chain(struct tls_session *session, gnutls_x509_crt_t *chain, unsigned count,
             const char *subject)
@@ -90,16 +114,19 @@ check_chain(struct tls_session *session, gnutls_x509_crt_t *chain, unsigned coun
         {.type = GNUTLS_DT_KEY_PURPOSE_OID, .data = (unsigned char *)(uintptr_t)purpose},
         {.type = GNUTLS_DT_DNS_HOSTNAME, .data = (unsigned char *)session->name},
     };
-    unsigned status = 0;
-    int rc = !authorities
-                 ? GNUTLS_E_MEMORY_ERROR
-                 : gnutls_x509_trust_list_verify_crt2(
-                       authorities, chain, count, expected, !server && session->name[0] ? 2 : 1,
-                       GNUTLS_PROFILE_TO_VFLAGS(GNUTLS_PROFILE_MEDIUM), &status, NULL);
+    unsigned status = 0, flags = GNUTLS_PROFILE_TO_VFLAGS(GNUTLS_PROFILE_MEDIUM);
+    if (tls_is_simulated())
+        flags |= GNUTLS_VERIFY_DISABLE_TIME_CHECKS | GNUTLS_VERIFY_DISABLE_TRUSTED_TIME_CHECKS;
+    int rc = !authorities ? GNUTLS_E_MEMORY_ERROR
+                          : gnutls_x509_trust_list_verify_crt2(authorities, chain, count, expected,
+                                                               !server && session->name[0] ? 2 : 1,
+                                                               flags, &status, NULL);
     if (rc < 0)
         return tls_session_fail(session, SKEIN_TLS_UNTRUSTED,
                                 "cannot verify the peer's certificate (%s): %s", subject,
                                 gnutls_strerror(rc));
+    if (tls_is_simulated())
+        status |= simulated_date_status(authorities, chain, count);
     return status ? explain_status(session, status, subject) : 0;
 }
 
