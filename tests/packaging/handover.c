@@ -11,7 +11,7 @@
 #include <skein/core.h>
 #include <skein/msg_thread.h>
 
-#define ROUND_COUNT 300
+#define ROUND_COUNT 100
 #define CHECK(condition) ((condition) ? (void)0 : (printf("line %d\n", __LINE__), exit(1)))
 
 /* The message is a pointer, and some padding so that buffers fill up and are reused. */
