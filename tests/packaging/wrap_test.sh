@@ -40,7 +40,7 @@ for kind in shared static; do
     check_counter build/counter
 done
 [ "$(meson introspect build --tests)" = '[]' ] || fault "the wrap defines tests"
-[ -z "$(find build/subprojects -name '*_test*')" ] || fault "the wrap builds tests"
+[ -z "$(find build/subprojects -name '*_test' -o -name '*_test.*')" ] || fault "the wrap builds tests"
 
 echo "$faults faults"
 [ "$faults" = 0 ]
