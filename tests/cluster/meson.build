@@ -51,6 +51,7 @@ if jansson.found() and have_quic
       'deleted_directory': 'long', 'other_key': 'long', 'data_node_yields': 'long',
       'data_node_copied_or_left_behind': 'long', 'withdrawn_add': 'soak',
       'settled_means_voting': 'long', 'overlapping_saves': 'long', 'too_few_nodes': 'long',
+      'missed_move': 'long', 'slow_replacement': 'soak',
       'outdated_root': 'soak', 'new_members': 'soak', 'all_partitions_lost': 'soak',
       'witness': 'soak', 'empty_beside_old_copy': 'soak'}
     test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],

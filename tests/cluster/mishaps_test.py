@@ -365,6 +365,43 @@ def case_move_to_lost_node():
         store.check_filler(1, 5000)
 
 
+def case_missed_move():
+    """A replica that has missed a move forms a majority with the new one, which it does not know."""
+    with Store(SKEIN, 1, "--replicas", "3", *SMALL, keyed=False) as store:
+        for node in (2, 3):
+            attach(store, node)
+        key = next(key for key in map(str, range(99999)) if slot(key) == 0)
+        assert store.pipeline(1, [f"SET {key} kept"]) == ["+OK"]
+        store.stop(3)
+        store.start(4, "--data-node")
+        store.ctl("attach", f"4={store.peer(4)}", "--no-wait")
+        until(lambda: store.map()["nodes"][-1]["state"] == "active", "node 4 has reported")
+        store.ctl("drain", 1, "--no-wait")
+        until(lambda: not any(name.startswith("1-") for name in directories(store, 1)), "partition 1 has moved")
+        store.stop(2)
+        store.start(3, "--data-node")
+        assert store.pipeline(1, [f"GET {key}"]) == ["kept"]
+
+
+def case_slow_replacement():
+    """While a replacement waits for its new node, the old one is given a partition's only copy."""
+    with Store(SKEIN, 3, "--replicas", "1", *SMALL, keyed=False) as store, ThreadPoolExecutor() as pool:
+        store.settled()
+        store.fill(KEYS)
+        old = store.leader() % 3 + 1
+        store.ctl("drain", old)
+        replaced = pool.submit(store.ctl, "replace", old, f"4={store.peer(4)}", "--wait", check=False)
+        until(lambda: any("waits for node 4" in store.ctl("members", at=store.connect([node])).stdout
+                          for node in (1, 2, 3)), "the change has begun")
+        store.ctl("undrain", old)
+        assert not directories(store, old), "the planner has used it"
+        one = store.map()["partitions"][0]
+        store.ctl("move", one["id"], one["voters"][0], old)
+        store.start(4, "--join")
+        assert "would lack a majority" in replaced.result().stderr, replaced.result()
+        store.check_filler(old, KEYS)
+
+
 def case_new_members():
     """While a data node is down, the root's only member is replaced."""
     with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:

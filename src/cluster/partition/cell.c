@@ -238,6 +238,22 @@ follow_rate(struct cell *cell)
                            CHECKPOINT_LOG_BYTES_MAX);
 }
 
+/* A replica that has missed a move knows neither the new voter nor, it may be, any other that could
+ * introduce the two. */
+static void
+introduce_holders(struct cell *cell)
+{
+    const struct partition *partition = cell_partition(cell, cell->shard->map);
+    struct roster roster = {0};
+    if (cell->is_home || !partition || !members_lonely(cell->replica, skein_now_ns()))
+        return;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        struct replica_peer peer = cell_peer(partition->holders[i].node);
+        (void)roster_put(&roster, &peer);
+    }
+    hint_offer(cell->replica->host, roster);
+}
+
 static void
 recover(struct cell *cell)
 {
@@ -282,6 +298,7 @@ run(struct cell *cell, char out_why[512])
         }
         if (cell->replica && !awaits_recovery(cell)) {
             follow_rate(cell);
+            introduce_holders(cell);
             split_follow_map(cell);
             if (cell_lead(cell))
                 continue;

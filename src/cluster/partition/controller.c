@@ -191,6 +191,21 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
     return load;
 }
 
+/* A member that the root is about to remove gets no new replica. */
+static void
+bar_leaving_members(const struct replica *root, const struct partition_map *map, uint8_t *health)
+{
+    bool is_changing = root->change.status.state == REPLICA_CHANGE_RUNNING;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        uint32_t node = map->nodes[i].peer.node;
+        int at = members_find(root, node);
+        if (at >= 0 && health[i] == PARTITION_UP &&
+            (root->config.roles[at] == RAFT_OUTGOING ||
+             (is_changing && !roster_find(&root->change.target, node))))
+            health[i] = PARTITION_SILENT;
+    }
+}
+
 static bool
 decide(struct partition_host *host, struct partition_map *map)
 {
@@ -203,6 +218,7 @@ decide(struct partition_host *host, struct partition_map *map)
     if (has_newcomer && !map->policy.manual && !map->rebalancing)
         return map->rebalancing = true;
     count_newcomers(host, map, health);
+    bar_leaving_members(host->options.root, map, health);
     struct partition_load load = load_of(host, map, health);
     bool changed = partition_plan(map, health, &load);
     mem_free(load.measures);

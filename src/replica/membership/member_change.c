@@ -405,6 +405,13 @@ finish(struct replica *replica, uint64_t now_ns)
     }
     if (count == 0) /* nobody comes or goes; somebody has another address or key */
         changes[count++] = (struct raft_change){RAFT_CHANGE_UPDATE, replica->host->raft_id};
+    /* The change may have waited long, and whatever the guard protects has gone on meanwhile. */
+    struct fence_guard *guard = change->force ? NULL : replica->fence.guard;
+    char why[512];
+    if (guard && guard->objects(guard, &change->target, why)) {
+        note(change, "%.255s", why);
+        return -SKEIN_EREFUSED;
+    }
     if (hands_over(replica, changes, count))
         return 0;
     note(change, "changes %u of the members", count);

@@ -34,22 +34,28 @@ hint_answer(struct host *host, uint32_t to)
 }
 
 void
-hint_on_message(struct host *host, uint32_t from, struct bytes message)
+hint_offer(struct host *host, struct roster roster)
 {
-    uint8_t cluster[16];
-    struct roster roster;
     uint64_t now_ns = skein_now_ns();
-    if (envelope_get_roster(message, cluster, &roster) < 0) {
-        host->counters.undecodable_dropped++;
-        return;
-    }
-    if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0 ||
-        !members_lonely(host->groups[0], now_ns))
+    if (!members_lonely(host->groups[0], now_ns))
         return;
     roster_put_missing(&roster, &host->hint.nodes);
     host->hint.nodes = roster;
     host->hint.until_ns = now_ns + HINT_NS;
     members_sync_peers(host);
+}
+
+void
+hint_on_message(struct host *host, uint32_t from, struct bytes message)
+{
+    uint8_t cluster[16];
+    struct roster roster;
+    if (envelope_get_roster(message, cluster, &roster) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) == 0)
+        hint_offer(host, roster);
 }
 
 void

@@ -28,6 +28,8 @@ struct host_hint {
 
 /* hint_answer - node @to has said that it is here: tell it who else is. */
 void hint_answer(struct host *host, uint32_t to);
+/* hint_offer - while there is no leader, talk to the nodes of @roster too. */
+void hint_offer(struct host *host, struct roster roster);
 /* hint_on_message - an ENVELOPE_ROSTER. */
 void hint_on_message(struct host *host, uint32_t from, struct bytes message);
 /* hint_tick - it is forgotten after a while, unless the leader is known by it alone. */
