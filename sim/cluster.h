@@ -92,6 +92,7 @@ struct sim_plan {
     bool replaces;            /* with discovery, standbys take the places of dead voters */
     uint32_t task_per_mille[SIM_TASK_COUNT]; /* of the occasions for a task of upkeep.c are taken */
     uint32_t replica_count, read_replica_count, partition_count; /* the first policy */
+    uint32_t split_bytes;      /* 0: partitions do not follow their load */
     bool partitions_by_flag;   /* the nodes' options ask for the first map, not the operator */
     uint32_t midway_per_mille; /* of the looks at an operation of several steps depose its leader */
     uint32_t stale_tail_per_mille; /* of the appends that would cut off a stale tail are lost */

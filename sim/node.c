@@ -83,6 +83,7 @@ fill_partitions(const struct sim_node *node, struct node_partition_options *part
     partitions->enabled = sim_plan_has_operator(plan);
     partitions->is_data_node = sim_node_is_data_node(node);
     partitions->zone = zones[node->host->number % BASE_COUNT_OF(zones)];
+    partitions->limits = (struct partition_limits){plan->split_bytes, plan->split_bytes ? 20 : 0};
     if (plan->partitions && plan->partitions_by_flag)
         partitions->policy =
             (struct skein_partition_policy){.partition_count = plan->partition_count,

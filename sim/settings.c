@@ -86,6 +86,8 @@ static const struct row rows[] = {
     {"recover-partition", KIND_RATE, IN_PLAN(task_per_mille[SIM_TASK_RECOVER_PARTITION]), 0, 1000,
      1000, "occasions for this task that the operator takes"},
     {"replicas", KIND_NUMBER, IN_PLAN(replica_count), 1, 3, 1, "of each partition, at first"},
+    {"split-bytes", KIND_NUMBER, IN_PLAN(split_bytes), 0, 1 << 30, 1,
+     "larger partitions split by themselves"},
     {"commands", KIND_SWITCH, IN_PLAN(commands), 0, 1, 1,
      "further clients send every command, checked against an unreplicated machine"},
     {"api", KIND_SWITCH, IN_PLAN(api), 0, 1, 1,

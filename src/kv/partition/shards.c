@@ -133,6 +133,7 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     shards->options = *options;
     shards->machine = *machine;
     shards->count = skein_shard_count();
+    shards->room_bytes = options->resources.measure_disk ? 0 : UINT64_MAX;
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
     atomic_store(&shards->event_mask, options->server.event_mask);
     skein_scope_init(&shards->scope);
