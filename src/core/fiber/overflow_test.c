@@ -116,6 +116,8 @@ check_named(void (*fn)(void *arg), void (*run_child)(int output_fd))
     assert_true(WIFSIGNALED(status));
     assert_int_equal(WTERMSIG(status), SIGSEGV);
     assert_non_null(strstr(text, "stack overflow in fiber \"the-digger\""));
+    assert_non_null(strstr(text, "SKEIN_STACK_LARGE"));
+    assert_non_null(strstr(text, "skein_work"));
 }
 
 static void
