@@ -20,6 +20,10 @@ extern "C" {
  * ahead when its blocks are full. Blocks are aligned to 4096 in memory and in the file, so both
  * work with SKEIN_FILE_DIRECT.
  *
+ * On a pipe, socket or terminal, and for a writer on an O_APPEND descriptor, one operation is in
+ * flight at a time, and `offset` and SKEIN_FILE_DIRECT are ignored. A reader of a pipe, socket or
+ * terminal reads only when it is asked for bytes that it lacks, and returns what has arrived.
+ *
  * The handle is borrowed and must stay open until the stream is closed. One fiber uses a stream, on
  * the shard that opened it. Unless noted otherwise, every function may suspend.
  */

@@ -4,11 +4,15 @@
  * promised, and hold no more than their blocks; a mapped file is the file.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "conformance/backend_suite.h"
+#include "core/backend.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -99,6 +103,105 @@ backend_suite_file_streams(struct backend_suite_run *run)
         }
 }
 
+/* More than a pipe or a socket holds, and no multiple of a block. */
+#define ORDERED_BYTES 600001u
+
+static const struct skein_file_stream_options many_blocks = {.block_bytes = 8192,
+                                                             .block_count = 16};
+
+static char
+ordered_byte(size_t position)
+{
+    return (char)(position * 7 + (position >> 12));
+}
+
+static void
+write_ordered(struct check *check, int handle)
+{
+    struct skein_file_writer *writer = skein_file_writer_open(handle, &many_blocks);
+    char piece[1000];
+    for (size_t at = 0; at < ORDERED_BYTES;) {
+        size_t count = 0;
+        while (count < sizeof(piece) && at < ORDERED_BYTES)
+            piece[count++] = ordered_byte(at++);
+        CHECK(check, skein_file_writer_write(writer, piece, count, NULL, SKEIN_NEVER) == 0);
+    }
+    CHECK(check, skein_file_writer_close(writer) == 0);
+}
+
+static void
+read_ordered(struct check *check, int handle)
+{
+    struct skein_file_reader *reader = skein_file_reader_open(handle, NULL);
+    size_t at = 0, wrong_count = 0;
+    const void *data;
+    ssize_t n;
+    while ((n = skein_file_reader_peek(reader, &data, SKEIN_NEVER)) > 0) {
+        for (ssize_t i = 0; i < n; i++)
+            wrong_count += ((const char *)data)[i] != ordered_byte(at++);
+        skein_file_reader_skip(reader, (size_t)n);
+    }
+    CHECK(check, n == 0 && at == ORDERED_BYTES && wrong_count == 0);
+    skein_file_reader_close(reader);
+}
+
+struct pipe_ends {
+    struct check *check;
+    int fds[2];
+};
+
+static int
+use_end(void *arg, size_t index)
+{
+    struct pipe_ends *ends = arg;
+    if (index == 0)
+        read_ordered(ends->check, ends->fds[0]);
+    else
+        write_ordered(ends->check, ends->fds[1]);
+    return skein_close(ends->fds[index]);
+}
+
+/* A short read is delivered at once and is not the end, and an idle reader can be closed. */
+static void
+check_slow_input(struct check *check, const int fds[2])
+{
+    char text[8];
+    struct skein_file_reader *reader = skein_file_reader_open(fds[0], NULL);
+    for (int i = 0; i < 2; i++) {
+        CHECK(check, write(fds[1], "ab", 2) == 2);
+        CHECK(check, skein_file_reader_read(reader, text, sizeof(text), SKEIN_NEVER) == 2);
+        CHECK(check, skein_file_reader_read(reader, text, sizeof(text), skein_deadline_in(1000)) ==
+                         -SKEIN_ETIMEDOUT);
+    }
+    skein_file_reader_close(reader);
+}
+
+/* Pipes and sockets, each blocking and not. */
+static void
+check_without_offsets(struct check *check)
+{
+    for (int kind = 0; kind < 4; kind++) {
+        struct pipe_ends ends = {.check = check};
+        int rc = kind & 1 ? socketpair(AF_UNIX, SOCK_STREAM, 0, ends.fds) : pipe(ends.fds);
+        if (!CHECK(check, rc == 0))
+            return;
+        for (int i = 0; i < 2 && (kind & 2); i++)
+            CHECK(check, fcntl(ends.fds[i], F_SETFL, O_NONBLOCK) == 0);
+        check_slow_input(check, ends.fds);
+        CHECK(check, skein_for_each(2, 2, use_end, &ends) == 0);
+    }
+}
+
+static void
+check_appending(struct backend_suite_run *run)
+{
+    int handle = create(run, "appended", 0);
+    CHECK(&run->check, fcntl(handle, F_SETFL, O_APPEND) == 0);
+    write_ordered(&run->check, handle);
+    read_ordered(&run->check, handle);
+    CHECK(&run->check, skein_close(handle) == 0);
+}
+
 void
 backend_suite_file_stream_errors(struct backend_suite_run *run)
 {
@@ -131,6 +234,10 @@ backend_suite_file_stream_errors(struct backend_suite_run *run)
     CHECK(check, skein_file_reader_peek(reader, &data, SKEIN_NEVER) == -EBADF);
     skein_file_reader_close(reader);
     skein_file_reader_close(NULL);
+    if (!skein_shard_backend()->ops->virtual_time) {
+        check_without_offsets(check);
+        check_appending(run);
+    }
 }
 
 void

@@ -97,6 +97,26 @@ descriptor_family(int fd)
     return getsockname(fd, (struct sockaddr *)&address, &bytes) < 0 ? -errno : address.ss_family;
 }
 
+bool
+descriptor_lacks_offsets(int fd)
+{
+    return lseek(fd, 0, SEEK_CUR) < 0 && errno == ESPIPE;
+}
+
+bool
+descriptor_appends(int fd)
+{
+    int flags = fcntl(fd, F_GETFL);
+    return flags >= 0 && (flags & O_APPEND);
+}
+
+bool
+descriptor_is_write_only(int fd)
+{
+    int flags = fcntl(fd, F_GETFL);
+    return flags >= 0 && (flags & O_ACCMODE) == O_WRONLY;
+}
+
 void
 descriptor_hold_standard(void)
 {

@@ -44,6 +44,9 @@ skein_file_reader_open(int handle, const struct skein_file_stream_options *optio
     reader->shard = skein_shard_current();
     uint64_t offset = options ? options->offset : 0;
     stream_blocks_open(&reader->blocks, handle, options);
+    /* What is read ahead of a pipe would be lost to its next reader. */
+    if (reader->blocks.lacks_offsets)
+        return reader;
     reader->at = (uint32_t)(offset % STREAM_ALIGN_BYTES);
     reader->first_offset = offset - reader->at;
     read_ahead(reader);
@@ -83,6 +86,14 @@ skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
         }
         if (block->result < 0)
             return block->result;
+        if (reader->blocks.lacks_offsets) {
+            /* Only an empty read is the end. The one block is read into again and again. */
+            if (block->wanted > 0 && block->done == 0)
+                return 0;
+            reader->at = 0;
+            stream_block_begin(block, BACKEND_READ, reader->blocks.block_bytes);
+            continue;
+        }
         if (last)
             return 0;
         reader->block_number++;

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "core/backend/descriptor.h"
 #include "core/internal.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -30,6 +31,16 @@ stream_blocks_open(struct stream_blocks *blocks, int handle,
             "skein_file_stream_options",
             "an option is out of range; block_bytes is a multiple of 4096 up to 16 MiB, "
             "block_count is 2 to 64, and the flags are SKEIN_FILE_DSYNC and SKEIN_FILE_DIRECT");
+    /* Simulated handles are not the kernel's. */
+    if (!blocks->shard->backend->ops->virtual_time) {
+        blocks->lacks_offsets = descriptor_lacks_offsets(handle);
+        blocks->appends = descriptor_appends(handle);
+    }
+    /* A padded block could not be written again, or cut to size. */
+    if (blocks->lacks_offsets || blocks->appends)
+        blocks->flags &= ~SKEIN_FILE_DIRECT;
+    if (blocks->lacks_offsets)
+        blocks->flags &= ~SKEIN_FILE_DSYNC;
     skein_waitq_init(&blocks->changed);
     for (uint32_t i = 0; i < blocks->block_count; i++) {
         blocks->blocks[i].blocks = blocks;
@@ -40,6 +51,11 @@ stream_blocks_open(struct stream_blocks *blocks, int handle,
 void
 stream_blocks_close(struct stream_blocks *blocks)
 {
+    struct backend *backend = blocks->shard->backend;
+    blocks->closing = true;
+    for (uint32_t i = 0; i < blocks->block_count && blocks->lacks_offsets; i++)
+        if (blocks->blocks[i].busy)
+            backend->ops->cancel(backend, &blocks->blocks[i].op);
     skein_shield(true);
     while (blocks->busy_count > 0) {
         int rc = skein_wait(&blocks->changed, SKEIN_NEVER);
@@ -50,15 +66,43 @@ stream_blocks_close(struct stream_blocks *blocks)
         mem_free(blocks->blocks[i].data);
 }
 
+static void completed(struct backend_op *op);
+
+/* The op that transfers the rest of the block. */
+static void
+prepare_transfer(struct stream_block *block)
+{
+    const struct stream_blocks *blocks = block->blocks;
+    block->iov = (struct iovec){.iov_base = block->data + block->done,
+                                .iov_len = block->wanted - block->done};
+    block->op = (struct backend_op){
+        .kind = block->kind,
+        .handle = blocks->handle,
+        .flags = block->kind == BACKEND_WRITE ? blocks->flags & SKEIN_FILE_DSYNC : 0,
+        .iov = &block->iov,
+        .iov_count = 1,
+        /* On a socket, io_uring refuses any other offset. */
+        .offset = blocks->lacks_offsets ? 0 : block->offset + block->done,
+        .complete = completed,
+        .waiter = block};
+}
+
+/* The op that waits until the transfer can make progress. */
+static void
+prepare_poll(struct stream_block *block)
+{
+    block->op =
+        (struct backend_op){.kind = BACKEND_POLL,
+                            .handle = block->blocks->handle,
+                            .flags = block->kind == BACKEND_READ ? SKEIN_READABLE : SKEIN_WRITABLE,
+                            .complete = completed,
+                            .waiter = block};
+}
+
 static void
 submit(struct stream_block *block)
 {
     struct skein_shard *shard = block->blocks->shard;
-    block->iov = (struct iovec){.iov_base = block->data + block->done,
-                                .iov_len = block->wanted - block->done};
-    block->op.iov = &block->iov;
-    block->op.iov_count = 1;
-    block->op.offset = block->offset + block->done;
     shard->stats.ops[block->op.kind]++;
     shard->backend->ops->submit(shard->backend, &block->op);
 }
@@ -69,19 +113,41 @@ admitted(struct io_waiter *waiter)
     submit(BASE_CONTAINER_OF(waiter, struct stream_block, waiter));
 }
 
+/* Prepares the block's next op, if the one that has ended with @result leaves something to do. */
+static bool
+prepare_next(struct stream_block *block, int64_t result)
+{
+    bool lacks_offsets = block->blocks->lacks_offsets, more;
+    if (lacks_offsets && block->blocks->closing)
+        return false;
+    if (lacks_offsets && result == -EAGAIN) {
+        prepare_poll(block);
+        return true;
+    }
+    if (block->op.kind == BACKEND_POLL)
+        more = result == 0;
+    else if (lacks_offsets && block->kind == BACKEND_READ)
+        more = false; /* the rest may be long in coming */
+    else
+        more = result > 0 && block->done < block->wanted;
+    if (more)
+        prepare_transfer(block);
+    return more;
+}
+
 static void
 completed(struct backend_op *op)
 {
     struct stream_block *block = op->waiter;
     int64_t result = op->result;
-    bool reads = op->kind == BACKEND_READ;
+    bool reads = block->kind == BACKEND_READ;
     shard_count_result(block->blocks->shard, op);
     if (result > 0)
         block->done += (uint32_t)result;
     skein_assert(block->done <= block->wanted);
     /* A direct read past the odd end of a file is refused for its alignment: it is the end. */
     bool odd_end = reads && result == -EINVAL && block->done > 0;
-    if (result > 0 && block->done < block->wanted) {
+    if (prepare_next(block, result)) {
         submit(block);
         return;
     }
@@ -105,17 +171,16 @@ stream_block_begin(struct stream_block *block, enum backend_op_kind kind, uint32
     block->result = 0;
     block->busy = true;
     block->blocks->busy_count++;
-    block->op = (struct backend_op){
-        .kind = kind,
-        .handle = block->blocks->handle,
-        .flags = kind == BACKEND_WRITE ? block->blocks->flags & SKEIN_FILE_DSYNC : 0,
-        .complete = completed,
-        .waiter = block};
-    block->iov = (struct iovec){.iov_base = block->data, .iov_len = wanted};
-    block->op.iov = &block->iov;
-    block->op.iov_count = 1;
+    block->kind = kind;
     block->waiter.admitted = admitted;
-    struct skein_shard *shard = block->blocks->shard;
-    if (!shard->io || io_enter(shard, &block->op, &block->waiter))
+    const struct stream_blocks *blocks = block->blocks;
+    /* A read that waits on a helper thread could not be cancelled, so poll first. */
+    if (blocks->lacks_offsets && kind == BACKEND_READ && !descriptor_is_write_only(blocks->handle))
+        prepare_poll(block);
+    else
+        prepare_transfer(block);
+    /* A pipe takes nothing of the disk's capacity. */
+    if (!blocks->shard->io || blocks->lacks_offsets ||
+        io_enter(blocks->shard, &block->op, &block->waiter))
         submit(block);
 }

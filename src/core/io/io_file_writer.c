@@ -46,6 +46,14 @@ failure_of(struct skein_file_writer *writer)
     return writer->failure;
 }
 
+/* Where offsets do not place the blocks, only one write at a time keeps them in order. */
+static bool
+may_begin(const struct skein_file_writer *writer)
+{
+    const struct stream_blocks *blocks = &writer->blocks;
+    return blocks->busy_count == 0 || !(blocks->lacks_offsets || blocks->appends);
+}
+
 static void
 begin_current(struct skein_file_writer *writer, uint32_t bytes)
 {
@@ -73,12 +81,12 @@ skein_file_writer_write(struct skein_file_writer *writer, const void *data, size
     int rc = failure_of(writer);
     while (rc == 0 && taken < count) {
         struct stream_block *block = &writer->blocks.blocks[writer->current];
-        if (block->busy) {
+        size_t room = writer->blocks.block_bytes - writer->fill;
+        if (block->busy || (count - taken >= room && !may_begin(writer))) {
             rc = wait_counted(&writer->blocks.changed, WAIT_WRITE_BEHIND, deadline_ns);
             rc = rc == 0 ? failure_of(writer) : rc;
             continue;
         }
-        size_t room = writer->blocks.block_bytes - writer->fill;
         size_t n = count - taken < room ? count - taken : room;
         memcpy(block->data + writer->fill, (const char *)data + taken, n);
         writer->fill += (uint32_t)n;
