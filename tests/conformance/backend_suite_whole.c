@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "conformance/backend_suite.h"
 #include "skein/error.h"
+#include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 
@@ -31,6 +32,20 @@ holds(struct check *check, const char *path, size_t bytes_max, const char *data,
     skein_free(loaded);
 }
 
+struct saves {
+    const char *path, *data;
+    size_t begun_count;
+};
+
+/* Each save is shorter than the one before, and starts elsewhere in the data. */
+static int
+save(void *arg, size_t index)
+{
+    struct saves *saves = arg;
+    size_t number = ++saves->begun_count;
+    return skein_file_store(saves->path, saves->data + number, LONG_BYTES >> number, 0600);
+}
+
 void
 backend_suite_whole_files(struct backend_suite_run *run)
 {
@@ -52,6 +67,8 @@ backend_suite_whole_files(struct backend_suite_run *run)
     CHECK(check, !loaded);
     CHECK(check, skein_file_store(path, "short", 5, 0600) == 0);
     holds(check, path, 1 << 20, "short", 5);
+    CHECK(check, skein_for_each(4, 4, save, &(struct saves){.path = path, .data = data}) == 0);
+    holds(check, path, sizeof(data), data + 4, LONG_BYTES >> 4);
     CHECK(check, skein_file_store(path, NULL, 0, 0600) == 0);
     holds(check, path, 0, "", 0);
     path_in(run, "directory", below);

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/usage.h"
+#include "core/internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
@@ -66,8 +67,8 @@ skein_file_load(const char *path, size_t bytes_max, void **out_data, size_t *out
     return rc;
 }
 
-int
-skein_file_store(const char *path, const void *data, size_t bytes, uint32_t mode)
+static int
+replace_file(const char *path, const void *data, size_t bytes, uint32_t mode)
 {
     char beside[PATH_BYTES];
     int length = snprintf(beside, sizeof(beside), "%s" NEW_SUFFIX, path);
@@ -90,6 +91,50 @@ skein_file_store(const char *path, const void *data, size_t bytes, uint32_t mode
         (void)!skein_file_unlink(beside, 0); /* the first failure is the one to be told */
         skein_shield(false);
     }
+    return rc;
+}
+
+/* A call of skein_file_store. Its hold lists it in the shard, in the order of the calls. */
+struct store_call {
+    struct owner_hold hold;
+    const char *path;
+    struct skein_waitq ended;
+};
+
+/* Its address tells these holds from others. */
+static const char store_function[] = "skein_file_store";
+
+/* The latest call before @call that stores the same path, or NULL. */
+static struct store_call *
+store_before(const struct store_call *call)
+{
+    const struct skein_list *holds = &shard_self()->holds;
+    for (struct skein_list *link = call->hold.link.prev; link != holds; link = link->prev) {
+        struct owner_hold *hold = LIST_ENTRY(link, struct owner_hold, link);
+        if (hold->close_function != store_function)
+            continue;
+        struct store_call *other = BASE_CONTAINER_OF(hold, struct store_call, hold);
+        if (strcmp(other->path, call->path) == 0)
+            return other;
+    }
+    return NULL;
+}
+
+/* Calls for one path take turns, or else they would mix their data in the temporary file. */
+int
+skein_file_store(const char *path, const void *data, size_t bytes, uint32_t mode)
+{
+    struct store_call call = {.path = path}, *before;
+    int rc = 0;
+    skein_waitq_init(&call.ended);
+    owner_hold_acquire(&call.hold, store_function);
+    call.hold.buffers = true;
+    while (rc == 0 && (before = store_before(&call)))
+        rc = skein_wait(&before->ended, SKEIN_NEVER);
+    if (rc == 0)
+        rc = replace_file(path, data, bytes, mode);
+    owner_hold_release(&call.hold);
+    skein_wake_all(&call.ended);
     return rc;
 }
 
