@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -367,6 +368,42 @@ open_group(void)
 
 #define SCOPE (skein_scope_init(&z.scope), &z.scope)
 #define SPOIL(object) memset(&(object), 0xa5, sizeof(object))
+/* Returns in the child alone. */
+static void
+go_on_in_child(void)
+{
+    pid_t child = fork();
+    skein_assert(child >= 0);
+    if (child == 0) {
+        alarm(60);
+        return;
+    }
+    skein_assert(waitpid(child, NULL, 0) == child);
+    _exit(0);
+}
+
+static int
+sleep_long(void *arg)
+{
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static int
+turn_after_fork(void *arg)
+{
+    struct skein_shard *shard;
+    struct skein_shard_options options = {.stacks = skein_stack_pool_open()};
+    struct skein_backend_choice choice;
+    const struct skein_backend_options defaults = SKEIN_BACKEND_OPTIONS_INIT;
+    skein_assert(skein_backend_open(&options.backend, &defaults, &choice) == 0);
+    skein_assert(skein_shard_open(&shard, &options) == 0);
+    skein_shard_start(shard, sleep_long, NULL);
+    skein_shard_turn(shard);
+    go_on_in_child();
+    skein_shard_turn(shard);
+    return 0;
+}
+
 #define WAIT (void)skein_sleep(skein_deadline_in(50000000))
 
 /* Rows of a name, the expected message, and the statements that commit the mistake. */
@@ -457,6 +494,9 @@ open_group(void)
     X(group_with_fibers, "the group still has fibers", \
       open_group(); skein_group_switch(z.group); skein_group_close(z.group)) \
     X(no_such_shard, "below skein_shard_count()", skein_call(2, send_item, NULL, 0)) \
+    X(sleep_after_fork, "call only exec or _exit", go_on_in_child(); WAIT) \
+    X(io_after_fork, "call only exec or _exit", \
+      go_on_in_child(); USE(skein_file_open("/dev/null", SKEIN_FILE_RDONLY, 0))) \
     X(nested_runtime, "already a shard", \
       char why[SKEIN_WHY_BYTES]; USE(skein_runtime_run(&(struct skein_runtime_options){0}, \
       sleep_now, NULL, &(int){0}, why)))
@@ -473,6 +513,7 @@ RULES(RULE_DEFINE)
 
 const struct misuse misuses[] = {
     {sleep_now, ON_THREAD, "outside a fiber; call it from the main function"},
+    {turn_after_fork, ON_THREAD, "fork before the shard runs"},
     {suspend_in_timer, ON_SHARDS, "start a fiber there with skein_spawn"},
     {foreign_timer, ON_SHARDS, "a timer function was called on an object that belongs to another"},
     {foreign_channel, ON_SHARDS, "channel, lock, scope or wait queue) was called on an object"},

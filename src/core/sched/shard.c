@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "core/sched/chaos.h"
+#include "core/sched/fork.h"
 #include "core/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "core/mem/heap.h"
@@ -43,6 +44,7 @@ skein_shard_open(struct skein_shard **out_shard, const struct skein_shard_option
                   "the option `stacks` is NULL; get a pool from skein_stack_pool_open");
     struct skein_shard *shard = mem_zalloc(sizeof(*shard));
     shard->magic = SHARD_MAGIC;
+    fork_forget(shard);
     shard->backend = options->backend;
     shard->stacks = options->stacks;
     shard->fiber_count_max =
@@ -93,6 +95,7 @@ skein_shard_start(struct skein_shard *shard, int (*main_fn)(void *arg), void *ar
 static struct exceptions
 enter_thread(struct skein_shard *shard)
 {
+    fork_check_entry(shard);
     context_init_self(&shard->scheduler);
     shard->errno_at = &errno;
     shard->exceptions = exceptions_of_thread();
@@ -239,6 +242,7 @@ skein_shard_close(struct skein_shard *shard)
     sched_deinit(shard);
     chaos_close(shard);
     skein_metrics_close(shard->metrics);
+    fork_forget(shard);
     shard->magic = 0;
     mem_free(shard);
 }
