@@ -44,6 +44,17 @@ open_array(struct kv_reply_scan *scan, uint64_t count)
     return 0;
 }
 
+/* The type of RESP2 that is framed like a type of RESP3. */
+static uint8_t
+framed_like(uint8_t kind)
+{
+    if (kind == '%' || kind == '~')
+        return '*';
+    if (kind == ',' || kind == '#' || kind == '(' || kind == '_')
+        return '+';
+    return kind == '=' ? '$' : kind;
+}
+
 /* One element; an array's header opens a level. */
 static int
 scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size_t bytes_max)
@@ -54,10 +65,7 @@ scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size
     if (rc <= 0)
         return rc;
     int64_t value = 0;
-    uint8_t kind = line.data[0];
-    if (scan->resp3)
-        kind = kind == '%' || kind == '~' ? '*' : kind == ',' || kind == '#' ? '+' : kind;
-    switch (kind) {
+    switch (scan->resp3 ? framed_like(line.data[0]) : line.data[0]) {
     case '+':
     case '-':
         break;

@@ -89,6 +89,12 @@ depth(void **state)
         strcat(deep, i < 40 ? "*2\r\n" : ":7\r\n");
     assert_int_equal(kv_reply_scan(&scan, (const uint8_t *)deep, strlen(deep), sizeof(deep)), 1);
     assert_int_equal(scan.position, strlen(deep) - 4);
+
+    /* And whichever types it has. */
+    const char *typed = "%3\r\n(12\r\n=6\r\ntxt:\r\n\r\n,1.5\r\n#t\r\n_\r\n~1\r\n:1\r\n+OK\r\n";
+    scan = (struct kv_reply_scan){.resp3 = true};
+    assert_int_equal(kv_reply_scan(&scan, (const uint8_t *)typed, strlen(typed), 100), 1);
+    assert_int_equal(scan.position, strlen(typed) - 5);
 }
 
 static void
