@@ -36,11 +36,11 @@ describe_plain(uintptr_t address, char *out, size_t out_bytes)
 
 #ifdef SKEIN_LIBDW
 /* libdw brings four more libraries, so a program loads it only for its first backtrace. */
-#define LIBDW_FUNCTIONS(X)                                                             \
-    X(dwfl_addrmodule)                                                                 \
-    X(dwfl_begin)                                                                      \
-    X(dwfl_end) X(dwfl_lineinfo) X(dwfl_linux_proc_find_elf) X(dwfl_linux_proc_report) \
-        X(dwfl_module_addrname) X(dwfl_module_getsrc) X(dwfl_report_end)
+/* clang-format off */
+#define LIBDW_FUNCTIONS(X) \
+    X(dwfl_addrmodule) X(dwfl_begin) X(dwfl_end) X(dwfl_lineinfo) X(dwfl_linux_proc_find_elf) \
+    X(dwfl_linux_proc_report) X(dwfl_module_addrname) X(dwfl_module_getsrc) X(dwfl_report_end)
+/* clang-format on */
 
 static struct {
 #define DECLARE(name) __typeof__(name) *name;
