@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a partition that outgrows --split-bytes splits by itself, and the others stay as they are.
-Partitions take reloaded options, appear in INFO, and give the memory of deleted keys back.
+Partitions take reloaded options, appear in INFO, are scanned in full, and give memory back.
 
     load_test.py SKEIN
 """
@@ -25,6 +25,16 @@ def partitions(store):
     return [dict(pair.split("=") for pair in line.split(",")) for line in info(store, "partitions").values()]
 
 
+def scan(store, count):
+    cursor, found = "0", set()
+    with store.resp(1) as resp:
+        while True:
+            cursor, *keys = resp("SCAN", cursor, "COUNT", count).split()
+            found |= set(map(int, keys))
+            if cursor == "0":
+                return found
+
+
 def gives_memory_back(store):
     """The node samples its memory, and may miss a brief peak."""
     store.pipeline(1, [f"SETRANGE large-{i} 20000 x" for i in range(5000)])
@@ -45,6 +55,9 @@ def like_the_root(config):
         assert int(info(store)["log_write_bytes"]) > before + 100_000
         assert [one["role"] for one in partitions(store)] == ["leader"] * 2
         assert sum(int(one["keys"]) for one in partitions(store)) == 100
+        until(lambda: int(store.pipeline(1, ["SCAN 0"])[0].split()[0]) % 16384 == 0x2B67, "cursors are short")
+        for count in (1, 10, 30):
+            assert scan(store, count) == set(range(100))
         assert all(one["checkpoint"] != one["applied"] for one in partitions(store))
         config.write_text("checkpoint-interval-ms = 50\n")
         store.processes[1].send_signal(signal.SIGHUP)

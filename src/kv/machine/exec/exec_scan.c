@@ -6,6 +6,7 @@
 
 #include "kv/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/scan_cursor.h"
 #include "kv/command/glob.h"
 
 /* Around a key in a reply, and what the heads of the arrays need. */
@@ -14,35 +15,6 @@
 #define SCAN_COUNT 10
 /* Longer patterns are refused: the bound on the work one key costs. */
 #define PATTERN_BYTES_MAX 4096
-
-/*
- * Lua prints only 14 digits of a number, and a hash has 15. From KV_EDITION_FIELDS on, a cursor is
- * therefore the top 32 bits of the hash followed by a tag, and a step ends only where those bits
- * change. A cursor without the tag is a whole hash, so a scan survives the upgrade.
- */
-#define DROPPED_BITS 16u
-#define TAG_BITS 14u
-#define TAG 0x2b67u
-
-static unsigned
-dropped_bits(const struct kv_exec *exec)
-{
-    return exec->edition >= KV_EDITION_FIELDS ? DROPPED_BITS : 0;
-}
-
-static uint64_t
-hash_of_cursor(const struct kv_exec *exec, uint64_t cursor)
-{
-    bool is_short = dropped_bits(exec) && cursor % (1u << TAG_BITS) == TAG &&
-                    cursor >> TAG_BITS <= KEYSPACE_HASH_MAX >> DROPPED_BITS;
-    return is_short ? cursor >> TAG_BITS << DROPPED_BITS : cursor;
-}
-
-static uint64_t
-cursor_of_hash(const struct kv_exec *exec, uint64_t hash)
-{
-    return hash && dropped_bits(exec) ? hash >> DROPPED_BITS << TAG_BITS | TAG : hash;
-}
 
 static bool
 pattern_ok(struct kv_exec *exec, struct kv_arg pattern)
@@ -157,7 +129,7 @@ parse_cursor(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_cursor)
         value = value * 10 + digit;
     }
     if (valid)
-        *out_cursor = hash_of_cursor(exec, value);
+        *out_cursor = kv_scan_hash_of(exec->edition, value);
     else
         kv_exec_error(exec, "ERR invalid cursor");
     return valid;
@@ -211,7 +183,7 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
     bool all = !scan->pattern.data || is_all(scan->pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, scan->cursor);
     while (kv_keyspace_cursor_next(&cursor, &item)) {
-        if (seen == 0 || (item.hash ^ hash) >> dropped_bits(exec)) {
+        if (seen == 0 || (item.hash ^ hash) >> kv_scan_dropped_bits(exec->edition)) {
             if (seen >= scan->count) {
                 next = item.hash;
                 break;
@@ -240,7 +212,7 @@ static void
 reply_step(struct kv_exec *exec, uint64_t next, struct found *found)
 {
     char text[24];
-    int count = snprintf(text, sizeof(text), "%" PRIu64, cursor_of_hash(exec, next));
+    int count = snprintf(text, sizeof(text), "%" PRIu64, kv_scan_cursor_of(exec->edition, next));
     if (!exec->too_large) {
         kv_exec_array(exec, 2);
         kv_exec_bulk(exec, text, (size_t)count);
@@ -293,7 +265,7 @@ scan_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, en
     if (object.count == 0 || parse_scan(exec, argv, argc, 3, &walk.scan))
         reply_step(exec,
                    kv_elements_scan(&object, walk.scan.cursor, (uint64_t)walk.scan.count,
-                                    dropped_bits(exec), add_element, &walk),
+                                    kv_scan_dropped_bits(exec->edition), add_element, &walk),
                    &walk.found);
     kv_object_close(&object);
 }

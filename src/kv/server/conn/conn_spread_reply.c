@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "kv/machine/keyspace.h"
+#include "kv/machine/scan_cursor.h"
 #include "kv/server/conn/spread.h"
 #include "resp/resp.h"
 #include "resp/resp_reply.h"
@@ -109,6 +110,7 @@ put_keys(struct kv_spreading *spread, uint64_t end, struct wire_writer *out)
 static bool
 put_walked(struct kv_spreading *spread, struct wire_writer *out)
 {
+    unsigned edition = kv_face_edition(spread->conn->face);
     uint64_t end = 0;
     char text[24];
     for_each_piece (call, spread) {
@@ -118,14 +120,15 @@ put_walked(struct kv_spreading *spread, struct wire_writer *out)
             !take_bulk(&call->call.reply, &cursor) ||
             !kv_resp_integer(cursor.data, cursor.count, &number))
             return false;
-        if (number > 0 && (end == 0 || (uint64_t)number < end))
+        if (number > 0 && (end == 0 || kv_scan_hash_of(edition, (uint64_t)number) <
+                                           kv_scan_hash_of(edition, end)))
             end = (uint64_t)number;
     }
     uint32_t group = spread->cursor_group + (end == 0);
     uint64_t next = group == spread->group_count ? 0 : end + group * (KEYSPACE_HASH_MAX + 1);
     kv_reply_array(out, 2);
     kv_reply_bulk(out, text, (size_t)snprintf(text, sizeof(text), "%" PRIu64, next));
-    return put_keys(spread, end, out);
+    return put_keys(spread, kv_scan_hash_of(edition, end), out);
 }
 
 /* Not always the same piece's, where several have one. */
