@@ -19,7 +19,7 @@ add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_ar
     kv_batch_begin(&out, &conn->face->options.limits);
     if (command->kind == KV_WRITE && !spread->session)
         kv_tracking_mark(conn, &out);
-    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
+    kv_conn_batch_add(conn, &out, kv_conn_context(conn), spread->command, argv, argc);
     mem_grow(&spread->calls, &spread->capacity, spread->count, sizeof(*spread->calls));
     struct kv_call *call = &spread->calls[spread->count++];
     *call = (struct kv_call){

@@ -110,8 +110,7 @@ put_keys(struct kv_spreading *spread, uint64_t end, struct wire_writer *out)
 static bool
 put_walked(struct kv_spreading *spread, struct wire_writer *out)
 {
-    unsigned edition = kv_face_edition(spread->conn->face);
-    uint64_t end = 0;
+    uint64_t end = 0, end_hash = 0;
     char text[24];
     for_each_piece (call, spread) {
         struct kv_arg cursor;
@@ -120,15 +119,20 @@ put_walked(struct kv_spreading *spread, struct wire_writer *out)
             !take_bulk(&call->call.reply, &cursor) ||
             !kv_resp_integer(cursor.data, cursor.count, &number))
             return false;
-        if (number > 0 && (end == 0 || kv_scan_hash_of(edition, (uint64_t)number) <
-                                           kv_scan_hash_of(edition, end)))
+        struct kv_batch_reader batch;
+        if (kv_batch_open(&batch, call->call.command) < 0)
+            return false;
+        uint64_t hash = kv_scan_hash_of(batch.edition, (uint64_t)number);
+        if (number > 0 && (end == 0 || hash < end_hash)) {
             end = (uint64_t)number;
+            end_hash = hash;
+        }
     }
     uint32_t group = spread->cursor_group + (end == 0);
     uint64_t next = group == spread->group_count ? 0 : end + group * (KEYSPACE_HASH_MAX + 1);
     kv_reply_array(out, 2);
     kv_reply_bulk(out, text, (size_t)snprintf(text, sizeof(text), "%" PRIu64, next));
-    return put_keys(spread, kv_scan_hash_of(edition, end), out);
+    return put_keys(spread, end_hash, out);
 }
 
 /* Not always the same piece's, where several have one. */
