@@ -155,9 +155,11 @@ kv_relay_on_note(void *owner, uint32_t from, struct bytes note)
     struct kv_face *face = shards->of[0]->face;
     struct wire_reader in = wire_reader_of(note.data, note.count);
     uint8_t type = wire_get_u8(&in);
-    if (type == NOTE_MESSAGE && face)
+    /* A member that has no map yet still takes both from the root's log. */
+    bool listens = face && face->layout->epoch;
+    if (type == NOTE_MESSAGE && listens)
         take_message(face, &in);
-    else if (type == NOTE_EVENT && face)
+    else if (type == NOTE_EVENT && listens)
         take_event(face, &in);
     else if (type == NOTE_SHORTAGE && from != shards->options.replica.node)
         take_shortage(shards, from, wire_get_u8(&in) & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK));
