@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/expire.h"
+#include "kv/group/expire.h"
 #include "kv/server/face.h"
 #include "sim/cluster.h"
 

@@ -42,6 +42,8 @@ if build_tests
   endif
 
   test('docs', find_program('docs_test.py'), suite: 'unsanitized')
+  test('layers', find_program('layers_test.sh'), args: files('../tools/check-layers'),
+    suite: 'unsanitized')
 
   # Every option has a reader, and the check would notice one that has none.
   foreach name, flags : {'options': [], 'options_self_test': ['--self-test']}

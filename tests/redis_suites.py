@@ -27,7 +27,7 @@ from redis_peer import Servers, until  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache"), "skein")
-REDIS = re.search(r'KV_REDIS_VERSION "(.*)"', (ROOT / "src/kv/version.h").read_text())[1]
+REDIS = re.search(r'KV_REDIS_VERSION "(.*)"', (ROOT / "src/kv/command/version.h").read_text())[1]
 REDIS_PY, GO_REDIS = "8.2.1", "github.com/redis/go-redis/v9@v9.24.1"
 PYTEST = ("pytest==8.4.2", "pytest-asyncio==1.2.0", "pytest-timeout==2.4.0", "packaging==25.0", "PyJWT==2.10.1")
 PY_FILES = ("cache", "commands", "connection", "connection_pool", "encoding", "function", "hash", "lock",

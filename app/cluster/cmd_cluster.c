@@ -9,7 +9,7 @@
 #include "app/commands.h"
 #include "cluster/admin/command.h"
 #include "cluster/partition/operator.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "replica/keys/admission.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -17,7 +17,7 @@
 #include "skein/partition.h"
 #include "skein/socket.h"
 #include "skein/shard.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "net/addr.h"
 #include "skein/error.h"
 

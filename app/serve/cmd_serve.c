@@ -3,7 +3,7 @@
 #include "app/commands.h"
 #include "app/serve/resources.h"
 #include "app/serve/serve.h"
-#include "kv/admin.h"
+#include "kv/admin/admin.h"
 #include "kv/directory.h"
 #include "node/process.h"
 

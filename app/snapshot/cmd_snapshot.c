@@ -16,7 +16,7 @@
 #include "app/world.h"
 #include "base/mem.h"
 #include "disk/explain.h"
-#include "kv/backup/format.h"
+#include "kv/rdb/backup_format.h"
 #include "net/addr.h"
 #include "replica/membership/witness.h"
 #include "replica/recovery/machine_name.h"
@@ -27,7 +27,7 @@
 #include "skein/process.h"
 #include "skein/shard.h"
 #include "kv/machine/machine.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "skein/socket.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "sim/commands/client.h"
 
 #define CLIENT_COUNT 2

@@ -2,7 +2,7 @@
 #ifndef SIM_COMMANDS_H
 #define SIM_COMMANDS_H
 
-#include "kv/admin.h"
+#include "kv/admin/admin.h"
 #include "sim/cluster.h"
 
 /*

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "db/redis/reply.h"
 #include "kv/rdb/rdb.h"
-#include "kv/script/script_cache.h"
+#include "kv/lua/script_cache.h"
 
 #define TAG_COUNT 3
 #define KEYS_PER_TYPE 3

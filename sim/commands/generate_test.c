@@ -16,7 +16,7 @@
 #include <cmocka.h>
 
 #include "db/redis/reply.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/machine.h"
 
 #define ROUND_COUNT 300

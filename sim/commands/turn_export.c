@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "kv/backup/commands.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/import.h"
 #include "kv/rdb/rdb.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "db/redis/reply.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "sim/commands/client.h"
 
 #define MISTAKE_ONE_IN 10

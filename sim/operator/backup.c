@@ -2,7 +2,7 @@
 /* Backups, as `skein snapshot save` fetches them and `skein snapshot restore` uses them. */
 #include <stdio.h>
 
-#include "kv/backup/format.h"
+#include "kv/rdb/backup_format.h"
 #include "kv/rdb/import.h"
 #include "replica/link/link_tcp.h"
 #include "replica/snapshot/backup.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/partition/map.h"
-#include "kv/layout.h"
+#include "kv/group/layout.h"
 #include "kv/machine/keyspace.h"
 #include "sim/oracle/oracle.h"
 

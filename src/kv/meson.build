@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The machine's side: what every member carries out alike.
-kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'command/command_data.c', 'edition.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
+kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'machine/exec/command_data.c', 'machine/exec/command_edition.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
   'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_script.c', 'machine/exec/exec_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c',
   'script/script_compile.c', 'script/script_lex.c', 'script/script_lib.c', 'script/script_run.c', 'script/script_value.c')
@@ -16,19 +16,19 @@ kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c'
   'machine/keyspace_flush.c', 'machine/keyspace_state.c', 'machine/keyspace_walk.c', 'machine/object.c',
   'machine/tree_object.c', 'machine/tree_read.c', 'machine/tree_write.c')
 # The face's side: what clients see.
-kv_face_sources = files('caller.c', 'command/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_error.c',
+kv_face_sources = files('caller.c', 'server/local/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_error.c',
   'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_spread.c', 'server/conn/conn_watch.c',
-  'expire.c', 'server/face.c', 'server/face_metrics.c', 'group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
-  'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'audit.c', 'directory.c', 'node.c', 'node_metrics.c',
-  'route.c', 'settings.c', 'script/script_cache.c')
+  'group/expire.c', 'server/face.c', 'server/face_metrics.c', 'group/group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
+  'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'server/audit.c', 'directory.c', 'node.c', 'group/node_metrics.c',
+  'command/route.c', 'settings.c', 'lua/script_cache.c')
 kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
 kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
-kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'long_read.c')
+kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
-kv_face_sources += files('partition/cell.c', 'partition/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
-  'partition/wait.c', 'partition/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
+kv_face_sources += files('partition/cell.c', 'server/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
+  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
-kv_face_sources += files('server/slowlog.c', 'layout.c', 'server/command_stats.c', 'server/face_edition.c',
+kv_face_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'server/face_edition.c',
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/tracking_follow.c')
 kv_face_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
@@ -37,8 +37,8 @@ if not have_redis # caller.c needs the client even if the library leaves it out
     kv_face_sources += files('../db/redis' / name + '.c')
   endforeach
 endif
-kv_face_sources += files('dashboard/browse.c', 'dashboard/report.c')
-kv_face_sources += files('admin.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
+kv_face_sources += files('admin/browse.c', 'admin/report.c')
+kv_face_sources += files('admin/admin.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
@@ -50,7 +50,7 @@ kv_face_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c', '
 kv_face_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
 
 kv_machine_sources += files('acl/rules.c')
-kv_face_sources += files('acl/account.c', 'acl/rulebook.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
+kv_face_sources += files('acl/account.c', 'server/rulebook.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
 
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')
@@ -62,7 +62,7 @@ kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
 
 if build_tests
-  foreach t : ['acl/account', 'command/glob', 'route', 'machine/machine_disk']
+  foreach t : ['acl/account', 'command/glob', 'command/route', 'machine/machine_disk']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach

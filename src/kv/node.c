@@ -4,12 +4,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/acl/rulebook.h"
+#include "kv/server/rulebook.h"
 #include "kv/directory.h"
-#include "kv/expire.h"
-#include "kv/long_read.h"
+#include "kv/group/expire.h"
+#include "kv/group/long_read.h"
 #include "kv/server/face.h"
-#include "kv/node_metrics.h"
+#include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
 #include "kv/settings.h"
 #include "net/addr.h"

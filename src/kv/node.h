@@ -5,43 +5,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "skein/fiber.h"
-#include "kv/machine/machine.h"
-#include "kv/server/access.h"
-#include "kv/server/face.h"
+#include "kv/server/node_options.h"
 #include "kv/shortage.h"
-#include "kv/server/slowlog.h"
-#include "node/replicas.h"
-#include "obs/log.h"
-#include "replica/replica.h"
-#include "skein/admin.h"
-#include "skein/partition.h"
+#include "skein/fiber.h"
 
 /*
  * A whole node of the store: replica + machine + the RESP face. `skein serve` and the simulator run
  * this same function.
  */
 
-struct kv_node_options {
-    struct replica_options
-        replica; /* link, peers, data_dir ...; machine_* are filled in by the node */
-    /* Keys belong to all of replica.group_count groups, at most KV_GROUPS_MAX, by their slots
-     * (kv/route.h). False: the port serves group 0 alone. */
-    bool route_keys;
-    enum kv_store store;           /* where the keys are; of the data directory, for good */
-    struct skein_addr listen;      /* clients; port 0 picks a free one */
-    struct replica_peer advertise; /* as for node_replicas_advertise */
-    /* 5 s: how long a client's command may wait for a leader and its outcome */
-    uint64_t command_timeout_ns;
-    uint64_t shutdown_timeout_ns; /* 5 s */
-    bool allow_plaintext;         /* peers that are not on loopback may be added */
-    struct kv_resources resources;
-    struct node_partition_options partitions;
-    struct kv_guard *guard; /* set by kv_admin_init; or NULL */
-    /* What the rows of kv/settings.c fill. The node sets the server's other options. */
-    struct kv_face_options server;
-    struct kv_machine_tap *tap; /* for all its machines (kv/machine/tap.h); may be NULL */
-};
 /* kv_node_options_init - the defaults of `skein serve`, from the rows of its flags. */
 void kv_node_options_init(struct kv_node_options *options);
 

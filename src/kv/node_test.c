@@ -20,7 +20,7 @@
 #include "core/backend/uring.h"
 #include "db/redis/client.h"
 #include "kv/node.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "replica/snapshot/backup.h"
 #include "replica/link/link_tcp.h"
 #include "tests/support/metric_check.h"

@@ -7,7 +7,7 @@
 
 #include "config/rows.h"
 #include "core/process/limits.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "net/addr.h"
 
 #define MS ((uint64_t)1000000)

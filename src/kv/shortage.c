@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "kv/group_stats.h"
+#include "kv/group/group_stats.h"
 #include "kv/partition/shards.h"
 #include "obs/log.h"
 #include "skein/metrics.h"

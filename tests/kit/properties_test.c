@@ -5,7 +5,7 @@
 
 #include "base/base64.h"
 #include "base/utf8.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "resp/resp.h"
 #include "resp/resp_reply.h"
 #include "skein/test/property.h"

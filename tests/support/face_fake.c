@@ -8,7 +8,7 @@
 
 #include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
-#include "kv/partition/functions.h"
+#include "kv/server/functions.h"
 #include "kv/server/local.h"
 #include "kv/backup/export.h"
 #include "kv/command/command.h"

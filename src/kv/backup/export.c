@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "disk/explain.h"
-#include "kv/backup/format.h"
-#include "kv/partition/shards.h"
+#include "kv/command/service.h"
+#include "kv/rdb/backup_format.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
 #include "skein/file.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One partition at one instant, as RDB records, written from a snapshot of its table. */
 #include "kv/backup/export.h"
-#include "kv/backup/format.h"
+#include "kv/rdb/backup_format.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"

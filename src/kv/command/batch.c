@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/command/batch.h"
 
-#include "kv/edition.h"
-#include "kv/machine/exec.h"
+#include "kv/command/command.h"
+#include "kv/command/edition.h"
 #include "skein/error.h"
 
 /* Where the count stands; the commands follow. */

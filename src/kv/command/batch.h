@@ -14,8 +14,8 @@
  * A batch: what a client's pipeline becomes on its way to the machine, one replica command.
  * (docs/design/0006-kv-commands.md)
  *
- *   u8 edition (kv/edition.h) | u32 key_bytes_max | u32 value_bytes_max | u32 reply_bytes_max |
- *   u32 count | count x ( u32 argc | argc x ( u32 bytes | bytes ) )
+ *   u8 edition (kv/command/edition.h) | u32 key_bytes_max | u32 value_bytes_max |
+ *   u32 reply_bytes_max | u32 count | count x ( u32 argc | argc x ( u32 bytes | bytes ) )
  *
  * From edition 3 on, the top byte of argc is the command's context: its database in the low four
  * bits, and then whether its reply may use RESP3's maps, sets and doubles. From edition 5 on, the

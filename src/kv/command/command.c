@@ -3,8 +3,6 @@
 
 #include <string.h>
 
-#include "kv/machine/exec.h"
-
 #define NAME_BYTES_MAX 32
 
 /* The table is in alphabetical order. */

@@ -110,7 +110,7 @@ struct kv_command {
     bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
     bool revised;    /* it behaves differently in a batch of KV_EDITION_FIELDS */
     bool script;     /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
-    bool publishes;  /* kv/command/publish.h */
+    bool publishes;  /* kv/machine/publish.h */
     bool internal;   /* only nodes use it, and it runs even where nobody waits for a reply */
     bool lists_keys; /* its reply names keys that are not among its arguments */
     enum kv_reach reach;
@@ -138,8 +138,10 @@ extern const size_t kv_data_command_count;
 extern const struct kv_command kv_local_commands[]; /* LOCAL: local_rows.h */
 extern const size_t kv_local_command_count;
 
+/* kv_data_command_find - among the machine's own rows, in any case; NULL if there is none. */
+const struct kv_command *kv_data_command_find(struct kv_arg name);
 /* kv_command_find - by name, any case; NULL: unknown. The machine's rows
- * (kv/command/command_data.c) and the face's (kv/command/command_local.c). */
+ * (kv/machine/exec/command_data.c) and the face's (kv/server/local/command_local.c). */
 const struct kv_command *kv_command_find(struct kv_arg name);
 /* kv_command_at - the table in alphabetical order; NULL behind its end. */
 const struct kv_command *kv_command_at(size_t index);

@@ -7,8 +7,8 @@
 
 #include "base/mem.h"
 #include "kv/lua/vm_internal.h"
-#include "kv/script/script_cache.h"
-#include "kv/version.h"
+#include "kv/lua/script_cache.h"
+#include "kv/command/version.h"
 #include "obs/log.h"
 
 #define CALL_STEPS 100

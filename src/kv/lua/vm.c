@@ -8,7 +8,7 @@
 #include "core/fiber/context.h"
 #include "kv/command/command.h"
 #include "kv/lua/vm_internal.h"
-#include "kv/script/script_cache.h"
+#include "kv/lua/script_cache.h"
 
 /* The frames of on_own_stack, which never returns. */
 #define STACK_ENTRY_BYTES 2048

@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "base/crc32c.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/lua/vm_internal.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"

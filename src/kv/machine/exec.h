@@ -25,7 +25,7 @@
 struct kv_exec {
     struct keyspace *keys;
     const struct kv_limits *limits;
-    uint8_t edition;         /* of the batch: what its commands may be (kv/edition.h) */
+    uint8_t edition;         /* of the batch: what its commands may be (kv/command/edition.h) */
     uint8_t group_edition;   /* in force; 0 while the log is applied */
     struct wire_writer *out; /* NULL: nobody waits */
     size_t out_bytes_max;    /* out->count stays below */
@@ -151,7 +151,7 @@ bool kv_exec_expiry(struct kv_exec *exec, const struct kv_expiry_arg *arg, int64
 /* kv_exec_is_past - at or before log time: the key is gone at once. */
 bool kv_exec_is_past(const struct kv_exec *exec, int64_t expiry_ms);
 
-/* The names of internal commands (kv/command/command_data.c). */
+/* The names of internal commands (kv/machine/exec/command_data.c). */
 enum {
     KV_INTERNAL_GUARD,
     /* u64 id: the next command's client can wait. With a further argument: it has stopped waiting.
@@ -161,7 +161,7 @@ enum {
     KV_INTERNAL_VICTIMS, /* evict.h */
     KV_INTERNAL_EFFECTS, /* of a script (scripting.h) */
     KV_INTERNAL_META,    /* name [value]: put or remove a row that is no key */
-    KV_INTERNAL_PUBLISH, /* kv/command/publish.h */
+    KV_INTERNAL_PUBLISH, /* kv/machine/publish.h */
     /* u16 first slot, u16 last slot, u64 hash: remove some keys of other slots, from that hash on.
      * The reply is the u64 hash at which to go on, or 0 at the end. */
     KV_INTERNAL_PRUNE,
@@ -187,9 +187,5 @@ enum {
 #define KV_GUARD_LOOK 2
 #define KV_GUARD_STOP 3
 #define KV_DIGEST_BYTES 16
-
-/* kv_data_command_find - among the machine's own rows (kv/command/command_data.c), any case; NULL:
- * none of them. */
-const struct kv_command *kv_data_command_find(struct kv_arg name);
 
 #endif

@@ -15,7 +15,7 @@
 #include <cmocka.h>
 
 #include "base/prng.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "skein/error.h"
 #include "tests/support/kv_machine_fixture.h"

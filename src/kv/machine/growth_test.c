@@ -14,7 +14,7 @@
 #include <cmocka.h>
 
 #include "base/arena.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/rdb/rdb.h"
 #include "tests/support/kv_machine_fixture.h"

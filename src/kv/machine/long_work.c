@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/exec/exec_stream.h"
+#include "kv/machine/exec_stream.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/object.h"
 #include "kv/machine/scripting.h"

@@ -3,7 +3,7 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/fields.h"

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "kv/command/batch.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "replica/machine.h"
 #include "store/table.h"
 
@@ -44,7 +44,8 @@ struct kv_machine_config {
     /* KV_STORE_LMDB: changes that one group holds in memory, twice; 0: its default */
     uint64_t memory_bytes_max;
     uint64_t map_bytes;  /* KV_STORE_LMDB: address space that one group maps at first; 0: default */
-    uint8_t edition_max; /* it reads no batch of a higher one (kv/edition.h); 0: all that it can */
+    /* It reads no batch of a higher one (kv/command/edition.h); 0: all that it can. */
+    uint8_t edition_max;
     char *out_why;       /* 512 bytes: why open failed; used by open alone */
     struct kv_machine_tap *tap; /* kv/machine/tap.h; may be NULL */
 };
@@ -76,7 +77,7 @@ void kv_machine_follow_slots(void *machine, struct kv_slots (*find_slots)(void *
                              void *owner);
 
 /* kv_machine_next_expiry_ms - the earliest expiry, UINT64_MAX: none. The leader proposes an empty
- * batch when its wall clock has passed it (kv/expire.c), so that log time moves on. While
+ * batch when its wall clock has passed it (kv/group/expire.c), so that log time moves on. While
  * deleted collections await removal, it is in the past, because batches also collect those. */
 uint64_t kv_machine_next_expiry_ms(void *machine);
 

@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "disk/explain.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"

@@ -3,7 +3,7 @@
  * replica/request/resolve.h). */
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"

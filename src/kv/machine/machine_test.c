@@ -16,7 +16,7 @@
 #include "base/prng.h"
 #include "kv/command/batch.h"
 #include "kv/machine/keyspace.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "tests/support/kv_machine_fixture.h"
 #include "skein/error.h"
 

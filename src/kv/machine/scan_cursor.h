@@ -2,7 +2,7 @@
 #ifndef KV_SCAN_CURSOR_H
 #define KV_SCAN_CURSOR_H
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/keyspace.h"
 
 /*

@@ -4,7 +4,7 @@
 
 #include "kv/lua/vm.h"
 #include "kv/machine/exec.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 
 /*
  * Scripts and functions in the machine (docs/design/0044-lua-and-pubsub.md).

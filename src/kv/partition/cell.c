@@ -2,9 +2,9 @@
 /* The machine of one partition on this node, and what runs beside it. */
 #include <stdio.h>
 
-#include "kv/group_stats.h"
+#include "kv/group/group_stats.h"
 #include "kv/machine/exec.h"
-#include "kv/node_metrics.h"
+#include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
 #include "replica/control/fence.h"
 #include "skein/metrics.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PARTITION_SERVE requests. Their first byte is an enum kv_service. */
-#include "kv/acl/rulebook.h"
-#include "kv/audit.h"
+#include "kv/server/rulebook.h"
+#include "kv/server/audit.h"
 #include "kv/partition/shards.h"
-#include "kv/partition/wait.h"
+#include "kv/server/wait.h"
 #include "kv/server/guard.h"
 
 static int

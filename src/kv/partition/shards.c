@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "kv/partition/functions.h"
+#include "kv/server/functions.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

@@ -4,10 +4,11 @@
 
 #include "cluster/partition/node.h"
 #include "kv/backup/export.h"
-#include "kv/expire.h"
-#include "kv/long_read.h"
-#include "kv/node.h"
+#include "kv/command/service.h"
+#include "kv/group/expire.h"
+#include "kv/group/long_read.h"
 #include "kv/server/face.h"
+#include "kv/server/node_options.h"
 #include "skein/admin.h"
 #include "skein/call.h"
 
@@ -56,7 +57,7 @@ struct kv_shards {
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
-    uint64_t room_bytes; /* as kv/shortage.h last judged */
+    uint64_t room_bytes; /* as kv/server/shortage.h last judged */
     uint8_t reported_shortage;
     uint64_t reported_ns;
     struct {
@@ -89,7 +90,7 @@ void kv_shards_forget_face(void *shards);
 
 /* ---- cell.c ---- */
 
-/* What kv/shortage.h wants of every cell. */
+/* What kv/server/shortage.h wants of every cell. */
 struct kv_survey {
     bool tends; /* free deleted data, and track the use of keys for `policy` */
     enum kv_evict_policy policy;
@@ -127,15 +128,7 @@ uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_n
 
 /* ---- serve.c ---- */
 
-/* The first byte of a PARTITION_SERVE request. */
-enum kv_service {
-    KV_SERVE_WAIT,
-    KV_SERVE_ROLE,
-    KV_SERVE_EXPORT,
-    KV_SERVE_AUDIT,
-    KV_SERVE_RECORDS,
-    KV_SERVE_UPDATE
-};
+/* kv_serve - answer a request of kv/command/service.h. */
 int kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
              struct wire_writer *reply, uint64_t deadline_ns);
 

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/backup/format.h"
-#include "kv/edition.h"
+#include "kv/rdb/backup_format.h"
+#include "kv/command/edition.h"
 #include "kv/machine/fields.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"

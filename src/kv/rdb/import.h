@@ -2,7 +2,7 @@
 #ifndef KV_RDB_IMPORT_H
 #define KV_RDB_IMPORT_H
 
-#include "kv/route.h"
+#include "kv/command/route.h"
 
 struct keyspace;
 struct store_table;
@@ -44,7 +44,7 @@ int kv_import_scan(struct kv_import *import, const void *data, size_t count, uin
                    uint64_t time_ms, struct kv_import_visitor *visitor,
                    char out_why[256]) SKEIN_MUST_CHECK;
 
-/* kv_import_edition - the lowest that can hold the imported state (kv/edition.h). */
+/* kv_import_edition - the lowest that can hold the imported state (kv/command/edition.h). */
 uint16_t kv_import_edition(const struct kv_import *import);
 
 void kv_import_close(struct kv_import *import);

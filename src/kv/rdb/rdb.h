@@ -4,7 +4,7 @@
 
 #include "base/wire.h"
 #include "kv/machine/keyspace.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 
 /*
  * Redis' RDB format, for files and for the payloads of DUMP and RESTORE. It reads what Redis 5 to

@@ -6,7 +6,7 @@
 #include "kv/machine/fields.h"
 #include "kv/machine/rows.h"
 #include "kv/rdb/format.h"
-#include "kv/version.h"
+#include "kv/command/version.h"
 
 void
 rdb_writer_take(struct rdb_writer *writer)

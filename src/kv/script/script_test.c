@@ -16,7 +16,7 @@
 #include "base/prng.h"
 #include "tests/support/kv_machine_fixture.h"
 #include "kv/script/script.h"
-#include "kv/script/script_cache.h"
+#include "kv/lua/script_cache.h"
 
 static struct kv_arg
 word(const char *text)

@@ -57,7 +57,7 @@ uint64_t kv_blocking_dispatch(struct kv_waiter *waiter, uint64_t now_ns);
 /*
  * With a partition map, a client's partition is usually on another shard or node, where its waiter
  * is one of the other nodes'. The client's node asks that replica to report its turn
- * (kv/partition/wait.c), and for that time the replica treats the waiter as its own.
+ * (kv/server/wait.c), and for that time the replica treats the waiter as its own.
  */
 /* kv_blocking_adopt - NULL if it is adopted already. It keeps @blocking from being freed. */
 struct kv_waiter *kv_blocking_adopt(struct kv_blocking *blocking,

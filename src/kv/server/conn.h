@@ -15,10 +15,10 @@
  * recv
  *
  * Consecutive READ and WRITE commands become a turn: one kv_batch for each partition that they are
- * for (kv/layout.h), up to KV_CONN_BATCH_BYTES a batch or KV_CONN_BATCH_COMMANDS together. With no
- * WRITE in it a batch is submitted as REPLICA_READ, otherwise as REPLICA_WRITE: reads inside a
- * mixed batch go through the log with it and keep their place. The batches of a turn are carried
- * out beside each other; their replies are sent in the commands' order. LOCAL commands, and
+ * for (kv/group/layout.h), up to KV_CONN_BATCH_BYTES a batch or KV_CONN_BATCH_COMMANDS together.
+ * With no WRITE in it a batch is submitted as REPLICA_READ, otherwise as REPLICA_WRITE: reads
+ * inside a mixed batch go through the log with it and keep their place. The batches of a turn are
+ * carried out beside each other; their replies are sent in the commands' order. LOCAL commands, and
  * commands for several partitions (conn_spread.c), are answered between turns.
  *
  * A client that does not read its replies is not read from: while they are being sent no further
@@ -161,8 +161,8 @@ kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
 
 /* kv_conn_lacks_edition - as kv_conn_too_new, for an edition. */
 bool kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition);
-/* kv_conn_too_new - not every node reads this command yet (kv/edition.h); the error is replied.
- * Waits where that is about to change: a cluster that has just come up. Suspends. */
+/* kv_conn_too_new - not every node reads this command yet (kv/command/edition.h); the error is
+ * replied. Waits where that is about to change: a cluster that has just come up. Suspends. */
 bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_has_room - false if @command may add data and room must be measured first. The caller
  * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). */

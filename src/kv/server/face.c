@@ -8,7 +8,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/machine/machine.h"
 #include "kv/server/blocking.h"

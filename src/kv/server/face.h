@@ -20,8 +20,8 @@
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
 #include "kv/server/tracking.h"
-#include "kv/script/script_cache.h"
-#include "kv/layout.h"
+#include "kv/lua/script_cache.h"
+#include "kv/group/layout.h"
 #include "kv/machine/machine.h"
 #include "replica/replica.h"
 #include "skein/net.h"
@@ -95,7 +95,7 @@ struct kv_face_options {
     bool allow_plaintext;       /* peers that are not on loopback may be added */
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
-    struct kv_rulebook *rulebook; /* kv/acl/rulebook.h; NULL: there are only the files' users */
+    struct kv_rulebook *rulebook; /* kv/server/rulebook.h; NULL: there are only the files' users */
     struct kv_guard *guard;       /* kv/server/guard.h; NULL: nothing is audited */
     uint32_t event_mask;          /* of keyspace notifications (kv/server/pubsub.h) */
     struct skein_config *config;  /* for CONFIG GET and SET; may be NULL */
@@ -222,7 +222,7 @@ void kv_face_stop(struct kv_face *face, uint64_t deadline_ns);
 struct skein_acceptor *kv_face_acceptor(struct kv_face *face, bool tls);
 /* kv_face_group - the replica of @group, below face->group_count. */
 struct replica *kv_face_group(const struct kv_face *face, uint32_t group);
-/* kv_face_edition - of commands that every node reads, in every group (kv/edition.h). */
+/* kv_face_edition - of commands that every node reads, in every group (kv/command/edition.h). */
 uint32_t kv_face_edition(const struct kv_face *face);
 /* kv_face_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
 bool kv_face_edition_comes(const struct kv_face *face, uint32_t edition);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The edition of commands that this node's clients may use (kv/edition.h). Each partition is a Raft
- * group with its own edition, and may lie on data nodes that the root does not wait for. So a node
- * with a partition map asks them all, until all have the newest edition. Editions never decrease,
- * and a new partition inherits its parent's.
+ * The edition of commands that this node's clients may use (kv/command/edition.h). Each partition
+ * is a Raft group with its own edition, and may lie on data nodes that the root does not wait for.
+ * So a node with a partition map asks them all, until all have the newest edition. Editions never
+ * decrease, and a new partition inherits its parent's.
  */
 #include "core/backoff.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/face.h"
 #include "kv/server/submit.h"

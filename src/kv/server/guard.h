@@ -6,8 +6,8 @@
 #include "skein/admin.h"
 
 /*
- * What the RESP port needs of the management layer. kv/admin.c implements these functions, none of
- * which suspends. They are pointers so that the server links without a replica.
+ * What the RESP port needs of the management layer. kv/admin/admin.c implements these functions,
+ * none of which suspends. They are pointers so that the server links without a replica.
  */
 
 struct kv_audit_record;

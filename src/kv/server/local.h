@@ -7,7 +7,7 @@
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "kv/server/face.h"
-#include "kv/version.h"
+#include "kv/command/version.h"
 #include "skein/admin.h"
 
 /*

@@ -5,7 +5,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/node.h"
-#include "kv/long_read.h"
+#include "kv/group/long_read.h"
 #include "replica/session/sessions.h"
 #include "skein/call.h"
 #include "skein/shard.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/decimal.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 
 #define DOUBLE_TEXT_BYTES_MAX 1024

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* DUMP and RESTORE (kv/rdb/rdb.h). */
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"

@@ -8,7 +8,7 @@
 #include <math.h>
 #include <string.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 
 #define FRACTION_DIGITS 17

@@ -4,7 +4,7 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/command/glob.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/scripting.h"

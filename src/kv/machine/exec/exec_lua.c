@@ -6,12 +6,12 @@
 
 #include "base/mem.h"
 #include "kv/acl/rules.h"
-#include "kv/command/publish.h"
-#include "kv/edition.h"
+#include "kv/machine/publish.h"
+#include "kv/command/edition.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "replica/machine.h"
 
 /* Each script of a batch gets so many steps after an earlier one has used up the batch's, until

@@ -2,7 +2,7 @@
 /* After a split both halves have all keys, and each removes the other's in steps. No client sees
  * these keys go, so there are no events. */
 #include "kv/machine/exec.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 
 /* Keys that one step looks at in each database. This is part of the log's meaning. */
 #define STEP_COUNT 1024u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PUBLISH changes nothing. Each node passes it to its own subscribers (kv/server/pubsub.h). */
-#include "kv/command/publish.h"
+#include "kv/machine/publish.h"
 
 void
 kv_exec_cmd_publish(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/scan_cursor.h"
 #include "kv/command/glob.h"

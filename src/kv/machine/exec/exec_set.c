@@ -2,7 +2,7 @@
 /* SET and its relatives: SETNX SETEX PSETEX GETSET GETEX GETDEL MSET MSETNX. */
 #include <string.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 
 struct set_options {

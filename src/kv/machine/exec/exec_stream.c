@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A stream's entries: XADD, XTRIM, XDEL, XLEN, XRANGE and XSETID. */
-#include "kv/machine/exec/exec_stream.h"
+#include "kv/machine/exec_stream.h"
 
 /* Approximate trimming removes entries in the blocks that Redis uses by default. */
 #define TRIM_BLOCK 100

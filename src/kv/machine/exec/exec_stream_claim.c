@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Changing pending entries: XACK, XCLAIM and XAUTOCLAIM. */
-#include "kv/machine/exec/exec_stream.h"
+#include "kv/machine/exec_stream.h"
 
 #define AUTOCLAIM_COUNT 100
 /* XAUTOCLAIM looks at this many pending entries for each one that it may claim. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* XGROUP: creating and removing consumer groups and their consumers. */
-#include "kv/machine/exec/exec_stream.h"
+#include "kv/machine/exec_stream.h"
 
 struct options {
     bool make_stream;

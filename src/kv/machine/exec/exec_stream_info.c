@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Describing streams: XINFO and XPENDING. */
 #include "base/decimal.h"
-#include "kv/machine/exec/exec_stream.h"
+#include "kv/machine/exec_stream.h"
 
 #define FULL_COUNT 10
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* XREAD and XREADGROUP. */
-#include "kv/edition.h"
-#include "kv/machine/exec/exec_stream.h"
+#include "kv/command/edition.h"
+#include "kv/machine/exec_stream.h"
 
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
 

@@ -4,7 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/collection.h"
 
 #define SCORE_TEXT_BYTES_MAX 1024

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/partition/functions.h"
+#include "kv/server/functions.h"
 #include "kv/server/conn.h"
 
 #include <string.h>
@@ -9,7 +9,7 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "kv/command/command.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"

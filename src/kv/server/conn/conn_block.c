@@ -14,7 +14,7 @@
 
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
-#include "kv/partition/wait.h"
+#include "kv/server/wait.h"
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"

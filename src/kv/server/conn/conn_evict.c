@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A client that wants to add data first makes room for it, if the policy allows eviction
  * (kv/machine/evict.h). It begins below the limit, so that no node has to refuse a write. */
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
 #include "kv/server/submit.h"
-#include "kv/shortage.h"
+#include "kv/server/shortage.h"
 #include "skein/timer.h"
 
 /* While the limit itself is not reached, a client does this much and leaves the rest to the next.

@@ -6,9 +6,9 @@
  * of clients. While it sends only plain data commands, a copy of it on another shard takes over its
  * socket, buffers and parser, and its own fiber waits for them to come back.
  */
-#include "kv/acl/rulebook.h"
+#include "kv/server/rulebook.h"
 #include "kv/server/conn.h"
-#include "kv/shortage.h"
+#include "kv/server/shortage.h"
 #include "net/tls/transport.h"
 #include "skein/call.h"
 #include "skein/shard.h"

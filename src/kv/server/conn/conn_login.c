@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/acl/rulebook.h"
+#include "kv/server/rulebook.h"
 #include "kv/server/conn.h"
 #include "skein/shard.h"
 

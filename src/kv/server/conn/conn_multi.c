@@ -4,7 +4,7 @@
 
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"
 #include "resp/resp_reply.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/acl/rulebook.h"
+#include "kv/server/rulebook.h"
 #include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"

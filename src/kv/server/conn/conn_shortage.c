@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Which writes are refused when memory or disk space is short (kv/shortage.h). */
+/* Which writes are refused when memory or disk space is short (kv/server/shortage.h). */
 #include <string.h>
 
 #include "kv/server/conn.h"
-#include "kv/shortage.h"
+#include "kv/server/shortage.h"
 
 /* What the log and the table add to a command. */
 #define OVERHEAD_BYTES 128u

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/backup/export.h"
-#include "kv/backup/format.h"
+#include "kv/rdb/backup_format.h"
 #include "kv/command/batch.h"
 #include "kv/server/conn.h"
 #include "kv/server/local.h"

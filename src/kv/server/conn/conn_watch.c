@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"

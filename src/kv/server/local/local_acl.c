@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/acl/rulebook.h"
-#include "kv/edition.h"
+#include "kv/server/rulebook.h"
+#include "kv/command/edition.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 

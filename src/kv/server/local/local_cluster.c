@@ -7,7 +7,7 @@
 #include "cluster/partition/operator.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "net/addr.h"
 
 /*

@@ -12,7 +12,7 @@
 
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
-#include "kv/shortage.h"
+#include "kv/server/shortage.h"
 #include "obs/log.h"
 #include "skein/config.h"
 

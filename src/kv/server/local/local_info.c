@@ -6,11 +6,11 @@
 #include "cluster/partition/operator.h"
 #include "skein/call.h"
 #include "skein/shard.h"
-#include "kv/group_stats.h"
+#include "kv/group/group_stats.h"
 #include "kv/server/local.h"
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
-#include "kv/shortage.h"
+#include "kv/server/shortage.h"
 #include "net/addr.h"
 
 /*

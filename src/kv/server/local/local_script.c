@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* SCRIPT and EVALSHA: the texts of scripts that this node keeps for its clients
- * (kv/script/script_cache.h). */
+ * (kv/lua/script_cache.h). */
 #include <string.h>
 
-#include "kv/command/publish.h"
-#include "kv/edition.h"
+#include "kv/machine/publish.h"
+#include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"

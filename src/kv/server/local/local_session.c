@@ -4,7 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 

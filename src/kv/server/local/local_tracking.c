@@ -3,7 +3,7 @@
  */
 #include <string.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/server/local.h"
 
 #define FIRST_OPTION 3u

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/partition/functions.h"
+#include "kv/server/functions.h"
 
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "obs/log.h"
 #include "replica/control/fence.h"
 #include "skein/shard.h"

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/acl/rulebook.h"
+#include "kv/server/rulebook.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "cluster/partition/node.h"
 #include "disk/smallfile.h"
-#include "kv/edition.h"
-#include "kv/partition/shards.h"
+#include "kv/command/edition.h"
+#include "kv/command/service.h"
+#include "kv/server/face.h"
 #include "obs/log.h"
 #include "skein/shard.h"
 #include "store/table.h"

@@ -2,7 +2,7 @@
 #ifndef KV_LAYOUT_H
 #define KV_LAYOUT_H
 
-#include "kv/route.h"
+#include "kv/command/route.h"
 
 /*
  * The partitions that own keys, as one shard knows them. Without a partition map they are the

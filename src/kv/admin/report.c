@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "cluster/admin/operation.h"
-#include "kv/admin.h"
-#include "kv/dashboard/dashboard.h"
+#include "kv/admin/admin.h"
+#include "kv/admin/dashboard.h"
 #include "kv/server/face.h"
 
 /* Every member gets the report each second. */

@@ -12,8 +12,8 @@
 #include "base/utf8.h"
 #include "cluster/admin/operation.h"
 #include "db/redis/client.h"
-#include "kv/admin.h"
-#include "kv/dashboard/dashboard.h"
+#include "kv/admin/admin.h"
+#include "kv/admin/dashboard.h"
 #include "kv/server/conn.h"
 #include "resp/resp.h"
 

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/admin.h"
+#include "kv/admin/admin.h"
 
 #include <errno.h>
 #include <stdio.h>
 
 #include "cluster/admin/admin.h"
 #include "kv/backup/export.h"
-#include "kv/dashboard/dashboard.h"
-#include "kv/group_stats.h"
+#include "kv/admin/dashboard.h"
+#include "kv/group/group_stats.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
-#include "kv/shortage.h"
+#include "kv/server/shortage.h"
 #include "resp/resp_reply.h"
 #include "skein/memory.h"
 
@@ -239,7 +239,7 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     admin->node = node;
     admin->number = server->node;
     if (!server->replica)
-        return kv_audit_start(&admin->audit, node);
+        return kv_audit_start(&admin->audit, kv_node_partitions(node));
     int rc = node_replicas_manage(kv_node_replicas(node), &options, save_partitions, admin,
                                   &admin->admin, out_why);
     if (admin->admin)

@@ -2,7 +2,7 @@
 #ifndef KV_ADMIN_H
 #define KV_ADMIN_H
 
-#include "kv/audit.h"
+#include "kv/server/audit.h"
 #include "kv/node.h"
 #include "kv/server/guard.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/layout.h"
+#include "kv/group/layout.h"
 
 #include "base/mem.h"
 #include "cluster/partition/map.h"

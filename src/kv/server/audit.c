@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/audit.h"
+#include "kv/server/audit.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "base/list.h"
 #include "cluster/admin/access.h"
-#include "kv/partition/shards.h"
+#include "cluster/partition/node.h"
+#include "kv/command/service.h"
 #include "skein/metrics.h"
 
 #define QUEUE_COUNT_MAX 1024
@@ -42,7 +43,7 @@ kv_audit_add(struct kv_audit *audit, const struct kv_audit_record *record, bool 
     access_log_change("resp", done ? "done" : "refused", message);
     if (!done)
         return;
-    if (!audit->node || audit->queue_count == QUEUE_COUNT_MAX) {
+    if (!audit->partitions || audit->queue_count == QUEUE_COUNT_MAX) {
         audit->dropped_count++;
         return;
     }
@@ -96,7 +97,7 @@ send_first(struct kv_audit *audit)
         {.kind = REPLICA_READ,
          .command = bytes_borrow(queued->request.data, queued->request.count)}};
     uint64_t deadline_ns = skein_deadline_in(SEND_NS);
-    partition_call_all(kv_node_partitions(audit->node), &call, 1, deadline_ns);
+    partition_call_all(audit->partitions, &call, 1, deadline_ns);
     bytes_unref(&call.call.reply);
     if (call.call.status < 0 && call.call.status != -SKEIN_EPROTO)
         return skein_sleep(deadline_ns);
@@ -114,12 +115,12 @@ send_main(void *arg)
 }
 
 int
-kv_audit_start(struct kv_audit *audit, struct kv_node *node)
+kv_audit_start(struct kv_audit *audit, struct partition_shard *partitions)
 {
     int rc = skein_spawn(&audit->scope, "audit-send", send_main, audit, SKEIN_STACK_LARGE);
     if (rc < 0)
         return rc;
-    audit->node = node;
+    audit->partitions = partitions;
     (void)!skein_metrics_add(skein_shard_metrics(), audit, &dropped_row, 1, NULL, 0);
     return 0;
 }
@@ -128,7 +129,7 @@ void
 kv_audit_stop(struct kv_audit *audit)
 {
     uint64_t deadline_ns = skein_deadline_in(DRAIN_NS);
-    if (!audit->node)
+    if (!audit->partitions)
         return;
     while (audit->queue_count > 0 && skein_wait(&audit->changed, deadline_ns) == 0)
         continue;
@@ -137,5 +138,5 @@ kv_audit_stop(struct kv_audit *audit)
     while (audit->queue_count > 0)
         drop_first(audit);
     skein_metrics_remove(skein_shard_metrics(), audit);
-    audit->node = NULL;
+    audit->partitions = NULL;
 }

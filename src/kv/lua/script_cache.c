@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/script/script_cache.h"
+#include "kv/lua/script_cache.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 
 #include <stdbool.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/route.h"
+#include "kv/command/route.h"
 
 #include <string.h>
 

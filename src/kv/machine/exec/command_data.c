@@ -2,7 +2,7 @@
 /* The machine's half of the command table, and the lookup of its names. */
 #include <string.h>
 
-#include "kv/edition.h"
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 
 /* Last, because its names are short. */

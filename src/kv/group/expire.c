@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/expire.h"
+#include "kv/group/expire.h"
 
 #include "base/mem.h"
 #include "kv/command/batch.h"
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
-#include "kv/route.h"
+#include "kv/command/route.h"
 #include "obs/log.h"
 #include "replica/control/fence.h"
 #include "skein/error.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/long_read.h"
+#include "kv/group/long_read.h"
 
 #include "kv/machine/long_work.h"
 #include "replica/control/fence.h"

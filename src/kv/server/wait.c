@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/partition/wait.h"
+#include "kv/server/wait.h"
 
-#include "kv/partition/shards.h"
+#include "cluster/partition/node.h"
+#include "kv/command/service.h"
 #include "skein/shard.h"
 
 #define GENERATION_AT 1

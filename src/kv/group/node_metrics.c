@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/node_metrics.h"
+#include "kv/group/node_metrics.h"
 
-#include "kv/group_stats.h"
+#include "kv/group/group_stats.h"
 #include "replica/replica.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The replica's side of kv/partition/wait.h. */
+/* The replica's side of kv/server/wait.h. */
 #include "kv/machine/exec.h"
-#include "kv/partition/wait.h"
+#include "kv/server/wait.h"
 #include "replica/control/fence.h"
 #include "skein/shard.h"
 

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "cluster/partition/map.h"
-#include "kv/layout.h"
+#include "kv/group/layout.h"
 
 static struct kv_arg
 arg(const char *text)

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SERVER_SHORTAGE_H
+#define KV_SERVER_SHORTAGE_H
+
+#include "kv/machine/evict.h"
+#include "kv/machine/machine.h"
+#include "replica/replica.h"
+#include "skein/fiber.h"
+
+/*
+ * Refuses writes that grow the data while a voter is short of memory or disk space, and reclaims
+ * what deleted data held (docs/design/0036-shortage.md).
+ *
+ * A write is refused before it enters the log, by the node that the client talks to. What is in the
+ * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
+ * shortage from their status messages, and with a partition map from kv/partition/relay.c.
+ *
+ * A measurement grants an allowance of bytes, a fraction of the room that is left. Writes draw on
+ * it, and the write that exhausts it measures again, so the common path costs one subtraction.
+ */
+
+enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2 }; /* sent to peers */
+
+/* A limit that kv_resources_fit derives from the others. */
+#define KV_LIMIT_AUTO UINT64_MAX
+
+enum { KV_FOLDER_LOG = 1, KV_FOLDER_PARTITIONS = 2 };
+
+struct kv_disk_space {
+    uint64_t free_bytes;       /* including log segments that wait to be recycled */
+    uint64_t checkpoint_bytes; /* of files that the next checkpoints will be written into */
+    uint8_t folders;           /* KV_FOLDER_* that the data directory has */
+};
+
+struct kv_process {
+    uint64_t id, resident_bytes, system_memory_bytes;
+    uint64_t user_us, system_us;
+    char os[200];
+};
+
+/* What a program knows of its machine. The simulator's nodes leave it zeroed. */
+struct kv_resources {
+    uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
+    enum kv_evict_policy policy; /* what happens near that limit */
+    uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
+    uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
+    uint64_t address_bytes;      /* free address space; 0: plenty */
+    uint32_t descriptor_count;   /* that the process may open; 0: plenty */
+    /* Measures the data directory's file system. Suspends. NULL: nothing is watched.
+     * It sets `folders` even if it fails, or else leaves that as it is. */
+    int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
+    void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
+    void (*measure_process)(struct kv_process *out_process); /* for INFO; may be NULL */
+};
+
+struct kv_shards;
+
+struct kv_shortage {
+    uint64_t allowance_bytes;
+    uint64_t refused_total;
+    /* As of the last measurement. */
+    uint8_t own, peers; /* KV_SHORT_OF_ bits of this node, and of the voter peer_node */
+    uint32_t peer_node;
+    uint64_t memory_bytes;         /* what maxmemory limits */
+    uint64_t highest_memory_bytes; /* of the tables, ever */
+    uint64_t disk_room_bytes;      /* free, less the reserve and what the next checkpoint needs */
+    /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
+    void (*measure)(struct kv_shortage *shortage);
+    /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
+    uint64_t maxmemory_bytes, disk_reserve_bytes;
+    enum kv_evict_policy policy;
+    bool evicts; /* there is a policy, and a limit that applies to this store */
+
+    /* The rest is private. */
+    struct replica *replica;  /* NULL on a data node */
+    struct kv_shards *shards; /* NULL without the partition library */
+    struct kv_machine_stats cell_stats;
+    bool cells_want_checkpoint;
+    const struct replica_options *options;
+    struct kv_resources resources;
+    bool has_lost_files; /* a folder was deleted under the running node; only a restart ends it */
+    struct kv_disk_space space;
+    bool measuring;
+    struct skein_waitq measured;
+    uint64_t commands_total;    /* applied, at the last look */
+    uint64_t peak_data_bytes;   /* since the last checkpoint that was asked for */
+    uint64_t peak_memory_bytes; /* since the heap was last trimmed */
+    uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
+    uint64_t compacted_kept_bytes, compacted_ns;
+};
+
+#endif

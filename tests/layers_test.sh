@@ -1,0 +1,48 @@
+#!/bin/bash
+# SPDX-License-Identifier: Apache-2.0
+# tools/check-layers passes a small tree that keeps its rules, and names the file that breaks one.
+set -eu
+check=$(realpath "$1")
+command -v git >/dev/null || exit 77
+unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE
+tree=$(mktemp -d)
+trap 'rm -rf "$tree"' EXIT
+cd "$tree"
+git init -q .
+
+# put FILE HEADER...: a file that includes the headers.
+put() {
+    mkdir -p "$(dirname "$1")"
+    printf '#include "%s"\n' "${@:2}" >"$1"
+}
+
+# refuses FILE HEADER MESSAGE
+refuses() {
+    put "$1" "$2"
+    if output=$("$check" "$tree") || [[ $output != "$1"*"$3"* ]]; then
+        echo "$1 includes $2: expected the fault '$3', got '$output'"
+        exit 1
+    fi
+    rm "$1"
+}
+
+put src/low/a.c low/a.h skein/error.h
+put src/high/first/a.c low/a.h high/first/deep/a.h
+put src/high/first/a_test.c high/last/a.h tests/support/a.h
+put src/high/first/late/a.c high/second/a.h
+put src/high/a.c high/first/late/a.h
+put src/high/last/deep/a.c high/a.h
+printf '%s\n' low high >src/LAYERS
+printf '%s\n' '# a comment' 'first and its description' second first/late . last >src/high/FOLDERS
+"$check" "$tree"
+
+refuses src/low/b.c high/a.h 'low lies below high'
+refuses src/low/b.c sim/a.h 'src/ includes sim/a.h'
+refuses include/skein/b.h low/a.h 'a public header includes'
+refuses src/high/first/b.c high/second/a.h 'high/first lies below high/second'
+refuses src/high/first/deep/b.h high/second/deep/a.h 'high/first lies below high/second'
+refuses src/high/first/b.c high/first/late/a.h 'high/first lies below high/first/late'
+refuses src/high/second/b.c high/a.h 'high/second lies below high,'
+refuses src/high/b.c high/last/a.h 'high lies below high/last'
+refuses src/high/first/b.c high/first/../last/a.h 'by its path from src/'
+refuses src/high/new/b.c low/a.h 'its folder is not in src/high/FOLDERS'
