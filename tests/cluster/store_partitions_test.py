@@ -270,6 +270,16 @@ def check_busy(store):
         until(lambda: admin.info("clients")["connected_clients"] == "9", "the killed clients are gone")
 
 
+def check_long_reply(store):
+    """Longer than a message between nodes, through nodes that lead, follow or lack the key."""
+    value = "v" * (1 << 20)
+    for node in store.processes:
+        with Client(store, node) as client:
+            same(client.pipeline(["CONFIG SET reply-bytes-max 80mb", ("SET", "long", value)]), ["OK", "OK"])
+            assert client("MGET", *["long"] * 66) == [value] * 66
+            same(client("DEL long"), 1)
+
+
 def check_backup(store):
     """backup_test.py compares the contents."""
     with Client(store, 1) as client:
@@ -315,6 +325,7 @@ def main():
         across(store, lambda: split_and_move(store))
         check_all(store, [1, 2, 3, 4])
         check_busy(store)
+        check_long_reply(store)
         check_backup(store)
         if "lmdb" not in sys.argv:
             check_memory(store)

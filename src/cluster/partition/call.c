@@ -28,6 +28,10 @@ struct attempt {
     bool is_linked; /* in shard->calls */
     bool is_long;   /* the other side has said that it is still working */
     struct skein_waitq answered;
+    struct {
+        struct bytes_buf *buf;
+        uint64_t tag, received_bytes, total_bytes;
+    } pieces; /* of a long reply */
 };
 
 static bool
@@ -49,6 +53,8 @@ unlink_attempt(struct attempt *attempt)
     if (attempt->is_linked)
         list_remove(&attempt->link);
     attempt->is_linked = false;
+    mem_free(attempt->pieces.buf);
+    attempt->pieces.buf = NULL;
 }
 
 static uint32_t
@@ -333,6 +339,34 @@ call_on_working(struct partition_shard *shard, const struct mesh_head *head, str
         return;
     attempt->is_long = true;
     attempt->until_ns = skein_deadline_in(WORKING_NS);
+}
+
+void
+call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+{
+    struct attempt *attempt = body.count < 32 ? NULL : find_attempt(shard, body);
+    if (!attempt || (attempt->state != ATTEMPT_SENT && attempt->state != ATTEMPT_NONE))
+        return;
+    uint64_t tag = wire_load(body.data + 8, 8), at = wire_load(body.data + 16, 8),
+             total = wire_load(body.data + 24, 8), count = body.count - 32;
+    /* A repeated read can be answered twice, and the later reply then replaces the earlier. */
+    if (at == 0 && total <= UINT32_MAX) {
+        mem_free(attempt->pieces.buf);
+        attempt->pieces.buf = bytes_try_new(total);
+        attempt->pieces.tag = tag;
+        attempt->pieces.received_bytes = 0;
+        attempt->pieces.total_bytes = total;
+    }
+    if (!attempt->pieces.buf || tag != attempt->pieces.tag ||
+        at != attempt->pieces.received_bytes || count > attempt->pieces.total_bytes - at)
+        return;
+    memcpy(attempt->pieces.buf->data + at, body.data + 32, count);
+    call_on_working(shard, head, body);
+    if ((attempt->pieces.received_bytes += count) < attempt->pieces.total_bytes)
+        return;
+    attempt->call->call.reply = bytes_of(attempt->pieces.buf, attempt->pieces.total_bytes);
+    attempt->pieces.buf = NULL;
+    answer(attempt, 0);
 }
 
 void

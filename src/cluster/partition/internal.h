@@ -274,6 +274,7 @@ void call_on_reply(struct partition_shard *shard, const struct mesh_head *head, 
 /* call_on_working - the other side is still executing a long read. */
 void call_on_working(struct partition_shard *shard, const struct mesh_head *head,
                      struct bytes body);
+void call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
 /* call_on_lost - replies from @node may have been lost. */
 void call_on_lost(struct partition_shard *shard, uint32_t node);
 void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);

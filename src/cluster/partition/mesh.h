@@ -37,6 +37,7 @@ enum mesh_type {
     MESH_NOTE,
     MESH_WORKING,
     MESH_YIELD,
+    MESH_PIECE, /* of a reply that is too long for one message (serve.c) */
     MESH_TYPE_END
 };
 

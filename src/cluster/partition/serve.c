@@ -5,6 +5,8 @@
 #include "replica/state.h"
 
 #define WORKING_NS (200 * PARTITION_MS)
+#define PIECE_BYTES ((size_t)4 << 20)
+#define STALLED_NS (5 * PARTITION_SECOND)
 
 struct served {
     struct partition_shard *shard;
@@ -18,6 +20,29 @@ struct served {
     struct trace_stages stages;
 };
 
+/* Each piece is u64 call | u64 tag of this reply | u64 offset | u64 length of the reply | bytes. */
+static void
+send_pieces(const struct served *served, struct mesh_head to, struct bytes body)
+{
+    uint8_t head[32];
+    uint64_t until_ns = skein_deadline_in(STALLED_NS);
+    to.type = MESH_PIECE;
+    wire_store(head, served->id, 8);
+    wire_store(head + 8, skein_random(), 8);
+    wire_store(head + 24, body.count, 8);
+    for (size_t at = 0; at < body.count && skein_now_ns() < until_ns;) {
+        size_t count = body.count - at < PIECE_BYTES ? body.count - at : PIECE_BYTES;
+        wire_store(head + 16, at, 8);
+        if (mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head),
+                      bytes_borrow(body.data + at, count), false) == 0) {
+            at += count;
+            until_ns = skein_deadline_in(STALLED_NS);
+        }
+        if (skein_sleep(skein_deadline_in(PARTITION_MS)) < 0)
+            return;
+    }
+}
+
 static void
 reply(const struct served *served, int status, struct bytes body)
 {
@@ -26,8 +51,11 @@ reply(const struct served *served, int status, struct bytes body)
                            served->call.partition};
     uint8_t head[REPLY_HEAD_BYTES];
     bool is_write = served->call.call.kind == REPLICA_WRITE;
-    if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - REPLY_HEAD_BYTES)
+    if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - REPLY_HEAD_BYTES) {
+        send_pieces(served, to, body);
+        /* Only a caller that has not got them all, or runs version 0.2.0, still waits for this. */
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ETOOBIG;
+    }
     if (status == -SKEIN_ECANCELED)
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED;
     wire_store(head, served->id, 8);

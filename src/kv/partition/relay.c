@@ -27,7 +27,7 @@ send_to_all(struct partition_shard *partitions, struct wire_writer *head, struct
     const struct partition_map *map = partition_shard_map(partitions);
     for (uint32_t i = 0; i < map->node_count; i++)
         if (!(map->nodes[i].flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)))
-            partition_note(partitions, map->nodes[i].peer.node,
+            partition_note(partitions, map->nodes[i].peer.node, false,
                            bytes_borrow(head->data, head->count),
                            bytes_borrow(rest.data, rest.count));
     wire_writer_deinit(head);
@@ -149,7 +149,7 @@ take_shortage(struct kv_shards *shards, uint32_t node, uint8_t shortage)
 }
 
 void
-kv_relay_on_note(void *owner, uint32_t from, struct bytes note)
+kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
 {
     struct kv_shards *shards = owner;
     struct kv_face *face = shards->of[0]->face;

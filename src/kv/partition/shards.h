@@ -121,7 +121,7 @@ struct kv_slots kv_cell_slots(const struct kv_cell *cell);
 
 /* kv_relay_attach - while the cell leads, send what its machine reports to every node. */
 void kv_relay_attach(struct kv_cell *cell);
-void kv_relay_on_note(void *shards, uint32_t from, struct bytes note);
+void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);
 /* kv_relay_shortage - on shard 0: report this node's shortage to all, when that is due.
  * **Returns** that of another node, with its number, or 0. */
 uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);

@@ -145,6 +145,20 @@ dispatch(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t d
         fail_pending(calls, count, -SKEIN_EMOVED);
 }
 
+/* A leader cannot send a follower a reply of more than one message. The follower can answer the
+ * read itself, and it stays linearizable. */
+static void
+repeat_long_reads(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    for (struct kv_call *one = calls; one < calls + count; one++) {
+        if (!one->is_pending || one->call.status != -SKEIN_ETOOBIG ||
+            one->call.kind != REPLICA_READ || one->call.level >= REPLICA_FOLLOWER)
+            continue;
+        one->call.level = REPLICA_FOLLOWER;
+        dispatch(face, one, 1, deadline_ns);
+    }
+}
+
 static void
 finish(struct kv_call *call, int status)
 {
@@ -205,8 +219,10 @@ kv_submit_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint6
     while (rc == 0) {
         uint32_t epoch = face->layout->epoch;
         int routed = route(face->layout, calls, count);
-        if (routed == 0)
+        if (routed == 0) {
             dispatch(face, calls, count, deadline_ns);
+            repeat_long_reads(face, calls, count, deadline_ns);
+        }
         if (routed != -EINPROGRESS && !judge(face, calls, count))
             return;
         rc = partition_await_map(face->partitions, epoch, deadline_ns);
