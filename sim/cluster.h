@@ -103,6 +103,7 @@ struct sim_plan {
     bool link_tcp;          /* the real link over simulated sockets */
     bool upgrade;           /* it begins with nodes of the former build (upgrade.c) */
     bool keys;              /* members have keys, rotate them and join with tickets (keys.c) */
+    bool transactions;      /* the clients work on many keys (sim/transactions/transactions.h) */
     bool commands;          /* further clients send every command (sim/commands/commands.h) */
     bool api;               /* and call the management API, which the nodes then serve */
     bool leaks;             /* an orderly end must free everything, and the run ends with one */
@@ -202,13 +203,14 @@ struct sim_staged {
     uint64_t not_before_ns, end_ns;
 };
 
-/* Transfers of one Raft group (workload_bank.c). */
+/* Transfers of one bank, of which each Raft group has two (workload_bank.c). */
+#define SIM_BANKS_MAX (2 * SIM_GROUPS_MAX)
 struct sim_bank {
     uint64_t acknowledged;
     uint64_t possible; /* sent, and not known to have failed */
 };
 
-/* The list of one Raft group (workload_queue.c). Moments are values of `clock`; 0 is never. */
+/* The lists of one Raft group (workload_queue.c). Moments are values of `clock`; 0 is never. */
 #define SIM_QUEUE_ITEMS_MAX 512
 struct sim_work_queue {
     uint32_t clock, count;
@@ -216,6 +218,7 @@ struct sim_work_queue {
     struct sim_item {
         uint32_t sent, acknowledged, popped, seen;
         bool refused;
+        uint8_t list;
     } items[SIM_QUEUE_ITEMS_MAX];
 };
 
@@ -237,8 +240,9 @@ struct sim_cluster {
     uint64_t *event_times;              /* of the history's events */
     size_t event_count, event_capacity;
     uint32_t stale_process;
-    struct sim_bank banks[SIM_GROUPS_MAX];
+    struct sim_bank banks[SIM_BANKS_MAX];
     struct sim_work_queue queues[SIM_GROUPS_MAX];
+    struct sim_transactions *transactions;
     uint32_t epoch; /* of the keys (workload.h) */
     uint64_t epoch_began_ns, epoch_unknown_count;
 

@@ -37,6 +37,8 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources,
   'oracle/oracle_history.c', 'oracle/oracle_lease.c', 'oracle/oracle_log_matching.c', 'oracle/oracle_memory.c', 'oracle/oracle_progress.c', 'oracle/oracle_removal.c',
   'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'oracle/oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'partitions/partitions_machine.c',
+  'transactions/appends.c', 'transactions/graph.c', 'transactions/serial.c', 'transactions/tokens.c',
+  'transactions/transactions.c', 'transactions/wide.c',
   'workload_bank.c', 'workload_call.c',
   'workload_fields.c', 'workload_queue.c', 'workload_tracking.c', 'workload_users.c',
   include_directories: inc, dependencies: lmdb, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
@@ -60,6 +62,8 @@ if build_tests
   endforeach
   test('sim/partitions', executable('sim_partitions_test', 'partitions/partitions_test.c',
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
+  test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
+    dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])

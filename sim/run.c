@@ -8,6 +8,7 @@
 #include "replica/state.h"
 #include "sim/commands/commands.h"
 #include "sim/faults.h"
+#include "sim/transactions/transactions.h"
 
 #define PHASE_SECONDS 30
 /* Runs have some 5000 events a second; a storm has millions. */
@@ -278,6 +279,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     for (uint32_t i = 1; i <= cluster->plan.node_count; i++)
         sim_node_init(cluster, i);
     sim_commands_open(cluster);
+    sim_transactions_open(cluster);
     sim_upgrade_open(cluster);
     sim_lmdb_open(cluster);
     sim_keys_open(cluster);
@@ -389,6 +391,7 @@ check_history_too(struct sim_cluster *cluster, FILE *report)
     char reason[sizeof(cluster->reason)];
     memcpy(reason, cluster->reason, sizeof(reason));
     cluster->verdict = SIM_PASSED;
+    sim_transactions_check(cluster, report);
     sim_oracle_history(cluster, report);
     if (before == SIM_PASSED || cluster->verdict == SIM_SAFETY)
         return;
@@ -412,6 +415,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"keys", plan->keys},
                     {"upgrade", plan->upgrade},
                     {"lmdb", plan->lmdb_per_mille > 0},
+                    {"transactions", plan->transactions},
                     {"commands", plan->commands},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
@@ -432,6 +436,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
     collect_features(cluster, result);
     result->checked_ops = skein_linear_checked_count(cluster->history);
     result->compared_count = sim_commands_checked_count(cluster);
+    result->transaction_count = sim_transactions_answered_count(cluster);
     result->failed_ops = cluster->failed_count;
     result->unknown_ops = cluster->unknown_count;
     result->once_ops = cluster->once_count;
@@ -542,6 +547,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     sim_world_close(&cluster.world);
     sim_lmdb_close(&cluster);
     sim_commands_close(&cluster);
+    sim_transactions_close(&cluster);
     skein_linear_close(cluster.history);
     mem_free(cluster.clients);
     mem_free(cluster.event_times);

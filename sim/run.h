@@ -46,7 +46,8 @@ struct sim_run_result {
     uint64_t once_ops, once_attempts; /* writes in sessions that were done, and how often sent */
     uint64_t reads[4];                /* answered ones, by enum replica_level */
     uint64_t simulated_ns, event_count, trace_hash;
-    uint64_t compared_count; /* replies and states, with those of an unreplicated machine */
+    uint64_t compared_count;    /* replies and states, with those of an unreplicated machine */
+    uint64_t transaction_count; /* of the workloads with many keys, that were answered */
     uint64_t member_changes;
     uint64_t write_gap_ns_max; /* the longest time without any write acknowledged */
     uint64_t write_ns_max;     /* that an acknowledged write took, while faults may happen */
@@ -61,7 +62,7 @@ struct sim_run_result {
     uint64_t tasks[SIM_TASK_COUNT]; /* that the operator has completed */
     uint64_t midway_elections;      /* new leaders in the middle of an operation of several steps */
     uint64_t stale_tails;           /* followers that followed a leader while they had one */
-    char features[96];              /* those that were on, by the names of their settings */
+    char features[128];             /* those that were on, by the names of their settings */
     uint64_t leaders_moved;         /* for balance, by the processes of the end */
     uint32_t busiest_per_mille;     /* of the leaders' work, while faults may happen */
     uint64_t slept;                 /* groups that were seen asleep, at each look */

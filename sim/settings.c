@@ -88,6 +88,8 @@ static const struct row rows[] = {
     {"replicas", KIND_NUMBER, IN_PLAN(replica_count), 1, 3, 1, "of each partition, at first"},
     {"split-bytes", KIND_NUMBER, IN_PLAN(split_bytes), 0, 1 << 30, 1,
      "larger partitions split by themselves"},
+    {"transactions", KIND_SWITCH, IN_PLAN(transactions), 0, 1, 1,
+     "clients use many keys at once, checked for strict serializability"},
     {"commands", KIND_SWITCH, IN_PLAN(commands), 0, 1, 1,
      "further clients send every command, checked against an unreplicated machine"},
     {"api", KIND_SWITCH, IN_PLAN(api), 0, 1, 1,

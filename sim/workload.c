@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "sim/commands/commands.h"
+#include "sim/transactions/transactions.h"
 #include "skein/error.h"
 
 /*
@@ -15,8 +16,6 @@
  * open, and either way the client goes to another node.
  */
 
-/* What a write in a session has, in timeouts of a client. */
-#define ONCE_TIMEOUTS 2
 #define IMPATIENT_ONE_IN 50
 #define IMPATIENT_NS_MAX (10 * SIM_MS)
 /* Stale reads overlap: each is a process of its own. */
@@ -344,9 +343,9 @@ carry_out_once(struct sim_client *client)
     struct kv_caller *caller = client->callers[client->group];
     uint64_t attempts = kv_caller_attempts(caller);
     begin_op(client, 0);
-    int rc =
-        kv_caller_call(caller, op->argv, op->argc,
-                       skein_deadline_in(ONCE_TIMEOUTS * cluster->plan.client_timeout_ns), &reply);
+    int rc = kv_caller_call(
+        caller, op->argv, op->argc,
+        skein_deadline_in(WORKLOAD_ONCE_TIMEOUTS * cluster->plan.client_timeout_ns), &reply);
     if (rc == 0) {
         cluster->once_count += reply.type != KV_REPLY_ERROR;
         (void)take_reply(client, 0, &reply);
@@ -393,6 +392,8 @@ work(struct sim_client *client)
             workload_tracking_turn(client);
         else if (dice == 5 && !plain && client->group == 0 && skein_random() % 16 == 0)
             workload_users_turn(client);
+        else if (dice > 10 && !plain && sim_transactions_are_on(cluster))
+            transactions_turn(client);
         else
             recorded_turn(client);
         if (skein_sleep(skein_deadline_in(skein_random() % cluster->plan.think_ns_max)) < 0)
@@ -422,7 +423,8 @@ read_group(struct sim_client *client, uint32_t group)
         }
     }
     for (bool audited = client->number > 1; !audited && ensure_connected(client) == 0;)
-        audited = client->connection && workload_bank_audit(client) && workload_queue_audit(client);
+        audited = client->connection && workload_bank_audit(client) &&
+                  workload_queue_audit(client) && transactions_audit(client);
 }
 
 static void

@@ -14,6 +14,8 @@
  * whose outcome is unknown do not pile up on one key: the checker's cost grows with them. */
 #define WORKLOAD_EPOCH_NS (6 * SIM_SECOND)
 #define WORKLOAD_EPOCH_UNKNOWN_MAX 12
+/* What a write in a session has, in timeouts of a client. */
+#define WORKLOAD_ONCE_TIMEOUTS 2
 #define WORKLOAD_REGISTERS 3
 #define WORKLOAD_COUNTERS 1
 #define WORKLOAD_LISTS 1
@@ -66,8 +68,9 @@ enum workload_outcome { WORKLOAD_DONE, WORKLOAD_REFUSED, WORKLOAD_UNKNOWN };
 struct workload_call {
     struct sim_client *client;
     uint32_t unanswered;
-    bool broken;           /* nothing more can be sent, and deinit disconnects */
-    struct kv_reply reply; /* the latest */
+    bool broken;                /* nothing more can be sent, and deinit disconnects */
+    struct kv_reply reply;      /* the latest */
+    const char *expected_error; /* an error that begins like this is an answer; or NULL */
 };
 
 void workload_call_init(struct workload_call *call, struct sim_client *client);
@@ -77,12 +80,21 @@ void workload_send(struct workload_call *call, const char *const *words);
 #define WORKLOAD_SEND(call, ...) workload_send(call, (const char *const[]){__VA_ARGS__, NULL})
 /* workload_receive - wait for the replies to all queued commands, and judge the last. */
 enum workload_outcome workload_receive(struct workload_call *call);
+/* workload_call_once - one write in the client's session, repeated at other nodes if necessary. */
+enum workload_outcome workload_call_once(struct workload_call *call, const char *const *words);
+/* workload_expect_array - false, after reporting it, unless the reply has @count elements or more.
+ */
+bool workload_expect_array(struct workload_call *call, size_t count);
 
 /* ---- workload_bank.c ---- */
 /* workload_bank_turn - one transfer or audit on the client's connection. */
 void workload_bank_turn(struct sim_client *client);
 /* workload_bank_audit - false if it was not answered. */
 bool workload_bank_audit(struct sim_client *client);
+/* workload_bank_check_backup - audit the node that @connection leads to, which was restored from a
+ * backup. @before: the banks when the backup was asked for. False if it was not answered. */
+bool workload_bank_check_backup(struct sim_cluster *cluster, struct kv_client *connection,
+                                const struct sim_bank before[SIM_BANKS_MAX]);
 
 /* ---- workload_fields.c ---- */
 /* workload_fields_turn - one write or audit of a hash with expiring fields. */

@@ -4,21 +4,27 @@
  * transfer atomically moves an amount between two accounts and increments the counter. An audit
  * atomically reads them all: the balances must add up to zero, and the counter must lie between the
  * transfers that were acknowledged before the audit and those that may have been applied.
+ *
+ * With plan.transactions there is a second bank for each group, whose keys have no common tag.
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "sim/workload.h"
+#include "sim/transactions/transactions.h"
 
 #define ACCOUNTS 3
 #define KEYS (ACCOUNTS + 1)
 #define TEXT_BYTES 24
+#define BACKUP_REPLY_NS (4 * SIM_SECOND)
 
 static const char transfer_script[] = "redis.call('DECRBY', KEYS[1], ARGV[1]) "
                                       "redis.call('INCRBY', KEYS[2], ARGV[1]) "
                                       "return redis.call('INCR', KEYS[3])";
+static const char undeclared_script[] = "redis.call('DECRBY', ARGV[2], ARGV[1]) "
+                                        "redis.call('INCRBY', ARGV[3], ARGV[1]) "
+                                        "return redis.call('INCR', KEYS[1])";
 static const char audit_script[] =
     "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2]), "
     "redis.call('GET', KEYS[3]), redis.call('GET', KEYS[4])}";
@@ -26,6 +32,7 @@ static const char audit_script[] =
 struct turn {
     struct workload_call call;
     struct sim_bank *bank;
+    uint32_t number;             /* from SIM_GROUPS_MAX on, its keys are spread */
     char keys[KEYS][TEXT_BYTES]; /* the counter is the last */
     const char *from, *to, *counter;
     int64_t amount;
@@ -74,8 +81,12 @@ transfer_in_multi(struct turn *turn)
 static void
 transfer_in_script(struct turn *turn)
 {
-    WORKLOAD_SEND(&turn->call, "EVAL", transfer_script, "3", turn->from, turn->to, turn->counter,
-                  turn->amount_text);
+    if (turn->number >= SIM_GROUPS_MAX && skein_random() % 2)
+        WORKLOAD_SEND(&turn->call, "EVAL", undeclared_script, "1", turn->counter, turn->amount_text,
+                      turn->from, turn->to);
+    else
+        WORKLOAD_SEND(&turn->call, "EVAL", transfer_script, "3", turn->from, turn->to,
+                      turn->counter, turn->amount_text);
     commit(turn);
 }
 
@@ -121,41 +132,61 @@ send_audit(struct turn *turn)
     }
 }
 
-static bool
-audit(struct turn *turn)
+/* @reply has the keys of bank @number. @reader: "an audit" or "a backup". */
+static void
+check_balances(struct sim_cluster *cluster, uint32_t number, const struct kv_reply *reply,
+               uint64_t least, const char *reader)
 {
-    struct sim_client *client = turn->call.client;
-    const struct kv_reply *reply = &turn->call.reply;
-    uint64_t least = client->level == REPLICA_STALE ? 0 : turn->bank->acknowledged;
-    send_audit(turn);
-    if (workload_receive(&turn->call) != WORKLOAD_DONE)
-        return false;
+    uint64_t most = cluster->banks[number].possible;
     if (!is_array_of(reply, KEYS)) {
-        sim_violation(client->cluster, SIM_SAFETY, "an audit got a reply of type %d", reply->type);
-        return true;
+        sim_violation(cluster, SIM_SAFETY, "%s got a reply of type %d", reader, reply->type);
+        return;
     }
     int64_t sum = 0;
     for (int i = 0; i < ACCOUNTS; i++)
         sum += number_of(&reply->elements[i]);
     uint64_t transfers = (uint64_t)number_of(&reply->elements[ACCOUNTS]);
     if (sum != 0)
-        sim_violation(client->cluster, SIM_SAFETY,
-                      "a transaction was not atomic: the accounts of group %u add up to %" PRId64,
-                      client->group, sum);
-    else if (transfers < least || transfers > turn->bank->possible)
-        sim_violation(client->cluster, SIM_SAFETY,
-                      "group %u has applied %" PRIu64 " transactions, not %" PRIu64 " to %" PRIu64,
-                      client->group, transfers, least, turn->bank->possible);
+        sim_violation(cluster, SIM_SAFETY,
+                      "a transaction was not atomic: in %s, the accounts of bank %u add up to "
+                      "%" PRId64,
+                      reader, number, sum);
+    else if (transfers < least || transfers > most)
+        sim_violation(cluster, SIM_SAFETY,
+                      "in %s, bank %u has applied %" PRIu64 " transactions, not %" PRIu64
+                      " to %" PRIu64,
+                      reader, number, transfers, least, most);
+}
+
+static bool
+audit(struct turn *turn)
+{
+    struct sim_client *client = turn->call.client;
+    uint64_t least = client->level == REPLICA_STALE ? 0 : turn->bank->acknowledged;
+    send_audit(turn);
+    if (workload_receive(&turn->call) != WORKLOAD_DONE)
+        return false;
+    check_balances(client->cluster, turn->number, &turn->call.reply, least, "an audit");
     return true;
 }
 
 static void
-begin_turn(struct turn *turn, struct sim_client *client)
+name_keys(uint32_t number, char keys[KEYS][TEXT_BYTES])
 {
-    *turn = (struct turn){.bank = &client->cluster->banks[client->group]};
-    workload_call_init(&turn->call, client);
     for (int i = 0; i < KEYS; i++)
-        snprintf(turn->keys[i], TEXT_BYTES, "{bank%u}.%d", client->group, i);
+        if (number < SIM_GROUPS_MAX)
+            snprintf(keys[i], TEXT_BYTES, "{bank%u}.%d", number, i);
+        else
+            snprintf(keys[i], TEXT_BYTES, "%d.bank%u", i, number);
+}
+
+static void
+begin_turn(struct turn *turn, struct sim_client *client, bool is_spread)
+{
+    uint32_t number = client->group + (is_spread ? SIM_GROUPS_MAX : 0);
+    *turn = (struct turn){.bank = &client->cluster->banks[number], .number = number};
+    workload_call_init(&turn->call, client);
+    name_keys(number, turn->keys);
     uint64_t from = skein_random() % ACCOUNTS;
     turn->from = turn->keys[from];
     turn->to = turn->keys[(from + 1) % ACCOUNTS];
@@ -169,7 +200,7 @@ void
 workload_bank_turn(struct sim_client *client)
 {
     struct turn turn;
-    begin_turn(&turn, client);
+    begin_turn(&turn, client, sim_transactions_are_on(client->cluster) && skein_random() % 8 > 0);
     uint64_t dice = skein_random() % 10;
     if (dice < 3)
         (void)audit(&turn);
@@ -185,9 +216,31 @@ workload_bank_turn(struct sim_client *client)
 bool
 workload_bank_audit(struct sim_client *client)
 {
-    struct turn turn;
-    begin_turn(&turn, client);
-    bool answered = audit(&turn);
-    workload_call_deinit(&turn.call);
+    bool answered = true;
+    for (int spread = 0; answered && spread <= sim_transactions_are_on(client->cluster); spread++) {
+        struct turn turn;
+        begin_turn(&turn, client, spread);
+        answered = audit(&turn);
+        workload_call_deinit(&turn.call);
+    }
     return answered;
+}
+
+bool
+workload_bank_check_backup(struct sim_cluster *cluster, struct kv_client *connection,
+                           const struct sim_bank before[SIM_BANKS_MAX])
+{
+    for (uint32_t number = 0; number < SIM_BANKS_MAX; number++) {
+        char keys[KEYS][TEXT_BYTES];
+        struct kv_reply reply = {0};
+        if (cluster->banks[number].possible == 0)
+            continue;
+        name_keys(number, keys);
+        if (kv_client_call(connection, &reply, skein_deadline_in(BACKUP_REPLY_NS), 1 + KEYS,
+                           (const char *const[]){"MGET", keys[0], keys[1], keys[2], keys[3]}) < 0)
+            return false;
+        check_balances(cluster, number, &reply, before[number].acknowledged, "a backup");
+        kv_reply_deinit(&reply);
+    }
+    return true;
 }

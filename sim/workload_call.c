@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands of the workloads that check invariants of their own, outside the recorded history. */
+#include <errno.h>
 #include <string.h>
 
-#include "sim/workload.h"
+#include "sim/transactions/transactions.h"
 
-#define ARGC_MAX 8
+#define ARGC_MAX 16
 
 void
 workload_call_init(struct workload_call *call, struct sim_client *client)
@@ -20,10 +21,9 @@ workload_call_deinit(struct workload_call *call)
         workload_disconnect(call->client);
 }
 
-void
-workload_send(struct workload_call *call, const char *const *words)
+static uint32_t
+to_argv(struct workload_call *call, const char *const *words, struct kv_arg argv[ARGC_MAX])
 {
-    struct kv_arg argv[ARGC_MAX];
     uint32_t argc = 0;
     for (; words[argc]; argc++) {
         skein_assert(argc < ARGC_MAX);
@@ -31,8 +31,57 @@ workload_send(struct workload_call *call, const char *const *words)
     }
     sim_trace_line(&call->client->cluster->world.trace, call->client->number, "client.send",
                    words[0]);
+    return argc;
+}
+
+void
+workload_send(struct workload_call *call, const char *const *words)
+{
+    struct kv_arg argv[ARGC_MAX];
+    uint32_t argc = to_argv(call, words, argv);
     kv_client_send(call->client->connection, argv, argc);
     call->unanswered++;
+}
+
+static bool
+is_error(const struct kv_reply *reply, const char *start)
+{
+    return reply->type == KV_REPLY_ERROR && start && reply->text.count >= strlen(start) &&
+           memcmp(reply->text.data, start, strlen(start)) == 0;
+}
+
+/* Keys in several partitions must cause no error that a single key could not get. */
+static void
+check_error(struct workload_call *call, const struct kv_reply *reply)
+{
+    static const char *const troubles[] = {
+        "NOLEADER", "BUSY",   "OOM",   "NOSPACE", "STOPPING",  "DISKFAILED",
+        "WITNESS",  "NOTYET", "STALE", "UNKNOWN", "EXECABORT", "ERR the command was not applied"};
+    struct sim_client *client = call->client;
+    bool is_known = reply->type != KV_REPLY_ERROR || is_error(reply, call->expected_error);
+    for (size_t i = 0; i < BASE_COUNT_OF(troubles); i++)
+        is_known |= is_error(reply, troubles[i]);
+    if (!is_known && sim_transactions_are_on(client->cluster))
+        sim_violation(client->cluster, SIM_SAFETY, "client %u got the error %.*s", client->number,
+                      (int)reply->text.count, (const char *)reply->text.data);
+}
+
+static enum workload_outcome
+judge(struct workload_call *call)
+{
+    struct sim_client *client = call->client;
+    for (size_t i = 0; i < call->reply.element_count; i++)
+        check_error(call, &call->reply.elements[i]);
+    if (call->reply.type != KV_REPLY_ERROR || is_error(&call->reply, call->expected_error))
+        return WORKLOAD_DONE;
+    struct bytes text = call->reply.text;
+    sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",
+                   (int)text.count, (const char *)text.data);
+    call->broken = true;
+    /* A node that is down holds the edition back, and each such command then waits in vain. */
+    if (is_error(&call->reply, "NOTYET"))
+        client->plain_until_ns = skein_deadline_in(20 * SIM_SECOND);
+    return is_error(&call->reply, "UNKNOWN") ? WORKLOAD_UNKNOWN : WORKLOAD_REFUSED;
 }
 
 enum workload_outcome
@@ -45,18 +94,36 @@ workload_receive(struct workload_call *call)
         kv_reply_deinit(&call->reply);
         call->reply = (struct kv_reply){0};
         call->broken = kv_client_receive(client->connection, &call->reply, deadline_ns) < 0;
+        if (!call->broken)
+            check_error(call, &call->reply);
     }
-    if (call->broken)
-        return WORKLOAD_UNKNOWN;
-    if (call->reply.type != KV_REPLY_ERROR)
-        return WORKLOAD_DONE;
-    struct bytes text = call->reply.text;
-    sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",
-                   (int)text.count, (const char *)text.data);
-    call->broken = true;
-    /* A node that is down holds the edition back, and each such command then waits in vain. */
-    if (text.count >= 6 && memcmp(text.data, "NOTYET", 6) == 0)
-        client->plain_until_ns = skein_deadline_in(20 * SIM_SECOND);
-    return text.count >= 7 && memcmp(text.data, "UNKNOWN", 7) == 0 ? WORKLOAD_UNKNOWN
-                                                                   : WORKLOAD_REFUSED;
+    return call->broken ? WORKLOAD_UNKNOWN : judge(call);
+}
+
+enum workload_outcome
+workload_call_once(struct workload_call *call, const char *const *words)
+{
+    struct sim_client *client = call->client;
+    uint64_t patience_ns = WORKLOAD_ONCE_TIMEOUTS * client->cluster->plan.client_timeout_ns;
+    struct kv_arg argv[ARGC_MAX];
+    uint32_t argc = to_argv(call, words, argv);
+    kv_reply_deinit(&call->reply);
+    call->reply = (struct kv_reply){0};
+    int rc = kv_caller_call(client->callers[client->group], argv, argc,
+                            skein_deadline_in(patience_ns), &call->reply);
+    if (rc < 0)
+        return rc == -SKEIN_ENOLEADER || rc == -ECONNREFUSED ? WORKLOAD_REFUSED : WORKLOAD_UNKNOWN;
+    check_error(call, &call->reply);
+    return judge(call);
+}
+
+bool
+workload_expect_array(struct workload_call *call, size_t count)
+{
+    bool holds = call->reply.type == KV_REPLY_ARRAY && call->reply.element_count >= count;
+    if (!holds)
+        sim_violation(call->client->cluster, SIM_SAFETY,
+                      "client %u got a reply of type %d instead of %zu elements",
+                      call->client->number, call->reply.type, count);
+    return holds;
 }

@@ -3,20 +3,24 @@
  * Blocking commands. Each Raft group has a list that clients push numbered items to and pop from,
  * mostly while it is empty. No item may be delivered twice. An acknowledged item may be missing
  * from the list only if it was delivered, or if a pop whose result is not known can account for it.
+ *
+ * With plan.transactions there are several lists, and a pop takes from the first that has an item.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "sim/workload.h"
+#include "sim/transactions/transactions.h"
 
 #define TEXT_BYTES 24
+#define LISTS_MAX 3
 
 struct turn {
     struct workload_call call;
     struct sim_work_queue *queue;
-    char key[TEXT_BYTES];
-    uint32_t began; /* the queue's clock when the command was sent */
+    char keys[LISTS_MAX][TEXT_BYTES];
+    uint32_t list_count, list; /* the latter for a push or an audit */
+    uint32_t began;            /* the queue's clock when the command was sent */
 };
 
 static void
@@ -41,9 +45,9 @@ item_of(struct turn *turn, const struct kv_reply *reply)
     return NULL;
 }
 
-/* Judges what the list held at some moment since the turn began. */
+/* Judges what @list held at some moment since the turn began. */
 static void
-check_contents(struct turn *turn, const struct kv_reply *elements, size_t count)
+check_contents(struct turn *turn, uint32_t list, const struct kv_reply *elements, size_t count)
 {
     struct sim_work_queue *queue = turn->queue;
     uint32_t now = ++queue->clock, latest_sent = 0, missing = 0;
@@ -61,8 +65,8 @@ check_contents(struct turn *turn, const struct kv_reply *elements, size_t count)
     }
     for (uint32_t i = 0; i < queue->count; i++) {
         const struct sim_item *item = &queue->items[i];
-        missing += item->acknowledged && item->acknowledged < turn->began && !item->popped &&
-                   item->seen != now;
+        missing += item->list == list && item->acknowledged && item->acknowledged < turn->began &&
+                   !item->popped && item->seen != now;
     }
     if (missing > queue->open_pops)
         fail(turn, "has lost items:", missing - queue->open_pops);
@@ -76,7 +80,8 @@ push(struct turn *turn)
     char text[TEXT_BYTES];
     snprintf(text, sizeof text, "%u", queue->count);
     item->sent = turn->began;
-    WORKLOAD_SEND(&turn->call, "RPUSH", turn->key, text);
+    item->list = (uint8_t)turn->list;
+    WORKLOAD_SEND(&turn->call, "RPUSH", turn->keys[turn->list], text);
     enum workload_outcome outcome = workload_receive(&turn->call);
     if (outcome == WORKLOAD_DONE)
         item->acknowledged = ++queue->clock;
@@ -92,17 +97,20 @@ pop(struct turn *turn)
     struct sim_work_queue *queue = turn->queue;
     const struct kv_reply *reply = &turn->call.reply;
     queue->open_pops++;
-    WORKLOAD_SEND(&turn->call, "BLPOP", turn->key,
-                  timeouts[skein_random() % BASE_COUNT_OF(timeouts)]);
+    const char *words[LISTS_MAX + 3] = {"BLPOP"};
+    for (uint32_t i = 0; i < turn->list_count; i++)
+        words[1 + i] = turn->keys[i];
+    words[1 + turn->list_count] = timeouts[skein_random() % BASE_COUNT_OF(timeouts)];
+    workload_send(&turn->call, words);
     enum workload_outcome outcome = workload_receive(&turn->call);
     queue->open_pops -= outcome != WORKLOAD_UNKNOWN;
     if (outcome != WORKLOAD_DONE)
         return;
-    if (reply->type != KV_REPLY_ARRAY || reply->element_count != 2) {
-        check_contents(turn, NULL, 0); /* it timed out, so the list was empty */
-        return;
-    }
-    struct sim_item *item = item_of(turn, &reply->elements[1]);
+    bool timed_out = reply->type != KV_REPLY_ARRAY || reply->element_count != 2;
+    struct sim_item *item = timed_out ? NULL : item_of(turn, &reply->elements[1]);
+    /* The lists before the item's were empty. */
+    for (uint32_t list = 0; list < (item ? item->list : turn->list_count); list++)
+        check_contents(turn, list, NULL, 0);
     if (item && item->popped)
         fail(turn, "delivered twice item", (uint32_t)(item - queue->items) + 1);
     else if (item)
@@ -112,11 +120,11 @@ pop(struct turn *turn)
 static bool
 audit(struct turn *turn)
 {
-    WORKLOAD_SEND(&turn->call, "LRANGE", turn->key, "0", "-1");
+    WORKLOAD_SEND(&turn->call, "LRANGE", turn->keys[turn->list], "0", "-1");
     if (workload_receive(&turn->call) != WORKLOAD_DONE)
         return false;
     if (turn->call.client->level != REPLICA_STALE)
-        check_contents(turn, turn->call.reply.elements, turn->call.reply.element_count);
+        check_contents(turn, turn->list, turn->call.reply.elements, turn->call.reply.element_count);
     return true;
 }
 
@@ -126,7 +134,10 @@ begin_turn(struct turn *turn, struct sim_client *client)
     *turn = (struct turn){.queue = &client->cluster->queues[client->group]};
     turn->began = ++turn->queue->clock;
     workload_call_init(&turn->call, client);
-    snprintf(turn->key, sizeof turn->key, "queue%u", client->group);
+    turn->list_count = sim_transactions_are_on(client->cluster) ? LISTS_MAX : 1;
+    turn->list = turn->list_count > 1 ? (uint32_t)(skein_random() % LISTS_MAX) : 0;
+    for (uint32_t i = 0; i < turn->list_count; i++)
+        snprintf(turn->keys[i], TEXT_BYTES, "%.*squeue%u", (int)i, "++", client->group);
 }
 
 void
@@ -152,7 +163,9 @@ workload_queue_audit(struct sim_client *client)
     begin_turn(&turn, client);
     for (uint32_t i = 0; i < turn.queue->count; i++)
         is_used |= turn.queue->items[i].acknowledged > 0;
-    bool answered = !is_used || audit(&turn);
+    bool answered = true;
+    for (turn.list = 0; is_used && answered && turn.list < turn.list_count; turn.list++)
+        answered = audit(&turn);
     workload_call_deinit(&turn.call);
     return answered;
 }

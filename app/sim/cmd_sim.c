@@ -415,6 +415,9 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
     if (result.map_epoch)
         printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n",
                result.group_count, result.map_epoch);
+    if (result.transaction_count)
+        printf("  %" PRIu64 " commands and transactions on many keys checked\n",
+               result.transaction_count);
     if (result.compared_count)
         printf("  %" PRIu64 " replies and states compared with an unreplicated machine's\n",
                result.compared_count);

@@ -7,6 +7,7 @@
 #include "db/redis/reply.h"
 #include "kv/command/route.h"
 #include "sim/commands/client.h"
+#include "sim/transactions/transactions.h"
 
 #define MISTAKE_ONE_IN 10
 #define LOCAL_ONE_IN 8
@@ -31,7 +32,16 @@ changes_connection(const struct kv_command *command, const struct sim_request *r
            (sim_request_is(request, 0, "client") && IS_ONE_OF(request, 1, "reply", "tracking"));
 }
 
-/* The other workloads keep their keys in database 0. */
+/* The other workloads keep their keys in database 0, and in the last few. */
+static bool
+is_others_database(const struct command_client *client, const struct sim_request *request,
+                   uint32_t at)
+{
+    _Static_assert(TRANSACTIONS_DB_MIN == 12, "the databases below");
+    return sim_request_is(request, at, "0") ||
+           (client->cluster->plan.transactions && IS_ONE_OF(request, at, "12", "13", "14", "15"));
+}
+
 static bool
 harms_others(const struct command_client *client, const struct kv_command *command, bool is_plain,
              const struct sim_request *request)
@@ -40,7 +50,7 @@ harms_others(const struct command_client *client, const struct kv_command *comma
         command->script || command->publishes)
         return false;
     if (sim_request_is(request, 0, "swapdb"))
-        return sim_request_is(request, 1, "0") || sim_request_is(request, 2, "0");
+        return is_others_database(client, request, 1) || is_others_database(client, request, 2);
     return !sim_request_is(request, 0, "flushdb") || !is_plain || client->line.db == 0;
 }
 

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Backups, as `skein snapshot save` fetches them and `skein snapshot restore` uses them. */
 #include <stdio.h>
+#include <string.h>
 
 #include "kv/rdb/backup_format.h"
 #include "kv/rdb/import.h"
 #include "replica/link/link_tcp.h"
 #include "replica/snapshot/backup.h"
 #include "sim/operator/operator.h"
+#include "sim/workload.h"
 #include "skein/file.h"
 
 #define PIECE_NS (5 * SIM_SECOND)
@@ -72,9 +74,10 @@ restore(const struct wire_writer *file, uint32_t *out_group_count, char why[512]
     return rc < 0 ? rc : backup_restore(&target, &info, out_group_count, why);
 }
 
-/* Starts the restored node on the operator's machine, and reads the ledger from it. */
+/* Starts the restored node on the operator's machine, and reads the ledger and the banks from it.
+ */
 static int
-read_restored(struct sim_operator *admin, uint32_t group_count,
+read_restored(struct sim_operator *admin, uint32_t group_count, const struct sim_bank *banks,
               uint64_t out_values[ORACLE_LEDGER_KEYS], char why[512])
 {
     const struct replica_peer self = {.node = 1,
@@ -96,7 +99,10 @@ read_restored(struct sim_operator *admin, uint32_t group_count,
     if (rc < 0 || (rc = kv_node_open(&node, &options, why)) < 0)
         return rc;
     struct kv_client *client = operator_connect(admin, admin->host->number);
-    rc = client && operator_read_ledger(client, out_values) ? 0 : -SKEIN_ETIMEDOUT;
+    rc = client && operator_read_ledger(client, out_values) &&
+                 workload_bank_check_backup(admin->cluster, client, banks)
+             ? 0
+             : -SKEIN_ETIMEDOUT;
     snprintf(why, 512, "the restored node does not answer");
     if (client)
         kv_client_close(client);
@@ -108,6 +114,8 @@ static void
 back_up(struct sim_operator *admin)
 {
     const struct oracle_ledger before = admin->ledger;
+    struct sim_bank banks[SIM_BANKS_MAX];
+    memcpy(banks, admin->cluster->banks, sizeof banks);
     struct kv_client *client = operator_connect(admin, 0);
     struct wire_writer file = {0};
     bool saved = client && fetch(client, &file);
@@ -123,7 +131,7 @@ back_up(struct sim_operator *admin)
     if (!saved)
         return;
     if (rc == 0)
-        rc = read_restored(admin, group_count, values, why);
+        rc = read_restored(admin, group_count, banks, values, why);
     if (rc < 0)
         sim_violation(admin->cluster, SIM_SAFETY, "a backup cannot be restored: %s (%s)", why,
                       skein_error_name(rc));

@@ -24,6 +24,8 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     /* Each partition has outages of its own, so only the calm phase counts then. */
     if (sim_plan_has_operator(&cluster->plan))
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;
+    if (cluster->plan.transactions) /* they take turns from this history */
+        least /= 2;
     if (checked < least)
         sim_violation(cluster, SIM_LIVENESS,
                       "only %zu operations were checked, %" PRIu64 " are the least", checked,

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/transactions/transactions.h"
+
+#define BURST_COUNT_MAX 3
+
+static uint32_t
+key_space_count(const struct sim_plan *plan)
+{
+    return !plan->transactions ? 0 : sim_plan_has_operator(plan) ? 1 : plan->group_count;
+}
+
+struct sim_transactions *
+transactions_of(const struct sim_client *client)
+{
+    const struct sim_cluster *cluster = client->cluster;
+    return &cluster->transactions[client->group % key_space_count(&cluster->plan)];
+}
+
+void
+sim_transactions_open(struct sim_cluster *cluster)
+{
+    cluster->transactions = mem_zalloc(SIM_GROUPS_MAX * sizeof(struct sim_transactions));
+    for (uint32_t i = 0; i < key_space_count(&cluster->plan); i++) {
+        struct appends *appends = &cluster->transactions[i].appends;
+        appends->history = serial_open();
+        for (; appends->key_count < APPENDS_OPEN_COUNT; appends->key_count++)
+            appends->keys[appends->key_count] = appends->key_count;
+        cluster->transactions[i].wide.history = skein_linear_open(0);
+    }
+}
+
+void
+sim_transactions_close(struct sim_cluster *cluster)
+{
+    for (uint32_t i = 0; i < key_space_count(&cluster->plan); i++) {
+        serial_close(cluster->transactions[i].appends.history);
+        skein_linear_close(cluster->transactions[i].wide.history);
+    }
+    mem_free(cluster->transactions);
+}
+
+void
+sim_transactions_check(struct sim_cluster *cluster, FILE *report)
+{
+    const struct skein_linear_options options = {.step_count_max = 20000000,
+                                                 .explain = report != NULL};
+    for (uint32_t i = 0; i < key_space_count(&cluster->plan); i++) {
+        const struct sim_transactions *space = &cluster->transactions[i];
+        struct skein_linear_result result;
+        char why[SERIAL_WHY_BYTES];
+        if (!serial_check(space->appends.history, why))
+            sim_violation(cluster, SIM_SAFETY, "the appends are not strictly serializable: %s",
+                          why);
+        enum skein_linear_verdict verdict =
+            skein_linear_check(space->wide.history, &options, &result);
+        if (verdict == SKEIN_LINEAR_VIOLATION && report)
+            skein_linear_print(space->wide.history, &options, &result, report);
+        if (verdict == SKEIN_LINEAR_VIOLATION || verdict == SKEIN_LINEAR_UNDECIDED)
+            sim_violation(cluster, SIM_SAFETY, "the history of MSET and MGET is %s",
+                          verdict == SKEIN_LINEAR_VIOLATION ? "not linearizable"
+                                                            : "too wide to be decided");
+        skein_linear_result_deinit(&result);
+    }
+}
+
+uint64_t
+sim_transactions_answered_count(const struct sim_cluster *cluster)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < key_space_count(&cluster->plan); i++)
+        count += cluster->transactions[i].answered_count;
+    return count;
+}
+
+bool
+sim_transactions_are_on(const struct sim_cluster *cluster)
+{
+    bool are_on = cluster->plan.transactions;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++)
+        are_on &= !cluster->nodes[i].older;
+    return are_on;
+}
+
+void
+transactions_turn(struct sim_client *client)
+{
+    struct workload_call call;
+    workload_call_init(&call, client);
+    uint32_t dice = transactions_below(10);
+    void (*turn)(struct workload_call *) = dice < 5   ? appends_turn
+                                           : dice < 8 ? wide_turn
+                                                      : tokens_turn;
+    for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX); left > 0 && !call.broken; left--)
+        turn(&call);
+    workload_call_deinit(&call);
+}
+
+bool
+transactions_audit(struct sim_client *client)
+{
+    struct workload_call call;
+    if (!sim_transactions_are_on(client->cluster))
+        return true;
+    workload_call_init(&call, client);
+    bool answered = appends_audit(&call) && tokens_audit(&call) && wide_audit(&call);
+    workload_call_deinit(&call);
+    return answered;
+}

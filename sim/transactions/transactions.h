@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_TRANSACTIONS_H
+#define SIM_TRANSACTIONS_H
+
+#include "sim/transactions/serial.h"
+#include "sim/workload.h"
+
+/*
+ * With plan.transactions, the clients also work on many keys at once, without a {tag}. These keys
+ * lie in several partitions if there are any (docs/design/0012-simulator.md).
+ *
+ *   appends.c  appends and reads in every kind of transaction, checked by serial.c
+ *   wide.c     MSET, MGET, DEL, FLUSHDB and SWAPDB, on keys that must change as one register
+ *   tokens.c   LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
+ *
+ * workload_bank.c and workload_queue.c spread their keys too.
+ */
+
+/* wide.c has the databases from this one on. */
+#define TRANSACTIONS_DB_MIN 12
+#define APPENDS_OPEN_COUNT 6
+
+/* The lists that are being appended to. A full one is replaced, so that reads stay short. */
+struct appends {
+    struct serial_history *history;
+    uint32_t key_count, audited_count;
+    uint32_t keys[APPENDS_OPEN_COUNT], lengths[APPENDS_OPEN_COUNT];
+};
+
+struct wide {
+    struct skein_linear_history *history;
+    uint32_t generation;        /* of the keys in database 0 */
+    uint32_t unknown_counts[3]; /* of the writes to each register */
+    uint32_t value_count;
+};
+
+/* The state of one key space: the whole cluster's, or without an operator each Raft group's. */
+struct sim_transactions {
+    struct appends appends;
+    struct wide wide;
+    bool has_tokens;
+    uint64_t answered_count;
+};
+
+/* sim_transactions_open, sim_transactions_close - outside every machine. */
+void sim_transactions_open(struct sim_cluster *cluster);
+void sim_transactions_close(struct sim_cluster *cluster);
+/* sim_transactions_check - the histories, once the run has ended. */
+void sim_transactions_check(struct sim_cluster *cluster, FILE *report);
+uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
+/* sim_transactions_are_on - the plan has them, and every node is new enough. */
+bool sim_transactions_are_on(const struct sim_cluster *cluster);
+
+/* These run on a client that is connected. */
+
+/* transactions_turn - a few transactions without a pause. */
+void transactions_turn(struct sim_client *client);
+/* transactions_audit - read every key of the client's key space. False if that must be repeated. */
+bool transactions_audit(struct sim_client *client);
+
+/* ---- within this folder ---- */
+
+struct sim_transactions *transactions_of(const struct sim_client *client);
+
+static inline uint32_t
+transactions_below(uint32_t limit)
+{
+    return (uint32_t)(skein_random() % limit);
+}
+
+void appends_turn(struct workload_call *call);
+bool appends_audit(struct workload_call *call);
+void wide_turn(struct workload_call *call);
+bool wide_audit(struct workload_call *call);
+void tokens_turn(struct workload_call *call);
+bool tokens_audit(struct workload_call *call);
+
+#endif
