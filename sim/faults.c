@@ -6,7 +6,7 @@
 
 #include "cluster/partition/map.h"
 #include "replica/wire/envelope.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "skein/error.h"
 

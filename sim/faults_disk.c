@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 
 uint32_t

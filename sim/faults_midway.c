@@ -5,7 +5,7 @@
  * its log still has a stale tail beyond the matched index.
  */
 #include "cluster/partition/map.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 
 #define POLL_NS (10 * SIM_MS)

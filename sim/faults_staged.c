@@ -3,7 +3,7 @@
  * Faults of several stages, for schedules that independent random faults hardly ever produce. Each
  * is a function that is polled until it returns true. No other fault begins meanwhile.
  */
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 
 #define POLL_NS (5 * SIM_MS)

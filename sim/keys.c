@@ -9,9 +9,9 @@
 #include <string.h>
 
 #include "net/addr.h"
-#include "replica/keys/admission.h"
+#include "replica/keys/invite.h"
 #include "replica/link/link_tcp.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 
 #define LOOK_NS (50 * SIM_MS)

@@ -13,7 +13,7 @@
 
 #include "db/redis/client.h"
 #include "replica/membership/member_change.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "skein/error.h"
 #include "skein/shard.h"

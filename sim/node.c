@@ -5,7 +5,7 @@
 
 #include "cluster/partition/holdings.h"
 #include "replica/link/link_tcp.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "sim/commands/commands.h"
 #include "skein/error.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 
 static bool

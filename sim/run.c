@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/map.h"
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/commands/commands.h"
 #include "sim/faults.h"
 #include "sim/transactions/transactions.h"

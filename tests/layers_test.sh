@@ -32,6 +32,9 @@ put src/high/first/a_test.c high/last/a.h tests/support/a.h
 put src/high/first/late/a.c high/second/a.h
 put src/high/a.c high/first/late/a.h
 put src/high/last/deep/a.c high/a.h
+put src/low/b.h low/inner.h
+put sim/deep/a.c low/door.h
+printf '%s\n' a.h open.h 'door.h only sim tests/fuzz' >src/low/INTERFACE
 printf '%s\n' low high >src/LAYERS
 printf '%s\n' '# a comment' 'first and its description' second first/late . last >src/high/FOLDERS
 "$check" "$tree"
@@ -46,3 +49,9 @@ refuses src/high/second/b.c high/a.h 'high/second lies below high,'
 refuses src/high/b.c high/last/a.h 'high lies below high/last'
 refuses src/high/first/b.c high/first/../last/a.h 'by its path from src/'
 refuses src/high/new/b.c low/a.h 'its folder is not in src/high/FOLDERS'
+for file in src/high/b.c src/high/b_test.c app/b.c sim/b.c src/low/open.h; do
+    refuses $file low/inner.h 'low/inner.h is not in src/low/INTERFACE'
+done
+refuses src/high/b.c low/door.h 'low/door.h is not in src/low/INTERFACE'
+refuses tests/b.c low/door.h 'low/door.h is not in src/low/INTERFACE'
+refuses app/b.c src/low/inner.h 'by its path from src/'

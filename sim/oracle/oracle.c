@@ -3,7 +3,6 @@
 
 #include "cluster/partition/map.h"
 #include "core/internal.h"
-#include "replica/peer/balance.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
 
 #include <inttypes.h>
 
-#include "replica/state.h"
+#include "replica/white_box.h"
 #include "sim/cluster.h"
 
 /*

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "kv/machine/keyspace.h"
-#include "replica/host.h"
+#include "replica/white_box.h"
 #include "sim/operator/operator.h"
 #include "sim/oracle/oracle.h"
 #include "sim/workload.h"

@@ -7,8 +7,8 @@
 #include "node/machine.h"
 #include "replica/control/control.h"
 #include "replica/control/fence.h"
+#include "replica/edition.h"
 #include "replica/snapshot/backup.h"
-#include "replica/state.h"
 #include "skein/shard.h"
 #include "store/view.h"
 
@@ -37,16 +37,16 @@ write_state(struct transfer_source *source)
 {
     struct replica *replica = source->replica;
     struct replica_backup_file file;
-    char path[4096], why[512];
+    char why[512];
     int rc = replica_backup(replica, SKEIN_NEVER, &file);
     if (rc < 0)
         return rc;
     /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
-    if (replica->load || fence_generation(replica) != source->request.generation)
+    if (!replica_machine_is_whole(replica) ||
+        fence_generation(replica) != source->request.generation)
         rc = -SKEIN_EMOVED;
-    checkpoint_path(replica->dir, file.index, path, sizeof path);
     if (rc == 0)
-        rc = backup_read_state(path, offer_state, source, why);
+        rc = replica_backup_read_state(replica, &file, offer_state, source, why);
     replica_backup_close(replica, &file);
     return rc;
 }
@@ -125,7 +125,9 @@ write_file(struct backup *backup, struct replica *root, const char *path)
                                        .edition = backup->edition,
                                        .time_ms = backup->time_ms,
                                        .registry = store_view_open(control_registry(root))};
-    rc = backup_write(path, &state, root->host->identity.map.cluster, backup->fetch.why);
+    struct replica_status status;
+    replica_status(root, &status);
+    rc = backup_write(path, &state, status.cluster_id, backup->fetch.why);
     state.registry->ops->close(state.registry);
     return rc;
 }

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "replica/edition.h"
+#include "replica/edition_raise.h"
 #include "replica/wire/entry.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/error.h"

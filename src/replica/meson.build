@@ -8,7 +8,7 @@ replica_lib = static_library('skein_replica',
   'ready.c', 'recovery/startup.c', 'request/relay.c', 'recovery/log_repair.c', 'replica.c', 'request/request.c', 'recovery/quorum_rescue.c', 'recovery/quorum_rescue_switch.c', 'membership/roster.c', 'session/sessions.c', 'session/sessions_record.c', 'recovery/scrub.c',
   'session/sessions_stream.c', 'snapshot/snapshot_receive.c', 'snapshot/snapshot_send.c', 'snapshot/snapshot_tail.c', 'stall.c', 'status.c', 'peer/thrift.c', 'snapshot/throttle.c', 'peer/twin.c', 'request/wave.c', 'request/window.c', 'membership/wish.c', 'membership/witness.c',
   'keys/admission.c', 'keys/join.c', 'keys/keys.c', 'keys/ticket.c', 'link/link_secure.c',
-  'options.c', 'request/timing.c',
+  'membership/steer.c', 'options.c', 'request/timing.c',
   'control/command.c', 'control/control.c', 'control/fence.c', 'control/inspect.c', 'control/registry.c', 'control/side.c',
   include_directories: inc)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,

@@ -4,9 +4,10 @@
 
 #include "base/list.h"
 #include "disk/checkpoint/checkpoint.h"
-#include "replica/edition.h"
-#include "replica/control/fence.h"
+#include "replica/control/internal.h"
+#include "replica/edition_raise.h"
 #include "replica/host.h"
+#include "replica/inspect.h"
 #include "replica/log_clock.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/member_change_groups.h"
@@ -144,7 +145,6 @@ struct peer_view *replica_view(struct replica *replica, uint32_t node);
  * @ranks: beside host.peers. Never in a joint configuration or with witnesses, nor when @node is no
  * peer. */
 bool replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks);
-bool replica_is_leader(const struct replica *replica);
 
 /* ---- stall.c ---- */
 /* stall_tick - a leader whose disk does not answer hands leadership over. */

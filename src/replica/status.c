@@ -97,6 +97,37 @@ replica_leads(const struct replica *replica)
            replica->applied_term == raft_term(replica->raft);
 }
 
+uint64_t
+replica_leading_term(const struct replica *replica)
+{
+    return replica_leads(replica) ? raft_term(replica->raft) : 0;
+}
+
+enum replica_phase
+replica_phase(const struct replica *replica)
+{
+    return replica->phase;
+}
+
+uint32_t
+replica_leader(const struct replica *replica)
+{
+    return replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
+}
+
+bool
+replica_is_intact(const struct replica *replica)
+{
+    return replica->phase == REPLICA_RUNNING && !replica->load && !replica->repairing &&
+           !replica->receive.transfer;
+}
+
+uint64_t
+replica_load(const struct replica *replica)
+{
+    return replica->awake ? balance_of(replica) : 0;
+}
+
 bool
 replica_has_leases(const struct replica *replica)
 {

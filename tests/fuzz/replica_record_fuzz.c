@@ -7,7 +7,7 @@
 #include "replica/link/link_frame.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
-#include "replica/session/sessions_internal.h"
+#include "replica/white_box.h"
 #include "replica/wire/entry.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);

@@ -7,7 +7,7 @@
 
 #include "cluster/admin/internal.h"
 #include "replica/membership/member_change.h"
-#include "replica/peer/rival.h"
+#include "replica/peer/claim.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/metrics.h"

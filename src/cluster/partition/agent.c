@@ -19,8 +19,8 @@
 #include "cluster/partition/owner.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "replica/inspect.h"
 #include "replica/membership/roster.h"
-#include "replica/state.h"
 #include "skein/file.h"
 
 #define FILE_NAME "map"
@@ -204,7 +204,7 @@ measure_shard(void *arg)
                                       .id = cell->id,
                                       .generation = fence_generation(replica),
                                       .bytes = hooks->count_bytes ? hooks->count_bytes(replica) : 0,
-                                      .requests = replica->awake ? balance_of(replica) : 0});
+                                      .requests = replica_load(replica)});
     }
     return 0;
 }
@@ -426,7 +426,6 @@ agent_start(struct partition_host *host)
     if (rc < 0 || !host->options.root)
         return rc;
     host->guard = (struct fence_guard){controller_objects, is_taken};
-    host->options.root->fence.guard = &host->guard;
-    host->options.root->fence.map_changed = &host->root_changed;
+    fence_watch(host->options.root, &host->guard, &host->root_changed);
     return skein_spawn(&host->agent, "partition-watch", watch_main, host, SKEIN_STACK_LARGE);
 }

@@ -2,7 +2,7 @@
 /* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
-#include "replica/state.h"
+#include "replica/inspect.h"
 #include "skein/timer.h"
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
@@ -75,8 +75,8 @@ uint32_t
 partition_leader(struct partition_shard *shard, const struct partition *partition)
 {
     struct replica *replica = partition_local(shard, partition->id);
-    if (replica && replica->raft)
-        return replica_raft_node(raft_leader(replica->raft));
+    if (replica && replica_phase(replica) != REPLICA_FORMING)
+        return replica_leader(replica);
     uint32_t hint = hint_of(shard, partition->id);
     return hint || !partition->holder_count ? hint : partition->holders[0].node;
 }
@@ -174,7 +174,7 @@ local_replica(struct partition_shard *shard, const struct attempt *attempt)
                             ? cell_find(shard, call->partition)
                             : NULL;
     struct replica *replica = cell ? cell->replica : NULL;
-    if (!replica || replica->phase != REPLICA_RUNNING || raft_leader(replica->raft) == RAFT_NONE ||
+    if (!replica || replica_phase(replica) != REPLICA_RUNNING || !replica_leader(replica) ||
         (call->call.level == REPLICA_LEASE && !replica_has_leases(replica)))
         return NULL;
     struct partition *partition = cell_partition(cell, shard->map);

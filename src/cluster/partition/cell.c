@@ -13,8 +13,10 @@
 #include "base/crc32c.h"
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
+#include "replica/inspect.h"
+#include "replica/membership/identity.h"
+#include "replica/membership/steer.h"
 #include "replica/options.h"
-#include "replica/state.h"
 #include "skein/file.h"
 
 #define TURN_NS (20 * PARTITION_MS)
@@ -144,7 +146,7 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     skein_shield(false);
     cell->replica = rc == 0 ? replica : NULL;
     if (cell->replica)
-        replica->fence.least_generation = least_generation;
+        fence_await(replica, least_generation);
     cell->opened_ns = skein_now_ns();
     cell->currency.proven_ns = 0;
     return rc;
@@ -209,7 +211,7 @@ close_replica(struct cell *cell)
 static bool
 has_outdated_peers(const struct cell *cell)
 {
-    return !cell->is_home && cell->replica->phase != REPLICA_RUNNING && is_wanted(cell) &&
+    return !cell->is_home && replica_phase(cell->replica) != REPLICA_RUNNING && is_wanted(cell) &&
            skein_now_ns() - cell->opened_ns > REOPEN_AFTER_NS &&
            cell->opened_with != holders_checksum(cell_partition(cell, cell->shard->map));
 }
@@ -221,21 +223,17 @@ follow_rate(struct cell *cell)
 {
     const struct replica_options *options = &cell->shard->cell_options;
     const struct partition *partition = cell_partition(cell, cell->shard->map);
-    struct throttle *throttle = &cell->replica->host->snapshot_throttle;
     uint64_t rate = cell->shard->map->policy.move_bytes_per_second;
     if (cell->is_home)
         return;
     if (rate == 0)
         rate = options->snapshot_bytes_per_second;
-    if (rate != throttle->bytes_per_second)
-        throttle_init(throttle, rate, skein_now_ns());
+    struct replica_pace pace = {rate, .learner_bytes_max = CHECKPOINT_LOG_BYTES_MAX};
     if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
         rate = REPLAY_BYTES_PER_SECOND_MAX;
     uint64_t tick_bytes = at_most(rate * (options->tick_ns / PARTITION_MS) / 1000 + 1, UINT32_MAX);
-    if (cell->replica->raft)
-        raft_pace_learners(cell->replica->raft,
-                           partition && partition->moving ? (uint32_t)tick_bytes : 0,
-                           CHECKPOINT_LOG_BYTES_MAX);
+    pace.learner_bytes_per_tick = partition && partition->moving ? (uint32_t)tick_bytes : 0;
+    replica_pace(cell->replica, pace);
 }
 
 /* A replica that has missed a move knows neither the new voter nor, it may be, any other that could
@@ -245,13 +243,13 @@ introduce_holders(struct cell *cell)
 {
     const struct partition *partition = cell_partition(cell, cell->shard->map);
     struct roster roster = {0};
-    if (cell->is_home || !partition || !members_lonely(cell->replica, skein_now_ns()))
+    if (cell->is_home || !partition || replica_is_leader(cell->replica))
         return;
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         struct replica_peer peer = cell_peer(partition->holders[i].node);
         (void)roster_put(&roster, &peer);
     }
-    hint_offer(cell->replica->host, roster);
+    replica_introduce(cell->replica, &roster);
 }
 
 static void
@@ -313,18 +311,6 @@ run(struct cell *cell, char out_why[512])
     return 0;
 }
 
-static bool
-lacks_fence(const struct cell *cell)
-{
-    const struct replica *replica = cell->replica;
-    struct raft_status status;
-    if (!replica || !replica->raft || replica->load)
-        return false;
-    raft_status(replica->raft, &status);
-    return replica->applied_index == status.last_index &&
-           fence_generation(replica) < cell->fence_generation;
-}
-
 static void
 cell_main(void *arg)
 {
@@ -337,7 +323,7 @@ cell_main(void *arg)
                  skein_error_text(rc));
     else
         rc = run(cell, why);
-    bool is_unfenced = lacks_fence(cell);
+    bool is_unfenced = cell->replica && fence_is_missing(cell->replica, cell->fence_generation);
     close_replica(cell);
     if (!partition_map_find(shard->map, cell->id)) {
         cell_dir_drop_copy(cell, is_unfenced);

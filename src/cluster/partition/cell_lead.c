@@ -1,41 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader of a partition makes it match the map: generation, members, data and leadership. */
-#include <string.h>
-
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
 #include "replica/control/control.h"
+#include "replica/inspect.h"
 #include "replica/membership/member_change.h"
-#include "replica/state.h"
+#include "replica/membership/steer.h"
 
 #define STEP_NS (2 * PARTITION_SECOND)
 #define TRANSFER_PAUSE_NS (3 * PARTITION_SECOND)
 /* A follower within so many entries of the leader can take over without a noticeable pause. */
 #define CAUGHT_UP_ENTRIES 64u
 
-struct goal {
-    struct roster roster;
-    uint8_t roles[REPLICA_NODES_MAX];
-};
-
 static bool
 has_heir(const struct replica *replica, const struct partition *partition)
 {
-    for (uint32_t i = 0; i < partition->holder_count; i++) {
-        int at = members_find(replica, partition->holders[i].node);
-        if (partition->holders[i].role == PARTITION_VOTER && at >= 0 &&
-            (replica->config.roles[at] & RAFT_VOTER))
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        if (partition->holders[i].role == PARTITION_VOTER &&
+            (replica_seat(replica, partition->holders[i].node).roles & RAFT_VOTER))
             return true;
-    }
     return false;
 }
 
 /* A leader that leaves stays until a voter can take over, because an election would be slow. */
 static void
-goal_of(const struct cell *cell, struct partition *partition, struct goal *out_goal)
+goal_of(const struct cell *cell, struct partition *partition, struct replica_goal *out_goal)
 {
     uint32_t stays = has_heir(cell->replica, partition) ? 0 : cell->shard->node;
-    *out_goal = (struct goal){0};
+    *out_goal = (struct replica_goal){0};
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         struct replica_peer peer = cell_peer(partition->holders[i].node);
         if (partition->holders[i].role != PARTITION_LEAVING || peer.node == stays)
@@ -45,28 +37,6 @@ goal_of(const struct cell *cell, struct partition *partition, struct goal *out_g
         uint8_t role = partition_holder(partition, out_goal->roster.peers[i].node)->role;
         out_goal->roles[i] = role == PARTITION_LEARNER ? RAFT_LEARNER : RAFT_VOTER;
     }
-}
-
-static bool
-is_changing_to(const struct replica *replica, const struct goal *goal)
-{
-    return replica->change.status.state == REPLICA_CHANGE_RUNNING &&
-           roster_equal(&replica->change.target, &goal->roster) &&
-           memcmp(replica->change.target_roles, goal->roles, goal->roster.count) == 0;
-}
-
-static bool
-has_reached(const struct replica *replica, const struct goal *goal)
-{
-    const struct raft_config *config = &replica->config;
-    bool reached = replica->change.status.state != REPLICA_CHANGE_RUNNING &&
-                   config->count == goal->roster.count &&
-                   members_roster(replica)->count == goal->roster.count;
-    for (uint32_t i = 0; reached && i < goal->roster.count; i++) {
-        int at = members_find(replica, goal->roster.peers[i].node);
-        reached = at >= 0 && config->roles[at] == goal->roles[i];
-    }
-    return reached;
 }
 
 static int
@@ -101,12 +71,12 @@ static bool
 confirm_members(struct replica *replica, bool is_copy, uint64_t deadline_ns)
 {
     struct bytes reply = {0};
-    uint64_t term = raft_term(replica->raft);
+    uint64_t term = replica_leading_term(replica);
     bool confirmed = is_copy ? control_catch_up(replica, deadline_ns) == 0
                              : control_submit(replica, CONTROL_PROBE, (struct bytes){0},
                                               deadline_ns, &reply) == -SKEIN_EINVALID;
     bytes_unref(&reply);
-    return confirmed && replica_leads(replica) && raft_term(replica->raft) == term;
+    return confirmed && term && replica_leading_term(replica) == term;
 }
 
 static void
@@ -114,24 +84,23 @@ move_members(struct cell *cell, struct partition *known)
 {
     struct replica *replica = cell->replica;
     struct partition_map *map;
-    struct goal goal;
-    uint64_t term = raft_term(replica->raft), deadline_ns = skein_deadline_in(STEP_NS);
+    struct replica_goal goal;
+    uint64_t term = replica_leading_term(replica), deadline_ns = skein_deadline_in(STEP_NS);
     goal_of(cell, known, &goal);
     /* An outdated map would undo a move that an earlier leader has finished. */
-    if (is_changing_to(replica, &goal) || raft_config_joint(&replica->config) ||
+    if (!term || replica_goal_state(replica, &goal) == REPLICA_GOAL_PENDING ||
         partition_read_map(cell->shard, deadline_ns, &map) < 0)
         return;
     struct partition *partition = cell_partition(cell, map);
     if (partition && partition->moving && partition->recovering == known->recovering &&
-        replica_leads(replica) && raft_term(replica->raft) == term &&
-        !raft_config_joint(&replica->config)) {
+        replica_leading_term(replica) == term) {
         goal_of(cell, partition, &goal);
-        if (!has_reached(replica, &goal)) {
-            if (!is_changing_to(replica, &goal))
-                (void)members_begin(replica, &goal.roster, goal.roles, false);
-        } else if (confirm_members(replica, partition == &map->split.child, deadline_ns)) {
+        enum replica_goal_state state = replica_goal_state(replica, &goal);
+        if (state == REPLICA_GOAL_OPEN)
+            replica_goal_begin(replica, &goal);
+        else if (state == REPLICA_GOAL_REACHED &&
+                 confirm_members(replica, partition == &map->split.child, deadline_ns))
             (void)!partition_update(cell->shard, edit_arrived, partition, deadline_ns);
-        }
     }
     partition_map_unref(map);
 }
@@ -175,7 +144,7 @@ yield_to(struct cell *cell, uint32_t node)
     uint32_t count = replica_members(replica, members);
     for (uint32_t i = 0; i < count; i++) {
         if (members[i].node != node || !members[i].answers || members[i].state != RAFT_REPLICATE ||
-            members[i].match + CAUGHT_UP_ENTRIES < replica->applied_index)
+            members[i].match + CAUGHT_UP_ENTRIES < control_figures(replica).applied_index)
             continue;
         cell->transfer_after_ns = skein_deadline_in(TRANSFER_PAUSE_NS);
         return replica_transfer(replica, node, why) == 0;
@@ -221,7 +190,9 @@ static void
 move(struct cell *cell, struct partition *partition)
 {
     bool leaves = partition_holder(partition, cell->shard->node)->role == PARTITION_LEAVING;
-    if (leaves && cell->replica->change.status.state != REPLICA_CHANGE_RUNNING &&
+    struct replica_change_status change;
+    replica_change_status(cell->replica, &change);
+    if (leaves && change.state != REPLICA_CHANGE_RUNNING &&
         yield_to(cell, partition->holders[0].node))
         return;
     move_members(cell, partition);

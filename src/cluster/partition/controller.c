@@ -8,7 +8,8 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
-#include "replica/state.h"
+#include "replica/control/control.h"
+#include "replica/membership/steer.h"
 
 /* Nodes poll at least once a second. */
 #define SILENCE_NS (3 * PARTITION_SECOND)
@@ -38,7 +39,7 @@ static struct sighting *
 sighting_of(struct partition_host *host, uint32_t node)
 {
     struct controller *controller = host->controller;
-    uint64_t term = raft_term(host->options.root->raft);
+    uint64_t term = control_figures(host->options.root).term;
     if (!controller)
         controller = host->controller = mem_zalloc(sizeof *controller);
     if (controller->term != term)
@@ -78,16 +79,9 @@ controller_close(struct partition_host *host)
 }
 
 static bool
-is_witness(const struct replica *root, uint32_t node)
-{
-    int at = members_find(root, node);
-    return at >= 0 && witness_is(root->config.ids[at]);
-}
-
-static bool
 follow_roster(struct partition_map *map, const struct replica *root)
 {
-    const struct roster *roster = members_roster(root);
+    const struct roster *roster = replica_roster(root);
     bool changed = false;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct partition_node *node = &map->nodes[i];
@@ -101,8 +95,8 @@ follow_roster(struct partition_map *map, const struct replica *root)
          peer++) {
         struct partition_node *node = partition_map_add_node(map, peer->node);
         /* A witness cannot read the map, so it never describes itself. */
-        uint8_t flags =
-            PARTITION_NODE_ROOT | (is_witness(root, peer->node) ? PARTITION_NODE_NO_DATA : 0);
+        uint8_t flags = PARTITION_NODE_ROOT |
+                        (replica_seat(root, peer->node).is_witness ? PARTITION_NODE_NO_DATA : 0);
         if (!node || ((node->flags & flags) == flags && roster_same_place(&node->peer, peer) &&
                       skein_public_key_equal(&node->peer.key, &peer->key)))
             continue;
@@ -142,7 +136,8 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
         uint32_t node = map->nodes[i].peer.node;
         bool has_data = !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
         struct sighting *sighting = sighting_of(host, node);
-        if (is_witness(root, node) && members_answers(root, node))
+        struct replica_seat seat = replica_seat(root, node);
+        if (seat.is_witness && seat.answers)
             sighting->heard_ns = now_ns;
         /* A sighting that has just been made is later than now_ns. */
         uint64_t last_ns = sighting->heard_ns ? sighting->heard_ns : sighting->since_ns;
@@ -195,15 +190,9 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
 static void
 bar_leaving_members(const struct replica *root, const struct partition_map *map, uint8_t *health)
 {
-    bool is_changing = root->change.status.state == REPLICA_CHANGE_RUNNING;
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        uint32_t node = map->nodes[i].peer.node;
-        int at = members_find(root, node);
-        if (at >= 0 && health[i] == PARTITION_UP &&
-            (root->config.roles[at] == RAFT_OUTGOING ||
-             (is_changing && !roster_find(&root->change.target, node))))
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (health[i] == PARTITION_UP && replica_seat(root, map->nodes[i].peer.node).is_leaving)
             health[i] = PARTITION_SILENT;
-    }
 }
 
 static bool
@@ -242,7 +231,7 @@ controller_objects(struct fence_guard *guard, const struct roster *wanted, char 
         if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
             !roster_find(wanted, map->nodes[i].peer.node))
             map->nodes[i].flags = PARTITION_NODE_GONE;
-    const struct roster *present = members_roster(host->options.root);
+    const struct roster *present = replica_roster(host->options.root);
     for (uint32_t i = 0; i < present->count && !objects; i++) {
         uint32_t node = present->peers[i].node;
         const struct partition *partition =

@@ -2,7 +2,6 @@
 /* The map in the root: read by any node, and replaced by compare-and-swap on its epoch. */
 #include "cluster/partition/internal.h"
 #include "replica/control/control.h"
-#include "replica/state.h"
 
 #define RETRY_NS (10 * PARTITION_MS)
 
@@ -13,7 +12,7 @@ serve_read(struct partition_host *host, struct wire_writer *reply, uint64_t dead
     struct replica *root = host->options.root;
     struct bytes stored = {0};
     int rc = control_catch_up(root, deadline_ns);
-    if (rc < 0 || root->load)
+    if (rc < 0 || !replica_machine_is_whole(root))
         return rc < 0 ? rc : -SKEIN_ENOLEADER;
     if (fence_map(root, &stored) == 0) {
         struct partition_map *first = controller_first_map(host);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "cluster/partition/internal.h"
-#include "replica/state.h"
+#include "replica/membership/steer.h"
 
 #define ASK_NS (900 * PARTITION_MS)
 /* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
@@ -47,8 +47,8 @@ list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX
     const struct replica *root = inquiry->shard->host->options.root;
     const struct partition_map *map = inquiry->map;
     uint32_t count = 0;
-    for (; root && count < members_roster(root)->count; count++)
-        out_nodes[count] = members_roster(root)->peers[count].node;
+    for (; root && count < replica_roster(root)->count; count++)
+        out_nodes[count] = replica_roster(root)->peers[count].node;
     for (uint32_t i = 0; !root && map && i < map->node_count && count < REPLICA_NODES_MAX; i++)
         if (map->nodes[i].flags & PARTITION_NODE_ROOT)
             out_nodes[count++] = map->nodes[i].peer.node;
@@ -64,7 +64,7 @@ is_worth_asking(const struct inquiry *inquiry, uint32_t node)
         return true;
     if (inquiry->map && mesh_connected(inquiry->shard, node))
         return true;
-    if (options->root && roster_find(members_roster(options->root), node))
+    if (options->root && roster_find(replica_roster(options->root), node))
         return options->link->ops->connected(options->link, node);
     return partition_node_is_up(inquiry->shard, node);
 }

@@ -8,7 +8,6 @@
 #include "cluster/partition/owner.h"
 #include "disk/explain.h"
 #include "obs/log.h"
-#include "replica/state.h"
 #include "skein/file.h"
 
 /* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
@@ -359,10 +358,8 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     struct replica *root = host->options.root;
     skein_scope_cancel(&host->agent);
     skein_scope_join(&host->agent);
-    if (root) {
-        root->fence.map_changed = NULL;
-        root->fence.guard = NULL;
-    }
+    if (root)
+        fence_watch(root, NULL, NULL);
     for (unsigned i = 0; i < host->shard_count; i++)
         partition_on_shard(i, begin_stop, &(struct stop){host, deadline_ns});
     for (size_t phase = 0; phase < BASE_COUNT_OF(phases); phase++) {

@@ -12,7 +12,8 @@
 
 #include "cluster/partition/internal.h"
 #include "replica/control/control.h"
-#include "replica/state.h"
+#include "replica/inspect.h"
+#include "replica/membership/steer.h"
 
 #define INVENTORY_VERSION 1
 #define BARRIER_NS (500 * PARTITION_MS)
@@ -43,19 +44,6 @@ barrier_main(void *arg)
         barrier->currency->proven_ns = begun_ns;
     barrier->currency->barrier_count--;
     mem_free(barrier);
-}
-
-static bool
-has_leader(const struct replica *replica)
-{
-    return replica->raft && raft_leader(replica->raft) != RAFT_NONE;
-}
-
-static bool
-is_intact(const struct replica *replica)
-{
-    return replica->phase == REPLICA_RUNNING && !replica->load && !replica->repairing &&
-           !replica->receive.transfer;
 }
 
 /* One open replica on the current shard. */
@@ -91,17 +79,19 @@ static bool
 is_proven(const struct visit *visit, const struct subject *subject)
 {
     /* A witness has no state that could lag. */
-    if (witness_is_self(subject->replica))
-        return subject->replica->phase == REPLICA_RUNNING && has_leader(subject->replica);
-    return subject->currency->proven_ns >= visit->since_ns && is_intact(subject->replica);
+    if (control_is_witness(subject->replica))
+        return replica_phase(subject->replica) == REPLICA_RUNNING &&
+               replica_leader(subject->replica);
+    return subject->currency->proven_ns >= visit->since_ns && replica_is_intact(subject->replica);
 }
 
 static bool
 begin_barrier(const struct visit *visit, const struct subject *subject)
 {
-    if (!is_intact(subject->replica))
+    if (!replica_is_intact(subject->replica))
         subject->currency->proven_ns = 0;
-    if (!is_intact(subject->replica) || !has_leader(subject->replica) || is_proven(visit, subject))
+    if (!replica_is_intact(subject->replica) || !replica_leader(subject->replica) ||
+        is_proven(visit, subject))
         return false;
     struct barrier *barrier = mem_alloc(sizeof *barrier);
     *barrier = (struct barrier){subject->replica, subject->currency};
@@ -123,28 +113,28 @@ describe(const struct visit *visit, const struct subject *subject)
 {
     const struct partition_options *options = &visit->host->options;
     struct replica *replica = subject->replica;
-    struct raft_status raft = {0};
-    if (replica->raft)
-        raft_status(replica->raft, &raft);
+    const struct raft_config *config = replica_config(replica);
+    struct replica_status status;
+    replica_status(replica, &status);
     struct holding *holding = holdings_add(visit->found, subject->partition, options->replica.node);
     holding->since = subject->since;
-    holding->state = is_proven(visit, subject) ? HOLDING_CURRENT
-                     : raft.last_index == 0    ? HOLDING_EMPTY
-                     : has_leader(replica)     ? HOLDING_BEHIND
-                                               : HOLDING_LEADERLESS;
+    holding->state = is_proven(visit, subject)     ? HOLDING_CURRENT
+                     : status.raft.last_index == 0 ? HOLDING_EMPTY
+                     : replica_leader(replica)     ? HOLDING_BEHIND
+                                                   : HOLDING_LEADERLESS;
     if (atomic_load(&visit->host->has_lost_files))
         holding->state = HOLDING_EMPTY;
-    holding->lineage = wire_load(replica->host->identity.map.cluster, 8);
-    holding->last_term = raft.last_term;
-    holding->last_index = raft.last_index;
-    holding->commit_index = raft.hard_state.commit;
-    holding->applied_index = replica->applied_index;
-    if (options->hooks->count_keys && !witness_is_self(replica) &&
+    holding->lineage = wire_load(status.cluster_id, 8);
+    holding->last_term = status.raft.last_term;
+    holding->last_index = status.raft.last_index;
+    holding->commit_index = status.raft.hard_state.commit;
+    holding->applied_index = control_figures(replica).applied_index;
+    if (options->hooks->count_keys && !control_is_witness(replica) &&
         replica_machine_is_whole(replica))
         holding->key_count = (int64_t)options->hooks->count_keys(replica);
-    for (uint32_t i = 0; i < replica->config.count; i++)
-        holding->members[holding->member_count++] = (struct holding_member){
-            (uint16_t)replica_raft_node(replica->config.ids[i]), replica->config.roles[i]};
+    for (uint32_t i = 0; i < config->count; i++)
+        holding->members[holding->member_count++] =
+            (struct holding_member){(uint16_t)replica_raft_node(config->ids[i]), config->roles[i]};
     return true;
 }
 

@@ -14,7 +14,7 @@
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/membership/steer.h"
 #include "skein/dial.h"
 #include "skein/group.h"
 #include "skein/stream.h"
@@ -52,8 +52,8 @@ mesh_listed(struct partition_shard *shard, uint32_t node)
     const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
     if (listed)
         return listed->flags & PARTITION_NODE_GONE ? NULL : &listed->peer;
-    if (!shard->map && root && root->host->known.count > 0)
-        return roster_find(&root->host->known, node);
+    if (!shard->map && root && replica_known_nodes(root)->count > 0)
+        return roster_find(replica_known_nodes(root), node);
     return seed_of(shard, node);
 }
 

@@ -2,7 +2,7 @@
 /* The answering side of a call: one fiber for each. */
 #include "cluster/partition/internal.h"
 #include "replica/control/control.h"
-#include "replica/state.h"
+#include "replica/inspect.h"
 
 #define WORKING_NS (200 * PARTITION_MS)
 #define PIECE_BYTES ((size_t)4 << 20)
@@ -60,8 +60,7 @@ reply(const struct served *served, int status, struct bytes body)
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED;
     wire_store(head, served->id, 8);
     wire_store(head + 8, (uint64_t)-status, 2);
-    wire_store(head + 10,
-               replica && replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0, 2);
+    wire_store(head + 10, replica ? replica_leader(replica) : 0, 2);
     for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
         wire_store(head + REPLY_STAGES_AT + 4 * i, served->stages.ns[i] / 1000, 4);
     (void)mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head),
@@ -134,7 +133,7 @@ carry_out(struct served *served, struct wire_writer *out)
         return -SKEIN_EPROTO;
     int rc = control_catch_up(replica, served->deadline_ns);
     wire_put_u32(out, fence_generation(replica));
-    return rc == 0 && replica->load ? -SKEIN_ENOLEADER : rc;
+    return rc == 0 && !replica_machine_is_whole(replica) ? -SKEIN_ENOLEADER : rc;
 }
 
 static void
@@ -195,14 +194,13 @@ find_replica(struct served *served)
         return shard->index == 0 && !shard->stopping ? &shard->serving : NULL;
     if (served->call.partition == PARTITION_DIRECTORY) {
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
-        return served->replica && !witness_is_self(served->replica) ? &shard->serving : NULL;
+        return served->replica && !control_is_witness(served->replica) ? &shard->serving : NULL;
     }
     served->cell = cell_find(shard, served->call.partition);
     served->replica = served->cell ? served->cell->replica : NULL;
     /* Without a leader it could only keep the call waiting, while another node may know one. */
-    bool serves = served->replica && served->replica->phase == REPLICA_RUNNING &&
-                  (raft_leader(served->replica->raft) != RAFT_NONE ||
-                   served->call.call.level == REPLICA_STALE);
+    bool serves = served->replica && replica_phase(served->replica) == REPLICA_RUNNING &&
+                  (replica_leader(served->replica) || served->call.call.level == REPLICA_STALE);
     return serves ? &served->cell->users : NULL;
 }
 

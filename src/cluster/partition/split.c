@@ -16,8 +16,8 @@
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
 #include "replica/control/control.h"
+#include "replica/inspect.h"
 #include "replica/snapshot/backup.h"
-#include "replica/state.h"
 #include "replica/wire/entry.h"
 #include "skein/file.h"
 
@@ -58,7 +58,7 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
     struct split *split = BASE_CONTAINER_OF(tap, struct split, tap);
     if (entry->index != ++split->tapped_index)
         split->broken = give_up(split, -SKEIN_EAGAIN, "the seed has installed a snapshot");
-    if (split->tail_bytes > split->replica->host->options.catchup_log_bytes)
+    if (split->tail_bytes > split->shard->cell_options.catchup_log_bytes)
         split->broken = give_up(split, -SKEIN_ETOOBIG, "more is written than --catchup-log-bytes");
     /* The child's members may not be able to read it. */
     if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
@@ -98,7 +98,7 @@ goes_on(const struct split *split)
 {
     /* The indexes differ after a snapshot, whose entries the tap has not seen. */
     return !split->broken && split->parent->replica &&
-           split->replica->applied_index == split->tapped_index &&
+           control_figures(split->replica).applied_index == split->tapped_index &&
            is_pending(split->shard->map, split->child.id);
 }
 
@@ -161,11 +161,11 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
 {
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint64_t term = wire_get_u64(&in), index = 0;
-    if (!replica_is_leader(replica) || (term && term != raft_term(replica->raft)))
+    if (!replica_is_leader(replica) || (term && term != control_figures(replica).term))
         return -SKEIN_EREFUSED;
     if (!replica_leads(replica))
         return -SKEIN_ENOLEADER;
-    term = raft_term(replica->raft);
+    term = control_figures(replica).term;
     int rc = 0;
     while (rc == 0 && wire_left(&in) > 0) {
         uint32_t count = wire_get_u32(&in);
@@ -178,12 +178,12 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
             continue;
         bytes_unref(&entry);
     }
-    while (rc == 0 && replica->applied_index < index)
+    while (rc == 0 && control_figures(replica).applied_index < index)
         rc = skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(PARTITION_MS))
                                           : -SKEIN_ETIMEDOUT;
-    if (rc < 0 || !replica_leads(replica) || raft_term(replica->raft) != term)
+    if (rc < 0 || replica_leading_term(replica) != term)
         return -SKEIN_EUNKNOWN;
-    skein_assert(replica->applied_index >= index);
+    skein_assert(control_figures(replica).applied_index >= index);
     wire_put_u64(reply, term);
     wire_put_u32(reply, fence_generation(replica));
     return 0;
@@ -195,7 +195,6 @@ feed(struct split *split)
 {
     struct wire_writer out = {0};
     size_t count = 0;
-    skein_assert(split->replica->fence.tap == &split->tap);
     wire_put_u64(&out, split->child_term);
     for (; split->child_term && count < split->tail_count; count++) {
         const struct raft_entry *entry = &split->tail[count];
@@ -306,15 +305,13 @@ carry_out(struct split *split, const char *dir)
         return give_up(split, rc, rc == -SKEIN_EEXIST ? "its seed has restarted" : "cannot begin");
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
     rc = fence_raise(replica, split->child.generation, skein_deadline_in(STEP_NS));
-    if (rc < 0 || replica->load || replica->fence.tap)
-        return give_up(split, rc < 0 ? rc : -SKEIN_EBUSY, "the parent is not ready");
-    split->tap_begin_index = split->tapped_index = replica->applied_index;
-    replica->fence.tap = &split->tap;
+    if (rc < 0 || (rc = fence_attach_tap(replica, &split->tap, &split->tapped_index)) < 0)
+        return give_up(split, rc, "the parent is not ready");
+    split->tap_begin_index = split->tapped_index;
     rc = found_child(split, dir);
     if (rc == 0)
         rc = feed_until_fenced(split);
-    skein_assert(replica->fence.tap == &split->tap);
-    replica->fence.tap = NULL;
+    fence_detach_tap(replica, &split->tap);
     drop_tail(split, split->tail_count);
     if (rc == 0)
         rc = partition_update(split->shard, edit_commit, split, skein_deadline_in(STEP_NS));

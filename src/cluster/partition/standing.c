@@ -17,7 +17,7 @@
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "replica/membership/roster.h"
-#include "replica/peer/rival.h"
+#include "replica/peer/claim.h"
 #include "skein/file.h"
 
 #define FILE_NAME "removed"

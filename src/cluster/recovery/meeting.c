@@ -9,7 +9,7 @@
 #include "cluster/recovery/internal.h"
 #include "net/addr.h"
 #include "obs/log.h"
-#include "replica/peer/rival.h"
+#include "replica/peer/claim.h"
 
 #define CLAIM_NS (CLUSTER_SECOND_NS / 2)
 #define REMIND_NS (10 * CLUSTER_SECOND_NS)

@@ -8,8 +8,8 @@
 #include "net/addr.h"
 #include "obs/log.h"
 #include "replica/membership/identity.h"
-#include "replica/peer/rival.h"
-#include "replica/recovery/aside.h"
+#include "replica/peer/claim.h"
+#include "replica/recovery/quorum_rescue.h"
 #include "skein/file.h"
 
 #define SEAT_FILE "seat"

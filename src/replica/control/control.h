@@ -69,10 +69,6 @@ int control_write(struct replica *replica, const struct skein_proposal_metadata 
  * not keep it across a suspension. */
 struct store_table *control_registry(const struct replica *replica);
 
-/* control_take - execute a committed control command. **Returns** as sessions_take. */
-int control_take(struct replica *replica, struct replica_command *command,
-                 struct bytes *out_reply) SKEIN_MUST_CHECK;
-
 /* These two are in request/request.c. */
 /* control_submit - **Returns** as replica_submit. */
 int control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
@@ -121,9 +117,5 @@ bool control_side_listen(struct replica *replica, control_side_handler *handler,
 /* control_side_send - send at most once. **Returns** false if @node cannot be reached now, runs a
  * version without these messages, or the message is too long. */
 bool control_side_send(struct replica *replica, uint32_t node, const void *data, size_t count);
-
-struct host;
-/* control_side_on_message - an ENVELOPE_SIDE. */
-void control_side_on_message(struct host *host, uint32_t from, struct bytes message);
 
 #endif

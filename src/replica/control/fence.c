@@ -110,6 +110,46 @@ fence_take(struct replica *replica, uint64_t kind, struct bytes body)
     return 0;
 }
 
+void
+fence_watch(struct replica *replica, struct fence_guard *guard, struct skein_waitq *map_changed)
+{
+    replica->fence.guard = guard;
+    replica->fence.map_changed = map_changed;
+}
+
+int
+fence_attach_tap(struct replica *replica, struct fence_tap *tap, uint64_t *out_index)
+{
+    if (replica->load || replica->fence.tap)
+        return -SKEIN_EBUSY;
+    replica->fence.tap = tap;
+    *out_index = replica->applied_index;
+    return 0;
+}
+
+void
+fence_detach_tap(struct replica *replica, struct fence_tap *tap)
+{
+    skein_assert(replica->fence.tap == tap);
+    replica->fence.tap = NULL;
+}
+
+void
+fence_await(struct replica *replica, uint32_t generation)
+{
+    replica->fence.least_generation = generation;
+}
+
+bool
+fence_is_missing(const struct replica *replica, uint32_t generation)
+{
+    struct raft_status status;
+    if (!replica->raft || replica->load)
+        return false;
+    raft_status(replica->raft, &status);
+    return replica->applied_index == status.last_index && fence_generation(replica) < generation;
+}
+
 int
 fence_feed(struct replica *replica, uint64_t term, struct bytes entry, uint64_t *out_index)
 {

@@ -22,8 +22,6 @@
 
 #define FENCE_MAP_BYTES_MAX (256u << 10)
 
-struct request;
-struct store_table;
 struct roster;
 
 /* Sees each entry right after it was applied. It must not suspend. */
@@ -37,16 +35,6 @@ struct fence_guard {
     bool (*objects)(struct fence_guard *guard, const struct roster *wanted, char out_why[512]);
     /* Whether a node that is no member has this number, so that nobody may be invited under it. */
     bool (*is_taken)(struct fence_guard *guard, uint32_t node);
-};
-
-struct fence {
-    uint64_t proposed_index, proposed_term; /* of the last fence that this node proposed */
-    bool holds_writes;                      /* until more is applied */
-    /* Below this generation the group is the copy in a split, and takes no writes of its own. */
-    uint32_t least_generation;
-    struct fence_tap *tap;
-    struct fence_guard *guard;
-    struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
 };
 
 /* fence_generation - as of the last applied entry; 0 while a snapshot is being loaded. */
@@ -67,22 +55,25 @@ uint32_t fence_offline_generation(const struct replica *replica);
 int fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* fence_watch - set the guard of @replica, and the queue that is woken when it has applied a new
+ * map. Both are borrowed until a call with NULL. */
+void fence_watch(struct replica *replica, struct fence_guard *guard,
+                 struct skein_waitq *map_changed);
+
+/* fence_attach_tap - show @tap every entry after *@out_index. **Returns** 0; -SKEIN_EBUSY if there
+ * is a tap already, or a snapshot is being loaded. */
+int fence_attach_tap(struct replica *replica, struct fence_tap *tap,
+                     uint64_t *out_index) SKEIN_MUST_CHECK;
+void fence_detach_tap(struct replica *replica, struct fence_tap *tap);
+
+/* fence_await - @replica is the copy in a split, and refuses writes below @generation. */
+void fence_await(struct replica *replica, uint32_t generation);
+/* fence_is_missing - whether the log is known to hold no fence of @generation or a later one. */
+bool fence_is_missing(const struct replica *replica, uint32_t generation);
+
 /* fence_feed - append an entry of another group's log to this one's, as its leader in @term.
  * **Returns** 0; -SKEIN_ENOTLEADER; as raft_propose. */
 int fence_feed(struct replica *replica, uint64_t term, struct bytes entry,
                uint64_t *out_index) SKEIN_MUST_CHECK;
-
-/* ---- for the rest of the replica ---- */
-
-/* fence_admits_writes - on the leader: refuse the queued writes of other generations.
- * **Returns** whether the others may be proposed now. */
-bool fence_admits_writes(struct replica *replica);
-bool fence_is_request(const struct request *request);
-/* fence_take - execute a committed CONTROL_FENCE or CONTROL_MAP. **Returns** as registry_apply. */
-int fence_take(struct replica *replica, uint64_t kind, struct bytes body) SKEIN_MUST_CHECK;
-/* fence_is_in - whether a table of sessions has a map or a generation. */
-bool fence_is_in(struct store_table *table);
-/* fence_owns - whether a pair from a checkpoint is one of the two above. */
-bool fence_owns(struct bytes key, struct bytes value);
 
 #endif

@@ -6,8 +6,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "replica/link/link_frame.h"
-#include "replica/membership/cluster_id.h"
+#include "replica/peer/claim.h"
 
 /*
  * Two clusters of one name must not both serve (docs/design/0047-one-cluster.md).
@@ -61,20 +60,5 @@ void rival_claim(void *owner, struct link_claim *out_claim);
 bool rival_on_unknown_peer(void *owner, uint32_t node, const struct link_claim *claim,
                            struct bytes credential);
 void rival_on_refusal(void *owner, uint32_t node);
-
-/* For the layers above, which may meet nodes that the link does not. */
-void replica_claim(struct replica *replica, struct link_claim *out_claim);
-void replica_on_claim(struct replica *replica, uint32_t from, const struct link_claim *claim);
-/* replica_rival_node - a node of another cluster of this name that was heard lately, or 0. */
-uint32_t replica_rival_node(const struct replica *replica);
-/* replica_yields - whether this node's cluster is the younger of two, and is stopping. */
-bool replica_yields(const struct replica *replica);
-
-/* The file "yielded" in @dir, which data nodes have too. Storing and checking suspend.
- * rival_check_yield returns as rival_open does. */
-void rival_store_yield(const char *dir, uint32_t node, const uint8_t id[CLUSTER_ID_BYTES]);
-int rival_check_yield(const char *dir, const uint8_t id[CLUSTER_ID_BYTES],
-                      char out_why[512]) SKEIN_MUST_CHECK;
-void rival_explain_yield(const char *dir, char out_why[512]);
 
 #endif

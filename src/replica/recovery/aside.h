@@ -3,6 +3,7 @@
 #define REPLICA_ASIDE_H
 
 #include "replica/host.h"
+#include "replica/recovery/quorum_rescue.h"
 
 /*
  * A data directory whose damage cannot be repaired in its place: what its disk has promised is not
@@ -15,8 +16,6 @@
  * Once: while the *.damaged of one such time are there, the next damage is refused.
  */
 
-/* aside_is_state - @name in a data directory is part of what a disk remembers. */
-bool aside_is_state(const struct replica_machine_ops *ops, const char *name);
 /*
  * aside_take - after open failed for damage. @why: the reason, 512 bytes; what stands in the way,
  * and what a person is to do, are added to it.

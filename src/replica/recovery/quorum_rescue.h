@@ -70,4 +70,7 @@ int rescue_run(const struct rescue_options *options, struct rescue_report *out_r
  * go on. 0 else. */
 int rescue_check(const char *data_dir, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* aside_is_state - @name in a data directory is part of what a disk remembers. */
+bool aside_is_state(const struct replica_machine_ops *ops, const char *name);
+
 #endif

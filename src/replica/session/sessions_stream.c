@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
-#include "replica/control/fence.h"
+#include "replica/control/internal.h"
 #include "replica/control/registry.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"

@@ -79,6 +79,10 @@ typedef int backup_state_fn(void *arg, const struct checkpoint_info *info,
 int backup_read_state(const char *path, backup_state_fn *read, void *arg,
                       char out_why[512]) SKEIN_MUST_CHECK;
 
+/* replica_backup_read_state - the same for @file, which is open. */
+int replica_backup_read_state(const struct replica *replica, const struct replica_backup_file *file,
+                              backup_state_fn *read, void *arg, char out_why[512]) SKEIN_MUST_CHECK;
+
 struct backup_restore {
     const char *path;     /* the backup */
     const char *data_dir; /* absent, or without a node's state */

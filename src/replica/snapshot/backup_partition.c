@@ -80,6 +80,15 @@ backup_read_state(const char *path, backup_state_fn *read, void *arg, char out_w
 }
 
 int
+replica_backup_read_state(const struct replica *replica, const struct replica_backup_file *file,
+                          backup_state_fn *read, void *arg, char out_why[512])
+{
+    char path[4096];
+    checkpoint_path(replica->dir, file->index, path, sizeof path);
+    return backup_read_state(path, read, arg, out_why);
+}
+
+int
 backup_check_unpartitioned(const char *path, char out_why[512])
 {
     struct checkpoint_set *set = mem_alloc(sizeof *set);

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_INSPECT_H
+#define REPLICA_INSPECT_H
+
+#include "replica/replica.h"
+
+/* Questions about one Raft group. They run on its shard and do not suspend. Unlike replica_status,
+ * they are cheap enough to be asked for every request. */
+
+enum replica_phase replica_phase(const struct replica *replica);
+/* replica_leader - the node that leads, as far as this one knows; 0 if it knows none. */
+uint32_t replica_leader(const struct replica *replica);
+/* replica_is_leader - whether this node has won the election. See also replica_leads. */
+bool replica_is_leader(const struct replica *replica);
+/* replica_leading_term - the term, if replica_leads; else 0. A caller that suspends compares two
+ * results to learn that no other node has led in between. */
+uint64_t replica_leading_term(const struct replica *replica);
+/* replica_is_intact - it runs, and is neither repairing its log nor taking a snapshot over. */
+bool replica_is_intact(const struct replica *replica);
+/* replica_load - the requests a second that it answers as the leader; 0 while it is quiescent. */
+uint64_t replica_load(const struct replica *replica);
+
+#endif

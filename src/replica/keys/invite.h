@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_INVITE_H
+#define REPLICA_INVITE_H
+
+#include "replica/keys/ticket.h"
+
+/* Inviting a node with a ticket (docs/design/0034-keyed-members.md). */
+
+struct replica;
+
+struct replica_invitation {
+    struct replica_peer invited; /* number 0: the next free one; port 0: the node chooses */
+    bool learner;                /* it is not promoted once it has caught up */
+    uint64_t valid_s;            /* 1 to REPLICA_TICKET_VALID_S_MAX */
+};
+
+#define REPLICA_TICKET_VALID_S_MAX (UINT64_C(30) * 86400)
+
+/*
+ * replica_invite - on the leader, make a ticket. Nothing is written until a node redeems it.
+ * **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EINVALID; each with a line in @out_why.
+ */
+int replica_invite(struct replica *replica, const struct replica_invitation *invitation,
+                   struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* replica_has_key - whether this node authenticates its peers. */
+bool replica_has_key(const struct replica *replica);
+
+#endif

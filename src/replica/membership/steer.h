@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_STEER_H
+#define REPLICA_STEER_H
+
+#include "raft/raft.h"
+#include "replica/membership/roster.h"
+
+/*
+ * For an owner that decides by itself who the members of a Raft group are, as the partition map
+ * does. An operator's changes go through member_change.h, which checks them.
+ *
+ * Everything runs on the replica's shard and does not suspend. Results are as of the last applied
+ * entry, and are borrowed until the caller suspends.
+ */
+
+struct replica;
+
+const struct raft_config *replica_config(const struct replica *replica);
+/* replica_roster - the members with their addresses. */
+const struct roster *replica_roster(const struct replica *replica);
+/* replica_known_nodes - all that this process talks to: the members, and those about to be. */
+const struct roster *replica_known_nodes(const struct replica *replica);
+
+struct replica_seat {
+    uint8_t roles; /* of enum raft_member; 0 if no replica of the node is a member */
+    bool is_witness;
+    bool is_leaving; /* the change in flight removes it */
+    bool answers;    /* it was heard within an election timeout, or is this node */
+};
+struct replica_seat replica_seat(const struct replica *replica, uint32_t node);
+
+/* The members that a Raft group is to have. */
+struct replica_goal {
+    struct roster roster;
+    uint8_t roles[REPLICA_NODES_MAX]; /* RAFT_VOTER or RAFT_LEARNER, beside roster.peers */
+};
+
+enum replica_goal_state {
+    REPLICA_GOAL_OPEN,    /* nothing in flight leads there */
+    REPLICA_GOAL_PENDING, /* a change to it runs, or a joint configuration must be left first */
+    REPLICA_GOAL_REACHED
+};
+enum replica_goal_state replica_goal_state(const struct replica *replica,
+                                           const struct replica_goal *goal);
+/* replica_goal_begin - on the leader, begin the change to an open goal. It replaces any other. */
+void replica_goal_begin(struct replica *replica, const struct replica_goal *goal);
+
+/* replica_introduce - if the replica has long been without a leader, talk to @nodes too. */
+void replica_introduce(struct replica *replica, const struct roster *nodes);
+
+/* How fast new members are brought up to date. A rate of 0 means no limit. */
+struct replica_pace {
+    uint64_t snapshot_bytes_per_second;
+    uint32_t learner_bytes_per_tick; /* of log entries; it and the next as for raft_pace_learners */
+    uint64_t learner_bytes_max;
+};
+void replica_pace(struct replica *replica, struct replica_pace pace);
+
+#endif
