@@ -12,10 +12,10 @@ SOAK_SEEDS ?= 10000
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
-.PHONY: lint pins coverage mutants installable configure-tests
+.PHONY: lint pins instructions coverage mutants installable configure-tests
 
 help:  ## this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: build  ## start a three-node cluster; installs what is missing and builds first
 	@exec $(BUILD)/skein dev --redis-mode standalone
@@ -41,6 +41,10 @@ lint: deps-check configure-tests  ## clang-tidy, shellcheck, ruff and mypy on ev
 
 pins: deps-build deps-fuzz  ## refresh the seeds that the mutation gate tries first
 	@tools/mutation-gate --pin
+
+instructions: configure-tests  ## record the instructions per operation that the gate allows
+	@ninja -C $(BUILD) $(NINJA_QUIET) skein examples/http_server tests/refuse_io_uring
+	@tests/instructions_test.py $(BUILD) --record
 
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))

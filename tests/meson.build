@@ -51,8 +51,14 @@ if build_tests
       suite: ['long', 'unsanitized'], timeout: 900)
   endforeach
 
-  # The program. Each row is a name, a script, its arguments after the program, and suites.
   refuse_io_uring = executable('refuse_io_uring', 'refuse_io_uring.c')
+  if have_http2 and have_msg
+    test('instructions', find_program('instructions_test.py'), args: meson.project_build_root(),
+      depends: [skein_exe, refuse_io_uring, http_examples['http_server']],
+      suite: ['program', 'long', 'unsanitized'], timeout: 900)
+  endif
+
+  # The program. Each row is a name, a script, its arguments after the program, and suites.
   foreach t : [
       ['man', 'man_test.sh', [meson.project_source_root() / 'docs/man'], []],
       ['reference', 'reference_test.sh', [meson.project_source_root() / 'docs'], ['unsanitized']],
