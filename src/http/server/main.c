@@ -48,6 +48,8 @@ skein_http_main(const struct skein_http_server_options *options)
     sink.lines_per_second = 0; /* an access log has to be complete */
     if (before)
         skein_log_set_sink(before);
+    /* Polling speeds up calls between shards. Requests make none, so it would only burn CPU. */
+    runtime.idle_poll_ns = 0;
     int result = 0;
     int rc = options->listen ? 0 : -SKEIN_EINVALID;
     /* Without TLS there is nothing to reload, and SIGHUP keeps its usual effect. */
