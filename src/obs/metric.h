@@ -65,6 +65,10 @@ extern const struct metric_quantile metric_quantiles[METRIC_QUANTILES];
 /* What the options were: the powers of two that a histogram is printed with lie between them. */
 uint64_t histogram_lowest(const struct skein_histogram *histogram);
 uint64_t histogram_highest(const struct skein_histogram *histogram);
+/* histogram_add_below - add skein_histogram_below of each of @count rising limits to @sums, in one
+ * pass over the slots. */
+void histogram_add_below(const struct skein_histogram *histogram, const uint64_t *limits,
+                         size_t count, uint64_t *sums);
 /* histogram_copy - an own copy of the same options and values. */
 struct skein_histogram *histogram_copy(const struct skein_histogram *histogram);
 /* summary_window - add the values that count at @now_ns to *@histogram, which is made when NULL. */

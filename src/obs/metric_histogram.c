@@ -225,15 +225,29 @@ skein_histogram_quantile(const struct skein_histogram *h, double quantile)
     return h->max;
 }
 
+void
+histogram_add_below(const struct skein_histogram *h, const uint64_t *limits, size_t count,
+                    uint64_t *sums)
+{
+    uint64_t seen = 0;
+    uint32_t slot = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (limits[i] > h->options.highest) {
+            sums[i] += h->count - h->saturated;
+            continue;
+        }
+        for (; slot < h->slot_count && slot_high(h, slot) < limits[i]; slot++)
+            seen = add_saturating(seen, h->slots[slot]);
+        sums[i] += seen;
+    }
+}
+
 uint64_t
 skein_histogram_below(const struct skein_histogram *h, uint64_t limit)
 {
     OBJECT_CHECK(h);
     uint64_t seen = 0;
-    if (limit > h->options.highest)
-        return h->count - h->saturated;
-    for (uint32_t i = 0; i < h->slot_count && slot_high(h, i) < limit; i++)
-        seen = add_saturating(seen, h->slots[i]);
+    histogram_add_below(h, &limit, 1, &seen);
     return seen;
 }
 

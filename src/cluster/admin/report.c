@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cluster/admin/internal.h"
+#include "obs/metric.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
 #include "skein/call.h"
@@ -68,13 +69,15 @@ add_latencies(json_t *report, struct admin_meter *meter, const struct skein_admi
         count += usage->latencies[h] ? skein_histogram_count(usage->latencies[h]) : 0;
     if (count == meter->latency_count)
         return;
+    uint64_t limits[LIMIT_COUNT], below[LIMIT_COUNT] = {0};
+    for (size_t i = 0; i < LIMIT_COUNT; i++)
+        limits[i] = limit_ns(i);
+    for (size_t h = 0; h < SKEIN_ADMIN_LATENCY_COUNT; h++)
+        if (usage->latencies[h])
+            histogram_add_below(usage->latencies[h], limits, LIMIT_COUNT, below);
     for (size_t i = 0; i < LIMIT_COUNT; i++) {
-        uint64_t below = 0;
-        for (size_t h = 0; h < SKEIN_ADMIN_LATENCY_COUNT; h++)
-            below +=
-                usage->latencies[h] ? skein_histogram_below(usage->latencies[h], limit_ns(i)) : 0;
-        recent[i] = below > meter->below[i] ? below - meter->below[i] : 0;
-        meter->below[i] = below;
+        recent[i] = below[i] > meter->below[i] ? below[i] - meter->below[i] : 0;
+        meter->below[i] = below[i];
     }
     for (size_t q = 0; q < BASE_COUNT_OF(quantiles) && count > meter->latency_count; q++)
         json_object_set_new(
