@@ -314,7 +314,7 @@ int sim_discovery_seat(struct sim_node *node, struct replica_options *options,
                        struct pilot **out_pilot) SKEIN_MUST_CHECK;
 void sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link);
 /* sim_discovery_run - as pilot_run. */
-int sim_discovery_run(struct pilot *pilot, struct replica *replica) SKEIN_MUST_CHECK;
+int sim_discovery_run(struct pilot *pilot, struct node_replicas *replicas) SKEIN_MUST_CHECK;
 void sim_discovery_close(struct pilot *pilot);
 /* sim_discovery_is_built - whether this build has gossip and TLS. */
 bool sim_discovery_is_built(void);

@@ -100,6 +100,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.node = node->host->number;
     options->replica.peers = node->peers;
     options->replica.peer_count = peer_count(node);
+    options->partitions.replace_after_ns = plan->replaces ? DETECTOR_SILENT_NS : 0;
     options->replica.join = node->late && !sim_node_is_data_node(node);
     options->replica.witness = sim_node_is_witness(node);
     options->replica.group_count = sim_node_is_data_node(node) ? 1 : plan->group_count;
@@ -198,7 +199,7 @@ static void
 run_pilot(void *arg)
 {
     struct process *process = arg;
-    int rc = sim_discovery_run(process->pilot, kv_node_replica(process->kv));
+    int rc = sim_discovery_run(process->pilot, kv_node_replicas(process->kv));
     if (rc < 0 && !skein_cancelled()) {
         process->failure = rc;
         skein_wake_all(&process->node->stopping);

@@ -12,7 +12,6 @@
 #include "cluster/recovery/pilot.h"
 
 #define GOSSIP_PORT 7301
-#define REPLACE_AFTER_NS SIM_SECOND
 #define SEAT_NS (100 * SIM_MS)
 
 bool
@@ -43,8 +42,7 @@ open_pilot(struct sim_node *node, const struct replica_options *replica, struct 
         .peer_port = SIM_PEER_PORT,
         .kept_node = node->host->number,
         .voter_count = plan->founder_count,
-        .wants_data = plan->replaces && node->host->number == plan->node_count,
-        .replace_after_ns = plan->replaces ? REPLACE_AFTER_NS : 0};
+        .wants_data = plan->replaces && node->host->number == plan->node_count};
     return pilot_open(out_pilot, &options, node->why);
 }
 
@@ -78,9 +76,9 @@ sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link)
 }
 
 int
-sim_discovery_run(struct pilot *pilot, struct replica *replica)
+sim_discovery_run(struct pilot *pilot, struct node_replicas *replicas)
 {
-    return pilot_run(pilot, replica, 0);
+    return pilot_run(pilot, replicas->root, &replicas->detector, 0);
 }
 
 void
@@ -109,7 +107,7 @@ sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link)
 }
 
 int
-sim_discovery_run(struct pilot *pilot, struct replica *replica)
+sim_discovery_run(struct pilot *pilot, struct node_replicas *replicas)
 {
     return -EOPNOTSUPP;
 }

@@ -5,7 +5,8 @@
 
 #include "app/manage/call.h"
 #include "cluster/admin/command.h"
-#include "kv/server/local.h"
+
+#define DATA_NODE_ERROR "NOTLEADER " ADMIN_ASK_A_MEMBER
 
 static void
 send_request(struct kv_client *client, const struct admin_request *request, bool as_api)
@@ -24,13 +25,13 @@ send_request(struct kv_client *client, const struct admin_request *request, bool
     json_decref(words);
 }
 
-/* A data node names the members of the root, which are then asked as well. */
+/* A data node that cannot forward a command names the members, which are then asked as well. */
 static void
 learn_members(struct nodes *nodes, struct bytes error)
 {
-    size_t count = strlen(KV_DATA_NODE_ERROR);
+    size_t count = strlen(DATA_NODE_ERROR);
     char list[1024];
-    if (error.count < count || memcmp(error.data, KV_DATA_NODE_ERROR, count) != 0)
+    if (error.count < count || memcmp(error.data, DATA_NODE_ERROR, count) != 0)
         return;
     snprintf(list, sizeof(list), "%.*s", (int)(error.count - count), error.data + count);
     nodes_extend(nodes, list);

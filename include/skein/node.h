@@ -128,14 +128,14 @@ struct skein_partitions *skein_node_partitions(struct skein_node *node);
 /* skein_node_admin - get the management API, for skein_admin_publish and skein_admin_url. The node
  * owns it, and it belongs to shard 0. A handler on another shard publishes through skein_call,
  * whose small stack is enough for that.
- * **Returns** NULL during `start`, on a data node, and in a build without it. */
+ * **Returns** NULL during `start`, and in a build without it. */
 struct skein_admin *skein_node_admin(struct skein_node *node);
 
 /*
  * skein_node_backup - write the state of all partitions atomically to the local file @path, for
  * `skein snapshot restore`. It holds every write acknowledged before the call, and each partition
- * as of one instant. **Runs on** shard 0 of a member that is no witness, suspends.
- * **Returns** 0, or with a line in @out_why: -EOPNOTSUPP on another node; an error of
+ * as of one instant. **Runs on** shard 0 of any node but a witness, suspends.
+ * **Returns** 0, or with a line in @out_why: -EOPNOTSUPP on a witness; an error of
  * skein_replica_backup.
  */
 int skein_node_backup(struct skein_node *node, const char *path,

@@ -2,6 +2,7 @@
 # One folder and one static library for each topic.
 subdir('gossip')
 subdir('node')
+subdir('failure')
 subdir('partition')
 subdir('admin')
 subdir('recovery')

@@ -78,7 +78,8 @@ open_face(struct kv_node *node, char out_why[512])
     face.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
     kv_long_reads_init(&node->long_reads);
     face.guard = options->guard;
-    face.rulebook = node->rulebook = kv_rulebook_open(face.replica, options->replica.data_dir);
+    face.rulebook = node->rulebook =
+        kv_rulebook_open(&node->replicas.access, options->replica.data_dir);
     face.long_reads = &node->long_reads;
     face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
     int rc = face.shortage
@@ -195,8 +196,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
         options->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops;
     node->options.replica.machine_config = &machine;
     skein_scope_init(&node->expirer_scope);
-    rc = node_replicas_open(&node->replicas, &node->options.replica, partitions->is_data_node,
-                            out_why);
+    rc = node_replicas_open(&node->replicas, &node->options.replica, partitions, out_why);
     node->options.replica.machine_config = NULL;
     if (rc == 0 && partitions->enabled)
         node->shards = kv_shards_create(&node->options, &machine);

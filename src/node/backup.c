@@ -10,7 +10,7 @@
 #include "replica/edition.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
-#include "store/view.h"
+#include "store/table.h"
 
 #define PARTS_STATE 1
 #define HEAD_BYTES 10u
@@ -111,34 +111,35 @@ save_parts(void *arg, struct replica_sink *sink)
 }
 
 static int
-write_file(struct backup *backup, struct replica *root, const char *path)
+write_file(struct backup *backup, struct root_access *root, const char *path)
 {
     static const struct replica_machine_ops ops = {.snapshot_save = save_parts};
-    int rc = control_catch_up(root, skein_deadline_in(backup->fetch.timeout_ns));
-    if (rc < 0 || !control_registry(root)) {
+    struct store_table *registry;
+    uint8_t cluster_id[CLUSTER_ID_BYTES];
+    int rc = root_access_snapshot(root, skein_deadline_in(backup->fetch.timeout_ns), &registry,
+                                  cluster_id);
+    if (rc < 0) {
         snprintf(backup->fetch.why, 512, "the root is unavailable; try again when it has a leader");
-        return rc < 0 ? rc : -SKEIN_EBUSY;
+        return rc;
     }
     const struct backup_state state = {.ops = &ops,
                                        .machines = (void *[]){backup},
                                        .group_count = 1,
                                        .edition = backup->edition,
                                        .time_ms = backup->time_ms,
-                                       .registry = store_view_open(control_registry(root))};
-    struct replica_status status;
-    replica_status(root, &status);
-    rc = backup_write(path, &state, status.cluster_id, backup->fetch.why);
+                                       .registry = registry};
+    rc = backup_write(path, &state, cluster_id, backup->fetch.why);
     state.registry->ops->close(state.registry);
     return rc;
 }
 
 int
-node_backup_save(struct partition_shard *shard, const char *name, uint64_t timeout_ns,
-                 const char *path, char out_why[512])
+node_backup_save(struct root_access *root, const char *name, uint64_t timeout_ns, const char *path,
+                 char out_why[512])
 {
     struct backup *backup = mem_zalloc(sizeof *backup);
     backup->name = name;
-    backup->fetch = (struct transfer_fetch){.shard = shard,
+    backup->fetch = (struct transfer_fetch){.shard = root->partitions,
                                             .service = NODE_SERVE_BACKUP,
                                             .timeout_ns = timeout_ns,
                                             .awaits_pruning = true,
@@ -147,7 +148,7 @@ node_backup_save(struct partition_shard *shard, const char *name, uint64_t timeo
     if (rc == 0)
         rc = fetch_all(backup);
     if (rc == 0)
-        rc = write_file(backup, partition_shard_options(shard)->root, path);
+        rc = write_file(backup, root, path);
     transfer_fetch_close(&backup->fetch, rc);
     mem_free(backup);
     return rc;

@@ -2,6 +2,7 @@
 #ifndef NODE_BACKUP_H
 #define NODE_BACKUP_H
 
+#include "cluster/admin/root.h"
 #include "cluster/partition/transfer.h"
 
 /*
@@ -17,9 +18,9 @@
 
 extern const struct transfer_source_ops node_source_ops;
 
-/* node_backup_save - a backup at @path, complete or not at all. It runs on shard 0 of a member with
- * data, and suspends. @name: the service's. @timeout_ns: of one call to another node. */
-int node_backup_save(struct partition_shard *shard, const char *name, uint64_t timeout_ns,
+/* node_backup_save - a backup at @path, complete or not at all. It runs on shard 0 of any node but
+ * a witness, and suspends. @name: the service's. @timeout_ns: of one call to another node. */
+int node_backup_save(struct root_access *root, const char *name, uint64_t timeout_ns,
                      const char *path, char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

@@ -17,9 +17,8 @@ object_to_discovery(const struct node_settings *settings)
         return "--witness: a witness cannot lead, so --peers needs data nodes too";
     if (!cluster->discover)
         return cluster->expect_count || cluster->secret_path || cluster->gossip.port ||
-                       cluster->learner || cluster->replace_after_ns
-                   ? "--expect, --secret-file, --gossip, --spare-learner and "
-                     "--replace-after-ms need --discover"
+                       cluster->learner
+                   ? "--expect, --secret-file, --gossip and --spare-learner need --discover"
                    : NULL;
     if (cluster->pilot)
         return NULL; /* the number and the peers are from its seat */
@@ -182,8 +181,8 @@ check_partitions(const struct node_settings *settings, char out_why[256])
     else if (!settings->partitions.is_data_node)
         return 0;
     else if (settings->discovery.discover || node_keys_has_ticket(&settings->keys) ||
-             settings->replica.witness || settings->replica.join || settings->admin.has_http)
-        why = "--data-node: --discover, --ticket, --witness, --join and --http are for members";
+             settings->replica.witness || settings->replica.join)
+        why = "--data-node: --discover, --ticket, --witness and --join are for members";
     else if (settings->peers.count == 1)
         why = "--data-node: --peers needs this node and at least one member";
     if (why)

@@ -89,8 +89,7 @@ node_discovery_open(struct node *node, char out_why[512])
         .machine_ops = node->service->files,
         .peer_port = settings->peer_listen.port,
         .voter_count = cluster->expect_count,
-        .wants_data = cluster->learner,
-        .replace_after_ns = cluster->replace_after_ns};
+        .wants_data = cluster->learner};
     struct partition_owner owner;
     if (partition_owner_read(replica->data_dir, &owner, out_why) == 0)
         options.kept_node = owner.node;
@@ -150,7 +149,8 @@ node_discovery_run(struct node *node, char out_why[512])
     bool is_unknown = net_addr_is_unspecified(&clients) && settings->advertise.addr.port == 0;
     if (node->admin)
         admin_use_standbys(node->admin, pilot_standbys, cluster->pilot);
-    int rc = pilot_run(cluster->pilot, node->replicas->root, is_unknown ? clients.port : 0);
+    int rc = pilot_run(cluster->pilot, node->replicas->root, &node->replicas->detector,
+                       is_unknown ? clients.port : 0);
     cluster->must_retire = rc < 0;
     if (rc < 0)
         snprintf(out_why, 512, "the leader has given this node's number to another node");
@@ -164,7 +164,8 @@ node_discovery_on_end(struct node_settings *settings, struct replica *replica, i
     struct node_discovery *cluster = &settings->discovery;
     struct replica_member members[RAFT_MEMBERS_MAX];
     if (failure != -SKEIN_EREMOVED || !cluster->pilot ||
-        !(cluster->replace_after_ns || cluster->must_retire) || pilot_retire(cluster->pilot) < 0)
+        !(settings->partitions.replace_after_ns || cluster->must_retire) ||
+        pilot_retire(cluster->pilot) < 0)
         return failure;
     /* A node that has not applied its removal was away, so no operator asked it to stop. It exits
      * with a failure, after which a supervisor starts it again. */

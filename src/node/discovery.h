@@ -15,7 +15,6 @@ struct node_discovery {
     uint32_t expect_count;
     struct skein_addr gossip; /* port 0: the default */
     bool learner;
-    uint64_t replace_after_ns;
 
     struct pilot *pilot; /* set by node_discovery_open */
     bool must_retire;

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/holdings.h"
 #include "config/rows.h"
 #include "net/addr.h"
 #include "node/scrape.h"
@@ -125,6 +124,7 @@ open_link(struct node_settings *settings, char out_why[512])
     }
     settings->partitions.enabled = true;
     settings->partitions.key = link.key;
+    settings->partitions.previous_key = link.previous_key;
     int rc = link_tcp_open(&replica->link, &link);
     if (rc < 0)
         snprintf(out_why, 512, "the list of peers cannot be used: %s", skein_error_text(rc));
@@ -147,16 +147,6 @@ apply_change(void *owner, const void *changed)
         node->service->update(node);
 }
 
-/* The port for metrics closes before the partitions do. */
-static bool
-is_ready(void *arg)
-{
-    struct node *node = arg;
-    char why[256];
-    return !node->is_stopping &&
-           partition_is_ready(partition_host_shard(node->replicas->host), why);
-}
-
 static int
 open_metrics(struct node *node, char out_why[512])
 {
@@ -167,10 +157,7 @@ open_metrics(struct node *node, char out_why[512])
                             memcmp(http->ip, addr->ip, sizeof(http->ip)) == 0;
     if (!settings->metrics.on || http_serves_them)
         return 0;
-    int rc = node_scrape_open(&node->scrape, addr, out_why);
-    if (rc == 0 && settings->partitions.is_data_node)
-        node_scrape_serve_readiness(node->scrape, is_ready, node);
-    return rc;
+    return node_scrape_open(&node->scrape, addr, out_why);
 }
 
 static int

@@ -39,8 +39,7 @@ struct node_service {
     /* Open the replicas and the client ports, and set `replicas`, `addr` and `tls_addr`. It takes
      * settings->replica.link. After a failure nothing is open. */
     int (*open)(struct node *node, char out_why[512]);
-    /* Complete @options, open the management API and set `admin`, which stays NULL on a data node.
-     */
+    /* Complete @options, open the management API and set `admin`. */
     int (*manage)(struct node *node, struct skein_admin_options *options, char out_why[512]);
     /* Live settings have changed. It must not suspend. */
     void (*update)(struct node *node);

@@ -27,14 +27,16 @@ node_directory_check(const struct replica_options *options, bool is_data_node, c
 
 int
 node_replicas_open(struct node_replicas *replicas, const struct replica_options *options,
-                   bool is_data_node, char out_why[512])
+                   const struct node_partition_options *partitions, char out_why[512])
 {
+    bool is_data_node = partitions->is_data_node;
     *replicas = (struct node_replicas){.options = options, .lock = -1};
-    if (!is_data_node)
-        return replica_open(&replicas->root, options, out_why);
-    replicas->link = options->link;
-    replicas->lock = partition_lock_directory(options, out_why);
-    return replicas->lock < 0 ? replicas->lock : 0;
+    replicas->detector.replace_after_ns = partitions->replace_after_ns;
+    replicas->link = is_data_node ? options->link : NULL;
+    int rc = is_data_node ? (replicas->lock = partition_lock_directory(options, out_why))
+                          : replica_open(&replicas->root, options, out_why);
+    root_access_init(&replicas->access, replicas->root);
+    return rc < 0 ? rc : 0;
 }
 
 void
@@ -73,6 +75,8 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .replica = *replica,
                                      .self.flags = replica->witness ? PARTITION_NODE_NO_DATA : 0,
                                      .key = options->key,
+                                     .previous_key = options->previous_key,
+                                     .detector = &replicas->detector,
                                      .creates_map = policy->replica_count ||
                                                     policy->partition_count ||
                                                     policy->read_replica_count,
@@ -80,7 +84,9 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .policy = *policy,
                                      .limits = options->limits,
                                      .hooks = hooks,
-                                     .owner = owner};
+                                     .owner = owner,
+                                     .serve_root = root_access_serve,
+                                     .root_arg = &replicas->access};
     snprintf(host.self.zone, sizeof(host.self.zone), "%s", options->zone ? options->zone : "");
     snprintf(host.self.client, sizeof(host.self.client), "%s", replicas->client);
     for (uint32_t i = 0; i < replica->peer_count; i++) {
@@ -92,7 +98,11 @@ node_replicas_open_partitions(struct node_replicas *replicas,
     if (options->key)
         host.self.peer.key = options->key->public_key;
     replicas->link = NULL;
-    return partition_host_open(&replicas->host, &host, out_why);
+    int rc = partition_host_open(&replicas->host, &host, out_why);
+    if (rc == 0 &&
+        (rc = root_access_start(&replicas->access, partition_host_shard(replicas->host))) < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc;
 }
 
 int
@@ -100,13 +110,9 @@ node_replicas_manage(struct node_replicas *replicas, const struct skein_admin_op
                      admin_backup_fn *save, void *save_arg, struct skein_admin **out_admin,
                      char out_why[512])
 {
-    if (!replicas->root)
-        return 0;
-    int rc = admin_open(out_admin, replicas->root, options, out_why);
-    if (rc == 0 && replicas->host) {
-        admin_use_partitions(*out_admin, partition_host_shard(replicas->host));
+    int rc = admin_open(out_admin, &replicas->access, options, out_why);
+    if (rc == 0 && replicas->host)
         admin_set_partitioned_backup(*out_admin, save, save_arg);
-    }
     if (rc != -EOPNOTSUPP || options->http_listen)
         return rc;
     out_why[0] = '\0';
@@ -132,8 +138,10 @@ node_replicas_stop_partitions(struct node_replicas *replicas, uint64_t deadline_
 {
     struct partition_host *host = replicas->host;
     replicas->host = NULL;
-    if (host)
-        partition_host_stop(host, deadline_ns);
+    if (!host)
+        return;
+    root_access_stop(&replicas->access);
+    partition_host_stop(host, deadline_ns);
 }
 
 void
@@ -146,5 +154,6 @@ node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns)
         replicas->link->ops->stop(replicas->link);
     if (replicas->lock >= 0)
         skein_close(replicas->lock);
+    root_access_deinit(&replicas->access);
     *replicas = (struct node_replicas){.lock = -1};
 }

@@ -3,6 +3,7 @@
 #define NODE_REPLICAS_H
 
 #include "cluster/admin/admin.h"
+#include "cluster/failure/detector.h"
 #include "replica/membership/peers.h"
 #include "replica/replica.h"
 #include "cluster/partition/load.h"
@@ -21,13 +22,16 @@ struct node_partition_options {
     /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
     struct skein_partition_policy policy;
     struct partition_limits limits;
-    const char *zone;            /* may be NULL */
-    const struct skein_key *key; /* the link's; NULL for plaintext */
+    uint64_t replace_after_ns;                  /* as in struct detector */
+    const char *zone;                           /* may be NULL */
+    const struct skein_key *key, *previous_key; /* the link's; NULL for plaintext */
 };
 
 struct node_replicas {
     struct replica *root;        /* NULL on a data node */
     struct partition_host *host; /* NULL until the partitions are open */
+    struct root_access access;
+    struct detector detector;
     const struct replica_options *options;
     struct replica_link *link; /* a data node's, until the host takes it */
     int lock;                  /* of a data node's directory; else -1 */
@@ -44,7 +48,8 @@ int node_directory_check(const struct replica_options *options, bool is_data_nod
  * @options until node_replicas_stop, which must follow a failure too. **Returns** as replica_open.
  */
 int node_replicas_open(struct node_replicas *replicas, const struct replica_options *options,
-                       bool is_data_node, char out_why[512]) SKEIN_MUST_CHECK;
+                       const struct node_partition_options *partitions,
+                       char out_why[512]) SKEIN_MUST_CHECK;
 
 /* node_replicas_advertise - tell the cluster where clients reach this node: at @given if that has a
  * port, else at @bound, unless that is every address of the machine. */
@@ -58,8 +63,8 @@ int node_replicas_open_partitions(struct node_replicas *replicas,
                                   char out_why[512]) SKEIN_MUST_CHECK;
 
 /* node_replicas_manage - open the management API, with the partitions and their backup by @save.
- * *@out_admin stays as it is on a data node, and in a build without the API unless HTTP is asked
- * for. Close it before the replicas stop. **Returns** as skein_admin_open. */
+ * *@out_admin stays as it is in a build without the API, unless HTTP is asked for. Close it before
+ * the replicas stop. **Returns** as skein_admin_open. */
 int node_replicas_manage(struct node_replicas *replicas, const struct skein_admin_options *options,
                          admin_backup_fn *save, void *save_arg, struct skein_admin **out_admin,
                          char out_why[512]) SKEIN_MUST_CHECK;

@@ -30,8 +30,6 @@ struct node_scrape {
     uint64_t refused; /* connections above the limit */
     struct skein_counter_set *responses;
     struct skein_scope scope;
-    bool (*is_ready)(void *arg);
-    void *ready_arg;
 };
 
 struct conn {
@@ -73,14 +71,6 @@ refuse(struct skein_http_exchange *x, int status, void *arg)
 }
 
 static int
-answer_probe(struct node_scrape *scrape, struct skein_http_exchange *x)
-{
-    bool ready = scrape->is_ready(scrape->ready_arg);
-    begin_response(scrape, x, ready ? 200 : 503);
-    return skein_http_reply_text(x, ready ? 200 : 503, ready ? "ready\n" : "not ready\n");
-}
-
-static int
 answer(struct skein_http_exchange *x, void *arg)
 {
     const char *method = skein_http_method(x), *authority = skein_http_authority(x);
@@ -88,14 +78,10 @@ answer(struct skein_http_exchange *x, void *arg)
     /* An authority that is not the Host header comes from a URL, and such requests are for proxies.
      */
     bool for_proxy = authority[0] && authority != skein_http_header(x, "host");
-    struct node_scrape *scrape = arg;
-    bool probes = scrape->is_ready && strcmp(skein_http_path(x), "/readyz") == 0;
-    if (for_proxy || (!probes && strcmp(skein_http_path(x), "/metrics") != 0))
+    if (for_proxy || strcmp(skein_http_path(x), "/metrics") != 0)
         return skein_http_reply_error(x, 404);
     if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
         return skein_http_reply_error(x, 405);
-    if (probes)
-        return answer_probe(scrape, x);
     if (format && skein_format_find(format) < 0)
         return skein_http_reply_error(x, 400);
     begin_response(arg, x, 200);
@@ -195,13 +181,6 @@ node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *liste
     }
     *out_scrape = scrape;
     return 0;
-}
-
-void
-node_scrape_serve_readiness(struct node_scrape *scrape, bool (*is_ready)(void *arg), void *arg)
-{
-    scrape->is_ready = is_ready;
-    scrape->ready_arg = arg;
 }
 
 struct skein_addr

@@ -9,8 +9,7 @@
 #include "skein/socket.h"
 
 /*
- * The metrics of a shard over HTTP, on a port of its own: GET and HEAD of /metrics, and of
- * /readyz, because a data node has no other HTTP port.
+ * The metrics of a shard over HTTP, on a port of its own: GET and HEAD of /metrics.
  *
  *     listener fiber --accept--> at most NODE_SCRAPE_CONNS fibers: one request, one answer, closed
  *
@@ -29,9 +28,6 @@ struct node_scrape;
  * failure. **Returns** 0, or as net_listen and skein_spawn. **Runs on** a fiber, suspends. */
 int node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *listen,
                      char out_why[512]) SKEIN_MUST_CHECK;
-/* node_scrape_serve_readiness - answer /readyz by @is_ready, which may suspend. */
-void node_scrape_serve_readiness(struct node_scrape *scrape, bool (*is_ready)(void *arg),
-                                 void *arg);
 struct skein_addr node_scrape_addr(const struct node_scrape *scrape);
 /* node_scrape_stop - end every connection, free. @scrape may be NULL. Suspends. */
 void node_scrape_stop(struct node_scrape *scrape);

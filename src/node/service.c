@@ -83,8 +83,8 @@ open_replicas(struct skein_node *user, char out_why[512])
         .objection = "this service cannot be partitioned: its program sets neither drop nor merge "
                      "in skein_node_options"};
     struct node_settings *settings = user->node.settings;
-    int rc = node_replicas_open(&user->replicas, &settings->replica,
-                                settings->partitions.is_data_node, out_why);
+    int rc =
+        node_replicas_open(&user->replicas, &settings->replica, &settings->partitions, out_why);
     if (rc < 0)
         return rc;
     if (settings->partitions.is_data_node) /* it has no root that would record this */
@@ -159,7 +159,7 @@ static int
 save_partitions(void *arg, const char *path, char out_why[512])
 {
     struct skein_node *user = arg;
-    return node_backup_save(partition_host_shard(user->replicas.host), user->options.machine->name,
+    return node_backup_save(&user->replicas.access, user->options.machine->name,
                             user->node.settings->command_timeout_ns, path, out_why);
 }
 
@@ -169,11 +169,12 @@ skein_node_backup(struct skein_node *node, const char *path, char out_why[SKEIN_
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);
     struct replica *root = node->replicas.root;
-    if (!root || control_is_witness(root)) {
-        snprintf(out_why, 512, "a witness or a data node makes no backup; ask another member");
+    if (root && control_is_witness(root)) {
+        snprintf(out_why, 512, "a witness makes no backup; ask another node");
         return -EOPNOTSUPP;
     }
-    int rc = replica_backup_save(root, path, skein_deadline_in(BACKUP_NS), out_why);
+    int rc = root ? replica_backup_save(root, path, skein_deadline_in(BACKUP_NS), out_why)
+                  : -SKEIN_EMOVED;
     return rc == -SKEIN_EMOVED ? save_partitions(node, path, out_why) : rc;
 }
 

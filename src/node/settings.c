@@ -186,9 +186,12 @@ static const struct skein_option common_rows[] = {
      "serves clients. By default a spare is a standby, which only gossips until it is needed.",
      skein_option_switch, FIELD(discovery.learner)},
     {"replace-after-ms", "MS", "0",
-     "With --discover, replace a voter that has been dead for this long with a spare, and remove "
-     "such a learner. 0 leaves that to the operator.",
-     skein_option_number, FIELD(discovery.replace_after_ns), 0, 2592000000, 1000000},
+     "A node that has been silent for this long is gone. Other nodes take over its replicas of "
+     "partitions. With --discover, a spare replaces such a voter, and such a learner is removed. "
+     "0 replaces replicas after five minutes, and leaves members to the operator.",
+     skein_option_number, FIELD(partitions.replace_after_ns), 0, 2592000000, 1000000,
+     .notes = "A time below 3 s counts as 3 s. The value of the node that leads the members "
+              "counts, so give all the same."},
     {"witness", NULL, NULL,
      "Vote, but hold no data and never lead. Two data nodes and a witness survive the loss of "
      "any one of them. It is fixed when the data directory is created.",

@@ -57,6 +57,10 @@ if jansson.found() and have_quic
     test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
+  foreach case, tier : {'management': 'long', 'keys': 'long', 'gone': 'long'}
+    test('partition/data_node_' + case, find_program('data_node_test.py'), args: [skein_exe, case],
+      suite: ['program', tier], timeout: 600)
+  endforeach
   test('partition/load', find_program('load_test.py'), args: [skein_exe],
     suite: ['program', 'long'], timeout: 600)
   foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}

@@ -293,11 +293,10 @@ def case_witness():
 def case_lost_node():
     """With keys: the only node with replicas is given up, and then it returns."""
     with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
-        metrics = store.base + 202
-        attach(store, 2, "--metrics", f"127.0.0.1:{metrics}")
+        attach(store, 2)
         store.ctl("drain", 1)
         until(lambda: not directories(store, 1), "the moved replicas are deleted")
-        until(lambda: probe(metrics) == 200, "the data node is ready")
+        until(lambda: probe(store.base + 202) == 200, "the data node is ready")
         await_no(store, 2, "too few voters")
         store.ctl("undrain", 1, "--no-wait")
         assert call(store, 1, "FUNCTION", "LOAD", LIBRARY) == "shop"
@@ -316,9 +315,9 @@ def case_lost_node():
 
         # It remembers that, also when it cannot ask.
         store.stop(1, signal.SIGTERM)
-        store.start(2, "--data-node", "--command-timeout-ms", "4000", "--metrics", f"127.0.0.1:{metrics}")
+        store.start(2, "--data-node", "--command-timeout-ms", "4000")
         replies = until(lambda: call(store, 2, "MGET", *(f"key-{i}" for i in range(40))), "it answers")
-        assert replies.startswith("-NOLEADER") and probe(metrics) == 503, replies
+        assert replies.startswith("-NOLEADER") and probe(store.base + 202) == 503, replies
         store.start(1)
         store.await_exit(2)
         # A removed node ends at the first refusal, so it is attached before it starts.

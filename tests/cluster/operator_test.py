@@ -156,8 +156,7 @@ def case_commands():
         check(store, 20)
         data_node = store.connect([20])
         with store.resp(20) as resp:
-            for words in ("DRAIN 1", "MEMBERS", f"ADD 9={store.peer(9)}", "TRANSFER", "INVITE 60"):
-                assert store.connect([1]) in resp("SKEIN", *words.split())
+            until(lambda: resp("SKEIN", "UNDRAIN", 1) == "+STARTED", "the data node forwards a change")
             assert resp("SKEIN", "LEADER") == "$-1" and "db0:keys=" in resp("INFO", "everything")
         assert store.info(20)["role"] == "data"
         assert len(json.loads(store.ctl("members", "--json", at=data_node).stdout)["members"]) == 3

@@ -96,11 +96,46 @@ test_the_age_of_a_cluster(void **state)
     assert_false(cluster_id_is_older(marked_by_chance, released));
 }
 
+/* Times are in seconds. The leader has listened since second 1, and a poll at 0 is none. */
+static enum detector_verdict
+verdict_at(const struct detector *detector, uint64_t now, uint64_t polled, uint64_t link_silence,
+           bool must_poll)
+{
+    const uint64_t second_ns = 1000000000;
+    const struct sighting sighting = {.since_ns = second_ns, .polled_ns = polled * second_ns};
+    return detector_verdict(detector, &sighting, link_silence * second_ns, must_poll,
+                            now * second_ns);
+}
+
+static void
+test_a_node_is_gone_when_every_sign_of_life_is_old(void **state)
+{
+    static struct detector detector;
+    for (int must_poll = 0; must_poll < 2; must_poll++) {
+        assert_int_equal(verdict_at(&detector, 3, 0, 999, must_poll), DETECTOR_UNKNOWN);
+        assert_int_equal(verdict_at(&detector, 300, 0, 999, must_poll), DETECTOR_SILENT);
+        assert_int_equal(verdict_at(&detector, 301, 0, 999, must_poll), DETECTOR_GONE);
+        assert_int_equal(verdict_at(&detector, 900, 899, 999, must_poll), DETECTOR_UP);
+        assert_int_equal(verdict_at(&detector, 900, 700, 999, must_poll), DETECTOR_SILENT);
+        assert_int_equal(verdict_at(&detector, 900, 2, 200, must_poll), DETECTOR_SILENT);
+    }
+    assert_int_equal(verdict_at(&detector, 900, 2, 1, false), DETECTOR_UP);
+    assert_int_equal(verdict_at(&detector, 900, 2, 1, true), DETECTOR_SILENT);
+    detector.policy_ns = 2 * DETECTOR_SILENT_NS;
+    assert_int_equal(verdict_at(&detector, 6, 2, 4, true), DETECTOR_SILENT);
+    assert_int_equal(verdict_at(&detector, 8, 2, 6, true), DETECTOR_GONE);
+    detector.replace_after_ns = 1;
+    assert_int_equal(verdict_at(&detector, 6, 2, 4, true), DETECTOR_GONE);
+    assert_int_equal(verdict_at(&detector, 6, 2, 2, true), DETECTOR_SILENT);
+    assert_int_equal(verdict_at(&detector, 4, 2, 4, true), DETECTOR_UP);
+}
+
 int
 recovery_cases(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_plans),
+        cmocka_unit_test(test_a_node_is_gone_when_every_sign_of_life_is_old),
         cmocka_unit_test(test_a_grown_list_founds_nothing_by_itself),
         cmocka_unit_test(test_the_age_of_a_cluster),
         cmocka_unit_test(test_the_stored_seat_keeps_its_format),

@@ -33,7 +33,7 @@ class Site(Store):
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
                 [self.skein, "serve", "--data", self.data(node), "--listen", self.connect([node]),
-                 *["--http", str(self.base + 200 + node)] * ("--data-node" not in flags),
+                 "--http", str(self.base + 200 + node),
                  "--segment-bytes", "1M", "--shards", "1", *self.flags, *map(str, flags)], stderr=log, env=ENVIRONMENT)
 
     def ask(self, node, *words):

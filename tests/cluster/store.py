@@ -50,7 +50,7 @@ class Store(Cluster):
 
     def start(self, node, *flags):
         peers = ",".join(f"{n}={self.peer(n)}" for n in sorted({*range(1, self.count + 1), node}))
-        has_api = "--data-node" not in flags and self.skein != os.environ.get("RELEASED_SKEIN")
+        has_api = self.skein != os.environ.get("RELEASED_SKEIN")
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
                 [self.skein, "serve", "--node", str(node), "--peers", peers, "--data", self.dir / str(node),

@@ -37,8 +37,7 @@ class Queue(Cluster):
             flags += ["--discover", f"seeds:{seeds}", "--expect", "3", "--secret-file", secret,
                       "--gossip", f"127.0.0.1:{self.base + 150 + node}",
                       "--peer-listen", f"127.0.0.1:{self.base + 100 + node}"]
-        if "--data-node" not in flags:
-            flags += self.http_flags(node)
+        flags += self.http_flags(node)
         with open(self.dir / f"{node}.log", "ab") as log:
             self.processes[node] = subprocess.Popen(
                 [JOBS, "--data", self.dir / str(node), "--listen", f"127.0.0.1:{self.base + node}",
@@ -232,8 +231,8 @@ def data_node():
         cluster.start(2, "--node", "2", "--peers", f"1={cluster.peer(1)},2={cluster.peer(2)}",
                       "--key", cluster.key_file(2), "--data-node")
         cluster.add(2, "second")
-        cluster.manage(1, "cluster", "drain", "1", "--timeout-ms", "100s")
-        cluster.manage(1, "snapshot", "save", cluster.dir / "backup")
+        cluster.manage(2, "cluster", "drain", "1", "--timeout-ms", "100s")
+        cluster.manage(2, "snapshot", "save", cluster.dir / "backup")
         for node in (2, 1):
             assert cluster.stop(node, signal.SIGTERM) == 0
         shutil.rmtree(cluster.dir / "1")

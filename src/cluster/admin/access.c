@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "http/text.h"
-#include "replica/membership/member_change.h"
 #include "skein/shard.h"
 
 #define RECORD_VERSION 1
@@ -141,15 +140,8 @@ token_role(struct access_view view, const struct access_record *token)
 }
 
 int
-access_token_check(const struct replica *replica, const char *token, size_t count,
+access_token_check(struct access_view view, const char *token, size_t count,
                    struct access_record *out_record)
-{
-    return access_view_check_token(access_view_of(replica), token, count, out_record);
-}
-
-int
-access_view_check_token(struct access_view view, const char *token, size_t count,
-                        struct access_record *out_record)
 {
     const size_t prefix_bytes = strlen(ACCESS_TOKEN_PREFIX);
     char id[ACCESS_ID_TEXT_BYTES] = "", claims[ACCESS_TOKEN_TEXT_BYTES];
@@ -177,13 +169,7 @@ access_view_check_token(struct access_view view, const char *token, size_t count
 }
 
 enum skein_role
-access_token_role(const struct replica *replica, uint64_t id)
-{
-    return access_view_token_role(access_view_of(replica), id);
-}
-
-enum skein_role
-access_view_token_role(struct access_view view, uint64_t id)
+access_token_role(struct access_view view, uint64_t id)
 {
     struct access_record record;
     char text[ACCESS_ID_TEXT_BYTES];
@@ -192,9 +178,8 @@ access_view_token_role(struct access_view view, uint64_t id)
 }
 
 bool
-access_token_has_user(const struct replica *replica, uint64_t id)
+access_token_has_user(struct access_view view, uint64_t id)
 {
-    struct access_view view = access_view_of(replica);
     struct access_record record;
     char text[ACCESS_ID_TEXT_BYTES];
     snprintf(text, sizeof(text), "%016" PRIx64, id);
@@ -203,28 +188,16 @@ access_token_has_user(const struct replica *replica, uint64_t id)
                      SKEIN_ROLE_NONE) != SKEIN_ROLE_NONE;
 }
 
-static bool
-is_member(const struct replica *replica, const struct skein_public_key *key)
-{
-    const struct skein_public_key *own = control_own_key(replica);
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(replica, members);
-    for (uint32_t i = 0; i < count; i++)
-        if (replica_key_is_set(key) && skein_public_key_equal(&members[i].key, key))
-            return true;
-    return own && skein_public_key_equal(own, key);
-}
-
 enum skein_role
-access_key_role(const struct replica *replica, const struct skein_public_key *key)
+access_key_role(struct access_view view, const struct skein_public_key *key,
+                enum skein_role ungranted)
 {
     char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     struct access_record record;
-    struct store_table *registry = control_registry(replica);
-    int rc = find(registry, ACCESS_KEYS, skein_public_key_format(key, text), &record);
+    int rc = find(view.registry, ACCESS_KEYS, skein_public_key_format(key, text), &record);
     if (rc == 0)
-        return user_role(registry, ACCESS_OF_KEY, record.name, ACCESS_USER_ON, record.role);
-    return rc == -SKEIN_ENOTFOUND && is_member(replica, key) ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE;
+        return user_role(view.registry, ACCESS_OF_KEY, record.name, ACCESS_USER_ON, record.role);
+    return rc == -SKEIN_ENOTFOUND ? ungranted : SKEIN_ROLE_NONE;
 }
 
 enum skein_role
@@ -235,9 +208,8 @@ access_view_anonymous_role(struct access_view view)
 }
 
 bool
-access_anonymous_role(const struct replica *replica, enum skein_role *out_role)
+access_anonymous_role(struct access_view view, enum skein_role *out_role)
 {
-    struct access_view view = access_view_of(replica);
     if (!view.registry)
         return false;
     enum skein_role role = access_view_anonymous_role(view);

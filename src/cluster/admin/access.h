@@ -62,30 +62,28 @@ int access_role_find(const char *name);
 int access_token_make(struct access_record *record,
                       char out_token[ACCESS_TOKEN_TEXT_BYTES]) SKEIN_MUST_CHECK;
 
-/* access_token_check - **Returns** 0; -SKEIN_EINVALID if it is malformed or forged;
- * -SKEIN_ENOTFOUND if it is unknown or revoked; -SKEIN_ETIMEDOUT if it has expired; -SKEIN_EAGAIN
- * while the node has no registry. */
-int access_token_check(const struct replica *replica, const char *token, size_t count,
-                       struct access_record *out_record) SKEIN_MUST_CHECK;
-
-/* The present role of a token that was checked before, of a key, and of anybody. A member's key is
- * an admin unless a grant says otherwise. Without a registry, tokens and keys have no role. */
-enum skein_role access_token_role(const struct replica *replica, uint64_t id);
-enum skein_role access_key_role(const struct replica *replica, const struct skein_public_key *key);
-/* access_token_has_user - whether the rules of a user replace the role of that token. */
-bool access_token_has_user(const struct replica *replica, uint64_t id);
-/* access_anonymous_role - **Returns** false while the node has no registry. */
-bool access_anonymous_role(const struct replica *replica, enum skein_role *out_role);
-
-/* The same for a node that has only a copy of the records. */
+/* The records that a node goes by: a member's registry, or a copy of it (root.h). */
 struct access_view {
-    struct store_table *registry; /* NULL: there is none */
+    struct store_table *registry; /* NULL: there is none, and tokens and keys have no role */
     uint64_t log_time_ms;
 };
 struct access_view access_view_of(const struct replica *replica);
-int access_view_check_token(struct access_view view, const char *token, size_t count,
-                            struct access_record *out_record) SKEIN_MUST_CHECK;
-enum skein_role access_view_token_role(struct access_view view, uint64_t id);
+
+/* access_token_check - **Returns** 0; -SKEIN_EINVALID if it is malformed or forged;
+ * -SKEIN_ENOTFOUND if it is unknown or revoked; -SKEIN_ETIMEDOUT if it has expired; -SKEIN_EAGAIN
+ * while the node has no registry. */
+int access_token_check(struct access_view view, const char *token, size_t count,
+                       struct access_record *out_record) SKEIN_MUST_CHECK;
+
+/* The present role of a token that was checked before, and of a key, which has @ungranted without a
+ * grant. */
+enum skein_role access_token_role(struct access_view view, uint64_t id);
+enum skein_role access_key_role(struct access_view view, const struct skein_public_key *key,
+                                enum skein_role ungranted);
+/* access_token_has_user - whether the rules of a user replace the role of that token. */
+bool access_token_has_user(struct access_view view, uint64_t id);
+/* access_anonymous_role - **Returns** false while the node has no registry. */
+bool access_anonymous_role(struct access_view view, enum skein_role *out_role);
 /* access_view_anonymous_role - as set-anonymous has set it, whatever the user "default" may do. */
 enum skein_role access_view_anonymous_role(struct access_view view);
 

@@ -4,7 +4,9 @@
 
 #include "base/usage.h"
 #include "cluster/admin/internal.h"
+#include "cluster/partition/node.h"
 #include "replica/api/api.h"
+#include "replica/link/link_tcp.h"
 #include "skein/http.h"
 #include "skein/metrics.h"
 
@@ -33,24 +35,43 @@ static const struct skein_metric tls_metrics[] = {
      SKEIN_FIELD(struct skein_admin, credentials.tls.certificate_expiry_s)},
 };
 
+static void
+describe_node(struct skein_admin *admin)
+{
+    struct replica_status status;
+    if (admin->replica) {
+        replica_status(admin->replica, &status);
+        admin->node = status.node;
+        admin->group_count = replica_group_count(admin->replica);
+        admin->data_dir = control_data_dir(admin->replica);
+        admin->quic = control_quic(admin->replica);
+        return;
+    }
+    const struct partition_options *options = partition_shard_options(admin->partitions);
+    admin->node = options->replica.node;
+    admin->data_dir = options->replica.data_dir;
+    admin->quic = link_secure_quic(options->link);
+}
+
 static struct skein_admin *
-create(struct replica *replica, const struct skein_admin_options *options)
+create(struct root_access *root, const struct skein_admin_options *options)
 {
     struct skein_admin *admin = mem_zalloc(sizeof(*admin));
     OBJECT_OPEN(admin);
-    struct replica_status status;
-    replica_status(replica, &status);
-    admin->replica = replica;
+    admin->root = root;
+    admin->replica = root->replica;
+    admin->partitions = root->partitions;
+    describe_node(admin);
     admin->shard = skein_shard_current();
-    admin->node = status.node;
     admin->options = *options;
     admin->anonymous_role = SKEIN_ROLE_ADMIN;
-    const char *dir = options->backup_dir ? options->backup_dir : control_data_dir(replica);
+    const char *dir = options->backup_dir ? options->backup_dir : admin->data_dir;
     size_t bytes = strlen(dir) + sizeof("/backups");
     admin->backup_dir = mem_alloc(bytes);
     snprintf(admin->backup_dir, bytes, "%s%s", dir, options->backup_dir ? "" : "/backups");
     admin->events.process = skein_random() >> 32;
     admin->audit.queue = json_array();
+    admin->peers.news = json_array();
     skein_scope_init(&admin->scope);
     skein_scope_init(&admin->reload_scope);
     skein_waitq_init(&admin->events.changed);
@@ -70,6 +91,8 @@ destroy(struct skein_admin *admin)
         json_decref(admin->events.local[i]);
     json_decref(admin->audit.queue);
     mem_free(admin->backup_dir);
+    if (admin->owns_root)
+        mem_free(admin->root);
     OBJECT_CLOSE(admin);
     mem_free(admin);
 }
@@ -93,7 +116,7 @@ start(struct skein_admin *admin, char out_why[512])
 }
 
 int
-admin_open(struct skein_admin **out_admin, struct replica *replica,
+admin_open(struct skein_admin **out_admin, struct root_access *root,
            const struct skein_admin_options *options, char out_why[512])
 {
     if (options->timeout_ns == 0 || (unsigned)options->anonymous_role > SKEIN_ROLE_ADMIN) {
@@ -102,8 +125,8 @@ admin_open(struct skein_admin **out_admin, struct replica *replica,
             "timeout_ns is 0 or anonymous_role is no role; begin with SKEIN_ADMIN_OPTIONS_INIT");
         return -SKEIN_EINVALID;
     }
-    struct skein_admin *admin = create(replica_group(replica, 0), options);
-    if (!control_side_listen(replica, admin_on_peer_message, admin)) {
+    struct skein_admin *admin = create(root, options);
+    if (admin->replica && !control_side_listen(admin->replica, admin_on_peer_message, admin)) {
         snprintf(out_why, 512, "the management API of this node is open already");
         destroy(admin);
         return -SKEIN_EEXIST;
@@ -114,8 +137,10 @@ admin_open(struct skein_admin **out_admin, struct replica *replica,
         return rc;
     }
     /* The edition needs every member up, which is likelier now than when somebody repairs it. */
-    for (uint32_t i = 0; options->http_listen && i < replica_group_count(replica); i++)
-        control_want_edition(replica_group(replica, i));
+    for (uint32_t i = 0; options->http_listen && i < admin->group_count; i++)
+        control_want_edition(replica_group(admin->replica, i));
+    root->manage = admin_serve_data_node;
+    root->manage_arg = admin;
     (void)!skein_metrics_add(skein_shard_metrics(), admin, metrics, BASE_COUNT_OF(metrics), NULL,
                              0);
     if (admin->credentials.tls.tls)
@@ -125,18 +150,19 @@ admin_open(struct skein_admin **out_admin, struct replica *replica,
     return 0;
 }
 
-void
-admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard)
-{
-    admin->partitions = shard;
-}
-
 int
 skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
                  const struct skein_admin_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     OBJECT_CHECK(replica);
-    return admin_open(out_admin, api_replica(replica), options, out_why);
+    struct root_access *root = mem_alloc(sizeof(*root));
+    root_access_init(root, replica_group(api_replica(replica), 0));
+    int rc = admin_open(out_admin, root, options, out_why);
+    if (rc == 0)
+        (*out_admin)->owns_root = true;
+    else
+        mem_free(root);
+    return rc;
 }
 
 void
@@ -161,7 +187,9 @@ skein_admin_close(struct skein_admin *admin)
     skein_scope_cancel(&admin->scope);
     skein_scope_join(&admin->scope);
     skein_shield(false);
-    control_side_listen(admin->replica, NULL, NULL);
+    admin->root->manage = NULL;
+    if (admin->replica)
+        control_side_listen(admin->replica, NULL, NULL);
     skein_metrics_remove(skein_shard_metrics(), admin);
     destroy(admin);
 }

@@ -2,17 +2,14 @@
 #ifndef ADMIN_ADMIN_H
 #define ADMIN_ADMIN_H
 
-#include "cluster/admin/access.h"
+#include "cluster/admin/root.h"
 
 /* skein/admin.h for the layers above, which have a replica without a public handle. */
 
-/* admin_open - as skein_admin_open. */
-int admin_open(struct skein_admin **out_admin, struct replica *replica,
+/* admin_open - as skein_admin_open, on a member or a data node. @root outlives @admin, and so do
+ * its partitions, which have hash slots. */
+int admin_open(struct skein_admin **out_admin, struct root_access *root,
                const struct skein_admin_options *options, char out_why[512]) SKEIN_MUST_CHECK;
-
-/* admin_use_partitions - serve the map of @shard, which has hash slots and outlives @admin. */
-struct partition_shard;
-void admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard);
 
 /* Writes the backup of a partitioned cluster, like replica_backup_save. */
 typedef int admin_backup_fn(void *arg, const char *path, char out_why[512]);
@@ -26,9 +23,6 @@ enum skein_role admin_anonymous_role(struct skein_admin *admin);
  * @arguments: any bytes. @done: false if the change was refused, which is only logged. */
 void admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
                          const char *operation, struct bytes arguments, bool done);
-/* admin_audit_for - replicate a change that the data node @node has made and logged. */
-void admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor,
-                     const char *operation, struct bytes arguments);
 
 /* admin_on_failure - call @count, with the `arg` of the options, for each failure, so that a
  * service can count those of all its ports together. It must not suspend. */

@@ -22,7 +22,7 @@ admin_journal(struct skein_admin *admin, struct registry_update *update, json_t 
     admin_json_put(&note, event);
     json_decref(event);
     update->note = bytes_borrow(note.data, note.count - 1);
-    int rc = control_update(admin->replica, update, deadline_ns);
+    int rc = root_access_update(admin->root, update, deadline_ns);
     wire_writer_deinit(&note);
     skein_wake_all(&admin->events.changed);
     return rc;
@@ -101,35 +101,20 @@ admin_audit_call(const struct admin_call *call)
     admin_audit_enqueue(call->admin, record);
 }
 
-static json_t *
-command_record(uint32_t node, const char *actor, const char *path, const char *operation,
-               struct bytes arguments)
-{
-    json_t *args = json_object();
-    if (arguments.count)
-        json_object_set_new(args, "arguments", admin_json_bytes(arguments.data, arguments.count));
-    json_t *record = make_record(node, actor, path, operation, args);
-    json_decref(args);
-    return record;
-}
-
 void
 admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
                     const char *operation, struct bytes arguments, bool done)
 {
-    json_t *record = command_record(admin->node, actor, path, operation, arguments);
+    json_t *args = json_object();
+    if (arguments.count)
+        json_object_set_new(args, "arguments", admin_json_bytes(arguments.data, arguments.count));
+    json_t *record = make_record(admin->node, actor, path, operation, args);
+    json_decref(args);
     log_record(record, done ? "done" : "refused");
     if (done)
         admin_audit_enqueue(admin, record);
     else
         json_decref(record);
-}
-
-void
-admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor, const char *operation,
-                struct bytes arguments)
-{
-    admin_audit_enqueue(admin, command_record(node, actor, "resp", operation, arguments));
 }
 
 /* ---- the background ---- */
@@ -144,7 +129,7 @@ static void
 write_record(void *arg)
 {
     struct write *write = arg;
-    if (control_is_witness(write->admin->replica)) {
+    if (admin_is_witness(write->admin)) {
         write->rc = admin_tell_leader(write->admin, "audit", write->record) ? 0 : -SKEIN_ENOLEADER;
         return;
     }
@@ -164,7 +149,7 @@ write_some(struct skein_admin *admin)
     struct write writes[64];
     struct skein_scope scope;
     size_t count = json_array_size(admin->audit.queue), kept = 0;
-    if (replica_edition(admin->replica).log < REPLICA_EDITION_CONTROL)
+    if (admin->replica && replica_edition(admin->replica).log < REPLICA_EDITION_CONTROL)
         count = 1;
     count = count < BASE_COUNT_OF(writes) ? count : BASE_COUNT_OF(writes);
     skein_scope_init(&scope);
@@ -175,8 +160,7 @@ write_some(struct skein_admin *admin)
     skein_scope_join(&scope);
     for (size_t i = 0; i < count; i++) {
         /* After an unknown outcome the record is written again: twice is better than never. */
-        if (writes[i].rc < 0 && writes[i].rc != -SKEIN_ETOOBIG &&
-            !control_is_witness(admin->replica)) {
+        if (writes[i].rc < 0 && writes[i].rc != -SKEIN_ETOOBIG && !admin_is_witness(admin)) {
             kept++;
             continue;
         }

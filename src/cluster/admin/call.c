@@ -6,6 +6,8 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/partition/node.h"
+#include "replica/membership/member_change.h"
 #include "skein/file.h"
 #include "replica/snapshot/backup.h"
 
@@ -17,8 +19,7 @@ struct admin_subject
 admin_subject_of(const struct skein_admin *admin)
 {
     return (struct admin_subject){admin->replica, admin->partitions, admin->node,
-                                  replica_group_count(admin->replica),
-                                  admin->options.loopback_peers_only};
+                                  admin->group_count, admin->options.loopback_peers_only};
 }
 
 /* A port may serve a single Raft group of several, which need not be the first. */
@@ -26,6 +27,33 @@ struct replica *
 admin_subject_group(const struct admin_subject *subject, uint32_t group)
 {
     return subject->group_count > 1 ? replica_group(subject->replica, group) : subject->replica;
+}
+
+uint32_t
+admin_members(const struct skein_admin *admin, struct replica_member *out_members)
+{
+    return admin->replica ? replica_members(admin->replica, out_members) : 0;
+}
+
+uint32_t
+admin_nodes(const struct skein_admin *admin, uint32_t out_nodes[ADMIN_NODE_COUNT_MAX])
+{
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    const struct partition_map *map =
+        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+    uint32_t count = admin_members(admin, members);
+    for (uint32_t i = 0; i < count; i++)
+        out_nodes[i] = members[i].node;
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        if (!(map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
+            out_nodes[count++] = map->nodes[i].peer.node;
+    return count;
+}
+
+bool
+admin_is_witness(const struct skein_admin *admin)
+{
+    return admin->replica && control_is_witness(admin->replica);
 }
 
 void
@@ -114,11 +142,15 @@ struct replica *
 admin_group(struct admin_call *call)
 {
     uint32_t number = (uint32_t)admin_integer(call->args, "group");
-    struct replica *group = replica_group(call->admin->replica, number);
-    if (!group)
+    uint32_t count = call->admin->group_count;
+    if (number < count)
+        return replica_group(call->admin->replica, number);
+    if (count)
         admin_fail(call, 404, "not_found", "there is no Raft group %u; the last one is %u", number,
-                   replica_group_count(call->admin->replica) - 1);
-    return group;
+                   count - 1);
+    else
+        admin_fail(call, 404, "not_found", "a data node has no log of the root; ask a member");
+    return NULL;
 }
 
 /* ---- roles ---- */
@@ -127,8 +159,10 @@ admin_group(struct admin_call *call)
 enum skein_role
 admin_anonymous_role(struct skein_admin *admin)
 {
-    if (access_anonymous_role(admin->replica, &admin->anonymous_role))
+    if (access_anonymous_role(root_access_view(admin->root), &admin->anonymous_role))
         return admin->anonymous_role;
+    if (!admin->replica)
+        return admin->root->older_anonymous_role;
     const json_t *report = admin_report_of(admin, control_figures(admin->replica).leader, false);
     int role = access_role_find(admin_text(report, "anonymous"));
     if (role >= 0)
@@ -137,15 +171,15 @@ admin_anonymous_role(struct skein_admin *admin)
 }
 
 static int
-identify_token(const struct replica *replica, struct admin_caller *caller)
+identify_token(struct access_view view, struct admin_caller *caller)
 {
     struct access_record record;
     if (caller->token_id) { /* the signature was verified before */
-        caller->role = access_token_role(replica, caller->token_id);
-        return caller->role ? 0 : control_registry(replica) ? -SKEIN_ENOTFOUND : -SKEIN_EAGAIN;
+        caller->role = access_token_role(view, caller->token_id);
+        return caller->role ? 0 : view.registry ? -SKEIN_ENOTFOUND : -SKEIN_EAGAIN;
     }
     snprintf(caller->name, sizeof(caller->name), "token:?");
-    int rc = access_token_check(replica, caller->secret, strlen(caller->secret), &record);
+    int rc = access_token_check(view, caller->secret, strlen(caller->secret), &record);
     if (rc < 0)
         return rc;
     caller->token_id = record.id;
@@ -163,12 +197,12 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
     caller->role = SKEIN_ROLE_NONE;
     switch (caller->kind) {
     case ADMIN_BY_TOKEN:
-        return identify_token(admin->replica, caller);
+        return identify_token(root_access_view(admin->root), caller);
     case ADMIN_BY_KEY:
         snprintf(caller->name, sizeof(caller->name), "key:%s",
                  skein_public_key_format(&caller->key, key));
-        caller->role = access_key_role(admin->replica, &caller->key);
-        return control_registry(admin->replica) ? 0 : -SKEIN_EAGAIN;
+        caller->role = root_access_key_role(admin->root, &caller->key);
+        return root_access_view(admin->root).registry ? 0 : -SKEIN_EAGAIN;
     case ADMIN_BY_PASSWORD:
         if (options->check_password)
             caller->role = options->check_password(options->arg, caller->user, caller->secret);
@@ -186,7 +220,10 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
     caller->role = admin_anonymous_role(admin);
     if (caller->role > caller->ceiling)
         caller->role = caller->ceiling;
-    return 0;
+    /* Until a data node has heard from the root, it cannot tell what anybody may do. */
+    bool is_known =
+        admin->replica || admin->root->is_older || root_access_view(admin->root).registry;
+    return is_known ? 0 : -SKEIN_EAGAIN;
 }
 
 static void
@@ -194,7 +231,7 @@ refuse(struct admin_call *call, int rc)
 {
     const struct admin_caller *caller = &call->caller;
     const char *needed = skein_role_name(call->operation->role);
-    if (rc == -SKEIN_EAGAIN && control_is_witness(call->admin->replica)) {
+    if (rc == -SKEIN_EAGAIN && admin_is_witness(call->admin)) {
         admin_fail(call, 503, "witness",
                    "this node is a witness, which has no roles or data; ask another");
         return;
@@ -229,10 +266,11 @@ static enum skein_role
 role_needed(const struct admin_call *call)
 {
     const struct admin_caller *caller = &call->caller;
-    bool is_client = call->operation->flags & ADMIN_AS_CLIENT &&
-                     (caller->kind == ADMIN_BY_PASSWORD ||
-                      (caller->kind == ADMIN_BY_TOKEN && caller->secret &&
-                       access_token_has_user(call->admin->replica, caller->token_id)));
+    bool is_client =
+        call->operation->flags & ADMIN_AS_CLIENT &&
+        (caller->kind == ADMIN_BY_PASSWORD ||
+         (caller->kind == ADMIN_BY_TOKEN && caller->secret &&
+          access_token_has_user(root_access_view(call->admin->root), caller->token_id)));
     return is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
 }
 
@@ -247,11 +285,11 @@ admin_authorize(struct admin_call *call)
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||
                       (rc < 0 && caller->kind == ADMIN_BY_PASSWORD);
     bool privileged = allowed && call->operation->role > SKEIN_ROLE_MONITOR;
-    if (privileged && control_is_witness(admin->replica)) {
+    if (privileged && admin_is_witness(admin)) {
         rc = -SKEIN_EAGAIN;
     } else if (may_be_new || privileged) {
         uint64_t deadline_ns = allowed ? call->deadline_ns : skein_deadline_in(LEARN_NS);
-        int caught_up = control_catch_up(admin->replica, deadline_ns);
+        int caught_up = root_access_sync(admin->root, deadline_ns);
         if (caught_up == 0) {
             rc = identify(admin, caller);
         } else if (allowed) {
@@ -259,7 +297,8 @@ admin_authorize(struct admin_call *call)
             return false;
         }
     }
-    if (rc == 0 && caller->role >= role_needed(call))
+    bool is_open = caller->kind == ADMIN_ANYBODY && needed == SKEIN_ROLE_NONE;
+    if (is_open || (rc == 0 && caller->role >= role_needed(call)))
         return true;
     refuse(call, rc);
     return false;
@@ -292,7 +331,7 @@ admin_run(struct admin_call *call)
     /* The time that a large body took to arrive does not count. */
     call->deadline_ns = skein_deadline_in(call->admin->options.timeout_ns);
     call->status = operation->status;
-    operation->run(call);
+    admin_dispatch(call);
     if (operation->flags & ADMIN_SELF_AUDITED)
         admin_audit_log(call);
     else if (strcmp(operation->method, "GET") != 0 || operation->flags & ADMIN_AUDITED_READ)
@@ -320,7 +359,7 @@ admin_send_result(struct admin_call *call, int (*put)(void *arg, const void *dat
     for (uint64_t at = 0; at < call->file_bytes && rc == 0;) {
         ssize_t count = skein_file_pread(call->file, piece, PIECE_BYTES, at);
         rc = count > 0 ? 0 : count < 0 ? (int)count : -SKEIN_EEOF;
-        if (rc == 0)
+        if (rc == 0 && call->admin->replica)
             rc = replica_backup_pause(call->admin->replica, (uint64_t)count);
         if (rc == 0)
             rc = put(arg, piece, (size_t)count);

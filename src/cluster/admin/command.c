@@ -63,7 +63,7 @@ admin_command_run(const struct admin_subject *subject, const struct admin_operat
     char why[512];
     *out_answer = (struct admin_answer){0};
     if (admin_command_read(operation, words, count, call.args, why))
-        operation->run(&call);
+        admin_dispatch(&call);
     else
         admin_fail(&call, 400, "invalid", "%s", why);
     if (call.status < 400)

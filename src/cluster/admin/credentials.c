@@ -76,7 +76,7 @@ void
 admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
 {
     struct admin_credentials *credentials = &admin->credentials;
-    struct store_table *registry = control_registry(admin->replica);
+    struct store_table *registry = root_access_view(admin->root).registry;
     struct survey survey = {credentials, skein_wall_ns() / ADMIN_SECOND_NS, credentials->looked_s};
     if (credentials->tls.failure[0])
         json_array_append_new(troubles, admin_json_format("%s", credentials->tls.failure));
@@ -89,8 +89,8 @@ admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
     if (credentials->token_expiry_s)
         credentials->looked_s = survey.now_s;
     /* Every member has the same tokens, so only the leader speaks for them. */
-    if (survey.has_admin && !survey.has_lasting_admin && replica_leads(admin->replica) &&
-        admin_anonymous_role(admin) < SKEIN_ROLE_ADMIN)
+    if (survey.has_admin && !survey.has_lasting_admin && admin->replica &&
+        replica_leads(admin->replica) && admin_anonymous_role(admin) < SKEIN_ROLE_ADMIN)
         json_array_append_new(troubles,
                               json_string("the last admin token expires soon; create another"));
 }

@@ -14,7 +14,6 @@
 #define PAGE_COUNT_MAX 1000
 #define PAGE_COUNT 100
 #define FOLLOWER_COUNT_MAX 128
-#define KEEP_ALIVE_NS (5 * ADMIN_SECOND_NS)
 #define YIELD_COUNT 64
 
 struct reader {
@@ -265,28 +264,40 @@ admin_may_follow(struct admin_call *call)
     return false;
 }
 
-void
-admin_follow(struct admin_call *call, admin_send_fn *send, void *arg)
+bool
+admin_goes_on(struct admin_call *call)
+{
+    return !call->admin->closing && !call->client_left && admin_still_authorized(call);
+}
+
+static void
+follow_here(struct admin_call *call, admin_send_fn *send, void *arg)
 {
     struct skein_admin *admin = call->admin;
     struct reader reader;
-    admin->events.follower_count++;
     json_t *past = begin(&reader, call, admin_text(call->args, "types"), 0);
     /* The first sign of life tells the client that it will miss nothing from here on. */
     int rc = send(arg, NULL);
     for (size_t i = 0; i < json_array_size(past) && rc == 0; i++)
         rc = send(arg, json_array_get(past, i));
     json_decref(past);
-    uint64_t alive_ns = skein_deadline_in(KEEP_ALIVE_NS);
-    while (rc == 0 && !admin->closing && !call->client_left && admin_still_authorized(call)) {
+    uint64_t alive_ns = skein_deadline_in(ADMIN_KEEP_ALIVE_NS);
+    while (rc == 0 && admin_goes_on(call)) {
         json_t *event = next(&reader);
         if (!event && (rc = skein_wait(&admin->events.changed, alive_ns)) != -SKEIN_ETIMEDOUT)
             continue;
         rc = send(arg, event);
-        alive_ns = skein_deadline_in(KEEP_ALIVE_NS);
+        alive_ns = skein_deadline_in(ADMIN_KEEP_ALIVE_NS);
         json_decref(event);
     }
-    admin->events.follower_count--;
+}
+
+void
+admin_follow(struct admin_call *call, admin_send_fn *send, void *arg)
+{
+    call->admin->events.follower_count++;
+    (call->admin->replica ? follow_here : admin_follow_root)(call, send, arg);
+    call->admin->events.follower_count--;
 }
 
 /* ---- the application's events ---- */

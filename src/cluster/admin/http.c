@@ -7,6 +7,7 @@
 #include "base/url.h"
 #include "cluster/admin/assets.h"
 #include "cluster/admin/internal.h"
+#include "cluster/partition/node.h"
 #include "http/server/server.h"
 #include "http/text.h"
 #include "net/addr.h"
@@ -303,17 +304,20 @@ name_server(struct skein_admin *admin, struct skein_addr addr)
 {
     const char *scheme = admin->options.http_tls ? "https" : "http";
     struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(admin->replica, members);
-    char text[NET_ADDR_TEXT_BYTES];
+    uint32_t count = admin_members(admin, members);
+    char text[NET_ADDR_TEXT_BYTES], place[REPLICA_PLACE_BYTES] = "";
     addr.port = skein_http_server_port(admin->http);
     snprintf(admin->url, sizeof(admin->url), "%s://%s", scheme, net_addr_format(&addr, text));
     memcpy(admin->public_url, admin->url, sizeof(admin->url));
-    for (uint32_t i = 0; i < count && net_addr_is_unspecified(&addr); i++) {
-        const char *place = members[i].place, *colon = strrchr(place, ':');
-        if (members[i].node == admin->node && colon)
-            snprintf(admin->public_url, sizeof(admin->public_url), "%s://%.*s:%u", scheme,
-                     (int)(colon - place), place, addr.port);
-    }
+    if (!admin->replica)
+        replica_place_format(&partition_shard_options(admin->partitions)->self.peer, place);
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node == admin->node)
+            snprintf(place, sizeof(place), "%s", members[i].place);
+    const char *colon = strrchr(place, ':');
+    if (colon && net_addr_is_unspecified(&addr))
+        snprintf(admin->public_url, sizeof(admin->public_url), "%s://%.*s:%u", scheme,
+                 (int)(colon - place), place, addr.port);
 }
 
 int

@@ -10,7 +10,6 @@
 #include "http/text.h"
 #include "http/url.h"
 #include "net/addr.h"
-#include "replica/membership/member_change.h"
 #include "skein/http.h"
 
 /* Parses a host that is an address or "localhost", which no name server can redirect. */
@@ -44,7 +43,7 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
 {
     const char *header = skein_http_header(x, "origin");
     const char *site = skein_http_header(x, "sec-fetch-site");
-    struct replica_member members[RAFT_MEMBERS_MAX];
+    uint32_t nodes[ADMIN_NODE_COUNT_MAX];
     struct http_url origin;
     /* Images, frames and links carry no Origin. */
     if (!header)
@@ -55,10 +54,9 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
         return ADMIN_ORIGIN_FOREIGN;
     if (http_same(origin.authority, skein_http_authority(x)))
         return ADMIN_ORIGIN_OWN;
-    uint32_t count = replica_members(admin->replica, members);
+    uint32_t count = admin_nodes(admin, nodes);
     for (uint32_t i = 0; i < count; i++)
-        if (is_dashboard_of(&origin,
-                            admin_text(admin_report_of(admin, members[i].node, false), "url")))
+        if (is_dashboard_of(&origin, admin_text(admin_report_of(admin, nodes[i], false), "url")))
             return ADMIN_ORIGIN_MEMBER;
     return ADMIN_ORIGIN_FOREIGN;
 }

@@ -6,6 +6,7 @@
 #include "cluster/admin/admin.h"
 #include "cluster/admin/command.h"
 #include "cluster/admin/insight.h"
+#include "cluster/failure/detector.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -14,12 +15,14 @@
  *   http.c, quic.c, command.c --> call.c: role, arguments --> a handler (op_*.c) --> audit.c
  *                                                                 | for the leader
  *   watch.c: events, a report each second <--> peers.c: messages to and from the other members
+ *
+ * A data node reaches the members through forward.c, and the registry through root.h.
  */
 
 #define ADMIN_MS_NS UINT64_C(1000000)
 #define ADMIN_SECOND_NS UINT64_C(1000000000)
-/* Members send a status message every second, so this silence is not chance. */
-#define ADMIN_SILENT_NS (3 * ADMIN_SECOND_NS)
+#define ADMIN_KEEP_ALIVE_NS (5 * ADMIN_SECOND_NS)
+#define ADMIN_NODE_COUNT_MAX (SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX)
 #define ADMIN_WRITE_NS (30 * ADMIN_SECOND_NS)
 #define ADMIN_URL_BYTES 160
 #define ADMIN_LOCAL_EVENT_COUNT 1024u
@@ -57,7 +60,8 @@ struct admin_report {
 };
 
 struct admin_peers {
-    struct admin_report reports[REPLICA_NODES_MAX + 1]; /* this node's too */
+    struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* this node's too */
+    json_t *news; /* on a data node: the messages that wait for admin_send_news */
     struct skein_list inbox, asks;
     uint32_t inbox_count;
     struct skein_waitq changed;
@@ -76,10 +80,14 @@ struct admin_history {
 
 struct skein_admin {
     uint64_t magic; /* base/usage.h */
-    struct replica *replica;
+    struct root_access *root;
+    bool owns_root;
+    struct replica *replica;            /* NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without them */
     struct skein_shard *shard;
-    uint32_t node;
+    uint32_t node, group_count; /* the Raft groups are the root's on this node */
+    const char *data_dir;
+    struct skein_quic *quic; /* of the peer port; may be NULL */
     struct skein_admin_options options;
     struct skein_scope scope;
     struct skein_scope reload_scope; /* ends before the HTTP server, whose certificate it reads */
@@ -154,6 +162,12 @@ struct admin_call {
 struct admin_subject admin_subject_of(const struct skein_admin *admin);
 /* admin_subject_group - one of its group_count Raft groups. */
 struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
+/* admin_members - as replica_members; none on a data node. */
+struct replica_member;
+uint32_t admin_members(const struct skein_admin *admin, struct replica_member *out_members);
+/* admin_nodes - the numbers of the members, and then of the data nodes. */
+uint32_t admin_nodes(const struct skein_admin *admin, uint32_t out_nodes[ADMIN_NODE_COUNT_MAX]);
+bool admin_is_witness(const struct skein_admin *admin);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);
 /* admin_authorize - false, with the result set, unless the caller may run the operation. For roles
@@ -218,6 +232,19 @@ bool admin_may_follow(struct admin_call *call);
 /* admin_follow - send events until @send fails, the role is lost or the node stops. */
 void admin_follow(struct admin_call *call, admin_send_fn *send, void *arg);
 
+/* admin_goes_on - whether such a stream is still wanted and allowed. */
+bool admin_goes_on(struct admin_call *call);
+
+/* ---- forward.c; all of these suspend ---- */
+
+/* admin_dispatch - run the call's operation: here, or for a data node on a member. */
+void admin_dispatch(struct admin_call *call);
+/* admin_follow_root - admin_follow on a data node. */
+void admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg);
+/* admin_send_news - pass what a data node has broadcast to a member. */
+void admin_send_news(struct skein_admin *admin);
+root_manage_fn admin_serve_data_node;
+
 /* ---- peers.c ---- */
 
 control_side_handler admin_on_peer_message;
@@ -225,6 +252,8 @@ void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
 void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
+/* admin_relay - take a data node's broadcast, and send it on to the other members. */
+void admin_relay(struct skein_admin *admin, uint32_t node, json_t *message);
 /* admin_tell_leader - the same to the leader. **Returns** whether it was sent. */
 bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
 void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);
@@ -250,7 +279,6 @@ struct admin_meter *admin_meter_open(void);
 json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
 
 void admin_history_add(struct skein_admin *admin);
-struct replica_member;
 /* admin_describe_member - the fields that every list of members has. */
 json_t *admin_describe_member(const struct admin_subject *subject,
                               const struct replica_member *member);
@@ -269,7 +297,7 @@ int admin_quic_start(struct skein_admin *admin) SKEIN_MUST_CHECK;
 struct skein_http_exchange;
 enum admin_origin {
     ADMIN_ORIGIN_OWN,    /* this node's dashboard, or no web page at all */
-    ADMIN_ORIGIN_MEMBER, /* another member's dashboard, which may read */
+    ADMIN_ORIGIN_MEMBER, /* another node's dashboard, which may read */
     ADMIN_ORIGIN_FOREIGN
 };
 enum admin_origin admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x);

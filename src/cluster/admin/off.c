@@ -7,16 +7,11 @@
 #include "cluster/admin/insight.h"
 
 int
-admin_open(struct skein_admin **out_admin, struct replica *replica,
+admin_open(struct skein_admin **out_admin, struct root_access *root,
            const struct skein_admin_options *options, char out_why[512])
 {
     snprintf(out_why, 512, "this build has no management API; configure it with -Djson=enabled");
     return -EOPNOTSUPP;
-}
-
-void
-admin_use_partitions(struct skein_admin *admin, struct partition_shard *shard)
-{
 }
 
 int
@@ -58,12 +53,6 @@ admin_anonymous_role(struct skein_admin *admin)
 void
 admin_audit_command(struct skein_admin *admin, const char *actor, const char *path,
                     const char *operation, struct bytes arguments, bool done)
-{
-}
-
-void
-admin_audit_for(struct skein_admin *admin, uint32_t node, const char *actor, const char *operation,
-                struct bytes arguments)
 {
 }
 

@@ -47,13 +47,14 @@ void
 admin_get_access(struct admin_call *call)
 {
     enum skein_role anonymous;
-    if (!access_anonymous_role(call->admin->replica, &anonymous)) {
+    struct access_view view = root_access_view(call->admin->root);
+    if (!access_anonymous_role(view, &anonymous)) {
         admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another");
         return;
     }
     json_t *grants = json_array(), *tokens = json_array();
-    registry_each(control_registry(call->admin->replica), ACCESS_KEYS, add_grant, grants);
-    registry_each(control_registry(call->admin->replica), ACCESS_TOKENS, add_token, tokens);
+    registry_each(view.registry, ACCESS_KEYS, add_grant, grants);
+    registry_each(view.registry, ACCESS_TOKENS, add_token, tokens);
     admin_reply(call, json_pack("{s:s,s:o,s:o}", "anonymous", skein_role_name(anonymous), "grants",
                                 grants, "tokens", tokens));
 }
@@ -92,7 +93,7 @@ store(struct admin_call *call, const char *prefix, const char *text,
         admin_fail_with(call, rc, rc == -SKEIN_ENOTFOUND ? "there is no such token or grant" : "");
     /* A follower hears the outcome before it has applied the entry itself. */
     if (rc == 0)
-        (void)!control_catch_up(call->admin->replica, call->deadline_ns);
+        (void)!root_access_sync(call->admin->root, call->deadline_ns);
     return rc == 0;
 }
 

@@ -4,7 +4,6 @@
 
 #include "cluster/admin/internal.h"
 #include "net/addr.h"
-#include "replica/membership/member_change.h"
 #include "skein/cluster.h"
 
 #define STANDBY_COUNT_MAX 256
@@ -61,18 +60,18 @@ admin_describe_standbys(struct skein_admin *admin)
 void
 admin_list_slow_commands(struct admin_call *call)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(call->admin->replica, members);
+    uint32_t nodes[ADMIN_NODE_COUNT_MAX];
+    uint32_t count = admin_nodes(call->admin, nodes);
     json_t *all = json_array();
     for (uint32_t m = 0; m < count; m++) {
-        const json_t *report = admin_report_of(call->admin, members[m].node, false);
+        const json_t *report = admin_report_of(call->admin, nodes[m], false);
         const json_t *own = json_object_get(report, "slow_commands");
         for (size_t i = 0, at = 0; i < json_array_size(own); i++) {
             json_t *entry = json_copy(json_array_get(own, i));
             while (at < json_array_size(all) && admin_integer(json_array_get(all, at), "time_ms") >=
                                                     admin_integer(entry, "time_ms"))
                 at++;
-            json_object_set_new(entry, "node", json_integer(members[m].node));
+            json_object_set_new(entry, "node", json_integer(nodes[m]));
             json_array_insert_new(all, at, entry);
         }
     }

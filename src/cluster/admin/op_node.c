@@ -29,33 +29,41 @@ check(json_t *checks, const char *name, enum skein_health_probe probe, const cha
     return !trouble[0];
 }
 
-bool
-admin_health(struct skein_admin *admin, bool ready, json_t *checks)
+static bool
+check_membership(struct skein_admin *admin, json_t *checks)
 {
     struct replica_status status;
-    char why[512] = "";
-    (void)replica_failure(admin->replica, why);
-    bool ok = check(checks, "replica", SKEIN_HEALTH_LIVE, why);
-    if (ready) {
-        bool led = true, loading = false;
-        replica_status(admin->replica, &status);
-        for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
-            const struct replica *group = replica_group(admin->replica, i);
-            led &= control_figures(group).leader != 0;
-            loading |= !control_registry(group) && !control_is_witness(group);
-        }
-        ok &= check(checks, "member", SKEIN_HEALTH_READY,
+    bool led = true, loading = false;
+    replica_status(admin->replica, &status);
+    for (uint32_t i = 0; i < admin->group_count; i++) {
+        const struct replica *group = replica_group(admin->replica, i);
+        led &= control_figures(group).leader != 0;
+        loading |= !control_registry(group) && !control_is_witness(group);
+    }
+    bool ok = check(checks, "member", SKEIN_HEALTH_READY,
                     status.phase == REPLICA_FORMING   ? "the cluster has not formed yet"
                     : status.phase == REPLICA_JOINING ? "it waits to be admitted"
                     : status.repairing                ? "its log is being repaired"
                     : loading                         ? "it is loading a snapshot"
                     : admin->closing                  ? "it is stopping"
                                                       : "");
-        ok &= check(checks, "leader", SKEIN_HEALTH_READY, led ? "" : "it knows no leader");
-        if (admin->partitions && ok) {
-            (void)partition_is_ready(admin->partitions, why);
-            ok &= check(checks, "replicas", SKEIN_HEALTH_READY, why);
-        }
+    return check(checks, "leader", SKEIN_HEALTH_READY, led ? "" : "it knows no leader") && ok;
+}
+
+/* A data node is ready without the root, because its partitions serve without it. */
+bool
+admin_health(struct skein_admin *admin, bool ready, json_t *checks)
+{
+    char why[512] = "";
+    if (admin->replica) /* a node whose partition has failed exits by itself */
+        (void)replica_failure(admin->replica, why);
+    bool ok = check(checks, "replica", SKEIN_HEALTH_LIVE, why);
+    if (ready && admin->replica)
+        ok &= check_membership(admin, checks);
+    if (ready && admin->partitions && ok) {
+        (void)partition_is_ready(admin->partitions, why);
+        ok &=
+            check(checks, "replicas", SKEIN_HEALTH_READY, admin->closing ? "it is stopping" : why);
     }
     if (admin->options.health)
         ok &= skein_health_run(admin->options.health,

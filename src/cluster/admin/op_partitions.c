@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The partition map. Any member of the root takes these calls. */
+/* The partition map. */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/operator.h"
 

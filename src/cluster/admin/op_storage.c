@@ -134,7 +134,7 @@ admin_get_snapshot(struct admin_call *call)
 {
     struct replica *replica = call->admin->replica;
     json_t *list = json_array();
-    for (uint32_t i = 0; i < replica_group_count(replica); i++) {
+    for (uint32_t i = 0; i < call->admin->group_count; i++) {
         struct control_figures group = control_figures(replica_group(replica, i));
         char path[PATH_BYTES], *dir = replica_group_dir(control_data_dir(replica), i);
         struct skein_stat stat;
@@ -158,7 +158,7 @@ admin_get_snapshot(struct admin_call *call)
 void
 admin_take_snapshot(struct admin_call *call)
 {
-    for (uint32_t i = 0; i < replica_group_count(call->admin->replica); i++)
+    for (uint32_t i = 0; i < call->admin->group_count; i++)
         if (!take_checkpoint(call, replica_group(call->admin->replica, i)))
             return;
     admin_get_snapshot(call);
@@ -247,7 +247,9 @@ write_backup(struct admin_call *call, const char *name)
                    name);
         return;
     }
-    rc = replica_backup_save(call->admin->replica, path, skein_deadline_in(CHECKPOINT_NS), why);
+    struct replica *root = call->admin->replica;
+    rc = root ? replica_backup_save(root, path, skein_deadline_in(CHECKPOINT_NS), why)
+              : -SKEIN_EMOVED;
     if (rc == -SKEIN_EMOVED && call->admin->save_partitions)
         rc = call->admin->save_partitions(call->admin->save_arg, path, why);
     json_t *backup = rc == 0 ? describe_backup(call, name) : NULL;

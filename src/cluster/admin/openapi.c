@@ -12,6 +12,10 @@
 #define CURSOR_PATTERN "^[0-9a-f]{1,15}(-[0-9a-f]{1,15}){3}$"
 
 #define LATENCY "p50_us:integer? p99_us:integer? p999_us:integer?"
+#define REPORTED                                                                            \
+    "reachable:boolean url:string? requests_per_second:integer? " LATENCY " keys:integer? " \
+    "memory_bytes:integer? memory_total_bytes:integer? disk_free_bytes:integer? "           \
+    "disk_total_bytes:integer? uptime_seconds:integer? version:string? certificates:Certificate[]"
 #define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
 #define TOKEN "id:string name:string role:string created:integer expires:integer"
 
@@ -22,20 +26,19 @@ static const struct {
     {"Error", "`error` is a code for programs, such as no_leader or outcome_unknown.",
      "error:string message:string"},
     {"Cluster",
-     "`node` has answered. `health` is ok, degraded or unavailable. Only a store has slow commands "
-     "and keys to browse.",
+     "`node` is the member whose view this is. `health` is ok, degraded or unavailable. Only a "
+     "store "
+     "has slow commands and keys to browse.",
      "name:string id:string node:integer phase:string health:string problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
-     "standbys:Standby[] is_store:boolean"},
+     "standbys:Standby[] is_store:boolean data_nodes:DataNode[]"},
     {"Problem", "`severity` is warning or critical.",
      "severity:string node:integer? message:string"},
     {"Node", "A member. Its figures are null unless it has reported them in the last seconds.",
-     MEMBER
-     "state:string reachable:boolean url:string? lag_entries:integer? applied_index:integer? "
-     "requests_per_second:integer? " LATENCY " keys:integer? memory_bytes:integer? "
-     "memory_total_bytes:integer? disk_free_bytes:integer? disk_total_bytes:integer? "
-     "uptime_seconds:integer? version:string? certificates:Certificate[]"},
+     MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
+    {"DataNode", "A node that holds partitions and is no member. Its figures are as a member's.",
+     "node:integer " REPORTED},
     {"Certificate",
      "`port` is client or http. `kind` is certificate, authority or revocation-list. `expires` is "
      "in seconds since 1970.",

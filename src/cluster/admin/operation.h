@@ -52,7 +52,9 @@ enum admin_flag {
     ADMIN_FOLLOWS = 16,     /* can also be an endless stream of events */
     ADMIN_AS_CLIENT = 1024, /* a user with rules needs no role: the store judges the reads */
     ADMIN_AUDITED_READ = 2048,
-    ADMIN_SELF_AUDITED = 32
+    ADMIN_SELF_AUDITED = 32,
+    /* The handler needs no replica of the root. A data node forwards every other operation. */
+    ADMIN_LOCAL = 64
 };
 
 /*
@@ -68,7 +70,6 @@ enum admin_flag {
 struct admin_syntax {
     const char *words;  /* NULL if there is no such subcommand */
     const char *misuse; /* the error for words that do not fit, if not the usual one */
-    bool on_data_nodes; /* which have no replica of the root */
 };
 
 struct admin_call;

@@ -4,6 +4,7 @@
  *
  *   {"report": {...}}                           a node's figures, once a second
  *   {"event": {...}}                            something that only its sender can observe
+ *   {"relayed": {"node": N, "message": {...}}}  one of these two, from a data node
  *   {"audit": {...}}                            a record of a witness, for the leader to replicate
  *   {"ask": ID, "operation": NAME, "args": {}}  a call that its sender has authorized
  *   {"answer": ID, "status": N, "result": {}}
@@ -11,7 +12,7 @@
 #include "cluster/admin/internal.h"
 #include "replica/membership/member_change.h"
 
-#define INBOX_COUNT_MAX 256
+#define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * ADMIN_MS_NS)
 
 struct message {
@@ -43,7 +44,9 @@ void
 admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
 {
     struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(admin->replica, members);
+    uint32_t count = admin_members(admin, members);
+    if (!admin->replica)
+        json_array_append_new(admin->peers.news, json_pack("{s:O}", kind, value));
     for (uint32_t i = 0; i < count; i++)
         if (members[i].node != admin->node)
             send_to(admin, members[i].node, json_pack("{s:O}", kind, value));
@@ -74,8 +77,9 @@ admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
     for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
         const struct admin_report *report = &admin->peers.reports[i];
         if (report->node == node)
-            return fresh && skein_now_ns() - report->received_ns > ADMIN_SILENT_NS ? NULL
-                                                                                   : report->value;
+            return fresh && skein_now_ns() - report->received_ns > DETECTOR_SILENT_NS
+                       ? NULL
+                       : report->value;
     }
     return NULL;
 }
@@ -151,15 +155,34 @@ admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
 /* ---- receiving ---- */
 
 static void
-take(struct skein_admin *admin, uint32_t from, json_t *message)
+take_news(struct skein_admin *admin, uint32_t from, json_t *message)
 {
     json_t *report = json_object_get(message, "report"), *event = json_object_get(message, "event");
-    if (json_is_object(report)) {
+    if (json_is_object(report))
         admin_keep_report(admin, from, report);
-    } else if (json_is_object(json_object_get(event, "data"))) {
+    else if (json_is_object(json_object_get(event, "data")))
         admin_emit(admin, admin_event(admin_text(event, "type"), from,
                                       json_string(admin_text(event, "message")),
                                       json_incref(json_object_get(event, "data"))));
+}
+
+void
+admin_relay(struct skein_admin *admin, uint32_t node, json_t *message)
+{
+    json_t *relayed = json_pack("{s:i,s:O}", "node", (int)node, "message", message);
+    take_news(admin, node, message);
+    admin_broadcast(admin, "relayed", relayed);
+    json_decref(relayed);
+}
+
+static void
+take(struct skein_admin *admin, uint32_t from, json_t *message)
+{
+    json_t *relayed = json_object_get(message, "relayed");
+    take_news(admin, from, message);
+    if (relayed) {
+        take_news(admin, (uint32_t)admin_integer(relayed, "node"),
+                  json_object_get(relayed, "message"));
     } else if (json_is_object(json_object_get(json_object_get(message, "audit"), "data"))) {
         admin_audit_enqueue(admin, json_incref(json_object_get(message, "audit")));
     } else if (json_object_get(message, "ask")) {
@@ -223,4 +246,5 @@ admin_peers_deinit(struct admin_peers *peers)
         free_message(LIST_ENTRY(link, struct message, link));
     for (size_t i = 0; i < BASE_COUNT_OF(peers->reports); i++)
         json_decref(peers->reports[i].value);
+    json_decref(peers->news);
 }

@@ -215,8 +215,7 @@ accept_connections(void *arg)
 {
     struct skein_admin *admin = arg;
     struct skein_quic_conn *quic;
-    while (skein_quic_accept(control_quic(admin->replica), ADMIN_PROTOCOL, &quic, SKEIN_NEVER) ==
-           0) {
+    while (skein_quic_accept(admin->quic, ADMIN_PROTOCOL, &quic, SKEIN_NEVER) == 0) {
         struct skein_quic_conn_info info;
         struct conn *conn = mem_alloc(sizeof(*conn));
         *conn = (struct conn){.admin = admin, .quic = quic};
@@ -224,7 +223,7 @@ accept_connections(void *arg)
         skein_quic_conn_info(quic, &info);
         memcpy(conn->key.bytes, info.identity->key, sizeof(conn->key.bytes));
         conn->client = info.peer;
-        conn->has_role = access_key_role(admin->replica, &conn->key) > SKEIN_ROLE_NONE;
+        conn->has_role = root_access_key_role(admin->root, &conn->key) > SKEIN_ROLE_NONE;
         if (skein_spawn(&admin->scope, "admin-quic", serve_connection, conn, SKEIN_STACK_SMALL) <
             0) {
             skein_quic_conn_close(quic);
@@ -239,7 +238,7 @@ accept_connections(void *arg)
 int
 admin_quic_start(struct skein_admin *admin)
 {
-    struct skein_quic *quic = control_quic(admin->replica);
+    struct skein_quic *quic = admin->quic;
     if (!quic)
         return 0;
     int rc = skein_quic_listen(quic, ADMIN_PROTOCOL);

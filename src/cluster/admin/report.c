@@ -92,7 +92,7 @@ add_usage(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
     struct skein_admin_usage usage = {.key_count = -1};
     uint64_t now_ns = skein_now_ns();
     double rate = 0;
-    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++)
+    for (uint32_t i = 0; i < admin->group_count; i++)
         usage.request_count += control_figures(replica_group(admin->replica, i)).request_count;
     if (admin->options.usage)
         admin->options.usage(admin->options.arg, &usage);
@@ -135,7 +135,7 @@ static json_t *
 lag_of_followers(struct skein_admin *admin)
 {
     json_t *lag = json_object();
-    for (uint32_t g = 0; g < replica_group_count(admin->replica); g++) {
+    for (uint32_t g = 0; g < admin->group_count; g++) {
         struct replica *group = replica_group(admin->replica, g);
         struct replica_member members[RAFT_MEMBERS_MAX];
         uint64_t commit = control_figures(group).commit_index;
@@ -158,10 +158,10 @@ static json_t *
 silent_members(struct skein_admin *admin)
 {
     struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(admin->replica, members);
+    uint32_t count = admin_members(admin, members);
     json_t *silent = json_array();
     for (uint32_t i = 0; i < count; i++)
-        if (control_silence_ns(admin->replica, members[i].node) > ADMIN_SILENT_NS)
+        if (control_silence_ns(admin->replica, members[i].node) > DETECTOR_SILENT_NS)
             json_array_append_new(silent, json_integer(members[i].node));
     return silent;
 }
@@ -178,11 +178,11 @@ troubles(struct skein_admin *admin)
             json_array_append(texts, json_object_get(check, "detail"));
     }
     json_decref(checks);
-    uint32_t rival = replica_rival_node(admin->replica);
+    uint32_t rival = admin->replica ? replica_rival_node(admin->replica) : 0;
     if (rival)
         json_array_append_new(
             texts, admin_json_format("it hears a node %u of another cluster of this name", rival));
-    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
+    for (uint32_t i = 0; i < admin->group_count; i++) {
         int rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
         if (rc < 0) {
             json_array_append_new(texts, admin_json_format("checkpoints fail, so the log grows: %s",
@@ -198,13 +198,14 @@ json_t *
 admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
 {
     struct resources *resources = &meter->resources;
-    struct replica_status status;
+    struct replica_status status = {.phase = REPLICA_RUNNING};
     if (skein_now_ns() >= meter->resources_ns) {
         meter->resources_ns = skein_deadline_in(RESOURCES_NS);
-        resources->data_dir = control_data_dir(admin->replica);
+        resources->data_dir = admin->data_dir;
         (void)!skein_work(measure_resources, resources);
     }
-    replica_status(admin->replica, &status);
+    if (admin->replica)
+        replica_status(admin->replica, &status);
     json_t *report = json_pack(
         "{s:s,s:s,s:I,s:I,s:o,s:o,s:o,s:o,s:o,s:o,s:o}", "url", admin->public_url, "phase",
         replica_phase_name(status.phase), "applied_index", (json_int_t)status.raft.applied,

@@ -49,7 +49,7 @@ admin_describe_member(const struct admin_subject *subject, const struct replica_
 static bool
 is_reachable(const struct view *view, uint32_t node)
 {
-    return control_silence_ns(view->admin->replica, node) <= ADMIN_SILENT_NS;
+    return control_silence_ns(view->admin->replica, node) <= DETECTOR_SILENT_NS;
 }
 
 /* Critical problems come first. @node 0: the whole cluster. */
@@ -107,22 +107,41 @@ judge_report(struct view *view, uint32_t node, const json_t *report)
                                       MEMORY_PERCENT_MAX));
 }
 
+/* Adds what @node says about itself. @report is its current one, or NULL. */
+static void
+add_reported(struct view *view, json_t *described, uint32_t node, const json_t *report)
+{
+    static const char *const figures[] = {"requests_per_second",
+                                          "p50_us",
+                                          "p99_us",
+                                          "p999_us",
+                                          "keys",
+                                          "memory_bytes",
+                                          "memory_total_bytes",
+                                          "disk_free_bytes",
+                                          "disk_total_bytes",
+                                          "uptime_seconds"};
+    const json_t *last = admin_report_of(view->admin, node, false);
+    const char *url = admin_text(last, "url"), *version = admin_text(last, "version");
+    json_t *certificates = json_object_get(last, "certificates");
+    json_object_update_new(
+        described,
+        json_pack("{s:s?,s:s?,s:o}", "url", url[0] ? url : NULL, "version",
+                  version[0] ? version : NULL, "certificates",
+                  json_is_array(certificates) ? json_incref(certificates) : json_array()));
+    for (size_t i = 0; i < BASE_COUNT_OF(figures); i++)
+        json_object_set_new(described, figures[i],
+                            admin_json_count(admin_integer_or(report, figures[i], -1)));
+    judge_report(view, node, report);
+}
+
 static json_t *
 describe_node(struct view *view, const struct replica_member *member)
 {
-    static const char *const figures[] = {"applied_index",   "requests_per_second",
-                                          "p50_us",          "p99_us",
-                                          "p999_us",         "keys",
-                                          "memory_bytes",    "memory_total_bytes",
-                                          "disk_free_bytes", "disk_total_bytes",
-                                          "uptime_seconds"};
     struct skein_admin *admin = view->admin;
     uint32_t node = member->node;
     bool reachable = is_reachable(view, node);
     const json_t *report = reachable ? admin_report_of(admin, node, true) : NULL;
-    const json_t *last = admin_report_of(admin, node, false);
-    const char *url = admin_text(last, "url"), *version = admin_text(last, "version");
-    json_t *certificates = json_object_get(last, "certificates");
     const char *phase = admin_text(report, "phase");
     const struct admin_subject subject = admin_subject_of(admin);
     json_t *described = admin_describe_member(&subject, member);
@@ -133,15 +152,10 @@ describe_node(struct view *view, const struct replica_member *member)
                         : member->roles & RAFT_WITNESS              ? "witness"
                         : member->roles & RAFT_LEARNER              ? "learner"
                                                                     : "follower";
-    json_object_update_new(described, json_pack("{s:s,s:b,s:s?,s:o}", "state", state, "reachable",
-                                                reachable, "url", url[0] ? url : NULL,
-                                                "lag_entries", admin_json_count(lag)));
-    json_object_set_new(described, "version", version[0] ? json_string(version) : json_null());
-    json_object_set_new(described, "certificates",
-                        json_is_array(certificates) ? json_incref(certificates) : json_array());
-    for (size_t i = 0; i < BASE_COUNT_OF(figures); i++)
-        json_object_set_new(described, figures[i],
-                            admin_json_count(admin_integer_or(report, figures[i], -1)));
+    json_object_update_new(
+        described, json_pack("{s:s,s:b,s:o,s:o}", "state", state, "reachable", reachable,
+                             "lag_entries", admin_json_count(lag), "applied_index",
+                             admin_json_count(admin_integer_or(report, "applied_index", -1))));
     if (!reachable)
         add_problem(view, false, node,
                     admin_json_format("node %u has not answered for %" PRIu64 " s", node,
@@ -149,7 +163,7 @@ describe_node(struct view *view, const struct replica_member *member)
     else if (lag > LAG_ENTRIES_MAX)
         add_problem(view, false, node,
                     admin_json_format("node %u is %" PRId64 " entries behind", node, lag));
-    judge_report(view, node, report);
+    add_reported(view, described, node, report);
     return described;
 }
 
@@ -176,7 +190,8 @@ describe_partitions(struct view *view)
     return partitions;
 }
 
-/* A member's own report says that it has not caught up. */
+/* A node's own report says that it has not caught up, but version 0.2.0 sends none from a data
+ * node. */
 static void
 judge_replicas(struct view *view, const struct holdings *holdings,
                const struct partition_node_summary *node)
@@ -189,7 +204,7 @@ judge_replicas(struct view *view, const struct holdings *holdings,
         lagging += state == HOLDING_EMPTY || state == HOLDING_BEHIND;
         quarantined += state == HOLDING_QUARANTINED;
     }
-    if (lagging && !node->is_member)
+    if (lagging && !node->is_member && !admin_report_of(view->admin, node->node, true))
         add_problem(view, false, node->node,
                     admin_json_format("node %u: %u of its replicas have not caught up", node->node,
                                       lagging));
@@ -200,12 +215,14 @@ judge_replicas(struct view *view, const struct holdings *holdings,
                                       node->node, quarantined));
 }
 
-/* Suspends. Members that are down are reported with their other figures. */
-static void
+/* Suspends. Members that are down are reported with their other figures. **Returns** the data
+ * nodes. */
+static json_t *
 judge_map(struct view *view)
 {
     struct partition_survey survey;
     uint32_t leaderless = 0;
+    json_t *data_nodes = json_array();
     struct partition_shard *shard = view->admin->partitions;
     bool has_map = shard && partition_shard_map(shard);
     partition_survey(shard, has_map ? PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS : 0, &survey);
@@ -221,8 +238,15 @@ judge_map(struct view *view)
             add_problem(view, false, node->node,
                         admin_json_format("node %u has replicas and does not answer", node->node));
         judge_replicas(view, &survey.holdings, node);
+        if (node->is_member || strcmp(node->state, "removed") == 0)
+            continue;
+        json_t *described =
+            json_pack("{s:i,s:b}", "node", (int)node->node, "reachable", node->is_up);
+        add_reported(view, described, node->node, admin_report_of(view->admin, node->node, true));
+        json_array_append_new(data_nodes, described);
     }
     partition_survey_deinit(&survey);
+    return data_nodes;
 }
 
 static void
@@ -252,6 +276,8 @@ sample_now(struct skein_admin *admin)
     struct admin_sample sample = {.time_ms = skein_wall_ns() / ADMIN_MS_NS,
                                   .latency_us = {-1, -1, -1}};
     for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
+        if (!admin->peers.reports[i].value)
+            continue;
         const json_t *report = admin_report_of(admin, admin->peers.reports[i].node, true);
         sample.requests_per_second += admin_integer(report, "requests_per_second");
         for (size_t q = 0; q < BASE_COUNT_OF(sample.latency_us); q++) {
@@ -282,7 +308,7 @@ admin_get_cluster(struct admin_call *call)
     struct replica_status status;
     json_t *nodes = json_array();
     char id[33];
-    judge_map(&view);
+    json_t *data_nodes = judge_map(&view);
     replica_status(admin->replica, &status);
     for (size_t i = 0; i < sizeof(status.cluster_id); i++)
         snprintf(id + 2 * i, 3, "%02x", status.cluster_id[i]);
@@ -305,6 +331,7 @@ admin_get_cluster(struct admin_call *call)
                   (json_int_t)status.raft.applied),
         &sample);
     json_object_set_new(cluster, "members", nodes);
+    json_object_set_new(cluster, "data_nodes", data_nodes);
     json_object_set_new(cluster, "partitions", partitions);
     json_object_set_new(cluster, "standbys", admin_describe_standbys(admin));
     json_object_set_new(cluster, "is_store", json_boolean(admin->insight.store));

@@ -35,7 +35,7 @@ static void
 watch_leader(struct skein_admin *admin, uint32_t group, const struct control_figures *before,
              const struct control_figures *now)
 {
-    bool several = replica_group_count(admin->replica) > 1;
+    bool several = admin->group_count > 1;
     if (now->leader == before->leader && (!now->leader || now->term == before->term))
         return;
     uint32_t node = now->leader ? now->leader : before->leader;
@@ -99,7 +99,7 @@ watch_members(struct skein_admin *admin, struct admin_watch *watch)
         struct watched_member *member = &now[i];
         *member = (struct watched_member){members[i].node, !(members[i].roles & RAFT_LEARNER)};
         member->unhealthy =
-            before && control_silence_ns(admin->replica, member->node) > ADMIN_SILENT_NS;
+            before && control_silence_ns(admin->replica, member->node) > DETECTOR_SILENT_NS;
         if (watch->caught_up && !before)
             emit_member(admin, "member.added", member, "was added");
         else if (watch->caught_up && member->votes != before->votes)
@@ -144,7 +144,7 @@ admin_watch_config(struct skein_admin *admin)
 static void
 look(struct skein_admin *admin, struct admin_watch *watch)
 {
-    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++) {
+    for (uint32_t i = 0; i < admin->group_count; i++) {
         struct control_figures now = control_figures(replica_group(admin->replica, i));
         watch_leader(admin, i, &watch->groups[i], &now);
         watch_snapshot(admin, i, &watch->groups[i], &now);
@@ -166,10 +166,11 @@ admin_watch_main(void *arg)
     struct admin_watch watch = {.settings = json_object()};
     struct admin_meter *meter = admin_meter_open();
     uint64_t report_ns = 0;
-    watch.groups = mem_zalloc(replica_group_count(admin->replica) * sizeof(*watch.groups));
+    watch.groups = mem_zalloc((admin->group_count + 1) * sizeof(*watch.groups));
     admin->watch = &watch;
     do {
-        look(admin, &watch);
+        if (admin->replica)
+            look(admin, &watch);
         if (skein_now_ns() < report_ns)
             continue;
         report_ns = skein_deadline_in(ADMIN_SECOND_NS - LOOK_NS / 2);
@@ -179,6 +180,7 @@ admin_watch_main(void *arg)
         admin_broadcast(admin, "report", report);
         json_decref(report);
         admin_history_add(admin);
+        admin_send_news(admin);
     } while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0);
     admin->watch = NULL;
     json_decref(watch.settings);

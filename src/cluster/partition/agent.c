@@ -259,19 +259,29 @@ poll_main(void *arg)
     }
 }
 
-/* The root's member list decides the address and key of its members. */
+struct description {
+    struct partition_node said;
+    struct skein_public_key admitted_key; /* the listed one when the poll came */
+};
+
+/* The root's member list decides the address and key of its members. A data node's listed key may
+ * name its successor, unless it has been replaced since it admitted the poll. */
 static int
 edit_described(struct partition_map *map, void *arg)
 {
-    const struct partition_node *said = arg;
+    struct description *description = arg;
+    struct partition_node *said = &description->said;
     struct partition_node *node = partition_map_node(map, said->peer.node);
+    if (node && !skein_public_key_equal(&node->peer.key, &description->admitted_key))
+        said->peer.key = node->peer.key;
     /* A node that is about to become a member describes no address either. */
     bool is_member = node && ((node->flags | said->flags) & PARTITION_NODE_ROOT);
     uint8_t no_data = said->flags & PARTITION_NODE_NO_DATA;
     if (node && strcmp(node->zone, said->zone) == 0 && strcmp(node->client, said->client) == 0 &&
         (node->flags & PARTITION_NODE_NO_DATA) == no_data &&
         node->shard_count == said->shard_count &&
-        (is_member || roster_same_place(&node->peer, &said->peer)))
+        (is_member || (roster_same_place(&node->peer, &said->peer) &&
+                       skein_public_key_equal(&node->peer.key, &said->peer.key))))
         return 0;
     if (map->epoch == 0 || (!node && (said->flags & PARTITION_NODE_ROOT)))
         return -SKEIN_ENOLEADER; /* the controller adds members */
@@ -289,15 +299,19 @@ edit_described(struct partition_map *map, void *arg)
     return 1;
 }
 
-static bool
-is_described(const struct partition_map *map, struct partition_node *said)
+/* The root is asked for its current map only if this member's own needs the edit. */
+static int
+record_description(struct partition_shard *shard, struct description *description,
+                   uint64_t deadline_ns)
 {
-    const struct partition_node *listed = partition_map_node(map, said->peer.node);
-    if (!listed)
-        return false;
-    struct partition_node copy = *listed;
-    struct partition_map one = {.epoch = map->epoch, .node_count = 1, .nodes = &copy};
-    return edit_described(&one, said) == 0;
+    const struct partition_node *listed =
+        partition_map_node(shard->map, description->said.peer.node);
+    struct partition_node copy = listed ? *listed : description->said;
+    struct partition_map one = {.epoch = shard->map->epoch, .node_count = 1, .nodes = &copy};
+    description->admitted_key = copy.peer.key;
+    if (listed && edit_described(&one, description) == 0)
+        return 0;
+    return partition_update(shard, edit_described, description, deadline_ns);
 }
 
 static struct partition_map **
@@ -339,14 +353,11 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
 {
     struct partition_shard *shard = host->shards[0];
     struct wire_reader in = wire_reader_of(request.data, request.count);
-    struct partition_node said;
+    struct description description;
     uint32_t epoch = wire_get_u32(&in);
-    if (!partition_node_decode(&in, &said) || said.peer.node != from)
+    if (!partition_node_decode(&in, &description.said) || description.said.peer.node != from)
         return -SKEIN_EPROTO;
-    int rc = !shard->map ? -SKEIN_ENOLEADER
-             : is_described(shard->map, &said)
-                 ? 0
-                 : partition_update(shard, edit_described, &said, deadline_ns);
+    int rc = shard->map ? record_description(shard, &description, deadline_ns) : -SKEIN_ENOLEADER;
     if (rc < 0)
         return rc;
     bool leads = replica_leads(host->options.root);

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "cluster/failure/detector.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/owner.h"
 #include "replica/api/api.h"
@@ -27,6 +28,7 @@ struct skein_partitions {
     struct skein_replica adapter;
     struct replica *root;
     struct partition_host *host;
+    struct detector detector;
     int lock;     /* of the directory of a node without a root */
     bool is_lent; /* by partition_api_create; its cluster may have no map */
 };
@@ -200,6 +202,8 @@ start(struct skein_partitions *node, char out_why[512])
     const struct skein_partitions_options *given = &node->options;
     struct skein_replica_options wrapped = given->replica;
     struct partition_options options = {.key = wrapped.key,
+                                        .previous_key = wrapped.previous_key,
+                                        .detector = &node->detector,
                                         .creates_map = true,
                                         .scheme = given->scheme,
                                         .policy = given->policy,

@@ -1,73 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * On the root's leader: keep the map's nodes in step with the root's members, judge which nodes are
- * up, and store what the planner decides. All its progress is in the map, so a new leader goes on.
+ * On the root's leader: keep the map's nodes in step with the root's members, and store what
+ * the planner decides. All its progress is in the map, so a new leader goes on.
  */
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
 #include "replica/control/control.h"
 #include "replica/membership/steer.h"
 
-/* Nodes poll at least once a second. */
-#define SILENCE_NS (3 * PARTITION_SECOND)
-#define DOWN_NS_DEFAULT (300 * PARTITION_SECOND)
 /* The rates of requests need this long to show the effect of a change of the map. */
 #define CALM_NS (10 * PARTITION_SECOND)
 #define STORE_NS (2 * PARTITION_SECOND)
 
-struct sighting {
-    uint32_t node;
-    uint64_t since_ns, heard_ns;
-    uint64_t room_bytes;
-    bool has_reported; /* its last poll had a report, which those of version 0.2.0 lack */
-    bool counted;      /* the map has been rebalanced since it came up */
-};
-
 struct controller {
-    uint64_t term;
     struct partition_reports reports;
     uint64_t calm_since_ns; /* when the map last changed */
     uint32_t calm_epoch;
-    uint32_t count;
-    struct sighting sightings[SKEIN_PARTITION_NODES_MAX];
 };
 
 static struct sighting *
 sighting_of(struct partition_host *host, uint32_t node)
 {
-    struct controller *controller = host->controller;
-    uint64_t term = control_figures(host->options.root).term;
-    if (!controller)
-        controller = host->controller = mem_zalloc(sizeof *controller);
-    if (controller->term != term)
-        controller->count = 0;
-    controller->term = term;
-    struct sighting *oldest = controller->sightings;
-    for (uint32_t i = 0; i < controller->count; i++) {
-        struct sighting *sighting = &controller->sightings[i];
-        if (sighting->node == node)
-            return sighting;
-        if (sighting->heard_ns < oldest->heard_ns)
-            oldest = sighting;
-    }
-    if (controller->count < SKEIN_PARTITION_NODES_MAX)
-        oldest = &controller->sightings[controller->count++];
-    *oldest = (struct sighting){.node = node, .since_ns = skein_now_ns()};
-    return oldest;
+    if (!host->controller)
+        host->controller = mem_zalloc(sizeof *host->controller);
+    return detector_sighting(host->options.detector, control_figures(host->options.root).term,
+                             node);
 }
 
 void
 controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report)
 {
     struct sighting *sighting = sighting_of(host, node);
-    if (sighting->heard_ns == 0)
+    if (sighting->polled_ns == 0)
         skein_wake_all(&host->root_changed);
-    sighting->heard_ns = skein_now_ns();
+    sighting->polled_ns = skein_now_ns();
     sighting->has_reported = partition_report_take(&host->controller->reports, report,
-                                                   sighting->heard_ns, &sighting->room_bytes);
+                                                   sighting->polled_ns, &sighting->room_bytes);
 }
 
 void
@@ -127,26 +99,23 @@ static bool
 judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out_health,
             bool *out_has_newcomer)
 {
-    uint64_t now_ns = skein_now_ns();
-    uint64_t down_ns = map->policy.down_ns ? map->policy.down_ns : DOWN_NS_DEFAULT;
+    static const uint8_t health_of[] = {[DETECTOR_UP] = PARTITION_UP,
+                                        [DETECTOR_UNKNOWN] = PARTITION_UP,
+                                        [DETECTOR_SILENT] = PARTITION_SILENT,
+                                        [DETECTOR_GONE] = PARTITION_DEAD};
     const struct replica *root = host->options.root;
     bool known = true;
+    host->options.detector->policy_ns = map->policy.down_ns;
     host->silent_count = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         uint32_t node = map->nodes[i].peer.node;
         bool has_data = !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
+        enum detector_verdict verdict = detector_judge(host->options.detector, root, node,
+                                                       !replica_seat(root, node).is_witness);
         struct sighting *sighting = sighting_of(host, node);
-        struct replica_seat seat = replica_seat(root, node);
-        if (seat.is_witness && seat.answers)
-            sighting->heard_ns = now_ns;
-        /* A sighting that has just been made is later than now_ns. */
-        uint64_t last_ns = sighting->heard_ns ? sighting->heard_ns : sighting->since_ns;
-        uint64_t silent_ns = now_ns > last_ns ? now_ns - last_ns : 0;
-        known &= sighting->heard_ns || silent_ns >= SILENCE_NS || !has_data;
-        out_health[i] = silent_ns < SILENCE_NS ? PARTITION_UP
-                        : silent_ns < down_ns  ? PARTITION_SILENT
-                                               : PARTITION_DEAD;
-        if (out_health[i] != PARTITION_UP || (!has_data && !sighting->heard_ns))
+        known &= verdict != DETECTOR_UNKNOWN || !has_data;
+        out_health[i] = health_of[verdict];
+        if (out_health[i] != PARTITION_UP || (!has_data && verdict == DETECTOR_UNKNOWN))
             host->silent[host->silent_count++] = (uint16_t)node;
         sighting->counted &= out_health[i] == PARTITION_UP;
         *out_has_newcomer |= out_health[i] == PARTITION_UP && has_data && !sighting->counted;

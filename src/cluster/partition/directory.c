@@ -30,6 +30,8 @@ directory_serve(struct partition_host *host, uint32_t from, enum partition_op op
 {
     if (op == PARTITION_POLL)
         return agent_answer_poll(host, from, request, reply, deadline_ns);
+    if (op == PARTITION_SERVE && host->options.serve_root)
+        return host->options.serve_root(host->options.root_arg, from, request, reply, deadline_ns);
     if (op == PARTITION_MAP_READ)
         return serve_read(host, reply, deadline_ns);
     struct partition_map *map = op == PARTITION_MAP_STORE ? partition_map_decode(request) : NULL;

@@ -17,9 +17,7 @@
 
 #define PARTITION_MS UINT64_C(1000000)
 #define PARTITION_SECOND (1000 * PARTITION_MS)
-/* The partition number of calls that concern the map. */
-#define PARTITION_DIRECTORY UINT32_MAX
-/* That of calls for a node's report on its replicas. Version 0.2.0 answers that it has none. */
+/* For calls for a node's report on its replicas. Version 0.2.0 has no such partition. */
 #define PARTITION_INVENTORY (UINT32_MAX - 1)
 #define PARTITION_CALL_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u

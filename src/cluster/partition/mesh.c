@@ -31,7 +31,10 @@ mesh_init(struct partition_shard *shard)
         queue_init(&mesh->hops[i], shard, i);
     if (!host->options.key)
         return 0;
-    return skein_tls_open(&mesh->tls, &(struct skein_tls_options){.key = host->options.key}, NULL);
+    struct skein_tls_options tls = {.key = host->options.key};
+    int rc = skein_tls_open(&mesh->tls, &tls, NULL);
+    tls.key = shard->index == 0 ? host->options.previous_key : NULL;
+    return rc < 0 || !tls.key ? rc : skein_tls_open(&mesh->previous_tls, &tls, NULL);
 }
 
 void
@@ -58,6 +61,7 @@ mesh_deinit(struct mesh *mesh)
     mem_free(mesh->hops);
     skein_dns_close(mesh->dns);
     skein_tls_close(mesh->tls);
+    skein_tls_close(mesh->previous_tls);
 }
 
 struct mesh_peer *

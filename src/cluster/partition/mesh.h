@@ -74,7 +74,8 @@ struct mesh {
     struct skein_list peers[MESH_BUCKETS];
     struct mesh_queue *hops; /* by shard */
     struct skein_dns *dns;
-    struct skein_tls *tls; /* NULL without a key */
+    struct skein_tls *tls;          /* NULL without a key */
+    struct skein_tls *previous_tls; /* on shard 0, during a rotation */
     uint32_t inbound_count;
     uint64_t sent_bytes;
 };

@@ -158,19 +158,22 @@ mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
 }
 
 static int
-open_stream(struct mesh_queue *queue, bool as_seed)
+open_stream(struct mesh_queue *queue, uint32_t failure_count)
 {
     struct partition_shard *shard = queue->shard;
     const struct replica_peer *listed = mesh_listed(shard, queue->target);
     if (!listed)
         return -SKEIN_ENOTFOUND;
-    const struct replica_peer peer = as_seed ? place_of_seed(shard, *listed) : *listed;
+    const struct replica_peer peer = failure_count % 2 ? place_of_seed(shard, *listed) : *listed;
     bool keyed = mesh_is_keyed(shard, &peer);
     uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
     int rc = greet(queue, &peer, keyed, shard->map ? shard->map->id : 0, deadline_ns);
+    /* Until the map has the new key, only the previous one gets a poll to the root (agent.c). */
+    bool as_before = shard->mesh.previous_tls && failure_count % 4 >= 2;
     if (rc == 0 && keyed)
-        rc = skein_tls_connect(shard->mesh.tls, &queue->stream,
-                               &(struct skein_tls_peer){.key = &peer.key}, NULL, deadline_ns);
+        rc = skein_tls_connect(as_before ? shard->mesh.previous_tls : shard->mesh.tls,
+                               &queue->stream, &(struct skein_tls_peer){.key = &peer.key}, NULL,
+                               deadline_ns);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
 
@@ -232,10 +235,10 @@ mesh_dial(void *arg)
     struct mesh_queue *queue = arg;
     uint64_t backoff_ns = BACKOFF_NS_MIN;
     int last_rc = 0;
-    bool as_seed = false;
+    uint32_t failure_count = 0;
     do {
-        int rc = open_stream(queue, as_seed);
-        as_seed = rc < 0 && !as_seed;
+        int rc = open_stream(queue, failure_count);
+        failure_count = rc < 0 ? failure_count + 1 : 0;
         if (rc == 0)
             use_stream(queue);
         else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)

@@ -7,7 +7,7 @@ partition_lib = static_library('skein_partition',
   'delta.c', 'load.c', 'plan.c', 'route.c', 'scheme.c', 'serve.c', 'split.c',
   'transfer_fetch.c', 'transfer_source.c',
   include_directories: inc)
-partition = declare_dependency(link_with: partition_lib, dependencies: replica)
+partition = declare_dependency(link_with: partition_lib, dependencies: [replica, failure])
 libskein_parts += partition_lib
 
 if build_tests

@@ -16,6 +16,10 @@
  * While the root has no map, nothing runs but one fiber that waits for one.
  */
 
+/* The partition number of calls for the root. */
+#define PARTITION_DIRECTORY UINT32_MAX
+
+struct detector;
 struct partition_host;  /* the node */
 struct partition_shard; /* its part on one shard */
 
@@ -72,7 +76,9 @@ struct partition_options {
     /* This node. A member of the root needs only the zone, the client address and the flag NO_DATA.
      */
     struct partition_node self;
-    const struct skein_key *key; /* copied; NULL for plaintext */
+    const struct skein_key *key;          /* copied; NULL for plaintext */
+    const struct skein_key *previous_key; /* during a rotation, or NULL; borrowed while opening */
+    struct detector *detector;            /* outlives the host */
     /* Whether the root's leader creates a map by itself. Otherwise the first partition_update does,
      * with a manual policy. */
     bool creates_map;
@@ -82,6 +88,10 @@ struct partition_options {
     uint32_t count_max;             /* 0 means SKEIN_PARTITION_COUNT_MAX */
     const struct partition_hooks *hooks;
     void *owner;
+    /* On a member, like hooks->serve for PARTITION_DIRECTORY. It may be NULL. */
+    int (*serve_root)(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
+                      uint64_t deadline_ns);
+    void *root_arg;
 };
 
 /* partition_host_open, partition_host_stop - run on shard 0 and suspend. Open takes the link if

@@ -63,10 +63,11 @@ attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys
         if (&map->nodes[i] != node && roster_same_place(&map->nodes[i].peer, peer))
             return "another node has this address";
     if (node && node->flags != PARTITION_NODE_NO_DATA) {
-        bool is_same = !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) &&
-                       roster_same_place(&node->peer, peer) &&
-                       skein_public_key_equal(&node->peer.key, &peer->key);
-        return is_same ? NULL : "another node has this number";
+        if ((node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ||
+            !roster_same_place(&node->peer, peer))
+            return "another node has this number";
+        node->peer.key = peer->key; /* this is how a lost key is replaced */
+        return NULL;
     }
     if (!(node = partition_map_add_node(map, peer->node)))
         return "the cluster has as many nodes as it can have";

@@ -39,14 +39,11 @@ struct pilot {
     bool said_standby;
     uint8_t cluster_id[CLUSTER_ID_BYTES];
     struct first_node first;
-    struct replica *replica; /* during pilot_run */
+    struct replica *replica; /* during pilot_run, as is the detector */
+    struct detector *detector;
     uint64_t next_claim_ns;
 
     /* on the leader */
-    struct {
-        uint32_t node;
-        uint64_t since_ns;
-    } silent[REPLICA_NODES_MAX];
     uint64_t change_id;
     struct replica_peer subject; /* the node that this change adds */
     struct replica_peer stuck;   /* the last one whose change timed out */

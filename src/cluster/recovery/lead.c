@@ -13,40 +13,29 @@
 
 #define SPARES_MAX 48u
 #define STUCK_NS (120 * CLUSTER_SECOND_NS)
-/* A member whose address a spare has taken gets this long to appear at another one. */
-#define SUPERSEDED_NS (3 * CLUSTER_SECOND_NS)
 
 /* The members come first. */
 struct survey {
     struct plan_node nodes[RAFT_MEMBERS_MAX + SPARES_MAX];
     struct replica_peer peers[RAFT_MEMBERS_MAX + SPARES_MAX]; /* where gossip sees them now */
     struct replica_member members[RAFT_MEMBERS_MAX];
+    bool has_left_address[RAFT_MEMBERS_MAX]; /* it is silent, and gossip has no other for it */
     uint32_t count, member_count;
     uint32_t highest_node;
 };
 
-static uint64_t
-silent_since_ns(const struct pilot *pilot, uint32_t node)
-{
-    for (size_t i = 0; i < BASE_COUNT_OF(pilot->silent); i++)
-        if (pilot->silent[i].node == node)
-            return pilot->silent[i].since_ns;
-    return skein_now_ns();
-}
-
-/* A member counts as silent only while Raft and gossip both miss it. */
 static void
 survey_members(struct pilot *pilot, struct replica *replica, struct survey *survey)
 {
-    uint64_t since_ns[REPLICA_NODES_MAX] = {0}, after_ns = pilot->options.replace_after_ns;
     survey->count = survey->member_count = replica_members(replica, survey->members);
     for (uint32_t i = 0; i < survey->count; i++) {
         const struct replica_member *member = &survey->members[i];
         struct profile profile = {0};
         bool known = profile_find(pilot, &member->key, &profile);
         bool alive = known && profile.member.state == SKEIN_CLUSTER_ALIVE;
-        if (!member->answers && !alive)
-            since_ns[i] = silent_since_ns(pilot, member->node);
+        enum detector_verdict verdict =
+            detector_judge(pilot->detector, replica, member->node, false);
+        survey->has_left_address[i] = verdict >= DETECTOR_SILENT && !alive;
         survey->peers[i] = (struct replica_peer){.node = member->node,
                                                  .addr = alive ? profile.peer_addr : member->addr,
                                                  .key = member->key};
@@ -57,12 +46,8 @@ survey_members(struct pilot *pilot, struct replica *replica, struct survey *surv
                           .eligible = alive && member->answers,
                           .has_data = true},
             .is_member = true,
-            .is_dead = after_ns && since_ns[i] && skein_now_ns() - since_ns[i] >= after_ns};
+            .is_dead = verdict == DETECTOR_GONE && pilot->detector->replace_after_ns};
         survey->highest_node = member->node;
-    }
-    for (uint32_t i = 0; i < REPLICA_NODES_MAX; i++) {
-        pilot->silent[i].node = since_ns[i] ? survey->members[i].node : 0;
-        pilot->silent[i].since_ns = since_ns[i];
     }
 }
 
@@ -116,7 +101,7 @@ static void
 mark_superseded(const struct pilot *pilot, struct survey *survey)
 {
     for (uint32_t i = 0; i < survey->member_count; i++) {
-        if (!pilot->silent[i].node || skein_now_ns() - pilot->silent[i].since_ns < SUPERSEDED_NS)
+        if (!survey->has_left_address[i])
             continue;
         for (uint32_t other = 0; other < survey->count; other++)
             survey->nodes[i].is_dead |= has_taken_place(pilot, survey, i, other);

@@ -4,5 +4,5 @@ if not have_cluster
 endif
 recovery_lib = static_library('skein_recovery', 'lead.c', 'meeting.c', 'pilot.c', 'plan.c',
   include_directories: inc)
-recovery = declare_dependency(link_with: recovery_lib, dependencies: [cluster, replica])
+recovery = declare_dependency(link_with: recovery_lib, dependencies: [cluster, replica, failure])
 libskein_parts += recovery_lib

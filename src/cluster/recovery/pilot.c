@@ -409,16 +409,16 @@ run_turns(struct pilot *pilot, struct replica *replica, uint16_t client_port)
             return -SKEIN_EREMOVED;
         if (replica_leads(replica))
             lead_turn(pilot, replica);
-        else
-            memset(pilot->silent, 0, sizeof pilot->silent);
     } while (skein_sleep(skein_deadline_in(TURN_NS)) == 0);
     return 0;
 }
 
 int
-pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port)
+pilot_run(struct pilot *pilot, struct replica *replica, struct detector *detector,
+          uint16_t client_port)
 {
     pilot->replica = replica;
+    pilot->detector = detector;
     int rc = run_turns(pilot, replica, client_port);
     pilot->replica = NULL;
     return rc;

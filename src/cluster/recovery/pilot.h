@@ -2,6 +2,7 @@
 #ifndef CLUSTER_PILOT_H
 #define CLUSTER_PILOT_H
 
+#include "cluster/failure/detector.h"
 #include "replica/membership/roster.h"
 #include "replica/replica.h"
 #include "skein/cluster.h"
@@ -36,10 +37,9 @@ struct pilot_options {
     const char *data_dir;                 /* the replica's; borrowed */
     const struct replica_machine_ops *machine_ops;
     uint16_t peer_port;
-    uint32_t kept_node;        /* the number that its replicas of partitions need; 0: any */
-    uint32_t voter_count;      /* 0: as many as there were founders */
-    bool wants_data;           /* as a spare, become a learner */
-    uint64_t replace_after_ns; /* 0: never */
+    uint32_t kept_node;   /* the number that its replicas of partitions need; 0: any */
+    uint32_t voter_count; /* 0: as many as there were founders */
+    bool wants_data;      /* as a spare, become a learner */
 };
 
 struct pilot;
@@ -58,11 +58,13 @@ int pilot_take_seat(struct pilot *pilot, struct seat *out_seat,
 void pilot_locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
 
 /*
- * pilot_run - whenever @replica leads, add and replace members. It runs until it is cancelled.
+ * pilot_run - whenever @replica leads, add members. If @detector has a replace_after_ns, also
+ * replace those that it finds gone. It runs until it is cancelled.
  * With a @client_port, it advertises that at the address by which gossip knows this node.
  * **Returns** 0; -SKEIN_EREMOVED if the node was never admitted and its number has gone to another.
  */
-int pilot_run(struct pilot *pilot, struct replica *replica, uint16_t client_port) SKEIN_MUST_CHECK;
+int pilot_run(struct pilot *pilot, struct replica *replica, struct detector *detector,
+              uint16_t client_port) SKEIN_MUST_CHECK;
 /* pilot_standbys - an admin_standbys_fn; @arg is the pilot. It also lists suspected nodes. */
 size_t pilot_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max);
 

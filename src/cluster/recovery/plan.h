@@ -10,7 +10,7 @@
 struct plan_node {
     struct placement placement; /* `eligible`: it is healthy and offers itself as a voter */
     bool is_member;
-    bool is_dead;    /* a member that has been silent for long enough to be replaced */
+    bool is_dead;    /* a member that is gone, and is to be replaced */
     bool wants_data; /* a spare that asks to be a learner */
 };
 

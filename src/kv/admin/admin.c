@@ -27,21 +27,14 @@ audit(struct kv_guard *guard, const char *actor, const char *operation, struct b
       bool done)
 {
     struct kv_admin *admin = BASE_CONTAINER_OF(guard, struct kv_admin, guard);
-    if (admin->admin)
+    char message[200];
+    if (admin->admin) {
         admin_audit_command(admin->admin, actor, "resp", operation, arguments, done);
-    else
-        kv_audit_add(&admin->audit,
-                     &(struct kv_audit_record){admin->number, actor, operation, arguments}, done);
-}
-
-static bool
-audit_for(struct kv_guard *guard, const struct kv_audit_record *record)
-{
-    struct kv_admin *admin = BASE_CONTAINER_OF(guard, struct kv_admin, guard);
-    if (admin->admin)
-        admin_audit_for(admin->admin, record->node, record->actor, record->operation,
-                        record->arguments);
-    return admin->admin != NULL;
+        return;
+    }
+    /* A client may be served just before the API opens. */
+    snprintf(message, sizeof(message), "%.100s: %.16s", actor, operation);
+    access_log_change("resp", done ? "done" : "refused", message);
 }
 
 /* ---- the callbacks of skein/admin.h; the server is gone while the node stops ---- */
@@ -91,7 +84,8 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     kv_stats_add(&stats, &face->cell_stats);
     usage->request_count =
         face->stats.commands + face->others.stats.commands + admin->key_call_count;
-    usage->key_count = control_registry(face->options.replica) ? (int64_t)stats.key_count : -1;
+    bool has_state = !face->options.replica || control_registry(face->options.replica);
+    usage->key_count = has_state ? (int64_t)stats.key_count : -1;
     usage->latencies[0] = face->others.latency ? face->others.latency : face->metrics.read_latency;
     usage->latencies[1] = face->others.latency ? NULL : face->metrics.write_latency;
     uint8_t lack = face->options.shortage ? face->options.shortage->own : 0;
@@ -214,8 +208,7 @@ save_partitions(void *arg, const char *path, char out_why[512])
 void
 kv_admin_init(struct kv_admin *admin, struct kv_node_options *options)
 {
-    *admin = (struct kv_admin){.guard = {reported_role, audit, audit_for}};
-    kv_audit_init(&admin->audit);
+    *admin = (struct kv_admin){.guard = {reported_role, audit}};
     options->guard = &admin->guard;
 }
 
@@ -237,9 +230,6 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     options.usage = report_usage;
     options.check_password = check_password;
     admin->node = node;
-    admin->number = server->node;
-    if (!server->replica)
-        return kv_audit_start(&admin->audit, kv_node_partitions(node));
     int rc = node_replicas_manage(kv_node_replicas(node), &options, save_partitions, admin,
                                   &admin->admin, out_why);
     if (admin->admin)
@@ -255,7 +245,6 @@ kv_admin_close(struct kv_admin *admin)
 {
     if (admin->node && kv_node_face(admin->node))
         kv_node_face(admin->node)->admin = NULL;
-    kv_audit_stop(&admin->audit);
     skein_admin_close(admin->admin);
     admin->admin = NULL;
 }

@@ -2,7 +2,6 @@
 #ifndef KV_ADMIN_H
 #define KV_ADMIN_H
 
-#include "kv/server/audit.h"
 #include "kv/node.h"
 #include "kv/server/guard.h"
 
@@ -11,8 +10,6 @@ struct kv_admin {
     struct kv_guard guard;
     struct kv_node *node;
     struct skein_admin *admin;
-    struct kv_audit audit; /* without `admin` */
-    uint32_t number;
     char warning[768];
     uint64_t key_call_count;
 };

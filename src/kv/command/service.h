@@ -3,13 +3,6 @@
 #define KV_SERVICE_H
 
 /* The first byte of a PARTITION_SERVE request, which kv/partition/serve.c answers. */
-enum kv_service {
-    KV_SERVE_WAIT,
-    KV_SERVE_ROLE,
-    KV_SERVE_EXPORT,
-    KV_SERVE_AUDIT,
-    KV_SERVE_RECORDS,
-    KV_SERVE_UPDATE
-};
+enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE, KV_SERVE_EXPORT };
 
 #endif

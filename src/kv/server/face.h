@@ -167,7 +167,7 @@ struct kv_face {
     uint32_t group_count; /* of the root on this node; 0 on a data node */
     /* This shard's part of the partition library; NULL if the node runs without it. */
     struct partition_shard *partitions;
-    struct skein_admin *admin; /* for SKEIN API; NULL until it is open, and on a data node */
+    struct skein_admin *admin; /* for SKEIN API; NULL until it is open */
     struct kv_layout *layout;
     struct kv_machine_stats cell_stats; /* of this node's cells on all shards: kv_face_gather */
     /* The batches of the turn under construction (struct kv_turn). */

@@ -10,15 +10,11 @@
  * none of which suspends. They are pointers so that the server links without a replica.
  */
 
-struct kv_audit_record;
-
 struct kv_guard {
     /* The anonymous role on a member without a registry, such as a witness. */
     enum skein_role (*reported_role)(struct kv_guard *guard);
     void (*audit)(struct kv_guard *guard, const char *actor, const char *operation,
                   struct bytes arguments, bool done);
-    /* Replicates a data node's record. False if this node cannot. */
-    bool (*audit_for)(struct kv_guard *guard, const struct kv_audit_record *record);
 };
 
 #endif

@@ -58,10 +58,6 @@ void kv_local_command_names(struct kv_local *local, uint32_t categories,
 /* kv_local_doc - a command's name and its entry of COMMAND DOCS. */
 void kv_local_doc(struct kv_local *local, const struct kv_command *command);
 
-/* A data node's reply to commands for the root. The members' client addresses follow it. */
-#define KV_DATA_NODE_ERROR "NOTLEADER this is a data node; ask a member of the root: "
-/* kv_local_needs_root - on a data node, give that reply and return true. */
-bool kv_local_needs_root(struct kv_local *local);
 /* kv_local_is_partitioned - also true on a data node that has no map yet. */
 bool kv_local_is_partitioned(const struct kv_face *face);
 /* kv_local_slots - CLUSTER SLOTS, SHARDS, NODES, INFO or MYID of a partitioned cluster. */

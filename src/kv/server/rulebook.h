@@ -2,16 +2,13 @@
 #ifndef KV_RULEBOOK_H
 #define KV_RULEBOOK_H
 
-#include "cluster/admin/access.h"
+#include "cluster/admin/root.h"
 
 /*
  * Where a node's server finds the cluster's users, tokens and anonymous role, which are records of
- * the root's registry (docs/design/0061-access.md).
+ * the root's registry (cluster/admin/root.h, docs/design/0061-access.md).
  *
- *   member:      its own registry, which follows the log
- *   data node:   a copy, fetched from the root's leader every second
- *
- * Once there are users, either kind also keeps the records in a file. It goes by that file after a
+ * Once there are users, a node also keeps the records in a file. It goes by that file after a
  * restart until it has caught up, so that a restart never opens a closed cluster.
  *
  * Everything runs on shard 0. The functions are pointers so that the server links without a
@@ -40,19 +37,13 @@ struct kv_rulebook {
     bool is_settled;
 };
 
-/* kv_rulebook_open - read the file in @data_dir, if there is one. @root is NULL on a data node.
- * Both are borrowed. Suspends. */
-struct kv_rulebook *kv_rulebook_open(struct replica *root, const char *data_dir);
+/* kv_rulebook_open - read the file in @data_dir, if there is one. Both arguments are borrowed.
+ * Suspends. */
+struct kv_rulebook *kv_rulebook_open(struct root_access *root, const char *data_dir);
 /* kv_rulebook_start - follow the root, and pass changes on to the connections of @face, in a fiber
  * of its scope. **Returns** as skein_spawn. */
 int kv_rulebook_start(struct kv_rulebook *book, struct kv_face *face) SKEIN_MUST_CHECK;
 /* kv_rulebook_close - after the face. @book may be NULL. */
 void kv_rulebook_close(struct kv_rulebook *book);
-
-/* The root's side of KV_SERVE_RECORDS and KV_SERVE_UPDATE. They suspend. */
-int kv_rulebook_serve_records(struct replica *root, struct wire_reader *in,
-                              struct wire_writer *reply, uint64_t deadline_ns);
-int kv_rulebook_serve_update(struct replica *root, struct wire_reader *in,
-                             struct wire_writer *reply, uint64_t deadline_ns);
 
 #endif

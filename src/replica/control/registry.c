@@ -243,12 +243,26 @@ registry_export(struct store_table *table, struct wire_writer *out)
     table->ops->cursor_close(cursor);
 }
 
+void
+registry_export_all(struct store_table *table, struct wire_writer *out)
+{
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct bytes key, value;
+    while (table->ops->cursor_next(cursor, &key, &value) == 0) {
+        if (!registry_owns(key, value))
+            continue;
+        put_text(out, key);
+        put_text(out, value);
+    }
+    table->ops->cursor_close(cursor);
+}
+
 int
 registry_import(struct store_table *table, struct bytes records)
 {
     for (struct wire_reader in = wire_reader_of(records.data, records.count); wire_left(&in);) {
         struct bytes key = get_text(&in), value = get_text(&in);
-        if (in.failed || !registry_owns(key, value) || key.data[0] != RECORD)
+        if (in.failed || !registry_owns(key, value))
             return -SKEIN_ECORRUPT;
         put(table, key.data, key.count, bytes_copy(value.data, value.count));
     }

@@ -64,7 +64,9 @@ void registry_each(struct store_table *table, const char *prefix,
 
 /* registry_export - append all records, each as u16 bytes | key | u16 bytes | value. */
 void registry_export(struct store_table *table, struct wire_writer *out);
-/* registry_import - put them into @table. **Returns** 0, or -SKEIN_ECORRUPT. */
+/* registry_export_all - the same with the journals. */
+void registry_export_all(struct store_table *table, struct wire_writer *out);
+/* registry_import - put either into @table. **Returns** 0, or -SKEIN_ECORRUPT. */
 int registry_import(struct store_table *table, struct bytes records) SKEIN_MUST_CHECK;
 
 struct registry_positions {

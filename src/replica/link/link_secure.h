@@ -26,8 +26,6 @@ struct link_secure_handler {
 /* link_secure_open - copies the keys of @options. Does not fail. */
 struct link_secure *link_secure_open(const struct link_tcp_options *options);
 const struct replica_keys *link_secure_keys(struct link_secure *secure);
-/* link_secure_quic - the endpoint of any started link, to serve other protocols on; or NULL. */
-struct skein_quic *link_secure_quic(const struct replica_link *link);
 /* link_secure_start - accept QUIC at @local. **Returns** 0, or as skein_quic_open. */
 int link_secure_start(struct link_secure *secure, const struct skein_addr *local,
                       const struct link_secure_handler *handler) SKEIN_MUST_CHECK;

@@ -76,7 +76,8 @@ function expiry(node) {
 // Versions stand out while they differ, as in a rolling upgrade.
 function version(node) {
   if (!node.version) return [node.uptime_seconds === null ? DASH : badge("warning", "older")];
-  const same = state.cluster.members.every((other) => !other.reachable || other.version === node.version);
+  const same = [...state.cluster.members, ...state.cluster.data_nodes ?? []]
+    .every((other) => !other.reachable || other.version === node.version);
   return [same ? node.version : badge("warning", node.version)];
 }
 
@@ -107,6 +108,12 @@ const STANDBY_COLUMNS = {
 
 const replicasOn = (node) => state.map.replicas?.filter((replica) => replica.node === node.node) ?? [];
 
+// A column of the members' table, from the data node's own report.
+const reported = (name) => (node) => {
+  const figures = state.cluster.data_nodes?.find((other) => other.node === node.node);
+  return figures ? COLUMNS[name](figures) : [DASH];
+};
+
 const HOST_COLUMNS = {
   "Node": (node) => [`node ${node.node}`],
   "State": (node) => [node.up ? badge(node.state === "active" ? "ok" : "warning", node.state) :
@@ -119,6 +126,8 @@ const HOST_COLUMNS = {
     const lags = replicasOn(node).map((replica) => replica.lag_entries).filter((lag) => lag !== null);
     return [count(lags.length ? Math.max(...lags) : null)];
   },
+  ...Object.fromEntries(["Requests/s", "Memory", "Disk", "Up for", "Version", "Certificates"]
+    .map((name) => [name, reported(name)])),
 };
 
 function stageBar(command) {

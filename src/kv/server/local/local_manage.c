@@ -130,8 +130,6 @@ run_own_syntax(struct kv_local *local, const struct admin_operation *operation, 
         kv_local_wrong_arity(local, "skein", words->list[0]);
         return;
     }
-    if (!operation->syntax.on_data_nodes && kv_local_needs_root(local))
-        return;
     prepare_simulation();
     admin_command_run(&subject, operation, (const char *const *)words->list, words->count,
                       skein_deadline_in(face->options.command_timeout_ns), &answer);
@@ -171,7 +169,7 @@ run_api(struct kv_local *local, const struct words *words, struct kv_arg last)
     } else if (face->admin) {
         admin_command_call(face->admin, &command, &answer);
         reply(local, &answer);
-    } else if (!kv_local_needs_root(local)) {
+    } else {
         kv_reply_error(local->out, "BUSY 503 busy: this node's management API is not open");
     }
 }

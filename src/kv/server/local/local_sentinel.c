@@ -282,10 +282,8 @@ static void
 sentinel_failover(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct replica *root = local->face->options.replica;
-    char why[512] = "";
-    if (kv_local_needs_root(local))
-        return;
-    int rc = replica_transfer(root, 0, why);
+    char why[512] = "this is a data node; ask a member of the root";
+    int rc = root ? replica_transfer(root, 0, why) : -SKEIN_ENOTLEADER;
     if (rc < 0)
         kv_reply_errorf(local->out, "%s %s", rc == -SKEIN_ENOTLEADER ? "NOTLEADER" : "NOGOODSLAVE",
                         why);

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ADMIN_ROOT_H
+#define ADMIN_ROOT_H
+
+#include "cluster/admin/access.h"
+#include "replica/membership/cluster_id.h"
+#include "skein/fiber.h"
+
+/*
+ * A node's access to the root's registry, which has the users, tokens, grants and journals. The
+ * layers above use it alike whether or not the node is a member (docs/design/0048-one-node.md).
+ *
+ *   member:      its own registry, which follows the log
+ *   data node:   a copy of the records, which a long poll keeps current; changes go to a member
+ *
+ * Everything runs on shard 0, and needs no JSON.
+ */
+
+struct partition_shard;
+
+/* The first byte of a request to the root. */
+enum root_service {
+    ROOT_RECORDS, /* u64 version | u8 waits; the reply: u64 version | u64 log time | any records */
+    ROOT_UPDATE,  /* a registry update */
+    ROOT_MANAGE,  /* for the member's management API (forward.c) */
+    ROOT_SNAPSHOT /* the reply: the cluster's id | the whole registry */
+};
+
+/* Answers the ROOT_MANAGE of node @from. Suspends. **Returns** the status of the request. */
+typedef int root_manage_fn(void *arg, uint32_t from, struct bytes request,
+                           struct wire_writer *reply, uint64_t deadline_ns);
+
+struct root_access {
+    struct replica *replica;            /* group 0; NULL on a data node */
+    struct partition_shard *partitions; /* NULL if the node runs without them */
+    root_manage_fn *manage;             /* NULL unless the management API is open */
+    void *manage_arg;
+    uint16_t swap_edition; /* the machine's edition from which members know REGISTRY_SWAP */
+
+    /* A member has a copy only from root_access_set_copy, and uses it until it has caught up. */
+    struct access_view copy;
+    uint64_t copy_count;     /* how often it has been replaced */
+    uint64_t copied_version; /* of the registry that it is a copy of */
+    bool is_current;         /* the node has caught up since it started */
+    /* Members of version 0.2.0 serve no records. The store then asks them for this one role. */
+    bool is_older;
+    enum skein_role older_anonymous_role;
+    struct skein_waitq changed; /* the copy was replaced */
+    struct skein_scope scope;
+};
+
+/* root_access_init - @replica may be NULL, and is borrowed. */
+void root_access_init(struct root_access *root, struct replica *replica);
+/* root_access_start - use @partitions to reach the root. **Returns** as skein_spawn. */
+int root_access_start(struct root_access *root,
+                      struct partition_shard *partitions) SKEIN_MUST_CHECK;
+/* root_access_stop - before the partitions stop. Suspends. */
+void root_access_stop(struct root_access *root);
+void root_access_deinit(struct root_access *root);
+
+/* root_access_view - its registry is NULL if the node has no records now. Do not keep it across a
+ * suspension. */
+struct access_view root_access_view(const struct root_access *root);
+/* root_access_version - differs after every change of the view, and is 0 without one. */
+uint64_t root_access_version(const struct root_access *root);
+/* root_access_set_copy - take the output of registry_export. False if it is malformed. */
+bool root_access_set_copy(struct root_access *root, struct bytes records);
+/* root_access_key_role - a member's key is an admin unless a grant says otherwise. */
+enum skein_role root_access_key_role(const struct root_access *root,
+                                     const struct skein_public_key *key);
+
+/* These suspend. With members of version 0.2.0, a data node gets -SKEIN_EFORMAT. */
+
+/* root_access_sync - wait for every change that was acknowledged before the call. **Returns** as
+ * control_catch_up. */
+int root_access_sync(struct root_access *root, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* root_access_update - **Returns** as control_update. */
+int root_access_update(struct root_access *root, const struct registry_update *update,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* root_access_snapshot - the current registry with its journals, for a backup.
+ * **Ownership**: close @out_registry. **Returns** as root_access_sync. */
+int root_access_snapshot(struct root_access *root, uint64_t deadline_ns,
+                         struct store_table **out_registry,
+                         uint8_t out_cluster_id[CLUSTER_ID_BYTES]) SKEIN_MUST_CHECK;
+/* root_ask - send @request to a member, if possible the leader. A REPLICA_WRITE is not repeated
+ * once it may have arrived. **Ownership**: frees @request; bytes_unref @out_reply. **Returns** as
+ * partition_call_all. */
+int root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writer *request,
+             uint64_t deadline_ns, struct bytes *out_reply) SKEIN_MUST_CHECK;
+
+/* root_access_serve - the member's side of root_ask, for partition_options.serve_root. */
+root_manage_fn root_access_serve;
+
+#endif

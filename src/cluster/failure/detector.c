@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/failure/detector.h"
+
+#include "replica/control/control.h"
+#include "skein/shard.h"
+
+struct sighting *
+detector_sighting(struct detector *detector, uint64_t term, uint32_t node)
+{
+    struct sighting *oldest = detector->sightings;
+    if (detector->term != term)
+        detector->count = 0;
+    detector->term = term;
+    for (uint32_t i = 0; i < detector->count; i++) {
+        struct sighting *sighting = &detector->sightings[i];
+        if (sighting->node == node)
+            return sighting;
+        if (sighting->polled_ns < oldest->polled_ns)
+            oldest = sighting;
+    }
+    if (detector->count < SKEIN_PARTITION_NODES_MAX)
+        oldest = &detector->sightings[detector->count++];
+    *oldest = (struct sighting){.node = node, .since_ns = skein_now_ns()};
+    return oldest;
+}
+
+enum detector_verdict
+detector_verdict(const struct detector *detector, const struct sighting *sighting,
+                 uint64_t link_silence_ns, bool must_poll, uint64_t now_ns)
+{
+    uint64_t gone_ns = detector->replace_after_ns ? detector->replace_after_ns
+                       : detector->policy_ns      ? detector->policy_ns
+                                                  : DETECTOR_GONE_NS_DEFAULT;
+    uint64_t last_ns = sighting->polled_ns ? sighting->polled_ns : sighting->since_ns;
+    skein_assert(now_ns >= last_ns);
+    bool is_linked = link_silence_ns < DETECTOR_SILENT_NS;
+    if (is_linked && !must_poll)
+        return DETECTOR_UP;
+    if (now_ns - last_ns < DETECTOR_SILENT_NS)
+        return sighting->polled_ns ? DETECTOR_UP : DETECTOR_UNKNOWN;
+    return !is_linked && link_silence_ns >= gone_ns && now_ns - last_ns >= gone_ns
+               ? DETECTOR_GONE
+               : DETECTOR_SILENT;
+}
+
+enum detector_verdict
+detector_judge(struct detector *detector, const struct replica *root, uint32_t node, bool must_poll)
+{
+    const struct sighting *sighting = detector_sighting(detector, control_figures(root).term, node);
+    return detector_verdict(detector, sighting, control_silence_ns(root, node), must_poll,
+                            skein_now_ns());
+}

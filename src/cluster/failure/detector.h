@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLUSTER_DETECTOR_H
+#define CLUSTER_DETECTOR_H
+
+#include "skein/partition.h"
+
+/*
+ * The failure detector of the root's leader (docs/design/0048-one-node.md). It alone decides that a
+ * node is gone, after which the partitions replace its replicas and automatic recovery replaces it
+ * as a member. A sign of life is any message on the root's link, or a poll for the partition map.
+ *
+ * Nothing is stored or sent, so a new leader starts counting again. Zeroed memory is a detector.
+ * Everything runs on shard 0, and does not suspend.
+ */
+
+/* Members send a status message and nodes poll every second, so this silence is not chance. */
+#define DETECTOR_SILENT_NS UINT64_C(3000000000)
+#define DETECTOR_GONE_NS_DEFAULT UINT64_C(300000000000)
+
+enum detector_verdict {
+    DETECTOR_UP,
+    DETECTOR_UNKNOWN, /* this leader has not listened for long enough */
+    DETECTOR_SILENT,
+    DETECTOR_GONE
+};
+
+/* What the leader knows of one node in its present term. */
+struct sighting {
+    uint32_t node;
+    uint64_t since_ns, polled_ns; /* 0: it has not polled */
+    /* The partitions' controller keeps these here. */
+    uint64_t room_bytes;
+    bool has_reported; /* its last poll had a report, which those of version 0.2.0 lack */
+    bool counted;      /* the map has been rebalanced since it came up */
+};
+
+struct detector {
+    /* The silence after which a node is gone: the first of these that is not 0, or the default. */
+    uint64_t replace_after_ns; /* --replace-after-ms */
+    uint64_t policy_ns;        /* down_ns of the partition map */
+    uint64_t term;
+    uint32_t count;
+    struct sighting sightings[SKEIN_PARTITION_NODES_MAX];
+};
+
+struct replica;
+
+/* detector_sighting - valid until the next call. If it is new, the count of silence begins. */
+struct sighting *detector_sighting(struct detector *detector, uint64_t term, uint32_t node);
+
+/* detector_verdict - on a node whose last message on the link is @link_silence_ns old. A node that
+ * @must_poll is up only while it does, because it could take no replicas otherwise. Whether it is
+ * gone does not depend on that, so all callers agree. */
+enum detector_verdict detector_verdict(const struct detector *detector,
+                                       const struct sighting *sighting, uint64_t link_silence_ns,
+                                       bool must_poll, uint64_t now_ns);
+
+/* detector_judge - the same with the figures of @root, which leads. */
+enum detector_verdict detector_judge(struct detector *detector, const struct replica *root,
+                                     uint32_t node, bool must_poll);
+
+#endif
