@@ -18,6 +18,7 @@
 
 struct controller {
     struct partition_reports reports;
+    struct partition_backoff backoff;
     uint64_t calm_since_ns; /* when the map last changed */
     uint32_t calm_epoch;
 };
@@ -151,6 +152,7 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
         if (sighting->room_bytes < load.room_bytes)
             load.room_bytes = sighting->room_bytes;
     }
+    load.holds_splits = partition_backoff_holds(&controller->backoff, map, now_ns);
     partition_load_fill(&load, map, &controller->reports, now_ns);
     return load;
 }

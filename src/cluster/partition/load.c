@@ -4,12 +4,15 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/backoff.h"
 
 #define FRESH_NS UINT64_C(5000000000)
 /* More than a map can have, so that the reports on aborted splits do not pile up. */
 #define REPORT_COUNT_MAX (4 * SKEIN_PARTITION_COUNT_MAX)
 /* A split has achieved nothing if one half has less than this part of the other's measure. */
 #define LOPSIDED 7u
+#define BACKOFF_NS_MIN UINT64_C(250000000)
+#define BACKOFF_NS_MAX (128 * BACKOFF_NS_MIN)
 
 static size_t
 place_in(const struct partition_reports *reports, uint32_t id)
@@ -174,4 +177,22 @@ partition_load_excess(const struct partition_load *load, const struct partition_
         is_indivisible(load, map, place, true))
         return 0;
     return (double)own->requests / limits->requests_per_second;
+}
+
+/* A split that keeps failing copies its partition each time, and may fence it. */
+bool
+partition_backoff_holds(struct partition_backoff *backoff, const struct partition_map *map,
+                        uint64_t now_ns)
+{
+    /* Each split takes an id, and no partition ever leaves the map. So this also counts a split
+     * that began and ended between two calls. */
+    uint32_t aborted_count = map->next_id - map->count - map->split.pending;
+    if (map->count != backoff->partition_count) {
+        *backoff = (struct partition_backoff){.partition_count = map->count};
+    } else if (aborted_count != backoff->aborted_count) {
+        backoff->until_ns =
+            now_ns + backoff_doubled(BACKOFF_NS_MIN, backoff->pause_count++, BACKOFF_NS_MAX);
+    }
+    backoff->aborted_count = aborted_count;
+    return now_ns < backoff->until_ns;
 }

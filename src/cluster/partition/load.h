@@ -36,6 +36,14 @@ struct partition_load {
     uint64_t room_bytes; /* the least that any node with storage has */
     bool is_complete;    /* every node and partition has reported lately */
     struct partition_measure *measures;
+    bool holds_splits; /* partition_backoff_holds */
+};
+
+/* The pause after aborted splits. Zeroed, it has seen no map. */
+struct partition_backoff {
+    uint32_t partition_count, aborted_count; /* in the last map that it saw */
+    uint32_t pause_count;                    /* since the last commit */
+    uint64_t until_ns;
 };
 
 void partition_report_encode(struct wire_writer *out, uint64_t room_bytes,
@@ -63,5 +71,10 @@ bool partition_load_weigh(const struct partition_load *load, const struct partit
  * not, or a split would not help. @lane_count: how many partitions can run in parallel. */
 double partition_load_excess(const struct partition_load *load, const struct partition_map *map,
                              uint32_t place, double lane_count);
+
+/* partition_backoff_holds - whether the planner must not begin a split yet. Call it with each map.
+ * The pause doubles with every abort, from 0.25 s to 32 s, and a commit resets it. */
+bool partition_backoff_holds(struct partition_backoff *backoff, const struct partition_map *map,
+                             uint64_t now_ns);
 
 #endif

@@ -562,6 +562,48 @@ a_change_of_a_large_map_is_small(void **state)
     partition_map_unref(map);
 }
 
+/* Plans every 50 ms until a split begins. **Returns** how long that took. */
+static uint64_t
+ms_until_split(struct partition_map *map, struct partition_backoff *backoff, uint64_t *now_ms)
+{
+    for (uint64_t waited_ms = 0;; waited_ms += 50, *now_ms += 50) {
+        struct partition_load load = {.holds_splits =
+                                          partition_backoff_holds(backoff, map, *now_ms * 1000000)};
+        partition_load_fill(&load, map, &(struct partition_reports){0}, 0);
+        (void)partition_plan(map, health, &load);
+        mem_free(load.measures);
+        assert_true(map->rebalancing && waited_ms < 60000);
+        if (map->split.pending)
+            return waited_ms;
+    }
+}
+
+static void
+aborted_splits_are_retried_ever_later(void **state)
+{
+    static const uint64_t pauses_ms[] = {250, 500, 1000, 2000, 4000, 8000, 16000, 32000, 32000};
+    struct partition_map *map = cluster_of(1, 6, 0);
+    struct partition_backoff backoff = {0};
+    uint64_t now_ms = 1;
+    map->rebalancing = true;
+    assert_int_equal(ms_until_split(map, &backoff, &now_ms), 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(pauses_ms); i++) {
+        if (i % 2) /* it need not see the split while that is pending */
+            assert_false(partition_backoff_holds(&backoff, map, now_ms * 1000000));
+        partition_map_abort_split(map);
+        assert_int_equal(ms_until_split(map, &backoff, &now_ms), pauses_ms[i]);
+    }
+    /* An operator does not wait, and a commit resets the pause. */
+    partition_map_abort_split(map);
+    assert_true(partition_backoff_holds(&backoff, map, now_ms * 1000000));
+    assert_null(partition_plan_split(map, health, &map->partitions[0], NULL));
+    carry_out(map);
+    assert_int_equal(ms_until_split(map, &backoff, &now_ms), 0);
+    partition_map_abort_split(map);
+    assert_int_equal(ms_until_split(map, &backoff, &now_ms), 250);
+    partition_map_unref(map);
+}
+
 int
 main(void)
 {
@@ -580,6 +622,7 @@ main(void)
         cmocka_unit_test(a_hundred_nodes_in_three_zones),
         cmocka_unit_test(only_a_dead_node_is_replaced),
         cmocka_unit_test(an_aborted_split_passes_its_fence),
+        cmocka_unit_test(aborted_splits_are_retried_ever_later),
         cmocka_unit_test(replicas_and_leaders_spread_over_shards),
         cmocka_unit_test(a_lost_majority_blocks_no_other_repair),
         cmocka_unit_test(a_move_to_the_last_spare_node_ends_if_that_dies),

@@ -477,6 +477,8 @@ split(const struct planner *p, struct partition *parent, const struct partition_
     struct partition_map *map = p->map;
     if (map->split.pending || parent->moving || parent->pruning)
         return "a split or move is in progress; wait for that";
+    if (p->load && p->load->holds_splits)
+        return "the last split was aborted a moment ago";
     if (partition_is_empty(map, parent))
         return "this partition owns no keys";
     struct skein_partition_range range = partition_range(map, parent);

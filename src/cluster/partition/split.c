@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A split, as its seed carries it out (docs/design/0045-partitions.md):
+ * A split, as its seed carries it out (docs/design/0045-partitions.md). The seed is a node that
+ * holds the parent, and the first holder of the child.
  *
- *   1. Copy a checkpoint of the parent into a new cell of one member, which then adds the others.
- *   2. Feed the child every entry that the parent applies after that checkpoint.
- *   3. Fence the parent, and feed the child up to and including the fence.
- *   4. Commit the split in the map.
+ *   CLAIMING -> COPYING -> ELECTING -> CATCHING_UP -> FENCING -> DRAINING -> COMMITTING -> DONE
  *
- * Until step 4 the child is a disposable copy, so any trouble aborts the split.
+ * A failure in any state aborts the split. The state is not stored, so a seed that has crashed
+ * never resumes: it finds the split claimed and aborts it, unless the planner already has. Commit
+ * and abort are both a compare-and-swap of the map, so exactly one of them happens. The comment on
+ * each step says what a crash in it leaves behind.
  */
 #include <stdio.h>
 #include <string.h>
@@ -29,18 +30,35 @@
 /* The parent is fenced only when so little remains to be fed that the pause is short. */
 #define CAUGHT_UP_BYTES ((size_t)1 << 20)
 
+enum split_state {
+    SPLIT_CLAIMING,    /* the map records that this process does the work */
+    SPLIT_COPYING,     /* a checkpoint of the parent becomes a Raft cluster of one member */
+    SPLIT_ELECTING,    /* the child is opened, and elects the seed */
+    SPLIT_CATCHING_UP, /* it is fed what the parent applies, and adds its other members */
+    SPLIT_FENCING,     /* the parent stops serving the old map; requests wait from here on */
+    SPLIT_DRAINING,    /* the child is fed the rest, up to and including the fence */
+    SPLIT_COMMITTING,  /* the map gives the child its keys */
+    SPLIT_DONE
+};
+
 struct split {
+    enum split_state state;
     struct fence_tap tap;
     struct cell *parent;
     struct partition_shard *shard;
     struct replica *replica;
-    struct partition child;
+    struct partition child;  /* as the map had it when the split began */
+    char *dir;               /* the child's */
     struct raft_entry *tail; /* applied by the parent, and not yet fed */
     size_t tail_count, tail_capacity, tail_bytes;
-    uint64_t tap_begin_index, tapped_index, copied_index, child_term;
-    uint32_t child_generation;
     struct skein_waitq grown;
-    bool broken;
+    bool is_tapped;
+    bool broken; /* the tail lacks an entry */
+    /* Of the parent's log: the last entries before the tap, seen by it, and in the checkpoint. */
+    uint64_t tap_begin_index, tapped_index, copied_index;
+    uint64_t child_term;       /* in which the seed leads the child; set by ELECTING */
+    uint32_t child_generation; /* as of its answer to the last feed */
+    uint64_t fenced_until_ns;  /* set by FENCING: by then the child must have the fence */
     char why[512];
 };
 
@@ -130,29 +148,6 @@ copy_checkpoint(struct split *split, const char *path)
     return rc;
 }
 
-static int
-found_child(struct split *split, const char *dir)
-{
-    struct checkpoint_info info;
-    char path[4096], name[32];
-    uint32_t group_count;
-    snprintf(path, sizeof path, "%.4000s.copy", dir);
-    snprintf(name, sizeof name, "partition-%u", split->child.id);
-    struct backup_restore restore = {
-        .path = path, .data_dir = dir, .cluster_name = name, .node = split->shard->node};
-    int rc = partition_make_dir(split->shard->host);
-    if (rc == 0)
-        rc = copy_checkpoint(split, path);
-    if (rc == 0)
-        rc = backup_restore(&restore, &info, &group_count, split->why);
-    skein_shield(true);
-    (void)!skein_file_unlink(path, 0);
-    skein_shield(false);
-    if (rc == 0)
-        split->why[0] = '\0';
-    return rc < 0 ? give_up(split, rc, "cannot copy the parent") : 0;
-}
-
 /* A request is u64 term (0: any), then u32 bytes and an entry for each. The reply is u64 term, then
  * u32 generation. The term ties all feeds to one leadership, in which no entry can be lost. */
 int
@@ -195,8 +190,9 @@ feed(struct split *split)
 {
     struct wire_writer out = {0};
     size_t count = 0;
+    skein_assert(split->is_tapped && (split->child_term == 0) == (split->state == SPLIT_ELECTING));
     wire_put_u64(&out, split->child_term);
-    for (; split->child_term && count < split->tail_count; count++) {
+    for (; split->state != SPLIT_ELECTING && count < split->tail_count; count++) {
         const struct raft_entry *entry = &split->tail[count];
         if (count > 0 && out.count + entry->data.count > FEED_BYTES)
             break;
@@ -214,7 +210,7 @@ feed(struct split *split)
     int rc = call_one(split->shard, &call, skein_deadline_in(STEP_NS));
     wire_writer_deinit(&out);
     if (rc < 0)
-        return split->child_term || rc == -SKEIN_EREFUSED
+        return split->state != SPLIT_ELECTING || rc == -SKEIN_EREFUSED
                    ? give_up(split, rc, "cannot feed the new partition")
                    : 0;
     struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
@@ -225,41 +221,51 @@ feed(struct split *split)
 }
 
 static int
-feed_until_fenced(struct split *split)
+feed_until(struct split *split, bool (*is_done)(const struct split *split))
 {
-    uint32_t next = split->child.generation + 1;
-    uint64_t fenced_until_ns = SKEIN_NEVER;
-    bool is_current = false;
-    while (split->child_generation < next) {
+    int rc = 0;
+    while (rc == 0 && !is_done(split)) {
         if (!goes_on(split))
             return give_up(split, -SKEIN_ECANCELED, "it was called off");
         /* A seed that is cut off from the parent's leader would keep the keys unavailable. */
-        if (skein_now_ns() >= fenced_until_ns)
+        if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns)
             return give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the seed");
-        int rc = 0;
-        bool is_ready = fenced_until_ns == SKEIN_NEVER && split->child_term &&
-                        !split->shard->map->split.child.moving &&
-                        split->tail_bytes < CAUGHT_UP_BYTES;
-        if (is_ready && !is_current) {
-            /* What the seed itself lags behind would add to the pause. */
-            rc = control_catch_up(split->replica, skein_deadline_in(STEP_NS));
-            is_current = true;
-        } else if (is_ready) {
-            fenced_until_ns = skein_deadline_in(STEP_NS);
-            rc = fence_raise(split->replica, next, fenced_until_ns);
-            if (mutation_on(MUTATION_LOST_TAIL) && split->tail_count > 1)
-                drop_tail(split, 1);
-        } else if (split->tail_count == 0 || !split->child_term) {
-            rc = split->child_term ? skein_wait(&split->grown, skein_deadline_in(PAUSE_NS))
-                                   : skein_sleep(skein_deadline_in(PAUSE_NS));
-            rc = rc == -SKEIN_ETIMEDOUT ? 0 : rc;
-        }
-        if (rc < 0)
-            return give_up(split, rc, "cannot fence the parent");
-        if ((rc = feed(split)) < 0)
-            return rc;
+        if (split->state == SPLIT_ELECTING)
+            rc = skein_sleep(skein_deadline_in(PAUSE_NS));
+        else if (split->tail_count == 0)
+            rc = skein_wait(&split->grown, skein_deadline_in(PAUSE_NS));
+        if (rc == 0 || rc == -SKEIN_ETIMEDOUT)
+            rc = feed(split);
     }
-    return 0;
+    return rc;
+}
+
+static bool
+leads_child(const struct split *split)
+{
+    return split->child_term != 0;
+}
+
+static bool
+has_caught_up(const struct split *split)
+{
+    return goes_on(split) && !split->shard->map->split.child.moving &&
+           split->tail_bytes < CAUGHT_UP_BYTES;
+}
+
+static bool
+has_fence(const struct split *split)
+{
+    return split->child_generation > split->child.generation;
+}
+
+static void
+stop_tapping(struct split *split)
+{
+    if (split->is_tapped)
+        fence_detach_tap(split->replica, &split->tap);
+    split->is_tapped = false;
+    drop_tail(split, split->tail_count);
 }
 
 /* A second copy would be another cluster under the child's number, so only one attempt is made,
@@ -281,7 +287,7 @@ edit_commit(struct partition_map *map, void *arg)
     if (!is_pending(map, split->child.id))
         return partition_map_find(map, split->child.id) ? 0 : -SKEIN_ECANCELED;
     /* The child has all up to the fence, and the parent takes no more writes of the old map. */
-    skein_assert(split->child_generation > split->child.generation);
+    skein_assert(has_fence(split));
     partition_map_commit_split(map);
     return 1;
 }
@@ -296,53 +302,160 @@ edit_abort(struct partition_map *map, void *arg)
     return 1;
 }
 
+/* ---- the steps: each returns 0 to enter the next state, or an error to abort ---- */
+
+/* A crash before the claim is stored has changed nothing, and the restarted seed begins anew. After
+ * it, the seed fails here with -SKEIN_EEXIST, whichever state it had reached. */
 static int
-carry_out(struct split *split, const char *dir)
+claim(struct split *split)
 {
-    struct replica *replica = split->replica;
     int rc = partition_update(split->shard, edit_begin, split, skein_deadline_in(STEP_NS));
-    if (rc < 0)
-        return give_up(split, rc, rc == -SKEIN_EEXIST ? "its seed has restarted" : "cannot begin");
+    if (rc == -SKEIN_EEXIST)
+        return give_up(split, rc, "its seed has restarted");
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
-    rc = fence_raise(replica, split->child.generation, skein_deadline_in(STEP_NS));
-    if (rc < 0 || (rc = fence_attach_tap(replica, &split->tap, &split->tapped_index)) < 0)
+    return rc < 0
+               ? rc
+               : fence_raise(split->replica, split->child.generation, skein_deadline_in(STEP_NS));
+}
+
+/* A crash leaves the file *.copy, which cells_sweep deletes, and perhaps a directory. That gets its
+ * identity last, and the seed's cell opens only a directory that has one. */
+static int
+copy(struct split *split)
+{
+    struct checkpoint_info info;
+    char path[4096], name[32];
+    uint32_t group_count;
+    snprintf(path, sizeof path, "%.4000s.copy", split->dir);
+    snprintf(name, sizeof name, "partition-%u", split->child.id);
+    struct backup_restore restore = {
+        .path = path, .data_dir = split->dir, .cluster_name = name, .node = split->shard->node};
+    int rc = fence_attach_tap(split->replica, &split->tap, &split->tapped_index);
+    if (rc < 0)
         return give_up(split, rc, "the parent is not ready");
+    split->is_tapped = true;
     split->tap_begin_index = split->tapped_index;
-    rc = found_child(split, dir);
-    if (rc == 0)
-        rc = feed_until_fenced(split);
-    fence_detach_tap(replica, &split->tap);
-    drop_tail(split, split->tail_count);
-    if (rc == 0)
-        rc = partition_update(split->shard, edit_commit, split, skein_deadline_in(STEP_NS));
-    return rc < 0 ? give_up(split, rc, "cannot commit it") : 0;
+    if ((rc = partition_make_dir(split->shard->host)) == 0 &&
+        (rc = copy_checkpoint(split, path)) == 0 &&
+        (rc = backup_restore(&restore, &info, &group_count, split->why)) == 0)
+        split->why[0] = '\0';
+    skein_shield(true);
+    (void)!skein_file_unlink(path, 0);
+    skein_shield(false);
+    return rc;
+}
+
+/* A crash from here on leaves a child that runs again after the restart. No map routes a request to
+ * it, it refuses writes without the fence (fence_await), and the abort has it deleted. */
+static int
+elect(struct split *split)
+{
+    return feed_until(split, leads_child);
+}
+
+/* A crash loses the tail, which was only in memory. Other nodes may have replicas of the child by
+ * now, and may elect a leader, but nobody feeds it. The parent has served throughout. */
+static int
+catch_up(struct split *split)
+{
+    int rc = feed_until(split, has_caught_up);
+    /* What the seed itself lags behind would add to the pause. */
+    if (rc == 0 && (rc = control_catch_up(split->replica, skein_deadline_in(STEP_NS))) == 0)
+        rc = feed(split);
+    return rc < 0 ? rc : feed_until(split, has_caught_up);
+}
+
+/* After a crash or an error nobody knows whether the fence is committed, and it may yet be. So an
+ * abort raises the parent's generation in the map by two, which is past the fence either way. The
+ * parent's leader then raises its own to match, and the parent serves all its keys again. */
+static int
+fence(struct split *split)
+{
+    skein_assert(has_caught_up(split));
+    split->fenced_until_ns = skein_deadline_in(STEP_NS);
+    int rc = fence_raise(split->replica, split->child.generation + 1, split->fenced_until_ns);
+    if (mutation_on(MUTATION_LOST_TAIL) && split->tail_count > 1)
+        drop_tail(split, 1);
+    return rc;
+}
+
+/* A crash leaves the parent fenced, so its keys are unavailable until the abort. If the seed stays
+ * down, the planner aborts once it is silent. The parent still has every acknowledged write. */
+static int
+drain(struct split *split)
+{
+    return feed_until(split, has_fence);
+}
+
+/* A crash before the map is stored is as in DRAINING. A store that is still in flight races with
+ * the abort, and the loser finds the split no longer pending. After the store nothing depends on
+ * the seed: a majority of the child has the fence, and the leaders of both halves prune. */
+static int
+commit(struct split *split)
+{
+    stop_tapping(split);
+    return partition_update(split->shard, edit_commit, split, skein_deadline_in(STEP_NS));
+}
+
+static const struct {
+    int (*run)(struct split *split);
+    const char *name, *failure;
+} steps[SPLIT_DONE] = {
+    [SPLIT_CLAIMING] = {claim, "claiming", "cannot begin"},
+    [SPLIT_COPYING] = {copy, "copying", "cannot copy the parent"},
+    [SPLIT_ELECTING] = {elect, "electing", "cannot open the new partition"},
+    [SPLIT_CATCHING_UP] = {catch_up, "catching-up", "cannot catch up with the parent"},
+    [SPLIT_FENCING] = {fence, "fencing", "cannot fence the parent"},
+    [SPLIT_DRAINING] = {drain, "draining", "cannot feed the new partition"},
+    [SPLIT_COMMITTING] = {commit, "committing", "cannot commit it"},
+};
+
+/* If a crash or a cancellation comes first, the split stays pending, and the seed's next fiber gets
+ * here from CLAIMING. A child that has the fence is quarantined, not deleted (cell_dir.c). */
+static void
+abort_split(struct split *split)
+{
+    struct partition_shard *shard = split->shard;
+    char quoted[600];
+    stop_tapping(split);
+    obs_log(OBS_WARN, "partition", "split aborted", "node=%u parent=%u child=%u state=%s why=%s",
+            shard->node, split->parent->id, split->child.id, steps[split->state].name,
+            obs_quote(quoted, sizeof quoted, split->why, strlen(split->why)));
+    while (is_pending(shard->map, split->child.id) &&
+           partition_update(shard, edit_abort, split, skein_deadline_in(STEP_NS)) < 0 &&
+           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
+        continue;
+    /* The child's cell may have ended before the copy did. */
+    if (!partition_map_find(shard->map, split->child.id) && !cell_find(shard, split->child.id) &&
+        split->state <= SPLIT_ELECTING)
+        cell_dir_remove(split->dir);
+    if (is_pending(shard->map, split->child.id))
+        split->parent->split_id = 0;
 }
 
 static void
 split_main(void *arg)
 {
     struct split *split = arg;
-    struct partition_shard *shard = split->shard;
-    char *dir = partition_cell_dir(shard->host->options.replica.data_dir, split->child.id,
-                                   split->child.holders[0].since);
-    char quoted[600];
-    int rc = carry_out(split, dir);
-    obs_log(rc == 0 ? OBS_INFO : OBS_WARN, "partition", rc == 0 ? "split" : "split aborted",
-            "node=%u parent=%u child=%u why=%s", shard->node, split->parent->id, split->child.id,
-            obs_quote(quoted, sizeof quoted, split->why, strlen(split->why)));
-    while (rc < 0 && is_pending(shard->map, split->child.id) &&
-           partition_update(shard, edit_abort, split, skein_deadline_in(STEP_NS)) < 0 &&
-           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
-        continue;
-    /* The child's cell may have ended before the copy did. */
-    if (!partition_map_find(shard->map, split->child.id) && !cell_find(shard, split->child.id) &&
-        split->child_term == 0)
-        cell_dir_remove(dir);
-    /* If this fiber was cancelled before it could abort, the next one does. */
-    if (is_pending(shard->map, split->child.id))
-        split->parent->split_id = 0;
-    skein_assert(split->tail_count == 0);
-    mem_free(dir);
+    int rc = 0;
+    split->dir = partition_cell_dir(split->shard->host->options.replica.data_dir, split->child.id,
+                                    split->child.holders[0].since);
+    while (split->state != SPLIT_DONE && (rc = steps[split->state].run(split)) == 0) {
+        split->state++;
+        /* No entry of the parent may pass unseen between the checkpoint and the fence. */
+        skein_assert(split->is_tapped ==
+                     (split->state > SPLIT_COPYING && split->state < SPLIT_DONE));
+        skein_assert(leads_child(split) == (split->state > SPLIT_ELECTING));
+    }
+    if (rc < 0) {
+        (void)give_up(split, rc, steps[split->state].failure);
+        abort_split(split);
+    } else {
+        obs_log(OBS_INFO, "partition", "split", "node=%u parent=%u child=%u", split->shard->node,
+                split->parent->id, split->child.id);
+    }
+    skein_assert(!split->is_tapped && split->tail_count == 0);
+    mem_free(split->dir);
     mem_free(split->tail);
     mem_free(split);
 }
