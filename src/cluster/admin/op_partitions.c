@@ -155,9 +155,10 @@ admin_undrain(struct admin_call *call)
 void
 admin_split(struct admin_call *call)
 {
+    struct partition_bound at = partition_bound_of_slot(number(call, "slot"));
     give_order(call, &(struct partition_order){PARTITION_ORDER_SPLIT,
                                                .partition = number(call, "partition"),
-                                               .slot = number(call, "slot")});
+                                               .at = number(call, "slot") ? &at : NULL});
 }
 
 void

@@ -68,10 +68,10 @@ spread(struct partition_host *host, struct bytes encoded)
 }
 
 void
-agent_spread(struct partition_host *host)
+agent_spread(struct partition_host *host, const struct partition_map *map)
 {
     struct wire_writer out = {0};
-    partition_map_encode(&out, host->shards[0]->map);
+    partition_map_encode(&out, map);
     spread(host, bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
 }
@@ -396,21 +396,18 @@ partition_saved_map(const char *dir, struct partition_map **out_map, char out_wh
 static void
 load(struct partition_host *host)
 {
-    struct bytes stored = {0};
+    struct partition_map *map = NULL;
     char why[512], quoted[600];
-    int rc = smallfile_read(host->data_dir, FILE_NAME, magic, FILE_VERSION, PARTITION_MAP_BYTES_MAX,
-                            &stored, why);
+    int rc = partition_saved_map(host->root_dir, &map, why);
     if (rc < 0 && rc != -ENOENT)
         obs_log(OBS_WARN, "partition", "ignoring the saved partition map", "node=%u why=%s",
                 host->options.replica.node, obs_quote(quoted, sizeof quoted, why, strlen(why)));
-    struct partition_map *map = rc == 0 ? partition_map_decode(stored) : NULL;
     if (map) {
         standing_load(host);
         cells_sweep(host, map);
-        spread(host, stored);
+        agent_spread(host, map);
     }
     partition_map_unref(map);
-    bytes_unref(&stored);
 }
 
 static bool

@@ -401,21 +401,14 @@ static ssize_t
 route(struct skein_partitions *node, const struct skein_partition_request *request, void *reply,
       size_t capacity, uint64_t deadline_ns)
 {
-    struct partition_shard *shard = partition_host_shard(node->host);
-    int rc = 0;
-    while (!partition_shard_map(shard) && rc == 0)
-        rc = partition_await_map(shard, 0, deadline_ns);
-    if (rc < 0)
-        return rc;
-    struct partition_bound position =
-        partition_position(partition_shard_map(shard)->scheme, request->key, request->key_bytes);
     struct replica_call call = {.kind = request->write ? REPLICA_WRITE : REPLICA_READ,
                                 .level = (enum replica_level)request->level,
                                 .stale_ns = request->stale_ns,
                                 .session = request->session,
                                 .sequence = request->sequence,
                                 .command = wrap(request->command, request->command_bytes)};
-    ssize_t n = partition_route(shard, &position, &call, deadline_ns);
+    ssize_t n = partition_route(partition_host_shard(node->host),
+                                bytes_borrow(request->key, request->key_bytes), &call, deadline_ns);
     if (n == 0 && (n = (ssize_t)call.reply.count) > 0 && capacity > 0)
         memcpy(reply, call.reply.data, call.reply.count < capacity ? call.reply.count : capacity);
     bytes_unref(&call.reply);

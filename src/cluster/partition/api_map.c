@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/usage.h"
-#include "cluster/partition/node.h"
+#include "cluster/partition/operator.h"
 
 static int
 read_map(struct skein_partitions *node, uint64_t deadline_ns, struct partition_map **out_map)
@@ -64,10 +64,10 @@ skein_partitions_list(struct skein_partitions *node, struct skein_partitions_sta
 }
 
 static int
-change(struct skein_partitions *node, struct partition_change change, uint64_t deadline_ns,
+change(struct skein_partitions *node, struct partition_order order, uint64_t deadline_ns,
        char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    return partition_change(partition_api_shard(node), &change, deadline_ns, out_why);
+    return partition_change(partition_api_shard(node), &order, deadline_ns, out_why);
 }
 
 int
@@ -94,8 +94,10 @@ skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *k
                  SKEIN_PARTITION_BOUND_BYTES);
         return -SKEIN_EREFUSED;
     }
-    return change(node, (struct partition_change){PARTITION_SPLIT, id, .at = key ? &at : NULL},
-                  deadline_ns, out_why);
+    return change(
+        node,
+        (struct partition_order){PARTITION_ORDER_SPLIT, .partition = id, .at = key ? &at : NULL},
+        deadline_ns, out_why);
 }
 
 int
@@ -103,7 +105,9 @@ skein_partitions_move(struct skein_partitions *node, uint32_t id, uint32_t from,
                       uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     OBJECT_CHECK(node);
-    return change(node, (struct partition_change){PARTITION_MOVE, id, .node = from, .to = to},
+    return change(node,
+                  (struct partition_order){PARTITION_ORDER_MOVE, .peer.node = from, .partition = id,
+                                           .to = to},
                   deadline_ns, out_why);
 }
 
@@ -112,7 +116,7 @@ skein_partitions_rebalance(struct skein_partitions *node, uint64_t deadline_ns,
                            char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     OBJECT_CHECK(node);
-    return change(node, (struct partition_change){.kind = PARTITION_REBALANCE}, deadline_ns,
+    return change(node, (struct partition_order){.kind = PARTITION_ORDER_EVEN_OUT}, deadline_ns,
                   out_why);
 }
 
@@ -122,8 +126,10 @@ skein_partitions_set_use(struct skein_partitions *node, uint32_t number,
                          char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     OBJECT_CHECK(node);
-    return change(node, (struct partition_change){PARTITION_USE, .node = number, .use = use},
-                  deadline_ns, out_why);
+    enum partition_order_kind kind = use == SKEIN_PARTITION_DRAIN    ? PARTITION_ORDER_DRAIN
+                                     : use == SKEIN_PARTITION_FORGET ? PARTITION_ORDER_FORGET
+                                                                     : PARTITION_ORDER_UNDRAIN;
+    return change(node, (struct partition_order){kind, .peer.node = number}, deadline_ns, out_why);
 }
 
 int
@@ -132,8 +138,8 @@ skein_partitions_set_policy(struct skein_partitions *node,
                             char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     OBJECT_CHECK(node);
-    return change(node, (struct partition_change){PARTITION_POLICY, .policy = *policy}, deadline_ns,
-                  out_why);
+    return change(node, (struct partition_order){PARTITION_ORDER_POLICY, .policy = policy},
+                  deadline_ns, out_why);
 }
 
 int
@@ -141,6 +147,7 @@ skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t fr
                          uint64_t deadline_ns, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     OBJECT_CHECK(node);
-    return change(node, (struct partition_change){PARTITION_RECOVER, id, .node = from}, deadline_ns,
-                  out_why);
+    return change(
+        node, (struct partition_order){PARTITION_ORDER_RECOVER, .peer.node = from, .partition = id},
+        deadline_ns, out_why);
 }

@@ -6,12 +6,14 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/operator.h"
 #include "cluster/partition/plan.h"
+#include "replica/membership/roster.h"
 
 /* A partition that answers within this time needs no recovery. */
 #define PROBE_NS (2 * PARTITION_SECOND)
 
 struct edit {
-    const struct partition_change *change;
+    const struct partition_order *order;
+    bool has_keys;
     const char *objection;
     char text[256];  /* for an objection with numbers */
     uint32_t source; /* of a recovery: the node that the partition continues on */
@@ -22,25 +24,25 @@ struct edit {
 };
 
 static const char *
-set_use(struct partition_map *map, uint32_t number, enum skein_partition_use use)
+set_use(struct partition_map *map, uint32_t number, enum partition_order_kind use)
 {
     struct partition_node *node = partition_map_node(map, number);
     uint32_t others = 0;
     if (!node || (node->flags & PARTITION_NODE_GONE))
-        return use == SKEIN_PARTITION_FORGET ? NULL : "the partition map has no such node";
+        return use == PARTITION_ORDER_FORGET ? NULL : "the partition map has no such node";
     for (uint32_t i = 0; i < map->node_count; i++)
         others += &map->nodes[i] != node && !(map->nodes[i].flags & ~PARTITION_NODE_ROOT);
-    if (use != SKEIN_PARTITION_USE && (others == 0 || others < map->policy.replica_count))
+    if (use != PARTITION_ORDER_UNDRAIN && (others == 0 || others < map->policy.replica_count))
         return "too few nodes would remain for the replicas; add a node or lower their number";
-    if (use == SKEIN_PARTITION_FORGET && (node->flags & PARTITION_NODE_ROOT))
+    if (use == PARTITION_ORDER_FORGET && (node->flags & PARTITION_NODE_ROOT))
         return "this node keeps the partition map; remove it as a member";
-    if (use == SKEIN_PARTITION_FORGET && partition_map_holds(map, number) > 0)
+    if (use == PARTITION_ORDER_FORGET && partition_map_holds(map, number) > 0)
         return "this node still has replicas; drain it first";
     node->flags &= (uint8_t)~PARTITION_NODE_DRAINING;
-    node->flags |= use == SKEIN_PARTITION_DRAIN    ? PARTITION_NODE_DRAINING
-                   : use == SKEIN_PARTITION_FORGET ? PARTITION_NODE_GONE
+    node->flags |= use == PARTITION_ORDER_DRAIN    ? PARTITION_NODE_DRAINING
+                   : use == PARTITION_ORDER_FORGET ? PARTITION_NODE_GONE
                                                    : 0;
-    map->rebalancing |= use == SKEIN_PARTITION_DRAIN || !map->policy.manual;
+    map->rebalancing |= use == PARTITION_ORDER_DRAIN || !map->policy.manual;
     return NULL;
 }
 
@@ -55,6 +57,66 @@ set_policy(struct partition_map *map, const struct skein_partition_policy *polic
     return NULL;
 }
 
+static void
+update_field(uint32_t *field, int64_t value)
+{
+    if (value != PARTITION_UNCHANGED)
+        *field = value > UINT32_MAX ? UINT32_MAX : (uint32_t)value;
+}
+
+static const char *
+rebalance(struct partition_map *map, const struct partition_order *order)
+{
+    struct skein_partition_policy policy = map->policy;
+    update_field(&policy.partition_count, order->partitions);
+    update_field(&policy.replica_count, order->replicas);
+    update_field(&policy.read_replica_count, order->read_replicas);
+    update_field(&policy.move_count_max, order->moves);
+    if (order->bytes_per_second != PARTITION_UNCHANGED)
+        policy.move_bytes_per_second = (uint64_t)order->bytes_per_second;
+    policy.manual &= map->epoch > 0;
+    map->rebalancing = true;
+    return set_policy(map, &policy);
+}
+
+/* The node offers no storage until its first poll says otherwise, so nothing waits for it. */
+static const char *
+attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys)
+{
+    struct partition_node *node = partition_map_node(map, peer->node);
+    if (has_keys != replica_key_is_set(&peer->key))
+        return has_keys ? "the nodes have keys; write the new one as NODE=KEY@HOST:PORT"
+                        : "the nodes have no keys, so the new one cannot have a key";
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (&map->nodes[i] != node && roster_same_place(&map->nodes[i].peer, peer))
+            return "another node has this address";
+    if (node && node->flags != PARTITION_NODE_NO_DATA) {
+        if ((node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ||
+            !roster_same_place(&node->peer, peer))
+            return "another node has this number";
+        node->peer.key = peer->key; /* this is how a lost key is replaced */
+        return NULL;
+    }
+    if (!(node = partition_map_add_node(map, peer->node)))
+        return "the cluster has as many nodes as it can have";
+    node->peer = *peer;
+    node->flags = PARTITION_NODE_NO_DATA;
+    return NULL;
+}
+
+static const char *
+detach(struct partition_map *map, uint32_t number)
+{
+    struct partition_node *node = partition_map_node(map, number);
+    if (node && (node->flags & PARTITION_NODE_ROOT))
+        return "this node is a member of the root; drain it, and use skein cluster remove";
+    if (partition_map_holds(map, number) > 0)
+        return "this node still has replicas; drain it first";
+    if (node)
+        node->flags = PARTITION_NODE_GONE;
+    return NULL;
+}
+
 static bool
 has_bound(const struct partition_map *map, const struct partition_bound *at)
 {
@@ -66,30 +128,37 @@ static int
 apply(struct partition_map *map, void *arg)
 {
     struct edit *edit = arg;
-    const struct partition_change *change = edit->change;
-    struct partition *partition = partition_map_find(map, change->partition);
-    if (change->kind == PARTITION_REBALANCE) {
+    const struct partition_order *order = edit->order;
+    struct partition *partition = partition_map_find(map, order->partition);
+    if (order->kind == PARTITION_ORDER_EVEN_OUT) {
         map->rebalancing = true;
-    } else if (change->kind == PARTITION_USE) {
-        edit->objection = set_use(map, change->node, change->use);
-    } else if (change->kind == PARTITION_POLICY) {
-        edit->objection = set_policy(map, &change->policy);
+    } else if (order->kind == PARTITION_ORDER_REBALANCE) {
+        edit->objection = rebalance(map, order);
+    } else if (order->kind == PARTITION_ORDER_POLICY) {
+        edit->objection = set_policy(map, order->policy);
+    } else if (order->kind == PARTITION_ORDER_ATTACH) {
+        edit->objection = attach(map, &order->peer, edit->has_keys);
+    } else if (order->kind == PARTITION_ORDER_DETACH) {
+        edit->objection = detach(map, order->peer.node);
+    } else if (order->kind == PARTITION_ORDER_DRAIN || order->kind == PARTITION_ORDER_UNDRAIN ||
+               order->kind == PARTITION_ORDER_FORGET) {
+        edit->objection = set_use(map, order->peer.node, order->kind);
     } else if (!partition || partition == &map->split.child) {
         edit->objection = "there is no such partition";
-    } else if (change->kind == PARTITION_RECOVER) {
+    } else if (order->kind == PARTITION_ORDER_RECOVER) {
         if (edit->tried && partition->generation != edit->tried_generation)
             return 0;
         edit->tried_generation = partition->generation;
         edit->objection = partition_plan_recover(map, partition, edit->source);
-        partition->starts_empty = change->node == 0;
-    } else if (change->kind == PARTITION_MOVE) {
-        if (edit->tried && partition_holder(partition, change->to))
+        partition->starts_empty = order->peer.node == 0;
+    } else if (order->kind == PARTITION_ORDER_MOVE) {
+        if (edit->tried && partition_holder(partition, order->to))
             return 0;
-        edit->objection = partition_plan_move(map, partition, change->node, change->to);
+        edit->objection = partition_plan_move(map, partition, order->peer.node, order->to);
     } else {
         if (edit->tried && has_bound(map, &edit->tried_at))
             return 0;
-        edit->objection = partition_plan_split(map, NULL, partition, change->at);
+        edit->objection = partition_plan_split(map, NULL, partition, order->at);
         edit->tried_at = map->split.child.start;
     }
     edit->tried = true;
@@ -115,7 +184,7 @@ refuse_source(struct edit *edit, const char *problem, const struct holding *best
 static int
 choose_source(struct edit *edit, const struct holdings *holdings, uint32_t asking)
 {
-    uint32_t node = edit->change->node;
+    uint32_t node = edit->order->peer.node;
     const struct holding *best = holdings_best(holdings, 0), *named = NULL, *older = NULL;
     bool has_listed_data = false;
     for (size_t i = 0; i < holdings->count; i++) {
@@ -162,7 +231,7 @@ static int
 prepare_recovery(struct partition_shard *shard, struct edit *edit)
 {
     struct partition_map *map = partition_map_ref(shard->map);
-    const struct partition *partition = partition_map_find(map, edit->change->partition);
+    const struct partition *partition = partition_map_find(map, edit->order->partition);
     struct holdings holdings = {0};
     int rc = 0;
     /* Otherwise the edit has the objection. */
@@ -180,7 +249,7 @@ static int
 probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
 {
     struct partition_call call = {
-        PARTITION_GENERATION, edit->change->partition, 0, {.kind = REPLICA_READ}};
+        PARTITION_GENERATION, edit->order->partition, 0, {.kind = REPLICA_READ}};
     struct partition_map *map;
     int rc = partition_read_map(shard, deadline_ns, &map);
     if (rc < 0)
@@ -209,12 +278,12 @@ check_change(void *arg)
 {
     struct check *check = arg;
     struct partition_shard *shard = check->host->shards[0];
-    const struct partition_change *change = check->edit->change;
-    if (change->kind == PARTITION_RECOVER) {
+    const struct partition_order *order = check->edit->order;
+    if (order->kind == PARTITION_ORDER_RECOVER) {
         check->status = probe(shard, check->edit, check->deadline_ns);
         if (check->status == 0)
             check->status = prepare_recovery(shard, check->edit);
-    } else if (!partition_node_is_up(shard, change->to)) {
+    } else if (!partition_node_is_up(shard, order->to)) {
         check->edit->objection = "the second node is down";
         check->status = -SKEIN_EREFUSED;
     }
@@ -222,7 +291,7 @@ check_change(void *arg)
 }
 
 int
-partition_change(struct partition_shard *shard, const struct partition_change *change,
+partition_change(struct partition_shard *shard, const struct partition_order *order,
                  uint64_t deadline_ns, char out_why[512])
 {
     const char *objection = partition_shard_options(shard)->hooks->objection;
@@ -230,20 +299,15 @@ partition_change(struct partition_shard *shard, const struct partition_change *c
         snprintf(out_why, 512, "%s", objection);
         return -SKEIN_EREFUSED;
     }
-    struct edit edit = {.change = change};
+    struct edit edit = {.order = order, .has_keys = shard->host->options.key != NULL};
     struct check check = {shard->host, &edit, deadline_ns};
     /* Only shard 0 knows which nodes are up. */
-    if (change->kind == PARTITION_RECOVER || change->kind == PARTITION_MOVE)
+    if (order->kind == PARTITION_ORDER_RECOVER || order->kind == PARTITION_ORDER_MOVE)
         partition_on_shard(0, check_change, &check);
     int rc = check.status;
     if (rc == 0)
         rc = partition_update(shard, apply, &edit, deadline_ns);
-    return partition_explain_update(rc, edit.objection, out_why);
-}
-
-int
-partition_explain_update(int rc, const char *objection, char out_why[512])
-{
+    objection = edit.objection;
     if (rc == -SKEIN_EFORMAT)
         objection = "a node is down or runs an older version; upgrade and start all nodes first";
     if (rc < 0 && objection)

@@ -133,8 +133,8 @@ void partition_fail(struct partition_host *host, int code, const char *why);
 
 /* ---- agent.c ---- */
 int agent_start(struct partition_host *host) SKEIN_MUST_CHECK;
-/* agent_spread - give shard 0's map to all shards. Suspends. */
-void agent_spread(struct partition_host *host);
+/* agent_spread - give @map to all shards. Suspends. */
+void agent_spread(struct partition_host *host, const struct partition_map *map);
 /* agent_answer_poll - on a member of the root. */
 int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
                       struct wire_writer *reply, uint64_t deadline_ns);

@@ -23,7 +23,7 @@ partition_map_create(uint64_t id, enum skein_partition_scheme scheme, uint32_t h
         uint64_t slot = ((uint64_t)i * SKEIN_PARTITION_SLOT_COUNT + home_count - 1) / home_count;
         map->partitions[i].id = i;
         if (scheme != SKEIN_PARTITION_RANGES)
-            map->partitions[i].start = partition_bound_of_number(slot << PARTITION_SLOT_SHIFT);
+            map->partitions[i].start = partition_bound_of_slot(slot);
     }
     return map;
 }

@@ -97,6 +97,11 @@ struct partition_bound partition_position(enum skein_partition_scheme scheme, co
                                           size_t count);
 struct partition_bound partition_bound_of_number(uint64_t number);
 uint64_t partition_bound_number(const struct partition_bound *bound);
+struct partition_bound partition_bound_of_slot(uint64_t slot);
+struct partition_slots {
+    uint16_t first, end; /* `end` is not included */
+};
+struct partition_slots partition_range_slots(struct skein_partition_range range);
 int partition_bound_compare(const struct partition_bound *a, const struct partition_bound *b);
 
 /* ---- map.c ---- */

@@ -175,10 +175,10 @@ void partition_call_all(struct partition_shard *shard, struct partition_call *ca
 
 /* ---- routing (route.c) ---- */
 
-/* partition_route - make @call on the partition that owns @position, through any change of the map.
+/* partition_route - make @call on the partition that owns @key, through any change of the map.
  * **Returns** its status. */
-int partition_route(struct partition_shard *shard, const struct partition_bound *position,
-                    struct replica_call *call, uint64_t deadline_ns);
+int partition_route(struct partition_shard *shard, struct bytes key, struct replica_call *call,
+                    uint64_t deadline_ns);
 
 /* partition_route_all - make @call on every partition in turn, each when it has only its own keys,
  * and give @visit the replies. **Returns** 0 or the first failure. */
@@ -192,7 +192,7 @@ int partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint6
 int partition_session_close(struct partition_shard *shard, uint64_t session,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* ---- reading and changing the map (directory.c, change.c) ---- */
+/* ---- reading and changing the map (directory.c) ---- */
 
 /* partition_read_map - the current map. **Ownership**: partition_map_unref. **Returns** 0;
  * -SKEIN_ENOTFOUND if the cluster has none; as replica_submit. */
@@ -206,30 +206,6 @@ typedef int partition_edit(struct partition_map *map, void *arg);
  * an older version; -SKEIN_ENOLEADER, in which case the change may have been stored. */
 int partition_update(struct partition_shard *shard, partition_edit *edit, void *arg,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-#define PARTITION_BEST UINT32_MAX
-
-/* An operator's request, as in skein/partition.h. */
-struct partition_change {
-    enum {
-        PARTITION_SPLIT,
-        PARTITION_MOVE,
-        PARTITION_REBALANCE,
-        PARTITION_USE,
-        PARTITION_POLICY,
-        /* `partition` continues from its replica on `node`, which may be PARTITION_BEST, or empty
-         * if that is 0. */
-        PARTITION_RECOVER
-    } kind;
-    uint32_t partition;
-    const struct partition_bound *at; /* NULL: the middle */
-    uint32_t node, to;
-    enum skein_partition_use use;
-    struct skein_partition_policy policy;
-};
-/* partition_change - **Returns** 0, or with @out_why -SKEIN_EREFUSED or as partition_update. */
-int partition_change(struct partition_shard *shard, const struct partition_change *change,
-                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* partition_cell_dir - where this node keeps its replica of cell @id, of which it has been a holder
  * since epoch @since. **Ownership**: mem_free. */

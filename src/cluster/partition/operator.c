@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
-#include "replica/membership/roster.h"
 
 /* A recovery first waits this long for the partition to answer, and for its nodes' reports. */
 #define RECOVER_NS (5 * PARTITION_SECOND)
@@ -13,101 +12,11 @@
 #define ORDER_NS (5 * PARTITION_SECOND)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
 
-struct edit {
-    const struct partition_order *order;
-    bool has_keys;
-    const char *objection;
-};
-
 static int
 refuse(char out_why[512], const char *why)
 {
     snprintf(out_why, 512, "%s", why);
     return -SKEIN_EREFUSED;
-}
-
-static void
-update_field(uint32_t *field, int64_t value)
-{
-    if (value != PARTITION_UNCHANGED)
-        *field = value > UINT32_MAX ? UINT32_MAX : (uint32_t)value;
-}
-
-static const char *
-rebalance(struct partition_map *map, const struct partition_order *order)
-{
-    struct skein_partition_policy *policy = &map->policy;
-    update_field(&policy->partition_count, order->partitions);
-    update_field(&policy->replica_count, order->replicas);
-    update_field(&policy->read_replica_count, order->read_replicas);
-    update_field(&policy->move_count_max, order->moves);
-    if (order->bytes_per_second != PARTITION_UNCHANGED)
-        policy->move_bytes_per_second = (uint64_t)order->bytes_per_second;
-    policy->manual &= map->epoch > 0;
-    map->rebalancing = true;
-    const char *objection = partition_policy_objection(policy);
-    return objection || policy->partition_count <= map->count_max
-               ? objection
-               : "this cluster cannot have so many partitions";
-}
-
-/* The node offers no storage until its first poll says otherwise, so nothing waits for it. */
-static const char *
-attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys)
-{
-    struct partition_node *node = partition_map_node(map, peer->node);
-    if (has_keys != replica_key_is_set(&peer->key))
-        return has_keys ? "the nodes have keys; write the new one as NODE=KEY@HOST:PORT"
-                        : "the nodes have no keys, so the new one cannot have a key";
-    for (uint32_t i = 0; i < map->node_count; i++)
-        if (&map->nodes[i] != node && roster_same_place(&map->nodes[i].peer, peer))
-            return "another node has this address";
-    if (node && node->flags != PARTITION_NODE_NO_DATA) {
-        if ((node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ||
-            !roster_same_place(&node->peer, peer))
-            return "another node has this number";
-        node->peer.key = peer->key; /* this is how a lost key is replaced */
-        return NULL;
-    }
-    if (!(node = partition_map_add_node(map, peer->node)))
-        return "the cluster has as many nodes as it can have";
-    node->peer = *peer;
-    node->flags = PARTITION_NODE_NO_DATA;
-    return NULL;
-}
-
-static const char *
-detach(struct partition_map *map, uint32_t number)
-{
-    struct partition_node *node = partition_map_node(map, number);
-    if (node && (node->flags & PARTITION_NODE_ROOT))
-        return "this node is a member of the root; drain it, and use skein cluster remove";
-    if (partition_map_holds(map, number) > 0)
-        return "this node still has replicas; drain it first";
-    if (node)
-        node->flags = PARTITION_NODE_GONE;
-    return NULL;
-}
-
-static int
-apply(struct partition_map *map, void *arg)
-{
-    struct edit *edit = arg;
-    const struct partition_order *order = edit->order;
-    edit->objection = order->kind == PARTITION_ORDER_REBALANCE ? rebalance(map, order)
-                      : order->kind == PARTITION_ORDER_ATTACH
-                          ? attach(map, &order->peer, edit->has_keys)
-                          : detach(map, order->peer.node);
-    return edit->objection ? -SKEIN_EREFUSED : 1;
-}
-
-static int
-update(struct partition_shard *shard, const struct partition_order *order, uint64_t deadline_ns,
-       char out_why[512])
-{
-    struct edit edit = {.order = order, .has_keys = shard->host->options.key != NULL};
-    int rc = partition_update(shard, apply, &edit, deadline_ns);
-    return partition_explain_update(rc, edit.objection, out_why);
 }
 
 /* Any update would create a map, and only a rebalance may. */
@@ -142,33 +51,9 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
                  : check_map(shard, order, deadline_ns, out_why);
     if (rc < 0)
         return rc;
-    struct partition_bound at =
-        partition_bound_of_number((uint64_t)order->slot << PARTITION_SLOT_SHIFT);
-    struct partition_change change = {.partition = order->partition,
-                                      .at = order->slot ? &at : NULL,
-                                      .node = order->peer.node,
-                                      .to = order->to};
-    switch (order->kind) {
-    case PARTITION_ORDER_DRAIN:
-    case PARTITION_ORDER_UNDRAIN:
-        change.kind = PARTITION_USE;
-        change.use =
-            order->kind == PARTITION_ORDER_DRAIN ? SKEIN_PARTITION_DRAIN : SKEIN_PARTITION_USE;
-        break;
-    case PARTITION_ORDER_SPLIT:
-        change.kind = PARTITION_SPLIT;
-        break;
-    case PARTITION_ORDER_MOVE:
-        change.kind = PARTITION_MOVE;
-        break;
-    case PARTITION_ORDER_RECOVER:
-        change.kind = PARTITION_RECOVER;
+    if (order->kind == PARTITION_ORDER_RECOVER)
         deadline_ns += RECOVER_NS;
-        break;
-    default:
-        return update(shard, order, deadline_ns, out_why);
-    }
-    return partition_change(shard, &change, deadline_ns, out_why);
+    return partition_change(shard, order, deadline_ns, out_why);
 }
 
 int

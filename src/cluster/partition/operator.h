@@ -75,8 +75,9 @@ partition_survey_node(const struct partition_survey *survey, uint32_t node)
     return NULL;
 }
 
-/* ---- operator.c ---- */
+/* ---- change.c, operator.c ---- */
 
+#define PARTITION_BEST UINT32_MAX
 #define PARTITION_UNCHANGED (-1)
 #define PARTITION_RATE_MAX (INT64_C(1) << 40)
 
@@ -88,21 +89,32 @@ enum partition_order_kind {
     PARTITION_ORDER_MOVE,
     PARTITION_ORDER_ATTACH,
     PARTITION_ORDER_DETACH,
-    PARTITION_ORDER_RECOVER /* from `peer`, which is a node as in partition_change */
+    /* `partition` continues from its replica on `peer`, which may be PARTITION_BEST, or empty if
+     * that is 0. */
+    PARTITION_ORDER_RECOVER,
+    /* Only skein/partition.h gives these. */
+    PARTITION_ORDER_FORGET,
+    PARTITION_ORDER_POLICY,
+    PARTITION_ORDER_EVEN_OUT /* rebalance by the policy as it is */
 };
 
 struct partition_order {
     enum partition_order_kind kind;
     struct replica_peer peer; /* the node concerned; only ATTACH needs more than its number */
     uint32_t partition;
-    uint32_t slot; /* SPLIT: the new partition's first slot; 0 selects the middle */
-    uint32_t to;   /* MOVE */
+    const struct partition_bound *at; /* SPLIT: where the new partition starts; NULL: the middle */
+    uint32_t to;                      /* MOVE */
     /* REBALANCE: fields of the policy, or PARTITION_UNCHANGED. */
     int64_t partitions, replicas, read_replicas, bytes_per_second, moves;
+    const struct skein_partition_policy *policy; /* POLICY */
 };
 
-/* partition_order - store the change in the map; the cluster then executes it. Only REBALANCE
- * creates a map. Suspends. **Returns** 0, or with @out_why as partition_change. */
+/* partition_change - store the change in the map, which it creates if need be; the cluster then
+ * executes it. It takes any scheme, runs on any shard, and suspends. **Returns** 0, or with
+ * @out_why -SKEIN_EREFUSED or as partition_update. */
+int partition_change(struct partition_shard *shard, const struct partition_order *order,
+                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
+/* partition_order - the same with a short deadline, and only REBALANCE creates a map. */
 int partition_order(struct partition_shard *shard, const struct partition_order *order,
                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -117,9 +129,5 @@ int partition_can_stop(struct partition_shard *shard, uint32_t node,
  * partition needs while another replica is empty. */
 int partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                             char out_why[512]) SKEIN_MUST_CHECK;
-
-/* partition_explain_update - put a failure @rc of partition_update, or the edit's @objection, which
- * may be NULL, into words. **Returns** @rc. */
-int partition_explain_update(int rc, const char *objection, char out_why[512]);
 
 #endif

@@ -322,31 +322,16 @@ partition_plan_recover(struct partition_map *map, struct partition *partition, u
     return NULL;
 }
 
-static bool
-has_usable_leaver(const struct planner *p, const struct partition *partition)
+/* The first holder in @role whose node is up and may have replicas, or NULL. */
+static struct partition_holder *
+usable_holder(const struct planner *p, struct partition *partition, uint8_t role)
 {
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         uint32_t place = place_of(p, partition->holders[i].node);
-        if (partition->holders[i].role == PARTITION_LEAVING && is_eligible(p, place) &&
-            is_up(p, place))
-            return true;
+        if (partition->holders[i].role == role && is_eligible(p, place) && is_up(p, place))
+            return &partition->holders[i];
     }
-    return false;
-}
-
-/* Makes a voter of a read replica. **Returns** false if there is none on a usable node. */
-static bool
-promote_reader(const struct planner *p, struct partition *partition)
-{
-    for (uint32_t i = 0; i < partition->holder_count; i++) {
-        uint32_t place = place_of(p, partition->holders[i].node);
-        if (partition->holders[i].role == PARTITION_LEARNER && is_eligible(p, place) &&
-            is_up(p, place)) {
-            partition->holders[i].role = PARTITION_VOTER;
-            return true;
-        }
-    }
-    return false;
+    return NULL;
 }
 
 /* One step towards the wanted number of replicas in @role, all on eligible nodes. */
@@ -354,7 +339,7 @@ static bool
 repair(const struct planner *p, struct partition *partition, uint8_t role)
 {
     uint32_t count = role_count(partition, role);
-    struct partition_holder *worst = NULL;
+    struct partition_holder *worst = NULL, *reader;
     bool barred = false;
     for (uint32_t i = 0; i < partition->holder_count && !barred; i++) {
         struct partition_holder *holder = &partition->holders[i];
@@ -372,14 +357,15 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
                  : -1;
     /* A read replica would give up its node only after the move, which may wait for this voter. */
     if (barred && to < 0 && role == PARTITION_VOTER && partition->moving &&
-        count <= p->wanted[role] && promote_reader(p, partition)) {
+        count <= p->wanted[role] && (reader = usable_holder(p, partition, PARTITION_LEARNER))) {
+        reader->role = PARTITION_VOTER;
         retire_holder(partition, worst);
         return true;
     }
     /* If it is down and only a leaving node can replace it, the move ends without both of them, and
      * that node then returns. */
-    bool is_blocked =
-        barred && to < 0 && !is_up(p, place_of(p, worst->node)) && has_usable_leaver(p, partition);
+    bool is_blocked = barred && to < 0 && !is_up(p, place_of(p, worst->node)) &&
+                      usable_holder(p, partition, PARTITION_LEAVING);
     if ((count > p->wanted[role] || is_blocked) && (count > 1 || role == PARTITION_LEARNER)) {
         retire_holder(partition, worst);
         return true;

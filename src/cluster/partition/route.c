@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls that follow the map: for one position, for all positions, and for sessions. */
+/* Calls that follow the map: for one key, for all keys, and for sessions. */
 #include "cluster/partition/internal.h"
 #include "replica/session/sessions.h"
 
@@ -13,13 +13,14 @@ await_first_map(struct partition_shard *shard, uint64_t deadline_ns)
 }
 
 int
-partition_route(struct partition_shard *shard, const struct partition_bound *position,
-                struct replica_call *call, uint64_t deadline_ns)
+partition_route(struct partition_shard *shard, struct bytes key, struct replica_call *call,
+                uint64_t deadline_ns)
 {
     bool doubtful = false;
     int rc = await_first_map(shard, deadline_ns);
     while (rc == 0) {
-        const struct partition *owner = partition_map_owner(shard->map, position);
+        struct partition_bound at = partition_position(shard->map->scheme, key.data, key.count);
+        const struct partition *owner = partition_map_owner(shard->map, &at);
         struct partition_call one = {PARTITION_SUBMIT, owner->id, 0, *call};
         uint32_t epoch = shard->map->epoch;
         one.call.generation = owner->generation;

@@ -36,10 +36,25 @@ partition_bound_number(const struct partition_bound *bound)
 }
 
 struct partition_bound
+partition_bound_of_slot(uint64_t slot)
+{
+    return partition_bound_of_number(slot << PARTITION_SLOT_SHIFT);
+}
+
+struct partition_slots
+partition_range_slots(struct skein_partition_range range)
+{
+    uint64_t first = partition_bound_number(&range.start) >> PARTITION_SLOT_SHIFT;
+    uint64_t end = partition_bound_number(&range.end) >> PARTITION_SLOT_SHIFT;
+    return (struct partition_slots){(uint16_t)first,
+                                    (uint16_t)(range.endless ? SKEIN_PARTITION_SLOT_COUNT : end)};
+}
+
+struct partition_bound
 partition_position(enum skein_partition_scheme scheme, const void *key, size_t count)
 {
     if (scheme == SKEIN_PARTITION_SLOTS)
-        return partition_bound_of_number((uint64_t)hash_slot(key, count) << PARTITION_SLOT_SHIFT);
+        return partition_bound_of_slot(hash_slot(key, count));
     if (scheme == SKEIN_PARTITION_RING)
         return partition_bound_of_number(ring_position(hash_slot_tag(key, count)));
     /* No bound is longer, so the rest of the key cannot change a comparison's outcome. */

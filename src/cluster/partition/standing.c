@@ -192,7 +192,7 @@ confirm(struct partition_host *host, uint32_t refusal_count)
     struct standing *standing = &host->standing;
     char path[4096];
     /* No shard may serve by the old map. */
-    agent_spread(host);
+    agent_spread(host, host->shards[0]->map);
     if (standing->is_stored && skein_file_unlink(file_path(host, path), 0) == 0)
         (void)!skein_file_sync_directory(host->data_dir);
     standing->is_stored = standing->has_old_map = false;

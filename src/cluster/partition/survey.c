@@ -47,22 +47,16 @@ node_state(const struct partition_map *map, const struct partition_node *node, u
     return held_count || partition_map_holds(map, node->peer.node) ? "draining" : "drained";
 }
 
-static uint32_t
-slot_of(const struct partition_bound *bound)
-{
-    return (uint32_t)(partition_bound_number(bound) >> PARTITION_SLOT_SHIFT);
-}
-
 static void
 describe_partition(struct partition_shard *shard, const struct partition_map *map,
                    const struct partition *partition, struct partition_summary *out)
 {
-    struct skein_partition_range range = partition_range(map, partition);
+    struct partition_slots slots = partition_range_slots(partition_range(map, partition));
     bool is_home = partition_is_home(map, partition);
     *out = (struct partition_summary){
         .id = partition->id,
-        .first_slot = slot_of(&range.start),
-        .last_slot = (range.endless ? SKEIN_PARTITION_SLOT_COUNT : slot_of(&range.end)) - 1,
+        .first_slot = slots.first,
+        .last_slot = slots.end - 1u,
         .leader = partition_leader(shard, partition),
         .state = map->split.pending && map->split.parent == partition->id ? "splitting"
                  : partition->recovering                                  ? "recovering"

@@ -152,11 +152,9 @@ part_at(const struct partition_map *map, uint8_t parts, uint32_t slot)
 {
     if (parts == TRANSFER_ROOT)
         return (struct part){.request.parts = parts};
-    struct partition_bound at = partition_bound_of_number((uint64_t)slot << PARTITION_SLOT_SHIFT);
+    struct partition_bound at = partition_bound_of_slot(slot);
     const struct partition *owner = partition_map_owner(map, &at);
-    struct skein_partition_range range = partition_range(map, owner);
-    uint64_t end = range.endless ? SKEIN_PARTITION_SLOT_COUNT
-                                 : partition_bound_number(&range.end) >> PARTITION_SLOT_SHIFT;
+    uint16_t end = partition_range_slots(partition_range(map, owner)).end;
     return (struct part){.request = {parts, owner->generation, (uint16_t)slot, (uint16_t)(end - 1)},
                          .id = owner->id,
                          .pruning = owner->pruning};

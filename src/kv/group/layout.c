@@ -33,18 +33,11 @@ kv_layout_of_groups(uint32_t group_count)
     return layout;
 }
 
-static uint32_t
-slot_of(const struct partition *partition)
-{
-    return (uint32_t)(partition_bound_number(&partition->start) >> PARTITION_SLOT_SHIFT);
-}
-
 struct kv_slots
 kv_layout_slots(const struct partition_map *map, const struct partition *partition)
 {
-    bool is_last = partition + 1 == map->partitions + map->count;
-    return (struct kv_slots){(uint16_t)slot_of(partition),
-                             (uint16_t)((is_last ? KV_SLOT_COUNT : slot_of(partition + 1)) - 1)};
+    struct partition_slots slots = partition_range_slots(partition_range(map, partition));
+    return (struct kv_slots){slots.first, (uint16_t)(slots.end - 1)};
 }
 
 struct kv_layout *

@@ -147,12 +147,6 @@ kv_cell_close(void *owner, uint32_t id, struct replica *replica)
     remove_cell(cell);
 }
 
-static uint32_t
-slot_at(const struct partition_bound *bound)
-{
-    return (uint32_t)(partition_bound_number(bound) >> PARTITION_SLOT_SHIFT);
-}
-
 int
 kv_cell_prune(void *owner, struct replica *replica, uint32_t generation,
               const struct skein_partition_range *keep, struct wire_writer *cursor,
@@ -160,10 +154,10 @@ kv_cell_prune(void *owner, struct replica *replica, uint32_t generation,
 {
     static const uint8_t name = KV_INTERNAL_PRUNE;
     const struct kv_shards *shards = owner;
-    uint32_t first = slot_at(&keep->start),
-             end = keep->endless ? KV_SLOT_COUNT : slot_at(&keep->end);
-    struct kv_slots slots =
-        first < end ? (struct kv_slots){(uint16_t)first, (uint16_t)(end - 1)} : KV_SLOTS_NONE;
+    struct partition_slots kept = partition_range_slots(*keep);
+    struct kv_slots slots = kept.first < kept.end
+                                ? (struct kv_slots){kept.first, (uint16_t)(kept.end - 1)}
+                                : KV_SLOTS_NONE;
     uint8_t what[KV_PRUNE_BYTES];
     struct wire_writer out = {0};
     wire_store(what, slots.first, 2);
