@@ -224,6 +224,14 @@ struct sim_work_queue {
 
 struct sim_client;
 
+/* A counter whose values are published (workload_pubsub.c). */
+#define SIM_CHANNELS 6u
+struct sim_channel {
+    uint64_t acknowledged, possible;
+};
+/* sim_node_sends_events - only some nodes have keyspace events turned on. */
+bool sim_node_sends_events(const struct sim_plan *plan, uint32_t node);
+
 struct sim_cluster {
     struct sim_world world;
     struct sim_plan plan;
@@ -241,6 +249,7 @@ struct sim_cluster {
     size_t event_count, event_capacity;
     uint32_t stale_process;
     struct sim_bank banks[SIM_BANKS_MAX];
+    struct sim_channel channels[SIM_CHANNELS];
     struct sim_work_queue queues[SIM_GROUPS_MAX];
     struct sim_transactions *transactions;
     uint32_t epoch; /* of the keys (workload.h) */

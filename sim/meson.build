@@ -40,7 +40,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources,
   'transactions/appends.c', 'transactions/graph.c', 'transactions/serial.c', 'transactions/tokens.c',
   'transactions/transactions.c', 'transactions/wide.c',
   'workload_bank.c', 'workload_call.c',
-  'workload_fields.c', 'workload_queue.c', 'workload_tracking.c', 'workload_users.c',
+  'workload_fields.c', 'workload_pubsub.c', 'workload_queue.c', 'workload_tracking.c', 'workload_users.c',
   include_directories: inc, dependencies: lmdb, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_world, sim_user, linear, partition, kv, db, replica, base, have_cluster ? recovery : []])

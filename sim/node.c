@@ -130,6 +130,9 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->listen = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
     options->shutdown_timeout_ns = 2 * SIM_SECOND;
     options->allow_plaintext = true; /* simulated addresses are none of loopback */
+    if (sim_node_sends_events(plan, node->host->number))
+        (void)kv_events_parse((struct kv_arg){(const uint8_t *)"KA", 2},
+                              &options->server.event_mask);
     fill_partitions(node, &options->partitions);
     if (plan->keys)
         sim_keys_on_start(node, &options->replica);

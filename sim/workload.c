@@ -392,6 +392,9 @@ work(struct sim_client *client)
             workload_tracking_turn(client);
         else if (dice == 5 && !plain && client->group == 0 && skein_random() % 16 == 0)
             workload_users_turn(client);
+        else if ((dice == 6 || dice == 7) && !plain &&
+                 (client->group == 0 || sim_plan_has_operator(&cluster->plan)))
+            workload_pubsub_turn(client);
         else if (dice > 10 && !plain && sim_transactions_are_on(cluster))
             transactions_turn(client);
         else
@@ -446,6 +449,11 @@ client_fiber(void *arg)
     uint32_t group_count = client->cluster->plan.group_count;
     for (uint32_t group = 0; group < group_count; group++)
         open_caller(client, group);
+    struct skein_scope listener;
+    skein_scope_init(&listener);
+    if (client->number <= 2)
+        (void)!skein_spawn(&listener, "subscriber", workload_pubsub_listen, client->cluster,
+                           SKEIN_STACK_SMALL);
     work(client);
     for (uint32_t group = 0; group < group_count; group++)
         kv_caller_close(client->callers[group]);
@@ -453,6 +461,7 @@ client_fiber(void *arg)
     for (uint32_t group = 0; group < group_count; group++)
         read_group(client, group);
     workload_disconnect(client);
+    skein_scope_join(&listener);
     client->cluster->clients_done++;
 }
 

@@ -100,6 +100,12 @@ bool workload_bank_check_backup(struct sim_cluster *cluster, struct kv_client *c
 /* workload_fields_turn - one write or audit of a hash with expiring fields. */
 void workload_fields_turn(struct sim_client *client);
 
+/* ---- workload_pubsub.c ---- */
+/* workload_pubsub_turn - one message and a few events, in the first Raft group's keys. */
+void workload_pubsub_turn(struct sim_client *client);
+/* workload_pubsub_listen - the fiber of a subscriber in the cluster (arg), until the work ends. */
+void workload_pubsub_listen(void *arg);
+
 /* ---- workload_tracking.c ---- */
 /* workload_tracking_turn - one tracked read, and a write of its key. */
 void workload_tracking_turn(struct sim_client *client);

@@ -25,12 +25,12 @@ kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'serve
 kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
-kv_face_sources += files('partition/cell.c', 'server/functions.c', 'partition/relay.c', 'partition/serve.c', 'partition/shards.c',
+kv_face_sources += files('partition/cell.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'partition/relay_old.c', 'partition/serve.c', 'partition/shards.c',
   'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'server/face_edition.c',
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
-  'server/local/local_tracking.c', 'server/tracking.c', 'server/tracking_follow.c')
+  'server/local/local_tracking.c', 'server/tracking.c', 'server/feed_follow.c')
 kv_face_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
 if not have_redis # caller.c needs the client even if the library leaves it out
   foreach name : ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts', 'session', 'wait', 'wire']

@@ -227,6 +227,7 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     skein_wake_one(&node->face->reaper_q); /* it closes idle clients */
     kv_slowlog_trim(&node->face->slowlog, face->slowlog.entries_max);
     node->face->pubsub.event_mask = face->event_mask;
+    (void)kv_follower_start(node->face);
     node->expirer.command_timeout_ns = options->command_timeout_ns;
     if (node->options.resources.measure_disk)
         kv_shortage_set_limits(&node->shortage, &options->resources);

@@ -17,7 +17,7 @@ from store import SLOTS, Store, slot, until  # noqa: E402
 
 SKEIN = sys.argv[1]
 # No election may put a write in doubt on a busy machine.
-FLAGS = ("--election-ticks", "60", "--shards", "2", "--notify-keyspace-events", "Esx")
+FLAGS = ("--election-ticks", "60", "--shards", "2")
 LIBRARY = "#!lua name=lib\nredis.register_function('bump', function(keys) return redis.call('INCR', keys[1]) end)"
 # One hash tag in each sixteenth of the slots.
 TAGS = [next(f"{{{i}}}" for i in itertools.count() if slot(str(i)) * 16 // SLOTS == part) for part in range(16)]
@@ -110,6 +110,7 @@ def check_blocking(store, node, other):
 def subscribe(stack, store):
     listeners = [stack.enter_context(Client(store, node)) for node in store.processes]
     for listener in listeners:
+        same(listener("CONFIG SET notify-keyspace-events Esx"), "OK")
         listener.send("SUBSCRIBE news __keyevent@0__:expired __keyevent@0__:sadd")
         same([listener.read()[2] for _ in range(3)], [1, 2, 3])
     return listeners
@@ -197,6 +198,24 @@ def steady_reader(client):
     return work
 
 
+def publisher(client, listeners):
+    """Every listener gets each partition's messages and events once and in order."""
+    rounds = itertools.count()
+    for listener in listeners:
+        listener.send(("SSUBSCRIBE", *TAGS))
+        same([listener.read()[2] for _ in TAGS], list(range(1, 17)))
+
+    def work():
+        n = str(next(rounds))
+        client.pipeline([command for tag in TAGS for command in (f"SADD {tag}told {n}", f"SPUBLISH {tag} {n}")])
+        for listener in listeners:
+            heard = [listener.read()[1:] for _ in range(2 * len(TAGS))]
+            for tag in TAGS:
+                same([one for one in heard if tag in (one[0], one[1].removesuffix("told"))],
+                     [["__keyevent@0__:sadd", f"{tag}told"], [tag, n]])
+    return work
+
+
 def across(store, change):
     """What was begun before `change`, and what runs during it, is not disturbed."""
     nodes = list(store.processes)
@@ -214,11 +233,10 @@ def across(store, change):
             reader.send(f"XREAD BLOCK 0 STREAMS {tag}stream 0")
         same([watcher(f"WATCH {HIGH}kept"), spoilt(f"WATCH {HIGH}changed")], ["OK", "OK"])
         listeners = subscribe(stack, store)
-        with running([*(ordered_writer(connect(n), f"counter{n}") for n in range(len(nodes))), steady_reader(connect(1))]):
+        with running([*(ordered_writer(connect(n), f"counter{n}") for n in range(len(nodes))),
+                      steady_reader(connect(1)), publisher(connect(2), listeners)]):
             change()
-        # Messages may be lost while a leader changes.
-        store.settled("the leaders are in place", lambda now: all(
-            one["leader"] == one["voters"][0] for one in now["partitions"]))
+            store.settled()
         same(watcher.pipeline(["MULTI", f"SET {HIGH}kept 1", "EXEC"])[-1], ["OK"])
         client(f"SET {HIGH}changed 1")
         same(spoilt.pipeline(["MULTI", f"SET {HIGH}changed 2", "EXEC"])[-1], None)

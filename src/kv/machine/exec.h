@@ -171,7 +171,6 @@ enum {
     /* u64: the rest of the batch comes from this client, for NOLOOP (kv/server/tracking.h). There
      * is no reply. */
     KV_INTERNAL_ORIGIN,
-    KV_INTERNAL_CHANGES, /* changes.h */
 };
 #define KV_PRUNE_BYTES 12u
 

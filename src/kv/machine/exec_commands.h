@@ -13,7 +13,6 @@
 #undef ROW
 
 /* The internal commands. */
-KV_EXEC_COMMAND(changes);
 KV_EXEC_COMMAND(edition);
 KV_EXEC_COMMAND(effects);
 KV_EXEC_COMMAND(evict);

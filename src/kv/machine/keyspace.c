@@ -46,7 +46,6 @@ kv_keyspace_deinit(struct keyspace *keys)
         keys->table->ops->close(keys->table);
     mem_free(keys->scratch);
     mem_free(keys->usage);
-    kv_changes_close(keys);
     *keys = (struct keyspace){0};
 }
 
@@ -58,7 +57,6 @@ kv_keyspace_open_view(struct keyspace *view, const struct keyspace *keys)
     view->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
     view->listener = (struct keyspace_listener){0};
     view->usage = NULL;
-    view->changes = NULL;
 }
 
 struct keyspace *

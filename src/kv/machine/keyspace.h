@@ -70,6 +70,8 @@ struct keyspace_listener {
     void (*changed)(void *owner, const struct kv_arg *key, uint64_t origin);
     /* Replies to INFO, PUBSUB or WAIT for a script. False if there is no server to ask. */
     bool (*answer)(void *owner, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out);
+    /* A snapshot has replaced the state, so whatever led to it was never reported. */
+    void (*loaded)(void *owner);
 };
 
 /* What the server needs to serve blocked clients (kv/server/blocking.h). Nothing that is
@@ -141,7 +143,6 @@ struct keyspace {
     int failure;             /* the table's first code that was none of the expected; 0: none */
     struct keyspace_listener listener;
     struct keyspace_observer *observer; /* may be NULL */
-    struct keyspace_changes *changes;   /* changes.h; NULL while nobody asks for them */
     uint64_t origin;                    /* of the current batch (KV_INTERNAL_ORIGIN), or 0 */
     struct keyspace_usage *usage;       /* for eviction (evict.h); may be NULL */
 };

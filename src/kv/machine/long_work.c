@@ -368,7 +368,6 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, uint64_t now_ms,
     copy->keys.table = store_view_open(machine->keys.table);
     copy->keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
     copy->keys.usage = NULL;
-    copy->keys.changes = NULL;
     copy->keys.may_yield = true;
     machine->keys.drawn += UINT32_MAX; /* the copy uses up random numbers */
     copy->scripting = NULL;

@@ -382,6 +382,8 @@ kv_machine_snapshot_load(void *opaque, struct replica_source *source)
     if (rc)
         kv_keyspace_reset(&machine->keys);
     kv_changes_report(&machine->keys, NULL);
+    if (machine->keys.listener.loaded)
+        machine->keys.listener.loaded(machine->keys.listener.owner);
     if (machine->tap)
         machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_mark);
     return rc;

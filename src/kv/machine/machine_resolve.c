@@ -61,7 +61,6 @@ begin(void *opaque)
     keys->listener = (struct keyspace_listener){0};
     keys->observer = NULL;
     keys->usage = NULL;
-    keys->changes = NULL;
     fork->machine.tap = NULL;
     fork->machine.argv = NULL;
     fork->machine.argv_capacity = 0;

@@ -39,6 +39,9 @@ add_cell(struct kv_shard *shard, uint32_t id, struct replica *replica)
 {
     struct kv_cell *cell = mem_alloc(sizeof(*cell));
     *cell = (struct kv_cell){.shard = shard, .id = id, .replica = replica};
+    list_init(&cell->feed.chunks);
+    skein_waitq_init(&cell->feed.grown[0]);
+    skein_waitq_init(&cell->feed.grown[1]);
     if (!list_is_empty(&shard->cells))
         replica_share_shard(replica, LIST_ENTRY(shard->cells.next, struct kv_cell, link)->replica);
     list_push_back(&shard->cells, &cell->link);
@@ -52,6 +55,7 @@ remove_cell(struct kv_cell *cell)
     void *machine = replica_machine(cell->replica);
     kv_machine_place(machine, kv_cell_slots(cell), skein_now_ns);
     kv_machine_keys(machine)->listener = (struct keyspace_listener){0};
+    kv_feed_clear(cell);
     list_remove(&cell->link);
     mem_free(cell);
 }
@@ -120,7 +124,7 @@ kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
                                         .group_count = 1,
                                         .limits = shards->options.server.limits,
                                         .command_timeout_ns = shards->options.command_timeout_ns};
-    kv_relay_attach(cell);
+    kv_feed_attach(cell);
     kv_node_metrics_open(replica);
     skein_scope_init(&cell->scope);
     if ((rc = kv_expirer_start(&cell->expirer, &cell->scope)) < 0) {
@@ -131,14 +135,21 @@ kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
     return rc;
 }
 
-void
-kv_cell_close(void *owner, uint32_t id, struct replica *replica)
+struct kv_cell *
+kv_cell_of(const struct kv_shard *shard, const struct replica *replica)
 {
     struct kv_cell *cell = NULL;
-    list_for_each (link, &kv_shard_here(owner)->cells)
+    list_for_each (link, &shard->cells)
         if (LIST_ENTRY(link, struct kv_cell, link)->replica == replica)
             cell = LIST_ENTRY(link, struct kv_cell, link);
     skein_assert(cell);
+    return cell;
+}
+
+void
+kv_cell_close(void *owner, uint32_t id, struct replica *replica)
+{
+    struct kv_cell *cell = kv_cell_of(kv_shard_here(owner), replica);
     skein_scope_cancel(&cell->scope);
     skein_scope_join(&cell->scope);
     skein_metrics_remove(skein_shard_metrics(), replica);

@@ -9,6 +9,8 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define SPARE_NS (5 * SECOND_NS)
+/* Of all feeds of a node, and at most a 32nd of its memory. */
+#define FEED_BYTES_MAX (UINT64_C(32) << 20)
 
 /* ---- hooks ---- */
 
@@ -36,9 +38,9 @@ on_map(void *owner, struct partition_shard *partitions)
     /* A saved map arrives while the host is still opening, and the face then asks for editions. */
     shard->face->partitions = partitions;
     if (shard->face->layout->epoch == 0) {
-        /* Data nodes do not see the root's log, so its messages are relayed too from now on. */
+        /* Data nodes do not see the root's log, so it has a feed too from now on. */
         list_for_each (link, &shard->cells)
-            kv_relay_attach(LIST_ENTRY(link, struct kv_cell, link));
+            kv_feed_attach(LIST_ENTRY(link, struct kv_cell, link));
         if (skein_shard_index() == 0 && partition_shard_options(partitions)->root)
             (void)!skein_spawn(&shard->shards->scope, "spare-functions", keep_spare_functions,
                                shard->shards, SKEIN_STACK_LARGE);
@@ -121,6 +123,7 @@ open_shard(void *arg)
     struct kv_shard *shard = shards->of[skein_shard_index()] = mem_zalloc(sizeof(*shard));
     shard->shards = shards;
     list_init(&shard->cells);
+    list_init(&shard->chunks);
     kv_long_reads_init(&shard->long_reads);
     transfer_sources_init(&shard->sources, &kv_source_ops);
     return 0;
@@ -133,6 +136,10 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     shards->options = *options;
     shards->machine = *machine;
     shards->count = skein_shard_count();
+    uint64_t share_bytes = options->resources.process_bytes_max / 32;
+    shards->feed_bytes_max =
+        (share_bytes && share_bytes < FEED_BYTES_MAX ? share_bytes : FEED_BYTES_MAX) /
+        shards->count;
     shards->room_bytes = options->resources.measure_disk ? 0 : UINT64_MAX;
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
     atomic_store(&shards->event_mask, options->server.event_mask);

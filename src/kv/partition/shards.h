@@ -17,9 +17,18 @@
  *
  *   shards.c   opening and stopping, and the library's hooks
  *   cell.c     the machine of one partition on this node
- *   relay.c    published messages, keyspace events and shortages, between nodes
+ *   feed.c     what its latest entries have caused, for subscribers and caches on any node
+ *   relay.c    shortages, between nodes
  *   serve.c    requests that need a partition's replica, but are no commands
  */
+
+struct kv_feed {
+    bool is_attached; /* a group of the root has no feed before there is a map */
+    struct skein_list chunks;
+    struct kv_feed_position lacked[KV_FEED_CLASSES]; /* it has every record after these */
+    uint64_t asked_ns;           /* for changed keys; 0: they are not recorded */
+    struct skein_waitq grown[2]; /* by a message, and by anything */
+};
 
 /* A replica on this shard: a cell, or one of the root's groups. */
 struct kv_cell {
@@ -29,6 +38,7 @@ struct kv_cell {
     bool is_home;
     struct kv_slots first_slots; /* of a group of the root, before any fence */
     struct replica *replica;
+    struct kv_feed feed;
     /* The node runs these itself for the root. */
     struct kv_blocking *blocking;
     struct kv_expirer expirer;
@@ -40,6 +50,8 @@ struct kv_shard {
     struct partition_shard *partitions;
     struct kv_face *face; /* NULL once it is closed */
     struct skein_list cells;
+    struct skein_list chunks; /* of their feeds, the least recently written first */
+    uint64_t feed_bytes;
     struct kv_long_reads long_reads;
     struct transfer_sources sources;
 };
@@ -53,7 +65,9 @@ struct kv_shards {
     struct partition_host *host;
     unsigned count;
     struct kv_shard **of;
-    atomic_uint event_mask;
+    uint64_t feed_bytes_max; /* on each shard */
+    /* For relay_old.c: this node's events, and a bit for each node that is known to be newer. */
+    atomic_uint event_mask, followers[(UINT16_MAX + 1) / 32];
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
@@ -105,6 +119,8 @@ void kv_cells_visit(void *shards, kv_visit_cell_fn *visit, void *arg);
 void kv_cells_expect_work(struct kv_shards *shards, uint64_t ms);
 void kv_cells_adopt_root(struct kv_shard *shard, struct replica *root);
 void kv_cells_release_root(struct kv_shard *shard);
+/* kv_cell_of - @replica is open on this shard. */
+struct kv_cell *kv_cell_of(const struct kv_shard *shard, const struct replica *replica);
 /* The hooks of the same names. */
 int kv_cell_open(void *shards, uint32_t id, struct replica_options *options,
                  struct replica **out_replica, char out_why[512]);
@@ -117,10 +133,24 @@ int kv_cell_prune(void *shards, struct replica *replica, uint32_t generation,
 /* kv_cell_slots - those that it certainly owns as of its last applied entry. */
 struct kv_slots kv_cell_slots(const struct kv_cell *cell);
 
-/* ---- relay.c ---- */
+/* ---- feed.c ---- */
 
-/* kv_relay_attach - while the cell leads, send what its machine reports to every node. */
-void kv_relay_attach(struct kv_cell *cell);
+/* kv_feed_attach - record what the cell's machine reports from now on. */
+void kv_feed_attach(struct kv_cell *cell);
+void kv_feed_clear(struct kv_cell *cell);
+/* kv_feed_serve - answer a KV_SERVE_FEED. @in is past the first byte. Suspends. */
+int kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *reply,
+                  uint64_t deadline_ns);
+
+/* ---- relay.c, relay_old.c ---- */
+
+enum { KV_NOTE_MESSAGE, KV_NOTE_EVENT, KV_NOTE_SHORTAGE, KV_NOTE_FOLLOWS };
+
+/* kv_relay_to_old - if the cell leads, send a message or an event to the nodes that need it. */
+void kv_relay_to_old(const struct kv_cell *cell, const struct kv_feed_record *record,
+                     bool is_in_feed);
+void kv_relay_on_old_note(struct kv_shards *shards, uint32_t from, bool is_marked,
+                          struct bytes note);
 void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);
 /* kv_relay_shortage - on shard 0: report this node's shortage to all, when that is due.
  * **Returns** that of another node, with its number, or 0. */

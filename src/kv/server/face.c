@@ -241,6 +241,9 @@ kv_face_create(const struct kv_face_options *options)
     skein_waitq_init(&face->empty_q);
     skein_waitq_init(&face->evicted_q);
     skein_waitq_init(&face->pause.ended);
+    skein_waitq_init(&face->follower.wanted);
+    skein_waitq_init(&face->follower.ended);
+    skein_scope_init(&face->follower.polls);
     list_init(&face->conns);
     list_init(&face->done);
     list_init(&face->slowlog.entries);
@@ -363,6 +366,7 @@ kv_face_follow_map(struct kv_face *face, const struct partition_map *map)
     face->layout = kv_layout_of_map(map);
     list_for_each (link, &face->conns)
         kv_conn_follow_layout(LIST_ENTRY(link, struct kv_conn, link), old);
+    kv_follower_on_map(face, old->epoch);
     kv_layout_unref(old);
     kv_face_follow_editions(face);
 }

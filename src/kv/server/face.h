@@ -15,6 +15,7 @@
 #include "kv/server/blocking.h"
 #include "kv/server/command_stats.h"
 #include "kv/server/face_metrics.h"
+#include "kv/server/feed.h"
 #include "kv/server/pause.h"
 #include "kv/server/sentinel.h"
 #include "kv/server/slowlog.h"
@@ -191,6 +192,7 @@ struct kv_face {
     struct kv_pause pause;
     struct kv_sentinel sentinel;
     struct kv_tracking tracking;
+    struct kv_follower follower;
     struct kv_info_base *info_base; /* the counters at CONFIG RESETSTAT; may be NULL */
     /* A stack of small buffers for commands: the top is in the cache, whoever had it. */
     uint32_t spare_count;

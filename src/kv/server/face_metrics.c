@@ -40,6 +40,9 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_face, pubsub.delivered_count)},
     {"skein_kv_subscribers_dropped_total", "Subscribers closed for reading too slowly.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_face, pubsub.overflow_count)},
+    {"skein_kv_subscriber_gaps_total",
+     "Subscribers closed because this node may have missed messages.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_face, pubsub.gap_count)},
 };
 
 static int64_t

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What the machines report as they apply the log: published messages, and keyspace events. Each
  * node notifies its own subscribers by its own setting. With a partition map they come through
- * kv/partition/relay.c. */
+ * kv/server/feed.h. */
 #include <stdio.h>
 #include <string.h>
 
@@ -99,6 +99,12 @@ on_change(void *face, const struct kv_arg *key, uint64_t origin)
     kv_tracking_invalidate(face, key, origin);
 }
 
+static void
+on_load(void *face)
+{
+    kv_pubsub_report_gap(face);
+}
+
 static bool
 on_question(void *face, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
@@ -120,11 +126,14 @@ kv_notify_attach(struct kv_face *face)
                                                   .event = on_event,
                                                   .publish = on_publish,
                                                   .changed = on_change,
-                                                  .answer = on_question});
+                                                  .answer = on_question,
+                                                  .loaded = on_load});
 }
 
 void
 kv_notify_detach(struct kv_face *face)
 {
-    set_listener(face, (struct keyspace_listener){0});
+    /* With a map the feeds listen instead, for as long as their replicas run. */
+    if (!face->layout->epoch)
+        set_listener(face, (struct keyspace_listener){0});
 }

@@ -5,6 +5,7 @@
 
 #include "kv/command/glob.h"
 #include "kv/server/conn.h"
+#include "obs/log.h"
 #include "store/table.h"
 
 #define TOPIC_HEAD_BYTES 6
@@ -299,4 +300,25 @@ kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
         return deliver_exact(pubsub, KV_SHARD_CHANNEL, channel, message);
     uint64_t count = deliver_exact(pubsub, KV_CHANNEL, channel, message);
     return count + deliver_matching(pubsub, channel, message);
+}
+
+/* A client that only takes invalidations stays, because it is told to drop its whole cache. */
+void
+kv_pubsub_report_gap(struct kv_face *face)
+{
+    uint32_t count = 0;
+    if (face->pubsub.client_count == 0)
+        return;
+    list_for_each (link, &face->conns) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        bool takes_invalidations = is_subscribed(conn, KV_CHANNEL, text_arg(KV_TRACKING_CHANNEL));
+        if (kv_conn_subscriptions(conn) > takes_invalidations && !conn->subscriber->dropped) {
+            kv_conn_push_drop(conn);
+            count++;
+        }
+    }
+    face->pubsub.gap_count += count;
+    if (count > 0)
+        obs_log(OBS_WARN, "kv", "closing subscribers because this node may have missed messages",
+                "clients=%u", count);
 }

@@ -37,7 +37,7 @@ struct kv_pubsub {
     uint32_t event_mask;            /* notify-keyspace-events (notify.c) */
     const struct kv_arg *event_key; /* while a keyspace event is being delivered; else NULL */
     struct kv_conn *monitors;       /* the first of a list */
-    uint64_t delivered_count, overflow_count;
+    uint64_t delivered_count, overflow_count, gap_count;
 };
 
 /* The part of a connection that has ever subscribed. */
@@ -75,6 +75,8 @@ uint64_t kv_pubsub_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, stru
 /* kv_pubsub_publish - deliver @message, or if it is NULL only count. Returns the deliveries. */
 uint64_t kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
                            const struct kv_arg *message);
+/* kv_pubsub_report_gap - this node has missed messages, so close its subscribers. */
+void kv_pubsub_report_gap(struct kv_face *face);
 
 /* ---- one connection (conn_push.c) ---- */
 
@@ -83,6 +85,8 @@ uint64_t kv_conn_subscriptions(const struct kv_conn *conn);
 int kv_conn_push_open(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* kv_conn_push_close - end its subscriptions and its fiber, if any. Suspends. */
 void kv_conn_push_close(struct kv_conn *conn);
+/* kv_conn_push_drop - discard the outbox, accept nothing more, and close the connection. */
+void kv_conn_push_drop(struct kv_conn *conn);
 /* kv_conn_push - queue a push of @count bulk strings. */
 void kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count);
 /* kv_conn_push_raw - queue a message that is already in the connection's protocol. */

@@ -12,7 +12,6 @@
 #define ID_BYTES 8u
 /* What the table spends on a row beside its key. */
 #define ROW_BYTES 64u
-#define CHANNEL "__redis__:invalidate"
 
 static void
 key_row(struct kv_tracking *tracking, struct kv_arg key)
@@ -58,8 +57,6 @@ kv_tracking_init(struct kv_face *face)
 {
     struct kv_tracking *tracking = &face->tracking;
     list_init(&tracking->trackers);
-    skein_waitq_init(&tracking->wanted);
-    skein_waitq_init(&tracking->ended);
     tracking->last_id =
         kv_keyspace_hash((struct kv_arg){(const uint8_t *)face->run_id, strlen(face->run_id)})
         << 16;
@@ -105,8 +102,12 @@ bool
 kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target)
 {
     if (kv_conn_push_open(conn) < 0 || kv_conn_push_open(target) < 0 ||
-        !kv_tracking_follow(conn->face) || (!conn->tracker && !add_tracker(conn, mode.broadcasts)))
+        (!conn->tracker && !add_tracker(conn, mode.broadcasts)))
         return false;
+    if (!kv_follower_start(conn->face)) {
+        kv_tracking_stop(conn);
+        return false;
+    }
     conn->tracker->mode = mode;
     conn->tracker->target = target;
     target->subscriber->is_target |= target != conn;
@@ -184,7 +185,7 @@ send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
     }
     put_text(message, to->resp3 ? "invalidate" : "message");
     if (!to->resp3)
-        put_text(message, CHANNEL);
+        put_text(message, KV_TRACKING_CHANNEL);
     if (key) {
         kv_reply_array(message, 1);
         kv_reply_bulk(message, key->data, key->count);

@@ -11,13 +11,14 @@
  * own clients, and nothing of it is replicated.
  *
  *   tracking.c          who has read which key, and the invalidations
- *   tracking_follow.c   the fiber that makes sure that this node hears of every change
+ *   feed_follow.c       how this node hears of every change
  *   local_tracking.c    the subcommands of CLIENT
  *
  * A key is remembered before it is read, and a connection's pushes wait for its replies. So the
  * invalidation of a value never overtakes that value. When in doubt, a node invalidates too much.
  */
 
+#define KV_TRACKING_CHANNEL "__redis__:invalidate"
 #define KV_TRACKING_PREFIXES_MAX 1024u                  /* of one client */
 #define KV_TRACKING_PREFIX_BYTES_MAX ((size_t)64 << 10) /* of all of those together */
 
@@ -52,11 +53,6 @@ struct kv_tracking {
     uint32_t tracker_count;
     uint64_t last_id, key_count, bytes;
     uint64_t distinct_count; /* key_count counts a key once for each client */
-
-    /* Rounds of the fiber, each of which learns of all writes that were acknowledged before it. */
-    bool is_following;
-    uint64_t begun_count, ended_count, wanted_count;
-    struct skein_waitq wanted, ended;
 };
 
 /* ---- tracking.c; nothing suspends ---- */
@@ -79,13 +75,5 @@ void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
 void kv_tracking_invalidate(struct kv_face *face, const struct kv_arg *key, uint64_t origin);
 /* kv_tracker_next_prefix - false at the end of @in, which reads a tracker's prefixes. */
 bool kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix);
-
-/* ---- tracking_follow.c ---- */
-
-/* kv_tracking_follow - start the fiber, which ends with the last tracker. False: no memory. */
-bool kv_tracking_follow(struct kv_face *face);
-/* kv_tracking_catch_up - wait, for a second at most, until the invalidations of all acknowledged
- * writes are queued. */
-void kv_tracking_catch_up(struct kv_face *face);
 
 #endif

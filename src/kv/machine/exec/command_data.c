@@ -59,7 +59,6 @@ static const struct kv_command internal_commands[] = {
                             .exec = kv_exec_cmd_origin,
                             .edition = KV_EDITION_FIELDS,
                             .internal = true},
-    [KV_INTERNAL_CHANGES] = INTERNAL("changes", 2, KV_READ, changes),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

@@ -298,7 +298,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         return runs || rc < 0 ? rc : 0;
     rc = kv_turn_end(conn, turn);
     if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
-        kv_tracking_catch_up(conn->face);
+        kv_follower_catch_up(conn->face);
     if (arity_ok && command->local == kv_local_unsubscribe && !conn->multi.open)
         kv_conn_await_messages(conn);
     kv_conn_push_flush(conn);
@@ -392,7 +392,7 @@ handle_received(struct kv_conn *conn)
     /* A client that has written must not find the old value in its cache afterwards. */
     if (conn->tracker && conn->tracker->has_written) {
         conn->tracker->has_written = false;
-        kv_tracking_catch_up(conn->face);
+        kv_follower_catch_up(conn->face);
     }
     conn->executing = false;
     kv_conn_push_flush(conn);

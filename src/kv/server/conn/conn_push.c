@@ -21,8 +21,8 @@ kv_conn_subscriptions(const struct kv_conn *conn)
                       : 0;
 }
 
-static void
-drop(struct kv_conn *conn)
+void
+kv_conn_push_drop(struct kv_conn *conn)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
     conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
@@ -46,7 +46,7 @@ send_outbox(struct kv_conn *conn)
     face->stats.output_bytes += rc == 0 ? taken.count : 0;
     wire_writer_deinit(&taken);
     if (rc < 0)
-        drop(conn);
+        kv_conn_push_drop(conn);
     skein_wake_all(&subscriber->sent);
     return rc;
 }
@@ -126,7 +126,7 @@ admit(struct kv_conn *conn, size_t bytes)
         obs_log(OBS_WARN, "kv", "closing a subscriber that reads too slowly",
                 "client=%s unsent_bytes=%zu", net_addr_format(&conn->peer, addr), behind);
         pubsub->overflow_count++;
-        drop(conn);
+        kv_conn_push_drop(conn);
     }
     return !subscriber->dropped;
 }

@@ -230,6 +230,15 @@ open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *par
     return face->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
 }
 
+/* An SPUBLISH that is routed again after a split has its internal form (kv/machine/publish.h). */
+static struct kv_slots
+slots_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    bool is_sharded =
+        command->internal && argv[0].data[0] == KV_INTERNAL_PUBLISH && argv[3].data[0];
+    return is_sharded ? kv_slots_of(argv[1]) : kv_route(command, argv, argc);
+}
+
 int
 kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
@@ -244,7 +253,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     for (;;) {
         const struct kv_layout *layout = face->layout;
         part = layout->count == 1 ? layout->parts
-                                  : kv_layout_find(layout, kv_route(command, argv, argc));
+                                  : kv_layout_find(layout, slots_of(command, argv, argc));
         if (!part)
             return KV_TURN_SEVERAL;
         at = face->batch_of_part[part - layout->parts];

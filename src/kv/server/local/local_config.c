@@ -342,12 +342,16 @@ apply_changes(struct kv_local *local, struct changes *changes, const struct kv_a
 {
     struct kv_face *face = local->face;
     char text[SKEIN_LOG_LEVELS_BYTES];
+    /* Earlier writes send the events of the earlier setting. */
+    if (changes->event_mask != face->pubsub.event_mask && face->pubsub.client_count)
+        kv_follower_catch_up(face);
     if (changes->option_count && skein_config_set(face->options.config, changes->options,
                                                   changes->option_count, changes->why) < 0) {
         refuse(local, first_name, changes->why);
         return;
     }
     face->pubsub.event_mask = changes->event_mask;
+    (void)kv_follower_start(face);
     face->pubsub.outbox_bytes_max = changes->outbox_bytes_max;
     if (changes->sets_levels && skein_log_set_levels(&changes->levels) == 0)
         obs_log(OBS_INFO, "kv", "log levels changed", "levels=%s",

@@ -5,9 +5,6 @@
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
 
-/* Without a leader nothing is published either, so a subscription does not wait long for one. */
-#define CATCH_UP_NS UINT64_C(1000000000)
-
 /* The first letter of the command's name gives the kind. */
 static enum kv_topic_kind
 kind_of(const struct kv_command *command, const char *plain_name)
@@ -47,7 +44,7 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
         return;
     }
     /* A node that lags would deliver messages that were published before the subscription. */
-    (void)!kv_face_catch_up(local->face, CATCH_UP_NS);
+    kv_follower_join(local->face);
     bool ok = kv_conn_push_open(local->conn) == 0;
     for (uint32_t i = 1; i < argc && ok; i++) {
         ok = kv_pubsub_add(local->conn, kind, argv[i]);
@@ -64,7 +61,7 @@ void
 kv_conn_await_messages(struct kv_conn *conn)
 {
     if (conn->subscriber && kv_conn_subscriptions(conn))
-        (void)!kv_face_catch_up(conn->face, CATCH_UP_NS);
+        kv_follower_catch_up(conn->face);
 }
 
 void

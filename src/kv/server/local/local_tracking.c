@@ -117,7 +117,7 @@ turn_on(struct kv_conn *conn, struct request *request)
     tracker->prefix_count = request->prefix_count;
     request->prefixes = old;
     /* Earlier writes, and the first look at each partition, invalidate nothing of this client's. */
-    kv_tracking_catch_up(conn->face);
+    kv_follower_catch_up(conn->face);
     tracker->is_ready = true;
     return NULL;
 }
@@ -128,7 +128,7 @@ kv_local_tracking(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
     struct kv_conn *conn = local->conn;
     struct request request = {.target = conn};
     bool on = kv_local_is(&argv[2], "on");
-    /* Earlier releases keep no list of a partition's changes. */
+    /* Earlier releases have no feed of changed keys. */
     if (on && kv_local_is_partitioned(local->face) &&
         kv_conn_lacks_edition(conn, KV_EDITION_FIELDS))
         return;

@@ -1,0 +1,333 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The feed of one replica (kv/server/feed.h). Every replica records, whether anybody asks or not,
+ * so that a follower can go on at any other. The feeds of a shard share one limit on memory.
+ */
+#include <string.h>
+
+#include "kv/command/edition.h"
+#include "kv/partition/shards.h"
+#include "replica/control/control.h"
+#include "replica/control/fence.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define CHUNK_BYTES ((size_t)32 << 10)
+#define REPLY_BYTES ((size_t)1 << 20)
+#define RECORD_HEAD_BYTES 10u
+/* A gap in the changed keys only empties caches, so they are recorded only while somebody asks. */
+#define UNASKED_NS UINT64_C(30000000000)
+
+/* The records of some whole entries. */
+struct chunk {
+    struct skein_list link, shard_link;
+    struct kv_feed *feed;
+    struct kv_feed_position last, last_of[KV_FEED_CLASSES];
+    struct wire_writer records;
+};
+
+static struct kv_feed_position
+position_of(const struct replica *replica)
+{
+    return (struct kv_feed_position){fence_offline_generation(replica),
+                                     control_figures(replica).applied_index};
+}
+
+static enum kv_feed_class
+class_of(uint8_t kind)
+{
+    return kind > KV_FEED_CHANGE_OF_ALL ? KV_FEED_OF_EVENTS
+           : kind >= KV_FEED_CHANGE     ? KV_FEED_OF_CHANGES
+                                        : KV_FEED_OF_MESSAGES;
+}
+
+/* ---- recording ---- */
+
+static void
+drop_chunk(struct kv_shard *shard, struct chunk *chunk)
+{
+    for (unsigned i = 0; i < KV_FEED_CLASSES; i++)
+        if (kv_feed_precedes(chunk->feed->lacked[i], chunk->last_of[i]))
+            chunk->feed->lacked[i] = chunk->last_of[i];
+    shard->feed_bytes -= chunk->records.capacity;
+    list_remove(&chunk->link);
+    list_remove(&chunk->shard_link);
+    wire_writer_deinit(&chunk->records);
+    mem_free(chunk);
+}
+
+static void
+put_record(struct wire_writer *out, const struct kv_feed_record *record)
+{
+    uint8_t *head = wire_put_space(out, RECORD_HEAD_BYTES);
+    head[0] = record->kind;
+    head[1] = record->db;
+    wire_store(head + 2, record->name.count, 4);
+    wire_store(head + 6, record->text.count, 4);
+    wire_put_raw(out, record->name.data, record->name.count);
+    wire_put_raw(out, record->text.data, record->text.count);
+}
+
+static void
+put_entry(struct wire_writer *out, struct kv_feed_position position)
+{
+    uint8_t name[KV_FEED_POSITION_BYTES];
+    kv_feed_store_position(name, position);
+    put_record(out, &(struct kv_feed_record){KV_FEED_ENTRY, 0, {name, sizeof name}});
+}
+
+/* The oldest chunk does not count, so that a message above the limit stays for a while too. */
+static void
+make_room(struct kv_shard *shard)
+{
+    while (!list_is_empty(&shard->chunks)) {
+        struct chunk *oldest = LIST_ENTRY(shard->chunks.next, struct chunk, shard_link);
+        if (shard->feed_bytes - oldest->records.capacity <= shard->shards->feed_bytes_max)
+            return;
+        drop_chunk(shard, oldest);
+    }
+}
+
+static struct chunk *
+newest_chunk(const struct kv_feed *feed)
+{
+    return list_is_empty(&feed->chunks) ? NULL : LIST_ENTRY(feed->chunks.prev, struct chunk, link);
+}
+
+static void
+append(struct kv_cell *cell, const struct kv_feed_record *record)
+{
+    struct kv_shard *shard = cell->shard;
+    struct kv_feed *feed = &cell->feed;
+    uint64_t index = control_figures(cell->replica).applied_index + 1;
+    struct chunk *chunk = newest_chunk(feed);
+    bool begins_entry = !chunk || chunk->last.index != index;
+    if (begins_entry && (!chunk || chunk->records.count >= CHUNK_BYTES)) {
+        chunk = mem_zalloc(sizeof(*chunk));
+        chunk->feed = feed;
+        list_push_back(&feed->chunks, &chunk->link);
+    } else if (begins_entry) {
+        list_remove(&chunk->shard_link);
+    }
+    shard->feed_bytes -= chunk->records.capacity;
+    if (begins_entry) {
+        list_push_back(&shard->chunks, &chunk->shard_link);
+        chunk->last = (struct kv_feed_position){fence_generation(cell->replica), index};
+        put_entry(&chunk->records, chunk->last);
+    }
+    put_record(&chunk->records, record);
+    shard->feed_bytes += chunk->records.capacity;
+    enum kv_feed_class class = class_of(record->kind);
+    if (chunk->last_of[class].index != index) {
+        chunk->last_of[class] = chunk->last;
+        if (class == KV_FEED_OF_MESSAGES)
+            skein_wake_all(&feed->grown[0]);
+        skein_wake_all(&feed->grown[1]);
+        make_room(shard);
+    }
+}
+
+/* Every replica changes from notes to the feed at the same entry. */
+static bool
+is_relayed(const struct replica *replica)
+{
+    return replica_edition(replica).machine < KV_EDITION_FEEDS;
+}
+
+static void
+report(struct kv_cell *cell, const struct kv_feed_record *record)
+{
+    bool is_kept = !is_relayed(cell->replica);
+    if (is_kept)
+        append(cell, record);
+    kv_relay_to_old(cell, record, is_kept);
+}
+
+static uint64_t
+on_publish(void *owner, bool sharded, struct kv_arg channel, const struct kv_arg *message)
+{
+    struct kv_cell *cell = owner;
+    struct kv_face *face = cell->shard->face;
+    if (!message)
+        return face ? kv_pubsub_publish(&face->pubsub, sharded, channel, NULL) : 0;
+    report(cell, &(struct kv_feed_record){sharded ? KV_FEED_SHARD_MESSAGE : KV_FEED_MESSAGE, 0,
+                                          channel, *message});
+    return 0;
+}
+
+static void
+on_event(void *cell, char kind, const char *name, uint8_t db, struct kv_arg key)
+{
+    report(cell,
+           &(struct kv_feed_record){(uint8_t)kind, db, {(const uint8_t *)name, strlen(name)}, key});
+}
+
+static void
+on_change(void *owner, const struct kv_arg *key, uint64_t origin)
+{
+    struct kv_cell *cell = owner;
+    uint8_t name[8];
+    if (cell->feed.asked_ns && skein_coarse_now_ns() > cell->feed.asked_ns + UNASKED_NS)
+        cell->feed.asked_ns = 0;
+    if (!cell->feed.asked_ns || !replica_machine_is_whole(cell->replica))
+        return;
+    wire_store(name, origin, sizeof name);
+    append(cell, key ? &(struct kv_feed_record){KV_FEED_CHANGE, 0, {name, sizeof name}, *key}
+                     : &(struct kv_feed_record){KV_FEED_CHANGE_OF_ALL});
+}
+
+void
+kv_feed_clear(struct kv_cell *cell)
+{
+    while (!list_is_empty(&cell->feed.chunks))
+        drop_chunk(cell->shard, newest_chunk(&cell->feed));
+}
+
+static void
+begin_at(struct kv_cell *cell, struct kv_feed_position position)
+{
+    kv_feed_clear(cell);
+    for (unsigned i = 0; i < KV_FEED_CLASSES; i++)
+        cell->feed.lacked[i] = position;
+}
+
+/* The replica has read the snapshot's generation, but does not count it as applied yet. */
+static void
+on_load(void *owner)
+{
+    struct kv_cell *cell = owner;
+    begin_at(cell, (struct kv_feed_position){fence_offline_generation(cell->replica),
+                                             control_figures(cell->replica).checkpoint_index});
+}
+
+static bool
+on_question(void *owner, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
+{
+    struct kv_face *face = ((const struct kv_cell *)owner)->shard->face;
+    if (face)
+        kv_face_answer_script(face, argv, argc, out);
+    return face != NULL;
+}
+
+void
+kv_feed_attach(struct kv_cell *cell)
+{
+    begin_at(cell, position_of(cell->replica));
+    cell->feed.is_attached = true;
+    kv_machine_keys(replica_machine(cell->replica))->listener =
+        (struct keyspace_listener){cell, on_event, on_publish, on_change, on_question, on_load};
+}
+
+/* ---- serving ---- */
+
+struct request {
+    uint8_t flags;
+    uint32_t event_mask;
+    struct kv_feed_position position;
+};
+
+static bool
+is_wanted(const struct request *request, uint8_t kind)
+{
+    if (class_of(kind) == KV_FEED_OF_EVENTS)
+        return request->event_mask && kv_events_include(request->event_mask, (char)kind);
+    return request->flags &
+           (class_of(kind) == KV_FEED_OF_CHANGES ? KV_FEED_CHANGES : KV_FEED_SUBSCRIBED);
+}
+
+/* Appends what is wanted up to @end, and moves the request's position there. Returns false if the
+ * reply is full before that. */
+static bool
+collect(const struct kv_feed *feed, struct request *request, struct kv_feed_position end,
+        struct wire_writer *out)
+{
+    const struct skein_list *link = &feed->chunks;
+    while (link->prev != &feed->chunks &&
+           kv_feed_precedes(request->position, LIST_ENTRY(link->prev, struct chunk, link)->last))
+        link = link->prev;
+    for (; link != &feed->chunks; link = link->next) {
+        const struct chunk *chunk = LIST_ENTRY(link, struct chunk, link);
+        struct wire_reader in = wire_reader_of(chunk->records.data, chunk->records.count);
+        struct kv_feed_position at = {0}, marked = {0};
+        struct kv_feed_record record;
+        /* The last entry may still be half applied. */
+        while (kv_feed_next(&in, &record, &at) && at.index <= end.index) {
+            if (record.kind == KV_FEED_ENTRY || !kv_feed_precedes(request->position, at) ||
+                !is_wanted(request, record.kind))
+                continue;
+            if (marked.index != at.index)
+                put_entry(out, marked = at);
+            put_record(out, &record);
+        }
+        request->position = chunk->last.index <= end.index ? chunk->last : end;
+        if (out->count >= REPLY_BYTES)
+            return false;
+    }
+    request->position = end;
+    return true;
+}
+
+static bool
+lacks_wanted(const struct kv_feed *feed, const struct request *request)
+{
+    const bool wants[KV_FEED_CLASSES] = {request->flags & KV_FEED_SUBSCRIBED, request->event_mask,
+                                         request->flags & KV_FEED_CHANGES};
+    for (unsigned i = 0; i < KV_FEED_CLASSES; i++)
+        if (wants[i] && kv_feed_precedes(request->position, feed->lacked[i]))
+            return true;
+    return false;
+}
+
+/* Returns whether the reply is worth sending before the wait is over. */
+static bool
+make_reply(struct kv_cell *cell, struct request *request, struct wire_writer *reply)
+{
+    struct kv_feed *feed = &cell->feed;
+    struct kv_feed_position end = position_of(cell->replica), asked = request->position;
+    if (request->flags & KV_FEED_CHANGES) {
+        if (!feed->asked_ns)
+            feed->lacked[KV_FEED_OF_CHANGES] = end;
+        feed->asked_ns = skein_coarse_now_ns();
+    }
+    bool has_gap = lacks_wanted(feed, request);
+    const size_t head_bytes = 1 + (1 + KV_FEED_CLASSES) * KV_FEED_POSITION_BYTES;
+    reply->count = 0;
+    wire_put_space(reply, head_bytes);
+    bool is_whole = !kv_feed_precedes(asked, end) || collect(feed, request, end, reply);
+    reply->data[0] =
+        (is_whole ? 0 : KV_FEED_MORE) | (is_relayed(cell->replica) ? KV_FEED_RELAYED : 0);
+    kv_feed_store_position(reply->data + 1, is_whole ? end : request->position);
+    /* What an earlier turn of the wait has passed over is no loss. */
+    for (size_t i = 0; i < KV_FEED_CLASSES; i++)
+        kv_feed_store_position(reply->data + 1 + (1 + i) * KV_FEED_POSITION_BYTES,
+                               has_gap ? feed->lacked[i] : (struct kv_feed_position){0});
+    return has_gap || reply->count > head_bytes || end.generation > asked.generation ||
+           asked.generation == UINT32_MAX;
+}
+
+int
+kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *reply,
+              uint64_t deadline_ns)
+{
+    struct request request = {.flags = wire_get_u8(in)};
+    request.event_mask = wire_get_u32(in);
+    request.position = kv_feed_get_position(in);
+    bool is_barrier = request.flags & KV_FEED_BARRIER;
+    if (in->failed)
+        return -SKEIN_EINVALID;
+    /* Otherwise each replica that is asked in turn would begin its changed keys with a gap. */
+    if (is_barrier && request.flags & KV_FEED_CHANGES && !replica_leads(cell->replica))
+        return -SKEIN_ENOTLEADER;
+    int rc = is_barrier ? control_catch_up(cell->replica, deadline_ns) : 0;
+    uint64_t until_ns = is_barrier ? 0 : skein_deadline_in(KV_FEED_WAIT_NS);
+    until_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
+    bool wants_more = request.event_mask || request.flags & KV_FEED_CHANGES;
+    while (rc == 0 || (rc == -SKEIN_ETIMEDOUT && !is_barrier)) {
+        if (!cell->feed.is_attached || !replica_machine_is_whole(cell->replica))
+            return -SKEIN_ENOTLEADER;
+        if (make_reply(cell, &request, reply) || skein_now_ns() >= until_ns)
+            return 0;
+        rc = skein_wait(&cell->feed.grown[wants_more], until_ns);
+    }
+    return rc;
+}

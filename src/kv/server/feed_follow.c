@@ -1,0 +1,531 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * How a node hears of every write while it has subscribers or caching clients (kv/server/feed.h).
+ *
+ *   no map:      the node applies every write, and a round checks that it is not cut off
+ *   with a map:  a stream for each partition polls its feed, and a round brings all up to date
+ *
+ * Polls and rounds overlap. A stream's position decides which of their records are new. After a
+ * round that fails, every client drops its whole cache. After a gap, subscribers are closed.
+ */
+#include <string.h>
+
+#include "cluster/partition/node.h"
+#include "kv/command/service.h"
+#include "kv/server/face.h"
+#include "replica/control/control.h"
+#include "replica/control/fence.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+#define ROUND_NS (1000 * MS_NS)
+#define POLL_NS (KV_FEED_WAIT_NS + 700 * MS_NS)
+#define RETRY_NS (10 * MS_NS)
+#define OLDER_RETRY_NS (200 * MS_NS)
+/* The pause between two checks grows with the partitions, so that their cost is bounded. */
+#define CHECK_NS (200 * MS_NS)
+#define CHECK_NS_PER_PART (MS_NS / 2)
+#define IDLE_NS (5000 * MS_NS)
+#define SEARCH_NS (3000 * MS_NS)
+#define REQUEST_BYTES (6 + KV_FEED_POSITION_BYTES)
+#define UNKNOWN UINT32_MAX /* as the generation of a position, which no record follows */
+
+struct kv_stream {
+    struct kv_face *face;
+    uint32_t id, first_slot;
+    uint32_t generation; /* by this shard's map */
+    /* The stream that it was split from, and the generation of that fence. */
+    const struct kv_stream *parent;
+    uint32_t birth;
+    struct kv_feed_position position; /* everything up to here is delivered */
+    bool is_empty;                    /* it has handed all its slots to a child */
+    bool is_relayed;                  /* as KV_FEED_RELAYED, so a gap loses no message */
+    bool is_polled;
+};
+
+enum outcome { CURRENT, BEHIND, HELD, GAP, OLDER, FAILED };
+
+/* The bits of a request, with the event mask above them. */
+static uint64_t
+interest_of(const struct kv_face *face)
+{
+    bool is_subscribed = face->pubsub.client_count || face->follower.joining_count;
+    return (face->tracking.tracker_count ? KV_FEED_CHANGES : 0) |
+           (is_subscribed ? KV_FEED_SUBSCRIBED | (uint64_t)face->pubsub.event_mask << 8 : 0);
+}
+
+static void
+lose(struct kv_face *face)
+{
+    kv_pubsub_report_gap(face);
+    kv_tracking_invalidate(face, NULL, 0);
+}
+
+/* ---- streams and splits ---- */
+
+static struct kv_stream *
+add_stream(struct kv_face *face, uint32_t id, uint32_t first_slot)
+{
+    struct kv_follower *follower = &face->follower;
+    if (id >= follower->stream_count)
+        follower->streams = mem_realloc(follower->streams, (id + 1) * sizeof(struct kv_stream *));
+    while (id >= follower->stream_count)
+        follower->streams[follower->stream_count++] = NULL;
+    struct kv_stream *stream = follower->streams[id] = mem_alloc(sizeof(*stream));
+    *stream = (struct kv_stream){face, id, first_slot, .position.generation = UNKNOWN};
+    return stream;
+}
+
+/* A child has a higher number than its parent, and takes over the slots from its first on. */
+static struct kv_stream *
+owner_of(const struct kv_follower *follower, uint32_t slot)
+{
+    struct kv_stream *owner = NULL;
+    for (uint32_t id = 0; id < follower->stream_count; id++) {
+        struct kv_stream *one = follower->streams[id];
+        if (one && one->first_slot <= slot && (!owner || one->first_slot >= owner->first_slot))
+            owner = one;
+    }
+    return owner;
+}
+
+static uint32_t
+first_slot_of(const struct partition *partition)
+{
+    return (uint32_t)(partition_bound_number(&partition->start) >> PARTITION_SLOT_SHIFT);
+}
+
+/* Repeats the splits that have led to the map, in their order, to find where each child begins. */
+static void
+adopt_map(struct kv_face *face)
+{
+    struct kv_follower *follower = &face->follower;
+    struct partition_map *map = partition_shard_map(face->partitions);
+    uint32_t known_count = follower->stream_count;
+    for (uint32_t id = known_count; id < map->next_id; id++) {
+        const struct partition *partition = partition_map_find(map, id);
+        if (!partition || partition == &map->split.child)
+            continue;
+        uint32_t slot = first_slot_of(partition);
+        struct kv_stream *parent = known_count ? owner_of(follower, slot) : NULL;
+        struct kv_stream *stream = add_stream(face, id, slot);
+        if (!parent)
+            continue;
+        stream->parent = parent;
+        stream->generation = stream->birth = ++parent->generation;
+        stream->position = (struct kv_feed_position){stream->birth, 0};
+        stream->is_relayed = parent->is_relayed;
+    }
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        skein_assert(one->id < follower->stream_count && follower->streams[one->id]);
+        struct kv_stream *stream = follower->streams[one->id];
+        /* This node has also missed an aborted split or a recovery, and cannot tell when. */
+        if (known_count && one->id >= known_count && stream->generation != one->generation) {
+            stream->parent = NULL;
+            stream->position.generation = UNKNOWN;
+            lose(face);
+        }
+        stream->generation = one->generation;
+        stream->is_empty = partition_is_empty(map, one);
+    }
+}
+
+/* An empty partition is followed only up to its last fence, and not at all from an unknown place.
+ */
+static bool
+has_ended(const struct kv_stream *stream)
+{
+    return stream->is_empty && stream->position.generation >= stream->generation;
+}
+
+/* What happened to a key before a split is delivered before what happened after it. */
+static bool
+awaits_parent(const struct kv_stream *stream)
+{
+    for (; stream->parent; stream = stream->parent)
+        if (stream->parent->position.generation < stream->birth)
+            return true;
+    return false;
+}
+
+/* After a split both halves have all keys for a while, and both would report an expiry. */
+static bool
+owned(const struct kv_stream *stream, uint32_t generation, struct kv_arg key)
+{
+    const struct kv_face *face = stream->face;
+    const struct kv_stream *owner =
+        face->follower.streams[kv_layout_owner(face->layout, kv_slot(key))->id];
+    while (owner != stream && owner->parent && owner->birth > generation)
+        owner = owner->parent;
+    return owner == stream;
+}
+
+/* ---- replies ---- */
+
+static void
+deliver(const struct kv_stream *stream, uint32_t generation, const struct kv_feed_record *record)
+{
+    struct kv_face *face = stream->face;
+    char name[64] = "";
+    if (record->kind == KV_FEED_MESSAGE || record->kind == KV_FEED_SHARD_MESSAGE) {
+        kv_pubsub_publish(&face->pubsub, record->kind == KV_FEED_SHARD_MESSAGE, record->name,
+                          &record->text);
+    } else if (record->kind == KV_FEED_CHANGE && record->name.count == 8) {
+        kv_tracking_invalidate(face, &record->text, wire_load(record->name.data, 8));
+    } else if (record->kind == KV_FEED_CHANGE_OF_ALL) {
+        kv_tracking_invalidate(face, NULL, 0);
+    } else if (record->name.count < sizeof name && owned(stream, generation, record->text)) {
+        memcpy(name, record->name.data, record->name.count);
+        kv_notify_event(&face->pubsub, (char)record->kind, name, record->db, record->text);
+    }
+}
+
+static enum outcome
+take_records(struct kv_stream *stream, struct wire_reader *in, struct kv_feed_position end)
+{
+    const struct kv_feed_position begin = stream->position;
+    struct kv_feed_position at = begin;
+    struct kv_feed_record record;
+    while (kv_feed_next(in, &record, &at)) {
+        /* Beyond a fence only the next map tells whose keys these are. */
+        if (at.generation > stream->generation)
+            return HELD;
+        if (!kv_feed_precedes(begin, at))
+            continue;
+        stream->position = at;
+        if (record.kind != KV_FEED_ENTRY)
+            deliver(stream, at.generation, &record);
+    }
+    if (in->failed)
+        return FAILED;
+    if (kv_feed_precedes(stream->position, end))
+        stream->position = end;
+    return CURRENT;
+}
+
+/* Version 0.2.0 has no feed. Its partition relays, and whatever a feed has later is new. */
+static enum outcome
+take_refusal(struct kv_stream *stream)
+{
+    stream->is_relayed = true;
+    if (stream->position.generation == UNKNOWN || stream->position.generation < stream->generation)
+        stream->position = (struct kv_feed_position){stream->generation, 0};
+    return OLDER;
+}
+
+/* With @accepts_gap, a gap closes the subscribers. */
+static enum outcome
+take_reply(struct kv_stream *stream, const struct replica_call *call, bool accepts_gap)
+{
+    struct kv_face *face = stream->face;
+    struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
+    uint8_t flags = wire_get_u8(&in);
+    struct kv_feed_position end = kv_feed_get_position(&in);
+    struct wire_reader request = wire_reader_of(call->command.data + 6, KV_FEED_POSITION_BYTES);
+    bool lacks[KV_FEED_CLASSES];
+    for (unsigned i = 0; i < KV_FEED_CLASSES; i++)
+        lacks[i] = kv_feed_precedes(stream->position, kv_feed_get_position(&in));
+    if (call->status == -SKEIN_EPROTO && !awaits_parent(stream))
+        return take_refusal(stream);
+    if (call->status < 0 || in.failed || skein_cancelled())
+        return FAILED;
+    if (stream->position.generation == UNKNOWN) {
+        stream->position = end;
+        lose(face); /* for clients that could not wait for this */
+        return BEHIND;
+    }
+    if (awaits_parent(stream))
+        return HELD;
+    /* The request was made before the stream had a position, or before more was wanted. */
+    if (kv_feed_precedes(stream->position, kv_feed_get_position(&request)) ||
+        interest_of(face) & ~wire_load(call->command.data + 1, 5))
+        return BEHIND;
+    stream->is_relayed |= flags & KV_FEED_RELAYED;
+    if (face->pubsub.client_count && !stream->is_relayed &&
+        (lacks[KV_FEED_OF_MESSAGES] || (lacks[KV_FEED_OF_EVENTS] && face->pubsub.event_mask))) {
+        if (!accepts_gap)
+            return GAP;
+        kv_pubsub_report_gap(face);
+    }
+    stream->is_relayed = flags & KV_FEED_RELAYED;
+    if (lacks[KV_FEED_OF_CHANGES])
+        kv_tracking_invalidate(face, NULL, 0);
+    enum outcome outcome = take_records(stream, &in, end);
+    return outcome == CURRENT && flags & KV_FEED_MORE ? BEHIND : outcome;
+}
+
+/* ---- polling ---- */
+
+static struct partition_call
+call_for(const struct kv_stream *stream, uint64_t interest, uint8_t request[REQUEST_BYTES])
+{
+    /* A first position needs no leader, so that a subscription during an election misses nothing.
+     */
+    bool anywhere = stream->position.generation == UNKNOWN && !(interest & KV_FEED_BARRIER);
+    request[0] = KV_SERVE_FEED;
+    wire_store(request + 1, interest, 5);
+    kv_feed_store_position(request + 6, stream->position);
+    return (struct partition_call){PARTITION_SERVE,
+                                   stream->id,
+                                   0,
+                                   {.kind = REPLICA_READ,
+                                    .level = anywhere ? REPLICA_STALE : REPLICA_LINEARIZABLE,
+                                    .command = bytes_borrow(request, REQUEST_BYTES)}};
+}
+
+/* @node 0 is the leader, as far as it can be reached. */
+static enum outcome
+poll_at(struct kv_stream *stream, uint32_t node, bool accepts_gap)
+{
+    uint8_t request[REQUEST_BYTES];
+    uint64_t interest = interest_of(stream->face);
+    struct partition_call call = call_for(stream, interest, request);
+    call.node = node;
+    stream->face->follower.polled_interest &= interest;
+    partition_call_all(stream->face->partitions, &call, 1, skein_deadline_in(POLL_NS));
+    enum outcome outcome = take_reply(stream, &call.call, accepts_gap);
+    bytes_unref(&call.call.reply);
+    return outcome;
+}
+
+/* A replica that has restarted or has been sent a snapshot lacks what another may still have.
+ * False if none does. */
+static bool
+search_replicas(struct kv_stream *stream)
+{
+    struct partition_map *map = partition_map_ref(partition_shard_map(stream->face->partitions));
+    struct partition *partition = partition_map_find(map, stream->id);
+    const struct kv_feed_position begin = stream->position;
+    uint64_t until_ns = skein_deadline_in(SEARCH_NS);
+    bool has_hope = true, has_found = false;
+    while (has_hope && !has_found && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(RETRY_NS)) == 0) {
+        has_hope = false;
+        for (uint32_t i = 0; i < map->node_count && !has_found; i++) {
+            const struct partition_node *node = &map->nodes[i];
+            if (partition_is_home(map, partition) ? node->flags & PARTITION_NODE_ROOT
+                                                  : !!partition_holder(partition, node->peer.node))
+                has_hope |= poll_at(stream, node->peer.node, false) != GAP;
+            has_found = kv_feed_precedes(begin, stream->position);
+        }
+    }
+    partition_map_unref(map);
+    return has_found;
+}
+
+static void
+poll_main(void *arg)
+{
+    struct kv_stream *stream = arg;
+    while (!skein_cancelled() && !has_ended(stream)) {
+        enum outcome outcome = awaits_parent(stream) ? HELD : poll_at(stream, 0, false);
+        if (outcome == GAP && !search_replicas(stream))
+            outcome = poll_at(stream, 0, true);
+        if (outcome > BEHIND)
+            (void)!skein_sleep(skein_deadline_in(outcome == OLDER ? OLDER_RETRY_NS : RETRY_NS));
+    }
+    stream->is_polled = false;
+}
+
+static void
+stop_polls(struct kv_follower *follower)
+{
+    skein_scope_cancel(&follower->polls);
+    skein_scope_join(&follower->polls);
+    skein_scope_init(&follower->polls);
+    follower->polled_interest = UINT64_MAX;
+}
+
+static void
+tend_polls(struct kv_face *face)
+{
+    struct kv_follower *follower = &face->follower;
+    /* A poll that asks for too little would hold up the rest until it is answered. */
+    if (interest_of(face) & ~follower->polled_interest)
+        stop_polls(follower);
+    if (follower->stream_count == 0 && face->layout->epoch)
+        adopt_map(face);
+    for (uint32_t id = 0; id < follower->stream_count; id++) {
+        struct kv_stream *stream = follower->streams[id];
+        if (stream && !stream->is_polled && !has_ended(stream))
+            stream->is_polled =
+                skein_spawn(&follower->polls, "feed", poll_main, stream, SKEIN_STACK_SMALL) == 0;
+    }
+}
+
+/* ---- rounds ---- */
+
+/* Asks each stream that is not in @done yet. Returns the worst outcome. */
+static enum outcome
+ask_streams(struct kv_face *face, bool *done, uint32_t stream_count, uint64_t deadline_ns)
+{
+    struct kv_stream **const *streams = &face->follower.streams; /* a new map may move them */
+    struct partition_call *calls = mem_alloc(stream_count * (sizeof(*calls) + REQUEST_BYTES));
+    uint8_t(*requests)[REQUEST_BYTES] = (void *)(calls + stream_count);
+    uint64_t interest = interest_of(face) | KV_FEED_BARRIER;
+    enum outcome worst = CURRENT;
+    uint32_t count = 0;
+    for (uint32_t id = 0; id < stream_count; id++)
+        if ((*streams)[id] && !done[id] && !has_ended((*streams)[id]))
+            calls[count++] = call_for((*streams)[id], interest, requests[id]);
+    partition_call_all(face->partitions, calls, count, deadline_ns);
+    for (struct partition_call *call = calls; call < calls + count; call++) {
+        struct kv_stream *stream = (*streams)[call->partition];
+        enum outcome outcome = take_reply(stream, &call->call, false);
+        bytes_unref(&call->call.reply);
+        if (outcome == OLDER)
+            kv_tracking_invalidate(face, NULL, 0);
+        /* Behind a fence, a child that this shard does not know may have taken writes. */
+        if (outcome == CURRENT && stream->position.generation > stream->generation)
+            outcome = HELD;
+        done[stream->id] = outcome == CURRENT || outcome == OLDER;
+        worst = !done[stream->id] && outcome > worst ? outcome : worst;
+    }
+    mem_free(calls);
+    return worst;
+}
+
+static bool
+make_round(struct kv_face *face)
+{
+    uint64_t deadline_ns = skein_deadline_in(ROUND_NS);
+    enum outcome outcome = BEHIND;
+    uint32_t count = 0;
+    bool *done = NULL;
+    /* A node that lags still forwards reads, so each failure counts. */
+    if (!face->layout->epoch)
+        return kv_face_catch_up(face, ROUND_NS) == 0;
+    while (outcome != CURRENT || count < face->follower.stream_count) {
+        if (skein_now_ns() >= deadline_ns ||
+            (outcome > BEHIND && skein_sleep(skein_deadline_in(RETRY_NS)) < 0))
+            break;
+        done = mem_realloc(done, face->follower.stream_count);
+        while (count < face->follower.stream_count)
+            done[count++] = false;
+        outcome = ask_streams(face, done, count, deadline_ns);
+    }
+    mem_free(done);
+    return outcome == CURRENT && count == face->follower.stream_count;
+}
+
+static void
+follower_main(void *arg)
+{
+    struct kv_face *face = arg;
+    struct kv_follower *follower = &face->follower;
+    for (int rc = 0; !skein_cancelled() && (rc == 0 || interest_of(face));) {
+        tend_polls(face);
+        if (face->tracking.tracker_count || follower->wanted_count > follower->ended_count) {
+            follower->begun_count++;
+            if (!make_round(face) && !skein_cancelled())
+                kv_tracking_invalidate(face, NULL, 0);
+            follower->ended_count++;
+            skein_wake_all(&follower->ended);
+            tend_polls(face);
+        }
+        uint64_t pause_ns = face->tracking.tracker_count
+                                ? CHECK_NS + face->layout->count * CHECK_NS_PER_PART
+                                : IDLE_NS;
+        rc = follower->wanted_count > follower->ended_count
+                 ? 0
+                 : skein_wait(&follower->wanted, skein_deadline_in(pause_ns));
+        /* This suspends, so the loop looks again whether a client has come. */
+        if (rc < 0 && !interest_of(face))
+            stop_polls(follower);
+    }
+    if (skein_cancelled())
+        stop_polls(follower);
+    while (follower->stream_count > 0)
+        mem_free(follower->streams[--follower->stream_count]);
+    mem_free(follower->streams);
+    follower->streams = NULL;
+    follower->is_running = false;
+    skein_wake_all(&follower->ended);
+}
+
+bool
+kv_follower_start(struct kv_face *face)
+{
+    struct kv_follower *follower = &face->follower;
+    if (!follower->is_running && !face->stopping && interest_of(face))
+        follower->is_running =
+            skein_spawn(&face->scope, "follower", follower_main, face, SKEIN_STACK_SMALL) == 0;
+    skein_wake_one(&follower->wanted);
+    return follower->is_running;
+}
+
+void
+kv_follower_on_map(struct kv_face *face, uint32_t old_epoch)
+{
+    if (old_epoch == 0 && interest_of(face) && !kv_follower_start(face))
+        lose(face);
+    if (!face->follower.is_running)
+        return;
+    /* Until this moment the root's own log was delivered, so its feeds go on from there. */
+    for (uint32_t id = 0; old_epoch == 0 && id < face->group_count; id++) {
+        const struct replica *group = kv_face_group(face, id);
+        const struct partition_map *map = partition_shard_map(face->partitions);
+        for (uint32_t i = 0; i < map->count; i++)
+            if (map->partitions[i].id == id)
+                add_stream(face, id, first_slot_of(&map->partitions[i]))->position =
+                    (struct kv_feed_position){fence_generation(group),
+                                              control_figures(group).applied_index};
+    }
+    uint32_t known_count = face->follower.stream_count;
+    adopt_map(face);
+    /* A fence does not end a poll, and the child waits until its parent has reported it. */
+    if (face->follower.stream_count > known_count)
+        face->follower.wanted_count = face->follower.begun_count + 1;
+    skein_wake_one(&face->follower.wanted);
+}
+
+/* Such a node has applied whatever it has acknowledged. */
+static bool
+leads_all(const struct kv_face *face)
+{
+    for (uint32_t i = 0; i < face->group_count; i++)
+        if (!replica_leads(kv_face_group(face, i)))
+            return false;
+    return face->group_count > 0 && !face->layout->epoch;
+}
+
+void
+kv_follower_catch_up(struct kv_face *face)
+{
+    struct kv_follower *follower = &face->follower;
+    uint64_t round = follower->begun_count + 1, deadline_ns = skein_deadline_in(ROUND_NS);
+    if (leads_all(face) || !kv_follower_start(face))
+        return;
+    follower->wanted_count = round;
+    while (follower->ended_count < round && follower->is_running &&
+           skein_wait(&follower->ended, deadline_ns) == 0)
+        continue;
+}
+
+static bool
+has_positions(const struct kv_face *face)
+{
+    const struct kv_follower *follower = &face->follower;
+    for (uint32_t id = 0; id < follower->stream_count; id++) {
+        const struct kv_stream *stream = follower->streams[id];
+        if (stream && stream->position.generation == UNKNOWN && !stream->is_empty)
+            return false;
+    }
+    return follower->stream_count > 0 || (face->group_count > 0 && !face->layout->epoch);
+}
+
+void
+kv_follower_join(struct kv_face *face)
+{
+    uint64_t until_ns = skein_deadline_in(face->options.command_timeout_ns);
+    face->follower.joining_count++;
+    if (!face->layout->epoch)
+        (void)!kv_face_catch_up(face, ROUND_NS);
+    if (face->layout->epoch)
+        kv_follower_catch_up(face);
+    /* A position that came only later would close the subscriber. */
+    while (face->partitions && !has_positions(face) && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(RETRY_NS)) == 0 && !face->stopping)
+        (void)kv_follower_start(face);
+    face->follower.joining_count--;
+}
