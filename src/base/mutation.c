@@ -55,6 +55,10 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_LOST_TAIL] = "lost-tail",
     [MUTATION_STALE_MAP] = "stale-map",
     [MUTATION_SPOP_DIFFERS] = "spop-differs",
+    [MUTATION_LOCK_RELEASED_EARLY] = "lock-released-early",
+    [MUTATION_DECISION_LOST] = "decision-lost",
+    [MUTATION_SPLIT_DROPS_LOCKS] = "split-drops-locks",
+    [MUTATION_READ_IGNORES_LOCKS] = "read-ignores-locks",
 };
 
 const char *

@@ -62,6 +62,10 @@ enum mutation {
     MUTATION_LOST_TAIL,          /* a split leaves the last entries before the fence behind */
     MUTATION_STALE_MAP,          /* a partition answers reads that were routed by an older map */
     MUTATION_SPOP_DIFFERS,       /* SPOP removes another member on each replica */
+    MUTATION_LOCK_RELEASED_EARLY, /* a transaction's locks are released before its commit */
+    MUTATION_DECISION_LOST,       /* a participant forgets a commit at once */
+    MUTATION_SPLIT_DROPS_LOCKS,   /* the fence of a split releases all locks */
+    MUTATION_READ_IGNORES_LOCKS,  /* a read does not wait for a pending commit */
     MUTATION_COUNT
 };
 

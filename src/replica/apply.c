@@ -7,6 +7,7 @@
 #include "raft/codec.h"
 #include "raft/confchange.h"
 #include "replica/control/control.h"
+#include "replica/session/sessions_internal.h"
 #include "replica/wire/entry.h"
 #include "replica/state.h"
 #include "skein/error.h"
@@ -65,6 +66,30 @@ waiter_of(struct proposal *proposal, uint32_t ordinal)
     return first->ordinal == ordinal || mutation_on(MUTATION_REPLY_TO_NEXT) ? first : NULL;
 }
 
+/* True if the command is a transaction's request or waits for a lock, and has been dealt with. */
+static bool
+apply_locking(struct replica *replica, struct replica_command *command, bool in_session,
+              struct request *waiter)
+{
+    struct wire_writer *out = &replica->host->reply;
+    struct txn_request request;
+    uint64_t blocker = txn_write_blocker(replica, command->data, in_session);
+    command->locks = txn_held_locks(replica);
+    if (blocker && waiter)
+        txn_park(replica, waiter, blocker);
+    if (blocker || !in_session || !txn_decode(replica, command->data, &request))
+        return blocker != 0;
+    txn_apply(replica, &request, command, waiter ? out : NULL);
+    bool has_failed = persist_machine_failed(replica);
+    if (waiter && !has_failed)
+        request_finish(replica, waiter, 0, out->data, out->count);
+    out->count = 0;
+    /* The next command of the entry may lock the same keys again. */
+    if (!has_failed && request.op != TXN_LOCK)
+        txn_answer_parked(replica);
+    return true;
+}
+
 /* One command of an entry, and the answer to whoever waits for it. */
 static void
 apply_one(struct replica *replica, struct replica_command *command, bool in_session,
@@ -73,6 +98,9 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
     struct wire_writer *out = &replica->host->reply;
     struct bytes kept = {0};
     int rc = 1;
+    if ((in_session || replica->sessions->locks.held_count) &&
+        apply_locking(replica, command, in_session, waiter))
+        return;
     if (in_session && control_is(command->data)) {
         rc = control_take(replica, command, &kept);
         in_session = false;
@@ -196,6 +224,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         }
         checkpoint_note_applied(replica, entry->index, entry->data.count + 64);
     }
+    if (replica->parking.has_released && replica->phase != REPLICA_FAILED)
+        txn_unpark(replica);
     if (replica->host->reply.capacity > ENVELOPE_FORWARD_BYTES_MAX)
         wire_writer_deinit(&replica->host->reply);
     if (count > 0 && (replica->fence.holds_writes || replica->resolve_waits) &&
@@ -254,12 +284,30 @@ query(struct replica *replica, struct request *request, uint64_t now_ms)
                                       .is_long = request->resolve_need == RESOLVE_LONG};
     command.pause = command.is_long ? pause_work : NULL;
     command.pause_owner = replica->host;
+    command.locks = txn_held_locks(replica);
     ops->query(replica->machine, &command, &replica->host->reply);
     pause_end(replica->host);
     if (command.is_long || !ops->resolver || !ops->resolver->gave_up(replica->machine))
         return true;
     request->resolve_need = RESOLVE_LONG;
     return false;
+}
+
+bool
+apply_parked_read(struct replica *replica, struct request *request)
+{
+    struct wire_writer *out = &replica->host->reply;
+    /* Long work must be announced first, which a new round of reads does. */
+    bool answered = request->resolve_need != RESOLVE_LONG &&
+                    request->generation == fence_generation(replica) &&
+                    query(replica, request, replica_now_ms(replica));
+    bool has_failed = persist_machine_failed(replica);
+    if (answered && !has_failed)
+        request_finish(replica, request, 0, out->data, out->count);
+    else if (!has_failed)
+        request_requeue(replica, request);
+    out->count = 0;
+    return !has_failed;
 }
 
 static void
@@ -281,6 +329,13 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
         if (request->generation != generation && request->command.count > 0 &&
             !mutation_on(MUTATION_STALE_MAP)) {
             request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
+            continue;
+        }
+        uint64_t blocker = replica->sessions->locks.held_count && !request->is_barrier
+                               ? txn_read_blocker(replica, request->command)
+                               : 0;
+        if (blocker) {
+            txn_park(replica, request, blocker);
             continue;
         }
         bool answered = request->is_barrier || query(replica, request, now_ms);

@@ -55,6 +55,7 @@ may_sleep(struct replica *replica)
     return (!replica->raft || raft_asleep(replica->raft)) && !replica->ready &&
            list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
            list_is_empty(&replica->forwarded) && list_is_empty(&replica->remotes) &&
+           list_is_empty(&replica->parking.parked) &&
            replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
            replica->backlog.count == 0 && !members_must_follow(replica);
 }
@@ -79,6 +80,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         card_yield(replica, now_ns);
         stall_tick(replica, now_ns);
         edition_tick(replica, now_ns);
+        txn_unpark(replica);
         if (load_wanted(replica))
             snapshot_receive_signal(replica);
     }

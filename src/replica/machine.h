@@ -33,6 +33,8 @@ struct replica_edition {
     uint16_t machine; /* its machine's commands */
 };
 
+struct txn_locks;
+
 struct replica_command {
     uint64_t index;    /* of the log entry; several commands may share one */
     uint64_t time_ms;  /* log time */
@@ -45,6 +47,7 @@ struct replica_command {
      * applied. True if the work is to be given up (replica/peer/pause.h). */
     bool (*pause)(void *owner);
     void *pause_owner;
+    const struct txn_locks *locks; /* of transactions (replica/txn/locks.h); NULL: none is held */
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
@@ -69,8 +72,9 @@ enum {
 };
 enum replica_resolved {
     REPLICA_RESOLVED,
-    REPLICA_RESOLVED_LAST,    /* the entry has taken long enough, and ends with this command */
-    REPLICA_RESOLVED_TOO_LONG /* given up: begin again with REPLICA_RESOLVE_LONG */
+    REPLICA_RESOLVED_LAST,     /* the entry has taken long enough, and ends with this command */
+    REPLICA_RESOLVED_TOO_LONG, /* given up: begin again with REPLICA_RESOLVE_LONG */
+    REPLICA_RESOLVED_REFUSED   /* it stays out of the log, and what was appended is its reply */
 };
 struct replica_resolver_ops {
     uint64_t long_ms;
@@ -121,6 +125,13 @@ struct replica_machine_ops {
     /* What not every machine has; NULL else. */
 
     const struct replica_resolver_ops *resolver;
+
+    /* From this edition on, it takes part in transactions (replica/txn/participant.h); 0: never. */
+    uint16_t txn_edition;
+    /* blocker - the first txn_locks_blocker that is not 0 among the keys of @command, which may be
+     * any bytes. It must be deterministic. @writes is false for a query. */
+    uint64_t (*blocker)(void *machine, const struct txn_locks *locks, struct bytes command,
+                        bool writes);
 
     /* The name in its group's directory under which it keeps its state, if it does. */
     const char *directory;

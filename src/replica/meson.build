@@ -9,6 +9,7 @@ replica_lib = static_library('skein_replica',
   'session/sessions_stream.c', 'snapshot/snapshot_receive.c', 'snapshot/snapshot_send.c', 'snapshot/snapshot_tail.c', 'stall.c', 'status.c', 'peer/thrift.c', 'snapshot/throttle.c', 'peer/twin.c', 'request/wave.c', 'request/window.c', 'membership/wish.c', 'membership/witness.c',
   'keys/admission.c', 'keys/join.c', 'keys/keys.c', 'keys/ticket.c', 'link/link_secure.c',
   'membership/steer.c', 'options.c', 'request/timing.c',
+  'txn/coordinator.c', 'txn/locks.c', 'txn/locks_stream.c', 'txn/parking.c', 'txn/participant.c', 'txn/protocol.c', 'txn/recovery.c',
   'control/command.c', 'control/control.c', 'control/fence.c', 'control/inspect.c', 'control/registry.c', 'control/side.c',
   include_directories: inc)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,

@@ -78,6 +78,8 @@ replica_create(struct host *host, uint32_t group)
     skein_waitq_init(&replica->receive.wake);
     list_init(&replica->writes.durable);
     list_init(&replica->queue);
+    list_init(&replica->parking.parked);
+    skein_waitq_init(&replica->parking.begun);
     list_init(&replica->proposals);
     list_init(&replica->reads.batches);
     list_init(&replica->forwarded);

@@ -18,6 +18,7 @@
 #include "replica/request/relay.h"
 #include "replica/membership/witness.h"
 #include "replica/session/sessions.h"
+#include "replica/txn/participant.h"
 
 /*
  * The inside of a replica, shared by the files of this folder.
@@ -96,6 +97,7 @@ struct replica {
     struct skein_list remotes;
     struct replica_reads reads;
     struct replica_relay relay;
+    struct txn_parking parking;
 
     /* the machine */
     void *machine;
@@ -161,6 +163,9 @@ void apply_fail_unreadable(struct replica *replica, const struct raft_entry *ent
 /* apply_reads - answer the reads whose index is applied, as many as one turn may; the next one
  * goes on. */
 void apply_reads(struct replica *replica);
+/* apply_parked_read - answer a read that has waited for a lock, or queue it again. False if the
+ * machine has failed. */
+bool apply_parked_read(struct replica *replica, struct request *request);
 /* apply_forget_proposals - what was proposed up to @index may or may not be in the state that a
  * snapshot brought. */
 void apply_forget_proposals(struct replica *replica, uint64_t index);

@@ -204,6 +204,8 @@ propose_queue(struct replica *replica)
     }
     if (backlog_is_long(replica) || edition_holds_sessions(replica, now_ns))
         return;
+    if (!list_is_empty(&replica->parking.parked))
+        txn_arrange_queue(replica);
     /* Group commit: while the log is busy with two writes, the next one gathers. */
     int rc = 1;
     for (uint32_t i = 0;

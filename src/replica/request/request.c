@@ -118,6 +118,7 @@ void
 request_finish_all(struct replica *replica, int queued_status)
 {
     finish_list(replica, &replica->queue, queued_status);
+    finish_list(replica, &replica->parking.parked, queued_status);
     finish_list(replica, &replica->forwarded, queued_status);
     while (!list_is_empty(&replica->proposals)) {
         struct proposal *proposal = LIST_ENTRY(replica->proposals.next, struct proposal, link);

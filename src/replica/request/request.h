@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "replica/replica.h"
 #include "replica/request/timing.h"
+#include "replica/txn/participant.h"
 #include "skein/fiber.h"
 
 /*
@@ -55,6 +56,7 @@ struct request {
     uint32_t ordinal;                /* in its entry */
     const struct proposal *proposal; /* while it is proposed */
     struct request_timing timing;
+    struct txn_wait wait;
     struct skein_list wave_link; /* host_wave.held */
     uint64_t wave;               /* in which it left; 0: none */
 

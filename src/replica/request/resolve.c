@@ -17,6 +17,7 @@ struct building {
     uint32_t count;
     size_t entry_bytes;
     struct wire_writer replacements;
+    bool has_taken_out; /* a request has left the queue without a log entry */
 };
 
 /* The machine's part of a write. It is empty if the write is the replica's own. */
@@ -86,26 +87,56 @@ execute(struct replica *replica, struct part *part, struct replica_command *comm
     return resolved == REPLICA_RESOLVED && request->in_session ? REPLICA_RESOLVED_LAST : resolved;
 }
 
+/* As execute, but a request that waits for a lock or is refused leaves the queue. */
+static enum replica_resolved
+execute_or_take_out(struct replica *replica, struct building *b, struct part *part,
+                    struct replica_command *command)
+{
+    struct request *request = part->request;
+    uint64_t blocker = txn_write_blocker(replica, request->command, request->in_session);
+    enum replica_resolved resolved =
+        blocker ? REPLICA_RESOLVED_REFUSED : execute(replica, part, command, &b->replacements);
+    size_t head_bytes = request->in_session ? SESSIONS_HEAD_BYTES : 0;
+    if (resolved != REPLICA_RESOLVED_REFUSED)
+        return resolved;
+    if (blocker)
+        txn_park(replica, request, blocker);
+    else
+        request_finish(replica, request, 0, b->replacements.data + part->begin + head_bytes,
+                       part->bytes - head_bytes);
+    b->has_taken_out = true;
+    replica_signal(replica);
+    return resolved;
+}
+
 static void
 gather_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
              uint64_t time_ms)
 {
     struct replica_command command = {.index = replica->applied_index + 1,
                                       .time_ms = time_ms,
-                                      .edition = replica->edition.machine};
+                                      .edition = replica->edition.machine,
+                                      .locks = txn_held_locks(replica)};
     enum replica_resolved resolved = REPLICA_RESOLVED;
+    bool is_outdated = false; /* the scratch copy does not follow transactions */
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        bool executes = b->count < resolved_count;
+        is_outdated |= request->in_session && txn_is_request(request->command);
+        bool executes = b->count < resolved_count && !is_outdated;
         if (b->count == count || (executes && resolved != REPLICA_RESOLVED) ||
+            (is_outdated && request->resolve_need != RESOLVE_NO) ||
             b->entry_bytes > ENTRY_BYTES_MAX)
             break;
         struct part *part = &b->parts[b->count++];
         *part = (struct part){.request = request, .begin = b->replacements.count};
         if (executes)
-            resolved = execute(replica, part, &command, &b->replacements);
+            resolved = execute_or_take_out(replica, b, part, &command);
+        if (resolved == REPLICA_RESOLVED_REFUSED) {
+            b->count--;
+            break;
+        }
         if (resolved == REPLICA_RESOLVED_TOO_LONG) {
             /* It is tried again once it is the first of an entry. */
             if (--b->count == 0)
@@ -153,7 +184,7 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
     }
     wire_writer_deinit(&b.replacements);
     mem_free(b.parts);
-    if (!failed && b.count == 0) {
+    if (!failed && b.count == 0 && !b.has_taken_out) {
         busy_expect(replica->host, resolver->long_ms);
         replica_signal(replica);
     }

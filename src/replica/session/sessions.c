@@ -62,6 +62,7 @@ sessions_open(struct sessions **out_sessions)
 {
     struct sessions *sessions = mem_zalloc(sizeof(*sessions));
     int rc = store_memtable_open(&sessions->table);
+    txn_locks_init(&sessions->locks);
     if (rc < 0)
         mem_free(sessions);
     else
@@ -76,6 +77,7 @@ sessions_close(struct sessions *sessions)
         return;
     sessions->table->ops->close(sessions->table);
     wire_writer_deinit(&sessions->scratch);
+    txn_locks_clear(&sessions->locks);
     mem_free(sessions);
 }
 
@@ -312,6 +314,17 @@ sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms,
     return take_write(sessions, id, sequence, time_ms, out_kept);
 }
 
+int
+sessions_take_checked(struct sessions *sessions, uint64_t id, uint64_t sequence, uint32_t checksum,
+                      uint64_t time_ms, struct bytes *out_kept)
+{
+    *out_kept = (struct bytes){0};
+    if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+        return -SKEIN_EINVALID;
+    sessions->taken_print = checksum ? checksum : 1;
+    return take_write(sessions, id, sequence, time_ms, out_kept);
+}
+
 void
 sessions_keep(struct sessions *sessions, const void *reply, size_t count)
 {
@@ -350,5 +363,9 @@ sessions_checksum(struct sessions *sessions)
         sum = crc32c(sum, value.data, value.count);
     }
     sessions->table->ops->cursor_close(cursor);
+    struct wire_writer locks = {0};
+    txn_locks_save(&sessions->locks, &locks);
+    sum = locks.count ? crc32c(sum, locks.data, locks.count) : sum;
+    wire_writer_deinit(&locks);
     return sum;
 }

@@ -32,7 +32,8 @@
  *   'x' expiry id (big-endian, log time in ms)  -> empty
  *   kept: u64 sequence, ascending, above the floor | u32 bytes (UINT32_MAX: not kept) | reply
  *
- * The registry (replica/control/registry.h) shares the table, with keys that sort before these.
+ * The registry (replica/control/registry.h) shares the table, with keys that sort before these. In
+ * a checkpoint, rows 't' u32 (big-endian) hold the pieces of txn_locks_save.
  *
  * With the highest bit of count each kept has, behind its sequence, u32 the print of its command: a
  * checksum, by which another command under the same sequence is refused; 0: not known.
@@ -79,6 +80,10 @@ void sessions_set_resolver(struct sessions *sessions, const struct replica_resol
  */
 int sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms,
                   struct bytes *out_command, struct bytes *out_kept) SKEIN_MUST_CHECK;
+/* sessions_take_checked - the same for a write of which only the CRC-32C is known. */
+int sessions_take_checked(struct sessions *sessions, uint64_t id, uint64_t sequence,
+                          uint32_t checksum, uint64_t time_ms,
+                          struct bytes *out_kept) SKEIN_MUST_CHECK;
 /* sessions_keep - the reply of the command that was taken last. */
 void sessions_keep(struct sessions *sessions, const void *reply, size_t count);
 

@@ -3,6 +3,7 @@
 #define REPLICA_SESSIONS_INTERNAL_H
 
 #include "replica/session/sessions.h"
+#include "replica/txn/locks.h"
 #include "store/table.h"
 
 /* What the files of the sessions share: sessions.c takes commands, sessions_record.c reads and
@@ -38,6 +39,7 @@ struct sessions {
     uint32_t head_bytes;
     struct sessions_record record;
     struct wire_writer scratch;
+    struct txn_locks locks; /* here, because they are saved and loaded with the sessions */
 };
 
 /* sessions_record_decode - views in @value. -SKEIN_ECORRUPT: no record. */

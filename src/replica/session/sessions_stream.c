@@ -3,6 +3,7 @@
 #include <endian.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/control/internal.h"
 #include "replica/control/registry.h"
@@ -15,6 +16,44 @@
 /* More than a record of SESSIONS_WINDOW sequences with all the bytes they may have. */
 #define VALUE_BYTES_MAX (FENCE_MAP_BYTES_MAX + 1024)
 _Static_assert(SESSIONS_REPLY_BYTES_MAX <= FENCE_MAP_BYTES_MAX, "a session's record fits too");
+#define LOCKS_KEY_BYTES 5u
+#define LOCKS_PIECE_BYTES ((size_t)FENCE_MAP_BYTES_MAX)
+
+static const uint8_t *
+locks_key(uint8_t key[LOCKS_KEY_BYTES], uint32_t piece)
+{
+    key[0] = 't';
+    wire_store(key + 1, __builtin_bswap32(piece), 4);
+    return key;
+}
+
+static void
+remove_lock_rows(struct store_table *table)
+{
+    uint8_t key[LOCKS_KEY_BYTES];
+    for (uint32_t i = 0; table->ops->remove(table, locks_key(key, i), sizeof key) == 0;)
+        i++;
+}
+
+/* The records of transactions are rows only for this instant, which keeps each change cheap. */
+static struct store_snapshot *
+capture(struct sessions *sessions)
+{
+    struct store_table *table = sessions->table;
+    struct wire_writer out = {0};
+    uint8_t key[LOCKS_KEY_BYTES];
+    txn_locks_save(&sessions->locks, &out);
+    for (size_t at = 0; at < out.count; at += LOCKS_PIECE_BYTES) {
+        size_t count = out.count - at < LOCKS_PIECE_BYTES ? out.count - at : LOCKS_PIECE_BYTES;
+        if (table->ops->put(table, locks_key(key, (uint32_t)(at / LOCKS_PIECE_BYTES)), sizeof key,
+                            bytes_borrow(out.data + at, count)) < 0)
+            mem_exhausted("out of memory while transactions were saved");
+    }
+    wire_writer_deinit(&out);
+    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    remove_lock_rows(table);
+    return snapshot;
+}
 
 /* The machine captures its state before its first byte, and writing may suspend: so the sessions,
  * captured before, are written when that byte comes. */
@@ -58,10 +97,8 @@ sessions_save(struct sessions *sessions, const struct replica_machine_ops *ops, 
               struct replica_sink *sink)
 {
     struct store_table *table = sessions->table;
-    struct save save = {.base.write = write_machine,
-                        .inner = sink,
-                        .table = table,
-                        .snapshot = table->ops->snapshot_take(table)};
+    struct save save = {
+        .base.write = write_machine, .inner = sink, .table = table, .snapshot = capture(sessions)};
     int rc = ops->snapshot_save(machine, &save.base);
     if (rc == 0 && !save.written)
         rc = write_sessions(&save);
@@ -73,6 +110,7 @@ struct loading {
     struct replica_source *source;
     struct sessions *sessions;
     uint64_t index_count;
+    struct wire_writer locks;
 };
 
 static int
@@ -91,6 +129,12 @@ check_entry(void *context, struct bytes key, struct bytes value)
     struct sessions *sessions = loading->sessions;
     if (registry_owns(key, value) || fence_owns(key, value))
         return 0;
+    if (key.count == LOCKS_KEY_BYTES && key.data[0] == 't') {
+        uint8_t wanted[LOCKS_KEY_BYTES];
+        locks_key(wanted, (uint32_t)(loading->locks.count / LOCKS_PIECE_BYTES));
+        wire_put_raw(&loading->locks, value.data, value.count);
+        return memcmp(key.data, wanted, sizeof wanted) == 0 ? 0 : -SKEIN_ECORRUPT;
+    }
     if (key.count == 9 && key.data[0] == 's') {
         if (sessions_record_decode(value, &sessions->record) < 0)
             return -SKEIN_ECORRUPT;
@@ -120,6 +164,7 @@ static void
 empty_all(struct sessions *sessions)
 {
     sessions->table->ops->clear(sessions->table);
+    txn_locks_clear(&sessions->locks);
     sessions->stats.count = sessions->stats.reply_bytes = sessions->soonest_ms = 0;
 }
 
@@ -135,8 +180,11 @@ load_sessions(struct sessions *sessions, struct replica_source *source)
         rc = -SKEIN_EFORMAT;
     if (rc == 0)
         rc = table_stream_load(sessions->table, &limits, read_source, check_entry, &loading);
-    if (rc == 0 && loading.index_count != sessions->stats.count)
+    if (rc == 0 && (loading.index_count != sessions->stats.count ||
+                    !txn_locks_load(&sessions->locks, txn_view(&loading.locks))))
         rc = -SKEIN_ECORRUPT;
+    remove_lock_rows(sessions->table);
+    wire_writer_deinit(&loading.locks);
     return rc;
 }
 

@@ -182,8 +182,9 @@ prepare(struct replica *replica)
 }
 
 static void
-add_entry(struct replica_ahead *ahead, const struct raft_entry *entry)
+add_entry(struct replica *replica, const struct raft_entry *entry)
 {
+    struct replica_ahead *ahead = &replica->host->ahead;
     struct entry_reader reader;
     if (entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0 ||
         entry_open(&reader, entry->data) < 0)
@@ -196,6 +197,13 @@ add_entry(struct replica_ahead *ahead, const struct raft_entry *entry)
         if (in_session && control_is(command)) {
             if (control_untag(command, NULL, &command))
                 ahead_add(ahead, command);
+            continue;
+        }
+        if (in_session && txn_is_request(command)) {
+            struct bytes stored = txn_stored_commands(replica, command);
+            struct wire_reader in = wire_reader_of(stored.data, stored.count);
+            while (wire_left(&in) > 0 && !in.failed)
+                ahead_add(ahead, txn_get_list(&in));
             continue;
         }
         size_t head = in_session ? SESSIONS_HEAD_BYTES : 0;
@@ -214,7 +222,7 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
      * the next one. */
     size_t bytes = entry->data.count;
     mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
-    add_entry(&replica->host->ahead, entry);
+    add_entry(replica, entry);
     prepare(replica);
 }
 

@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef TXN_COORDINATOR_H
+#define TXN_COORDINATOR_H
+
+#include "replica/replica.h"
+#include "replica/txn/protocol.h"
+
+/*
+ * The coordinator's side of a transaction (docs/design/0049-transactions.md). txn_run calls the
+ * body once for each attempt:
+ *
+ *     part = txn_part(txn, id, generation);
+ *     txn_want(part, hash, false), txn_ask(part, query), txn_read(txn), txn_take_reply(part)  ...
+ *     txn_want(part, hash, true), txn_ask(part, check), txn_write(part, command)              ...
+ *     txn_prepare(txn), compare the checks, txn_commit(txn)
+ *
+ * Functions that suspend return 0, or a code that the body returns at once: -SKEIN_EAGAIN and
+ * -SKEIN_EMOVED make another attempt. The body also returns -SKEIN_EAGAIN if a check has failed.
+ * Whatever is still locked when it returns is aborted. Everything runs on one shard.
+ */
+
+#define TXN_HOT_COUNT 256u
+
+struct txn_call {
+    uint32_t partition;
+    struct replica_call call; /* without a replica */
+};
+
+struct txn_stats {
+    uint64_t started;
+    uint64_t committed; /* including those that only read */
+    uint64_t aborted;   /* ended without effect: by an error, or by the body's choice */
+    uint64_t unknown;   /* the coordinator has not learned the outcome */
+    uint64_t conflicts; /* attempts that were repeated */
+    uint64_t recovered; /* committed or aborted here for another coordinator */
+};
+
+/* One for each shard. It is zeroed, and then given its functions. */
+struct txn_coordinator {
+    /* call_all - as partition_call_all. */
+    void (*call_all)(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+                     uint64_t deadline_ns);
+    /* await_map - wait briefly for a newer partition map. Returns as partition_await_map. */
+    int (*await_map)(struct txn_coordinator *coordinator, uint64_t deadline_ns);
+    struct txn_stats stats;
+
+    /* The rest is private. */
+    uint64_t timestamp;
+    struct txn_finished *finished; /* for each partition, the commits that it may forget */
+    size_t finished_count, finished_capacity;
+    uint64_t hot_until_ns[TXN_HOT_COUNT]; /* by the hash of a lock that has met a conflict */
+};
+
+void txn_coordinator_deinit(struct txn_coordinator *coordinator);
+
+struct txn_lock {
+    uint64_t hash;
+    bool is_exclusive;
+};
+
+struct txn_part {
+    uint32_t partition, generation;
+    /* Those of the last round. After txn_commit they may be lost with a leader. */
+    bool has_replies;
+
+    /* The rest is private. */
+    struct txn_lock *locks; /* of all attempts; the first held_count were granted in this one */
+    size_t lock_count, lock_capacity, held_count;
+    struct wire_writer queries, commands;
+    struct txn_once once;
+    uint64_t ticket;
+    uint32_t step;
+    bool may_hold, holds_exclusive, is_chosen, is_silent, is_committed;
+    struct bytes answer;
+    struct txn_reply reply;
+    struct wire_reader replies;
+    int status;
+};
+
+struct txn {
+    /* The caller sets these, and zeroes the rest. */
+    struct txn_coordinator *coordinator;
+    uint64_t deadline_ns;
+    enum replica_level level; /* of txn_read; not REPLICA_STALE */
+    bool locks_first;         /* txn_read locks; it is set after a conflict */
+    uint32_t patience_ms;     /* how long participants wait for the next request; 0: the default */
+
+    uint32_t conflict_count;
+    struct txn_part **parts; /* in the order of their ids */
+    size_t part_count;
+    struct bytes repeated; /* the session's reply after -SKEIN_EEXIST; freed with the attempt */
+
+    /* The rest is private. */
+    size_t part_capacity;
+    struct txn_id id;
+    uint32_t timeout_count;
+    bool has_locked, is_decided;
+};
+
+/*
+ * txn_run - run @body until it ends, or until the deadline. **Returns** what the body returned
+ * last. At the deadline that is -SKEIN_EBUSY after conflicts, and -SKEIN_ENOLEADER if a partition
+ * was silent. Of all errors, only -SKEIN_EUNKNOWN leaves open whether the transaction is applied.
+ */
+int txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg) SKEIN_MUST_CHECK;
+
+/* txn_part - find or add a participant. It is valid until the body returns. */
+struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
+/* txn_want - add a lock on txn_key_hash of a key, or on TXN_ALL, to the next round that locks. */
+void txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive);
+/* txn_ask - add a query to the next round; for txn_read at most one. It is copied. */
+void txn_ask(struct txn_part *part, struct bytes query);
+/* txn_write - add a command that the commit applies. It is copied. */
+void txn_write(struct txn_part *part, struct bytes command);
+/* txn_take_reply - the next reply of the last round, as a view that lasts until the next round. */
+struct bytes txn_take_reply(struct txn_part *part);
+
+/* txn_read - answer the queries: without locks, or with locks_first under those that are wanted. */
+int txn_read(struct txn *txn) SKEIN_MUST_CHECK;
+/* txn_lock - take the wanted locks, and answer the queries under them. */
+int txn_lock(struct txn *txn) SKEIN_MUST_CHECK;
+/* txn_release - end a transaction that has only read. It succeeds if all locks were still held. */
+int txn_release(struct txn *txn) SKEIN_MUST_CHECK;
+
+/* txn_once - make it a write in a session of @part. @once->reply is borrowed until txn_prepare,
+ * which can then also return as replica_submit_once, or -SKEIN_EEXIST with txn->repeated. */
+void txn_once(struct txn_part *part, const struct txn_once *once);
+/* txn_prepare - as txn_lock, at all participants and with the commands. No lock may follow. */
+int txn_prepare(struct txn *txn) SKEIN_MUST_CHECK;
+/* txn_commit - apply the commands, whose replies can then be taken. */
+int txn_commit(struct txn *txn) SKEIN_MUST_CHECK;
+
+/* ---- recovery.c ---- */
+
+/* txn_recovery_start - start the fiber that ends the transactions of dead coordinators while
+ * @replica leads. Cancel and join @scope before either argument goes. **Returns** as skein_spawn.
+ */
+int txn_recovery_start(struct txn_coordinator *coordinator, struct replica *replica,
+                       struct skein_scope *scope) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/txn/participant.h"
+
+#include "base/mutation.h"
+#include "replica/control/control.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/state.h"
+#include "skein/error.h"
+
+/* A commit keeps replies up to this size, for a coordinator that has lost them with a leader. */
+#define KEPT_BYTES_MAX ((size_t)16 << 10)
+
+static struct txn_locks *
+locks_of(const struct replica *replica)
+{
+    return &replica->sessions->locks;
+}
+
+void
+txn_status(const struct replica *replica, struct txn_status *out_status)
+{
+    *out_status = (struct txn_status){.lock_count = locks_of(replica)->held_count,
+                                      .record_count = locks_of(replica)->record_count,
+                                      .waits = replica->parking.order_count};
+    list_for_each (link, &replica->parking.parked)
+        out_status->parked_count++;
+}
+
+const struct txn_locks *
+txn_held_locks(const struct replica *replica)
+{
+    return locks_of(replica)->held_count ? locks_of(replica) : NULL;
+}
+
+static struct bytes
+body_of(struct bytes command)
+{
+    return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
+}
+
+bool
+txn_decode(const struct replica *replica, struct bytes command, struct txn_request *out_request)
+{
+    uint16_t edition = replica->host->options.machine_ops->txn_edition;
+    return txn_is_request(command) && edition && replica->edition.machine >= edition &&
+           txn_request_decode(body_of(command), out_request);
+}
+
+/* ---- what waits ---- */
+
+static uint64_t
+machine_blocker(struct replica *replica, struct bytes command, bool writes)
+{
+    return replica->host->options.machine_ops->blocker(replica->machine, locks_of(replica), command,
+                                                       writes);
+}
+
+uint64_t
+txn_read_blocker(struct replica *replica, struct bytes query)
+{
+    if (!locks_of(replica)->exclusive_count || mutation_on(MUTATION_READ_IGNORES_LOCKS))
+        return 0;
+    return machine_blocker(replica, query, false);
+}
+
+bool
+txn_blocks_query(struct replica *replica, struct bytes query)
+{
+    return txn_read_blocker(replica, query) != 0;
+}
+
+/* A fence that raises the generation waits for all locks, so that no split divides them. */
+static uint64_t
+control_blocker(struct replica *replica, struct bytes command)
+{
+    struct bytes body = body_of(command), tagged;
+    if (control_untag(command, NULL, &tagged))
+        return machine_blocker(replica, tagged, true);
+    if (wire_load(command.data + 8, 8) != CONTROL_FENCE || body.count < 4 ||
+        wire_load(body.data, 4) <= fence_offline_generation(replica))
+        return 0;
+    if (mutation_on(MUTATION_SPLIT_DROPS_LOCKS))
+        list_for_each (link, &locks_of(replica)->holding)
+            txn_record_unlock(locks_of(replica), LIST_ENTRY(link, struct txn_record, link));
+    return txn_locks_blocker(locks_of(replica), TXN_ALL, true);
+}
+
+uint64_t
+txn_write_blocker(struct replica *replica, struct bytes command, bool in_session)
+{
+    const struct txn_locks *locks = txn_held_locks(replica);
+    struct txn_request request;
+    if (!locks || (in_session && command.count < SESSIONS_HEAD_BYTES))
+        return 0;
+    if (!in_session)
+        return machine_blocker(replica, command, true);
+    if (control_is(command))
+        return control_blocker(replica, command);
+    if (txn_decode(replica, command, &request)) {
+        bool waits = request.flags & TXN_WAIT && !txn_record_find(locks, request.id);
+        return waits ? txn_locks_list_blocker(locks, request.locks) : 0;
+    }
+    uint64_t session = wire_load(command.data, 8), sequence = wire_load(command.data + 8, 8);
+    if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+        return 0;
+    /* Another copy of this write may be on its way as a transaction. */
+    uint64_t blocker = txn_locks_blocker(locks, txn_once_hash(session, sequence), false);
+    return blocker ? blocker : machine_blocker(replica, body_of(command), true);
+}
+
+/* ---- applying ---- */
+
+struct applying {
+    struct replica *replica;
+    const struct txn_request *request;
+    struct replica_command command;
+    bool is_awaited;
+    struct txn_record *record; /* NULL: there is none */
+    struct wire_writer list;   /* of the reply */
+    uint64_t number;
+};
+
+/* Runs each element of @list, and appends its reply to the reply's list. */
+static void
+run_each(struct applying *a, struct bytes list,
+         void (*run)(void *, const struct replica_command *, struct wire_writer *))
+{
+    struct wire_reader in = wire_reader_of(list.data, list.count);
+    a->command.locks = txn_held_locks(a->replica);
+    while (wire_left(&in) > 0 && !in.failed) {
+        size_t mark = a->list.count;
+        a->command.data = txn_get_list(&in);
+        wire_put_u32(&a->list, 0);
+        if (!in.failed)
+            run(a->replica->machine, &a->command, &a->list);
+        wire_store(a->list.data + mark, a->list.count - mark - 4, 4);
+    }
+}
+
+static enum txn_verdict
+check_session(struct applying *a)
+{
+    const struct txn_once *once = &a->request->once;
+    struct bytes kept = {0};
+    int rc = sessions_take_checked(a->replica->sessions, once->session, once->sequence,
+                                   once->checksum, a->command.time_ms, &kept);
+    wire_put_raw(&a->list, kept.data, kept.count);
+    bytes_unref(&kept);
+    a->number = rc < 0 ? (uint64_t)-rc : 0;
+    return rc == 1 ? TXN_HELD : rc == 0 ? TXN_REPEATED : TXN_NO_SESSION;
+}
+
+static enum txn_verdict
+take_step(struct applying *a)
+{
+    const struct txn_request *request = a->request;
+    struct txn_locks *locks = locks_of(a->replica);
+    if (request->generation != fence_offline_generation(a->replica))
+        return TXN_MOVED;
+    if (locks->stored_bytes + request->commands.count > TXN_STORED_BYTES_MAX ||
+        (!a->record &&
+         (locks->record_count == TXN_RECORDS_MAX || txn_locks_list_blocker(locks, request->locks))))
+        return TXN_CONFLICT;
+    enum txn_verdict verdict = request->flags & TXN_ONCE ? check_session(a) : TXN_HELD;
+    if (verdict != TXN_HELD)
+        return verdict;
+    if (!a->record) {
+        a->record = txn_record_add(locks, request->id, ++locks->ticket_count);
+        skein_wake_all(&a->replica->parking.begun);
+    }
+    if (txn_record_lock(locks, a->record, request->locks))
+        return TXN_CONFLICT;
+    a->record->step = request->step;
+    a->record->patience_ms = request->patience_ms;
+    a->record->due_ns = 0;
+    txn_record_store(locks, a->record, request->commands);
+    wire_put_raw(&a->record->members, request->members.data, request->members.count);
+    if (request->flags & TXN_ONCE)
+        txn_put_once(&a->record->once, &request->once);
+    return TXN_HELD;
+}
+
+static enum txn_verdict
+apply_lock(struct applying *a)
+{
+    const struct txn_request *request = a->request;
+    struct replica *replica = a->replica;
+    a->number = locks_of(replica)->floor;
+    if (a->record ? a->record->state != TXN_STATE_OPEN
+                  : request->step != 1 || request->id.timestamp <= a->number)
+        return TXN_ABSENT;
+    /* A copy of a step that was granted only gets its answer again. */
+    bool is_copy = a->record && request->step <= a->record->step;
+    enum txn_verdict verdict = is_copy ? TXN_HELD : take_step(a);
+    if (verdict != TXN_HELD)
+        return verdict;
+    a->number = a->record->ticket;
+    if (a->is_awaited && request->queries.count > 0) {
+        a->command.now_ms = replica_now_ms(replica);
+        a->command.edition = replica->edition.machine;
+        run_each(a, request->queries, replica->host->options.machine_ops->query);
+    }
+    if (request->members.count > 0 && mutation_on(MUTATION_LOCK_RELEASED_EARLY))
+        txn_record_unlock(locks_of(replica), a->record);
+    return TXN_HELD;
+}
+
+/* If the session has expired since the LOCK, it refuses a retry anyway. */
+static void
+keep_in_session(struct applying *a)
+{
+    struct wire_reader in = wire_reader_of(a->record->once.data, a->record->once.count);
+    struct txn_once once = txn_get_once(&in);
+    struct bytes kept = {0};
+    if (!in.failed && sessions_take_checked(a->replica->sessions, once.session, once.sequence,
+                                            once.checksum, a->command.time_ms, &kept) == 1)
+        sessions_keep(a->replica->sessions, once.reply.data, once.reply.count);
+    bytes_unref(&kept);
+}
+
+static enum txn_verdict
+apply_commit(struct applying *a)
+{
+    struct txn_locks *locks = locks_of(a->replica);
+    struct txn_record *record = a->record;
+    if (!record)
+        return TXN_ABSENT;
+    if (record->state == TXN_STATE_COMMITTED) {
+        wire_put_raw(&a->list, record->replies.data, record->replies.count);
+        a->number = record->has_replies;
+        return TXN_COMMITTED;
+    }
+    if (record->ticket != a->request->ticket) { /* a late copy of a LOCK has made it */
+        txn_record_remove(locks, record);
+        return TXN_ABSENT;
+    }
+    if (record->state == TXN_STATE_FROZEN && !(a->request->flags & TXN_FORCED))
+        return TXN_FROZEN;
+    /* Its locks are held meanwhile, so that its keys do not expire just before. */
+    run_each(a, txn_view(&record->commands), a->replica->host->options.machine_ops->apply);
+    keep_in_session(a);
+    txn_record_commit(locks, record);
+    record->due_ns = 0;
+    record->members.count = 0;
+    wire_put_raw(&record->members, a->request->members.data, a->request->members.count);
+    record->has_replies = a->list.count <= KEPT_BYTES_MAX;
+    if (record->has_replies)
+        wire_put_raw(&record->replies, a->list.data, a->list.count);
+    if (mutation_on(MUTATION_DECISION_LOST))
+        txn_record_remove(locks, record);
+    a->number = 1;
+    return TXN_COMMITTED;
+}
+
+static enum txn_verdict
+apply_abort(struct applying *a)
+{
+    if (!a->record || a->record->state == TXN_STATE_COMMITTED)
+        return a->record ? TXN_COMMITTED : TXN_ABSENT;
+    txn_record_remove(locks_of(a->replica), a->record);
+    return TXN_HELD;
+}
+
+/* The floor keeps the transaction out after its record is gone, or before it has come. */
+static enum txn_verdict
+apply_freeze(struct applying *a)
+{
+    struct txn_locks *locks = locks_of(a->replica);
+    if (a->request->id.timestamp > locks->floor)
+        locks->floor = a->request->id.timestamp;
+    if (!a->record)
+        return TXN_ABSENT;
+    wire_put_raw(&a->list, a->record->members.data, a->record->members.count);
+    if (a->record->state == TXN_STATE_COMMITTED)
+        return TXN_COMMITTED;
+    a->record->state = TXN_STATE_FROZEN;
+    return TXN_FROZEN;
+}
+
+static void
+forget(struct txn_locks *locks, struct bytes ids)
+{
+    for (struct wire_reader in = wire_reader_of(ids.data, ids.count); wire_left(&in) > 0;) {
+        struct txn_record *record = txn_record_find(locks, txn_get_id(&in));
+        if (record && record->state == TXN_STATE_COMMITTED)
+            txn_record_remove(locks, record);
+    }
+}
+
+void
+txn_apply(struct replica *replica, const struct txn_request *request,
+          const struct replica_command *command, struct wire_writer *out)
+{
+    struct txn_locks *locks = locks_of(replica);
+    uint64_t held_count = locks->held_count;
+    forget(locks, request->forgotten);
+    struct applying a = {replica, request, *command, out != NULL,
+                         txn_record_find(locks, request->id)};
+    enum txn_verdict verdict = request->op == TXN_LOCK     ? apply_lock(&a)
+                               : request->op == TXN_COMMIT ? apply_commit(&a)
+                               : request->op == TXN_ABORT  ? apply_abort(&a)
+                               : request->op == TXN_FREEZE ? apply_freeze(&a)
+                                                           : TXN_ABSENT;
+    if (out)
+        txn_reply_encode(out, &(struct txn_reply){verdict, a.number, txn_view(&a.list)});
+    wire_writer_deinit(&a.list);
+    replica->parking.has_released |= locks->held_count < held_count;
+}
+
+struct bytes
+txn_stored_commands(const struct replica *replica, struct bytes command)
+{
+    struct txn_request request;
+    bool commits = txn_decode(replica, command, &request) && request.op == TXN_COMMIT;
+    const struct txn_record *record =
+        commits ? txn_record_find(locks_of(replica), request.id) : NULL;
+    return record ? txn_view(&record->commands) : (struct bytes){0};
+}

@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef TXN_PARTICIPANT_H
+#define TXN_PARTICIPANT_H
+
+#include "replica/replica.h"
+#include "replica/txn/locks.h"
+
+/*
+ * A replica's part in transactions (docs/design/0049-transactions.md). participant.c applies their
+ * requests, and parking.c keeps the requests that wait for a lock. Nothing here suspends.
+ */
+
+struct txn_status {
+    uint64_t lock_count;
+    uint32_t record_count; /* including commits that are not yet forgotten */
+    uint32_t parked_count;
+    uint64_t waits; /* requests that were parked here so far */
+};
+void txn_status(const struct replica *replica, struct txn_status *out_status);
+
+/* txn_blocks_query - whether a query that bypasses the replica's requests must wait for a lock. */
+bool txn_blocks_query(struct replica *replica, struct bytes query);
+
+/* ---- for the rest of the replica ---- */
+
+struct request;
+
+/* Of a request that has been parked. */
+struct txn_wait {
+    uint64_t order; /* of its first parking, from 1 on */
+    uint64_t blocker;
+    uint32_t overtaken_count;
+};
+
+/* Nothing of this is replicated. */
+struct txn_parking {
+    struct skein_list parked; /* in their order */
+    uint64_t order_count;
+    /* Until then, transactions behind the request of that order are held back. */
+    uint64_t starved_until_ns, starved_order;
+    bool has_released;        /* since txn_unpark */
+    struct skein_waitq begun; /* woken by a new record */
+};
+
+/* txn_is_request - of a command in a session. */
+static inline bool
+txn_is_request(struct bytes command)
+{
+    return command.count >= 16 && wire_load(command.data, 8) == TXN_SESSION &&
+           wire_load(command.data + 8, 8) == 0;
+}
+
+/* txn_decode - such a request, if the replica's edition has transactions and it is well formed. */
+bool txn_decode(const struct replica *replica, struct bytes command,
+                struct txn_request *out_request);
+/* txn_held_locks - NULL while there are none. */
+const struct txn_locks *txn_held_locks(const struct replica *replica);
+/* txn_write_blocker - as txn_locks_blocker, for a command of a log entry. It is the same on every
+ * member. */
+uint64_t txn_write_blocker(struct replica *replica, struct bytes command, bool in_session);
+uint64_t txn_read_blocker(struct replica *replica, struct bytes query);
+/* txn_apply - a committed request that has no blocker. @out is NULL where nobody waits. */
+void txn_apply(struct replica *replica, const struct txn_request *request,
+               const struct replica_command *command, struct wire_writer *out);
+/* txn_stored_commands - the list that @command applies if it is a COMMIT; otherwise empty. */
+struct bytes txn_stored_commands(const struct replica *replica, struct bytes command);
+
+/* txn_park - take @request from wherever it is. It was not executed. */
+void txn_park(struct replica *replica, struct request *request, uint64_t blocker);
+/* txn_answer_parked - answer the parked reads that no lock holds up any more. */
+void txn_answer_parked(struct replica *replica);
+/* txn_unpark - the same, and queue such writes again. */
+void txn_unpark(struct replica *replica);
+/* txn_arrange_queue - on the leader, while requests are parked: put them behind the requests that
+ * will release their locks, and hold new transactions back for one that starves. */
+void txn_arrange_queue(struct replica *replica);
+
+#endif
