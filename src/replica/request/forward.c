@@ -262,6 +262,11 @@ forward_give_up(struct replica *replica, uint64_t now_ns)
 void
 forward_retry_reads(struct replica *replica, uint32_t leader)
 {
+    /* A partition's replica can be reopened behind a connection that stays, and would then refuse
+     * the token. It leads only after an election, so this is early enough. */
+    struct peer *peer = replica->host->group_count == 1 ? host_peer(replica->host, leader) : NULL;
+    if (peer)
+        forward_forget_token(replica->host, peer);
     retry_reads(replica, leader, 0);
 }
 
