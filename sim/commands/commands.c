@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cluster/admin/resources.h"
 #include "kv/command/edition.h"
 #include "sim/commands/client.h"
 
@@ -105,6 +106,9 @@ client_main(void *arg)
 void
 sim_commands_open(struct sim_cluster *cluster)
 {
+    static const struct admin_resources resources = {NULL, 1 << 20, 1 << 30, SIM_FREE_BYTES,
+                                                     2 * SIM_FREE_BYTES};
+    admin_use_resources(&resources);
     cluster->commands = mem_zalloc(sizeof(*cluster->commands));
     cluster->commands->reference = sim_reference_open(cluster);
 }
@@ -114,6 +118,7 @@ sim_commands_close(struct sim_cluster *cluster)
 {
     sim_reference_close(cluster->commands->reference);
     mem_free(cluster->commands);
+    admin_use_resources(NULL);
 }
 
 static int

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/admin/resources.h"
 #include "obs/metric.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
@@ -20,16 +21,13 @@
 
 const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
 
-struct resources {
-    const char *data_dir;
-    int64_t memory_bytes, memory_total_bytes, disk_free_bytes, disk_total_bytes; /* -1: unknown */
-};
+static _Thread_local const struct admin_resources *fixed_resources;
 
 struct admin_meter {
     uint64_t opened_ns, read_ns, request_count;
     uint64_t latency_count, below[LIMIT_COUNT];
     uint64_t resources_ns;
-    struct resources resources;
+    struct admin_resources resources;
 };
 
 struct admin_meter *
@@ -37,7 +35,7 @@ admin_meter_open(void)
 {
     struct admin_meter *meter = mem_zalloc(sizeof(*meter));
     meter->opened_ns = skein_now_ns();
-    meter->resources = (struct resources){NULL, -1, -1, -1, -1};
+    meter->resources = (struct admin_resources){NULL, -1, -1, -1, -1};
     return meter;
 }
 
@@ -109,11 +107,21 @@ add_usage(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
     add_latencies(report, meter, &usage);
 }
 
+void
+admin_use_resources(const struct admin_resources *fixed)
+{
+    fixed_resources = fixed;
+}
+
 /* On a helper thread, because statvfs may wait for the disk. */
 static int64_t
 measure_resources(void *arg)
 {
-    struct resources *resources = arg;
+    struct admin_resources *resources = arg;
+    if (fixed_resources) { /* a simulated helper thread is the shard's own */
+        *resources = *fixed_resources;
+        return 0;
+    }
     int64_t page_bytes = sysconf(_SC_PAGESIZE);
     struct statvfs disk;
     char line[128];
@@ -197,7 +205,7 @@ troubles(struct skein_admin *admin)
 json_t *
 admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
 {
-    struct resources *resources = &meter->resources;
+    struct admin_resources *resources = &meter->resources;
     struct replica_status status = {.phase = REPLICA_RUNNING};
     if (skein_now_ns() >= meter->resources_ns) {
         meter->resources_ns = skein_deadline_in(RESOURCES_NS);
