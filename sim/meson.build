@@ -28,7 +28,9 @@ commands_sources += custom_target('model_script', input: 'commands/model.lua', o
 if not have_redis
   commands_sources += files('../src/db/redis/reply.c')
 endif
-sim_lib = static_library('skein_sim', draw_page, commands_sources,
+dialogue_sources = files('dialogue/dialogue.c', 'dialogue/manage.c', 'dialogue/pattern.c', 'dialogue/schema.c',
+  'dialogue/talk.c')
+sim_lib = static_library('skein_sim', draw_page, commands_sources, dialogue_sources,
   'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
   'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
@@ -64,6 +66,17 @@ if build_tests
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
+  dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/stage.c',
+    c_args: '-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue'), dependencies: sim)
+  # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
+  foreach name : have_cluster ? ['access', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
+      'partitions', 'server'] : []
+    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', '2'], suite: ['unit', 'unsanitized'],
+      timeout: 120)
+    test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
+  endforeach
+  test('sim/replies', executable('sim_replies_test', 'commands/replies_test.c',
+    c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim), suite: 'unit', timeout: 180)
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])

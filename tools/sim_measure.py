@@ -25,7 +25,8 @@ def runs(count: int, only: str = "") -> list[tuple[str, list[str]]]:
     """The kind and the command of `count` runs, of the kinds that contain `only`."""
     kinds = [line for line in lines_of("sim-runs") if only in line]
     return [(kind, shlex.split(kind.replace("SEED", str(seed))))
-            for seed, kind in zip(range(1, count + 1), itertools.cycle(kinds))]
+            for seed, kind in zip(range(1, count + 1), itertools.cycle(kinds))
+            if "SEED" in kind or seed <= len(kinds)]
 
 
 def programs() -> list[str]:

@@ -8,6 +8,7 @@
 #include "cluster/admin/command.h"
 #include "cluster/admin/operation.h"
 #include "sim/commands/client.h"
+#include "sim/dialogue/schema.h"
 
 #define EVENT_COUNT_MAX 3
 #define EVENT_NS (300 * SIM_MS)
@@ -88,45 +89,13 @@ is_operators(const struct command_client *client, const struct admin_operation *
             strstr(operation->path, "/invitations") || strstr(operation->path, "/anonymous"));
 }
 
-/* **Returns** a field of @schema that @object lacks or has with another type, or NULL. */
-static const char *
-misfit(json_t *object, json_t *blank, const char *schema) /* NOLINT(misc-no-recursion) */
-{
-    const char *name;
-    json_t *unused;
-    json_object_foreach(blank, name, unused)
-    {
-        const char *type = admin_schema_type(schema, name);
-        char mark = type[strcspn(type, "?[ ")];
-        json_t *value = json_object_get(object, name);
-        if (mark == '?' && json_is_null(value))
-            continue;
-        if (mark == '[' && json_is_array(value) && !(value = json_array_get(value, 0)))
-            continue;
-        bool fits = *type == 's'   ? json_is_string(value)
-                    : *type == 'i' ? json_is_integer(value)
-                    : *type == 'b' ? json_is_boolean(value)
-                                   : value != NULL;
-        if (fits && isupper((unsigned char)*type)) {
-            json_t *inner = admin_schema_blank(type);
-            fits = !misfit(value, inner, type);
-            json_decref(inner);
-        }
-        if (!fits)
-            return name;
-    }
-    return NULL;
-}
-
 static void
 check_result(struct command_client *client, const struct admin_operation *operation, json_t *result)
 {
-    json_t *blank = admin_schema_blank(operation->result);
-    const char *field = misfit(result, blank, operation->result);
-    if (field)
+    char field[ADMIN_NAME_MAX];
+    if (sim_schema_misfit(result, operation->result, field))
         sim_violation(client->cluster, SIM_SAFETY,
                       "\"%s\" in the result of %s does not fit its schema", field, operation->name);
-    json_decref(blank);
     if (strcmp(operation->result, "Events") == 0)
         snprintf(client->api_cursor, sizeof(client->api_cursor), "%s",
                  admin_text(result, "cursor"));

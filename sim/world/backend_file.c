@@ -23,7 +23,8 @@ sim_file_latency_ns(struct sim_op *sop)
     bool durable =
         op->kind == BACKEND_SYNC || (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC));
     uint64_t latency_ns = durable ? sim_draw(world, 80000, 400000) : sim_draw(world, 5000, 60000);
-    if (sim_chance(world, 10))
+    bool is_steady = sop->host->disk && sim_disk_faults(sop->host->disk)->is_steady;
+    if (!is_steady && sim_chance(world, 10))
         latency_ns += sim_draw(world, 0, 20 * SIM_MS);
     if (op->kind == BACKEND_SYNC && sop->host->disk)
         sop->stamp = sim_disk_stamp(sop->host->disk);

@@ -42,6 +42,7 @@ struct sim_inode;
 struct sim_disk_faults {
     uint32_t write_error_per_mille, sync_error_per_mille, read_error_per_mille;
     bool next_write_fails;
+    bool is_steady;          /* no operation takes much longer than the others */
     uint32_t torn_per_mille; /* of the unsynced blocks that a crash leaves: only some sectors */
     uint32_t slow_factor;    /* 1: as it is */
     uint64_t capacity_bytes; /* 0: unlimited */

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The management API: through its client over HTTP or QUIC, and as bare HTTP. The client's
+ * credentials are the variables token, user and password, and for QUIC client_key and node_key.
+ */
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/admin/client.h"
+#include "sim/dialogue/dialogue.h"
+#include "sim/dialogue/schema.h"
+#include "sim/world/net.h"
+#include "skein/fiber.h"
+#include "skein/tls.h"
+
+#define PIECE_BYTES 4096
+
+static const char *
+credential(const struct dialogue *dialogue, const char *name)
+{
+    const char *value = dialogue_get(dialogue, name);
+    return value && *value ? value : NULL;
+}
+
+static void
+put_json(struct dialogue *dialogue, json_t *json, const char *schema)
+{
+    struct wire_writer text = {0};
+    char name[ADMIN_NAME_MAX];
+    if (sim_schema_misfit(json, schema, name))
+        dialogue_fail(dialogue, "\"%s\" does not fit the schema %s", name, schema);
+    admin_json_put(&text, json);
+    dialogue_put(dialogue, text.data, text.count - 1);
+    wire_writer_deinit(&text);
+    json_decref(json);
+}
+
+static void
+put_response(struct dialogue *dialogue, const struct admin_request *request, int status,
+             struct admin_response *response, uint64_t deadline_ns)
+{
+    const char *schema = status >= 400 ? "Error" : request->operation->result;
+    uint8_t piece[PIECE_BYTES];
+    json_t *json = NULL;
+    dialogue_print(dialogue, status == 204 ? "%d" : "%d ", status);
+    if (status < 400 && request->follow) {
+        while (admin_response_event(response, &json, deadline_ns) == 0)
+            if (json)
+                put_json(dialogue, json, "Event");
+    } else if (!schema || !isupper((unsigned char)*schema)) {
+        for (ssize_t n; (n = admin_response_read(response, piece, sizeof piece, deadline_ns)) > 0;)
+            dialogue_put(dialogue, piece, (size_t)n);
+    } else if ((json = admin_response_json(response, deadline_ns))) {
+        put_json(dialogue, json, schema);
+    } else {
+        dialogue_fail(dialogue, "the response is no JSON object");
+    }
+}
+
+/* The words are NODE OPERATION NAME=VALUE..., and then a value or "follow". */
+static void
+read_request(struct dialogue *dialogue, const struct dialogue_words *words,
+             struct admin_request *request)
+{
+    uint32_t count = words->count;
+    char why[512];
+    if (request->operation->flags & ADMIN_TAKES_BYTES) {
+        count--;
+        request->value = bytes_borrow(words->at[count], words->bytes[count]);
+    } else if (strcmp(words->at[count - 1], "follow") == 0) {
+        count--;
+        request->follow = true;
+    }
+    for (uint32_t i = 3; i < count; i++)
+        if (!admin_argument_add(request->operation, request->args, words->at[i], why))
+            dialogue_fail(dialogue, "%s", why);
+}
+
+static void
+call_with(struct dialogue *dialogue, const struct dialogue_words *words,
+          const struct admin_target *target, struct skein_tls *quic_tls)
+{
+    const struct admin_client_options options = {.quic = quic_tls != NULL,
+                                                 .token = credential(dialogue, "token"),
+                                                 .user = credential(dialogue, "user"),
+                                                 .password = credential(dialogue, "password"),
+                                                 .tls = quic_tls};
+    struct admin_request request = {.operation = admin_operation_find(words->at[2])};
+    uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+    struct admin_response *response;
+    char why[512];
+    if (!request.operation) {
+        dialogue_fail(dialogue, "there is no such operation");
+        return;
+    }
+    json_set_alloc_funcs(mem_alloc, mem_free);
+    request.args = json_object();
+    read_request(dialogue, words, &request);
+    struct admin_client *client = admin_client_open(&options);
+    int status = admin_client_send(client, target, &request, &response, why, deadline_ns);
+    if (status > 0) {
+        put_response(dialogue, &request, status, response, deadline_ns);
+        admin_response_close(response);
+    } else {
+        dialogue_print(dialogue, "(%s)", why);
+    }
+    dialogue->is_error = status != request.operation->status;
+    admin_client_close(client);
+    json_decref(request.args);
+}
+
+static struct admin_target
+target_of(struct dialogue *dialogue, const struct dialogue_words *words, uint16_t port)
+{
+    uint32_t node = (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX);
+    return (struct admin_target){sim_host_addr(node, port), "localhost"};
+}
+
+static void
+call_by_http(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct admin_target target = target_of(dialogue, words, DIALOGUE_HTTP_PORT);
+    call_with(dialogue, words, &target, NULL);
+}
+
+static void
+call_by_quic(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct admin_target target = target_of(dialogue, words, DIALOGUE_PEER_PORT);
+    const char *path = credential(dialogue, "client_key");
+    const char *node_key = credential(dialogue, "node_key");
+    struct skein_tls_error error;
+    struct skein_tls *tls;
+    struct skein_key key;
+    if (!path || !node_key || skein_public_key_parse(&target.key, node_key, strlen(node_key)) < 0 ||
+        skein_key_load(&key, path) < 0 ||
+        skein_tls_open(&tls, &(struct skein_tls_options){.key = &key}, &error) < 0) {
+        dialogue_fail(dialogue, "$client_key must be a key's file, and $node_key a public key");
+        return;
+    }
+    call_with(dialogue, words, &target, tls);
+    skein_tls_close(tls);
+}
+
+/* The words are NODE METHOD TARGET [BODY [HEADER...]]. HTTP/1.0 keeps the body in one piece. */
+static void
+write_request(const struct dialogue_words *words, struct wire_writer *out)
+{
+    size_t body_bytes = words->count > 4 ? words->bytes[4] : 0;
+    bool has_host = false;
+    char text[64];
+    wire_put_raw(out, words->at[2], words->bytes[2]);
+    wire_put_u8(out, ' ');
+    wire_put_raw(out, words->at[3], words->bytes[3]);
+    wire_put_raw(out, " HTTP/1.0\r\n", 11);
+    for (uint32_t i = 5; i < words->count; i++) {
+        has_host |= strncmp(words->at[i], "Host:", 5) == 0;
+        wire_put_raw(out, words->at[i], words->bytes[i]);
+        wire_put_raw(out, "\r\n", 2);
+    }
+    wire_put_raw(out, text,
+                 (size_t)snprintf(text, sizeof text, "%sContent-Length: %zu\r\n\r\n",
+                                  has_host ? "" : "Host: localhost\r\n", body_bytes));
+    if (body_bytes > 0)
+        wire_put_raw(out, words->at[4], body_bytes);
+}
+
+/* The reply is the head, which only "~" and "!" see, and then the status and the body. */
+static void
+request_bare(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+    struct dialogue_connection connection = {0};
+    struct wire_writer out = {0};
+    if (!dialogue_connect(dialogue, &connection,
+                          (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX),
+                          DIALOGUE_HTTP_PORT))
+        return;
+    write_request(words, &out);
+    (void)!skein_stream_write(connection.stream, out.data, out.count, deadline_ns);
+    while (dialogue_receive(&connection, deadline_ns) > 0)
+        continue;
+    size_t count = connection.in.count;
+    wire_put_u8(&connection.in, 0);
+    const char *head = (const char *)connection.in.data, *end = strstr(head, "\r\n\r\n");
+    long status = end ? strtol(head + strcspn(head, " "), NULL, 10) : 0;
+    size_t head_bytes = end ? (size_t)(end - head) + 4 : 0;
+    dialogue_put(dialogue, head, head_bytes);
+    dialogue->body_at = dialogue->reply.count;
+    dialogue_print(dialogue, count > head_bytes ? "%ld " : "%ld", status);
+    dialogue_put(dialogue, head + head_bytes,
+                 count - head_bytes - (count > head_bytes && head[count - 1] == '\n'));
+    dialogue->is_error = status < 200 || status >= 400;
+    wire_writer_deinit(&out);
+    dialogue_disconnect(&connection);
+}
+
+const struct dialogue_verb dialogue_manage_verbs[] = {
+    {"api", 3, call_by_http}, {"quic", 3, call_by_quic}, {"http", 4, request_bare}, {0}};

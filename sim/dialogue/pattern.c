@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * In a pattern, * is any text, %d a number, %p a positive number, %w a word, and %{name} a word
+ * that becomes a variable. After any other %, a character stands for itself.
+ */
+#include <string.h>
+
+#include "sim/dialogue/dialogue.h"
+
+struct matching {
+    struct dialogue *dialogue;
+    bool may_stop; /* before the end of the text */
+};
+
+static size_t
+span(char kind, const char *text)
+{
+    size_t digits = strspn(text, "0123456789");
+    if (kind == 'p')
+        return strspn(text, "0") < digits ? digits : 0;
+    return kind == 'd' ? digits : strcspn(text, " ,\"\\[]{}");
+}
+
+static bool match(const struct matching *matching, const char *pattern, const char *text);
+
+/* @pattern follows a %. A number takes all its digits, and a word as much as it can. */
+static bool
+match_class(const struct matching *matching, /* NOLINT(misc-no-recursion) */
+            const char *pattern, const char *text)
+{
+    const char *rest = *pattern == '{' ? pattern + strcspn(pattern, "}") : pattern;
+    size_t bytes = span(*pattern, text);
+    rest += *rest != '\0';
+    while (bytes > 0 && !match(matching, rest, text + bytes))
+        bytes = *pattern == 'd' || *pattern == 'p' ? 0 : bytes - 1;
+    if (bytes > 0 && *pattern == '{' && matching->dialogue) {
+        char name[DIALOGUE_NAME_BYTES];
+        snprintf(name, sizeof name, "%.*s", (int)(rest - pattern - 2), pattern + 1);
+        dialogue_set(matching->dialogue, name, text, bytes);
+    }
+    return bytes > 0;
+}
+
+static bool
+match(const struct matching *matching, /* NOLINT(misc-no-recursion) */
+      const char *pattern, const char *text)
+{
+    for (; *pattern; pattern++, text++) {
+        if (*pattern == '*') {
+            while (!match(matching, pattern + 1, text))
+                if (*text++ == '\0')
+                    return false;
+            return true;
+        }
+        if (*pattern == '%' && pattern[1] && strchr("dpw{", pattern[1]))
+            return match_class(matching, pattern + 1, text);
+        pattern += *pattern == '%' && pattern[1];
+        if (*pattern != *text)
+            return false;
+    }
+    return matching->may_stop || *text == '\0';
+}
+
+bool
+dialogue_match(struct dialogue *dialogue, const char *pattern, const char *text, bool anywhere)
+{
+    const struct matching matching = {dialogue, anywhere};
+    while (!match(&matching, pattern, text))
+        if (!anywhere || *text++ == '\0')
+            return false;
+    return true;
+}

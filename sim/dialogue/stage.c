@@ -1,0 +1,530 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Machines that run `skein serve` with the flags that a dialogue gives them. Beside the dialogue's
+ * own expectations, these hold in every run:
+ *
+ * - No node logs a warning or an error that the dialogue has not allowed.
+ * - No node ends unless the dialogue stops it or waits for its end.
+ * - A node that stops has freed its memory, closed its files, and left no temporary file.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/admin/resources.h"
+#include "kv/daemon/daemon.h"
+#include "sim/dialogue/dialogue.h"
+#include "sim/world/disk.h"
+#include "sim/world/net.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+
+#define MACHINE_COUNT 6
+#define ALLOWED_COUNT_MAX 32
+#define PATH_BYTES 256
+#define FREE_BYTES ((uint64_t)100 << 30)
+#define STOP_NS (15 * SIM_SECOND)
+#define POLL_NS (5 * SIM_MS)
+
+/* Its texts are in the C library's heap. */
+struct machine {
+    struct sim_host *host;
+    char *argv[2 * DIALOGUE_WORD_COUNT_MAX];
+    int argc;
+    struct kv_daemon *service; /* while it can be interrupted */
+    bool has_ended;            /* and the dialogue has not asked why */
+    int result;
+    char why[512];
+    struct wire_writer log; /* since the dialogue last read it */
+};
+
+struct stage {
+    struct sim_world world;
+    struct dialogue *dialogue;
+    struct machine machines[MACHINE_COUNT];
+    struct sim_host *driver;
+    bool shows_log;
+    char *flags[DIALOGUE_WORD_COUNT_MAX]; /* of every node; NULL ends them */
+    char *allowed[ALLOWED_COUNT_MAX];     /* patterns of warnings; NULL ends them */
+    struct sim_event event;
+    void (*act)(struct machine *machine);
+    struct machine *acted_on;
+};
+
+static void
+free_texts(char **texts)
+{
+    for (; *texts; texts++) {
+        mem_free(*texts);
+        *texts = NULL;
+    }
+}
+
+/* ---- a node's process ---- */
+
+static const struct admin_resources resources = {NULL, 1 << 20, 1 << 30, FREE_BYTES,
+                                                 2 * FREE_BYTES};
+
+static int
+measure_disk(const char *data_dir, struct kv_disk_space *out_space)
+{
+    out_space->free_bytes = FREE_BYTES;
+    return 0;
+}
+
+static void
+find_resources(struct kv_node_options *options)
+{
+    options->resources.measure_disk = measure_disk;
+}
+
+static int
+run_node(struct machine *machine, struct kv_daemon *service)
+{
+    struct node *node = &service->node;
+    node_init(node);
+    machine->service = service;
+    int rc = node_find_place(node, NULL, machine->why);
+    if (rc == 0 && !node->is_interrupted && (rc = node_start(node, machine->why)) == 0)
+        rc = node_wait(node, machine->why);
+    machine->service = NULL;
+    int stopped = node_stop(node, NULL, NULL);
+    skein_assert(stopped == 0);
+    return rc;
+}
+
+static int
+machine_main(void *arg)
+{
+    struct machine *machine = arg;
+    struct kv_daemon *service = mem_alloc(sizeof *service);
+    struct skein_option *rows = mem_alloc(KV_ROW_COUNT_MAX * sizeof *rows);
+    const struct skein_config_schema schema = kv_settings_schema(rows);
+    kv_daemon_init(service, find_resources);
+    struct skein_config *config = service->settings.node.config = skein_config_open(&schema);
+    int rc = skein_config_load(config, machine->argc, machine->argv, &service->settings, NULL);
+    if (rc < 0)
+        snprintf(machine->why, sizeof machine->why, "%s", skein_config_problem(config, 0));
+    else
+        rc = run_node(machine, service);
+    skein_config_close(config);
+    mem_free(rows);
+    mem_free(service);
+    return rc;
+}
+
+static bool
+is_allowed(const struct stage *stage, const char *line)
+{
+    bool allowed = !strstr(line, "Z warn ") && !strstr(line, "Z error ");
+    for (size_t i = 0; stage->allowed[i] && !allowed; i++)
+        allowed = dialogue_match(NULL, stage->allowed[i], line, true);
+    return allowed;
+}
+
+static void
+on_log(void *owner, const char *line, uint64_t bytes)
+{
+    const struct sim_host *host = owner;
+    struct stage *stage = host->world->owner;
+    char text[DIALOGUE_WHY_BYTES];
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    wire_put_raw(&stage->machines[host->number - 1].log, line, bytes);
+    mem_arena_set_current(arena);
+    snprintf(text, sizeof text, "%.*s", (int)bytes - 1, line);
+    if (stage->shows_log)
+        printf("node %u: %s\n", host->number, text);
+    if (!is_allowed(stage, text))
+        dialogue_fail(stage->dialogue, "node %u logs %s", host->number, text);
+}
+
+/* Appends the path of each file below @path, and a space. The C library's heap is current. */
+static void
+list_files(struct sim_disk *disk, const char *path, /* NOLINT(misc-no-recursion) */
+           struct wire_writer *out)
+{
+    struct skein_names names;
+    int rc = sim_disk_list(disk, path[0] ? path : "/", &names, NULL);
+    if (rc == -ENOTDIR) {
+        wire_put_raw(out, path, strlen(path));
+        wire_put_u8(out, ' ');
+    }
+    for (size_t i = 0; rc == 0 && i < names.count; i++) {
+        char below[PATH_BYTES];
+        snprintf(below, sizeof below, "%s/%s", path, names.names[i]);
+        list_files(disk, below, out);
+    }
+    if (rc == 0)
+        skein_names_deinit(&names);
+}
+
+static void
+on_machine_exit(struct sim_host *host, int result)
+{
+    struct stage *stage = host->world->owner;
+    struct machine *machine = &stage->machines[host->number - 1];
+    struct wire_writer files = {0};
+    machine->has_ended = true;
+    machine->result = result;
+    if (host->leaked_bytes > 0 || host->leaked_file_count > 0)
+        dialogue_fail(stage->dialogue, "node %u has ended, but kept %zu bytes and %zu files",
+                      host->number, host->leaked_bytes, host->leaked_file_count);
+    list_files(host->disk, "", &files);
+    wire_put_u8(&files, 0);
+    if (result == 0 && strstr((const char *)files.data, ".tmp "))
+        dialogue_fail(stage->dialogue, "node %u leaves a temporary file among %s", host->number,
+                      (const char *)files.data);
+    wire_writer_deinit(&files);
+}
+
+/* ---- what happens outside the machines ---- */
+
+static void
+on_act(struct sim_event *event)
+{
+    struct stage *stage = event->owner;
+    stage->act(stage->acted_on);
+}
+
+static void
+act(struct stage *stage, void (*what)(struct machine *machine), struct machine *machine)
+{
+    stage->act = what;
+    stage->acted_on = machine;
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    sim_event_at(&stage->world, &stage->event, stage->world.now_ns);
+    mem_arena_set_current(arena);
+    /* Virtual time moves on only after the event. */
+    (void)!skein_sleep(skein_deadline_in(SIM_MS));
+}
+
+static bool
+is_up(const struct machine *machine)
+{
+    return machine->host->state == SIM_HOST_UP;
+}
+
+static void
+boot(struct machine *machine)
+{
+    machine->why[0] = '\0';
+    machine->host->shard_count = (unsigned)sim_draw(machine->host->world, 1, 3);
+    sim_host_start(machine->host);
+}
+
+static void
+interrupt(struct machine *machine)
+{
+    if (!machine->service)
+        return;
+    struct sim_context context = sim_host_enter(machine->host);
+    node_interrupt(&machine->service->node);
+    sim_host_leave(context);
+    sim_host_turn(machine->host);
+}
+
+static void
+kill_process(struct machine *machine)
+{
+    machine->service = NULL;
+    if (is_up(machine))
+        sim_host_crash(machine->host, false);
+}
+
+static void
+empty_disk(struct machine *machine)
+{
+    kill_process(machine);
+    sim_disk_wipe(machine->host->disk);
+}
+
+/* ---- statements ---- */
+
+static struct machine *
+machine_of(struct dialogue *dialogue, const struct dialogue_words *words, uint32_t at)
+{
+    struct stage *stage = dialogue->owner;
+    return &stage->machines[dialogue_number(dialogue, words, at, MACHINE_COUNT) - 1];
+}
+
+static void
+keep_words(char **texts, size_t capacity, const struct dialogue_words *words)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    skein_assert(words->count <= capacity);
+    free_texts(texts);
+    for (uint32_t i = 1; i < words->count; i++)
+        texts[i - 1] = mem_strdup(words->at[i]);
+    mem_arena_set_current(arena);
+}
+
+static void
+set_flags(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    keep_words(((struct stage *)dialogue->owner)->flags, DIALOGUE_WORD_COUNT_MAX, words);
+}
+
+static void
+allow(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    keep_words(((struct stage *)dialogue->owner)->allowed, ALLOWED_COUNT_MAX, words);
+}
+
+/* A "?" stands for the machine's number. */
+static void
+add_flag(struct machine *machine, const char *flag)
+{
+    char *copy = machine->argv[machine->argc++] = mem_strdup(flag);
+    while ((copy = strchr(copy, '?')))
+        *copy = (char)('0' + machine->host->number);
+}
+
+static void
+start(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct stage *stage = dialogue->owner;
+    struct machine *machine = machine_of(dialogue, words, 1);
+    if (is_up(machine) || machine->has_ended) {
+        dialogue_fail(dialogue, "the node runs, or has ended unnoticed: %s", machine->why);
+        return;
+    }
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    free_texts(machine->argv);
+    machine->argc = 0;
+    for (size_t i = 0; stage->flags[i]; i++)
+        add_flag(machine, stage->flags[i]);
+    for (uint32_t i = 2; i < words->count; i++)
+        add_flag(machine, words->at[i]);
+    mem_arena_set_current(arena);
+    act(stage, boot, machine);
+}
+
+/* The reply is the error with which the process has ended, or OK. */
+static void
+await_end(struct dialogue *dialogue, struct machine *machine)
+{
+    uint64_t deadline_ns = skein_deadline_in(STOP_NS);
+    while (is_up(machine) && skein_now_ns() < deadline_ns)
+        (void)!skein_sleep(skein_deadline_in(POLL_NS));
+    dialogue->is_error = !machine->has_ended || machine->result < 0;
+    if (!machine->has_ended)
+        dialogue_print(dialogue, "(no end)");
+    else if (machine->result < 0)
+        dialogue_print(dialogue, "%s %s", skein_error_name(machine->result), machine->why);
+    else
+        dialogue_print(dialogue, "OK");
+    machine->has_ended = false;
+}
+
+static void
+ended(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    await_end(dialogue, machine_of(dialogue, words, 1));
+}
+
+static void
+stop(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    act(dialogue->owner, interrupt, machine_of(dialogue, words, 1));
+    ended(dialogue, words);
+}
+
+static void
+crash(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    act(dialogue->owner, kill_process, machine_of(dialogue, words, 1));
+}
+
+static void
+wipe(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    act(dialogue->owner, empty_disk, machine_of(dialogue, words, 1));
+}
+
+static void
+isolate(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct sim_host *host = machine_of(dialogue, words, 1)->host;
+    for (uint32_t other = 1; other <= MACHINE_COUNT; other++) {
+        sim_net_block(host->world->net, host->number, other, other != host->number);
+        sim_net_block(host->world->net, other, host->number, other != host->number);
+    }
+}
+
+static void
+heal(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    sim_net_heal(dialogue->world->net);
+}
+
+/* At the offset 0 it replaces the file. */
+static void
+store(struct dialogue *dialogue, const struct dialogue_words *words, const void *data, size_t count,
+      uint64_t offset)
+{
+    struct sim_disk *disk = machine_of(dialogue, words, 1)->host->disk;
+    const struct iovec piece = {(void *)data, count};
+    const char *path = words->at[2], *slash = strrchr(path, '/');
+    struct sim_inode *inode;
+    char folder[PATH_BYTES];
+    snprintf(folder, sizeof folder, "%.*s", slash ? (int)(slash - path) : 0, path);
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    (void)sim_disk_mkdir(disk, folder);
+    int rc = sim_disk_lookup(
+        disk, path, SKEIN_FILE_RDWR | (offset ? 0 : SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC), &inode);
+    dialogue->is_error =
+        rc < 0 || sim_disk_write(disk, inode, &piece, 1, offset, SKEIN_FILE_DSYNC, 1000) < 0;
+    if (rc == 0)
+        sim_disk_release(disk, inode, false);
+    mem_arena_set_current(arena);
+}
+
+static void
+write_file(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    store(dialogue, words, words->at[3], words->bytes[3],
+          words->count > 4 ? dialogue_number(dialogue, words, 4, UINT32_MAX) : 0);
+}
+
+static void
+remove_file(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct sim_disk *disk = machine_of(dialogue, words, 1)->host->disk;
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    dialogue->is_error = sim_disk_unlink(disk, words->at[2], false) < 0;
+    mem_arena_set_current(arena);
+}
+
+/* The dialogue's own machine keeps a copy at the same path. The reply is the public key. */
+static void
+make_key(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    uint8_t seed[SKEIN_KEY_SEED_BYTES] = {0};
+    struct skein_key key;
+    void *data;
+    size_t count;
+    wire_store(seed, skein_random(), 8);
+    dialogue->is_error = skein_key_from_seed(&key, seed) < 0 ||
+                         skein_key_store(&key, words->at[2]) < 0 ||
+                         skein_file_load(words->at[2], 4096, &data, &count) < 0;
+    if (dialogue->is_error)
+        return;
+    store(dialogue, words, data, count, 0);
+    skein_free(data);
+    dialogue_print(dialogue, "%s", skein_public_key_format(&key.public_key, text));
+}
+
+static void
+show_files(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct sim_disk *disk = machine_of(dialogue, words, 1)->host->disk;
+    struct wire_writer files = {0};
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    list_files(disk, words->at[2], &files);
+    mem_arena_set_current(arena);
+    dialogue_put(dialogue, files.data, files.count - (files.count > 0));
+    wire_writer_deinit(&files);
+}
+
+static void
+show_log(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct wire_writer *log = &machine_of(dialogue, words, 1)->log;
+    dialogue_put(dialogue, log->data, log->count);
+    log->count = 0;
+}
+
+static const struct dialogue_verb verbs[] = {
+    {"flags", 1, set_flags},  {"allow", 1, allow},        {"start", 2, start},
+    {"stop", 2, stop},        {"ended", 2, ended},        {"crash", 2, crash},
+    {"wipe", 2, wipe},        {"isolate", 2, isolate},    {"heal", 1, heal},
+    {"write", 4, write_file}, {"remove", 3, remove_file}, {"key", 3, make_key},
+    {"files", 3, show_files}, {"log", 2, show_log},       {0}};
+
+/* ---- the run ---- */
+
+static int
+driver_main(void *arg)
+{
+    struct stage *stage = arg;
+    struct dialogue *dialogue = stage->dialogue;
+    static const struct dialogue_words anything = {{"allow", "*"}, {5, 1}, 2};
+    if (!dialogue_run(dialogue))
+        return 0;
+    allow(dialogue, &anything); /* the last nodes miss their peers */
+    for (struct machine *machine = stage->machines; machine < stage->machines + MACHINE_COUNT;
+         machine++) {
+        if (!is_up(machine) && !machine->has_ended)
+            continue;
+        act(stage, interrupt, machine);
+        await_end(dialogue, machine);
+        if (dialogue->is_error)
+            dialogue_fail(dialogue, "node %u does not stop in order: %s", machine->host->number,
+                          machine->why);
+    }
+    wire_writer_deinit(&dialogue->reply);
+    return 0;
+}
+
+static void
+on_driver_exit(struct sim_host *host, int result)
+{
+    struct stage *stage = host->world->owner;
+    if (host->leaked_bytes > 0)
+        dialogue_fail(stage->dialogue, "the clients have kept %zu bytes", host->leaked_bytes);
+    sim_world_stop(host->world);
+}
+
+static struct sim_host *
+add_host(struct stage *stage, int (*main_fn)(void *arg), void *arg)
+{
+    struct sim_host *host = sim_host_add(&stage->world, sim_disk_open(&stage->world));
+    sim_disk_faults(host->disk)->is_steady = true;
+    host->main_fn = main_fn;
+    host->main_arg = arg;
+    return host;
+}
+
+bool
+dialogue_perform(struct dialogue *dialogue, uint64_t seed, bool shows_log)
+{
+    struct stage *stage = mem_zalloc(sizeof *stage);
+    struct sim_world *world = dialogue->world = &stage->world;
+    sim_world_open(world, seed, NULL);
+    world->owner = dialogue->owner = stage;
+    world->shuffle = seed % 2 == 0;
+    admin_use_resources(&resources);
+    stage->dialogue = dialogue;
+    stage->shows_log = shows_log;
+    stage->event = (struct sim_event){.fire = on_act, .owner = stage};
+    dialogue->own_verbs = verbs;
+    struct sim_net_options *net = sim_net_options(world->net);
+    net->latency_ns_min = sim_draw(world, 20000, 100000);
+    net->latency_ns_max = net->latency_ns_min + sim_draw(world, 0, 100000);
+    net->tail_per_mille = 0;
+    net->piece_bytes_max = seed % 3 == 0 ? 1000 : 65536;
+    for (struct machine *machine = stage->machines; machine < stage->machines + MACHINE_COUNT;
+         machine++) {
+        machine->host = add_host(stage, machine_main, machine);
+        machine->host->on_exit = on_machine_exit;
+        machine->host->sink.level = OBS_INFO;
+        machine->host->sink.write = on_log;
+    }
+    stage->driver = add_host(stage, driver_main, stage);
+    stage->driver->on_exit = on_driver_exit;
+    sim_host_start(stage->driver);
+    if (!sim_world_run(world, UINT64_MAX) || stage->driver->state == SIM_HOST_UP)
+        dialogue_fail(dialogue, "the run does not end");
+    sim_world_close(world);
+    admin_use_resources(NULL);
+    for (size_t i = 0; i < MACHINE_COUNT; i++) {
+        free_texts(stage->machines[i].argv);
+        wire_writer_deinit(&stage->machines[i].log);
+    }
+    free_texts(stage->flags);
+    free_texts(stage->allowed);
+    mem_free(stage);
+    return !dialogue->why[0];
+}

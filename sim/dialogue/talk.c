@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Connections to the client port. Each has a letter, with which its statements begin. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "db/redis/client.h"
+#include "db/redis/reply.h"
+#include "kv/command/command.h"
+#include "sim/dialogue/dialogue.h"
+#include "sim/world/net.h"
+#include "skein/fiber.h"
+#include "skein/socket.h"
+
+#define PIECE_BYTES 4096
+
+bool
+dialogue_connect(struct dialogue *dialogue, struct dialogue_connection *connection, uint32_t node,
+                 uint16_t port)
+{
+    struct skein_addr addr = sim_host_addr(node, port);
+    dialogue_disconnect(connection);
+    int handle = skein_socket_connect(&addr, skein_deadline_in(dialogue->within_ns));
+    if (handle >= 0)
+        connection->stream = skein_stream_from_socket(handle);
+    else
+        dialogue_print(dialogue, "(unreachable)");
+    dialogue->is_error = handle < 0;
+    return handle >= 0;
+}
+
+void
+dialogue_disconnect(struct dialogue_connection *connection)
+{
+    if (connection->stream)
+        skein_stream_close(connection->stream);
+    wire_writer_deinit(&connection->in);
+    *connection = (struct dialogue_connection){0};
+}
+
+ssize_t
+dialogue_receive(struct dialogue_connection *connection, uint64_t deadline_ns)
+{
+    uint8_t piece[PIECE_BYTES];
+    ssize_t n = connection->stream
+                    ? skein_stream_read(connection->stream, piece, sizeof piece, deadline_ns)
+                    : 0;
+    if (n > 0)
+        wire_put_raw(&connection->in, piece, (size_t)n);
+    return n;
+}
+
+static struct dialogue_connection *
+connection_of(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    return &dialogue->connections[words->at[0][0] - 'a'];
+}
+
+static void
+put_reply(struct dialogue *dialogue, /* NOLINT(misc-no-recursion) */
+          const struct skein_redis_reply *reply)
+{
+    static const char *const marks[][2] = {
+        [SKEIN_REDIS_NULL] = {"(nil)", ""}, [SKEIN_REDIS_STRING] = {"", ""},
+        [SKEIN_REDIS_ERROR] = {"-", ""},    [SKEIN_REDIS_INTEGER] = {":", ""},
+        [SKEIN_REDIS_ARRAY] = {"[", "]"},   [SKEIN_REDIS_DOUBLE] = {",", ""},
+        [SKEIN_REDIS_BOOLEAN] = {"#", ""},  [SKEIN_REDIS_MAP] = {"{", "}"},
+        [SKEIN_REDIS_SET] = {"~[", "]"},    [SKEIN_REDIS_PUSH] = {">[", "]"}};
+    dialogue_print(dialogue, "%s", marks[reply->type][0]);
+    if (reply->type == SKEIN_REDIS_INTEGER || reply->type == SKEIN_REDIS_BOOLEAN)
+        dialogue_print(dialogue, "%" PRId64, reply->integer);
+    else if (reply->type == SKEIN_REDIS_STRING && reply->bytes == 0)
+        dialogue_print(dialogue, "''");
+    else
+        dialogue_put(dialogue, reply->data, reply->bytes);
+    for (size_t i = 0; i < reply->count; i++) {
+        dialogue_put(dialogue, " ", i > 0);
+        put_reply(dialogue, &reply->elements[i]);
+    }
+    dialogue_print(dialogue, "%s", marks[reply->type][1]);
+}
+
+static void
+receive_reply(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct dialogue_connection *connection = connection_of(dialogue, words);
+    struct wire_writer *in = &connection->in;
+    uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+    struct redis_scan scan = {0};
+    struct skein_redis_reply reply;
+    ssize_t n = 1;
+    int rc = 0;
+    while (n > 0 && (in->count == 0 || (rc = redis_scan(&scan, (const char *)in->data, in->count,
+                                                        KV_REPLY_BYTES_MAX)) == 0))
+        n = dialogue_receive(connection, deadline_ns);
+    if (rc != 1 || redis_build(&scan, (const char *)in->data, &reply) < 0) {
+        dialogue_print(dialogue, rc                      ? "(malformed)"
+                                 : n == -SKEIN_ETIMEDOUT ? "(silence)"
+                                                         : "(closed)");
+        dialogue->is_error = true;
+        return;
+    }
+    put_reply(dialogue, &reply);
+    dialogue->is_error = reply.type == SKEIN_REDIS_ERROR;
+    skein_redis_reply_deinit(&reply);
+    memmove(in->data, in->data + scan.position, in->count -= scan.position);
+}
+
+/* A failure shows at the next reply. */
+static void
+send_bytes(struct dialogue *dialogue, const struct dialogue_words *words, const void *data,
+           size_t count)
+{
+    struct skein_stream *stream = connection_of(dialogue, words)->stream;
+    if (stream)
+        (void)!skein_stream_write(stream, data, count, skein_deadline_in(dialogue->within_ns));
+}
+
+static void
+send_command(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct kv_arg argv[DIALOGUE_WORD_COUNT_MAX];
+    struct wire_writer out = {0};
+    for (uint32_t i = 1; i < words->count; i++)
+        argv[i - 1] = (struct kv_arg){(const uint8_t *)words->at[i], words->bytes[i]};
+    kv_client_encode(&out, argv, words->count - 1);
+    send_bytes(dialogue, words, out.data, out.count);
+    wire_writer_deinit(&out);
+}
+
+static void
+call(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    send_command(dialogue, words);
+    receive_reply(dialogue, words);
+}
+
+static void
+send_raw(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    send_bytes(dialogue, words, words->at[1], words->bytes[1]);
+}
+
+static void
+receive_raw(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct dialogue_connection *connection = connection_of(dialogue, words);
+    uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+    ssize_t n;
+    while ((n = dialogue_receive(connection, deadline_ns)) > 0)
+        continue;
+    dialogue_put(dialogue, connection->in.data, connection->in.count);
+    dialogue_print(dialogue, "%s", n == -SKEIN_ETIMEDOUT ? "" : "(closed)");
+    connection->in.count = 0;
+}
+
+static void
+open_connection(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    uint64_t port =
+        words->count > 2 ? dialogue_number(dialogue, words, 2, UINT16_MAX) : DIALOGUE_CLIENT_PORT;
+    (void)dialogue_connect(dialogue, connection_of(dialogue, words),
+                           (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX),
+                           (uint16_t)port);
+}
+
+static void
+close_connection(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    dialogue_disconnect(connection_of(dialogue, words));
+}
+
+const struct dialogue_verb dialogue_talk_verbs[] = {{".@", 2, open_connection},
+                                                    {"..", 1, close_connection},
+                                                    {".:", 2, call},
+                                                    {".>", 2, send_command},
+                                                    {".<", 1, receive_reply},
+                                                    {".>>", 2, send_raw},
+                                                    {".<<", 1, receive_raw},
+                                                    {0}};
