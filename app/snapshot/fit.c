@@ -17,7 +17,7 @@
 #define BATCH_FRAME_BYTES 21u
 #define ARGUMENT_FRAME_BYTES 4u
 /* The least that a table in memory spends on a row beside its bytes. */
-#define ROW_BYTES_MIN 32u
+#define ROW_BYTES_MIN 24u
 #define SHOWN_BYTES_MAX 60u
 #define YIELD_BYTES ((size_t)4 << 20)
 

@@ -189,9 +189,7 @@ judge(struct kv_shortage *shortage)
     shortage->evicts = limited && shortage->policy != KV_EVICT_NONE;
     /* Eviction frees nothing that a checkpoint in progress still holds, so that does not count. */
     if (shortage->evicts && stats.table.snapshot_count > 0)
-        shortage->memory_bytes =
-            smaller(shortage->memory_bytes,
-                    stats.table.data_bytes + stats.table.key_count * KV_MEMORY_BYTES_PER_ROW);
+        shortage->memory_bytes = smaller(shortage->memory_bytes, stats.table.current_bytes);
     uint64_t memory_room =
         limited ? less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
     shortage->disk_room_bytes = disk_room(shortage, &stats);

@@ -4,6 +4,11 @@
 #include "base/mem.h"
 #include "skein/error.h"
 
+/* What the nodes take for each key, on average. */
+#define INDEX_BYTES_PER_KEY 15u
+/* What is peeked at is usually a page of a collection. */
+#define PEEKED_BYTES 1024u
+
 static struct memtable *
 memtable_of(struct store_table *base)
 {
@@ -19,7 +24,7 @@ memtable_record_drop(struct memtable *table, struct record *record)
     if (--record->node_refs > 0)
         return;
     table->memory_bytes -= record_memory_bytes(record);
-    record_free(record);
+    record_free(&table->slabs, record);
 }
 
 void
@@ -38,10 +43,10 @@ memtable_reclaim(struct memtable *table, size_t node_count_max)
     for (size_t i = 0; i < node_count_max && table->pending; i++) {
         struct node *node = table->pending;
         table->pending = node->next_free;
-        for (uint16_t k = 0; k < node->count; k++) {
-            memtable_record_drop(table, node->records[k]);
+        for (size_t k = 0; k < node->count; k++) {
+            memtable_record_drop(table, node_records(node)[k]);
             if (!node->is_leaf)
-                memtable_node_drop(table, node->children[k]);
+                memtable_node_drop(table, node_children(node)[k]);
         }
         table->memory_bytes -= node_memory_bytes(node);
         mem_free(node);
@@ -59,10 +64,11 @@ store_memtable_reclaim(struct store_table *base, size_t node_count)
 static void
 set_empty_root(struct memtable *table)
 {
-    table->root = node_new(true);
+    table->root = node_new(true, 1);
     table->memory_bytes += node_memory_bytes(table->root);
     table->key_count = 0;
     table->data_bytes = 0;
+    table->record_bytes = 0;
     table->version++;
 }
 
@@ -75,20 +81,49 @@ memtable_close(struct store_table *base)
     memtable_node_drop(table, table->root);
     memtable_reclaim(table, SIZE_MAX);
     skein_assert(table->memory_bytes == 0);
+    skein_assert(table->slabs.used_bytes == 0 && table->slabs.free_bytes == 0);
+    bytes_unref(&(struct bytes){.buf = table->loan});
     mem_free(table->hints);
     mem_free(table);
+}
+
+/* Most readers release one value before they get the next, so one buffer serves them all. */
+static struct bytes
+lend_copy(struct memtable *table, const struct record *record)
+{
+    if (!table->loan || table->loan->refs > 1) {
+        bytes_unref(&(struct bytes){.buf = table->loan});
+        table->loan = bytes_new(RECORD_UNPACKED_BYTES);
+    }
+    struct bytes_buf *loan = table->loan;
+    loan->refs++;
+    return (struct bytes){
+        .buf = loan, .data = loan->data, .count = record_unpack(record, loan->data)};
 }
 
 static int
 memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct memtable *table = memtable_of(base);
-    memtable_reclaim(table, 1);
-    const struct record *record = memtable_find(table, key, key_bytes);
+    struct memtable_place place;
+    memtable_reclaim_step(table);
+    const struct record *record = memtable_find(table, key, key_bytes, 0, &place);
     if (!record)
         return -SKEIN_ENOTFOUND;
-    *out_value = bytes_ref(record_value(record));
+    *out_value =
+        record_is_packed(record) ? lend_copy(table, record) : bytes_ref(record_large_value(record));
     return 0;
+}
+
+static uint8_t *
+memtable_peek(struct store_table *base, const void *key, size_t key_bytes, size_t *out_value_bytes)
+{
+    struct memtable_place place;
+    struct record *record = memtable_find(memtable_of(base), key, key_bytes, PEEKED_BYTES, &place);
+    if (!record || !place.is_owned)
+        return NULL;
+    *out_value_bytes = record_value_bytes(record);
+    return record_writable(record);
 }
 
 static void
@@ -107,7 +142,9 @@ memtable_stats(struct store_table *base, struct store_stats *out_stats)
     *out_stats = (struct store_stats){.key_count = table->key_count,
                                       .data_bytes = table->data_bytes,
                                       .memory_bytes = table->memory_bytes,
-                                      .snapshot_count = table->snapshot_count};
+                                      .snapshot_count = table->snapshot_count,
+                                      .current_bytes = table->record_bytes +
+                                                       table->key_count * INDEX_BYTES_PER_KEY};
 }
 
 static struct store_snapshot *
@@ -146,6 +183,7 @@ static const struct store_ops memtable_ops = {
     .get = memtable_get,
     .put = memtable_put,
     .edit = memtable_edit,
+    .peek = memtable_peek,
     .prefetch = memtable_prefetch,
     .remove = memtable_remove,
     .clear = memtable_clear,

@@ -3,6 +3,7 @@
 #define STORE_MEMTABLE_H
 
 #include "store/node.h"
+#include "store/slab.h"
 #include "store/table.h"
 
 /*
@@ -22,6 +23,8 @@
  */
 
 #define HINT_DEPTH_MAX 6
+/* In place of a position in the leaf. */
+#define HINT_ABSENT UINT8_MAX
 
 /* The position that a key's lookup took on each level (store/memtable_find.c). */
 struct memtable_hint {
@@ -36,10 +39,21 @@ struct memtable {
     uint64_t key_count;
     uint64_t data_bytes;
     uint64_t memory_bytes;
+    uint64_t record_bytes; /* the memory of the records in the leaves of the current version */
     uint64_t snapshot_count;
     uint64_t cursor_count;
     uint64_t version; /* of the current tree: a cursor on it notices that it has become invalid */
     struct memtable_hint *hints; /* NULL while the table is small */
+    struct bytes_buf *loan;      /* the last copy of a packed value, reused once it is released */
+    struct slabs slabs;
+};
+
+/* Where a key is, or would be inserted. Valid until the table changes. */
+struct memtable_place {
+    struct node **leaf;
+    size_t at;
+    bool found;
+    bool is_owned; /* no snapshot shares the leaf */
 };
 
 struct store_snapshot {
@@ -54,6 +68,14 @@ void memtable_record_drop(struct memtable *table, struct record *record);
 /* memtable_reclaim - free at most @node_count_max pending nodes. */
 void memtable_reclaim(struct memtable *table, size_t node_count_max);
 
+/* memtable_reclaim_step - an operation's share of the pending nodes. */
+static inline void
+memtable_reclaim_step(struct memtable *table)
+{
+    if (table->pending)
+        memtable_reclaim(table, 1);
+}
+
 /* The tree's changes (store/memtable_change.c). */
 int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
@@ -61,11 +83,9 @@ int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, s
 int memtable_remove(struct store_table *base, const void *key, size_t key_bytes);
 
 /* store/memtable_find.c */
-/* memtable_find - NULL if @key is absent. */
-const struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes);
-/* memtable_find_owned - the leaf of @key, if it was found recently and no snapshot shares it. */
-struct node *memtable_find_owned(const struct memtable *table, const void *key, size_t key_bytes,
-                                 uint16_t *out_at);
+/* memtable_find - NULL if @key is absent. About @wanted_bytes of the record will be read. */
+struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes,
+                             size_t wanted_bytes, struct memtable_place *out_place);
 /* memtable_suggest - @key is probably at the positions in @path. */
 void memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
                       struct memtable_hint path);

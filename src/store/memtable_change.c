@@ -5,10 +5,14 @@
 #include "skein/error.h"
 #include "store/memtable.h"
 
+/* Room for a small value to grow, such as a page. A quarter of it would be idle for too long. */
+#define EDIT_SMALL_BYTES 1024u
+#define EDIT_SPARE_BYTES 96u
+
 /* The way from the root to a leaf, every node of it owned by the current version alone. */
 struct way {
     struct node *nodes[NODE_DEPTH_MAX];
-    uint16_t at[NODE_DEPTH_MAX]; /* which child of nodes[i] is nodes[i + 1] */
+    size_t at[NODE_DEPTH_MAX]; /* which child of nodes[i] is nodes[i + 1] */
     size_t depth;
 };
 
@@ -18,6 +22,23 @@ memtable_of(struct store_table *base)
     return BASE_CONTAINER_OF(base, struct memtable, base);
 }
 
+/* For a node that is cloned. The count is one byte, so a record in many versions is copied. */
+static struct record *
+share(struct memtable *table, struct record *record, bool is_in_leaf)
+{
+    if (record->node_refs < RECORD_REFS_MAX) {
+        record->node_refs++;
+        return record;
+    }
+    struct record *copy = record_copy(record, record_value_bytes(record));
+    if (!copy)
+        mem_exhausted("out of memory");
+    table->memory_bytes += record_memory_bytes(copy);
+    if (is_in_leaf)
+        table->record_bytes += record_memory_bytes(copy) - record_memory_bytes(record);
+    return copy;
+}
+
 /* The node behind @slot, cloned when an older version shares it. */
 static struct node *
 own(struct memtable *table, struct node **slot)
@@ -25,7 +46,16 @@ own(struct memtable *table, struct node **slot)
     struct node *node = *slot;
     if (node->refs == 1)
         return node;
-    struct node *clone = node_clone(node);
+    struct node *clone = node_copy(node, node->capacity);
+    struct record **records = node_records(clone);
+    for (size_t i = 0; i < clone->count; i++)
+        __builtin_prefetch(records[i], 1);
+    for (size_t i = 0; i < clone->count; i++) {
+        if (records[i])
+            records[i] = share(table, records[i], clone->is_leaf);
+        if (!clone->is_leaf)
+            node_children(clone)[i]->refs++;
+    }
     table->memory_bytes += node_memory_bytes(clone);
     node->refs--;
     *slot = clone;
@@ -33,9 +63,9 @@ own(struct memtable *table, struct node **slot)
 }
 
 static struct node *
-new_node(struct memtable *table, bool is_leaf)
+new_node(struct memtable *table, bool is_leaf, size_t count)
 {
-    struct node *node = node_new(is_leaf);
+    struct node *node = node_new(is_leaf, count);
     table->memory_bytes += node_memory_bytes(node);
     return node;
 }
@@ -48,58 +78,60 @@ free_empty(struct memtable *table, struct node *node)
     mem_free(node);
 }
 
+/* Replaces the owned node behind @slot by one of the right size for these entries. */
+static void
+refill(struct memtable *table, struct node **slot, struct record *const *records,
+       struct node *const *children, size_t count)
+{
+    if ((*slot)->is_leaf) {
+        free_empty(table, *slot);
+        *slot = new_node(table, true, count < NODE_MAX ? count + 1 : count);
+    }
+    node_fill(*slot, records, children, count);
+}
+
 static struct record *
 new_separator(struct memtable *table, const struct record *left, const struct record *right)
 {
-    struct record *separator = node_separator(left, right);
+    struct record *separator = record_new(&table->slabs, record_key(right),
+                                          node_separator_bytes(left, right), (struct bytes){0});
+    if (!separator)
+        mem_exhausted("out of memory");
     table->memory_bytes += record_memory_bytes(separator);
     return separator;
 }
 
 /* Split the full child @at of @parent (both owned, the parent not full) before position @cut. */
 static void
-split_child(struct memtable *table, struct node *parent, uint16_t at, uint16_t cut)
+split_child(struct memtable *table, struct node *parent, size_t at, size_t cut)
 {
-    struct node *left = parent->children[at];
-    struct node *right = new_node(table, left->is_leaf);
-    uint16_t moved = (uint16_t)(left->count - cut);
+    struct node **slot = &node_children(parent)[at];
+    bool is_leaf = (*slot)->is_leaf;
+    struct node *right = new_node(table, is_leaf, NODE_MAX - cut + 1);
     struct record *separator;
     struct record *records[NODE_MAX];
     struct node *children[NODE_MAX];
-    skein_assert(cut > 0 && moved > 0);
-    memcpy(records, left->records, left->count * sizeof(records[0]));
-    if (left->is_leaf) {
+    skein_assert((*slot)->count == NODE_MAX && cut > 0 && cut < NODE_MAX);
+    memcpy(records, node_records(*slot), sizeof(records));
+    if (is_leaf) {
         separator = new_separator(table, records[cut - 1], records[cut]);
-        node_fill(right, records + cut, NULL, moved);
-        node_fill(left, records, NULL, cut);
     } else {
-        memcpy(children, left->children, left->count * sizeof(children[0]));
+        memcpy(children, node_children(*slot), sizeof(children));
         separator = records[cut];
         records[cut] = NULL;
-        node_fill(right, records + cut, children + cut, moved);
-        node_fill(left, records, children, cut);
     }
-    node_insert(parent, (uint16_t)(at + 1), separator, right);
+    node_fill(right, records + cut, is_leaf ? NULL : children + cut, NODE_MAX - cut);
+    refill(table, slot, records, is_leaf ? NULL : children, cut);
+    node_insert(parent, at + 1, separator, right);
 }
 
 static void
 grow_root(struct memtable *table)
 {
-    struct node *root = new_node(table, false);
+    struct node *root = new_node(table, false, 1);
     struct record *none = NULL;
     node_fill(root, &none, &table->root, 1);
     table->root = root;
-}
-
-static bool
-is_key_there(const struct memtable *table, const uint8_t *key, size_t key_bytes)
-{
-    bool found;
-    const struct node *node = table->root;
-    while (!node->is_leaf)
-        node = node->children[node_child_index(node, key, key_bytes)];
-    node_search(node, 0, key, key_bytes, &found);
-    return found;
 }
 
 /* Descend to the leaf of @key, owning it; branches that are full are split on the way when
@@ -116,14 +148,14 @@ descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_
         split_child(table, node, 0, NODE_MAX / 2);
     }
     while (!node->is_leaf) {
-        uint16_t at = node_child_index(node, key, key_bytes);
-        struct node *child = own(table, &node->children[at]);
+        size_t at = node_child_index(node, key, key_bytes);
+        struct node *child = own(table, &node_children(node)[at]);
         if (make_room && !child->is_leaf && child->count == NODE_MAX) {
             /* Keys that come in order fill the left part: it will not be visited again. */
             bool last = node_child_index(child, key, key_bytes) == NODE_MAX - 1;
             split_child(table, node, at, last ? NODE_MAX - NODE_MIN : NODE_MAX / 2);
             at = node_child_index(node, key, key_bytes);
-            child = node->children[at];
+            child = node_children(node)[at];
         }
         skein_assert(way->depth < NODE_DEPTH_MAX - 1);
         way->nodes[way->depth] = node;
@@ -133,77 +165,131 @@ descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_
     way->nodes[way->depth] = node;
 }
 
+/* The record is the last one if @at is NODE_MAX. Its leaf is full. */
 static void
-insert_new(struct memtable *table, struct way *way, uint16_t at, struct record *record)
+split_and_insert(struct memtable *table, size_t at, struct record *record)
 {
-    struct node *leaf = way->nodes[way->depth];
-    if (leaf->count < NODE_MAX) {
-        node_insert(leaf, at, record, NULL);
-        return;
-    }
-    if (way->depth == 0) {
+    const uint8_t *key = record_key(record);
+    size_t key_bytes = record_key_bytes(record);
+    struct way way;
+    bool found;
+    descend(table, &way, key, key_bytes, true);
+    struct node *leaf = way.nodes[way.depth];
+    if (way.depth == 0) {
         grow_root(table);
-        way->nodes[0] = table->root;
-        way->at[0] = 0;
-        way->depth = 1;
+        way.nodes[0] = table->root;
+        way.at[0] = 0;
+        way.depth = 1;
     }
-    struct node *parent = way->nodes[way->depth - 1];
-    uint16_t child = way->at[way->depth - 1];
+    struct node *parent = way.nodes[way.depth - 1];
+    size_t child = way.at[way.depth - 1];
     if (at == NODE_MAX) {
-        struct node *right = new_node(table, true);
-        struct record *separator = new_separator(table, leaf->records[at - 1], record);
+        struct node *right = new_node(table, true, 1);
+        struct record *separator = new_separator(table, node_records(leaf)[at - 1], record);
         node_fill(right, &record, NULL, 1);
-        node_insert(parent, (uint16_t)(child + 1), separator, right);
+        node_insert(parent, child + 1, separator, right);
         return;
     }
     split_child(table, parent, child, NODE_MAX / 2);
     /* Between the halves' keys the separator decides, not the position. */
-    const uint8_t *key = record_key(record);
-    bool found;
-    leaf = parent->children[node_child_index(parent, key, record->key_bytes)];
-    node_insert(leaf, node_search(leaf, 0, key, record->key_bytes, &found), record, NULL);
+    leaf = node_children(parent)[node_child_index(parent, key, key_bytes)];
+    node_insert(leaf, node_search(leaf, 0, key, key_bytes, &found), record, NULL);
 }
 
 static void
-replace(struct memtable *table, struct node *leaf, uint16_t at, struct record *record)
+insert(struct memtable *table, const struct memtable_place *place, struct record *record)
 {
-    memtable_record_drop(table, leaf->records[at]);
-    leaf->records[at] = record;
+    struct node *leaf = *place->leaf;
+    if (leaf->count == NODE_MAX) {
+        split_and_insert(table, place->at, record);
+        return;
+    }
+    if (leaf->count == leaf->capacity) {
+        *place->leaf = node_copy(leaf, leaf->count + 1u);
+        table->memory_bytes += node_memory_bytes(*place->leaf);
+        free_empty(table, leaf);
+    }
+    node_insert(*place->leaf, place->at, record, NULL);
+}
+
+/* Puts a new @record at @place, which is owned. */
+static void
+install(struct memtable *table, const struct memtable_place *place, struct record *record)
+{
+    size_t bytes = record_memory_bytes(record);
+    table->memory_bytes += bytes;
+    table->record_bytes += bytes;
+    if (!place->found) {
+        insert(table, place, record);
+        return;
+    }
+    struct record **slot = &node_records(*place->leaf)[place->at];
+    table->record_bytes -= record_memory_bytes(*slot);
+    memtable_record_drop(table, *slot);
+    *slot = record;
+}
+
+/* As memtable_find, after cloning what a snapshot shares of the way to the key. */
+static inline struct record *
+find_owned(struct memtable *table, const void *key, size_t key_bytes,
+           struct memtable_place *out_place)
+{
+    struct record *record = memtable_find(table, key, key_bytes, 0, out_place);
+    if (out_place->is_owned)
+        return record;
+    struct way way;
+    descend(table, &way, key, key_bytes, false);
+    record = memtable_find(table, key, key_bytes, 0, out_place);
+    skein_assert(out_place->is_owned);
+    return record;
+}
+
+/* A packed record is a row of a leaf or a separator, and either way on the path to its key. */
+static void
+on_record_moved(void *owner, const struct record *from, struct record *to)
+{
+    const struct memtable *table = owner;
+    for (struct node *node = table->root;;) {
+        bool found;
+        size_t at = node_search(node, !node->is_leaf, record_key(to), to->key_bytes, &found);
+        if (found && node_records(node)[at] == from) {
+            node_records(node)[at] = to;
+            return;
+        }
+        skein_assert(!node->is_leaf);
+        node = node_children(node)[found ? at : at - 1];
+    }
+}
+
+/* Records can move only while the current version is the only one. */
+static inline void
+compact_step(struct memtable *table)
+{
+    if (slabs_are_sparse(&table->slabs) && table->snapshot_count == 0 && table->cursor_count == 0 &&
+        !table->pending)
+        slabs_evacuate(&table->slabs, on_record_moved, table);
 }
 
 int
 memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
 {
     struct memtable *table = memtable_of(base);
-    struct way way;
-    bool found = true;
-    uint16_t at;
+    struct memtable_place place;
     skein_assert(key_bytes <= STORE_KEY_BYTES_MAX);
     skein_assert(value.count <= STORE_VALUE_BYTES_MAX);
-    memtable_reclaim(table, 1);
+    memtable_reclaim_step(table);
     table->version++;
-    struct node *leaf = memtable_find_owned(table, key, key_bytes, &at);
-    if (!leaf) {
-        descend(table, &way, key, key_bytes, true);
-        leaf = way.nodes[way.depth];
-        at = node_search(leaf, 0, key, key_bytes, &found);
-    }
-    size_t old_bytes = found ? record_value(leaf->records[at]).count : 0;
-    if (!found || !record_overwrite(leaf->records[at], value)) {
-        struct record *record = record_new(key, key_bytes, value);
+    struct record *old = find_owned(table, key, key_bytes, &place);
+    size_t old_bytes = old ? key_bytes + record_value_bytes(old) : 0;
+    if (!old || !record_overwrite(old, value)) {
+        struct record *record = record_new(&table->slabs, key, key_bytes, value);
         if (!record)
             return -SKEIN_ENOMEM;
-        table->memory_bytes += record_memory_bytes(record);
-        if (found)
-            replace(table, leaf, at, record);
-        else
-            insert_new(table, &way, at, record);
+        install(table, &place, record);
+        table->key_count += !place.found;
+        compact_step(table);
     }
-    table->data_bytes += value.count - old_bytes;
-    if (!found) {
-        table->data_bytes += key_bytes;
-        table->key_count++;
-    }
+    table->data_bytes += key_bytes + value.count - old_bytes;
     return 0;
 }
 
@@ -212,26 +298,23 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
               uint8_t **out_data)
 {
     struct memtable *table = memtable_of(base);
-    struct way way;
-    bool found;
+    struct memtable_place place;
     skein_assert(value_bytes <= STORE_VALUE_BYTES_MAX);
-    descend(table, &way, key, key_bytes, false);
     table->version++;
-    struct node *leaf = way.nodes[way.depth];
-    uint16_t at = node_search(leaf, 0, key, key_bytes, &found);
-    if (!found)
+    struct record *old = find_owned(table, key, key_bytes, &place);
+    if (!old)
         return -SKEIN_ENOTFOUND;
-    size_t old_bytes = record_value(leaf->records[at]).count;
-    *out_data = record_extend(leaf->records[at], value_bytes);
+    size_t old_bytes = record_value_bytes(old);
+    *out_data = record_resize(old, value_bytes);
     if (!*out_data) {
         /* A value that grows will probably grow again. */
-        size_t room_bytes = value_bytes > old_bytes ? value_bytes + value_bytes / 4 : old_bytes;
-        struct record *record = record_copy(leaf->records[at], room_bytes);
+        size_t spare_bytes = value_bytes <= EDIT_SMALL_BYTES ? EDIT_SPARE_BYTES : value_bytes / 4;
+        struct record *record =
+            record_copy(old, value_bytes > old_bytes ? value_bytes + spare_bytes : old_bytes);
         if (!record)
             return -SKEIN_ENOMEM;
-        table->memory_bytes += record_memory_bytes(record);
-        replace(table, leaf, at, record);
-        *out_data = record_extend(record, value_bytes);
+        install(table, &place, record);
+        *out_data = record_resize(record, value_bytes);
     }
     table->data_bytes += value_bytes - old_bytes;
     return 0;
@@ -239,41 +322,41 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
 
 /* Join the children @at and @at + 1 of @parent, or share their entries evenly. */
 static void
-rebalance_pair(struct memtable *table, struct node *parent, uint16_t at)
+rebalance_pair(struct memtable *table, struct node *parent, size_t at)
 {
-    struct node *left = own(table, &parent->children[at]);
-    struct node *right = own(table, &parent->children[at + 1]);
+    struct node *left = own(table, &node_children(parent)[at]);
+    struct node *right = own(table, &node_children(parent)[at + 1]);
     struct record *records[2 * NODE_MAX];
     struct node *children[2 * NODE_MAX];
-    uint16_t total = (uint16_t)(left->count + right->count);
+    size_t total = (size_t)left->count + right->count;
     bool is_leaf = left->is_leaf;
-    struct record *separator = parent->records[at + 1];
+    struct record *separator = node_records(parent)[at + 1];
 
-    memcpy(records, left->records, left->count * sizeof(records[0]));
-    memcpy(records + left->count, right->records, right->count * sizeof(records[0]));
+    memcpy(records, node_records(left), left->count * sizeof(struct record *));
+    memcpy(records + left->count, node_records(right), right->count * sizeof(struct record *));
     if (!is_leaf) {
         records[left->count] = separator;
-        memcpy(children, left->children, left->count * sizeof(children[0]));
-        memcpy(children + left->count, right->children, right->count * sizeof(children[0]));
+        memcpy(children, node_children(left), left->count * sizeof(struct node *));
+        memcpy(children + left->count, node_children(right), right->count * sizeof(struct node *));
     } else {
         memtable_record_drop(table, separator);
     }
-    node_erase(parent, (uint16_t)(at + 1));
+    node_erase(parent, at + 1);
     if (total <= NODE_MAX) {
-        node_fill(left, records, is_leaf ? NULL : children, total);
+        refill(table, &node_children(parent)[at], records, is_leaf ? NULL : children, total);
         free_empty(table, right);
         return;
     }
-    uint16_t cut = (uint16_t)(total / 2);
+    size_t cut = total / 2;
     if (is_leaf) {
         separator = new_separator(table, records[cut - 1], records[cut]);
     } else {
         separator = records[cut];
         records[cut] = NULL;
     }
-    node_fill(left, records, is_leaf ? NULL : children, cut);
-    node_fill(right, records + cut, is_leaf ? NULL : children + cut, (uint16_t)(total - cut));
-    node_insert(parent, (uint16_t)(at + 1), separator, right);
+    refill(table, &node_children(parent)[at], records, is_leaf ? NULL : children, cut);
+    refill(table, &right, records + cut, is_leaf ? NULL : children + cut, total - cut);
+    node_insert(parent, at + 1, separator, right);
 }
 
 static void
@@ -283,13 +366,13 @@ rebalance(struct memtable *table, struct way *way)
         if (way->nodes[level]->count >= NODE_MIN)
             return;
         struct node *parent = way->nodes[level - 1];
-        uint16_t at = way->at[level - 1];
+        size_t at = way->at[level - 1];
         skein_assert(parent->count >= 2);
-        rebalance_pair(table, parent, at > 0 ? (uint16_t)(at - 1) : at);
+        rebalance_pair(table, parent, at > 0 ? at - 1 : at);
     }
     struct node *root = table->root;
     if (!root->is_leaf && root->count == 1) {
-        table->root = root->children[0];
+        table->root = node_children(root)[0];
         free_empty(table, root);
     }
 }
@@ -299,21 +382,24 @@ memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
 {
     struct memtable *table = memtable_of(base);
     struct way way;
-    bool found;
-    memtable_reclaim(table, 1);
+    struct memtable_place place;
+    memtable_reclaim_step(table);
     /* A key that is not there must not cost clones. */
-    if (!is_key_there(table, key, key_bytes))
+    if (!memtable_find(table, key, key_bytes, 0, &place))
         return -SKEIN_ENOTFOUND;
-    descend(table, &way, key, key_bytes, false);
+    bool is_plain = place.is_owned && (*place.leaf)->count > NODE_MIN;
+    if (!is_plain)
+        descend(table, &way, key, key_bytes, false);
     table->version++;
-    struct node *leaf = way.nodes[way.depth];
-    uint16_t at = node_search(leaf, 0, key, key_bytes, &found);
-    skein_assert(found);
-    struct record *record = leaf->records[at];
-    table->data_bytes -= record->key_bytes + record_value(record).count;
+    struct node *leaf = is_plain ? *place.leaf : way.nodes[way.depth];
+    struct record *record = node_records(leaf)[place.at];
+    table->data_bytes -= key_bytes + record_value_bytes(record);
+    table->record_bytes -= record_memory_bytes(record);
     table->key_count--;
-    node_erase(leaf, at);
+    node_erase(leaf, place.at);
     memtable_record_drop(table, record);
-    rebalance(table, &way);
+    if (!is_plain)
+        rebalance(table, &way);
+    compact_step(table);
     return 0;
 }

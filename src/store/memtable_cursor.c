@@ -9,8 +9,8 @@ struct store_cursor {
     uint64_t version;  /* of the current version when it was opened */
     size_t depth;      /* levels above the leaf */
     const struct node *nodes[NODE_DEPTH_MAX];
-    uint16_t
-        at[NODE_DEPTH_MAX]; /* of the leaf: the next entry to give; of branches: where we are */
+    size_t at[NODE_DEPTH_MAX]; /* of the leaf: the next entry to give; of branches: where we are */
+    uint8_t unpacked[RECORD_UNPACKED_BYTES];
 };
 
 static void
@@ -20,7 +20,7 @@ descend_first(struct store_cursor *cursor, const struct node *node)
         skein_assert(cursor->depth < NODE_DEPTH_MAX - 1);
         cursor->nodes[cursor->depth] = node;
         cursor->at[cursor->depth++] = 0;
-        node = node->children[0];
+        node = node_children(node)[0];
     }
     cursor->nodes[cursor->depth] = node;
     cursor->at[cursor->depth] = 0;
@@ -33,21 +33,22 @@ memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, 
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
     struct store_cursor *cursor = mem_alloc(sizeof(*cursor));
     skein_assert(!snapshot || snapshot->table == table);
-    *cursor = (struct store_cursor){.table = table, .version = table->version};
-    if (snapshot) {
-        cursor->root = snapshot->root;
+    cursor->table = table;
+    cursor->root = snapshot ? snapshot->root : NULL;
+    cursor->version = table->version;
+    cursor->depth = 0;
+    if (snapshot)
         cursor->root->refs++;
-    }
     table->cursor_count++;
 
     bool found;
     const struct node *node = snapshot ? snapshot->root : table->root;
     while (!node->is_leaf) {
         skein_assert(cursor->depth < NODE_DEPTH_MAX - 1);
-        uint16_t at = node_child_index(node, key, key_bytes);
+        size_t at = node_child_index(node, key, key_bytes);
         cursor->nodes[cursor->depth] = node;
         cursor->at[cursor->depth++] = at;
-        node = node->children[at];
+        node = node_children(node)[at];
     }
     cursor->nodes[cursor->depth] = node;
     cursor->at[cursor->depth] = node_search(node, 0, key, key_bytes, &found);
@@ -61,11 +62,11 @@ next_leaf(struct store_cursor *cursor)
     while (cursor->depth > 0) {
         cursor->depth--;
         const struct node *branch = cursor->nodes[cursor->depth];
-        uint16_t at = (uint16_t)(cursor->at[cursor->depth] + 1);
+        size_t at = cursor->at[cursor->depth] + 1;
         if (at >= branch->count)
             continue;
         cursor->at[cursor->depth++] = at;
-        descend_first(cursor, branch->children[at]);
+        descend_first(cursor, node_children(branch)[at]);
         return true;
     }
     return false;
@@ -81,13 +82,16 @@ memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct 
             return -SKEIN_ENOTFOUND;
         leaf = cursor->nodes[cursor->depth];
     }
-    uint16_t at = cursor->at[cursor->depth]++;
-    const struct record *record = leaf->records[at];
+    size_t at = cursor->at[cursor->depth]++;
+    const struct record *record = node_records(leaf)[at];
     /* Records lie anywhere: a later one comes into the cache while the caller is at this one. */
     if (at + 4 < leaf->count)
-        record_prefetch(leaf->records[at + 4]);
-    struct bytes value = record_value(record);
-    *out_key = bytes_borrow(record_key(record), record->key_bytes);
+        record_prefetch(node_records(leaf)[at + 4]);
+    struct bytes value =
+        record_is_packed(record)
+            ? bytes_borrow(cursor->unpacked, record_unpack(record, cursor->unpacked))
+            : record_large_value(record);
+    *out_key = bytes_borrow(record_key(record), record_key_bytes(record));
     *out_value = bytes_borrow(value.data, value.count);
     return 0;
 }

@@ -9,19 +9,12 @@
 /* So many keys keep the memory busy and stay in the first cache. */
 #define TOGETHER_MAX 16u
 
-/* What a search of the node reads. */
-static void
-prefetch_node(const struct node *node)
-{
-    mem_prefetch(node, offsetof(struct node, records));
-}
-
 static void
 prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
 {
     const struct node *nodes[TOGETHER_MAX];
     struct memtable_hint paths[TOGETHER_MAX] = {0};
-    uint16_t at[TOGETHER_MAX];
+    size_t at[TOGETHER_MAX];
     bool equal[TOGETHER_MAX];
     size_t depth = 0;
     skein_assert(count > 0);
@@ -31,26 +24,25 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
     for (; !nodes[0]->is_leaf; depth++) {
         for (size_t i = 0; i < count; i++) {
             at[i] = node_child_index(nodes[i], keys[i].data, keys[i].count);
-            __builtin_prefetch(&nodes[i]->children[at[i]]);
+            __builtin_prefetch(&node_children(nodes[i])[at[i]]);
         }
         for (size_t i = 0; i < count; i++) {
             if (depth < HINT_DEPTH_MAX)
                 paths[i].at[depth] = (uint8_t)at[i];
-            nodes[i] = nodes[i]->children[at[i]];
-            prefetch_node(nodes[i]);
+            nodes[i] = node_children(nodes[i])[at[i]];
+            node_prefetch(nodes[i]);
         }
     }
     for (size_t i = 0; i < count; i++) {
-        at[i] = node_search_heads(nodes[i], 0, keys[i].data, keys[i].count, &equal[i]);
-        __builtin_prefetch(&nodes[i]->records[at[i] < NODE_MAX ? at[i] : 0]);
+        at[i] = node_search_heads(nodes[i], keys[i].data, keys[i].count, &equal[i]);
+        __builtin_prefetch(node_records(nodes[i]) + at[i]);
     }
-    /* A key that is absent needs no record, and the others need not be searched for again. */
+    /* The branches need not be searched again, nor the leaf for a key that is present. */
     for (size_t i = 0; i < count; i++) {
-        if (!equal[i])
-            continue;
-        record_prefetch(nodes[i]->records[at[i]]);
+        if (equal[i])
+            record_prefetch(node_records(nodes[i])[at[i]]);
         if (depth < HINT_DEPTH_MAX) {
-            paths[i].at[depth] = (uint8_t)at[i];
+            paths[i].at[depth] = equal[i] ? (uint8_t)at[i] : HINT_ABSENT;
             memtable_suggest(table, keys[i].data, keys[i].count, paths[i]);
         }
     }

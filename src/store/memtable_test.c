@@ -88,7 +88,7 @@ test_clear_gives_back_in_steps(void **state)
     size_t steps = 0;
     for (; memory(table) > empty; steps++) {
         assert_int_equal(table->ops->get(table, "x", 1, &value), -SKEIN_ENOTFOUND);
-        assert_true(last - memory(table) <= 64 * 256 + sizeof(struct node));
+        assert_true(last - memory(table) <= 64 * 256);
         last = memory(table);
         assert_true(steps < 10000);
     }
@@ -106,9 +106,9 @@ test_snapshot_costs_what_changed(void **state)
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
     assert_int_equal(memory(table), full);
     put(table, 5000, bytes_borrow("w", 1));
-    assert_true(memory(table) - full < 8 * sizeof(struct node));
+    assert_true(memory(table) - full < 8192);
     assert_int_equal(table->ops->remove(table, "none", 4), -SKEIN_ENOTFOUND);
-    assert_true(memory(table) - full < 8 * sizeof(struct node));
+    assert_true(memory(table) - full < 8192);
     table->ops->snapshot_release(snapshot);
     for (size_t i = 0; i < 10; i++)
         put(table, 5000, bytes_borrow("w", 1));
@@ -172,6 +172,115 @@ test_cursor_outlives_its_snapshot(void **state)
     table->ops->close(table);
 }
 
+/* The rows of 16-byte keys with 20-byte strings and no expiry, in random order. */
+static void
+test_small_rows_are_packed(void **state)
+{
+    struct store_table *table = open_table();
+    uint8_t key[23] = {'k'}, value[28] = {0};
+    memset(value + 8, 'v', 20);
+    for (uint64_t i = 0; i < 30000; i++) {
+        uint64_t hash = i * UINT64_C(0x9e3779b97f4a7c15);
+        hash = (hash ^ hash >> 32) * UINT64_C(0xd6e8feb86659fd93);
+        memcpy(key + 1, &hash, 8);
+        assert_int_equal(table->ops->put(table, key, sizeof(key), bytes_borrow(value, 28)), 0);
+    }
+    struct store_stats stats;
+    table->ops->stats(table, &stats);
+    assert_in_range(stats.memory_bytes / 30000, 48, 64);
+    assert_in_range(stats.current_bytes, stats.memory_bytes / 20 * 19,
+                    stats.memory_bytes / 20 * 21);
+    table->ops->close(table);
+}
+
+static void
+test_record_in_more_versions_than_its_count_holds(void **state)
+{
+    struct store_snapshot *snapshots[2 * RECORD_REFS_MAX + 10];
+    struct store_table *table = open_table();
+    struct bytes key, value;
+    for (uint32_t i = 0; i < 200; i++)
+        put(table, i, bytes_borrow("v", 1));
+    for (uint32_t i = 0; i < BASE_COUNT_OF(snapshots); i++) {
+        put(table, 100, bytes_borrow(&i, sizeof(i)));
+        snapshots[i] = table->ops->snapshot_take(table);
+    }
+    for (uint32_t i = 0; i < BASE_COUNT_OF(snapshots); i++) {
+        struct store_cursor *cursor = table->ops->cursor_open(table, snapshots[i], NULL, 0);
+        for (uint32_t n = 0; n < 200; n++) {
+            assert_int_equal(table->ops->cursor_next(cursor, &key, &value), 0);
+            assert_int_equal(key.data[3], n);
+            assert_memory_equal(value.data, n == 100 ? (const void *)&i : "v", value.count);
+        }
+        table->ops->cursor_close(cursor);
+        table->ops->snapshot_release(snapshots[i]);
+    }
+    table->ops->close(table);
+}
+
+/* Every round leaves a tenth of its keys behind, in slots that no later value fits. Separators have
+ * the size of the first round's rows, so they move as well. */
+static void
+test_sparse_slabs_are_given_back(void **state)
+{
+    enum { ROUND_KEYS = 30000, ROUNDS = 4 };
+    static const size_t lengths[ROUNDS] = {3, 100, 160, 220};
+    struct store_table *table = open_table();
+    const struct slabs *slabs = &BASE_CONTAINER_OF(table, struct memtable, base)->slabs;
+    uint8_t text[220];
+    for (uint32_t round = 0; round < ROUNDS; round++) {
+        uint32_t first = round ? 10 * ROUND_KEYS + round * ROUND_KEYS : 0;
+        uint32_t end = first + (round ? 1 : 10) * ROUND_KEYS;
+        for (uint32_t i = first; i < end; i++) {
+            memset(text, (int)(i % 251 + 1), sizeof(text));
+            put(table, i, bytes_borrow(text, lengths[round]));
+        }
+        for (uint32_t i = first; i < end; i++) {
+            uint32_t key = __builtin_bswap32(i);
+            if (i % 10)
+                assert_int_equal(table->ops->remove(table, &key, 4), 0);
+        }
+        assert_true(slabs->free_bytes <= SLABS_FREE_BYTES_MIN + slabs->used_bytes / 2);
+    }
+    for (uint32_t i = 0; i < (10 + ROUNDS) * ROUND_KEYS; i += 10) {
+        uint32_t key = __builtin_bswap32(i);
+        assert_int_equal(get(table, (const uint8_t *)&key), i / ROUND_KEYS == 10 ? 0 : i % 251 + 1);
+    }
+    table->ops->close(table);
+}
+
+static void
+test_peek_lends_only_what_nobody_shares(void **state)
+{
+    static const uint8_t key[4] = {0, 0, 0, 1}, zeros[20];
+    uint8_t text[700];
+    struct store_table *table = open_table();
+    struct bytes held;
+    size_t count;
+    assert_null(table->ops->peek(table, key, 4, &count));
+    put(table, 1, bytes_borrow(zeros, sizeof(zeros)));
+    assert_null(table->ops->peek(table, key, 4, &count));
+    for (size_t length = 7; length <= sizeof(text); length *= 100) {
+        memset(text, 'a', sizeof(text));
+        put(table, 1, bytes_borrow(text, length));
+        assert_int_equal(table->ops->get(table, key, 4, &held), 0);
+        uint8_t *data = table->ops->peek(table, key, 4, &count);
+        assert_true(!data || data != held.data);
+        bytes_unref(&held);
+        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+        assert_null(table->ops->peek(table, key, 4, &count));
+        put(table, 2, bytes_borrow("b", 1)); /* the leaf is its own now, but not the record */
+        assert_null(table->ops->peek(table, key, 4, &count));
+        table->ops->snapshot_release(snapshot);
+        data = table->ops->peek(table, key, 4, &count);
+        assert_non_null(data);
+        assert_int_equal(count, length);
+        data[0] = 'c';
+        assert_int_equal(get(table, key), 'c');
+    }
+    table->ops->close(table);
+}
+
 int
 main(void)
 {
@@ -182,6 +291,10 @@ main(void)
         cmocka_unit_test(test_snapshot_costs_what_changed),
         cmocka_unit_test(test_hints_respect_snapshots_and_changes),
         cmocka_unit_test(test_cursor_outlives_its_snapshot),
+        cmocka_unit_test(test_small_rows_are_packed),
+        cmocka_unit_test(test_record_in_more_versions_than_its_count_holds),
+        cmocka_unit_test(test_sparse_slabs_are_given_back),
+        cmocka_unit_test(test_peek_lends_only_what_nobody_shares),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

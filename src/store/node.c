@@ -1,70 +1,81 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/node.h"
 
-#include <string.h>
+#include "base/wire.h"
 
-#include "base/mem.h"
+#define INLINE static inline __attribute__((always_inline))
 
 static size_t
-node_bytes(bool is_leaf)
+node_bytes(bool is_leaf, size_t capacity)
 {
-    return sizeof(struct node) + (is_leaf ? 0 : NODE_MAX * sizeof(struct node *));
+    return sizeof(struct node) + capacity * (sizeof(uint32_t) + sizeof(struct record *) +
+                                             (is_leaf ? 0 : sizeof(struct node *)));
 }
 
 struct node *
-node_new(bool is_leaf)
+node_new(bool is_leaf, size_t count)
 {
-    struct node *node = mem_alloc(node_bytes(is_leaf));
-    node->refs = 1;
-    node->count = 0;
-    node->is_leaf = is_leaf;
-    node->prefix_bytes = 0;
-    node->next_free = NULL;
+    size_t capacity = is_leaf ? (count + NODE_STEP - 1) / NODE_STEP * NODE_STEP : NODE_MAX;
+    skein_assert(count <= capacity && capacity <= NODE_MAX);
+    struct node *node = mem_alloc(node_bytes(is_leaf, capacity));
+    *node = (struct node){.refs = 1, .capacity = (uint8_t)capacity, .is_leaf = is_leaf};
     return node;
 }
 
 size_t
 node_memory_bytes(const struct node *node)
 {
-    return node_bytes(node->is_leaf);
+    return node_bytes(node->is_leaf, node->capacity);
 }
 
 struct node *
-node_clone(const struct node *node)
+node_copy(const struct node *node, size_t count)
 {
-    struct node *clone = node_new(node->is_leaf);
-    clone->count = node->count;
-    clone->prefix_bytes = node->prefix_bytes;
-    memcpy(clone->prefix, node->prefix, node->prefix_bytes);
-    memcpy(clone->heads, node->heads, node->count * sizeof(node->heads[0]));
-    memcpy(clone->records, node->records, node->count * sizeof(node->records[0]));
-    for (uint16_t i = 0; i < node->count; i++) {
-        if (node->records[i])
-            node->records[i]->node_refs++;
-    }
-    if (!node->is_leaf) {
-        memcpy(clone->children, node->children, node->count * sizeof(node->children[0]));
-        for (uint16_t i = 0; i < node->count; i++)
-            node->children[i]->refs++;
-    }
-    return clone;
+    struct node *copy = node_new(node->is_leaf, count);
+    skein_assert(node->count <= copy->capacity);
+    copy->count = node->count;
+    copy->prefix_bytes = node->prefix_bytes;
+    memcpy(copy->prefix, node->prefix, sizeof(node->prefix));
+    mem_copy(copy->heads, node->heads, node->count * sizeof(node->heads[0]));
+    mem_copy(node_records(copy), node_records(node), node->count * sizeof(struct record *));
+    if (!node->is_leaf)
+        mem_copy(node_children(copy), node_children(node), node->count * sizeof(struct node *));
+    return copy;
 }
 
-static uint64_t
+/* The eight bytes from @at on as a big-endian number, padded with zeros. */
+INLINE uint64_t
+word_at(const uint8_t *key, size_t key_bytes, size_t at)
+{
+    if (__builtin_expect(at + 8 <= key_bytes, 1))
+        return __builtin_bswap64(wire_load(key + at, 8));
+    if (at >= key_bytes)
+        return 0;
+    if (key_bytes >= 8)
+        return __builtin_bswap64(wire_load(key + key_bytes - 8, 8)) << 8 * (at + 8 - key_bytes);
+    uint64_t word = 0;
+    for (size_t i = at; i < key_bytes; i++)
+        word |= (uint64_t)key[i] << (56 - 8 * (i - at));
+    return word;
+}
+
+INLINE uint32_t
 head_of(const uint8_t *key, size_t key_bytes, size_t prefix_bytes)
 {
-    uint64_t head = 0;
-    size_t left = key_bytes > prefix_bytes ? key_bytes - prefix_bytes : 0;
-    if (left >= 8) {
-        memcpy(&head, key + prefix_bytes, 8);
-#if __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
-        head = __builtin_bswap64(head);
-#endif
-        return head;
+    return (uint32_t)(word_at(key, key_bytes, prefix_bytes) >> 32);
+}
+
+/* The order of @key, padded with zeros, and the node's prefix. */
+INLINE int
+compare_prefix(const struct node *node, const uint8_t *key, size_t key_bytes)
+{
+    for (size_t at = 0; at < node->prefix_bytes; at += 8) {
+        uint64_t own = node->prefix[at / 8], word = word_at(key, key_bytes, at);
+        size_t left = node->prefix_bytes - at;
+        if ((own ^ word) >> (left < 8 ? 64 - 8 * left : 0))
+            return word < own ? -1 : 1;
     }
-    for (size_t i = 0; i < left; i++)
-        head |= (uint64_t)key[prefix_bytes + i] << (56 - 8 * i);
-    return head;
+    return 0;
 }
 
 static int
@@ -78,168 +89,196 @@ compare(const uint8_t *a, size_t a_bytes, const uint8_t *b, size_t b_bytes)
 }
 
 static size_t
-common_prefix(const uint8_t *a, size_t a_bytes, const uint8_t *b, size_t b_bytes)
+common_prefix(const struct record *a, const struct record *b)
 {
-    size_t limit = a_bytes < b_bytes ? a_bytes : b_bytes;
-    size_t i = 0;
-    while (i < limit && a[i] == b[i])
+    const uint8_t *a_key = record_key(a), *b_key = record_key(b);
+    size_t a_bytes = record_key_bytes(a), b_bytes = record_key_bytes(b), i = 0;
+    while (i < a_bytes && i < b_bytes && a_key[i] == b_key[i])
         i++;
     return i;
 }
 
-/* The part of [low, high) whose heads equal the key's is compared in full. */
-static uint16_t
-search_equal_heads(const struct node *node, uint16_t low, const uint8_t *key, size_t key_bytes,
+/* The entries from @low on whose heads equal the key's are compared in full. */
+static size_t
+search_equal_heads(const struct node *node, size_t low, const uint8_t *key, size_t key_bytes,
                    bool *out_found)
 {
-    uint64_t head = node->heads[low];
-    uint16_t high = low;
+    uint32_t head = node->heads[low];
+    size_t high = low + 1;
+    if (node->heads[node->count - 1] == head)
+        high = node->count;
     while (high < node->count && node->heads[high] == head)
         high++;
     while (low < high) {
-        uint16_t middle = (uint16_t)((low + high) / 2);
-        const struct record *record = node->records[middle];
-        int order = compare(record_key(record), record->key_bytes, key, key_bytes);
+        size_t middle = (low + high) / 2;
+        const struct record *record = node_records(node)[middle];
+        int order = compare(record_key(record), record_key_bytes(record), key, key_bytes);
         if (order == 0) {
             *out_found = true;
             return middle;
         }
         if (order < 0)
-            low = (uint16_t)(middle + 1);
+            low = middle + 1;
         else
             high = middle;
     }
     return low;
 }
 
-uint16_t
-node_search_heads(const struct node *node, uint16_t first, const uint8_t *key, size_t key_bytes,
-                  bool *out_equal)
+/* The number of the @count heads that are below @head. A binary search whose steps are constants
+ * after the first, and have no branch, which would be guessed wrong every other time. */
+INLINE size_t
+count_below(const uint32_t *heads, size_t count, uint32_t head)
+{
+    size_t step = (size_t)1 << (31 - __builtin_clz((unsigned)count));
+    size_t at = (count - step) & -(size_t)(heads[step - 1] < head);
+    if (step >= 64)
+        at += (size_t)(heads[at + 31] < head) * 32;
+    if (step >= 32)
+        at += (size_t)(heads[at + 15] < head) * 16;
+    if (step >= 16)
+        at += (size_t)(heads[at + 7] < head) * 8;
+    if (step >= 8)
+        at += (size_t)(heads[at + 3] < head) * 4;
+    if (step >= 4)
+        at += (size_t)(heads[at + 1] < head) * 2;
+    if (step >= 2)
+        at += heads[at] < head;
+    return at + (heads[at] < head);
+}
+
+INLINE size_t
+search_heads(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,
+             bool *out_equal)
 {
     *out_equal = false;
     if (node->count <= first)
         return first;
-    size_t prefix = node->prefix_bytes;
-    /* Prefixes are a few bytes long, for which a loop is faster than a call of memcmp. */
-    size_t same = common_prefix(key, key_bytes, node->prefix, prefix);
-    if (same < prefix)
-        return same == key_bytes || key[same] < node->prefix[same] ? first : node->count;
-
-    uint64_t head = head_of(key, key_bytes, prefix);
-    const uint64_t *base = node->heads + first;
-    size_t left = (size_t)(node->count - first);
-    while (left > 1) {
-        size_t half = left / 2;
-        /* A mask: of a condition gcc makes a branch, which is guessed wrong every other time. */
-        base += half & -(size_t)(base[half - 1] < head);
-        left -= half;
-    }
-    uint16_t at = (uint16_t)(base - node->heads + (*base < head));
+    int order = compare_prefix(node, key, key_bytes);
+    if (order)
+        return order < 0 ? first : node->count;
+    uint32_t head = head_of(key, key_bytes, node->prefix_bytes);
+    size_t at = first + count_below(node->heads + first, node->count - first, head);
     *out_equal = at < node->count && node->heads[at] == head;
     return at;
 }
 
-uint16_t
-node_search(const struct node *node, uint16_t first, const uint8_t *key, size_t key_bytes,
+size_t
+node_search_heads(const struct node *leaf, const uint8_t *key, size_t key_bytes, bool *out_equal)
+{
+    return search_heads(leaf, 0, key, key_bytes, out_equal);
+}
+
+size_t
+node_search(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,
             bool *out_found)
 {
     bool equal;
-    uint16_t at = node_search_heads(node, first, key, key_bytes, &equal);
+    size_t at = search_heads(node, first, key, key_bytes, &equal);
     *out_found = false;
     return equal ? search_equal_heads(node, at, key, key_bytes, out_found) : at;
 }
 
-uint16_t
+static __attribute__((noinline)) size_t
+child_among_equal_heads(const struct node *node, size_t at, const uint8_t *key, size_t key_bytes)
+{
+    bool found = false;
+    at = search_equal_heads(node, at, key, key_bytes, &found);
+    return found ? at : at - 1;
+}
+
+size_t
 node_child_index(const struct node *node, const uint8_t *key, size_t key_bytes)
 {
-    bool found;
-    uint16_t at = node_search(node, 1, key, key_bytes, &found);
-    return found ? at : (uint16_t)(at - 1);
+    bool equal;
+    size_t at = search_heads(node, 1, key, key_bytes, &equal);
+    return equal ? child_among_equal_heads(node, at, key, key_bytes) : at - 1;
 }
 
 static void
 set_heads(struct node *node)
 {
-    for (uint16_t i = 0; i < node->count; i++) {
-        const struct record *record = node->records[i];
+    for (size_t i = 0; i < node->count; i++) {
+        const struct record *record = node_records(node)[i];
         node->heads[i] =
-            record ? head_of(record_key(record), record->key_bytes, node->prefix_bytes) : 0;
+            record ? head_of(record_key(record), record_key_bytes(record), node->prefix_bytes) : 0;
     }
 }
 
-/* Make the prefix no longer than what @record shares with it. */
+/* The prefix becomes the first @count bytes of @record's key, or as many as a node keeps. */
 static void
-shrink_prefix(struct node *node, const struct record *record)
+set_prefix(struct node *node, const struct record *record, size_t count)
 {
-    size_t common =
-        common_prefix(node->prefix, node->prefix_bytes, record_key(record), record->key_bytes);
-    if (common == node->prefix_bytes)
-        return;
-    node->prefix_bytes = (uint8_t)common;
-    set_heads(node);
+    node->prefix_bytes = (uint8_t)(count < NODE_PREFIX_MAX ? count : NODE_PREFIX_MAX);
+    for (size_t i = 0; i < BASE_COUNT_OF(node->prefix); i++)
+        node->prefix[i] = word_at(record_key(record), record_key_bytes(record), 8 * i);
 }
 
 void
-node_insert(struct node *node, uint16_t at, struct record *record, struct node *child)
+node_insert(struct node *node, size_t at, struct record *record, struct node *child)
 {
-    skein_assert(node->count < NODE_MAX);
+    const uint8_t *key = record_key(record);
+    size_t key_bytes = record_key_bytes(record), behind = node->count - at;
+    struct record **records = node_records(node);
+    skein_assert(node->count < node->capacity);
     skein_assert(at <= node->count);
-    shrink_prefix(node, record);
-    size_t behind = (size_t)(node->count - at);
+    /* A prefix only shrinks until the node is split, so it begins as long as it can be. */
+    if (node->count == (node->is_leaf ? 0 : 1)) {
+        set_prefix(node, record, key_bytes);
+    } else if (compare_prefix(node, key, key_bytes) != 0) {
+        do
+            node->prefix_bytes--;
+        while (compare_prefix(node, key, key_bytes) != 0);
+        set_heads(node);
+    }
     memmove(node->heads + at + 1, node->heads + at, behind * sizeof(node->heads[0]));
-    memmove(node->records + at + 1, node->records + at, behind * sizeof(node->records[0]));
-    node->heads[at] = head_of(record_key(record), record->key_bytes, node->prefix_bytes);
-    node->records[at] = record;
+    memmove(records + at + 1, records + at, behind * sizeof(struct record *));
+    node->heads[at] = head_of(key, key_bytes, node->prefix_bytes);
+    records[at] = record;
     if (!node->is_leaf) {
-        memmove(node->children + at + 1, node->children + at, behind * sizeof(node->children[0]));
-        node->children[at] = child;
+        struct node **children = node_children(node);
+        memmove(children + at + 1, children + at, behind * sizeof(struct node *));
+        children[at] = child;
     }
     node->count++;
 }
 
 void
-node_erase(struct node *node, uint16_t at)
+node_erase(struct node *node, size_t at)
 {
     skein_assert(at < node->count);
-    size_t behind = (size_t)(node->count - at - 1);
+    size_t behind = node->count - at - 1;
     memmove(node->heads + at, node->heads + at + 1, behind * sizeof(node->heads[0]));
-    memmove(node->records + at, node->records + at + 1, behind * sizeof(node->records[0]));
+    memmove(node_records(node) + at, node_records(node) + at + 1, behind * sizeof(struct record *));
     if (!node->is_leaf)
-        memmove(node->children + at, node->children + at + 1, behind * sizeof(node->children[0]));
+        memmove(node_children(node) + at, node_children(node) + at + 1,
+                behind * sizeof(struct node *));
     node->count--;
 }
 
 void
 node_fill(struct node *node, struct record *const *records, struct node *const *children,
-          uint16_t count)
+          size_t count)
 {
-    skein_assert(count <= NODE_MAX);
-    memcpy(node->records, records, count * sizeof(records[0]));
+    skein_assert(count <= node->capacity);
+    /* Each record is a cache miss, and these overlap. */
+    for (size_t i = 0; i < count; i++)
+        __builtin_prefetch(records[i]);
+    mem_copy(node_records(node), records, count * sizeof(struct record *));
     if (children)
-        memcpy(node->children, children, count * sizeof(children[0]));
-    node->count = count;
+        mem_copy(node_children(node), children, count * sizeof(struct node *));
+    node->count = (uint8_t)count;
     node->prefix_bytes = 0;
-    uint16_t first = node->is_leaf ? 0 : 1;
-    if (count >= first + 2) {
-        const struct record *low = records[first];
-        const struct record *high = records[count - 1];
-        size_t common =
-            common_prefix(record_key(low), low->key_bytes, record_key(high), high->key_bytes);
-        common = common < NODE_PREFIX_MAX ? common : NODE_PREFIX_MAX;
-        memcpy(node->prefix, record_key(low), common);
-        node->prefix_bytes = (uint8_t)common;
-    }
+    size_t first = node->is_leaf ? 0 : 1;
+    if (count > first)
+        set_prefix(node, records[first], common_prefix(records[first], records[count - 1]));
     set_heads(node);
 }
 
-struct record *
-node_separator(const struct record *left, const struct record *right)
+size_t
+node_separator_bytes(const struct record *left, const struct record *right)
 {
-    size_t common =
-        common_prefix(record_key(left), left->key_bytes, record_key(right), right->key_bytes);
-    skein_assert(common < right->key_bytes);
-    struct record *separator = record_new(record_key(right), common + 1, (struct bytes){0});
-    if (!separator)
-        mem_exhausted("out of memory");
-    return separator;
+    size_t common = common_prefix(left, right);
+    skein_assert(common < record_key_bytes(right));
+    return common + 1;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <string.h>
+#include "store/record.h"
 
-#include "store/node.h"
+#include "base/wire.h"
+#include "store/slab.h"
 #include "store/table.h"
 
 /* A referenced buffer may be this much larger than the part that is wanted. */
@@ -12,109 +13,168 @@ is_worth_referencing(struct bytes value)
            value.buf->capacity_bytes <= 2 * value.count + 64;
 }
 
+/* An unused expiry is eight zeros, or seven and a flag. Fewer are kept, so that other values can be
+ * changed where they lie. */
+static size_t
+zeros_to_omit(struct bytes value)
+{
+    uint64_t first = value.count >= RECORD_ZERO_BYTES_MAX ? wire_load(value.data, 8) : 1;
+    return first == 0 ? 8 : first << 8 == 0 ? 7 : 0;
+}
+
+static void
+set_packed_value(struct record *record, struct bytes value, size_t zero_bytes)
+{
+    record->zero_bytes = (uint8_t)zero_bytes;
+    record->stored_bytes = (uint8_t)(value.count - zero_bytes);
+    if (value.count)
+        mem_copy((uint8_t *)(record + 1) + record->key_bytes, value.data + zero_bytes,
+                 value.count - zero_bytes);
+}
+
+static struct large_record *
+new_large(const void *key, size_t key_bytes, size_t data_bytes)
+{
+    struct bytes_buf *buf = bytes_try_new(sizeof(struct large_record) + data_bytes);
+    if (!buf)
+        return NULL;
+    struct large_record *large = (struct large_record *)(void *)buf->data;
+    *large = (struct large_record){.head = {.node_refs = 1, .key_bytes = RECORD_LARGE},
+                                   .key_bytes = (uint32_t)key_bytes};
+    mem_copy(large->data, key, key_bytes);
+    return large;
+}
+
 struct record *
-record_new(const void *key, size_t key_bytes, struct bytes value)
+record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes value)
 {
     skein_assert(key_bytes <= STORE_KEY_BYTES_MAX);
     skein_assert(value.count <= STORE_VALUE_BYTES_MAX);
-    bool external = is_worth_referencing(value);
-    size_t value_room = external ? sizeof(struct bytes) : value.count;
-    struct bytes_buf *buf = bytes_try_new(sizeof(struct record) + key_bytes + value_room);
-    if (!buf)
-        return NULL;
-    struct record *record = (struct record *)(void *)buf->data;
-    *record = (struct record){.node_refs = 1,
-                              .key_bytes = (uint32_t)key_bytes,
-                              .value_bytes = external ? RECORD_EXTERNAL : (uint32_t)value.count};
-    uint8_t *at = record->data;
-    if (external) {
-        struct bytes held = bytes_ref(value);
-        memcpy(at, &held, sizeof(held));
-        at += sizeof(held);
+    size_t zero_bytes = zeros_to_omit(value);
+    size_t slot_bytes = slab_slot_bytes(key_bytes, value.count - zero_bytes);
+    if (slot_bytes <= RECORD_PACKED_BYTES_MAX) {
+        struct record *record = slabs_acquire(slabs, slot_bytes);
+        if (!record)
+            return NULL;
+        record->node_refs = 1;
+        record->key_bytes = (uint8_t)key_bytes;
+        mem_copy(record + 1, key, key_bytes);
+        set_packed_value(record, value, zero_bytes);
+        return record;
     }
-    if (key_bytes)
-        memcpy(at, key, key_bytes);
-    if (!external && value.count)
-        memcpy(at + key_bytes, value.data, value.count);
-    return record;
+    bool external = is_worth_referencing(value);
+    struct large_record *large = new_large(
+        key, key_bytes,
+        external ? record_external_offset(key_bytes) + sizeof(value) : key_bytes + value.count);
+    if (!large)
+        return NULL;
+    large->value_bytes = external ? RECORD_EXTERNAL : (uint32_t)value.count;
+    if (external)
+        *record_external(&large->head) = bytes_ref(value);
+    else
+        mem_copy(large->data + key_bytes, value.data, value.count);
+    return &large->head;
+}
+
+static size_t
+inline_room_bytes(const struct record *record)
+{
+    return record_buf(record)->capacity_bytes - sizeof(struct large_record) -
+           record_large(record)->key_bytes;
 }
 
 bool
 record_overwrite(struct record *record, struct bytes value)
 {
-    struct bytes_buf *buf = record_buf(record);
-    if (record->value_bytes == RECORD_EXTERNAL || record->node_refs > 1 || buf->refs > 1)
+    if (record->node_refs > 1)
         return false;
-    if (is_worth_referencing(value))
+    if (record_is_packed(record)) {
+        size_t zero_bytes = zeros_to_omit(value);
+        if (slab_slot_bytes(record->key_bytes, value.count - zero_bytes) !=
+            slab_slot_bytes(record->key_bytes, record->stored_bytes))
+            return false;
+        set_packed_value(record, value, zero_bytes);
+        return true;
+    }
+    struct large_record *large = record_large(record);
+    if (large->value_bytes == RECORD_EXTERNAL || record_buf(record)->refs > 1 ||
+        is_worth_referencing(value))
         return false;
-    size_t room = buf->capacity_bytes - sizeof(*record) - record->key_bytes;
-    if (value.count > room || value.count < room / 2)
+    /* A page that was split would keep twice the room that it needs. */
+    size_t room = inline_room_bytes(record);
+    if (value.count > room || value.count < room - room / 4)
         return false;
     if (value.count)
-        memmove(record->data + record->key_bytes, value.data, value.count);
-    record->value_bytes = (uint32_t)value.count;
+        memmove(large->data + large->key_bytes, value.data, value.count);
+    large->value_bytes = (uint32_t)value.count;
     return true;
 }
 
 uint8_t *
-record_extend(struct record *record, size_t value_bytes)
+record_writable(struct record *record)
 {
-    struct bytes_buf *buf = record_buf(record);
-    struct bytes *external = record_external(record);
-    if (record->node_refs > 1 || buf->refs > 1)
+    if (record->node_refs > 1)
         return NULL;
+    if (record_is_packed(record))
+        return record->zero_bytes ? NULL : (uint8_t *)(record + 1) + record->key_bytes;
+    struct bytes value = record_large_value(record);
+    return value.buf->refs > 1 ? NULL : value.buf->data + (value.data - value.buf->data);
+}
+
+uint8_t *
+record_resize(struct record *record, size_t value_bytes)
+{
+    uint8_t *data = record_is_packed(record) ? NULL : record_writable(record);
+    if (!data)
+        return NULL;
+    struct bytes *external = record_external(record);
     if (external) {
-        size_t offset = (size_t)(external->data - external->buf->data);
-        if (external->buf->refs > 1 || offset + value_bytes > external->buf->capacity_bytes)
+        if ((size_t)(data - external->buf->data) + value_bytes > external->buf->capacity_bytes)
             return NULL;
         external->count = value_bytes;
-        return external->buf->data + offset;
+        return data;
     }
-    if (sizeof(*record) + record->key_bytes + value_bytes > buf->capacity_bytes)
+    if (value_bytes > inline_room_bytes(record))
         return NULL;
-    record->value_bytes = (uint32_t)value_bytes;
-    return record->data + record->key_bytes;
+    record_large(record)->value_bytes = (uint32_t)value_bytes;
+    return data;
 }
 
 struct record *
 record_copy(const struct record *record, size_t room_bytes)
 {
-    struct bytes value = record_value(record);
+    uint8_t unpacked[RECORD_UNPACKED_BYTES];
+    size_t key_bytes = record_key_bytes(record);
+    struct bytes value = record_is_packed(record)
+                             ? bytes_borrow(unpacked, record_unpack(record, unpacked))
+                             : record_large_value(record);
     skein_assert(room_bytes >= value.count);
-    struct bytes_buf *buf = bytes_try_new(sizeof(*record) + record->key_bytes + room_bytes);
-    if (!buf)
+    struct large_record *copy = new_large(record_key(record), key_bytes, key_bytes + room_bytes);
+    if (!copy)
         return NULL;
-    struct record *copy = (struct record *)(void *)buf->data;
-    *copy = (struct record){
-        .node_refs = 1, .key_bytes = record->key_bytes, .value_bytes = (uint32_t)value.count};
-    memcpy(copy->data, record_key(record), record->key_bytes);
-    memcpy(copy->data + record->key_bytes, value.data, value.count);
-    return copy;
-}
-
-struct bytes
-record_value(const struct record *record)
-{
-    const struct bytes *external = record_external(record);
-    if (external)
-        return *external;
-    return (struct bytes){.buf = record_buf(record),
-                          .data = record->data + record->key_bytes,
-                          .count = record->value_bytes};
+    copy->value_bytes = (uint32_t)value.count;
+    mem_copy(copy->data + key_bytes, value.data, value.count);
+    return &copy->head;
 }
 
 size_t
 record_memory_bytes(const struct record *record)
 {
+    if (record_is_packed(record))
+        return slab_slot_bytes(record->key_bytes, record->stored_bytes);
     const struct bytes *external = record_external(record);
     size_t own = sizeof(struct bytes_buf) + record_buf(record)->capacity_bytes;
     return own + (external ? sizeof(struct bytes_buf) + external->buf->capacity_bytes : 0);
 }
 
 void
-record_free(struct record *record)
+record_free(struct slabs *slabs, struct record *record)
 {
     skein_assert(record->node_refs == 0);
+    if (record_is_packed(record)) {
+        slabs_release(slabs, record);
+        return;
+    }
     struct bytes *external = record_external(record);
     if (external)
         bytes_unref(external);

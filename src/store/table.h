@@ -34,6 +34,7 @@ struct store_stats {
     uint64_t memory_bytes; /* what of them is in memory, with the structure around them, old
                               versions included */
     uint64_t snapshot_count;
+    uint64_t current_bytes; /* of a table in memory: about what the current version alone takes */
 };
 
 struct store_disk_stats {
@@ -108,6 +109,14 @@ struct store_ops {
      */
     int (*edit)(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
                 uint8_t **out_data);
+    /*
+     * peek - the value where it lies, which the caller may change until the next put, remove, clear
+     * or snapshot, or edit of this key. Returns NULL if the key is absent, if a reader or a
+     * snapshot shares the value, or for reasons of the table's own; get and put work then. NULL:
+     * the table has to know of every change.
+     */
+    uint8_t *(*peek)(struct store_table *table, const void *key, size_t key_bytes,
+                     size_t *out_value_bytes);
     /* preserve - these bytes of the value from the last edit are about to change. Only a table
      * that can take changes back has it. */
     void (*preserve)(struct store_table *table, const uint8_t *data, size_t offset, size_t count);

@@ -191,9 +191,14 @@ static struct bytes
 draw_value(struct prng *prng)
 {
     uint64_t kind = prng_below(prng, 20);
-    size_t count = kind == 0 ? prng_below(prng, 5000) : kind == 1 ? 0 : prng_below(prng, 40);
+    size_t count = kind == 0   ? prng_below(prng, 5000)
+                   : kind == 1 ? 0
+                               : prng_below(prng, kind < 5 ? 300 : 40);
     struct bytes_buf *buf = bytes_new(kind == 2 ? 10 * count + 100 : count);
     prng_fill(prng, buf->data, count);
+    /* A table may leave leading zeros out. */
+    size_t zero_count = prng_chance(prng, 1, 2) ? prng_below(prng, 12) : 0;
+    memset(buf->data, 0, zero_count < count ? zero_count : count);
     return bytes_of(buf, count);
 }
 

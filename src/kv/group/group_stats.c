@@ -18,6 +18,7 @@ kv_stats_add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
     to->table.key_count += from->table.key_count;
     to->table.data_bytes += from->table.data_bytes;
     to->table.memory_bytes += from->table.memory_bytes;
+    to->table.current_bytes += from->table.current_bytes;
     to->table.snapshot_count += from->table.snapshot_count;
     to->on_disk |= from->on_disk;
     to->disk.active_bytes += from->disk.active_bytes;

@@ -43,14 +43,14 @@ struct kv_machine_config {
     const char *data_dir; /* of the node; the first group's directory */
     /* KV_STORE_LMDB: changes that one group holds in memory, twice; 0: its default */
     uint64_t memory_bytes_max;
-    uint64_t map_bytes;  /* KV_STORE_LMDB: address space that one group maps at first; 0: default */
+    uint64_t map_bytes; /* KV_STORE_LMDB: address space that one group maps at first; 0: default */
     /* It reads no batch of a higher one (kv/command/edition.h); 0: all that it can. */
     uint8_t edition_max;
-    char *out_why;       /* 512 bytes: why open failed; used by open alone */
+    char *out_why;              /* 512 bytes: why open failed; used by open alone */
     struct kv_machine_tap *tap; /* kv/machine/tap.h; may be NULL */
 };
 
-/* What a row takes in memory beside its key and value. */
+/* What a row counts for in the size of a partition, beside its key and value. */
 #define KV_MEMORY_BYTES_PER_ROW 56u
 
 struct kv_machine_stats {

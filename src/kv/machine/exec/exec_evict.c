@@ -10,7 +10,7 @@
 #define SAMPLES_MAX ((size_t)KV_VICTIMS_MAX * SAMPLES_PER_VICTIM)
 #define LOOKS_MAX (4 * SAMPLES_MAX)
 #define SAMPLE_BYTES_MAX (512u << 10)
-#define ROW_OVERHEAD_BYTES 80
+#define ROW_OVERHEAD_BYTES 32
 #define COLLECT_COUNT 1024
 
 struct candidate {
