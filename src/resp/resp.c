@@ -10,6 +10,8 @@
 #define ARGV_KEPT 1024
 #define SCRATCH_BYTES_KEPT 4096
 #define USUAL_DIGITS_MAX 9
+#define USUAL_NUMBER_MAX 100000000u
+#define CRLF ('\r' | '\n' << 8)
 
 void
 kv_resp_init(struct kv_resp *parser, size_t command_bytes_max)
@@ -223,8 +225,48 @@ next_inline(struct kv_resp *parser, const uint8_t *data, size_t count)
     return 1;
 }
 
-int
-kv_resp_next(struct kv_resp *parser, const uint8_t *data, size_t count, size_t *out_consumed)
+/* The number of a usual header that begins with @kind, from *@at, which it advances; otherwise 0.
+ */
+static inline size_t
+read_header(const uint8_t **at, const uint8_t *end, uint8_t kind)
+{
+    const uint8_t *p = *at;
+    if (end - p < 4 || p[0] != kind || p[1] < '1' || p[1] > '9')
+        return 0;
+    size_t value = (size_t)(p[1] - '0');
+    for (p += 2; wire_load(p, 2) != CRLF; p++) {
+        if (*p < '0' || *p > '9' || end - p < 3 || value >= USUAL_NUMBER_MAX)
+            return 0;
+        value = value * 10 + (size_t)(*p - '0');
+    }
+    *at = p + 2;
+    return value;
+}
+
+/* Nearly every command has arrived whole, and needs no state between its parts. Returns its length,
+ * or 0 to leave it to the general path. */
+static inline size_t
+take_whole_command(struct kv_resp *parser, const uint8_t *data, size_t count)
+{
+    const uint8_t *at = data;
+    const uint8_t *end =
+        data + (count < parser->command_bytes_max ? count : parser->command_bytes_max);
+    size_t argc = read_header(&at, end, '*');
+    if (argc == 0 || argc > parser->argv_capacity || argc > KV_ARGC_MAX)
+        return 0;
+    for (struct kv_arg *arg = parser->argv, *last = arg + argc; arg < last; arg++) {
+        size_t bytes = read_header(&at, end, '$');
+        if (bytes == 0 || bytes + 2 > (size_t)(end - at) || wire_load(at + bytes, 2) != CRLF)
+            return 0;
+        *arg = (struct kv_arg){at, bytes};
+        at += bytes + 2;
+    }
+    parser->argc = (uint32_t)argc;
+    return (size_t)(at - data);
+}
+
+static __attribute__((noinline)) int
+next_general(struct kv_resp *parser, const uint8_t *data, size_t count, size_t *out_consumed)
 {
     size_t consumed = 0;
     *out_consumed = 0;
@@ -249,4 +291,12 @@ kv_resp_next(struct kv_resp *parser, const uint8_t *data, size_t count, size_t *
             return 1;
         }
     }
+}
+
+int
+kv_resp_next(struct kv_resp *parser, const uint8_t *data, size_t count, size_t *out_consumed)
+{
+    bool is_between = !parser->broken && !parser->argc_wanted && !parser->scanned && count > 0;
+    *out_consumed = is_between ? take_whole_command(parser, data, count) : 0;
+    return *out_consumed ? 1 : next_general(parser, data, count, out_consumed);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/command/batch.h"
 
+#include "base/copy.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "skein/error.h"
@@ -60,12 +61,13 @@ needs_rules(struct kv_arg name)
     return command && (command->counts_keys || command->lists_keys);
 }
 
-static void
+static inline void
 put_argument(struct wire_writer *out, struct kv_arg argument)
 {
     skein_assert(argument.count <= UINT32_MAX);
-    wire_put_u32(out, (uint32_t)argument.count);
-    wire_put_raw(out, argument.data, argument.count);
+    uint8_t *to = wire_put_space(out, 4 + argument.count);
+    wire_store(to, argument.count, 4);
+    mem_copy(to + 4, argument.data, argument.count);
 }
 
 void
@@ -120,40 +122,63 @@ kv_batch_open(struct kv_batch_reader *reader, struct bytes batch)
     return 0;
 }
 
+/* Returns the number of arguments, with the rules, and sets the context. @word is their count as it
+ * is stored. */
+static inline uint32_t
+take_context(struct kv_batch_reader *reader, uint32_t word, bool *out_has_rules)
+{
+    uint32_t context = word >> CONTEXT_SHIFT;
+    *out_has_rules = false;
+    if (reader->edition < KV_EDITION_TYPES ||
+        context >= 2 * (reader->edition >= KV_EDITION_FIELDS ? CONTEXT_RULES : CONTEXT_RESP3))
+        return word;
+    reader->context = (struct kv_context){context % KV_DB_COUNT, (context & CONTEXT_RESP3) != 0,
+                                          (context & CONTEXT_ADMIN) != 0};
+    *out_has_rules = context & CONTEXT_RULES;
+    return word - (context << CONTEXT_SHIFT);
+}
+
+/* Not inlined, so that the common path calls nothing and saves no registers. */
+static __attribute__((noinline)) int
+grow_and_retry(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv_capacity,
+               uint32_t *out_argc, uint32_t argc)
+{
+    *argv = mem_realloc(*argv, argc * sizeof(**argv));
+    *argv_capacity = argc;
+    return kv_batch_next(reader, argv, argv_capacity, out_argc);
+}
+
 int
 kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv_capacity,
               uint32_t *out_argc)
 {
+    const uint8_t *at = reader->in.at;
+    size_t spare = wire_left(&reader->in);
+    bool has_rules;
     if (!reader->left)
-        return wire_done(&reader->in) ? -SKEIN_ENOTFOUND : -SKEIN_EPROTO;
-    uint32_t argc = wire_get_u32(&reader->in), context = argc >> CONTEXT_SHIFT;
-    bool has_rules = false;
-    if (reader->edition >= KV_EDITION_TYPES &&
-        context < 2 * (reader->edition >= KV_EDITION_FIELDS ? CONTEXT_RULES : CONTEXT_RESP3)) {
-        reader->context = (struct kv_context){context % KV_DB_COUNT, (context & CONTEXT_RESP3) != 0,
-                                              (context & CONTEXT_ADMIN) != 0};
-        argc -= context << CONTEXT_SHIFT;
-        has_rules = context & CONTEXT_RULES;
-    }
-    if (reader->in.failed || argc <= has_rules || argc - has_rules > KV_ARGC_MAX ||
-        argc > wire_left(&reader->in) / 4)
+        return spare == 0 ? -SKEIN_ENOTFOUND : -SKEIN_EPROTO;
+    if (spare < 4)
         return -SKEIN_EPROTO;
-    if (argc > *argv_capacity) {
-        *argv = mem_realloc(*argv, argc * sizeof(**argv));
-        *argv_capacity = argc;
-    }
-    /* A local copy stays in registers; the stores into argv might alias the reader. */
-    struct wire_reader in = reader->in;
-    for (struct kv_arg *arg = *argv, *end = arg + argc; arg < end; arg++) {
-        uint32_t bytes = wire_get_u32(&in);
-        *arg = (struct kv_arg){.data = wire_get_raw(&in, bytes), .count = bytes};
-    }
-    reader->in = in;
-    if (in.failed)
+    uint32_t argc = take_context(reader, (uint32_t)wire_load(at, 4), &has_rules);
+    /* From here on, `spare` is what remains for the contents of the arguments. */
+    if (argc - has_rules - 1 >= KV_ARGC_MAX ||
+        __builtin_sub_overflow(spare, 4 + 4 * (size_t)argc, &spare))
         return -SKEIN_EPROTO;
+    if (argc > *argv_capacity)
+        return grow_and_retry(reader, argv, argv_capacity, out_argc, argc);
+    struct kv_arg *arg = *argv, *end = arg + argc;
+    at += 4;
+    do {
+        size_t bytes = wire_load(at, 4);
+        if (__builtin_sub_overflow(spare, bytes, &spare))
+            return -SKEIN_EPROTO;
+        *arg = (struct kv_arg){.data = at + 4, .count = bytes};
+        at += 4 + bytes;
+    } while (++arg < end);
+    reader->in.at = at;
     reader->left--;
     if (has_rules)
-        reader->context.rules = (*argv)[--argc];
-    *out_argc = argc;
+        reader->context.rules = end[-1];
+    *out_argc = argc - has_rules;
     return 0;
 }

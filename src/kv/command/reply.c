@@ -4,21 +4,35 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/copy.h"
 #include "base/decimal.h"
 #include "kv/command/command.h"
 
 /* What of an unknown command is shown, as in Redis. */
 #define SHOWN_BYTES_MAX 128
 
+/* Appends a line with @value, and returns @extra_bytes after it for the caller to fill. */
+static inline uint8_t *
+put_number_and(struct wire_writer *out, char kind, int64_t value, size_t extra_bytes)
+{
+    uint64_t magnitude = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
+    unsigned digits = 1;
+    for (uint64_t limit = 10; digits < DECIMAL_BYTES_MAX - 1 && magnitude >= limit; limit *= 10)
+        digits++;
+    char *to = (char *)wire_put_space(out, 3 + (value < 0) + digits + extra_bytes);
+    *to++ = kind;
+    if (value < 0)
+        *to++ = '-';
+    to = decimal_put_padded(to, magnitude, digits);
+    to[0] = '\r';
+    to[1] = '\n';
+    return (uint8_t *)to + 2;
+}
+
 static void
 put_number(struct wire_writer *out, char kind, int64_t value)
 {
-    char text[DECIMAL_BYTES_MAX + 4] = {kind, '-'};
-    size_t bytes = value < 0 ? 2 : 1;
-    bytes += decimal_put(text + bytes, value < 0 ? 0 - (uint64_t)value : (uint64_t)value);
-    text[bytes++] = '\r';
-    text[bytes++] = '\n';
-    wire_put_raw(out, text, bytes);
+    (void)put_number_and(out, kind, value, 0);
 }
 
 static void
@@ -80,9 +94,10 @@ kv_reply_integer(struct wire_writer *out, int64_t value)
 void
 kv_reply_bulk(struct wire_writer *out, const void *data, size_t count)
 {
-    put_number(out, '$', (int64_t)count);
-    wire_put_raw(out, data, count);
-    wire_put_raw(out, "\r\n", 2);
+    uint8_t *to = put_number_and(out, '$', (int64_t)count, count + 2);
+    to[count] = '\r';
+    to[count + 1] = '\n';
+    mem_copy(to, data, count);
 }
 
 void

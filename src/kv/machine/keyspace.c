@@ -89,6 +89,19 @@ kv_keyspace_mix(uint64_t a)
     return a ^ a >> 32;
 }
 
+/* The last @count bytes of @key, 1 to 7, as a little-endian number. */
+static inline uint64_t
+load_tail(struct kv_arg key, size_t count)
+{
+    const uint8_t *end = key.data + key.count, *from = end - count;
+    if (key.count >= 8)
+        return wire_load(end - 8, 8) >> (64 - 8 * count);
+    if (count >= 4)
+        return wire_load(from, 4) | wire_load(end - 4, 4) << (8 * (count - 4));
+    return from[0] | (uint64_t)from[count / 2] << (8 * (count / 2)) |
+           (uint64_t)end[-1] << (8 * (count - 1));
+}
+
 /* Fixed for ever: it orders the table, and checkpoints are in its order. */
 uint64_t
 kv_keyspace_hash(struct kv_arg key)
@@ -98,8 +111,7 @@ kv_keyspace_hash(struct kv_arg key)
     for (; key.count - at >= 8; at += 8)
         state = kv_keyspace_mix(state ^ wire_load(key.data + at, 8)) + 0x9e3779b97f4a7c15u;
     if (at < key.count)
-        state =
-            kv_keyspace_mix(state ^ wire_load(key.data + at, key.count - at)) + 0x9e3779b97f4a7c15u;
+        state = kv_keyspace_mix(state ^ load_tail(key, key.count - at)) + 0x9e3779b97f4a7c15u;
     uint64_t hash = kv_keyspace_mix(state) >> 16;
     return hash ? hash : 1;
 }
@@ -112,8 +124,7 @@ kv_keyspace_table_key(const struct keyspace *keys, struct kv_arg key, uint8_t *t
     kv_store_big_endian(to + at, kv_keyspace_hash(key), KEYSPACE_HASH_BYTES);
     at += KEYSPACE_HASH_BYTES;
     size_t count = key.count < room_bytes - at ? key.count : room_bytes - at;
-    if (count)
-        memcpy(to + at, key.data, count);
+    mem_copy(to + at, key.data, count);
     return at + count;
 }
 
@@ -269,12 +280,12 @@ write_row(struct keyspace *keys, struct kv_arg key, const struct value *value)
         to = buf->data;
     }
     kv_row_put_head(keys, to, value->type, value->expiry_ms);
-    if (head.count && !value->row)
-        memcpy(to + at, head.data, head.count);
-    if (tail.count)
-        memcpy(to + at + head.count, tail.data, tail.count);
+    if (!value->row)
+        mem_copy(to + at, head.data, head.count);
+    mem_copy(to + at + head.count, tail.data, tail.count);
     kv_row_put(keys, keys->scratch, key_bytes, row);
-    bytes_unref(&row);
+    if (row.buf)
+        bytes_unref(&row);
 }
 
 static uint64_t

@@ -53,7 +53,16 @@ struct prefetching {
     struct bytes keys[PREFETCH_KEYS_MAX];
     uint8_t room[PREFETCH_KEYS_MAX][PREFETCH_KEY_BYTES_MAX];
     size_t count;
+    struct kv_arg last;
 };
+
+/* Keys of one length mostly differ in their last byte. */
+static bool
+is_same(struct kv_arg a, struct kv_arg b)
+{
+    return a.count == b.count && (a.count == 0 || (a.data[a.count - 1] == b.data[a.count - 1] &&
+                                                   memcmp(a.data, b.data, a.count) == 0));
+}
 
 static void
 prefetch(struct prefetching *prefetching)
@@ -67,6 +76,10 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 {
     struct prefetching *prefetching = owner;
     uint8_t *room = prefetching->room[prefetching->count];
+    /* Pipelines often stay with one collection. */
+    if (prefetching->count > 0 && is_same(key, prefetching->last))
+        return;
+    prefetching->last = key;
     size_t bytes = kv_keyspace_table_key(keys, key, room, PREFETCH_KEY_BYTES_MAX);
     prefetching->keys[prefetching->count++] = bytes_borrow(room, bytes);
     if (prefetching->count == PREFETCH_KEYS_MAX)

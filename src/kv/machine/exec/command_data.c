@@ -80,7 +80,7 @@ static struct slot {
 } slots[SLOT_COUNT];
 
 /* The first and the last four bytes, which overlap in a short name. @count is at least 1. */
-static uint64_t
+static inline uint64_t
 word_of(const uint8_t *name, size_t count)
 {
     if (count < 4)
@@ -111,21 +111,31 @@ fill_slots(void)
     }
 }
 
-const struct kv_command *
-kv_data_command_find(struct kv_arg name)
+static inline __attribute__((always_inline)) const struct kv_command *
+probe(struct kv_arg name, bool is_long)
 {
-    if (name.count == 1 && name.data[0] < BASE_COUNT_OF(internal_commands))
-        return internal_commands[name.data[0]].exec ? &internal_commands[name.data[0]] : NULL;
-    if (name.count == 0 || name.count > NAME_BYTES_MAX)
-        return NULL;
     uint64_t word = word_of(name.data, name.count);
     for (uint32_t at = slot_of(word); slots[at].command; at = (at + 1) % SLOT_COUNT) {
         const struct slot *slot = &slots[at];
         if ((word | slot->letters) == slot->word && name.count == slot->name_bytes &&
-            (name.count <= sizeof(word) || kv_exec_is(name, slot->command->name)))
+            (!is_long || kv_exec_is(name, slot->command->name)))
             return slot->command;
     }
     return NULL;
+}
+
+static __attribute__((noinline)) const struct kv_command *
+find_unusual(struct kv_arg name)
+{
+    if (name.count == 1 && name.data[0] < BASE_COUNT_OF(internal_commands))
+        return internal_commands[name.data[0]].exec ? &internal_commands[name.data[0]] : NULL;
+    return name.count == 0 || name.count > NAME_BYTES_MAX ? NULL : probe(name, true);
+}
+
+const struct kv_command *
+kv_data_command_find(struct kv_arg name)
+{
+    return name.count >= 2 && name.count <= 8 ? probe(name, false) : find_unusual(name);
 }
 
 bool

@@ -55,10 +55,9 @@ has_new_syntax(const struct kv_command *command, const struct kv_arg *argv, uint
     return false;
 }
 
-uint8_t
-kv_edition_of(const struct kv_arg *argv, uint32_t argc)
+static __attribute__((noinline)) uint8_t
+edition_by_arguments(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_command *command = kv_data_command_find(argv[0]);
     if (command && command->revised && has_new_syntax(command, argv, argc))
         return KV_EDITION_FIELDS;
     if (argc > 2 && is(argv[0], "function") && is(argv[1], "restore") &&
@@ -78,4 +77,15 @@ kv_edition_of(const struct kv_arg *argv, uint32_t argc)
         if (is(argv[i], "ifeq"))
             return KV_EDITION_IFEQ;
     return 1;
+}
+
+uint8_t
+kv_edition_of(const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    /* Most commands are decided by their row. */
+    if (command && !command->revised && !command->script && !command->internal &&
+        !command->counts_keys && (command->edition || argc <= COPY_ARGC_PLAIN))
+        return command->edition ? command->edition : 1;
+    return edition_by_arguments(command, argv, argc);
 }

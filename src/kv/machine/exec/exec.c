@@ -43,7 +43,8 @@ kv_exec_simple(struct kv_exec *exec, const char *text)
 void
 kv_exec_ok(struct kv_exec *exec)
 {
-    kv_exec_simple(exec, "OK");
+    if (exec->out)
+        wire_put_raw(exec->out, "+OK\r\n", 5);
 }
 
 void

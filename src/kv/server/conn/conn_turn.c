@@ -141,8 +141,10 @@ put_next(struct wire_writer *out, struct bytes *replies)
 static bool
 may_hold_error(struct bytes replies)
 {
-    return replies.count > 0 &&
-           (replies.data[0] == '-' || memmem(replies.data, replies.count, "\n-", 2));
+    /* memchr is many times faster than memmem, and often finds nothing. */
+    const uint8_t *sign = replies.count ? memchr(replies.data, '-', replies.count) : NULL;
+    return sign && (sign == replies.data ||
+                    memmem(sign - 1, replies.count - (size_t)(sign - 1 - replies.data), "\n-", 2));
 }
 
 static int
