@@ -168,7 +168,7 @@ void
 kv_list_push(struct kv_object *list, enum kv_side side, struct kv_arg element)
 {
     struct tree_cursor cursor;
-    kv_tree_at(&cursor, list, side == KV_LEFT ? 0 : list->count);
+    kv_tree_at_to_write(&cursor, list, side == KV_LEFT ? 0 : list->count);
     kv_tree_insert(&cursor, (struct kv_arg){0}, element);
 }
 
@@ -265,7 +265,7 @@ kv_map_put(struct kv_object *map, struct kv_arg name, struct kv_arg value)
         kv_object_enlarge(map);
     bool paged = map->encoding == KV_PAGED;
     tree_buffer_init(&key);
-    bool found = paged ? kv_tree_seek(&cursor, map, name_key(&key, map, name), NULL)
+    bool found = paged ? kv_tree_seek_to_write(&cursor, map, name_key(&key, map, name), NULL)
                        : kv_map_find(&cursor, map, name, NULL);
     if (found && map->type == KV_HASH)
         kv_tree_replace(&cursor, value);
@@ -284,6 +284,13 @@ bool
 kv_map_remove(struct kv_object *map, struct kv_arg name)
 {
     struct tree_cursor cursor;
+    struct tree_buffer key;
+    if (map->encoding == KV_PAGED) {
+        struct kv_arg by_name = name_key(&key, map, name);
+        bool found = !kv_field_is_due(map, name) && kv_tree_delete(map, by_name);
+        tree_buffer_deinit(&key);
+        return found;
+    }
     bool found = kv_map_find(&cursor, map, name, NULL);
     if (found)
         kv_tree_remove(&cursor);
@@ -336,26 +343,37 @@ remove_by_score(struct kv_object *zset, double score, struct kv_arg member)
     tree_buffer_deinit(&key);
 }
 
-bool
-kv_zset_put(struct kv_object *zset, struct kv_arg member, double score)
+/* Gives @member of a large set its entry by name, and returns whether it had one, with *@out_old.
+ */
+static bool
+put_by_member(struct kv_object *zset, struct kv_arg member, double score, double *out_old)
 {
     struct tree_cursor cursor;
     struct tree_buffer key;
+    struct kv_arg by_member = name_key(&key, zset, member), value;
     uint8_t encoded[8];
-    double old;
-    bool found = find_member(&cursor, zset, member, &old), paged = zset->encoding == KV_PAGED;
+    bool found = kv_tree_seek_to_write(&cursor, zset, by_member, &value) && value.count == 8;
+    *out_old = found ? decode_score(value.data) : 0;
     kv_store_big_endian(encoded, encode_score(score), 8);
-    if (found && old == score) {
-        kv_tree_close(&cursor);
-        return false;
-    }
-    if (paged && found) {
+    if (!found)
+        kv_tree_insert(&cursor, by_member, (struct kv_arg){encoded, 8});
+    else if (*out_old != score)
         kv_tree_replace(&cursor, (struct kv_arg){encoded, 8});
-    } else if (paged) {
-        kv_tree_insert(&cursor, name_key(&key, zset, member), (struct kv_arg){encoded, 8});
-        tree_buffer_deinit(&key);
-    }
     kv_tree_close(&cursor);
+    tree_buffer_deinit(&key);
+    return found;
+}
+
+bool
+kv_zset_put(struct kv_object *zset, struct kv_arg member, double score)
+{
+    struct tree_buffer key;
+    double old;
+    bool paged = zset->encoding == KV_PAGED;
+    bool found =
+        paged ? put_by_member(zset, member, score, &old) : kv_zset_score(zset, member, &old);
+    if (found && old == score)
+        return false;
     if (!paged && !found && (zset->count >= FLAT_COUNT_MAX || member.count > FLAT_BYTES_MAX)) {
         kv_object_enlarge(zset);
         return kv_zset_put(zset, member, score);

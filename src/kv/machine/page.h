@@ -95,9 +95,9 @@ page_put_entry(struct tree_buffer *out, struct kv_arg key, struct kv_arg value)
 static inline void
 page_row_key(uint8_t to[ROW_PAGE_KEY_BYTES], uint64_t id, uint64_t number)
 {
-    to[0] = ROW_PAGE;
-    kv_store_big_endian(to + 1, id, ROW_ID_BYTES);
-    kv_store_big_endian(to + 1 + ROW_ID_BYTES, number, ROW_ID_BYTES);
+    /* Two words that overlap, which is how the table reads them. */
+    kv_store_big_endian(to, (uint64_t)ROW_PAGE << 56 | id << 16 >> 8 | (uint8_t)(number >> 40), 8);
+    kv_store_big_endian(to + ROW_PAGE_KEY_BYTES - 8, id << 48 | number << 16 >> 16, 8);
 }
 
 static inline struct kv_arg
@@ -108,6 +108,9 @@ page_view(struct bytes page)
 
 /* kv_page_load - false: the keyspace has failed. **Ownership**: bytes_unref. */
 bool kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page);
+/* kv_tree_hold - turn a cursor that was opened to write into an ordinary one, with its rank. false:
+ * the keyspace has failed, and the cursor is closed. */
+bool kv_tree_hold(struct tree_cursor *cursor);
 /* kv_page_discard_all - turn all pages of the collection @id into garbage. */
 void kv_page_discard_all(struct keyspace *keys, uint64_t id);
 

@@ -2,6 +2,7 @@
 #ifndef KV_TREE_H
 #define KV_TREE_H
 
+#include "base/copy.h"
 #include "kv/machine/keyspace.h"
 
 /*
@@ -66,10 +67,12 @@ struct tree_cursor {
     struct kv_object *object;
     uint64_t rank; /* entries before the position */
     uint8_t depth; /* levels in use; the last one is the leaf */
+    bool to_write;
     struct tree_level {
         struct bytes page;
         uint64_t number;
-        size_t at; /* the offset of the entry that leads down, or of the position */
+        size_t at;         /* the offset of the entry that leads down, or of the position */
+        uint8_t *in_place; /* set if `page` is the table's own memory, without a reference */
     } levels[TREE_HEIGHT_MAX + 1];
 };
 
@@ -111,6 +114,12 @@ void kv_tree_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t r
  * entry has @key, and then sets @out_value, if given. */
 bool kv_tree_seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
                   struct kv_arg *out_value);
+/* As kv_tree_at and kv_tree_seek, for a change that follows at once and can then be made in place.
+ * The keyspace must not be written while such a cursor is open, and it cannot step. The second does
+ * not count the rank. */
+void kv_tree_at_to_write(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank);
+bool kv_tree_seek_to_write(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
+                           struct kv_arg *out_value);
 /* kv_tree_search - open a cursor before the first entry of a root without pages whose key, from
  * byte @skip on, is @wanted; or at the end. Returns whether there is one. */
 bool kv_tree_search(struct tree_cursor *cursor, struct kv_object *object, size_t skip,
@@ -170,8 +179,7 @@ tree_buffer_space(struct tree_buffer *buffer, size_t count)
 static inline void
 tree_buffer_put(struct tree_buffer *buffer, const void *data, size_t count)
 {
-    if (count)
-        memcpy(tree_buffer_space(buffer, count), data, count);
+    mem_copy(tree_buffer_space(buffer, count), data, count);
 }
 
 static inline struct kv_arg

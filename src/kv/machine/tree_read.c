@@ -44,13 +44,16 @@ kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page)
 void
 kv_tree_close(struct tree_cursor *cursor)
 {
-    for (; cursor->depth > 0; cursor->depth--)
-        bytes_unref(&cursor->levels[cursor->depth - 1].page);
+    for (size_t i = 1; i < cursor->depth; i++)
+        if (cursor->levels[i].page.buf)
+            bytes_unref(&cursor->levels[i].page);
+    cursor->depth = 0;
 }
 
 static struct tree_level *
-begin(struct tree_cursor *cursor, struct kv_object *object)
+begin(struct tree_cursor *cursor, struct kv_object *object, bool to_write)
 {
+    cursor->to_write = to_write;
     cursor->object = object;
     cursor->rank = 0;
     cursor->depth = 1;
@@ -59,27 +62,65 @@ begin(struct tree_cursor *cursor, struct kv_object *object)
     return &cursor->levels[0];
 }
 
+static inline bool
+peek_page(struct kv_object *object, struct tree_level *level)
+{
+    struct store_table *table = object->keys->table;
+    uint8_t key[ROW_PAGE_KEY_BYTES];
+    if (!table->ops->peek)
+        return false;
+    page_row_key(key, object->id, level->number);
+    level->page.data = level->in_place =
+        table->ops->peek(table, key, sizeof(key), &level->page.count);
+    return level->in_place != NULL;
+}
+
 /* Follows @link, which is NULL if the branch was malformed. On failure the cursor is closed. */
-static struct tree_level *
+static inline __attribute__((always_inline)) struct tree_level *
 descend(struct tree_cursor *cursor, const struct tree_entry *link)
 {
+    struct kv_object *object = cursor->object;
     struct tree_level *level = &cursor->levels[cursor->depth];
     *level = (struct tree_level){.number = link ? page_link_child(link) : 0};
-    if (link && kv_page_load(cursor->object, level->number, &level->page)) {
-        mem_prefetch(level->page.data,
-                     level->page.count < TREE_PAGE_BYTES ? level->page.count : TREE_PAGE_BYTES);
+    if (link && ((cursor->to_write && peek_page(object, level)) ||
+                 kv_page_load(object, level->number, &level->page))) {
+        /* Peeking does this itself, and the few pages above the lowest branches stay cached. */
+        if (!level->in_place && cursor->depth + 1 >= object->height)
+            mem_prefetch(level->page.data,
+                         level->page.count < TREE_PAGE_BYTES ? level->page.count : TREE_PAGE_BYTES);
         cursor->depth++;
         return level;
     }
-    kv_row_note(cursor->object->keys, -SKEIN_ECORRUPT);
+    kv_row_note(object->keys, -SKEIN_ECORRUPT);
     kv_tree_close(cursor);
     return NULL;
 }
 
-void
-kv_tree_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
+bool
+kv_tree_hold(struct tree_cursor *cursor)
 {
-    struct tree_level *level = begin(cursor, object);
+    struct tree_entry entry;
+    skein_assert(cursor->to_write);
+    cursor->to_write = false;
+    cursor->rank = 0;
+    for (size_t i = 0; i < cursor->depth; i++) {
+        struct tree_level *level = &cursor->levels[i];
+        bool is_leaf = i + 1 == cursor->depth;
+        if (level->in_place && !kv_page_load(cursor->object, level->number, &level->page)) {
+            kv_tree_close(cursor);
+            return false;
+        }
+        level->in_place = NULL;
+        for (size_t at = 0; at < level->at && (at = page_read(page_view(level->page), at, &entry));)
+            cursor->rank += is_leaf ? 1 : page_link_count(&entry);
+    }
+    return true;
+}
+
+static void
+open_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank, bool to_write)
+{
+    struct tree_level *level = begin(cursor, object, to_write);
     struct tree_entry entry;
     uint64_t left = rank;
     cursor->rank = rank;
@@ -103,16 +144,79 @@ kv_tree_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
     level->at = at;
 }
 
-bool
-kv_tree_seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
-             struct kv_arg *out_value)
+void
+kv_tree_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
 {
-    struct tree_level *level = begin(cursor, object);
+    open_at(cursor, object, rank, false);
+}
+
+void
+kv_tree_at_to_write(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
+{
+    open_at(cursor, object, rank, true);
+}
+
+/*
+ * Most of a search is stepping over entries, so that has loops of its own. They compare the eight
+ * bytes at which an entry's key begins with @head, the first eight of the wanted key, padded with
+ * zeros. If the key is shorter, other bytes of the page take part. That does no harm: when they
+ * make the number smaller, the entry's key is a prefix of the wanted one, and so below it as well.
+ * The loops stop at the first entry that is in any way unusual.
+ */
+#define HEAD_END 10u
+
+static inline uint64_t
+head_at(const uint8_t *entry)
+{
+    return __builtin_bswap64(wire_load(entry + 2, 8));
+}
+
+/* Returns the offset of a link that is the first or is below the key, given that the page
+ * has an intact first link that ends at @second. Adds the entries before it to *@rank, if given. */
+static inline __attribute__((always_inline)) size_t
+skip_links(struct kv_arg page, size_t second, uint64_t head, uint64_t *rank)
+{
+    const uint8_t *last = page.data, *at = page.data + second, *end = page.data + page.count;
+    for (const uint8_t *limit = end - HEAD_END; at <= limit;) {
+        size_t key_bytes = (uint32_t)wire_load(at, 2) - (PAGE_LINK_BYTES << 8);
+        if (key_bytes >= 0x80 || head_at(at) >= head)
+            break;
+        if (rank)
+            *rank += wire_load(at - 8, 8) >> 16;
+        last = at;
+        at += 2 + PAGE_LINK_BYTES + key_bytes;
+    }
+    return (size_t)(last - page.data);
+}
+
+/* Returns an offset before which all entries of the leaf are below the key, and counts them. */
+static inline __attribute__((always_inline)) size_t
+skip_entries(struct kv_arg page, uint64_t head, uint64_t *rank)
+{
+    size_t at = 0;
+    while (at + HEAD_END <= page.count && !(wire_load(page.data + at, 2) & 0x8080) &&
+           head_at(page.data + at) < head) {
+        at += 2 + (size_t)page.data[at] + page.data[at + 1];
+        ++*rank;
+    }
+    return at <= page.count ? at : page.count;
+}
+
+static inline __attribute__((always_inline)) bool
+seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
+     struct kv_arg *out_value, bool to_write)
+{
+    struct tree_level *level = begin(cursor, object, to_write);
     struct tree_entry link, entry;
+    uint8_t padded[8] = {0};
     uint64_t rank = 0;
+    mem_copy(padded, key.data, key.count < sizeof(padded) ? key.count : sizeof(padded));
+    uint64_t head = kv_load_big_endian(padded, sizeof(padded));
     while (cursor->depth <= object->height) {
         struct kv_arg page = page_view(level->page);
         size_t at = 0, next = page_read_link(page, 0, &link), end;
+        if (next && (at = skip_links(page, next, head, to_write ? NULL : &rank)))
+            next = page_read_link(page, at, &link);
         while (next && (end = page_read_link(page, next, &entry)) && compare(entry.key, key) <= 0) {
             rank += page_link_count(&link);
             link = entry;
@@ -125,23 +229,37 @@ kv_tree_seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg
             return false;
     }
     struct kv_arg page = page_view(level->page);
-    size_t at = 0;
+    size_t at = skip_entries(page, head, &rank);
     int order = -1;
     for (size_t end; (end = page_read(page, at, &entry)) && (order = compare(entry.key, key)) < 0;
          at = end)
         rank++;
     level->at = at;
-    cursor->rank = rank;
+    cursor->rank = to_write ? 0 : rank;
     if (order == 0 && out_value)
         *out_value = entry.value;
     return order == 0;
 }
 
 bool
+kv_tree_seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
+             struct kv_arg *out_value)
+{
+    return seek(cursor, object, key, out_value, false);
+}
+
+bool
+kv_tree_seek_to_write(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
+                      struct kv_arg *out_value)
+{
+    return seek(cursor, object, key, out_value, true);
+}
+
+bool
 kv_tree_search(struct tree_cursor *cursor, struct kv_object *object, size_t skip,
                struct kv_arg wanted, struct tree_entry *out_entry)
 {
-    struct tree_level *level = begin(cursor, object);
+    struct tree_level *level = begin(cursor, object, false);
     for (size_t end; (end = page_read(object->root, level->at, out_entry)); level->at = end) {
         if (out_entry->key.count == skip + wanted.count &&
             compare((struct kv_arg){out_entry->key.data + skip, wanted.count}, wanted) == 0)

@@ -8,10 +8,13 @@
 #include <stdarg.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include <cmocka.h>
 
+#include "base/crc32c.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/object.h"
 #include "skein/error.h"
 #include "tests/support/kv_machine_fixture.h"
 
@@ -114,6 +117,92 @@ test_against_an_array(void **state)
     assert_int_equal(row_count(keys), 0);
     assert_int_equal(keys->failure, 0);
     kv_keyspace_close_scratch(keys, keys);
+}
+
+static uint32_t
+checksum(struct store_table *table, struct store_snapshot *snapshot)
+{
+    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    struct bytes key, value;
+    uint32_t sum = 0;
+    while (table->ops->cursor_next(cursor, &key, &value) == 0)
+        sum = crc32c(crc32c(sum, key.data, key.count), value.data, value.count);
+    table->ops->cursor_close(cursor);
+    return sum;
+}
+
+static void
+change_at_random(struct keyspace *keys, enum kv_type type, bool grows)
+{
+    uint8_t text[LONG_BYTES], type_name = (uint8_t)type;
+    uint64_t number = kv_keyspace_mix(draw(5000));
+    struct kv_object object;
+    memset(text, (int)draw(3), sizeof(text));
+    memcpy(text, &number, sizeof(number));
+    struct kv_arg element = {text, number % 500 == 0 ? 600 : number % 50 == 0 ? 125 : number % 30};
+    struct kv_arg value = {text + 8, type == KV_SET ? 0 : draw(30) ? 20 + draw(2) : draw(200)};
+    bool puts = draw(10) < (grows ? 9u : 2u);
+    if (element.count >= 8)
+        memset(text + 8, 'e', element.count - 8);
+    assert_true(kv_object_open(&object, keys, (struct kv_arg){&type_name, 1}, type));
+    if (type == KV_LIST && puts)
+        kv_list_push(&object, draw(2) ? KV_LEFT : KV_RIGHT, element);
+    else if (type == KV_LIST && object.count > 2)
+        kv_tree_remove_range(&object, draw((uint32_t)object.count - 2), 1 + draw(2));
+    else if (type == KV_ZSET)
+        (void)(puts ? kv_zset_put(&object, element, draw(300)) : kv_zset_remove(&object, element));
+    else if (type != KV_LIST)
+        (void)(puts ? kv_map_put(&object, element, value) : kv_map_remove(&object, element));
+    kv_object_close(&object);
+}
+
+/* Members with LMDB, and earlier releases, copy every page that they change. */
+static void
+test_changes_in_place_store_the_same_bytes(void **state)
+{
+    struct keyspace *in_place = kv_keyspace_open_scratch(), *copying = kv_keyspace_open_scratch();
+    struct store_table *table = in_place->table;
+    struct store_ops without_peek = *table->ops;
+    without_peek.peek = NULL;
+    copying->table->ops = &without_peek;
+    for (uint32_t round = 0; round < 40; round++) {
+        struct store_snapshot *snapshot = round % 4 ? NULL : table->ops->snapshot_take(table);
+        uint32_t before = checksum(table, NULL);
+        for (uint32_t i = 0; i < 2000; i++) {
+            uint64_t seed = drawn;
+            change_at_random(in_place, KV_LIST + i % 4, round % 20 < 10);
+            drawn = seed;
+            change_at_random(copying, KV_LIST + i % 4, round % 20 < 10);
+        }
+        assert_int_equal(checksum(table, NULL), checksum(copying->table, NULL));
+        if (snapshot) {
+            assert_int_equal(checksum(table, snapshot), before);
+            table->ops->snapshot_release(snapshot);
+        }
+    }
+    assert_int_equal(in_place->failure | copying->failure, 0);
+    kv_keyspace_close_scratch(in_place, in_place);
+    kv_keyspace_close_scratch(copying, copying);
+}
+
+/* Scores are stored, so the short way of reading one must give the bits that strtod gives. */
+static void
+test_scores_are_read_as_strtod_does(void **state)
+{
+    for (int i = 0; i < 50000; i++) {
+        char text[24] = {0}, *end;
+        size_t count = 1 + draw(18);
+        double value;
+        for (size_t at = 0; at < count; at++)
+            text[at] = (char)(at == 0 && draw(3) == 0 ? '-'
+                              : draw(8) == 0          ? '.'
+                                                      : '0' + (int)draw(10));
+        double expected = strtod(text, &end);
+        bool ok = kv_exec_parse_double((struct kv_arg){(const uint8_t *)text, count}, &value);
+        assert_int_equal(ok, *end == 0);
+        if (ok)
+            assert_memory_equal(&value, &expected, sizeof(value));
+    }
 }
 
 static void
@@ -353,6 +442,8 @@ main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_against_an_array),
+        cmocka_unit_test(test_changes_in_place_store_the_same_bytes),
+        cmocka_unit_test(test_scores_are_read_as_strtod_does),
         cmocka_unit_test(test_large_values_go_in_steps),
         cmocka_unit_test(test_bits_change_in_place),
         cmocka_unit_test(test_watch_notices_any_write),

@@ -2,7 +2,10 @@
 /*
  * Changing a collection's tree. A change builds the leaf's new content and then walks up the
  * cursor's path: each level stores its page, after splitting or merging it if needed, and builds
- * its parent's new content. Stored pages are never changed in place.
+ * its parent's new content.
+ *
+ * Most changes neither split nor merge. If the table lends its pages (store/table.h, peek), those
+ * are made in place instead, with the same bytes as their result.
  */
 #include "kv/machine/page.h"
 
@@ -258,9 +261,92 @@ save_root(struct kv_object *object, struct kv_arg page, enum cut cut)
     }
 }
 
-/* Replaces the leaf's bytes from the cursor to @end by @entry, if given, and closes the cursor. */
+/* Whether a leaf of @new_bytes would be stored without a split or a merge on any level, and all
+ * pages on the way may be changed where they lie. */
+static bool
+can_splice_in_place(const struct tree_cursor *cursor, size_t new_bytes)
+{
+    size_t old_bytes = cursor->levels[cursor->depth - 1].page.count;
+    if (cursor->depth < 2 || new_bytes > TREE_PAGE_BYTES ||
+        cursor->object->root.count > TREE_PAGE_BYTES)
+        return false;
+    /* A page that shrinks is stored anew now and then, which also gives its memory back. */
+    if (new_bytes < old_bytes && (new_bytes < MERGE_BELOW_BYTES ||
+                                  new_bytes / MERGE_BELOW_BYTES != old_bytes / MERGE_BELOW_BYTES))
+        return false;
+    for (size_t i = 1; i < cursor->depth; i++)
+        if (!cursor->levels[i].in_place || cursor->levels[i].page.count > TREE_PAGE_BYTES)
+            return false;
+    return true;
+}
+
+/* Returns the leaf with its new length, or NULL if the keyspace has failed. */
+static uint8_t *
+resize_leaf(struct kv_object *object, uint64_t number, size_t new_bytes)
+{
+    struct store_table *table = object->keys->table;
+    uint8_t key[ROW_PAGE_KEY_BYTES], *data;
+    page_row_key(key, object->id, number);
+    int rc = table->ops->edit(table, key, sizeof(key), new_bytes, &data);
+    skein_assert(rc != -SKEIN_ENOTFOUND);
+    kv_row_note(object->keys, rc);
+    return rc == 0 ? data : NULL;
+}
+
 static void
-splice(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry, int64_t delta)
+add_to_links(struct tree_cursor *cursor, int64_t delta)
+{
+    struct kv_object *object = cursor->object;
+    struct tree_entry link;
+    if (object->root.data != object->buffer.data)
+        set_root(object, object->root);
+    cursor->levels[0].in_place = object->buffer.data;
+    for (size_t i = 0; i + 1 < cursor->depth; i++) {
+        const struct tree_level *level = &cursor->levels[i];
+        size_t end = page_read_link(page_view(level->page), level->at, &link);
+        skein_assert(end > 0);
+        /* The count is the top six bytes of the link's last word. */
+        uint8_t *word = level->in_place + end - 8;
+        wire_store(word, wire_load(word, 8) + ((uint64_t)delta << 16), 8);
+    }
+}
+
+/* As splice. false: nothing was done, because it cannot be done in place. */
+static bool
+splice_in_place(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry,
+                int64_t delta)
+{
+    const struct tree_level *leaf = &cursor->levels[cursor->depth - 1];
+    size_t entry_bytes = entry ? 2 + entry->key.count + entry->value.count : 0;
+    size_t at = leaf->at, rest_bytes = leaf->page.count - end;
+    size_t new_bytes = at + entry_bytes + rest_bytes;
+    uint8_t *data = leaf->in_place;
+    /* Both lengths must take one byte, also in an entry that is replaced. */
+    if ((entry && ((entry->key.count | entry->value.count) >= 0x80 || end - at >= 0x80)) ||
+        !can_splice_in_place(cursor, new_bytes))
+        return false;
+    if (new_bytes > leaf->page.count &&
+        !(data = resize_leaf(cursor->object, leaf->number, new_bytes)))
+        return true;
+    if (new_bytes != leaf->page.count)
+        memmove(data + at + entry_bytes, data + end, rest_bytes);
+    if (entry) {
+        /* A replacement keeps its key, whose old copy may have been freed just now. */
+        if (delta > 0)
+            mem_copy(data + at + 2, entry->key.data, entry->key.count);
+        data[at] = (uint8_t)entry->key.count;
+        data[at + 1] = (uint8_t)entry->value.count;
+        mem_copy(data + at + 2 + entry->key.count, entry->value.data, entry->value.count);
+    }
+    if (new_bytes < leaf->page.count)
+        (void)resize_leaf(cursor->object, leaf->number, new_bytes);
+    if (delta != 0)
+        add_to_links(cursor, delta);
+    return true;
+}
+
+static __attribute__((noinline)) void
+splice_copies(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry, int64_t delta)
 {
     struct kv_object *object = cursor->object;
     struct tree_buffer buffers[2], *page = &buffers[0], *parent = &buffers[1];
@@ -286,10 +372,19 @@ splice(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry, i
     }
     if (depth == 0)
         save_root(object, tree_buffer_view(page), cut);
-    object->count += (uint64_t)delta;
-    object->changed = true;
     tree_buffer_deinit(page);
     tree_buffer_deinit(parent);
+}
+
+/* Replaces the leaf's bytes from the cursor to @end by @entry, if given, and closes the cursor. */
+static void
+splice(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry, int64_t delta)
+{
+    struct kv_object *object = cursor->object;
+    if (!cursor->to_write || (!splice_in_place(cursor, end, entry, delta) && kv_tree_hold(cursor)))
+        splice_copies(cursor, end, entry, delta);
+    object->count += (uint64_t)delta;
+    object->changed = true;
     kv_tree_close(cursor);
 }
 
@@ -346,7 +441,7 @@ kv_tree_remove_range(struct kv_object *object, uint64_t rank, uint64_t count)
         return;
     }
     while (count > 0) {
-        kv_tree_at(&cursor, object, rank);
+        kv_tree_at_to_write(&cursor, object, rank);
         size_t end = entry_end(&cursor, &entry), next;
         uint64_t taken = 1;
         if (!end)
@@ -363,7 +458,7 @@ bool
 kv_tree_put(struct kv_object *object, struct kv_arg key, struct kv_arg value)
 {
     struct tree_cursor cursor;
-    bool found = kv_tree_seek(&cursor, object, key, NULL);
+    bool found = kv_tree_seek_to_write(&cursor, object, key, NULL);
     if (found)
         kv_tree_replace(&cursor, value);
     else
@@ -375,7 +470,7 @@ bool
 kv_tree_delete(struct kv_object *object, struct kv_arg key)
 {
     struct tree_cursor cursor;
-    bool found = kv_tree_seek(&cursor, object, key, NULL);
+    bool found = kv_tree_seek_to_write(&cursor, object, key, NULL);
     if (found)
         kv_tree_remove(&cursor);
     kv_tree_close(&cursor);

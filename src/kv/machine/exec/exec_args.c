@@ -2,6 +2,7 @@
 /* Arguments that many commands share: ranges, doubles, databases and keys of a type. */
 #include <ctype.h>
 #include <errno.h>
+#include <float.h>
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
@@ -46,11 +47,38 @@ kv_exec_db_arg(struct kv_exec *exec, struct kv_arg arg, uint8_t *out_db)
     return true;
 }
 
+/* Digits with at most one point, such as 12.5. With up to 15 of them the number and its power of
+ * ten are exact, so one division rounds as strtod does, in a tenth of the time. */
+static bool
+parse_short_decimal(struct kv_arg arg, double *out_value)
+{
+    size_t first = arg.count > 0 && arg.data[0] == '-', point = arg.count;
+    uint64_t digits = 0, scale = 1;
+    if (FLT_EVAL_METHOD != 0 || arg.count == first || arg.count - first > DBL_DIG)
+        return false;
+    for (size_t at = first; at < arg.count; at++) {
+        unsigned digit = arg.data[at] - (unsigned)'0';
+        if (digit <= 9)
+            digits = digits * 10 + digit;
+        else if (arg.data[at] == '.' && at > first && point == arg.count)
+            point = at;
+        else
+            return false;
+    }
+    for (size_t at = point + 1; at < arg.count; at++)
+        scale *= 10;
+    double value = (double)digits / (double)scale;
+    *out_value = first ? -value : value;
+    return true;
+}
+
 bool
 kv_exec_parse_double(struct kv_arg arg, double *out_value)
 {
     char text[DOUBLE_TEXT_BYTES_MAX + 1], *end;
     int64_t integer;
+    if (parse_short_decimal(arg, out_value))
+        return true;
     if (kv_exec_parse_integer(arg, &integer)) {
         *out_value = (double)integer;
         return true;

@@ -15,7 +15,8 @@ parse_zadd(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struc
 {
     const char *error = NULL;
     uint32_t at = 2;
-    for (; at < argc; at++) {
+    /* A score usually follows at once, and no flag begins with a digit. */
+    for (; at < argc && argv[at].count > 0 && argv[at].data[0] > '9'; at++) {
         bool *flag = kv_exec_is(argv[at], "nx")     ? &out->nx
                      : kv_exec_is(argv[at], "xx")   ? &out->xx
                      : kv_exec_is(argv[at], "gt")   ? &out->gt
